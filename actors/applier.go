@@ -66,8 +66,8 @@ func (a *applier) apply(m *raftpb.Message) {
 	a.appliedSizes.recordAppliedEntries(a.cfg.Keep, m.GetEntries())
 	a.truncateLog()
 	a.putAppliedState(w.Batch)
-	start, high := a.stateMachine.Bounds()
-	w.CompletionMessage = &WriteCompleted{ActorIncarnation: a.cfg.Incarnation, Responses: m.GetResponses(), IsStateMachineWrite: true, ReadableEndOffset: high, logStart: start, appliedIndex: a.appliedState.AppliedIndex}
+	b := a.bounds()
+	w.CompletionMessage = &WriteCompleted{ActorIncarnation: a.cfg.Incarnation, Responses: m.GetResponses(), IsStateMachineWrite: true, ReadableEndOffset: b.HighWatermark, logStart: b.LogStart, lastStable: b.LastStable, appliedIndex: a.appliedState.AppliedIndex}
 	a.disk.pendingWrites++
 	a.submitWrite(w)
 	a.linearizableReads.completeAppliedRounds()
@@ -161,10 +161,10 @@ func (a *applier) reloadFromSnapshot() {
 	a.raftCore.SetAppliedTargetMembershipID(a.appliedState.LastAppliedAssignmentID)
 	a.membersChanged = true
 	clear(a.nonMemberPeers)
-	start, high := a.stateMachine.Bounds()
-	a.cfg.Board.watches.resetBounds(start, high)
-	a.readWaiters.setReadableEndOffset(high)
-	a.cfg.Logger.Debug("reloaded the state machine from the installed snapshot", appendTraceID(a.traces.snapshotInstallSpan, "group", a.cfg.Group, "applied", a.appliedState.AppliedIndex, "end", high)...)
+	b := a.bounds()
+	a.cfg.Board.watches.resetBounds(b)
+	a.readWaiters.setReadable(b)
+	a.cfg.Logger.Debug("reloaded the state machine from the installed snapshot", appendTraceID(a.traces.snapshotInstallSpan, "group", a.cfg.Group, "applied", a.appliedState.AppliedIndex, "end", b.HighWatermark)...)
 	a.traces.snapshotInstallSpan.End()
 	a.traces.snapshotInstallSpan = nil
 	if a.cfg.OnApplied != nil {

@@ -3,6 +3,7 @@ package actors
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
 )
@@ -79,3 +80,37 @@ func (m *sharedState) timeFromVoterClocks() Time {
 func (m *sharedState) millisToTicks(millis int64) int64 {
 	return (millis*int64(m.cfg.MinuteTicks) + 59_999) / 60_000
 }
+
+func (m *sharedState) ticksToMillis(ticks int) int64 {
+	return int64(ticks) * 60_000 / int64(m.cfg.MinuteTicks)
+}
+
+// Clock is the node's wall clock.
+type Clock interface {
+	// NowMillis returns the Unix time in milliseconds. It may be wrong, and may jump.
+	NowMillis() int64
+}
+
+// SteadyClock is a Clock that also provides monotonic time, measured from an arbitrary point in the
+// life of the process.
+type SteadyClock interface {
+	Clock
+	SteadyMillis() int64
+}
+
+// WithSteadyClock returns c if it is a SteadyClock, and otherwise adds the process's monotonic
+// clock to it.
+func WithSteadyClock(c Clock) SteadyClock {
+	if s, ok := c.(SteadyClock); ok {
+		return s
+	}
+	return processClock{c, time.Now()}
+}
+
+type processClock struct {
+	Clock
+	startTime time.Time
+}
+
+// SteadyMillis implements SteadyClock.
+func (c processClock) SteadyMillis() int64 { return time.Since(c.startTime).Milliseconds() }

@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
 // Log is the node's key-value store, which holds the Raft logs and state machines.
@@ -115,6 +116,10 @@ type ReplicaConfig struct {
 	TopicMissedTo func(topic uint64) int64
 	// Topics returns the topics that consumer group members may read. If it is nil, there are none.
 	Topics func() coordinator.Topics
+	// TransactionCluster reaches the other Raft groups of a transaction. If it is nil, transactional
+	// requests fail.
+	TransactionCluster transaction.Cluster
+	Transactions       transaction.Limits
 	// Space reports the free disk space. If it is nil, there is always enough.
 	Space *Space
 	// Backlog reports how long the node's log writes wait for the disk. If it is nil, the wait is

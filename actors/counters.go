@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/raftcore/measure"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
 // Counters holds the metrics of a node's actors. They never affect behavior.
@@ -51,7 +52,8 @@ type Counters struct {
 
 	Elections, TermChanges atomic.Uint64
 
-	Compaction CompactionCounters
+	Compaction   CompactionCounters
+	Transactions transaction.Counters
 
 	// Latency of the appends proposed on this node, by stage, with one observation per append.
 	StageQueue, StageFsync, StageCommit, StageApply measure.Durations

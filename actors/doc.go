@@ -34,6 +34,7 @@
 //	producerExpiry            proposes the expiry of idle producers' state
 //	unaryRPCQueue             queues the unary RPCs of the Raft paper
 //	groupCoordinator          serves consumer groups, on a coordinator's Raft leader
+//	transactionLeader         coordinates transactions, and admits transactional writes
 //
 // All work in progress belongs to a type that implements replicaComponent (replica.go). No
 // request can therefore be overlooked when a replica stops, or when an idle group is quiesced and

@@ -42,8 +42,9 @@ type groupCoordinator struct {
 }
 
 // coordinatorLogLimits limits the size of a consumer group coordinator's Raft log. Unlike a
-// partition's log, it is not truncated by retention.
-var coordinatorLogLimits = Keep{Entries: 4096, Bytes: 8 << 20}
+// partition's log, it is not truncated by retention. Transactions can add thousands of entries per
+// second.
+var coordinatorLogLimits = Keep{Entries: 65536, Bytes: 8 << 20}
 
 const offsetExpiryCheckMinutes = 10
 
@@ -87,6 +88,20 @@ func (c *groupCoordinator) detectProcessPause() {
 	c.lastActiveMillis = now
 }
 
+// mayHaveBeenDeposed reports whether the process has been paused since leadership was last confirmed.
+func (c *groupCoordinator) mayHaveBeenDeposed() bool {
+	c.detectProcessPause()
+	return c.processResumedAtMillis != 0
+}
+
+// onLeadershipConfirmed records the result of a ReadIndex request that began when
+// processResumedAtMillis had the given value.
+func (c *groupCoordinator) onLeadershipConfirmed(processResumedAtMillis int64) {
+	if c.processResumedAtMillis == processResumedAtMillis {
+		c.processResumedAtMillis = 0
+	}
+}
+
 // requestAwaitingReadIndex is a request that waits for a ReadIndex round to confirm leadership.
 type requestAwaitingReadIndex struct {
 	coordinator            *groupCoordinator
@@ -103,9 +118,7 @@ func (w requestAwaitingReadIndex) ReadEnd(_, _ raftcore.Offset, _ uint64, err er
 		w.request.Refuse(err)
 		return
 	}
-	if w.coordinator.processResumedAtMillis == w.processResumedAtMillis {
-		w.coordinator.processResumedAtMillis = 0
-	}
+	w.coordinator.onLeadershipConfirmed(w.processResumedAtMillis)
 	w.coordinator.activeCoordinator.Serve(w.request)
 }
 
@@ -149,14 +162,18 @@ func (r coordinatorCommandReply) Proposed(res ProposeResult) {
 	if err == nil && res.Outcome.Verdict != raftcore.Accepted {
 		err = coordinator.ErrWriteNotConfirmed
 	}
-	r.coordinator.undeliveredCommandResults = append(r.coordinator.undeliveredCommandResults, coordinatorCommandResult{r.callback, err})
+	r.coordinator.queueCallback(r.callback, err)
+}
+
+func (c *groupCoordinator) queueCallback(callback func(error), err error) {
+	c.undeliveredCommandResults = append(c.undeliveredCommandResults, coordinatorCommandResult{callback, err})
 }
 
 // runCommandCallbacks runs the callbacks of finished coordinator commands. Do not call it from
 // within another component of the replica. Commands that the callbacks queue are proposed in the
 // next loop iteration.
 func (c *groupCoordinator) runCommandCallbacks() {
-	before := len(c.proposer.queuedProposals)
+	before := len(c.proposer.queuedProposals) + len(c.linearizableReads.pendingReads)
 	for len(c.undeliveredCommandResults) > 0 {
 		ends := c.undeliveredCommandResults
 		c.undeliveredCommandResults = nil
@@ -164,7 +181,7 @@ func (c *groupCoordinator) runCommandCallbacks() {
 			e.callback(e.err)
 		}
 	}
-	if len(c.proposer.queuedProposals) > before {
+	if len(c.proposer.queuedProposals)+len(c.linearizableReads.pendingReads) > before {
 		c.scheduleLoopIteration()
 	}
 }
@@ -187,7 +204,7 @@ func (c *groupCoordinator) advanceTicks(ticks int) {
 		return
 	}
 	c.detectProcessPause()
-	c.activeCoordinator.AdvanceClock(int64(ticks) * 60_000 / int64(c.cfg.MinuteTicks))
+	c.activeCoordinator.AdvanceClock(c.ticksToMillis(ticks))
 	if c.ticksUntilExpiryCheck -= ticks; c.ticksUntilExpiryCheck > 0 {
 		return
 	}

@@ -26,6 +26,7 @@ func (r *Replica) runLoopIteration() {
 	r.processPendingTicks()
 	r.leaderTransfer.advancePhase()
 	r.groupCoordinator.activateIfLeader()
+	r.transactions.activateIfLeader()
 	r.proposer.proposeQueued()
 	r.settingsChecker.queueRechecksForReadIndex()
 	r.linearizableReads.startRound()
@@ -71,19 +72,20 @@ func (r *Replica) processPendingTicks() {
 // tickQuiesced handles the ticks that a quiesced (idle) leader receives every RetentionTicks. It
 // runs the retention and expiry checks, and wakes the Raft group if a check proposes a command.
 func (r *Replica) tickQuiesced(ticks int) {
-	if r.advanceExpiryTimers(ticks); len(r.proposer.queuedProposals) > 0 {
+	if r.advanceExpiryTimers(ticks); len(r.proposer.queuedProposals) > 0 || r.transactions.hasPendingWork() {
 		r.quiescence.wake()
 	}
 }
 
 // advanceExpiryTimers advances the timers that run even while a group is quiesced: retention,
-// compaction, and the expiry of producers and consumer groups.
+// compaction, and the expiry of producers, transactions and consumer groups.
 func (r *Replica) advanceExpiryTimers(ticks int) {
 	if ticks > 0 {
 		r.retention.advanceTicks(ticks)
 		r.compaction.advanceTicks(ticks)
 		r.applier.catchUp.nowTicks += int64(ticks)
 		r.producerExpiry.advanceTicks(ticks)
+		r.transactions.advanceExpiryTimers(ticks)
 		r.groupCoordinator.advanceTicks(ticks)
 	}
 }
@@ -189,8 +191,9 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 	}
 	r.disk.stallTicks, r.disk.leaderTransferThresholdTicks = 0, r.cfg.ElectionTicks
 	if m.IsStateMachineWrite {
-		r.cfg.Board.watches.endWrite(m.logStart, m.ReadableEndOffset)
-		r.readWaiters.setReadableEndOffset(m.ReadableEndOffset)
+		stored := StoredBounds{LogStart: m.logStart, LastStable: m.lastStable, HighWatermark: m.ReadableEndOffset}
+		r.cfg.Board.watches.endWrite(stored)
+		r.readWaiters.setReadable(stored)
 		r.compaction.onStateStored(m.appliedIndex)
 		return
 	}
@@ -220,6 +223,7 @@ func (r *Replica) updateLeadership() {
 	r.quiescence.mustTickBeforeQuiescing = true
 	r.settingsChecker.invalidate()
 	r.compaction.cancelJob()
+	r.transactions.deactivate(r.notLeaderError())
 	r.groupCoordinator.deactivate(ErrOutcomeUnknown)
 	if leading != 0 {
 		r.campaigner.campaignAttemptsLeft = 0

@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
 // Messages to a Replica.
@@ -27,6 +28,9 @@ type Propose struct {
 	FirstSentAgoMillis int64
 	// Term, if not 0, is the only term in which the payload may be proposed.
 	Term uint64
+	// Transaction identifies the sender of a transactional batch, and is nil for other payloads. Err
+	// in the result can then also be a transaction.Error.
+	Transaction *transaction.Writer
 	// MailboxSpan is the trace span for the time in the mailbox, or nil if the append is not
 	// sampled.
 	MailboxSpan *trace.Span
@@ -123,6 +127,7 @@ type WriteCompleted struct {
 	SnapshotInstalled   bool
 
 	logStart     raftcore.Offset // the log start offset after a state machine write
+	lastStable   raftcore.Offset // the last stable offset after a state machine write
 	appliedIndex raftcore.Index  // the applied index after a state machine write
 
 	submittedAtNanos int64 // monotonic time at which the write was sent to the LogWriter
@@ -150,6 +155,8 @@ const AllAppliedRecords raftcore.Offset = -1
 type WaitReadable struct {
 	ID     uint64
 	Offset raftcore.Offset
+	// Stable waits until Offset is below the last stable offset. Offset must not be AllAppliedRecords.
+	Stable bool
 	Reply  chan<- error // needs capacity 1; gets nil when readable, or ErrStopped
 }
 
@@ -299,6 +306,10 @@ func FailRequest(msg any, err error) {
 	case *ReadAppliedIndex:
 		m.Reply.Confirmed(0, err)
 	case *ConsumerGroupRequest:
+		m.Request.Refuse(err)
+	case *TransactionRequest:
+		m.Request.Refuse(err)
+	case *TransactionalOffsetCommit:
 		m.Request.Refuse(err)
 	case *WaitReadable:
 		m.Reply <- err

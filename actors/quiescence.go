@@ -181,7 +181,7 @@ func (q *quiescence) wakeForMessage(msg any) {
 	leaderAwake := q.leaderAwaitsResponse(msg)
 	q.wake()
 	switch msg.(type) {
-	case *Propose, *ProposeReplacement, *ReadEndOffset, *ConsumerGroupRequest:
+	case *Propose, *ProposeReplacement, *ReadEndOffset, *ConsumerGroupRequest, *TransactionRequest, *TransactionalOffsetCommit, *TransactionMessage:
 	default:
 		q.mustTickBeforeQuiescing = true
 	}

@@ -25,8 +25,8 @@ type cleanEndResult struct {
 	cleanEnd raftcore.Offset
 }
 
-func (c *cleanEndResult) ReadCleanEnd(_, _, cleanEnd raftcore.Offset, _ uint64) {
-	c.cleanEnd = cleanEnd
+func (c *cleanEndResult) ReadSummary(s partition.Summary, _ uint64) {
+	c.cleanEnd = s.CleanEnd
 }
 
 // The entry is applied in the same loop iteration that completes the read.

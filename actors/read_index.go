@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
 // readAttemptsMax is how many ReadIndex requests are sent for one batch of reads before the reads
@@ -72,31 +73,27 @@ func (r *readIndexQueue) confirmRounds(states []raftcore.ReadState) {
 	}
 }
 
-// CleanEndReply is an EndOffsetReply that also needs the partition's clean end. After a successful
-// read, the replica calls ReadCleanEnd instead of ReadEnd. Status.CleanEnd is no substitute, because
-// the status is published after the reply.
-type CleanEndReply interface {
+// SummaryReply is an EndOffsetReply that needs all offsets of the partition. After a successful
+// read, the replica calls ReadSummary instead of ReadEnd. The Status is no substitute, because it is
+// published after the reply.
+type SummaryReply interface {
 	EndOffsetReply
-	ReadCleanEnd(start, high, cleanEnd raftcore.Offset, term uint64)
+	ReadSummary(s partition.Summary, term uint64)
 }
 
 // completeAppliedRounds completes the confirmed rounds whose index has been applied.
 func (r *readIndexQueue) completeAppliedRounds() {
-	start, high := r.stateMachine.Bounds()
-	var cleanEnd raftcore.Offset
-	if records, ok := r.stateMachine.(CompactedStateMachine); ok {
-		cleanEnd = records.Summary().CleanEnd
-	}
+	s := r.summary()
 	r.rounds = slices.DeleteFunc(r.rounds, func(round readIndexRound) bool {
 		if !round.leadershipConfirmed || round.readIndex > r.appliedState.AppliedIndex {
 			return false
 		}
 		for _, reply := range round.replies {
-			if c, ok := reply.(CleanEndReply); ok {
-				c.ReadCleanEnd(start, high, cleanEnd, r.leaderTerm)
+			if c, ok := reply.(SummaryReply); ok {
+				c.ReadSummary(s, r.leaderTerm)
 				continue
 			}
-			reply.ReadEnd(start, high, r.leaderTerm, nil)
+			reply.ReadEnd(s.LogStart, s.HighWatermark, r.leaderTerm, nil)
 		}
 		return true
 	})

@@ -9,13 +9,17 @@ import (
 
 // readWaiters holds the long polls that wait for records which are not readable yet.
 type readWaiters struct {
-	readableEndOffset raftcore.Offset // records below this offset can be read from the store
-	waitingReads      []WaitReadable
+	readable     StoredBounds
+	waitingReads []WaitReadable
+}
+
+func (r *readWaiters) isReadable(w WaitReadable) bool {
+	return w.Offset < r.readable.LastStable || !w.Stable && w.Offset < r.readable.HighWatermark
 }
 
 // addWaiter registers w, or replies immediately if its offset is already readable.
 func (r *readWaiters) addWaiter(w WaitReadable) {
-	if w.Offset < r.readableEndOffset {
+	if r.isReadable(w) {
 		w.Reply <- nil
 		return
 	}
@@ -26,10 +30,10 @@ func (r *readWaiters) cancelWaiter(id uint64) {
 	r.waitingReads = slices.DeleteFunc(r.waitingReads, func(w WaitReadable) bool { return w.ID == id })
 }
 
-func (r *readWaiters) setReadableEndOffset(o raftcore.Offset) {
-	r.readableEndOffset = o
+func (r *readWaiters) setReadable(b StoredBounds) {
+	r.readable = b
 	r.waitingReads = slices.DeleteFunc(r.waitingReads, func(w WaitReadable) bool {
-		if w.Offset >= o {
+		if !r.isReadable(w) {
 			return false
 		}
 		w.Reply <- nil
@@ -77,7 +81,7 @@ type Watch struct {
 
 // StoredBounds is the range of offsets that can be read from a replica's store.
 type StoredBounds struct {
-	LogStart, HighWatermark raftcore.Offset
+	LogStart, LastStable, HighWatermark raftcore.Offset
 	// Current is false while a state machine write is in flight. The store may then hold newer
 	// bounds.
 	Current bool
@@ -85,12 +89,12 @@ type StoredBounds struct {
 
 // watchList holds a replica's watches, and the part of the watched state that is not in Status.
 type watchList struct {
-	mu                      sync.Mutex
-	first                   *Watch
-	length                  int
-	logStart, highWatermark raftcore.Offset
-	writesInFlight          int // state machine writes that have not completed
-	stopped                 bool
+	mu             sync.Mutex
+	first          *Watch
+	length         int
+	bounds         StoredBounds
+	writesInFlight int // state machine writes that have not completed
+	stopped        bool
 }
 
 // Watch registers w, unless it is registered already. To avoid missing a change, the caller must
@@ -123,7 +127,9 @@ func (b *Board) StoredBounds() StoredBounds {
 	l := &b.watches
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return StoredBounds{l.logStart, l.highWatermark, l.writesInFlight == 0}
+	bounds := l.bounds
+	bounds.Current = l.writesInFlight == 0
+	return bounds
 }
 
 // Stopped reports whether the replica has stopped. Its last Status is then out of date.
@@ -150,19 +156,19 @@ func (l *watchList) beginWrite() {
 }
 
 // endWrite records that the oldest state machine write in flight has completed.
-func (l *watchList) endWrite(logStart, highWatermark raftcore.Offset) {
+func (l *watchList) endWrite(b StoredBounds) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.writesInFlight--
-	l.logStart, l.highWatermark = logStart, highWatermark
+	l.bounds = b
 	l.notifyAndRemoveAll()
 }
 
 // resetBounds records the bounds of a state machine that was loaded from the store.
-func (l *watchList) resetBounds(logStart, highWatermark raftcore.Offset) {
+func (l *watchList) resetBounds(b StoredBounds) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.logStart, l.highWatermark = logStart, highWatermark
+	l.bounds = b
 	l.notifyAndRemoveAll()
 }
 

@@ -39,7 +39,7 @@ func TestWatchReportsOneWrite(t *testing.T) {
 	if want := []bool{false, true}; !slices.Equal(firstWatcher.notifications, want) || !slices.Equal(lastWatcher.notifications, want) || canceledWatcher.notifications != nil {
 		t.Errorf("notifications %v and %v, and %v for the canceled watch", firstWatcher, lastWatcher, canceledWatcher)
 	}
-	if got, want := b.StoredBounds(), (StoredBounds{HighWatermark: 2, Current: true}); got != want || b.watches.count() != 0 {
+	if got, want := b.StoredBounds(), (StoredBounds{LastStable: 2, HighWatermark: 2, Current: true}); got != want || b.watches.count() != 0 {
 		t.Errorf("bounds %+v with %d watches, want %+v with none", got, b.watches.count(), want)
 	}
 }

@@ -35,6 +35,7 @@ type Replica struct {
 	settingsChecker   retentionSettingsChecker
 	producerExpiry    producerExpiry
 	groupCoordinator  groupCoordinator
+	transactions      transactionLeader
 	unaryRPCs         unaryRPCQueue
 	quiescence        quiescence
 	metrics           replicaMetrics
@@ -63,13 +64,9 @@ func (r *Replica) Receive(ctx actor.Context) {
 	case mailboxDrained:
 		r.runLoopIteration()
 	case *Propose:
-		if m.MailboxSpan != nil {
-			r.traces.startProposeSpan(m)
-		}
-		if m.FirstSentAgoMillis > 0 {
-			r.producerExpiry.addRetryOffsetBound(m)
-		}
-		r.proposer.queuedProposals = append(r.proposer.queuedProposals, m)
+		r.queueProposal(m)
+	case *TransactionRequest, *TransactionalOffsetCommit, *TransactionMessage:
+		r.transactions.receive(m)
 	case *InboundMessages:
 		r.stepInbound(m)
 	case *WriteCompleted:
@@ -122,6 +119,20 @@ func (r *Replica) Receive(ctx actor.Context) {
 	}
 }
 
+func (r *Replica) queueProposal(m *Propose) {
+	if m.MailboxSpan != nil {
+		r.traces.startProposeSpan(m)
+	}
+	if m.FirstSentAgoMillis > 0 {
+		r.producerExpiry.addRetryOffsetBound(m)
+	}
+	if m.Transaction != nil {
+		r.transactions.receive(m)
+		return
+	}
+	r.proposer.queuedProposals = append(r.proposer.queuedProposals, m)
+}
+
 // receiveCleanupMessage handles the messages that concern retention and compaction.
 func (r *Replica) receiveCleanupMessage(msg any) {
 	switch m := msg.(type) {
@@ -166,8 +177,8 @@ func (r *Replica) start(ctx actor.Context) {
 	if r.cfg.Campaign {
 		r.campaigner.campaignAttemptsLeft = earlyCampaignAttemptsMax
 	}
-	_, r.readWaiters.readableEndOffset = r.stateMachine.Bounds()
-	r.cfg.Board.watches.resetBounds(r.stateMachine.Bounds())
+	r.readWaiters.readable = r.bounds()
+	r.cfg.Board.watches.resetBounds(r.bounds())
 	r.disk.leaderTransferThresholdTicks = r.cfg.ElectionTicks
 	r.metrics.role, r.metrics.term = raftcore.Follower, r.raftCore.Status().Term
 	// Spread the groups' retention checks over different ticks.
@@ -198,6 +209,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	r.compaction = compactionScheduler{sharedState: m, proposer: &r.proposer, settingsChecker: &r.settingsChecker}
 	r.producerExpiry = producerExpiry{sharedState: m, proposer: &r.proposer}
 	r.groupCoordinator = groupCoordinator{sharedState: m, proposer: &r.proposer, linearizableReads: &r.linearizableReads, clock: WithSteadyClock(r.cfg.Clock)}
+	r.transactions = transactionLeader{sharedState: m, proposer: &r.proposer, linearizableReads: &r.linearizableReads, groupCoordinator: &r.groupCoordinator}
 	r.unaryRPCs.sharedState = m
 	r.quiescence = quiescence{sharedState: m, campaigner: &r.campaigner, membershipChanger: &r.membershipChanger}
 	r.metrics.sharedState = m
@@ -271,12 +283,13 @@ type replicaComponent interface {
 //   - campaigner is next. It ticks Raft, and the later components need the resulting leader.
 //   - leaderTransfer precedes membershipChanger. If the latter starts a transfer, these ticks
 //     then do not count against the transfer's timeout.
-//   - Retention, producer expiry and the group coordinator are last. Their commands are proposed in
-//     the same loop iteration.
-func (r *Replica) components() [15]replicaComponent {
+//   - Retention, producer expiry, transactions and the group coordinator are last. Their commands
+//     are proposed in the same loop iteration. At shutdown, the group coordinator runs the
+//     callbacks of all commands.
+func (r *Replica) components() [16]replicaComponent {
 	return [...]replicaComponent{
 		&r.disk, &r.campaigner, &r.proposer, &r.leaderTransfer, &r.linearizableReads, &r.settingsChecker, &r.readWaiters,
-		&r.membershipChanger, &r.outgoingSnapshots, &r.snapshotReceiver, &r.unaryRPCs, &r.retention, &r.compaction, &r.producerExpiry, &r.groupCoordinator,
+		&r.membershipChanger, &r.outgoingSnapshots, &r.snapshotReceiver, &r.unaryRPCs, &r.retention, &r.compaction, &r.producerExpiry, &r.transactions, &r.groupCoordinator,
 	}
 }
 

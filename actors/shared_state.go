@@ -7,6 +7,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -43,6 +44,22 @@ type sharedState struct {
 	// follower respond to a leader that joined the group later. Each membership change clears the
 	// map, so it stays small.
 	nonMemberPeers map[raftcore.ReplicaID]raftcore.NodeID
+}
+
+// summary returns the offsets of the state machine. They are 0 if it has no records.
+func (m *sharedState) summary() (s partition.Summary) {
+	if records, ok := m.stateMachine.(CompactedStateMachine); ok {
+		return records.Summary()
+	}
+	s.LogStart, s.HighWatermark = m.stateMachine.Bounds()
+	s.LastStable = s.HighWatermark
+	return s
+}
+
+// bounds returns what the store will show once the entries applied so far are written.
+func (m *sharedState) bounds() StoredBounds {
+	s := m.summary()
+	return StoredBounds{LogStart: s.LogStart, LastStable: s.LastStable, HighWatermark: s.HighWatermark}
 }
 
 // nodeOf returns the node that hosts a replica, from the membership or from nonMemberPeers, or 0 if

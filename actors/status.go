@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
@@ -27,6 +28,7 @@ type Status struct {
 	MachineHash   uint64 // hash of the state machine's writes; see store.State
 	LogStart      raftcore.Offset
 	HighWatermark raftcore.Offset
+	LastStable    raftcore.Offset   // first offset of OldestTransaction, or the high watermark
 	CleanEnd      raftcore.Offset   // compaction has left no key twice before this offset
 	Bytes         int64             // size of the stored records, if the machine has any
 	FirstIndex    raftcore.Index    // first index of the Raft log
@@ -66,6 +68,10 @@ type Status struct {
 	// ConsumerGroups counts the non-empty consumer groups that a coordinator serves, and Consumers
 	// counts their members.
 	ConsumerGroups, Consumers int
+	// TransactionalIDs and OpenTransactions are set on the leader of a coordinator group.
+	TransactionalIDs, OpenTransactions int
+	// OldestTransaction is the open transaction that holds back a partition's LastStable, or nil.
+	OldestTransaction *coordinatorv1.ParticipantState
 }
 
 // Board holds a replica's published Status. Any goroutine can read it, or watch it for changes.
@@ -119,7 +125,8 @@ func (r *Replica) publishStatus() {
 		Last: st.LastIndex, Commit: st.Commit, Applied: r.appliedState.AppliedIndex, AppliedTerm: r.appliedState.AppliedTerm, Hash: r.appliedState.AppliedEntriesHash,
 	}
 	s.Version, s.MachineHash = r.appliedState.ClusterVersion, r.appliedState.StateMachineHash
-	s.LogStart, s.HighWatermark = r.stateMachine.Bounds()
+	offsets := r.summary()
+	s.LogStart, s.LastStable, s.HighWatermark, s.CleanEnd = offsets.LogStart, offsets.LastStable, offsets.HighWatermark, offsets.CleanEnd
 	repair := r.repairStatus()
 	if s.Damage, s.Repair = repair.File, repair.State; r.corruption != nil {
 		s.Damage, s.Repair = r.corruption.File, NoRepair
@@ -127,9 +134,6 @@ func (r *Replica) publishStatus() {
 	s.FirstIndex, s.Stalled = r.appliedState.LastTruncated.Index+1, r.disk.stallTicks >= r.cfg.ElectionTicks
 	if records, ok := r.stateMachine.(RecordStateMachine); ok {
 		s.Bytes = records.Bytes()
-	}
-	if records, ok := r.stateMachine.(CompactedStateMachine); ok {
-		s.CleanEnd = records.Summary().CleanEnd
 	}
 	if r.fatalErr != nil {
 		s.Failure, s.Leader = r.fatalErr.Error(), 0
@@ -142,6 +146,7 @@ func (r *Replica) publishStatus() {
 		s.Transfer = r.nodeOf(r.leaderTransfer.transferState.newLeader)
 	}
 	r.groupCoordinator.fillStatus(&s)
+	r.transactions.fillStatus(&s)
 	r.metrics.recordLeaderChange(last, &s)
 	if last == nil || !s.equal(last) {
 		r.cfg.Board.publish(new(s)) // copy here, so that an unchanged status allocates nothing
@@ -170,7 +175,7 @@ func (s *Status) equal(o *Status) bool {
 		s.Applied == o.Applied && s.Hash == o.Hash && s.Version == o.Version && s.MachineHash == o.MachineHash && s.LogStart == o.LogStart && s.HighWatermark == o.HighWatermark &&
 		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled && s.Bytes == o.Bytes &&
 		s.Failure == o.Failure && s.Damage == o.Damage && s.Repair == o.Repair && s.Joint == o.Joint && s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits && s.WaitsFor == o.WaitsFor &&
-		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers &&
+		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers && s.TransactionalIDs == o.TransactionalIDs && s.OpenTransactions == o.OpenTransactions &&
 		slices.Equal(s.VoterIDs, o.VoterIDs) && slices.Equal(s.LearnerIDs, o.LearnerIDs) &&
 		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress)
 }

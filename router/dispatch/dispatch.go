@@ -45,6 +45,8 @@ func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 	for _, e := range m.Frame.GetEnvelopes() {
 		if member && actors.IsRepairMessage(e) {
 			repairs = append(repairs, e)
+		} else if member && e.GetType() == raftv1.MessageType_MESSAGE_TYPE_TRANSACTION {
+			transactionCluster{&r.cfg, ctx.ActorSystem().Root}.deliver(m.From, e)
 		} else if in := r.inboundBatchForGroup(ctx, m.From, e.GetGroupId()); in != nil {
 			in.Envelopes = append(in.Envelopes, e)
 		}

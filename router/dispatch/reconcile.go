@@ -325,6 +325,7 @@ func (b *replicaReconciler) spawnReplica(ctx actor.Context, g raftcore.GroupID, 
 	self, root := ctx.Self(), ctx.ActorSystem().Root
 	cfg.Time = majorityClock{b.cfg.monotonicClock, cfg.Node, b.cfg.Tables}.majorityAgreedTime
 	cfg.AskSettings = func(question uint64) { root.Send(self, &topicSettingsCheckRequest{g, question}) }
+	cfg.TransactionCluster = transactionCluster{&b.cfg, root}
 	cfg.Compact = func(job *actors.CompactionJob) { root.Send(self, job) }
 	if cfg.TopicDeleted, cfg.TopicMissedTo = b.isTopicPermanentlyDeleted, b.topicUnreadableUntil; cfg.Topics == nil {
 		cfg.Topics = b.coordinatorTopics

@@ -1,0 +1,85 @@
+package dispatch
+
+import (
+	"github.com/asynkron/protoactor-go/actor"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/actors"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+)
+
+// transactionCluster routes the messages between transaction coordinators and participants. Its
+// methods run on the replicas' goroutines, so they read only published state.
+type transactionCluster struct {
+	cfg  *Config
+	root *actor.RootContext
+}
+
+// Send implements transaction.Cluster. A retry goes to every replica of the group, because this node
+// may not have learned of a new leader.
+func (c transactionCluster) Send(to raftcore.GroupID, m *coordinatorv1.TransactionMessage, isRetry bool) {
+	if leader := c.cfg.Tables.Leader(to).Node; leader != 0 && !isRetry {
+		c.Respond(transaction.Address{Node: leader, Group: to}, m)
+		return
+	}
+	g, _ := c.cfg.Tables.Load().Meta.Group(to) // an unknown group has no replicas
+	for _, replica := range g.Placed() {
+		c.Respond(transaction.Address{Node: replica.Node, Group: to}, m)
+	}
+}
+
+// Respond implements transaction.Cluster. It also encodes a message to this node, so that two
+// replicas never share memory.
+func (c transactionCluster) Respond(to transaction.Address, m *coordinatorv1.TransactionMessage) {
+	encoded, err := proto.Marshal(m)
+	if err != nil {
+		c.cfg.Replica.Logger.Error("cannot encode a transaction message", "group", m.GetFromGroup(), "err", err)
+		return
+	}
+	e := &raftv1.Envelope{GroupId: uint64(to.Group), Type: raftv1.MessageType_MESSAGE_TYPE_TRANSACTION, Context: encoded}
+	if to.Node == c.cfg.Replica.Node {
+		c.deliver(to.Node, e)
+		return
+	}
+	c.cfg.Sender.Send(to.Node, e)
+}
+
+// deliver passes a message to the local replica of its group if that is the leader. A follower
+// would only be woken by it.
+func (c transactionCluster) deliver(from raftcore.NodeID, e *raftv1.Envelope) {
+	h, ok := c.cfg.Tables.Load().Hosted(raftcore.GroupID(e.GetGroupId()))
+	if !ok || h.Board.Load().Standing().Leads == 0 {
+		return
+	}
+	m := new(coordinatorv1.TransactionMessage)
+	if err := proto.Unmarshal(e.GetContext(), m); err != nil {
+		c.cfg.Replica.Core.Refuse(raftcore.ReasonContext)
+		return
+	}
+	c.root.Send(h.PID, &actors.TransactionMessage{From: transaction.Address{Node: from, Group: raftcore.GroupID(m.GetFromGroup())}, Message: m})
+}
+
+// CoordinatorOf implements transaction.Cluster.
+func (c transactionCluster) CoordinatorOf(id string) (raftcore.GroupID, bool) {
+	meta := c.cfg.Tables.Load().Meta
+	p, ok := meta.CoordinatorOf(id)
+	if !ok {
+		return 0, false
+	}
+	return raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId()), true
+}
+
+// GroupStatus implements transaction.Cluster. Group IDs are allocated in order and never reused.
+func (c transactionCluster) GroupStatus(g raftcore.GroupID) transaction.GroupStatus {
+	meta := c.cfg.Tables.Load().Meta
+	switch _, _, exists := meta.Partition(g); {
+	case exists || g >= meta.Allocators().Group:
+		return transaction.GroupRunning
+	case meta.Waits(g):
+		return transaction.GroupSuspended
+	}
+	return transaction.GroupDeleted
+}
