@@ -30,7 +30,7 @@ type InFlightAppend struct {
 	Span *trace.Span // nil unless the append is sampled
 
 	admittedAtNanos int64 // start time for the latency metric; unset for streamed appends
-	oldestUnacked   bool  // see Led.AppendOldestUnacked
+	oldestUnacked   bool  // see AppendOptions
 	outcomeValue    any   // the Value of the partition's outcome; set by BuildReceipt
 }
 
@@ -57,7 +57,7 @@ const (
 
 // validateAndAdmit checks free disk space, validates the item, applies the topic's settings,
 // charges the user's quota and reserves in-flight capacity. The caller must have set a.Replica and
-// a.ResultReceiver.
+// a.ResultReceiver, and a.Msg.Transaction for an append in a transaction.
 //
 // In the two modes for gRPC streams, the caller passes the item's arrival time, and must send the
 // append to the replica afterward. In the other modes, this method sends the append.
@@ -75,6 +75,9 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 	}
 	batch, err := s.validator.validateAppendItem(item, &rules)
 	if err != nil {
+		return err
+	}
+	if err := identifyWriter(a.Msg.Transaction, &batch); err != nil {
 		return err
 	}
 	stored, err := s.applyTopicRules(ctx, item, &batch, &rules)

@@ -81,6 +81,7 @@ type Broker struct {
 	StatusReporter      *StatusReporter
 	ConsumerGroups      *ConsumerGroups
 	AccessAdmin         *AccessAdmin
+	LocalTransactions   *LocalTransactions
 
 	CallTracker    *flow.CallTracker   // requests in progress
 	Admission      *flow.Admission     // appends in flight
@@ -137,6 +138,7 @@ func New(cfg Config) *Broker {
 		LagMonitor:          monitor,
 		deps:                d,
 	}
+	b.LocalTransactions = &LocalTransactions{d, b.ProducerIDAllocator}
 	b.backgroundLoops.Go(func() { d.admission.FailStuckProposalsLoop(d.callTracker.DrainEndedCtx) })
 	b.backgroundLoops.Go(func() { monitor.Run(d.callTracker.DrainStartedCtx) })
 	return b

@@ -13,6 +13,7 @@
 //	StatusReporter       node and cluster status, health
 //	ConsumerGroups       consumer groups, their offsets and their lag
 //	AccessAdmin          users, ACLs and quotas
+//	LocalTransactions    the transaction coordinators that this node leads
 //
 // [Direct] presents the same operations to Kafka, whose clients find partition leaders themselves.
 // Requests and results are the multiraft.v1 protobuf messages, used as plain data, because other

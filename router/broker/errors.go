@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -28,6 +29,7 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 	var full *dispatch.DiskFullError
 	var denied *access.DeniedError
 	var quota *access.QuotaExceededError
+	var txn transaction.Error
 	is := func(targets ...error) bool {
 		return slices.ContainsFunc(targets, func(t error) bool { return errors.Is(err, t) })
 	}
@@ -38,6 +40,8 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 		return toPermissionDeniedError(denied)
 	case errors.As(err, &quota):
 		return toQuotaExceededError(quota)
+	case errors.As(err, &txn):
+		return classifyTransactionError(txn)
 	case errors.As(err, &led):
 		return notLeaderError(led.Leader, led.Term, m)
 	case is(actors.ErrOutcomeUnknown):

@@ -51,6 +51,8 @@ type readCursor struct {
 	acceptsCompressed     bool   // the client can decompress, so batches are sent as stored
 	acceptsLogAppendTime  bool   // the client can read batches of the timestamp type LogAppendTime
 	acceptsGaps           bool   // the client can read offsets that have no record
+	committedOnly         bool   // see partition.ReadOptions
+	withMarkers           bool   // see partition.ReadOptions
 	endMayMove            bool   // endOffset follows the compaction horizon
 	wantsAppendTimes      bool   // the client asked for each batch's log append time
 	memberID              string // consumer group member ID, or "" if there is none
@@ -74,7 +76,10 @@ func (r *readCursor) readChunk() (c Records, err error) {
 	began := time.Now()
 	err = r.withStoreView(func(v store.View, prefix []byte, generation uint64) (err error) {
 		source := partition.EntriesIn(c.Memory.View(v), r.replica.Group, generation)
-		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{MaxBytes: r.reader.cfg.Quotas.AtOnce(r.ctx, access.Reads, r.chunkBytesMax), BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes})
+		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{
+			MaxBytes: r.reader.cfg.Quotas.AtOnce(r.ctx, access.Reads, r.chunkBytesMax), BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes,
+			CommittedOnly: r.committedOnly, WithMarkers: r.withMarkers,
+		})
 		return err
 	})
 	var out *partition.OutOfRangeError
@@ -153,7 +158,7 @@ func (r *readCursor) withDecompressionSlot(f func(v store.View, prefix []byte, s
 func (r *readCursor) localLogBounds() (b logBounds, err error) {
 	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
 		s, err := partition.LoadSummary(v, prefix)
-		b.logStart, b.highWatermark, b.cleanEnd = s.LogStart, s.HighWatermark, s.CleanEnd
+		b.logStart, b.lastStable, b.highWatermark, b.cleanEnd = s.LogStart, s.LastStable, s.HighWatermark, s.CleanEnd
 		return err
 	})
 	return b, err

@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
@@ -26,6 +27,8 @@ type Led struct {
 	partition uint32
 	// Term is the Raft term of the leader, which Kafka calls the leader epoch.
 	Term uint64
+	// CommittedOnly makes reads end at the last stable offset and omit aborted records.
+	CommittedOnly bool
 
 	linearizableBounds *logBounds // cached ReadIndex result; nil until first needed
 }
@@ -61,23 +64,21 @@ type Appending struct {
 	result          flow.ResultChan
 }
 
+// AppendOptions holds the optional properties of an append.
+type AppendOptions struct {
+	// OldestUnacked makes the partition accept any sequence number if it has no state for the
+	// batch's producer. See partition.MarkAsOldestUnacked for what the caller must ensure.
+	OldestUnacked bool
+	// Transaction is required for a transactional batch. Its Producer is set from the batch.
+	Transaction *transaction.Writer
+}
+
 // Append submits a batch and does not wait for its commit. It blocks only while the node is
 // overloaded. Appends to one partition are stored in call order. The caller must not use batch
 // afterward.
-func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
-	return l.startAppend(ctx, batch, false)
-}
-
-// AppendOldestUnacked is like Append, but the partition accepts any sequence number if it has no
-// state for the batch's producer. See partition.MarkAsOldestUnacked for what the caller must
-// ensure.
-func (l *Led) AppendOldestUnacked(ctx context.Context, batch []byte) (*Appending, error) {
-	return l.startAppend(ctx, batch, true)
-}
-
-func (l *Led) startAppend(ctx context.Context, batch []byte, oldestUnacked bool) (*Appending, error) {
+func (l *Led) Append(ctx context.Context, batch []byte, opts AppendOptions) (*Appending, error) {
 	a := &Appending{leaderPartition: l, result: make(flow.ResultChan, 1)}
-	a.inFlight.oldestUnacked = oldestUnacked
+	a.inFlight.oldestUnacked, a.inFlight.Msg.Transaction = opts.OldestUnacked, opts.Transaction
 	a.inFlight.ResultReceiver, a.inFlight.Replica = a.result, l.replica
 	if err := l.appender.validateAndAdmit(ctx, &a.inFlight, l.newAppendItem(batch), blockIfOverloaded, time.Time{}); err != nil {
 		a.inFlight.Span.Fail(err)
@@ -131,7 +132,7 @@ func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Rec
 	if err != nil {
 		return Records{}, err
 	}
-	r.nextOffset, r.chunkBytesMax = from, bytesMax
+	r.nextOffset, r.chunkBytesMax, r.committedOnly, r.withMarkers = from, bytesMax, l.CommittedOnly, true
 	c, err := r.readChunk()
 	if err != nil || len(c.Batches) > 0 {
 		return c, toClientError(l.reader.backend, err)
@@ -141,18 +142,26 @@ func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Rec
 
 // ReadBoundsOnly is like Read, but returns no batches.
 func (l *Led) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records, error) {
-	start, high, err := l.Bounds(ctx)
+	b, err := l.Bounds(ctx)
 	if err == nil {
-		high, err = l.checkOffset(ctx, from, logBounds{logStart: start, highWatermark: high})
+		b, err = l.checkOffset(ctx, from, b)
 	}
-	return Records{Chunk: partition.Chunk{Next: from, HighWatermark: high, LogStart: start}}, toClientError(l.reader.backend, err)
+	return Records{Chunk: partition.Chunk{Next: from, LastStable: b.LastStable, HighWatermark: b.HighWatermark, LogStart: b.LogStart}}, toClientError(l.reader.backend, err)
 }
 
 // MayHaveRecords returns false if the store has no records at or after offset from. It does not
 // read the store.
 func (l *Led) MayHaveRecords(from raftcore.Offset) bool {
 	b := l.replica.Board.StoredBounds()
-	return !b.Current || from < b.HighWatermark
+	return !b.Current || from < l.ReadableEnd(b.LastStable, b.HighWatermark)
+}
+
+// ReadableEnd returns the one of the two offsets at which l's reads end.
+func (l *Led) ReadableEnd(lastStable, highWatermark raftcore.Offset) raftcore.Offset {
+	if l.CommittedOnly {
+		return lastStable
+	}
+	return highWatermark
 }
 
 // HasWriteInFlight reports whether the store may lack records that this leader has acknowledged.
@@ -194,7 +203,9 @@ func (l *Led) findDivergenceInStore(r *readCursor, term uint64, from raftcore.Of
 	var d Divergence
 	var err error
 	if term == l.Term { // the current term ends at the high watermark, even if it has no records
-		_, d.EndOffset, err = l.Bounds(r.ctx)
+		var b Bounds
+		b, err = l.Bounds(r.ctx)
+		d.EndOffset = b.HighWatermark
 	} else {
 		err = r.withEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
 			d.Term, d.EndOffset, err = partition.LeaderEpochEndOffset(v, prefix, src, term)
@@ -209,30 +220,35 @@ func (l *Led) findDivergenceInStore(r *readCursor, term uint64, from raftcore.Of
 
 // checkOffset returns an error if a fetch offset is out of range. The local store can lag behind
 // acknowledged appends, so an offset beyond its end is checked again after a ReadIndex. checkOffset
-// also returns the latest known high watermark.
-func (l *Led) checkOffset(ctx context.Context, offset raftcore.Offset, localBounds logBounds) (raftcore.Offset, error) {
-	if err := partition.CheckFetchOffset(offset, localBounds.logStart, localBounds.highWatermark, partition.UnconfirmedHighWatermark); !errors.Is(err, partition.ErrOffsetUnconfirmed) {
-		return localBounds.highWatermark, err
+// also returns the latest known bounds.
+func (l *Led) checkOffset(ctx context.Context, offset raftcore.Offset, local Bounds) (Bounds, error) {
+	if err := partition.CheckFetchOffset(offset, local.LogStart, local.HighWatermark, partition.UnconfirmedHighWatermark); !errors.Is(err, partition.ErrOffsetUnconfirmed) {
+		return local, err
 	}
 	l.reader.proposer.confirmLeadership(ctx, l)
-	if l.linearizableBounds.err != nil {
-		return localBounds.highWatermark, l.linearizableBounds.err
+	confirmed := l.linearizableBounds
+	if confirmed.err != nil {
+		return local, confirmed.err
 	}
-	return max(localBounds.highWatermark, l.linearizableBounds.highWatermark), partition.CheckFetchOffset(offset, localBounds.logStart, localBounds.highWatermark, l.linearizableBounds.highWatermark)
+	latest := Bounds{local.LogStart, max(local.LastStable, confirmed.lastStable), max(local.HighWatermark, confirmed.highWatermark)}
+	return latest, partition.CheckFetchOffset(offset, local.LogStart, local.HighWatermark, confirmed.highWatermark)
 }
 
-// Bounds returns the log start offset and the high watermark from the local store. The result may
-// briefly lag behind acknowledged appends. Use CurrentBounds for a linearizable result.
-func (l *Led) Bounds(ctx context.Context) (start, high raftcore.Offset, err error) {
+// Bounds holds the log start offset, last stable offset and high watermark of a partition.
+type Bounds struct{ LogStart, LastStable, HighWatermark raftcore.Offset }
+
+// Bounds returns the partition's offsets from the local store. The result may briefly lag behind
+// acknowledged appends. Use CurrentBounds for a linearizable result.
+func (l *Led) Bounds(ctx context.Context) (Bounds, error) {
 	if b, st := l.replica.Board.StoredBounds(), l.replica.Board.Load(); b.Current && st.AppliedTerm == st.Term {
-		return b.LogStart, b.HighWatermark, nil
+		return Bounds{b.LogStart, b.LastStable, b.HighWatermark}, nil
 	}
 	r, err := l.newCursor(ctx)
 	if err != nil {
-		return 0, 0, err
+		return Bounds{}, err
 	}
 	b, err := r.localLogBounds()
-	return b.logStart, b.highWatermark, toClientError(l.reader.backend, err)
+	return Bounds{b.logStart, b.lastStable, b.highWatermark}, toClientError(l.reader.backend, err)
 }
 
 // newCursor returns a cursor for reading the partition. It fails until the leader has applied an

@@ -46,15 +46,15 @@ func (l *Led) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
 // store.
 func (l *Led) LogStart() raftcore.Offset { return l.replica.Board.Load().LogStart }
 
-// CurrentBounds returns the log start offset and the high watermark, including every append that
-// was acknowledged before the call.
-func (l *Led) CurrentBounds(ctx context.Context) (start, high raftcore.Offset, err error) {
+// CurrentBounds returns the partition's offsets, including every append that was acknowledged
+// before the call.
+func (l *Led) CurrentBounds(ctx context.Context) (Bounds, error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
-		return 0, 0, toClientError(l.reader.backend, err)
+		return Bounds{}, toClientError(l.reader.backend, err)
 	}
 	b, err := r.localLogBounds()
-	return b.logStart, b.highWatermark, toClientError(l.reader.backend, err)
+	return Bounds{b.logStart, b.lastStable, b.highWatermark}, toClientError(l.reader.backend, err)
 }
 
 // FirstSince returns the first record whose timestamp is at least millis, or false if there is

@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
@@ -96,10 +97,10 @@ func (s *proposer) proposeCommand(ctx context.Context, h *dispatch.Hosted, c *me
 // logBounds holds a partition's log start offset and high watermark, and the term of the leader
 // that reported them. err is set if the lookup failed.
 type logBounds struct {
-	logStart, highWatermark raftcore.Offset
-	cleanEnd                raftcore.Offset // see partition.CompactionState
-	term                    uint64
-	err                     error
+	logStart, lastStable, highWatermark raftcore.Offset
+	cleanEnd                            raftcore.Offset // see partition.CompactionState
+	term                                uint64
+	err                                 error
 }
 
 // logBoundsReply delivers log bounds to the waiting call.
@@ -107,14 +108,14 @@ type logBoundsReply chan logBounds
 
 // ReadEnd implements actors.EndOffsetReply.
 func (a logBoundsReply) ReadEnd(start, high raftcore.Offset, term uint64, err error) {
-	a.deliver(logBounds{logStart: start, highWatermark: high, term: term, err: err})
+	a.deliver(logBounds{logStart: start, lastStable: high, highWatermark: high, term: term, err: err})
 }
 
-var _ actors.CleanEndReply = logBoundsReply(nil)
+var _ actors.SummaryReply = logBoundsReply(nil)
 
-// ReadCleanEnd implements actors.CleanEndReply.
-func (a logBoundsReply) ReadCleanEnd(start, high, cleanEnd raftcore.Offset, term uint64) {
-	a.deliver(logBounds{logStart: start, highWatermark: high, cleanEnd: cleanEnd, term: term})
+// ReadSummary implements actors.SummaryReply.
+func (a logBoundsReply) ReadSummary(s partition.Summary, term uint64) {
+	a.deliver(logBounds{logStart: s.LogStart, lastStable: s.LastStable, highWatermark: s.HighWatermark, cleanEnd: s.CleanEnd, term: term})
 }
 
 func (a logBoundsReply) deliver(b logBounds) {

@@ -358,3 +358,35 @@ func (s *Reader) fetchLeaderLogBounds(ctx context.Context, g raftcore.GroupID, t
 			return logBounds{logStart: raftcore.Offset(p.GetLogStart()), highWatermark: raftcore.Offset(p.GetHighWatermark()), cleanEnd: raftcore.Offset(p.GetCleanEnd()), term: p.GetTerm()}, nil
 		})
 }
+
+// rewindAfterDisasterRecovery adjusts the start offset of req if a disaster recovery has truncated
+// the log since the client's last read. The read restarts at the truncation point, because later
+// offsets now hold different records.
+func (r *readCursor) rewindAfterDisasterRecovery(req *multiraftv1.ReadRequest, logStart raftcore.Offset) (*multiraftv1.ReadRequest, error) {
+	from, byOffset := req.GetFrom().(*multiraftv1.ReadRequest_Offset)
+	if !byOffset || req.Recovery == nil || req.GetRecovery() >= r.reader.cfg.DisasterRecoveryNumber {
+		return req, nil
+	}
+	// The recovery is recorded in the metadata log, which this node may not have applied yet.
+	if core, ok := r.reader.backend.(interface{ CaughtUp() bool }); ok && !core.CaughtUp() {
+		return nil, reason.Errorf(reason.NoLeader, "cannot read yet: node %d is still catching up with the cluster metadata after a disaster recovery", r.reader.backend.Node())
+	}
+	offset := offsetAfterTruncations(from.Offset, int64(logStart), req.GetRecovery(), r.reader.backend.Table().Meta.Cuts(r.replica.Group))
+	req = proto.CloneOf(req)
+	req.From = &multiraftv1.ReadRequest_Offset{Offset: offset}
+	return req, nil
+}
+
+// offsetAfterTruncations returns the offset at which a reader resumes after disaster recoveries
+// have truncated the log. It ignores the truncations up to lastSeenRecovery, the number of the last
+// recovery that the reader knows of.
+func offsetAfterTruncations(offset, logStart int64, lastSeenRecovery uint64, truncations []*metav1.Cut) int64 {
+	for _, c := range truncations {
+		if c.GetRecovery() > lastSeenRecovery {
+			// Resume at the first offset whose record may have changed (c.Sure). The exception is a
+			// partition that lost all its replicas: its log now starts at c.End, so resume there.
+			offset = min(offset, max(c.GetSure(), min(logStart, c.GetEnd())))
+		}
+	}
+	return offset
+}

@@ -89,7 +89,7 @@ func (s *batchValidator) encodeForForwarding(it *multiraftv1.AppendItem) error {
 
 // validateRecords validates b.decompressed and sets b.info.
 func (b *validatedBatch) validateRecords(lim recordbatch.Limits) (err error) {
-	if b.keepsOffsets {
+	if h, headerErr := recordbatch.ParseStoredHeader(b.decompressed); b.keepsOffsets || headerErr == nil && h.Transactional && !h.HasGaps() {
 		b.info, err = recordbatch.ValidateStored(b.decompressed, lim)
 	} else {
 		b.info, err = recordbatch.Validate(b.decompressed, lim)

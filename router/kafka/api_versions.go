@@ -5,12 +5,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// groupVersionFeature is the Kafka feature whose level 1 enables the KIP-848 consumer protocol. It
-// is the only feature that ApiVersions lists. Clients assume level 0 for all others, and so do not
-// use version 2 of the transaction protocol, share groups or Streams groups.
-const groupVersionFeature = "group.version"
+// The Kafka features that ApiVersions lists. Clients assume level 0 for all others, and so do not
+// use share groups or Streams groups.
+const (
+	groupVersionFeature       = "group.version"       // level 1 enables the KIP-848 consumer protocol
+	transactionVersionFeature = "transaction.version" // level 2 enables the KIP-890 protocol
+)
 
 // apiVersions returns the supported requests and features.
 func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) kmsg.Response {
@@ -29,8 +33,13 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 	}
 	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: groupVersionFeature, MinVersion: 1, MaxVersion: 1}}
 	resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: groupVersionFeature, MinVersionLevel: 1, MaxVersionLevel: 1}}
+	resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: transactionVersionFeature, MinVersion: 1, MaxVersion: 2})
+	version := l.broker.Table().Meta.Version()
+	if version.Has(raftcore.FeatureTransactions) {
+		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: transactionVersionFeature, MinVersionLevel: 2, MaxVersionLevel: 2})
+	}
 	// Clients keep the features that have the highest epoch. The cluster version never decreases.
-	resp.FinalizedFeaturesEpoch = int64(l.broker.Table().Meta.Version())
+	resp.FinalizedFeaturesEpoch = int64(version)
 	return resp
 }
 

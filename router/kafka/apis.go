@@ -31,13 +31,13 @@ type apiSpec struct {
 // that skip ApiVersions send them.
 func supportedAPIs(l *listener) apiTable {
 	return apiTable{
-		{kmsg.Produce, 3, 13, l.recordHandler.produce, requiredACLOps{topic: acl.Write}},
+		{kmsg.Produce, 3, 13, l.recordHandler.produce, requiredACLOps{topic: acl.Write, transactionalID: acl.Write}},
 		{kmsg.Fetch, 4, 18, l.recordHandler.fetch, requiredACLOps{topic: acl.Read}},
 		{kmsg.ListOffsets, 1, 11, blockingHandler(l.recordHandler.listOffsets), requiredACLOps{topic: acl.Describe}},
 		{kmsg.Metadata, 0, 13, blockingHandlerWithConn(l.metadataHandler.metadata), requiredACLOps{topic: acl.Describe}},
 		{kmsg.OffsetCommit, 2, 10, blockingHandler(l.groupHandler.offsetCommit), requiredACLOps{group: acl.Read, topic: acl.Read}},
 		{kmsg.OffsetFetch, 1, 10, blockingHandler(l.groupHandler.offsetFetch), requiredACLOps{group: acl.Describe, topic: acl.Describe}},
-		{kmsg.FindCoordinator, 0, 6, blockingHandler(l.metadataHandler.findCoordinator), requiredACLOps{group: acl.Describe}},
+		{kmsg.FindCoordinator, 0, 6, blockingHandler(l.metadataHandler.findCoordinator), requiredACLOps{group: acl.Describe, transactionalID: acl.Describe}},
 		{kmsg.JoinGroup, 0, 9, l.groupHandler.joinGroup, requiredACLOps{group: acl.Read}},
 		{kmsg.Heartbeat, 0, 4, blockingHandler(l.groupHandler.heartbeat), requiredACLOps{group: acl.Read}},
 		{kmsg.LeaveGroup, 0, 5, blockingHandler(l.groupHandler.leaveGroup), requiredACLOps{group: acl.Read}},
@@ -51,7 +51,11 @@ func supportedAPIs(l *listener) apiTable {
 		{kmsg.DeleteTopics, 0, 6, blockingHandler(l.topicHandler.deleteTopics), requiredACLOps{topic: acl.Delete}},
 		{kmsg.DeleteRecords, 0, 2, blockingHandler(l.recordHandler.deleteRecords), requiredACLOps{topic: acl.Delete}},
 		{kmsg.CreatePartitions, 0, 3, blockingHandler(l.topicHandler.createPartitions), requiredACLOps{topic: acl.Alter}},
-		{kmsg.InitProducerID, 0, 5, blockingHandler(l.recordHandler.initProducerID), requiredACLOps{cluster: acl.IdempotentWrite, topic: acl.Write}},
+		{kmsg.InitProducerID, 0, 5, blockingHandlerWithConn(l.initProducerID), requiredACLOps{cluster: acl.IdempotentWrite, topic: acl.Write, transactionalID: acl.Write}},
+		{kmsg.AddPartitionsToTxn, 0, 3, blockingHandlerWithConn(l.transactionHandler.addPartitions), requiredACLOps{topic: acl.Write, transactionalID: acl.Write}},
+		{kmsg.AddOffsetsToTxn, 0, 4, blockingHandlerWithConn(l.transactionHandler.addOffsets), requiredACLOps{group: acl.Read, transactionalID: acl.Write}},
+		{kmsg.EndTxn, 0, 5, blockingHandlerWithConn(l.transactionHandler.endTxn), requiredACLOps{transactionalID: acl.Write}},
+		{kmsg.TxnOffsetCommit, 0, 5, blockingHandlerWithConn(l.transactionHandler.commitOffsets), requiredACLOps{group: acl.Read, topic: acl.Read, transactionalID: acl.Write}},
 		{kmsg.OffsetForLeaderEpoch, 2, 4, blockingHandler(l.recordHandler.offsetForLeaderEpoch), requiredACLOps{topic: acl.Describe}},
 		{kmsg.DescribeACLs, 1, 3, blockingHandler(l.securityHandler.describeACLs), requiredACLOps{cluster: acl.Describe}},
 		{kmsg.CreateACLs, 1, 3, blockingHandler(l.securityHandler.createACLs), requiredACLOps{cluster: acl.Alter}},

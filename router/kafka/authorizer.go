@@ -25,17 +25,17 @@ type authorizer struct {
 	supportedAPIs  apiTable // lists the operations that each request type requires
 }
 
-// requiredACLOps holds the ACL operations that a request type requires. The caller needs the topic
-// and group operations on each topic and consumer group in the request. If the cluster operation is
-// set, having that permission on the cluster is enough by itself.
-type requiredACLOps struct{ topic, group, cluster acl.Operation }
+// requiredACLOps holds the ACL operations that a request type requires. The caller needs them on
+// each topic, consumer group and transactional ID in the request. If the cluster operation is set,
+// having that permission on the cluster is enough by itself for topics and consumer groups.
+type requiredACLOps struct{ topic, group, cluster, transactionalID acl.Operation }
 
 // noACLRequired marks the requests that any client may send, such as ApiVersions and the SASL
 // requests.
 var noACLRequired requiredACLOps
 
 func (n requiredACLOps) forResourceKind(kind acl.Kind) acl.Operation {
-	return map[acl.Kind]acl.Operation{acl.Topic: n.topic, acl.Group: n.group, acl.Cluster: n.cluster}[kind]
+	return map[acl.Kind]acl.Operation{acl.Topic: n.topic, acl.Group: n.group, acl.Cluster: n.cluster, acl.TransactionalID: n.transactionalID}[kind]
 }
 
 func (a *authorizer) requiredOpsFor(req kmsg.Request) requiredACLOps {
@@ -58,6 +58,10 @@ func (a *authorizer) authorizeTopic(ctx context.Context, req kmsg.Request, name 
 
 func (a *authorizer) authorizeGroup(ctx context.Context, req kmsg.Request, name string) error {
 	return a.checkPermission(ctx, req, acl.Group, name)
+}
+
+func (a *authorizer) authorizeTransactionalID(ctx context.Context, req kmsg.Request, id string) error {
+	return a.checkPermission(ctx, req, acl.TransactionalID, id)
 }
 
 func (a *authorizer) authorizeCluster(ctx context.Context, req kmsg.Request) error {
@@ -101,6 +105,8 @@ var authorizationErrorCodes = map[acl.Kind][2]*kerr.Error{
 	acl.Topic:   {kerr.TopicAuthorizationFailed, kerr.LeaderNotAvailable},
 	acl.Group:   {kerr.GroupAuthorizationFailed, kerr.CoordinatorNotAvailable},
 	acl.Cluster: {kerr.ClusterAuthorizationFailed, kerr.NotController},
+
+	acl.TransactionalID: {kerr.TransactionalIDAuthorizationFailed, kerr.NotEnoughReplicas},
 }
 
 // authorizationErrorCode returns the Kafka error code of an authorization error, or false for any

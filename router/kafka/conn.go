@@ -47,6 +47,7 @@ const (
 // because most connections are idle and goroutine stacks are their largest cost.
 type conn struct {
 	net.Conn
+	id                            uint64 // position among the node's connections, from 1
 	peekedBytes                   []byte // bytes consumed while detecting TLS; they are read first
 	listener                      *listener
 	requestBuffer, responseBuffer broker.Share
@@ -84,7 +85,7 @@ type pendingRequest struct {
 
 func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 	_, encrypted := c.(*tls.Conn)
-	k := &conn{Conn: c, peekedBytes: peeked, listener: l, authSession: authSession{server: l.server, usesTLS: encrypted, caller: callerFromConn(c)}}
+	k := &conn{Conn: c, id: l.server.lastConnID.Add(1), peekedBytes: peeked, listener: l, authSession: authSession{server: l.server, usesTLS: encrypted, caller: callerFromConn(c)}}
 	k.pendingRequestsChanged.L = &k.mu
 	return k
 }

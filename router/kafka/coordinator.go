@@ -23,8 +23,6 @@ type groupHandler struct {
 }
 
 const (
-	noTransactionsMessage = "transactions are not supported: remove transactional.id from the producer's configuration (idempotent producers work without it)"
-
 	// coordinatorTypeGroup is the FindCoordinator key type for consumer groups.
 	coordinatorTypeGroup = 0
 

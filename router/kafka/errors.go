@@ -28,6 +28,9 @@ var reasonToKafkaError = map[reason.Reason]*kerr.Error{
 	reason.UnknownProducer: kerr.UnknownProducerID,
 	reason.ProducerFenced:  kerr.InvalidProducerEpoch,
 
+	reason.UnknownTransactionalID:  kerr.InvalidProducerIDMapping,
+	reason.InvalidTransactionState: kerr.InvalidTxnState,
+
 	reason.RecordTooLarge:   kerr.MessageTooLarge,
 	reason.BatchTooLarge:    kerr.MessageTooLarge,
 	reason.InvalidBatch:     kerr.InvalidRecord,

@@ -77,17 +77,21 @@ type activeFetch struct {
 
 // fetchResult is the latest result of reading one partition.
 type fetchResult struct {
-	partition               *fetchsession.Partition
-	metadata                *metav1.Partition // nil unless the caller may read the partition
-	logStart, highWatermark int64
-	records                 *broker.Records // nil if there are none, or if they were released
-	recordBytes             int
-	divergence              *broker.Divergence
-	errorCode               int16
+	partition                           *fetchsession.Partition
+	metadata                            *metav1.Partition // nil unless the caller may read the partition
+	logStart, lastStable, highWatermark int64
+	records                             *broker.Records // nil if there are none, or if they were released
+	recordBytes                         int
+	divergence                          *broker.Divergence
+	errorCode                           int16
 	// rejected means that the partition does not exist or the ACLs deny it. As in Kafka, that does
 	// not end the wait for the other partitions, because the client would retry in a tight loop.
 	rejected bool
 	electing bool // the error may be resolved by an election that is in progress
+}
+
+func (r *fetchResult) setBounds(logStart, lastStable, highWatermark raftcore.Offset) {
+	r.logStart, r.lastStable, r.highWatermark = int64(logStart), int64(lastStable), int64(highWatermark)
 }
 
 // topicLookup is the result of finding and authorizing a topic of the session.
@@ -255,7 +259,7 @@ func (f *activeFetch) updateResult(ctx context.Context, p *fetchsession.Partitio
 	f.addToTotals(r, -1)
 	*r = fetchResult{partition: p}
 	if err := f.readPartition(ctx, r); err != nil {
-		r.errorCode, r.logStart, r.highWatermark = fetchErrorCode(err, f.req.Version), -1, -1
+		r.errorCode, r.logStart, r.lastStable, r.highWatermark = fetchErrorCode(err, f.req.Version), -1, -1, -1
 		r.rejected = r.metadata == nil && r.errorCode != kerr.NotLeaderForPartition.Code
 		// A partition that is rejected during the wait ends the wait, like any other new error.
 		f.respondNow = f.respondNow || !r.electing && (!r.rejected || f.hasWaited)
@@ -290,6 +294,7 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 	if err := checkFetchLeader(replica, p.CurrentLeaderEpoch, f.req.Version); err != nil {
 		return err
 	}
+	replica.Led.CommittedOnly = f.req.IsolationLevel == isolationReadCommitted
 	replica.Led.FetchedBy(f.fetcher, f.session.Activity(), &p.Watch, raftcore.Offset(p.Offset))
 	if len(f.unread) > 0 && replica.Led.HasWriteInFlight() {
 		f.awaitAcknowledgedRecords(ctx)
@@ -359,18 +364,18 @@ func checkFetchLeader(replica broker.WatchedReplica, clientEpoch int32, version 
 // record. Raft never truncates committed records, so that happens only after a disaster recovery.
 func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led, r *fetchResult) error {
 	from, epoch, current := raftcore.Offset(r.partition.Offset), r.partition.LastFetchedEpoch, leaderEpoch(led.Term)
-	start, high, err := led.Bounds(ctx)
+	b, err := led.Bounds(ctx)
 	switch {
 	case err != nil:
 		return err
-	case epoch < 0 || epoch > current || from < start:
+	case epoch < 0 || epoch > current || from < b.LogStart:
 		return kerr.OffsetOutOfRange
 	}
 	term := uint64(epoch)
 	if epoch == current { // the term can be higher, because leaderEpoch caps it
 		term = led.Term
 	}
-	r.logStart, r.highWatermark = int64(start), int64(high)
+	r.setBounds(b.LogStart, b.LastStable, b.HighWatermark)
 	r.divergence, err = led.FindDivergence(ctx, term, from)
 	f.respondNow = f.respondNow || r.divergence != nil
 	return err
@@ -384,8 +389,8 @@ func (f *activeFetch) readRecords(ctx context.Context, led *broker.Led, r *fetch
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
 	if full := f.quotaDebt > 0 || f.heldBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax); full || !led.MayHaveRecords(from) {
 		bounds, err := led.ReadBoundsOnly(ctx, from)
-		r.logStart, r.highWatermark = int64(bounds.LogStart), int64(bounds.HighWatermark)
-		f.respondNow = f.respondNow || full && from < bounds.HighWatermark
+		r.setBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
+		f.respondNow = f.respondNow || full && from < led.ReadableEnd(bounds.LastStable, bounds.HighWatermark)
 		return err
 	}
 	if f.conn.reservedResponseBytes == 0 {
@@ -397,7 +402,7 @@ func (f *activeFetch) readRecords(ctx context.Context, led *broker.Led, r *fetch
 	if err != nil {
 		return err
 	}
-	r.logStart, r.highWatermark = int64(records.LogStart), int64(records.HighWatermark)
+	r.setBounds(records.LogStart, records.LastStable, records.HighWatermark)
 	switch size := totalBytes(records.Batches); {
 	case size == 0:
 	case f.heldBytes == 0 || size <= limit || size > largeBatchBytes && size <= spaceLeft:
@@ -406,7 +411,7 @@ func (f *activeFetch) readRecords(ctx context.Context, led *broker.Led, r *fetch
 		records.ReleaseIfMostlyUnused(records.Batches)
 		r.records, r.recordBytes = &records, size
 		f.heldBytes += size
-		f.respondNow = f.respondNow || records.Next < records.HighWatermark
+		f.respondNow = f.respondNow || records.Next < led.ReadableEnd(records.LastStable, records.HighWatermark)
 	default:
 		records.Release()
 		f.discardedBytes += size

@@ -78,7 +78,7 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 	firstOfTopic := 0
 	for i := range f.results {
 		r := &f.results[i]
-		outcome := fetchsession.Outcome{LogStart: r.logStart, HighWatermark: r.highWatermark, HasRecords: r.records != nil, Failed: r.errorCode != 0 || r.divergence != nil}
+		outcome := fetchsession.Outcome{LogStart: r.logStart, LastStable: r.lastStable, HighWatermark: r.highWatermark, HasRecords: r.records != nil, Failed: r.errorCode != 0 || r.divergence != nil}
 		if !f.session.RecordOutcome(r.partition, outcome) {
 			continue
 		}
@@ -96,7 +96,7 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kmsg.FetchResponseTopicPartition {
 	p := kmsg.NewFetchResponseTopicPartition()
 	p.Partition, p.ErrorCode = r.partition.Index, r.errorCode
-	p.HighWatermark, p.LastStableOffset, p.LogStartOffset = r.highWatermark, r.highWatermark, r.logStart
+	p.HighWatermark, p.LastStableOffset, p.LogStartOffset = r.highWatermark, r.lastStable, r.logStart
 	switch {
 	case r.divergence != nil:
 		p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = leaderEpoch(r.divergence.Term), int64(r.divergence.EndOffset)
@@ -199,7 +199,7 @@ func encodeFetchPartition(m *outgoing.Message, p *kmsg.FetchResponseTopicPartiti
 	if version >= 5 {
 		m.CopiedBytes = binary.BigEndian.AppendUint64(m.CopiedBytes, uint64(p.LogStartOffset))
 	}
-	abortedTransactions := 0 // there are none, so the list is either empty or null
+	abortedTransactions := 0 // the partition omits aborted records, so the list is empty or null
 	if p.AbortedTransactions == nil {
 		abortedTransactions = -1
 	}

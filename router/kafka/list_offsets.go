@@ -90,7 +90,7 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 		topic := kmsg.NewListOffsetsResponseTopic()
 		topic.Topic = t.Topic
 		for _, p := range t.Partitions {
-			topic.Partitions = append(topic.Partitions, lookUpPartitionOffset(ctx, &found, p))
+			topic.Partitions = append(topic.Partitions, lookUpPartitionOffset(ctx, &found, p, req.IsolationLevel == isolationReadCommitted))
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
@@ -100,7 +100,7 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 // lookUpPartitionOffset resolves the offset of one partition. For a timestamp, it finds the first
 // record whose producer timestamp is equal or later. If there is none, it returns offset -1 and no
 // error.
-func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupQueue, requested kmsg.ListOffsetsRequestTopicPartition) kmsg.ListOffsetsResponseTopicPartition {
+func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupQueue, requested kmsg.ListOffsetsRequestTopicPartition, committedOnly bool) kmsg.ListOffsetsResponseTopicPartition {
 	got := kmsg.NewListOffsetsResponseTopicPartition()
 	got.Partition, got.Timestamp, got.Offset, got.LeaderEpoch = requested.Partition, -1, -1, -1
 	led, err := lookups.popResult()
@@ -108,6 +108,7 @@ func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupQueue, r
 		got.ErrorCode, _ = codeAndMessage(err)
 		return got
 	}
+	led.CommittedOnly = committedOnly
 	switch requested.Timestamp {
 	case timestampLatestTiered, timestampEarliestPendingUpload: // no record is in tiered storage
 	case timestampLatest, timestampEarliest, timestampEarliestLocal:
@@ -130,12 +131,12 @@ func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupQueue, r
 }
 
 func lookUpLogStartOrEnd(ctx context.Context, led *broker.Led, result *kmsg.ListOffsetsResponseTopicPartition, timestamp int64) error {
-	start, high, err := led.CurrentBounds(ctx)
+	b, err := led.CurrentBounds(ctx)
 	if err != nil {
 		return err
 	}
-	if result.Offset = int64(high); timestamp != timestampLatest {
-		result.Offset = int64(start)
+	if result.Offset = int64(led.ReadableEnd(b.LastStable, b.HighWatermark)); timestamp != timestampLatest {
+		result.Offset = int64(b.LogStart)
 	}
 	result.LeaderEpoch = leaderEpoch(led.Term)
 	return nil
@@ -149,6 +150,11 @@ func lookUpOffsetByTimestamp(ctx context.Context, led *broker.Led, result *kmsg.
 		found, ok, err = led.Latest(ctx)
 	} else {
 		found, ok, err = led.FirstSince(ctx, millis)
+	}
+	if ok && led.CommittedOnly {
+		var b broker.Bounds
+		b, err = led.Bounds(ctx)
+		ok = err == nil && found.Offset < b.LastStable
 	}
 	if ok {
 		result.Offset, result.Timestamp, result.LeaderEpoch = int64(found.Offset), found.TimeMillis, found.Epoch

@@ -14,6 +14,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -228,12 +229,15 @@ func (h *metadataHandler) findCoordinator(ctx context.Context, req *kmsg.FindCoo
 func (h *metadataHandler) lookUpCoordinator(ctx context.Context, req *kmsg.FindCoordinatorRequest, key string) kmsg.FindCoordinatorResponseCoordinator {
 	one := kmsg.NewFindCoordinatorResponseCoordinator()
 	one.Key, one.NodeID, one.Port = key, -1, -1
-	if req.CoordinatorType != coordinatorTypeGroup {
+	authorize := h.authorizer.authorizeGroup
+	if req.CoordinatorType == coordinatorTypeTransaction && h.broker.Transactions().Enabled() {
+		authorize = h.authorizer.authorizeTransactionalID
+	} else if req.CoordinatorType != coordinatorTypeGroup {
 		// Clients would retry COORDINATOR_NOT_AVAILABLE until they time out, and hide the message.
 		one.ErrorCode, one.ErrorMessage = kerr.InvalidRequest.Code, kmsg.StringPtr(unsupportedCoordinatorMessage(req.CoordinatorType))
 		return one
 	}
-	if err := h.authorizer.authorizeGroup(ctx, req, key); err != nil {
+	if err := authorize(ctx, req, key); err != nil {
 		one.ErrorCode, one.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
 		return one
 	}
@@ -244,13 +248,13 @@ func (h *metadataHandler) lookUpCoordinator(ctx context.Context, req *kmsg.FindC
 		return one
 	}
 	if err == nil {
-		err = errors.New("the coordinator of this consumer group has no Kafka listener: start every node with --kafka-addr")
+		err = errors.New("the coordinator has no Kafka listener: start every node with --kafka-addr")
 	}
 	one.ErrorCode, one.ErrorMessage = kerr.CoordinatorNotAvailable.Code, kmsg.StringPtr(err.Error())
 	return one
 }
 
-// The FindCoordinator key types that are not supported.
+// The FindCoordinator key types other than consumer groups.
 const (
 	coordinatorTypeTransaction = 1
 	coordinatorTypeShare       = 2
@@ -259,7 +263,7 @@ const (
 func unsupportedCoordinatorMessage(keyType int8) string {
 	switch keyType {
 	case coordinatorTypeTransaction:
-		return noTransactionsMessage
+		return transaction.ErrNotEnabled.Error()
 	case coordinatorTypeShare:
 		return "share groups are not supported: use a consumer group"
 	}

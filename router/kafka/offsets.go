@@ -139,7 +139,7 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetc
 	resp.Group = req.Group
 	err := h.checkGroup(ctx, parent, req.Group)
 	if err == nil && req.Topics == nil {
-		resp.Topics, err = h.fetchAllOffsets(ctx, req)
+		resp.Topics, err = h.fetchAllOffsets(ctx, req, parent.RequireStable)
 	} else if err == nil {
 		resp.Topics, err = h.fetchRequestedOffsets(ctx, parent, req)
 	}
@@ -171,7 +171,7 @@ func newOffsetFetchTopic(req kmsg.OffsetFetchRequestGroupTopic, code int16) kmsg
 	topic := kmsg.NewOffsetFetchResponseGroupTopic()
 	topic.Topic, topic.TopicID = req.Topic, req.TopicID
 	for _, p := range req.Partitions {
-		got := newOffsetFetchPartition(p, nil)
+		got := newOffsetFetchPartition(p, fetchedOffset{})
 		got.ErrorCode = code
 		topic.Partitions = append(topic.Partitions, got)
 	}
@@ -206,11 +206,11 @@ func (h *groupHandler) fetchRequestedOffsets(ctx context.Context, parent *kmsg.O
 		}
 		topics = append(topics, newOffsetFetchTopic(t, 0))
 	}
-	offsets, err := h.readCommittedOffsets(ctx, meta, req, keys)
+	offsets, err := h.readCommittedOffsets(ctx, meta, req, keys, parent.RequireStable)
 	if err != nil {
 		return nil, err
 	}
-	committed := make(map[coordinator.Partition]*coordinatorv1.Committed, len(offsets))
+	committed := make(map[coordinator.Partition]fetchedOffset, len(offsets))
 	for _, o := range offsets {
 		committed[coordinator.Partition{TopicID: o.GetTopicId(), PartitionIndex: o.GetPartition()}] = o
 	}
@@ -224,9 +224,9 @@ func (h *groupHandler) fetchRequestedOffsets(ctx context.Context, parent *kmsg.O
 
 // fetchAllOffsets returns all offsets of a group. It omits deleted topics and topics that the
 // caller may not describe.
-func (h *groupHandler) fetchAllOffsets(ctx context.Context, req kmsg.OffsetFetchRequestGroup) (topics []kmsg.OffsetFetchResponseGroupTopic, err error) {
+func (h *groupHandler) fetchAllOffsets(ctx context.Context, req kmsg.OffsetFetchRequestGroup, requireStable bool) (topics []kmsg.OffsetFetchResponseGroupTopic, err error) {
 	meta := h.broker.Table().Meta
-	offsets, err := h.readCommittedOffsets(ctx, meta, req, nil)
+	offsets, err := h.readCommittedOffsets(ctx, meta, req, nil, requireStable)
 	if err != nil {
 		return nil, err
 	}
@@ -253,10 +253,10 @@ func (h *groupHandler) fetchAllOffsets(ctx context.Context, req kmsg.OffsetFetch
 // It returns errMetadataBehindOffsets if a partition has no offset while the group has an offset
 // for a topic that is newer than meta. The response could otherwise report "no offset" for that
 // topic, and the consumer would reset its position.
-func (h *groupHandler) readCommittedOffsets(ctx context.Context, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, partitions []coordinator.Partition) ([]*coordinatorv1.Committed, error) {
-	read := func(partitions []coordinator.Partition) ([]*coordinatorv1.Committed, error) {
-		return callCoordinator(ctx, h, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-			return &coordinator.OffsetFetchRequest{Group: req.Group, MemberID: stringOrEmpty(req.MemberID), MemberEpoch: req.MemberEpoch, Partitions: partitions, Reply: reply}
+func (h *groupHandler) readCommittedOffsets(ctx context.Context, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, partitions []coordinator.Partition, requireStable bool) ([]fetchedOffset, error) {
+	read := func(partitions []coordinator.Partition) ([]fetchedOffset, error) {
+		return callCoordinator(ctx, h, req.Group, func(reply func([]fetchedOffset, error)) coordinator.Request {
+			return newOffsetFetchRequest(req, partitions, requireStable, reply)
 		})
 	}
 	requested := 0
@@ -274,15 +274,43 @@ func (h *groupHandler) readCommittedOffsets(ctx context.Context, meta *metadata.
 	return offsets, err
 }
 
-func hasTopicNewerThanMetadata(meta *metadata.State, offsets []*coordinatorv1.Committed) bool {
-	return slices.ContainsFunc(offsets, func(o *coordinatorv1.Committed) bool { return o.GetTopicId() >= meta.Allocators().Topic })
+// fetchedOffset is a committed offset. If isUnstable is set, an open transaction may change the
+// offset, and only its topic and partition are known.
+type fetchedOffset struct {
+	*coordinatorv1.Committed
+	isUnstable bool
 }
 
-// newOffsetFetchPartition builds the response entry of one partition. The offset is -1 if o is nil.
-func newOffsetFetchPartition(partition int32, o *coordinatorv1.Committed) kmsg.OffsetFetchResponseGroupTopicPartition {
+// newOffsetFetchRequest returns a request whose reply is sorted by topic.
+func newOffsetFetchRequest(req kmsg.OffsetFetchRequestGroup, partitions []coordinator.Partition, requireStable bool, reply func([]fetchedOffset, error)) coordinator.Request {
+	var all []fetchedOffset
+	return &coordinator.OffsetFetchRequest{
+		Group: req.Group, MemberID: stringOrEmpty(req.MemberID), MemberEpoch: req.MemberEpoch, Partitions: partitions, RequireStable: requireStable,
+		OnUnstable: func(p coordinator.Partition) {
+			all = append(all, fetchedOffset{&coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.PartitionIndex}, true})
+		},
+		Reply: func(offsets []*coordinatorv1.Committed, err error) {
+			for _, o := range offsets {
+				all = append(all, fetchedOffset{Committed: o})
+			}
+			slices.SortStableFunc(all, func(a, b fetchedOffset) int { return cmp.Compare(a.GetTopicId(), b.GetTopicId()) })
+			reply(all, err)
+		},
+	}
+}
+
+func hasTopicNewerThanMetadata(meta *metadata.State, offsets []fetchedOffset) bool {
+	return slices.ContainsFunc(offsets, func(o fetchedOffset) bool { return o.GetTopicId() >= meta.Allocators().Topic })
+}
+
+// newOffsetFetchPartition builds the response entry of one partition. The offset is -1 if o is zero
+// or unstable.
+func newOffsetFetchPartition(partition int32, o fetchedOffset) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = partition, -1, -1, kmsg.StringPtr(o.GetMetadata())
-	if o != nil {
+	if o.isUnstable {
+		p.ErrorCode = kerr.UnstableOffsetCommit.Code
+	} else if o.Committed != nil {
 		p.Offset, p.LeaderEpoch = o.GetOffset(), o.GetLeaderEpoch()
 	}
 	return p

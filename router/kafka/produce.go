@@ -12,6 +12,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -44,8 +45,9 @@ const (
 )
 
 var (
-	errTransactionalBatch    = &codedError{kerr.TransactionalIDAuthorizationFailed.Code, noTransactionsMessage}
-	errProduceUnknownTopicID = &codedError{kerr.UnknownTopicID.Code, "no topic has this ID"}
+	errTransactionsNotEnabled = &codedError{kerr.TransactionalIDAuthorizationFailed.Code, transaction.ErrNotEnabled.Error()}
+	errNoTransactionalID      = &codedError{kerr.TransactionalIDAuthorizationFailed.Code, "the request has a transactional batch, but no transactional ID"}
+	errProduceUnknownTopicID  = &codedError{kerr.UnknownTopicID.Code, "no topic has this ID"}
 )
 
 // produceTimeout returns how long to wait for an append. An append that has not completed by then
@@ -129,39 +131,50 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 // startProduce starts one append for each batch of a request. If a partition is listed twice, both
 // batches are stored, whereas Kafka silently drops the first.
 func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.ProduceRequest) []pendingProduceTopic {
-	transactional := slices.ContainsFunc(req.Topics, hasTransactionalBatch)
+	denied := h.checkTransactionalProduce(ctx, req) // as in Kafka, this error fails the whole request
 	started := make([]pendingProduceTopic, len(req.Topics))
 	for i, t := range req.Topics {
 		pending := &started[i]
 		pending.key, pending.batches = produceTopicKey{t.Topic, t.TopicID}, make([]pendingProduceBatch, len(t.Partitions))
-		err := error(errTransactionalBatch) // as in Kafka, this error fails the whole request
-		if !transactional {
+		err := denied
+		if err == nil {
 			pending.topic, err = h.findProduceTopic(ctx, req, pending.key)
 		}
 		for j, p := range t.Partitions {
 			b := &pending.batches[j]
 			b.partition, b.err = p.Partition, err
-			oldestUnacked := h.inspectBatch(c, b, pending.key, p.Records)
+			opts := broker.AppendOptions{OldestUnacked: h.inspectBatch(c, b, pending.key, p.Records)}
+			if req.TransactionID != nil && isTransactionalBatch(p) {
+				opts.Transaction = &transaction.Writer{ID: *req.TransactionID, AddsParticipant: req.Version >= produceTransactionV2Version}
+			}
 			if b.err == nil {
 				b.led, b.err = h.broker.LedByID(pending.topic.GetTopicId(), p.Partition)
 			}
-			switch {
-			case b.err != nil:
-			case oldestUnacked:
-				b.inFlightAppend, b.err = b.led.AppendOldestUnacked(ctx, p.Records)
-			default:
-				b.inFlightAppend, b.err = b.led.Append(ctx, p.Records)
+			if b.err == nil {
+				b.inFlightAppend, b.err = b.led.Append(ctx, p.Records, opts)
 			}
 		}
 	}
 	return started
 }
 
-func hasTransactionalBatch(t kmsg.ProduceRequestTopic) bool {
-	return slices.ContainsFunc(t.Partitions, func(p kmsg.ProduceRequestTopicPartition) bool {
-		var header kmsg.RecordBatch
-		return header.ReadFrom(p.Records) == nil && header.Magic == batchFormatVersion && header.Attributes&transactionalBatchFlag != 0
-	})
+// checkTransactionalProduce returns an error if req has a transactional batch that the caller may
+// not write.
+func (h *recordHandler) checkTransactionalProduce(ctx context.Context, req *kmsg.ProduceRequest) error {
+	switch {
+	case !slices.ContainsFunc(req.Topics, func(t kmsg.ProduceRequestTopic) bool { return slices.ContainsFunc(t.Partitions, isTransactionalBatch) }):
+		return nil
+	case req.TransactionID == nil:
+		return errNoTransactionalID
+	case !h.broker.Transactions().Enabled():
+		return errTransactionsNotEnabled
+	}
+	return h.authorizer.authorizeTransactionalID(ctx, req, *req.TransactionID)
+}
+
+func isTransactionalBatch(p kmsg.ProduceRequestTopicPartition) bool {
+	var header kmsg.RecordBatch
+	return header.ReadFrom(p.Records) == nil && header.Magic == batchFormatVersion && header.Attributes&transactionalBatchFlag != 0
 }
 
 // findProduceTopic looks up a topic and checks that the caller may write to it. The ID of a deleted

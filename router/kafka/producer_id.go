@@ -17,6 +17,13 @@ import (
 
 const initProducerTimeout = 5 * time.Second
 
+func (l *listener) initProducerID(ctx context.Context, c *conn, req *kmsg.InitProducerIDRequest) kmsg.Response {
+	if req.TransactionalID != nil {
+		return l.transactionHandler.initProducerID(ctx, c, req)
+	}
+	return l.recordHandler.initProducerID(ctx, req)
+}
+
 // initProducerID allocates an ID for an idempotent producer. The ID is always new, as in Kafka when
 // there is no transactional ID.
 func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProducerIDRequest) kmsg.Response {
@@ -40,12 +47,6 @@ func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProduc
 
 // checkInitProducerID returns the error code for a request that is denied or invalid, or 0.
 func (h *recordHandler) checkInitProducerID(ctx context.Context, req *kmsg.InitProducerIDRequest) int16 {
-	switch {
-	case req.TransactionalID != nil && *req.TransactionalID == "":
-		return kerr.InvalidRequest.Code
-	case req.TransactionalID != nil: // transactions are unsupported, and clients do not retry this code
-		return kerr.TransactionalIDAuthorizationFailed.Code
-	}
 	switch err := h.authorizer.checkCanWriteAnyTopic(ctx, req); {
 	case access.IsDeniedByACL(err):
 		return kerr.ClusterAuthorizationFailed.Code

@@ -6,11 +6,13 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/fetchsession"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/stuckclient"
 	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport/guard"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
@@ -60,6 +62,7 @@ type Server struct {
 	goroutines sync.WaitGroup
 
 	fetchSessions *fetchsession.Cache
+	lastConnID    atomic.Uint64 // number of connections accepted on all listeners
 
 	mu                      sync.Mutex // guards lastDisconnectWarningAt and prevents new goroutines after Close
 	lastDisconnectWarningAt time.Time
@@ -151,4 +154,46 @@ func (s *Server) logDisconnect(host string, err error) {
 	}
 	s.mu.Unlock()
 	log("closed Kafka client connection", "host", host, "why", err)
+}
+
+// listener holds the request handlers for one of the node's Kafka addresses. Each address has its
+// own handlers, because the broker addresses in a response depend on which listener the client
+// connected to.
+type listener struct {
+	server             *Server
+	broker             *broker.Direct
+	supportedAPIs      apiTable
+	stuckClientWatcher *stuckclient.Watcher
+
+	recordHandler      recordHandler
+	metadataHandler    metadataHandler
+	groupHandler       groupHandler
+	topicHandler       topicHandler
+	configHandler      configHandler
+	placementHandler   placementHandler
+	securityHandler    securityHandler
+	transactionHandler transactionHandler
+}
+
+// newListener creates the request handlers for the node's Kafka address with the given index.
+func newListener(s *Server, addrIndex int) *listener {
+	b := s.Broker
+	cat := &metadataLookup{broker: b, listenerIndex: addrIndex}
+	auth := &authorizer{accessGate: s.AccessGate, broker: b, metadataLookup: cat}
+	l := &listener{
+		server:             s,
+		broker:             b,
+		stuckClientWatcher: stuckclient.NewWatcher(int32(b.Node()), cat.advertisedAddrs, s.Logger),
+		recordHandler:      recordHandler{broker: b, authorizer: auth, metadataLookup: cat},
+		groupHandler:       groupHandler{broker: b, authorizer: auth, metadataLookup: cat},
+		topicHandler:       topicHandler{broker: b, authorizer: auth, metadataLookup: cat, logger: s.Logger},
+		configHandler:      configHandler{broker: b, authorizer: auth, metadataLookup: cat, autoCreateTopics: s.AutoCreateTopics},
+		placementHandler:   placementHandler{broker: b, authorizer: auth, metadataLookup: cat},
+		securityHandler:    securityHandler{broker: b, authorizer: auth},
+		transactionHandler: transactionHandler{broker: b, authorizer: auth},
+	}
+	l.metadataHandler = metadataHandler{broker: b, authorizer: auth, metadataLookup: cat, topicHandler: &l.topicHandler, autoCreateTopics: s.AutoCreateTopics, dataDir: s.DataDir}
+	l.supportedAPIs = withAuditLog(l, supportedAPIs(l))
+	auth.supportedAPIs = l.supportedAPIs
+	return l
 }

@@ -34,29 +34,31 @@ const (
 	StoreChanged                   // the node ID is registered with a different data directory
 	// The node has restarted and registered again since this request.
 	StaleNodeStart
-	StoreCopied          // two nodes run on copies of one data directory
-	UnknownNode          // no node has this ID
-	NodeRemoved          // the node was removed permanently
-	NodeDraining         // the node is being drained and accepts no new replicas
-	NodeInUse            // the node still has replicas
-	MoveInProgress       // a reassignment of the partition is in progress
-	RemovalPending       // the node has not yet deleted its old replica
-	NoSuccessor          // no replica can take over leadership
-	WrongCluster         // the request is for another cluster
-	BuildTooOld          // the node's build does not support the cluster version
-	UpgradeIncomplete    // some node still runs an earlier build
-	UnknownConsumerGroup // no consumer group has this name
-	ConsumerGroupInUse   // the consumer group has members
-	ConsumerReplaced     // the caller is no longer a member of the consumer group
-	LoginFailed          // the user name or password is wrong or has changed
-	NotAllowed           // no ACL allows the operation
-	UserExists           // a user of this name exists
-	UnknownUser          // no user has this name
-	NodeUnverified       // a node has no TLS certificate bound to its ID
-	QuotaExceeded        // the user has exceeded a produce or fetch quota
-	OffsetGap            // the client cannot read offsets that have gaps
-	OffsetInUse          // an append that keeps its offsets starts below the high watermark
-	Count                // the number of reasons
+	StoreCopied             // two nodes run on copies of one data directory
+	UnknownNode             // no node has this ID
+	NodeRemoved             // the node was removed permanently
+	NodeDraining            // the node is being drained and accepts no new replicas
+	NodeInUse               // the node still has replicas
+	MoveInProgress          // a reassignment of the partition is in progress
+	RemovalPending          // the node has not yet deleted its old replica
+	NoSuccessor             // no replica can take over leadership
+	WrongCluster            // the request is for another cluster
+	BuildTooOld             // the node's build does not support the cluster version
+	UpgradeIncomplete       // some node still runs an earlier build
+	UnknownConsumerGroup    // no consumer group has this name
+	ConsumerGroupInUse      // the consumer group has members
+	ConsumerReplaced        // the caller is no longer a member of the consumer group
+	LoginFailed             // the user name or password is wrong or has changed
+	NotAllowed              // no ACL allows the operation
+	UserExists              // a user of this name exists
+	UnknownUser             // no user has this name
+	NodeUnverified          // a node has no TLS certificate bound to its ID
+	QuotaExceeded           // the user has exceeded a produce or fetch quota
+	OffsetGap               // the client cannot read offsets that have gaps
+	OffsetInUse             // an append that keeps its offsets starts below the high watermark
+	UnknownTransactionalID  // the transactional ID does not exist, or has another producer ID
+	InvalidTransactionState // the request contradicts the state of the transaction
+	Count                   // the number of reasons
 )
 
 var reasonNames = [Count]string{
@@ -109,6 +111,9 @@ var reasonNames = [Count]string{
 	NodeUnverified: "NODE_UNPROVEN",
 
 	QuotaExceeded: "QUOTA_EXCEEDED",
+
+	UnknownTransactionalID:  "UNKNOWN_TRANSACTIONAL_ID",
+	InvalidTransactionState: "INVALID_TRANSACTION_STATE",
 }
 
 // FromName returns the reason with the given name, or Unspecified if there is none.

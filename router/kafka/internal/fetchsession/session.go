@@ -51,11 +51,11 @@ type Partition struct {
 	// ResultIndex is for the use of the request that holds the session.
 	ResultIndex int
 
-	session                         *Session
-	rank                            uint64 // partitions with a lower rank are read first
-	sentLogStart, sentHighWatermark int64  // the bounds in the last response; -1 if there were none
-	removed                         bool
-	pending                         bool // guarded by session.mu
+	session                                         *Session
+	rank                                            uint64 // partitions with a lower rank are read first
+	sentLogStart, sentLastStable, sentHighWatermark int64  // the bounds in the last response; -1 if there were none
+	removed                                         bool
+	pending                                         bool // guarded by session.mu
 }
 
 // Compare orders the partitions of a session as they are to be read and returned.
@@ -149,7 +149,7 @@ func (s *Session) Put(key TopicKey, count int, partition func(i int) (index int3
 		p := s.partitions[partitionKey{t, index}]
 		if p == nil {
 			s.lastRank++
-			p = &Partition{Topic: t, Index: index, session: s, rank: s.lastRank, sentLogStart: -1, sentHighWatermark: -1}
+			p = &Partition{Topic: t, Index: index, session: s, rank: s.lastRank, sentLogStart: -1, sentLastStable: -1, sentHighWatermark: -1}
 			s.partitions[partitionKey{t, index}] = p
 			t.partitionCount++
 			s.bytes += partitionBytes(t)
@@ -220,9 +220,9 @@ func (s *Session) TakePending() []*Partition {
 
 // Outcome is the final result of one partition in a request.
 type Outcome struct {
-	LogStart, HighWatermark int64 // -1 after an error
-	HasRecords              bool
-	Failed                  bool // the partition has an error or a diverging epoch
+	LogStart, LastStable, HighWatermark int64 // -1 after an error
+	HasRecords                          bool
+	Failed                              bool // the partition has an error or a diverging epoch
 }
 
 // RecordOutcome updates the session with a partition's result, and reports whether the response
@@ -231,8 +231,8 @@ type Outcome struct {
 // A partition that returned records moves to the end of the order. If responses are too small for
 // all available records, the partitions therefore take turns.
 func (s *Session) RecordOutcome(p *Partition, o Outcome) (include bool) {
-	include = !s.incremental || o.HasRecords || o.Failed || o.LogStart != p.sentLogStart || o.HighWatermark != p.sentHighWatermark
-	p.sentLogStart, p.sentHighWatermark = o.LogStart, o.HighWatermark
+	include = !s.incremental || o.HasRecords || o.Failed || o.LogStart != p.sentLogStart || o.LastStable != p.sentLastStable || o.HighWatermark != p.sentHighWatermark
+	p.sentLogStart, p.sentLastStable, p.sentHighWatermark = o.LogStart, o.LastStable, o.HighWatermark
 	if o.Failed || p.Offset < o.HighWatermark {
 		p.markPending()
 	}

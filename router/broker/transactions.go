@@ -1,0 +1,177 @@
+package broker
+
+import (
+	"context"
+	"errors"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// LocalTransactions passes requests to the transaction coordinators that this node leads. It sets
+// the Reply and SpareProducerID fields of a request itself. The caller must authorize the request.
+//
+// A definite rejection is a transaction.Error. After any other error, the result is unknown.
+type LocalTransactions struct {
+	*sharedDeps
+	producerIDs *ProducerIDAllocator
+}
+
+// Transactions returns the transaction coordinators of this node.
+func (d *Direct) Transactions() *LocalTransactions { return d.broker.LocalTransactions }
+
+// Enabled reports whether the cluster version allows transactions.
+func (s *LocalTransactions) Enabled() bool {
+	return s.backend.Table().Meta.Version().Has(raftcore.FeatureTransactions)
+}
+
+// CoordinatorGroup returns the Raft group that coordinates a transactional ID or a consumer group.
+func (s *LocalTransactions) CoordinatorGroup(id string) (raftcore.GroupID, error) {
+	meta := s.backend.Table().Meta
+	p, ok := meta.CoordinatorOf(id)
+	if !ok {
+		return 0, errNoCoordinators()
+	}
+	return raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId()), nil
+}
+
+// Init registers a producer with a transactional ID, and fences the previous one.
+func (s *LocalTransactions) Init(ctx context.Context, r transaction.InitRequest) (transaction.Producer, error) {
+	return s.callWithSpareID(ctx, r.ID, r.Producer == transaction.NoProducer, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
+		attempt := r
+		attempt.SpareProducerID, attempt.Reply = spare, reply
+		return &attempt
+	})
+}
+
+// Add adds participants to a producer's transaction.
+func (s *LocalTransactions) Add(ctx context.Context, r transaction.AddRequest) error {
+	_, err := callCoordinatorOf(ctx, s, r.ID, func(reply func(struct{}, error)) any {
+		r.Reply = func(err error) { reply(struct{}{}, err) }
+		return &actors.TransactionRequest{Request: &r}
+	})
+	return err
+}
+
+// End commits or aborts a producer's transaction.
+func (s *LocalTransactions) End(ctx context.Context, r transaction.EndRequest) (transaction.Producer, error) {
+	return s.callWithSpareID(ctx, r.ID, false, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
+		attempt := r
+		attempt.SpareProducerID, attempt.Reply = spare, reply
+		return &attempt
+	})
+}
+
+// CommitOffsets adds offsets to a transaction. This node must lead the coordinator of the consumer
+// group, not that of the transactional ID. It returns the errors of the offsets that were rejected
+// individually, by their index, and the result for the other offsets.
+func (s *LocalTransactions) CommitOffsets(ctx context.Context, c *actors.TransactionalOffsetCommit) (map[int]error, error) {
+	return callCoordinatorOf(ctx, s, c.Request.Group, func(reply func(map[int]error, error)) any {
+		rejected := map[int]error{}
+		c.Request.Producer, c.Request.OnOffsetRejected = &c.Writer.Producer, func(i int, err error) { rejected[i] = err }
+		c.Request.Reply = func(err error) { reply(rejected, err) }
+		return c
+	})
+}
+
+// callWithSpareID sends a request that may need a new producer ID. Unless that is likely, it
+// allocates one only after the coordinator has asked for it.
+func (s *LocalTransactions) callWithSpareID(ctx context.Context, id string, isLikely bool, build func(spare *int64, reply func(transaction.Producer, error)) transaction.Request) (transaction.Producer, error) {
+	call := func(spare *int64) (transaction.Producer, error) {
+		p, err := callCoordinatorOf(ctx, s, id, func(reply func(transaction.Producer, error)) any {
+			return &actors.TransactionRequest{Request: build(spare, reply)}
+		})
+		if err != nil {
+			p = transaction.NoProducer
+		}
+		return p, err
+	}
+	if !isLikely {
+		if p, err := call(nil); !errors.Is(err, transaction.ErrNeedsProducerID) {
+			return p, err
+		}
+	}
+	allocated, err := s.producerIDs.InitProducer(access.ContextWithoutCaller(ctx), &multiraftv1.InitProducerRequest{})
+	if err != nil {
+		return transaction.NoProducer, err
+	}
+	return call(new(allocated.GetProducerId()))
+}
+
+// callCoordinatorOf sends the message that build returns to the local coordinator of id, and waits
+// for the reply.
+func callCoordinatorOf[T any](ctx context.Context, s *LocalTransactions, id string, build func(reply func(T, error)) any) (none T, err error) {
+	g, err := s.CoordinatorGroup(id)
+	if err == nil {
+		_, err = s.routeFinder.findLeader(s.backend.Table(), g, RequestOrigin{NoForward: true})
+	}
+	if err != nil {
+		return none, err
+	}
+	return callReplica(ctx, s.sharedDeps, g, build)
+}
+
+// callReplica sends the message that build returns to the local replica of g, and waits for the
+// reply.
+func callReplica[T any](ctx context.Context, d *sharedDeps, g raftcore.GroupID, build func(reply func(T, error)) any) (none T, err error) {
+	type result struct {
+		value T
+		err   error
+	}
+	ctx, cancel := WithDefaultTimeout(ctx)
+	defer cancel()
+	results := make(chan result, 1)
+	d.backend.Dispatch(dispatch.Routed{Group: g, Msg: build(func(v T, err error) { results <- result{v, err} })})
+	select {
+	case r := <-results:
+		return r.value, r.err
+	case <-ctx.Done():
+		return none, ctx.Err()
+	case <-d.callTracker.DrainEndedCtx.Done():
+		return none, flow.ErrStopping()
+	}
+}
+
+// transactionErrorReasons classifies the errors of package transaction. The missing ones are
+// temporary.
+var transactionErrorReasons = map[transaction.Error]reason.Reason{
+	transaction.ErrFenced:              reason.ProducerFenced,
+	transaction.ErrUnknownProducer:     reason.UnknownTransactionalID,
+	transaction.ErrUnknownID:           reason.UnknownTransactionalID,
+	transaction.ErrInvalidState:        reason.InvalidTransactionState,
+	transaction.ErrInvalidID:           reason.InvalidArgument,
+	transaction.ErrInvalidTimeout:      reason.InvalidArgument,
+	transaction.ErrTooManyParticipants: reason.InvalidBatch,
+	transaction.ErrNotEnabled:          reason.NoLeader, // the metadata is ahead of the node's store
+}
+
+func classifyTransactionError(err transaction.Error) *reason.Error {
+	r, isDefinite := transactionErrorReasons[err]
+	if !isDefinite {
+		r = reason.Overloaded
+	}
+	return reason.Errorf(r, "%v", err)
+}
+
+// identifyWriter completes w, which is nil unless the client has named a transaction, from the
+// header of a batch. It returns an error if the two do not match.
+func identifyWriter(w *transaction.Writer, b *validatedBatch) error {
+	switch {
+	case b.info.Control:
+		return reason.Errorf(reason.InvalidBatch, "the batch is a control batch, which only the server can write")
+	case b.info.Transactional && (w == nil || b.keepsOffsets):
+		return reason.Errorf(reason.InvalidBatch, "the batch has the transactional flag, but the append is not part of a transaction")
+	case w == nil:
+		return nil
+	case !b.info.Transactional:
+		return reason.Errorf(reason.InvalidBatch, "the append is part of a transaction, but its batch does not have the transactional flag")
+	}
+	w.Producer = transaction.Producer{ID: b.info.ProducerID, Epoch: b.info.Epoch}
+	return nil
+}
