@@ -36,7 +36,7 @@ func (st *scenarioEnv) newCluster(nodes, joiners int, flags ...string) (*cluster
 }
 
 // newKafkaCluster returns an unstarted three-node cluster and its Kafka listener addresses.
-func (st *scenarioEnv) newKafkaCluster() (c *cluster, addrs []string, err error) {
+func (st *scenarioEnv) newKafkaCluster(commonFlags ...string) (c *cluster, addrs []string, err error) {
 	port, err := localcluster.FreePorts(3)
 	if err != nil {
 		return nil, nil, err
@@ -46,7 +46,7 @@ func (st *scenarioEnv) newKafkaCluster() (c *cluster, addrs []string, err error)
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+id-1))
 		flags[id] = []string{"--kafka-addr", addrs[id-1]}
 	}
-	l, err := localcluster.New(localcluster.Config{Bin: st.binDir, Dir: st.dir, Nodes: 3, NodeFlags: flags})
+	l, err := localcluster.New(localcluster.Config{Bin: st.binDir, Dir: st.dir, Nodes: 3, Flags: commonFlags, NodeFlags: flags})
 	if err != nil {
 		return nil, nil, err
 	}

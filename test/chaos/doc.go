@@ -39,6 +39,9 @@
 //   - clients: Unmodified Kafka clients write and read numbered records. In each of ten rounds
 //     every leader is transferred and a node is killed. Half of the rounds have a produce quota.
 //     The producers are idempotent, and the consumers may not reset their offsets.
+//   - transactions: Producers of both transaction protocol versions move money between accounts
+//     while nodes are killed or paused 200 times (-faults). Some transactions are aborted, fenced or
+//     abandoned. The ledger checks every read_committed read, and no transaction may stay open.
 //   - groups: A cluster runs 1,000 Raft groups (-groups) with three replicas. The result is the
 //     time to create and to quiesce them, their memory and idle CPU use, the restart time, and the
 //     failover time while they are quiesced.

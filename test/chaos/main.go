@@ -14,8 +14,11 @@ import (
 	"time"
 )
 
-// scenarioTimeMax limits one scenario, so that a hang becomes a failure.
+// scenarioTimeMax limits one scenario, so that a hang becomes a failure. It grows in proportion if
+// -faults exceeds faultsDefault.
 const scenarioTimeMax = 6 * time.Minute
+
+const faultsDefault = 200
 
 // scenario is a fault test on its own cluster. Its run function returns a one-line result.
 type scenario struct {
@@ -37,6 +40,7 @@ var scenarios = []scenario{
 	{"consumers", "a group reads on while its coordinator, leaders and members are killed", runConsumerGroupScenario},
 	{"protocols", "a group is rolled over to the protocol in which the coordinator assigns, and back", runProtocolSwitchScenario},
 	{"clients", "idempotent Kafka producers and consumers that may not reset, under leader transfers, kills and a quota", runKafkaClientsScenario},
+	{"transactions", "money is moved between accounts in transactions while nodes are killed and paused", runTransactionsScenario},
 	{"groups", "many groups x 3 replicas: creation, memory, idle processors, restart, loss of a node", runManyRaftGroupsScenario},
 }
 
@@ -53,6 +57,7 @@ type options struct {
 	partitions               int
 	rollingRestartsPerSignal int           // how many rolling restarts to run with each of SIGTERM and SIGKILL
 	nodeKillRounds           int           // number of kill rounds in the Kafka client scenarios
+	faults                   int           // number of kills and pauses in the transactions scenario
 	raftGroupCount           int           // number of Raft groups in the groups and recover scenarios
 	idleMeasurementDuration  time.Duration // how long idle CPU use is measured
 	floodDuration            time.Duration // how long each kind of flood lasts
@@ -74,6 +79,7 @@ func main() {
 	flag.IntVar(&o.partitions, "partitions", 24, "partitions of the topics under load")
 	flag.IntVar(&o.rollingRestartsPerSignal, "pairs", 3, "rolling restarts with each signal")
 	flag.IntVar(&o.nodeKillRounds, "rounds", 10, "how often the node is killed that coordinates a consumer group")
+	flag.IntVar(&o.faults, "faults", faultsDefault, "number of kills and pauses in the transactions scenario")
 	flag.IntVar(&o.raftGroupCount, "groups", 1000, "how many groups, where many are made")
 	flag.DurationVar(&o.idleMeasurementDuration, "idle", time.Minute, "how long to measure what many groups cost while nothing happens")
 	flag.DurationVar(&o.floodDuration, "flooding", 5*time.Second, "how long each kind of flood lasts")
@@ -101,7 +107,7 @@ func main() {
 }
 
 func (o *options) validate() error {
-	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.raftGroupCount < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 {
+	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.faults < 1 || o.raftGroupCount < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 {
 		return errors.New("numbers and times must be above 0")
 	}
 	for _, kind := range o.floodKinds {
@@ -115,7 +121,7 @@ func (o *options) validate() error {
 func usage() {
 	fmt.Fprintln(os.Stderr, "usage: chaos [flags] [scenario ...]; without a scenario all of them:")
 	for _, s := range scenarios {
-		fmt.Fprintf(os.Stderr, "  %-11s %s\n", s.name, s.description)
+		fmt.Fprintf(os.Stderr, "  %-12s %s\n", s.name, s.description)
 	}
 	flag.PrintDefaults()
 }
@@ -164,7 +170,7 @@ func runScenario(ctx context.Context, o options, s scenario, dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return fmt.Errorf("creating a temporary directory: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, scenarioTimeMax)
+	ctx, cancel := context.WithTimeout(ctx, scenarioTimeMax/faultsDefault*time.Duration(max(o.faults, faultsDefault)))
 	defer cancel()
 	began := time.Now()
 	logProgress("== %s: %s", s.name, s.description)

@@ -1,0 +1,221 @@
+package main
+
+import (
+	"fmt"
+	"sync"
+)
+
+const bankPartitions = 8
+
+// transferState is what is known about the result of a transfer's transaction.
+type transferState int
+
+const (
+	transferOpen       transferState = iota // the producer has not requested a commit
+	transferCommitting                      // a commit was requested, and its result is not known
+	transferCommitted
+	transferAborted
+)
+
+// posting is one record of a transfer. It changes the balance of one account.
+type posting struct {
+	partition int32
+	offset    int64 // from the Produce response
+	account   int
+	amount    int64
+}
+
+// transfer is one transaction. Its postings add up to zero.
+type transfer struct {
+	id       int
+	postings []posting // set when the commit is requested
+	state    transferState
+	evidence string // the first observation that showed the result
+}
+
+// ledger compares what the producers were told about their transactions with what read_committed
+// readers see. The first observation of a transfer's result determines it, and all later ones must
+// agree. It is safe for concurrent use.
+type ledger struct {
+	mu        sync.Mutex
+	transfers []*transfer                         // by ID
+	byOffset  [bankPartitions]map[int64]*transfer // the transfers whose commit was requested
+	readers   []*ledgerReader
+}
+
+// ledgerReader is the state of one reader that started at offset 0 of every partition.
+type ledgerReader struct {
+	ledger    *ledger
+	positions [bankPartitions]int64 // the next offset of each partition
+	sum       int64                 // of all balances, which start at zero
+	// unread holds the number of unread postings of each transfer that the reader has partly read.
+	unread    map[*transfer]int
+	sumChecks int
+}
+
+func formatPosting(t *transfer, p posting) []byte {
+	return fmt.Appendf(nil, "%d %d %d", t.id, p.account, p.amount)
+}
+
+func (l *ledger) newTransfer() *transfer {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t := &transfer{id: len(l.transfers)}
+	l.transfers = append(l.transfers, t)
+	return t
+}
+
+// requestCommit must be called after all postings are acknowledged, and before EndTxn is sent.
+func (l *ledger) requestCommit(t *transfer, postings []posting) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t.postings, t.state = postings, transferCommitting
+	for _, p := range postings {
+		if l.byOffset[p.partition] == nil {
+			l.byOffset[p.partition] = map[int64]*transfer{}
+		}
+		if other := l.byOffset[p.partition][p.offset]; other != nil {
+			return fmt.Errorf("lost: transfers %d and %d were both acknowledged at offset %d of partition %d", other.id, t.id, p.offset, p.partition)
+		}
+		l.byOffset[p.partition][p.offset] = t
+		for _, r := range l.readers {
+			if r.positions[p.partition] > p.offset {
+				t.state, t.evidence = transferAborted, "a reader skipped it before its commit was requested"
+			}
+		}
+	}
+	return nil
+}
+
+// recordResult records the result that a transfer's producer has received.
+func (l *ledger) recordResult(t *transfer, result transferState, evidence string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return t.observe(result, evidence)
+}
+
+func (t *transfer) observe(result transferState, evidence string) error {
+	switch t.state {
+	case result:
+	case transferOpen, transferCommitting:
+		t.state, t.evidence = result, evidence
+	default:
+		return fmt.Errorf("transfer %d is both committed and aborted: %s, but %s; its postings are %+v", t.id, t.evidence, evidence, t.postings)
+	}
+	return nil
+}
+
+// count returns the number of transfers in a state.
+func (l *ledger) count(state transferState) (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, t := range l.transfers {
+		if t.state == state {
+			n++
+		}
+	}
+	return n
+}
+
+func (l *ledger) newReader() *ledgerReader {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r := &ledgerReader{ledger: l, unread: map[*transfer]int{}}
+	l.readers = append(l.readers, r)
+	return r
+}
+
+// read checks the next record of a partition. value is nil for a transaction marker.
+func (r *ledgerReader) read(partition int32, offset int64, value []byte) error {
+	r.ledger.mu.Lock()
+	defer r.ledger.mu.Unlock()
+	position, byOffset := &r.positions[partition], r.ledger.byOffset[partition]
+	if offset < *position {
+		return fmt.Errorf("duplicated: offset %d of partition %d was returned after offset %d", offset, partition, *position-1)
+	}
+	for ; *position <= offset; *position++ {
+		if t := byOffset[*position]; t != nil && (*position < offset || value == nil) {
+			if err := t.observe(transferAborted, fmt.Sprintf("a reader skipped offset %d of partition %d", *position, partition)); err != nil {
+				return fmt.Errorf("lost or torn: %w", err)
+			}
+		}
+	}
+	if value == nil {
+		return nil
+	}
+	var id int
+	got := posting{partition: partition, offset: offset}
+	if _, err := fmt.Sscan(string(value), &id, &got.account, &got.amount); err != nil || id < 0 || id >= len(r.ledger.transfers) {
+		return fmt.Errorf("offset %d of partition %d has the record %q, which no producer wrote", offset, partition, value)
+	}
+	return r.apply(r.ledger.transfers[id], got)
+}
+
+func (r *ledgerReader) apply(t *transfer, got posting) error {
+	if t.postings == nil {
+		return fmt.Errorf("uncommitted: %+v of transfer %d is visible, but its commit was not requested", got, t.id)
+	}
+	if r.ledger.byOffset[got.partition][got.offset] != t {
+		return fmt.Errorf("duplicated: %+v of transfer %d is not among its acknowledged postings %+v", got, t.id, t.postings)
+	}
+	if err := t.observe(transferCommitted, fmt.Sprintf("a reader saw offset %d of partition %d", got.offset, got.partition)); err != nil {
+		return fmt.Errorf("aborted or torn: %w", err)
+	}
+	r.sum += got.amount
+	if r.unread[t] == 0 {
+		r.unread[t] = len(t.postings)
+	}
+	if r.unread[t]--; r.unread[t] == 0 {
+		delete(r.unread, t)
+	}
+	return nil
+}
+
+// checkSum checks that the balances and the money in transit add up to zero. Partitions are read
+// independently, so a reader can have only some postings of a transfer. The others are in transit
+// as long as the reader has not passed their offsets.
+func (r *ledgerReader) checkSum() error {
+	r.ledger.mu.Lock()
+	defer r.ledger.mu.Unlock()
+	var inTransit int64
+	for t := range r.unread { // The order does not matter for a sum.
+		for _, p := range t.postings {
+			if p.offset >= r.positions[p.partition] {
+				inTransit += p.amount
+			}
+		}
+	}
+	if r.sumChecks++; r.sum+inTransit != 0 {
+		return fmt.Errorf("wrong sum: the balances add up to %d, and %d is in transit, at offsets %v", r.sum, inTransit, r.positions)
+	}
+	return nil
+}
+
+// hasReached reports whether the reader has read each partition up to the given end offset.
+func (r *ledgerReader) hasReached(ends [bankPartitions]int64) bool {
+	r.ledger.mu.Lock()
+	defer r.ledger.mu.Unlock()
+	for p, end := range ends {
+		if r.positions[p] < end {
+			return false
+		}
+	}
+	return true
+}
+
+// checkComplete checks that every reader has seen every committed transfer in full. The readers
+// must have reached the end of all partitions.
+func (l *ledger) checkComplete() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, t := range l.transfers {
+		for _, p := range t.postings {
+			for _, r := range l.readers {
+				if p.offset >= r.positions[p.partition] {
+					return fmt.Errorf("lost: %+v of transfer %d was acknowledged, but its partition ends at offset %d", p, t.id, r.positions[p.partition])
+				}
+			}
+		}
+	}
+	return nil
+}

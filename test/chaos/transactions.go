@@ -1,0 +1,243 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	bankTopic     = "accounts"
+	bankProducers = 6
+	bankReaders   = 2
+
+	// With a short election timeout, short pauses cause elections, and a fault takes less time.
+	bankElectionTimeout = 300 * time.Millisecond
+	pauseDurationMax    = 4 * bankElectionTimeout
+	// killAllInterval is how many faults there are for each one that kills all nodes.
+	killAllInterval = 20
+	// commitsBetweenFaults is how many commits must succeed after a fault before the next one.
+	commitsBetweenFaults = 20
+	// bankStallMax limits the wait for those commits, and for the last transactions to end.
+	bankStallMax = time.Minute
+)
+
+// bank is the workload of the transactions scenario.
+type bank struct {
+	brokerAddrs   []string
+	ledger        ledger
+	stopProducing atomic.Bool
+
+	commits, zombies, interruptedCommits, abandoned atomic.Int64
+}
+
+// runTransactionsScenario moves money between accounts in transactions while nodes are killed and
+// paused. The ledger checks every read.
+func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
+	c, addrs, err := st.newKafkaCluster("--election-timeout", bankElectionTimeout.String())
+	if err != nil {
+		return "", err
+	}
+	defer c.close(&err)
+	if err := c.start(ctx); err != nil {
+		return "", err
+	}
+	if _, err := c.runMrctl(ctx, "topic", "create", bankTopic, "--partitions", fmt.Sprint(bankPartitions), "--replicas", "3"); err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	b := &bank{brokerAddrs: addrs}
+	var producing, reading sync.WaitGroup
+	defer reading.Wait()
+	defer cancel(nil)
+	startReader := func() {
+		r := b.ledger.newReader()
+		reading.Go(func() { cancelOnError(cancel, b.read(ctx, r)) })
+	}
+	for range bankReaders {
+		startReader()
+	}
+	for i := range bankProducers {
+		p := &transferProducer{bank: b, transactionalID: fmt.Sprint("bank-", i), protocol: 1 + i%2}
+		producing.Go(func() { cancelOnError(cancel, p.run(ctx)) })
+	}
+	pauses, err := b.injectFaults(ctx, c, st.faults)
+	cancelOnError(cancel, err)
+	b.stopProducing.Store(true)
+	producing.Wait()
+	startReader() // reads the whole topic from the replicas that are the leaders at the end
+	cancelOnError(cancel, b.checkFinalState(ctx))
+	if err := errors.Join(context.Cause(ctx), c.UnexpectedExitError()); err != nil {
+		return "", err
+	}
+	cancel(nil)
+	reading.Wait()
+	sumChecks := 0
+	for _, r := range b.ledger.readers {
+		sumChecks += r.sumChecks
+	}
+	return fmt.Sprintf("%d kills and %d pauses; %d transfers committed and %d aborted, with %d fenced zombies, %d interrupted commits and %d abandoned producers: "+
+		"the sum held at all %d reads; 0 lost, duplicated, torn or hanging, and 0 aborted ones visible",
+		st.faults-pauses, pauses, b.ledger.count(transferCommitted), b.ledger.count(transferAborted), b.zombies.Load(), b.interruptedCommits.Load(), b.abandoned.Load(), sumChecks), nil
+}
+
+// connect returns a client that retries quickly, because faults follow each other within a second.
+func (b *bank) connect(opts ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(append(opts, kgo.SeedBrokers(b.brokerAddrs...), kgo.MetadataMinAge(pollInterval),
+		kgo.RetryBackoffFn(func(int) time.Duration { return pollInterval }))...)
+}
+
+// injectFaults kills or pauses random nodes, and returns how many of the faults were pauses.
+func (b *bank) injectFaults(ctx context.Context, c *cluster, faults int) (pauses int, err error) {
+	for fault := 1; fault <= faults; fault++ {
+		if err := b.waitForCommits(ctx, c); err != nil {
+			return 0, err
+		}
+		switch node := 1 + rand.IntN(3); {
+		case fault%killAllInterval == 0:
+			logProgress("fault %d: killing all nodes after %d commits", fault, b.commits.Load())
+			err = errors.Join(c.KillAll(), c.StartAll())
+		case rand.IntN(2) == 0:
+			logProgress("fault %d: killing node %d", fault, node)
+			if _, err = c.Kill(node); err == nil {
+				err = errors.Join(sleepWithContext(ctx, rand.N(bankElectionTimeout)), c.Start(node))
+			}
+		default:
+			d := rand.N(pauseDurationMax)
+			logProgress("fault %d: pausing node %d for %v", fault, node, d.Round(time.Millisecond))
+			pauses++
+			err = c.pause(ctx, node, d)
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	return pauses, b.waitForCommits(ctx, c)
+}
+
+// pause stops a node's process for the given time.
+func (c *cluster) pause(ctx context.Context, node int, d time.Duration) error {
+	pid := c.PID(node)
+	if pid == 0 {
+		return fmt.Errorf("pausing node %d, which is not running: %w", node, c.UnexpectedExitError())
+	}
+	return errors.Join(syscall.Kill(pid, syscall.SIGSTOP), sleepWithContext(ctx, d), syscall.Kill(pid, syscall.SIGCONT))
+}
+
+// waitForCommits waits until all nodes have started and further transfers have committed.
+func (b *bank) waitForCommits(ctx context.Context, c *cluster) error {
+	ctx, cancel := context.WithTimeout(ctx, bankStallMax)
+	defer cancel()
+	for _, addr := range b.brokerAddrs {
+		if err := waitUntil(ctx, "a node listens on "+addr, func() (bool, error) { return acceptsConnections(ctx, addr), c.UnexpectedExitError() }); err != nil {
+			return err
+		}
+	}
+	want := b.commits.Load() + commitsBetweenFaults
+	return waitUntil(ctx, "transfers commit", func() (bool, error) { return b.commits.Load() >= want, c.UnexpectedExitError() })
+}
+
+func acceptsConnections(ctx context.Context, addr string) bool {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	return err == nil && conn.Close() == nil
+}
+
+// read passes the committed records of the topic to r until ctx is done. It includes the markers, so
+// that r reaches the end of each partition.
+func (b *bank) read(ctx context.Context, r *ledgerReader) error {
+	cl, err := b.connect(kgo.ConsumeTopics(bankTopic), kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(bankElectionTimeout))
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	for {
+		fetches := cl.PollFetches(ctx)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err := fetches.Err(); err != nil {
+			return fmt.Errorf("reading: %w", err)
+		}
+		for record := range fetches.RecordsAll() {
+			if record.Attrs.IsControl() {
+				record.Value = nil
+			}
+			if err := r.read(record.Partition, record.Offset, record.Value); err != nil {
+				return err
+			}
+		}
+		if err := r.checkSum(); err != nil {
+			return err
+		}
+	}
+}
+
+// checkFinalState waits until all transactions have ended and the readers have read everything.
+func (b *bank) checkFinalState(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, bankStallMax)
+	defer cancel()
+	cl, err := b.connect()
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	var ends [bankPartitions]int64
+	var lastErr error
+	if err := waitUntil(ctx, "all transactions end", func() (bool, error) {
+		stable, stableErr := listEndOffsets(ctx, cl, true)
+		high, highErr := listEndOffsets(ctx, cl, false)
+		if ctx.Err() != nil {
+			return false, ctx.Err()
+		}
+		ends, lastErr = high, cmp.Or(stableErr, highErr, checkNoneOpen(stable, high))
+		return lastErr == nil, nil
+	}); err != nil {
+		return errors.Join(lastErr, err)
+	}
+	for _, r := range b.ledger.readers {
+		if err := waitUntil(ctx, fmt.Sprint("the readers reach the offsets ", ends), func() (bool, error) { return r.hasReached(ends), nil }); err != nil {
+			return err
+		}
+	}
+	return b.ledger.checkComplete()
+}
+
+func checkNoneOpen(lastStable, highWatermarks [bankPartitions]int64) error {
+	if lastStable != highWatermarks {
+		return fmt.Errorf("hanging: the last stable offsets are %v, and the high watermarks are %v", lastStable, highWatermarks)
+	}
+	return nil
+}
+
+// listEndOffsets returns the last stable offset or the high watermark of each partition.
+func listEndOffsets(ctx context.Context, cl *kgo.Client, lastStable bool) (ends [bankPartitions]int64, err error) {
+	req, topic := kmsg.NewPtrListOffsetsRequest(), kmsg.ListOffsetsRequestTopic{Topic: bankTopic}
+	for p := range int32(bankPartitions) {
+		topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: -1})
+	}
+	if req.Topics = append(req.Topics, topic); lastStable {
+		req.IsolationLevel = 1
+	}
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return ends, err
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			ends[p.Partition], err = p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+		}
+	}
+	return ends, err
+}
