@@ -45,13 +45,13 @@ func measureLoad(ctx context.Context, o *options, c *cluster, name string, keys,
 		if r.readableRecords, err = t.verify(ctx); err != nil {
 			return err
 		}
-		if r.peakResidentBytes, err = peakResidentBytes(c.pids); err != nil {
+		if r.peakResidentBytes, err = peakResidentBytes(c.PIDs); err != nil {
 			return err
 		}
-		if r.metrics, err = c.metrics(ctx); err != nil {
+		if r.metrics, err = c.Metrics(ctx); err != nil {
 			return err
 		}
-		c.logf("every key has its last value")
+		c.Logf("every key has its last value")
 		results = r
 		return <-profiled
 	})
@@ -60,14 +60,14 @@ func measureLoad(ctx context.Context, o *options, c *cluster, name string, keys,
 
 // profileLeader saves a CPU profile of the first partition's leader, if the options ask for one.
 func profileLeader(ctx context.Context, o *options, t *topic) error {
-	if o.profileDir == "" || t.cluster.system != multiraftd {
+	if o.profileDir == "" || t.cluster.Name != multiraftd {
 		return nil
 	}
 	leader, err := t.leader(ctx, 0)
 	if err != nil {
 		return err
 	}
-	return t.cluster.saveCPUProfile(ctx, leader, o.profileSeconds, filepath.Join(o.profileDir, t.name+".prof"))
+	return t.cluster.SaveCPUProfile(ctx, leader, o.profileSeconds, filepath.Join(o.profileDir, t.name+".prof"))
 }
 
 func (r *loadResults) loadAndClean(ctx context.Context, o *options, t *topic, updates int) error {
@@ -76,14 +76,14 @@ func (r *loadResults) loadAndClean(ctx context.Context, o *options, t *topic, up
 	if err != nil {
 		return err
 	}
-	c.logf("writing %d keys %d times", t.keys, updates)
+	c.Logf("writing %d keys %d times", t.keys, updates)
 	c.disk.take()
 	if r.produced, err = t.produce(ctx, workload{batchRecords: batchRecordsMax, rate: o.loadRate, recordsPerKey: float64(updates)}); err != nil {
 		return err
 	}
 	loadEnd, samples := time.Now(), c.disk.take()
 	r.medianDiskBytes = trial.Median(samples)
-	c.logf("wrote %.0f records/s, with a median of %.0f MiB on disk; waiting until the topic is clean", r.recordsPerSecond(), r.medianDiskBytes/mib)
+	c.Logf("wrote %.0f records/s, with a median of %.0f MiB on disk; waiting until the topic is clean", r.recordsPerSecond(), r.medianDiskBytes/mib)
 
 	ctx, cancel := context.WithTimeout(ctx, o.cleanTimeout)
 	defer cancel()
@@ -94,9 +94,9 @@ func (r *loadResults) loadAndClean(ctx context.Context, o *options, t *topic, up
 		return explainTimeout(ctx, err)
 	}
 	r.untilClean = time.Since(loadEnd)
-	c.logf("clean after %.1f s; waiting until disk use settles", r.untilClean.Seconds())
+	c.Logf("clean after %.1f s; waiting until disk use settles", r.untilClean.Seconds())
 	settle := o.settle
-	if c.system == apacheKafka {
+	if c.Name == apacheKafka {
 		settle = kafkaSettlePeriod
 	}
 	after, err := c.awaitIdle(ctx, settle, func() error { return nil })
@@ -120,7 +120,7 @@ func explainTimeout(ctx context.Context, err error) error {
 // measureBaseline returns the servers' CPU seconds per GB for a part of the load, on a topic
 // without compaction.
 func measureBaseline(ctx context.Context, o *options, c *cluster) (cpuPerGB float64, err error) {
-	c.logf("writing to a topic without compaction")
+	c.Logf("writing to a topic without compaction")
 	err = c.withTopic(ctx, "baseline", o.partitions, o.keys, o.updates, nil, func(t *topic) error {
 		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, workload{batchRecords: batchRecordsMax, rate: o.loadRate, recordsPerKey: baselineShare * float64(o.updates)})
 		if err == nil {
@@ -133,13 +133,13 @@ func measureBaseline(ctx context.Context, o *options, c *cluster) (cpuPerGB floa
 
 // produceMeasuringCPU runs a workload, and also returns the CPU time that the servers used.
 func (t *topic) produceMeasuringCPU(ctx context.Context, w workload) (p produced, cpuSeconds float64, err error) {
-	before, err := trial.ReadResourceUsage(t.cluster.pids)
+	before, err := trial.ReadResourceUsage(t.cluster.PIDs)
 	if err != nil {
 		return p, 0, err
 	}
 	if p, err = t.produce(ctx, w); err != nil {
 		return p, 0, err
 	}
-	after, err := trial.ReadResourceUsage(t.cluster.pids)
+	after, err := trial.ReadResourceUsage(t.cluster.PIDs)
 	return p, (after.CPUTime - before.CPUTime).Seconds(), err
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
 )
 
 const (
@@ -76,17 +78,8 @@ func parseFlags(args []string) (*options, error) {
 	case min(o.keys, o.memoryKeys) < producerCount(o.partitions):
 		return nil, fmt.Errorf("-keys and -memory-keys must be at least %d, the number of producers", producerCount(o.partitions))
 	}
-	return o, errors.Join(checkChoices("-systems", o.systems, multiraftd, apacheKafka),
-		checkChoices("-parts", o.parts, partLoad, partLatency, partThroughput, partMemory))
-}
-
-func checkChoices(flagName string, values []string, choices ...string) error {
-	for _, v := range values {
-		if !slices.Contains(choices, v) {
-			return fmt.Errorf("%s: unknown value %q; choose from %s", flagName, v, strings.Join(choices, ", "))
-		}
-	}
-	return nil
+	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, apacheKafka),
+		kafkabench.CheckChoices("-parts", o.parts, partLoad, partLatency, partThroughput, partMemory))
 }
 
 func main() {

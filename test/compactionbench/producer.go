@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
 )
 
 const (
@@ -50,7 +52,7 @@ func newProducer(t *topic, client *kgo.Client, index, updates int) *producer {
 
 // start obtains a producer ID, and waits until the partition accepts a record.
 func (p *producer) start(ctx context.Context) error {
-	err := retry(ctx, func() error {
+	err := kafkabench.Retry(ctx, func() error {
 		resp, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, p.client)
 		if err != nil {
 			return err
@@ -87,11 +89,11 @@ func (p *producer) sendUpdates(ctx context.Context, n int) error {
 func (p *producer) send(ctx context.Context, n int, timestamp time.Time) error {
 	p.header.NumRecords, p.header.FirstTimestamp, p.header.MaxTimestamp = int32(n), timestamp.UnixMilli(), timestamp.UnixMilli()
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, requestTimeoutMillis
+	req.Acks, req.TimeoutMillis = -1, kafkabench.RequestTimeoutMillis
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: p.topic.name, TopicID: p.topic.id,
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: p.partition, Records: p.encoder.encode(p.header)}}}}
 	p.header.FirstSequence = (p.header.FirstSequence + int32(n)) & math.MaxInt32
-	return retry(ctx, func() error {
+	return kafkabench.Retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, p.client.Broker(p.leader))
 		if err == nil {
 			err = kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
@@ -100,7 +102,7 @@ func (p *producer) send(ctx context.Context, n int, timestamp time.Time) error {
 			return err
 		}
 		if p.version > 0 { // Errors are normal while a new topic elects its leaders.
-			p.topic.cluster.logf("a produce request to topic %s failed: %v", p.topic.name, err)
+			p.topic.cluster.Logf("a produce request to topic %s failed: %v", p.topic.name, err)
 		}
 		var leaderErr error
 		p.leader, leaderErr = p.topic.leader(ctx, p.partition)
@@ -175,7 +177,7 @@ func (p *producer) run(ctx context.Context, w workload, start time.Time, result 
 		if w.duration > 0 && due >= w.duration {
 			break
 		}
-		if err := sleep(ctx, due-time.Since(start)); err != nil {
+		if err := kafkabench.Sleep(ctx, due-time.Since(start)); err != nil {
 			return err
 		}
 		n := min(w.batchRecords, records-result.records)

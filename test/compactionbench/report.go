@@ -3,8 +3,8 @@ package main
 import (
 	"fmt"
 	"math"
-	"strings"
 
+	"github.com/multiraftd/multiraftd/test/kafkabench"
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
@@ -79,65 +79,28 @@ func (r *systemResults) cpuPerGB() (baseline, cleaning float64) {
 	return r.baselineCPUPerGB, r.load.cpuPerGB - r.baselineCPUPerGB
 }
 
-// table is the rows of a Markdown table.
-type table [][]string
-
-// add appends a row, unless all its values are empty.
-func (t *table) add(name string, values ...string) {
-	if strings.Join(values, "") != "" {
-		*t = append(*t, append([]string{name}, values...))
-	}
-}
-
-func (t *table) addComparison(name string, ours, kafka float64) {
-	t.add(name, formatNumber(ours), formatNumber(kafka), formatNumber(ours/kafka))
-}
-
-// markdown returns "" if the table has no rows.
-func (t *table) markdown(title string, header ...string) string {
-	if len(*t) == 0 {
-		return ""
-	}
-	text := fmt.Sprintf("%s\n\n| %s |\n%s|\n", title, strings.Join(header, " | "), strings.Repeat("|---", len(header)))
-	for _, row := range *t {
-		text += "| " + strings.Join(row, " | ") + " |\n"
-	}
-	return text + "\n"
-}
-
-func formatNumber(v float64) string {
-	if math.IsNaN(v) {
-		return ""
-	}
-	return trial.FormatThreeDigits(v)
-}
-
 // formatRatio returns the ratio of the arms, with its confidence interval if there is one.
 func (s samplesByArm) formatRatio() string {
-	if len(s[whileCleaning]) == 0 {
-		return ""
-	}
-	ratio, low, high := trial.RatioWithConfidence(s[whileCleaning], s[withoutCleaning])
-	if math.IsInf(high, 1) {
-		return fmt.Sprintf("%.3f", ratio)
-	}
-	return fmt.Sprintf("%.3f (%.3f to %.3f)", ratio, low, high)
+	return kafkabench.FormatRatio(s[whileCleaning], s[withoutCleaning])
 }
 
 func (r *report) markdown(o *options) string {
-	var comparison, memory table
+	var comparison, memory kafkabench.Table
+	addComparison := func(name string, ours, kafka float64) {
+		comparison.Add(name, kafkabench.FormatNumber(ours), kafkabench.FormatNumber(kafka), kafkabench.FormatNumber(ours/kafka))
+	}
 	for _, row := range loadRows {
-		comparison.addComparison(row.name, valueOf(r.multiraftd.load, row.value), valueOf(r.kafka.load, row.value))
-		memory.add(row.name, formatNumber(valueOf(r.memory, row.value)))
+		addComparison(row.name, valueOf(r.multiraftd.load, row.value), valueOf(r.kafka.load, row.value))
+		memory.Add(row.name, kafkabench.FormatNumber(valueOf(r.memory, row.value)))
 	}
 	ourBaseline, ourCleaning := r.multiraftd.cpuPerGB()
 	kafkaBaseline, kafkaCleaning := r.kafka.cpuPerGB()
-	comparison.addComparison("CPU without compaction, s per GB", ourBaseline, kafkaBaseline)
-	comparison.addComparison("CPU for cleaning (the difference), s per GB", ourCleaning, kafkaCleaning)
+	addComparison("CPU without compaction, s per GB", ourBaseline, kafkaBaseline)
+	addComparison("CPU for cleaning (the difference), s per GB", ourCleaning, kafkaCleaning)
 	addArms := func(name, unit string, ours, kafka samplesByArm) {
-		comparison.addComparison(name+" without cleaning, "+unit, trial.Median(ours[withoutCleaning]), trial.Median(kafka[withoutCleaning]))
-		comparison.addComparison(name+" while cleaning, "+unit, trial.Median(ours[whileCleaning]), trial.Median(kafka[whileCleaning]))
-		comparison.add(name+", while cleaning / without", ours.formatRatio(), kafka.formatRatio(), "")
+		addComparison(name+" without cleaning, "+unit, trial.Median(ours[withoutCleaning]), trial.Median(kafka[withoutCleaning]))
+		addComparison(name+" while cleaning, "+unit, trial.Median(ours[whileCleaning]), trial.Median(kafka[whileCleaning]))
+		comparison.Add(name+", while cleaning / without", ours.formatRatio(), kafka.formatRatio(), "")
 	}
 	ours, kafka := r.multiraftd.rounds, r.kafka.rounds
 	addArms("Produce p99", "ms", ours.p99Millis, kafka.p99Millis)
@@ -146,16 +109,16 @@ func (r *report) markdown(o *options) string {
 
 	const loadFormat = "Keys: %d. Records per key: %d. Partitions: %d."
 	goals := r.goals(o)
-	return comparison.markdown(fmt.Sprintf(loadFormat, o.keys, o.updates, o.partitions), "Measurement", "multiraftd", "Kafka", "multiraftd / Kafka") +
-		memory.markdown(fmt.Sprintf(loadFormat+" `--memory %dMiB`.", o.memoryKeys, o.memoryUpdates, o.partitions, o.memoryMiB), "Measurement", "multiraftd") +
-		goals.markdown("Goals for multiraftd:", "Goal", "Limit", "Measured", "Met")
+	return comparison.Markdown(fmt.Sprintf(loadFormat, o.keys, o.updates, o.partitions), "Measurement", "multiraftd", "Kafka", "multiraftd / Kafka") +
+		memory.Markdown(fmt.Sprintf(loadFormat+" `--memory %dMiB`.", o.memoryKeys, o.memoryUpdates, o.partitions, o.memoryMiB), "Measurement", "multiraftd") +
+		goals.Markdown("Goals for multiraftd:", "Goal", "Limit", "Measured", "Met")
 }
 
 // goals returns a row for each goal that was measured.
-func (r *report) goals(o *options) (t table) {
+func (r *report) goals(o *options) (t kafkabench.Table) {
 	atMost := func(name string, limit, measured float64) {
 		if !math.IsNaN(measured) {
-			t.add(name, "at most "+formatNumber(limit), formatNumber(measured), yesOrNo(measured <= limit))
+			t.Add(name, "at most "+kafkabench.FormatNumber(limit), kafkabench.FormatNumber(measured), kafkabench.YesOrNo(measured <= limit))
 		}
 	}
 	if l := r.multiraftd.load; l != nil {
@@ -168,31 +131,13 @@ func (r *report) goals(o *options) (t table) {
 		_, cleaning := r.multiraftd.cpuPerGB()
 		atMost("CPU for cleaning / CPU of Kafka's cleaner threads", cpuRatioMax, cleaning/l.cleanerThreadCPUPerGB)
 	}
-	t.addRatioGoal("Produce p99, while cleaning / without", fmt.Sprint("at most ", p99RatioMax), r.multiraftd.rounds.p99Millis,
+	p99, other := r.multiraftd.rounds.p99Millis, r.multiraftd.rounds.otherRecordsPerSecond
+	t.AddRatioGoal("Produce p99, while cleaning / without", fmt.Sprint("at most ", p99RatioMax), p99[whileCleaning], p99[withoutCleaning],
 		func(ratio float64) bool { return ratio <= p99RatioMax })
-	t.addRatioGoal("Other topic, while cleaning / without", fmt.Sprint("at least ", throughputRatioMin), r.multiraftd.rounds.otherRecordsPerSecond,
+	t.AddRatioGoal("Other topic, while cleaning / without", fmt.Sprint("at least ", throughputRatioMin), other[whileCleaning], other[withoutCleaning],
 		func(ratio float64) bool { return ratio >= throughputRatioMin })
 	if r.memory != nil {
 		atMost("Peak resident memory with a memory limit, MiB", float64(o.memoryMiB), r.memory.peakResidentBytes/mib)
 	}
 	return t
-}
-
-func (t *table) addRatioGoal(name, limit string, s samplesByArm, meets func(ratio float64) bool) {
-	if len(s[whileCleaning]) == 0 {
-		return
-	}
-	ratio, low, high := trial.RatioWithConfidence(s[whileCleaning], s[withoutCleaning])
-	met := yesOrNo(meets(ratio))
-	if meets(low) != meets(high) {
-		met += ", but the confidence interval includes the limit"
-	}
-	t.add(name, limit, s.formatRatio(), met)
-}
-
-func yesOrNo(yes bool) string {
-	if yes {
-		return "yes"
-	}
-	return "no"
 }

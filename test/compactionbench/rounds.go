@@ -60,7 +60,7 @@ func (r *systemResults) measureRounds(ctx context.Context, o *options, c *cluste
 
 func (r *roundRunner) run(ctx context.Context) error {
 	compacted, c := r.topics[whileCleaning], r.other.cluster
-	c.logf("writing every key once, and warming up")
+	c.Logf("writing every key once, and warming up")
 	if _, err := compacted.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerKey: 1}); err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (r *roundRunner) measureArm(ctx context.Context, round, arm int) error {
 		}
 		r.results.p99Millis[arm] = append(r.results.p99Millis[arm], p.p99Millis())
 		r.results.cores[arm] = append(r.results.cores[arm], cpuSeconds/p.elapsed.Seconds())
-		t.cluster.logf("round %d, topic %s: p99 %.1f ms at %.0f records/s", round+1, t.name, p.p99Millis(), p.recordsPerSecond())
+		t.cluster.Logf("round %d, topic %s: p99 %.1f ms at %.0f records/s", round+1, t.name, p.p99Millis(), p.recordsPerSecond())
 	}
 	if o.has(partThroughput) {
 		var wg sync.WaitGroup
@@ -114,7 +114,7 @@ func (r *roundRunner) measureArm(ctx context.Context, round, arm int) error {
 			return err
 		}
 		r.results.otherRecordsPerSecond[arm] = append(r.results.otherRecordsPerSecond[arm], p.recordsPerSecond())
-		t.cluster.logf("round %d, topic %s: %.0f records/s on the other topic", round+1, t.name, p.recordsPerSecond())
+		t.cluster.Logf("round %d, topic %s: %.0f records/s on the other topic", round+1, t.name, p.recordsPerSecond())
 	}
 	return nil
 }

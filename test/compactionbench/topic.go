@@ -2,21 +2,17 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
 )
 
 const (
-	retryTimeout         = 3 * time.Minute // Java can take a minute to start on a busy machine
-	retryDelay           = 100 * time.Millisecond
-	requestTimeoutMillis = 30_000
-
 	// segmentBytes is the size of Kafka's active segment and of multiraftd's head. Neither is
 	// compacted.
 	segmentBytes = 64 << 20
@@ -41,15 +37,16 @@ type topic struct {
 // has accepted a record. The producers write each of keys keys updates times, and then start again.
 func (c *cluster) withTopic(ctx context.Context, name string, partitions, keys, updates int, settings []string, f func(*topic) error) (err error) {
 	t := &topic{cluster: c, name: name, partitions: partitions, keys: keys}
-	if t.admin, err = c.connect(); err != nil {
+	if t.admin, err = c.Connect(); err != nil {
 		return err
 	}
 	defer t.admin.Close()
-	if err := t.create(ctx, settings); err != nil {
+	settings = append([]string{fmt.Sprint("segment.bytes=", segmentBytes), fmt.Sprint("segment.ms=", segmentAge.Milliseconds())}, settings...)
+	if t.id, err = kafkabench.CreateTopic(ctx, t.admin, name, partitions, settings...); err != nil {
 		return fmt.Errorf("creating topic %s: %w", name, err)
 	}
 	for i := range producerCount(partitions) {
-		client, err := c.connect()
+		client, err := c.Connect()
 		if err != nil {
 			return err
 		}
@@ -63,67 +60,10 @@ func (c *cluster) withTopic(ctx context.Context, name string, partitions, keys, 
 	return f(t)
 }
 
-func (c *cluster) connect() (*kgo.Client, error) { return kgo.NewClient(kgo.SeedBrokers(c.brokers...)) }
-
-// retry calls f until it succeeds, returns a Kafka error that is not retriable, or has failed for
-// retryTimeout.
-func retry(ctx context.Context, f func() error) error {
-	for start := time.Now(); ; {
-		err := f()
-		kafkaErr, isKafkaErr := errors.AsType[*kerr.Error](err)
-		if err == nil || isKafkaErr && !kafkaErr.Retriable || time.Since(start) > retryTimeout || sleep(ctx, retryDelay) != nil {
-			return err
-		}
-	}
-}
-
-func (t *topic) create(ctx context.Context, settings []string) error {
-	spec := kmsg.NewCreateTopicsRequestTopic()
-	spec.Topic, spec.NumPartitions, spec.ReplicationFactor = t.name, int32(t.partitions), serverCount
-	for _, s := range append([]string{fmt.Sprint("segment.bytes=", segmentBytes), fmt.Sprint("segment.ms=", segmentAge.Milliseconds())}, settings...) {
-		name, value, _ := strings.Cut(s, "=")
-		spec.Configs = append(spec.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
-	}
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis, req.Topics = requestTimeoutMillis, append(req.Topics, spec)
-	err := retry(ctx, func() error {
-		resp, err := req.RequestWith(ctx, t.admin)
-		if err != nil {
-			return err
-		}
-		switch code := resp.Topics[0].ErrorCode; code {
-		case kerr.TopicAlreadyExists.Code: // an earlier attempt succeeded
-			return nil
-		case kerr.InvalidReplicationFactor.Code:
-			return errors.New("fewer than three brokers have registered")
-		default:
-			return kerr.ErrorForCode(code)
-		}
-	})
-	if err != nil {
-		return err
-	}
-	return retry(ctx, func() error {
-		metadata, err := t.describe(ctx)
-		t.id = metadata.TopicID
-		return err
-	})
-}
-
-func (t *topic) describe(ctx context.Context) (kmsg.MetadataResponseTopic, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &t.name}}
-	resp, err := req.RequestWith(ctx, t.admin)
-	if err != nil {
-		return kmsg.MetadataResponseTopic{}, err
-	}
-	return resp.Topics[0], kerr.ErrorForCode(resp.Topics[0].ErrorCode)
-}
-
 // leader returns the broker ID of a partition's leader.
 func (t *topic) leader(ctx context.Context, partition int32) (id int, err error) {
-	err = retry(ctx, func() error {
-		metadata, err := t.describe(ctx)
+	err = kafkabench.Retry(ctx, func() error {
+		metadata, err := kafkabench.DescribeTopic(ctx, t.admin, t.name)
 		if err != nil {
 			return err
 		}
@@ -159,7 +99,7 @@ func (t *topic) requestFullCleaning(ctx context.Context) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name,
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "max.compaction.lag.ms", Op: kmsg.IncrementalAlterConfigOpSet, Value: kmsg.StringPtr("1000")}}}}
-	return retry(ctx, func() error {
+	return kafkabench.Retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, t.admin)
 		if err != nil {
 			return err

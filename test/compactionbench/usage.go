@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/multiraftd/multiraftd/test/kafkabench"
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
@@ -43,7 +44,7 @@ func (d *diskSampler) sampleDuring(ctx context.Context, dirs []string, bytesMax 
 	var samplerErr error
 	wg.Go(func() {
 		defer cancel()
-		for samplerErr == nil && sleep(ctx, samplePeriod) == nil {
+		for samplerErr == nil && kafkabench.Sleep(ctx, samplePeriod) == nil {
 			samplerErr = d.sample(dirs, bytesMax)
 		}
 	})
@@ -107,17 +108,17 @@ type usage struct {
 }
 
 func (c *cluster) readUsage() (u usage, err error) {
-	processes, err := trial.ReadResourceUsage(c.pids)
+	processes, err := trial.ReadResourceUsage(c.PIDs)
 	if err != nil {
 		return u, err
 	}
 	u = usage{at: time.Now(), cpuSeconds: processes.CPUTime.Seconds(), cleanerSeconds: math.NaN()}
-	if c.system == apacheKafka {
-		if u.cleanerSeconds, err = threadCPUSeconds(c.pids, kafkaCleanerThread); err != nil {
+	if c.Name == apacheKafka {
+		if u.cleanerSeconds, err = threadCPUSeconds(c.PIDs, kafkaCleanerThread); err != nil {
 			return u, err
 		}
 	}
-	u.largestDiskBytes, u.diskBytes, err = diskUse(c.dataDirs)
+	u.largestDiskBytes, u.diskBytes, err = diskUse(c.DataDirs)
 	return u, err
 }
 
@@ -173,10 +174,10 @@ func peakResidentBytes(pids []int) (float64, error) {
 func (c *cluster) awaitIdle(ctx context.Context, period time.Duration, beforeSample func() error) (usage, error) {
 	idleSince, err := c.readUsage()
 	for previous := idleSince; err == nil && previous.at.Sub(idleSince.at) < period; {
-		if err := errors.Join(beforeSample(), sleep(ctx, samplePeriod)); err != nil {
+		if err := errors.Join(beforeSample(), kafkabench.Sleep(ctx, samplePeriod)); err != nil {
 			return usage{}, err
 		}
-		metrics, metricsErr := c.metrics(ctx)
+		metrics, metricsErr := c.Metrics(ctx)
 		u, usageErr := c.readUsage()
 		if metrics["multiraft_compaction_partitions_due"] > 0 || math.Abs(u.diskBytes-previous.diskBytes) > idleDiskBytesMax ||
 			u.cleanerSeconds-previous.cleanerSeconds > idleCleanerSecondsMax {
@@ -185,16 +186,4 @@ func (c *cluster) awaitIdle(ctx context.Context, period time.Duration, beforeSam
 		previous, err = u, errors.Join(metricsErr, usageErr)
 	}
 	return idleSince, err
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
 )
 
 const fetchBytesMax = 1 << 20
@@ -55,7 +57,7 @@ func (t *topic) fetch(ctx context.Context, leader *int, partition int32, offset 
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 500, 1, fetchBytesMax
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: t.name, TopicID: t.id, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	attempts := 0
-	err = retry(ctx, func() (err error) {
+	err = kafkabench.Retry(ctx, func() (err error) {
 		if attempts++; attempts > 1 {
 			if *leader, err = t.leader(ctx, partition); err != nil {
 				return err
@@ -91,7 +93,7 @@ func (t *topic) awaitClean(ctx context.Context) error {
 			if atEnd {
 				break
 			}
-			if err := sleep(ctx, 2*samplePeriod); err != nil {
+			if err := kafkabench.Sleep(ctx, 2*samplePeriod); err != nil {
 				return err
 			}
 			offset = stoppedAt

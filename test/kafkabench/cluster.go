@@ -1,0 +1,195 @@
+package kafkabench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"os"
+	"path/filepath"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/apachekafka"
+	"github.com/multiraftd/multiraftd/test/localcluster"
+)
+
+// ServerCount is the number of servers in a cluster, and the replication factor of its topics.
+const ServerCount = 3
+
+// Config describes the servers of one system.
+type Config struct {
+	Name   string // for messages
+	BinDir string // directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server
+
+	ApacheKafka   bool
+	KafkaSettings []string // name=value
+
+	Binary string   // replaces the multiraftd in BinDir
+	Flags  []string // for multiraftd start
+}
+
+// Cluster is the running servers of one system. Their broker IDs start at 1.
+type Cluster struct {
+	Name     string
+	Brokers  []string // Kafka listener addresses
+	PIDs     []int    // of the processes that Start has started
+	DataDirs []string
+	Nodes    *localcluster.Cluster // nil for Apache Kafka
+
+	dir          string
+	kafkaServers []*localcluster.Process // an element is nil after Kill
+}
+
+// Start starts the servers in a new temporary directory. Apache Kafka may not be ready when it
+// returns, so the first requests must use Retry. The caller must call Close.
+func Start(ctx context.Context, config Config) (*Cluster, error) {
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	port, err := localcluster.FreePorts(2 * ServerCount)
+	if err != nil {
+		return nil, err
+	}
+	c := &Cluster{Name: config.Name, Brokers: loopbackAddrs(port)}
+	if c.dir, err = os.MkdirTemp("", "multiraftd-benchmark-"); err != nil {
+		return nil, err
+	}
+	c.Logf("starting in %s", c.dir)
+	if config.ApacheKafka {
+		err = c.startKafka(ctx, config, loopbackAddrs(port+ServerCount))
+	} else {
+		err = c.startMultiraftd(ctx, config)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("starting %s: %w", c.Name, err), c.Close())
+	}
+	return c, nil
+}
+
+func loopbackAddrs(firstPort int) (addrs []string) {
+	for i := range ServerCount {
+		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", firstPort+i))
+	}
+	return addrs
+}
+
+func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error) {
+	nodeFlags := make(map[int][]string)
+	for i, addr := range c.Brokers {
+		nodeFlags[i+1] = []string{"--kafka-addr", addr}
+	}
+	if c.Nodes, err = localcluster.New(localcluster.Config{Bin: config.BinDir, Dir: c.dir, Flags: config.Flags, NodeFlags: nodeFlags}); err != nil {
+		return err
+	}
+	for id := 1; id <= ServerCount; id++ {
+		c.Nodes.SetBinary(id, config.Binary)
+		if err := c.Nodes.Start(id); err != nil {
+			return err
+		}
+		c.PIDs, c.DataDirs = append(c.PIDs, c.Nodes.PID(id)), append(c.DataDirs, c.Nodes.DataDir(id))
+	}
+	return c.WaitHealthy(ctx)
+}
+
+// WaitHealthy waits until a multiraftd cluster is healthy.
+func (c *Cluster) WaitHealthy(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	return c.Nodes.Healthy(ctx)
+}
+
+func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []string) error {
+	servers := apachekafka.Servers{Lib: filepath.Join(config.BinDir, "kafka", "server"), Dir: c.dir, Data: c.dir,
+		Brokers: c.Brokers, Controllers: controllers, Settings: config.KafkaSettings}
+	if err := servers.Format(ctx); err != nil {
+		return err
+	}
+	for i := range ServerCount {
+		p, err := servers.Start(i, c.kafkaLogFile(i))
+		if err != nil {
+			return err
+		}
+		c.kafkaServers = append(c.kafkaServers, p)
+		c.PIDs, c.DataDirs = append(c.PIDs, p.PID()), append(c.DataDirs, filepath.Join(c.dir, fmt.Sprintf("kafka%d", i+1)))
+	}
+	return nil
+}
+
+func (c *Cluster) kafkaLogFile(i int) string {
+	return filepath.Join(c.dir, fmt.Sprintf("server%d.log", i+1))
+}
+
+// Kill sends SIGKILL to a server and waits for its exit.
+func (c *Cluster) Kill(brokerID int) (err error) {
+	if c.Nodes != nil {
+		_, err = c.Nodes.Kill(brokerID)
+		return err
+	}
+	p := c.kafkaServers[brokerID-1]
+	if c.kafkaServers[brokerID-1] = nil; p == nil {
+		return nil
+	}
+	if !p.Running() {
+		return fmt.Errorf("a server exited unexpectedly; the end of its log:\n%s", localcluster.ReadLogTail(c.kafkaLogFile(brokerID-1)))
+	}
+	_, err = p.Kill()
+	return err
+}
+
+// Close kills the servers and deletes their data. It returns an error if a server has exited by
+// itself. It may be called more than once.
+func (c *Cluster) Close() (err error) {
+	if c.Nodes != nil {
+		err = errors.Join(c.Nodes.UnexpectedExitError(), c.Nodes.Close())
+	}
+	for i := range c.kafkaServers {
+		err = errors.Join(err, c.Kill(i+1))
+	}
+	return errors.Join(err, os.RemoveAll(c.dir))
+}
+
+// Connect returns a client of the cluster.
+func (c *Cluster) Connect(opts ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.Brokers...)}, opts...)...)
+}
+
+// Logf logs a progress message with the system's name.
+func (c *Cluster) Logf(format string, args ...any) {
+	log.Printf("%s: %s", c.Name, fmt.Sprintf(format, args...))
+}
+
+// Metrics returns multiraftd's metrics, summed over the nodes. It returns nil for Apache Kafka.
+func (c *Cluster) Metrics(ctx context.Context) (map[string]float64, error) {
+	if c.Nodes == nil {
+		return nil, nil
+	}
+	return c.Nodes.Metrics(ctx, 1, 2, 3)
+}
+
+// SaveCPUProfile profiles a multiraftd node for the given time, and writes the profile to file.
+func (c *Cluster) SaveCPUProfile(ctx context.Context, node, seconds int, file string) error {
+	url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", c.Nodes.HTTPAddr(node), seconds)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close() // A Close error does not matter after a read.
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("profiling node %d: HTTP status %s", node, resp.Status)
+	}
+	profile, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(file, profile, 0o644)
+}
