@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen demo bench compare compare-kafka compare-kafka-programs compare-restarts compare-compaction compare-nats compare-others power-cut test-compare chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen demo bench compare compare-kafka compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and what is shipped are built alike, so that what they share is compiled once: static, which the race detector
@@ -249,7 +249,7 @@ fuzz: deps ## run every fuzz target for TIME (default 30s)
 hostile: ## flood a cluster at full size and check its memory use (ARGS='-run TestFloods/pings')
 	TEST_LONG=1 HOSTILE_FULL=1 go test -count=1 -timeout 30m -v -run TestFloods $(ARGS) ./node
 
-chaos: build ## run failure scenarios on real processes (13 minutes; ARGS='-h', or ARGS='rolling groups')
+chaos: build ## run failure scenarios on real processes (17 minutes; ARGS='-h', or ARGS='rolling groups')
 	@go build -o bin/ ./test/chaos ./test/flood
 	@go -C test/tools/powercut build -o ../../../bin/powercut .
 	@exec bin/chaos $(ARGS)
@@ -306,6 +306,11 @@ compare-compaction: build bin/kafka/server ## compare log compaction with Apache
 	@test/tools/need java=default-jre-headless
 	@go build -o bin/compactionbench ./test/compactionbench
 	@exec bin/compactionbench $(ARGS)
+
+compare-transactions: build bin/kafka/server ## compare transactions with Apache Kafka's (5 minutes; ARGS='-baseline OLD_MULTIRAFTD'; ARGS='-h')
+	@test/tools/need java=default-jre-headless
+	@go build -o bin/transactionbench ./test/transactionbench
+	@exec bin/transactionbench $(ARGS)
 
 test-compare: build compare-nats compare-kafka-programs ## test the comparison tools, with one short run against NATS and Apache Kafka
 	cd test/tools/peers && go vet ./... && go test -count=1 ./...

@@ -1,0 +1,145 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+)
+
+const (
+	narrowTopic      = "narrow"
+	narrowPartitions = kafkabench.ServerCount
+	wideTopic        = "wide"
+	widePartitions   = 48
+
+	// stallMax limits how long a measurement may exceed its planned length.
+	stallMax       = 2 * time.Minute
+	profileSeconds = 4
+)
+
+// cluster is the running servers of one system, with both topics.
+type cluster struct{ *kafkabench.Cluster }
+
+// withClusters starts the given systems, calls f, and stops them.
+func withClusters(ctx context.Context, configs []kafkabench.Config, f func([]*cluster) error) (err error) {
+	var clusters []*cluster
+	for _, config := range configs {
+		servers, startErr := kafkabench.Start(ctx, config)
+		if startErr != nil {
+			return startErr
+		}
+		c := &cluster{servers}
+		defer func() { err = errors.Join(err, c.nameError(c.Close())) }()
+		clusters = append(clusters, c)
+	}
+	for _, c := range clusters {
+		if err := c.createTopics(ctx); err != nil {
+			return c.nameError(fmt.Errorf("creating the topics: %w", err))
+		}
+	}
+	return f(clusters)
+}
+
+// nameError adds the system's name to err, which may be nil.
+func (c *cluster) nameError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", c.Name, err)
+}
+
+func (c *cluster) createTopics(ctx context.Context) error {
+	client, err := c.Connect()
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	if _, err := kafkabench.CreateTopic(ctx, client, narrowTopic, narrowPartitions); err != nil {
+		return err
+	}
+	_, err = kafkabench.CreateTopic(ctx, client, wideTopic, widePartitions)
+	return err
+}
+
+// quickRefresh lets a client find a new leader without franz-go's default wait of up to 5 s.
+var quickRefresh = kgo.MetadataMinAge(20 * time.Millisecond)
+
+// newProducer returns an idempotent producer that already has a producer ID.
+func (c *cluster) newProducer(ctx context.Context, topic string, opts ...kgo.Opt) (*kgo.Client, error) {
+	client, err := c.Connect(append([]kgo.Opt{quickRefresh, kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0)}, opts...)...)
+	if err != nil {
+		return nil, err
+	}
+	err = kafkabench.Retry(ctx, func() error {
+		_, _, err := client.ProducerID(ctx)
+		return err
+	})
+	if err != nil {
+		client.Close()
+		return nil, fmt.Errorf("starting a producer: %w", err)
+	}
+	return client, nil
+}
+
+// newConsumer returns a read_committed consumer that starts at the given records.
+func (c *cluster) newConsumer(from []*kgo.Record) (*kgo.Client, error) {
+	offsets := map[int32]kgo.Offset{}
+	for _, r := range from {
+		offsets[r.Partition] = kgo.NewOffset().At(r.Offset)
+	}
+	return c.Connect(quickRefresh, kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kgo.FetchMaxWait(100*time.Millisecond),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{from[0].Topic: offsets}))
+}
+
+// commitRecords writes records in one transaction, and returns the time just before it sent EndTxn.
+func commitRecords(ctx context.Context, producer *kgo.Client, records ...*kgo.Record) (endSent time.Time, err error) {
+	if err := producer.BeginTransaction(); err != nil {
+		return endSent, err
+	}
+	if err := producer.ProduceSync(ctx, records...).FirstErr(); err != nil {
+		return endSent, fmt.Errorf("producing: %w", err)
+	}
+	endSent = time.Now()
+	if err := producer.EndTransaction(ctx, kgo.TryCommit); err != nil {
+		return endSent, fmt.Errorf("committing: %w", err)
+	}
+	return endSent, nil
+}
+
+// awaitRecords reads n records.
+func awaitRecords(ctx context.Context, consumer *kgo.Client, n int) error {
+	for n > 0 {
+		fetches := consumer.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			return fmt.Errorf("waiting for %d committed records: %w", n, err)
+		}
+		n -= fetches.NumRecords()
+	}
+	return nil
+}
+
+// profile runs a load once more and saves a CPU profile of each node, if the options ask for that
+// and the system is multiraftd.
+func (c *cluster) profile(ctx context.Context, o *options, name string, load func(time.Duration) error) error {
+	if o.profileDir == "" || c.Nodes == nil {
+		return nil
+	}
+	var wg sync.WaitGroup
+	errs := make([]error, 1+kafkabench.ServerCount)
+	for node := 1; node <= kafkabench.ServerCount; node++ {
+		wg.Go(func() {
+			errs[node] = c.SaveCPUProfile(ctx, node, profileSeconds, filepath.Join(o.profileDir, fmt.Sprintf("%s-node%d.prof", name, node)))
+		})
+	}
+	errs[0] = load(profileSeconds * time.Second)
+	wg.Wait()
+	return errors.Join(errs...)
+}

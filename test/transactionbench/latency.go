@@ -1,0 +1,174 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/multiraftd/multiraftd/test/trial"
+)
+
+const (
+	latencyRecordBytes = 100
+	raftEntriesMetric  = "multiraft_replica_entries_proposed_total"
+)
+
+// protocolOptions selects version 1 or 2 of the transaction protocol, at index 0 or 1. Kafka 3.7 has
+// no requests of version 2.
+var protocolOptions = [2][]kgo.Opt{{kgo.MaxVersions(kversion.V3_7_0())}, nil}
+
+// latencySample is the result of one run of back-to-back transactions.
+type latencySample struct {
+	perSecond        float64
+	p50Millis        float64
+	visibleP50Millis float64 // from sending EndTxn until a consumer has the record
+	// requests and raftEntries are averages per transaction. raftEntries is NaN for Apache Kafka.
+	requests, raftEntries float64
+}
+
+func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *report) error {
+	for _, c := range clusters {
+		warmup := o.warmup
+		if c.Nodes != nil {
+			warmup /= 3 // Only Kafka has a JIT compiler.
+		}
+		c.Logf("warming up")
+		for i := range narrowPartitions * len(protocolOptions) {
+			if _, err := c.runBackToBack(ctx, i%2, int32(i/2), warmup/6); err != nil {
+				return c.nameError(err)
+			}
+		}
+	}
+	for protocol := range protocolOptions {
+		err := trial.RunInRotatingOrder(o.rounds, len(clusters), func(round, i int) error {
+			c := clusters[i]
+			// The partition changes, so that its leader is on the coordinator's server in a third of the rounds.
+			s, err := c.runBackToBack(ctx, protocol, int32(round%narrowPartitions), o.duration)
+			if err != nil {
+				return c.nameError(err)
+			}
+			c.Logf("round %d, protocol version %d: %.0f transactions/s, visible after %.1f ms", round+1, protocol+1, s.perSecond, s.visibleP50Millis)
+			r.of(c.Name).latency[protocol] = append(r.of(c.Name).latency[protocol], s)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for _, c := range clusters {
+		err := c.profile(ctx, o, partLatency, func(d time.Duration) error {
+			_, err := c.runBackToBack(ctx, 1, 0, d)
+			return err
+		})
+		if err != nil {
+			return c.nameError(err)
+		}
+	}
+	return nil
+}
+
+// requestCounter counts a producer's requests that belong to transactions, including retries.
+type requestCounter struct{ atomic.Int64 }
+
+// OnBrokerWrite implements kgo.HookBrokerWrite.
+func (c *requestCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if k := kmsg.Key(key); k == kmsg.AddPartitionsToTxn || k == kmsg.Produce || k == kmsg.EndTxn {
+		c.Add(1)
+	}
+}
+
+// runBackToBack commits one-record transactions for the given time, while a consumer reads them.
+func (c *cluster) runBackToBack(ctx context.Context, protocol int, partition int32, d time.Duration) (s latencySample, err error) {
+	ctx, cancel := context.WithTimeout(ctx, d+stallMax)
+	defer cancel()
+	var requests requestCounter
+	producer, err := c.newProducer(ctx, narrowTopic, append([]kgo.Opt{kgo.TransactionalID(partLatency), kgo.WithHooks(&requests)}, protocolOptions[protocol]...)...)
+	if err != nil {
+		return s, err
+	}
+	defer producer.Close()
+	// The first transaction opens the connections, and is not measured.
+	first := &kgo.Record{Partition: partition, Value: make([]byte, latencyRecordBytes)}
+	if _, err := commitRecords(ctx, producer, first); err != nil {
+		return s, err
+	}
+	if _, epoch, err := producer.ProducerID(ctx); err != nil || (epoch != first.ProducerEpoch) != (protocol == 1) {
+		return s, fmt.Errorf("the producer does not use protocol version %d: a commit led from epoch %d to %d (error: %v)", protocol+1, first.ProducerEpoch, epoch, err)
+	}
+	consumer, err := c.newConsumer([]*kgo.Record{first})
+	if err != nil {
+		return s, err
+	}
+	defer consumer.Close()
+	if err := awaitRecords(ctx, consumer, 1); err != nil {
+		return s, err
+	}
+	before, err := c.Metrics(ctx)
+	if err != nil {
+		return s, err
+	}
+	requests.Store(0)
+	s, count, err := timeTransactions(ctx, producer, consumer, partition, d)
+	if err != nil {
+		return s, err
+	}
+	after, err := c.Metrics(ctx)
+	s.requests, s.raftEntries = float64(requests.Load())/count, (after[raftEntriesMetric]-before[raftEntriesMetric])/count
+	if c.Nodes == nil {
+		s.raftEntries = math.NaN()
+	}
+	return s, err
+}
+
+// timeTransactions fills in the rate and the latencies, and returns the number of transactions.
+func timeTransactions(ctx context.Context, producer, consumer *kgo.Client, partition int32, d time.Duration) (s latencySample, count float64, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var visibleAt, endSentAt []time.Time
+	consumed := make(chan error, 1)
+	go func() {
+		for isLast := false; !isLast; {
+			fetches := consumer.PollFetches(ctx)
+			if err := fetches.Err(); err != nil {
+				consumed <- fmt.Errorf("waiting for committed records: %w", err)
+				return
+			}
+			for r := range fetches.RecordsAll() {
+				visibleAt, isLast = append(visibleAt, time.Now()), r.Key != nil
+			}
+		}
+		consumed <- nil
+	}()
+	var millis []float64
+	start := time.Now()
+	for isLast := false; !isLast; {
+		began, r := time.Now(), &kgo.Record{Partition: partition, Value: make([]byte, latencyRecordBytes)}
+		if isLast = began.Sub(start) >= d; isLast {
+			r.Key = []byte("last")
+		}
+		endSent, err := commitRecords(ctx, producer, r)
+		if err != nil {
+			return s, 0, err
+		}
+		millis, endSentAt = append(millis, time.Since(began).Seconds()*1000), append(endSentAt, endSent)
+	}
+	count = float64(len(millis))
+	s.perSecond, s.p50Millis = count/time.Since(start).Seconds(), trial.Median(millis)
+	if err := <-consumed; err != nil {
+		return s, 0, err
+	}
+	if len(visibleAt) != len(endSentAt) {
+		return s, 0, fmt.Errorf("%d records were committed, but %d were read", len(endSentAt), len(visibleAt))
+	}
+	for i := range millis {
+		millis[i] = visibleAt[i].Sub(endSentAt[i]).Seconds() * 1000
+	}
+	s.visibleP50Millis = trial.Median(millis)
+	return s, count, nil
+}

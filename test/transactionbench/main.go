@@ -1,0 +1,129 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+)
+
+const (
+	multiraftd   = "multiraftd"
+	kafkaDefault = "kafka"
+	kafkaFsync   = "kafka-fsync"
+
+	partLatency    = "latency"
+	partThroughput = "throughput"
+	partFailover   = "failover"
+	partOverhead   = "overhead"
+)
+
+// options holds the command's flags.
+type options struct {
+	binDir, profileDir, baseline string
+	systems, parts               []string
+
+	rounds, overheadRounds, kills, producers int
+	duration, warmup                         time.Duration
+}
+
+func (o *options) has(part string) bool { return slices.Contains(o.parts, part) }
+
+func parseFlags(args []string) (*options, error) {
+	o := new(options)
+	f := flag.NewFlagSet("transactionbench", flag.ExitOnError)
+	systems := f.String("systems", "multiraftd,kafka,kafka-fsync", "systems to measure")
+	parts := f.String("parts", "", "measurements to run: latency, throughput, failover, overhead (default: all, but overhead only with -baseline)")
+	f.StringVar(&o.binDir, "bin", "bin", "directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server")
+	f.StringVar(&o.baseline, "baseline", "", "multiraftd binary of an earlier build, for the part overhead")
+	f.StringVar(&o.profileDir, "profile", "", "directory for CPU profiles of the multiraftd nodes, which are taken in additional runs")
+	f.IntVar(&o.rounds, "rounds", 6, "rounds of the parts latency and throughput")
+	f.IntVar(&o.overheadRounds, "overhead-rounds", 20, "rounds of the part overhead")
+	f.IntVar(&o.producers, "producers", 1, "producers in the parts throughput and overhead; each writes to all partitions")
+	f.IntVar(&o.kills, "kills", 5, "how often multiraftd's coordinator is killed; Kafka's is killed once")
+	f.DurationVar(&o.duration, "duration", time.Second, "length of each measurement in a round")
+	f.DurationVar(&o.warmup, "warmup", 12*time.Second, "length of Kafka's warm-up for the part latency; the other warm-ups take a third of it")
+	if err := f.Parse(args); err != nil {
+		return nil, err
+	}
+	o.systems, o.parts = strings.Split(*systems, ","), strings.Split(*parts, ",")
+	if *parts == "" {
+		if o.parts = []string{partLatency, partThroughput, partFailover}; o.baseline != "" {
+			o.parts = append(o.parts, partOverhead)
+		}
+	}
+	switch {
+	case f.NArg() > 0:
+		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
+	case min(o.rounds, o.overheadRounds, o.kills) < 1 || min(o.duration, o.warmup) <= 0:
+		return nil, errors.New("counts and durations must be positive")
+	case o.producers < 1 || o.producers > producersMax:
+		return nil, fmt.Errorf("-producers must be between 1 and %d", producersMax)
+	case o.has(partOverhead) && o.baseline == "":
+		return nil, errors.New("the part overhead requires -baseline")
+	}
+	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, kafkaDefault, kafkaFsync),
+		kafkabench.CheckChoices("-parts", o.parts, partLatency, partThroughput, partFailover, partOverhead))
+}
+
+func main() {
+	log.SetFlags(log.Ltime)
+	o, err := parseFlags(os.Args[1:])
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	var r report
+	if o.has(partLatency) || o.has(partThroughput) || o.has(partFailover) {
+		err = compareSystems(ctx, o, &r)
+	}
+	if o.has(partOverhead) {
+		err = errors.Join(err, measureOverhead(ctx, o, &r))
+	}
+	stop()
+	// A run takes minutes, so the finished parts are printed even after a failure.
+	fmt.Print(r.markdown())
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// compareSystems runs all systems at the same time, so that the rounds of the part latency can
+// alternate between them. It stops each system after its other parts, which frees its disk space.
+func compareSystems(ctx context.Context, o *options, r *report) error {
+	var configs []kafkabench.Config
+	for _, name := range o.systems {
+		config := kafkabench.Config{Name: name, BinDir: o.binDir, ApacheKafka: name != multiraftd, KafkaSettings: []string{"min.insync.replicas=2"}}
+		if name == kafkaFsync {
+			config.KafkaSettings = append(config.KafkaSettings, "log.flush.interval.messages=1")
+		}
+		configs = append(configs, config)
+	}
+	return withClusters(ctx, configs, func(clusters []*cluster) (err error) {
+		if o.has(partLatency) {
+			if err := measureLatency(ctx, o, clusters, r); err != nil {
+				return err
+			}
+		}
+		for _, c := range clusters {
+			var partErr error
+			if o.has(partThroughput) {
+				partErr = c.measureThroughput(ctx, o, r.of(c.Name))
+			}
+			if o.has(partFailover) && partErr == nil {
+				partErr = c.measureFailover(ctx, o, r.of(c.Name))
+			}
+			err = errors.Join(err, c.nameError(errors.Join(partErr, c.Close())))
+		}
+		return err
+	})
+}

@@ -1,0 +1,125 @@
+package main
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+	"github.com/multiraftd/multiraftd/test/trial"
+)
+
+// The goals for multiraftd.
+const (
+	rateOfKafkaFsyncMin   = 2
+	rateOfKafkaDefaultMin = 1
+	p50MillisMax          = 5
+	visibleP50MillisMax   = 3
+	throughputRatioMin    = 0.9
+	failoverSecondsMax    = 2
+	overheadRatioMin      = 0.98
+)
+
+// The indexes of the two sides of a ratio.
+const (
+	measured = iota
+	base
+)
+
+// report holds the results of a run, with one sample per round. Parts that did not run have none.
+type report struct {
+	multiraftd, kafkaDefault, kafkaFsync systemResults
+	overhead                             [2][]throughputSample // this build and the baseline
+}
+
+type systemResults struct {
+	latency         [2][]latencySample    // protocol versions 1 and 2
+	throughput      [2][]throughputSample // transactional and idempotent
+	failoverSeconds []float64
+}
+
+func (r *report) of(system string) *systemResults {
+	return map[string]*systemResults{multiraftd: &r.multiraftd, kafkaDefault: &r.kafkaDefault, kafkaFsync: &r.kafkaFsync}[system]
+}
+
+func column[T any](samples []T, value func(T) float64) (values []float64) {
+	for _, s := range samples {
+		values = append(values, value(s))
+	}
+	return values
+}
+
+func transactionRate(s latencySample) float64 { return s.perSecond }
+func transactionP50(s latencySample) float64  { return s.p50Millis }
+func visibleP50(s latencySample) float64      { return s.visibleP50Millis }
+func recordRate(s throughputSample) float64   { return s.recordsPerSecond }
+
+func formatMedian(values []float64) string { return kafkabench.FormatNumber(trial.Median(values)) }
+
+func (r *systemResults) longestFailover() float64 {
+	if len(r.failoverSeconds) == 0 {
+		return math.NaN()
+	}
+	return slices.Max(r.failoverSeconds)
+}
+
+func (r *report) markdown() string {
+	var results, ratios, overhead kafkabench.Table
+	addRow := func(name string, cell func(*systemResults) string) {
+		results.Add(name, cell(&r.multiraftd), cell(&r.kafkaDefault), cell(&r.kafkaFsync))
+	}
+	for protocol := range protocolOptions {
+		addLatency := func(name string, withRatios bool, value func(latencySample) float64) {
+			name = fmt.Sprintf("Back to back, version %d: %s", protocol+1, name)
+			addRow(name, func(s *systemResults) string { return formatMedian(column(s.latency[protocol], value)) })
+			if ours := column(r.multiraftd.latency[protocol], value); withRatios {
+				ratios.Add(name, kafkabench.FormatRatio(ours, column(r.kafkaDefault.latency[protocol], value)), kafkabench.FormatRatio(ours, column(r.kafkaFsync.latency[protocol], value)))
+			}
+		}
+		addLatency("transactions/s", true, transactionRate)
+		addLatency("p50, ms", true, transactionP50)
+		addLatency("EndTxn until visible, p50, ms", true, visibleP50)
+		addLatency("requests per transaction", false, func(s latencySample) float64 { return s.requests })
+		addLatency("Raft entries per transaction", false, func(s latencySample) float64 { return s.raftEntries })
+	}
+	addRow("Idempotent, records/s", func(s *systemResults) string { return formatMedian(column(s.throughput[base], recordRate)) })
+	addRow("100 ms transactions, records/s", func(s *systemResults) string { return formatMedian(column(s.throughput[measured], recordRate)) })
+	addRow("100 ms transactions / idempotent", func(s *systemResults) string {
+		return kafkabench.FormatRatio(column(s.throughput[measured], recordRate), column(s.throughput[base], recordRate))
+	})
+	addRow("100 ms transactions with flush and commit, ms", func(s *systemResults) string {
+		return formatMedian(column(s.throughput[measured], func(s throughputSample) float64 { return s.transactionMillis }))
+	})
+	addRow("Coordinator killed until visible, median, s", func(s *systemResults) string { return formatMedian(s.failoverSeconds) })
+	addRow("Coordinator killed until visible, longest, s", func(s *systemResults) string { return kafkabench.FormatNumber(s.longestFailover()) })
+	current, baseline := column(r.overhead[measured], recordRate), column(r.overhead[base], recordRate)
+	overhead.Add("Idempotent, records/s", formatMedian(current), formatMedian(baseline), kafkabench.FormatRatio(current, baseline))
+	goals := r.goals()
+	return results.Markdown("Medians of all rounds:", "Measurement", "multiraftd", "Kafka, default", "Kafka, fsync") +
+		ratios.Markdown("Ratios, with 95% confidence intervals:", "Measurement", "multiraftd / Kafka, default", "multiraftd / Kafka, fsync") +
+		overhead.Markdown("Topics without transactions:", "Measurement", "This build", "Baseline", "Ratio") +
+		goals.Markdown("Goals for multiraftd:", "Goal", "Limit", "Measured", "Met")
+}
+
+// goals returns a row for each goal that was measured.
+func (r *report) goals() (t kafkabench.Table) {
+	atLeast := func(name string, limit float64, measured, base []float64) {
+		t.AddRatioGoal(name, fmt.Sprint("at least ", limit), measured, base, func(ratio float64) bool { return ratio >= limit })
+	}
+	atMost := func(name string, limit, measured float64) {
+		if !math.IsNaN(measured) {
+			t.Add(name, fmt.Sprint("at most ", limit), kafkabench.FormatNumber(measured), kafkabench.YesOrNo(measured <= limit))
+		}
+	}
+	for protocol, ours := range r.multiraftd.latency {
+		prefix, rates := fmt.Sprintf("Back to back, version %d: ", protocol+1), column(ours, transactionRate)
+		atLeast(prefix+"rate / Kafka, fsync", rateOfKafkaFsyncMin, rates, column(r.kafkaFsync.latency[protocol], transactionRate))
+		atLeast(prefix+"rate / Kafka, default", rateOfKafkaDefaultMin, rates, column(r.kafkaDefault.latency[protocol], transactionRate))
+		atMost(prefix+"p50, ms", p50MillisMax, trial.Median(column(ours, transactionP50)))
+		atMost(prefix+"EndTxn until visible, p50, ms", visibleP50MillisMax, trial.Median(column(ours, visibleP50)))
+	}
+	atLeast("100 ms transactions / idempotent", throughputRatioMin, column(r.multiraftd.throughput[measured], recordRate), column(r.multiraftd.throughput[base], recordRate))
+	atMost("Coordinator killed until visible, longest, s", failoverSecondsMax, r.multiraftd.longestFailover())
+	atLeast("Topics without transactions / baseline", overheadRatioMin, column(r.overhead[measured], recordRate), column(r.overhead[base], recordRate))
+	return t
+}

@@ -1,0 +1,164 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+	"github.com/multiraftd/multiraftd/test/trial"
+)
+
+const (
+	throughputRecordBytes = 1024
+	commitInterval        = 100 * time.Millisecond
+	// bufferedRecordsMax is shared among the producers, and keeps the flush before a commit short.
+	// With franz-go's default, the flush would take several times the commit interval.
+	bufferedRecordsMax = 4096
+	producersMax       = bufferedRecordsMax / recordsPerPartitionRun
+	// recordsPerPartitionRun is how many consecutive records go to one partition. They fill a batch
+	// of 16 KiB, the default of the Java producer.
+	recordsPerPartitionRun = 16
+)
+
+// throughputSample is the result of one run at full speed.
+type throughputSample struct {
+	recordsPerSecond  float64
+	transactionMillis float64 // the mean, including the flush and the commit
+}
+
+// loadGenerator is a set of producers that write to all partitions of the wide topic.
+type loadGenerator struct {
+	producers     []*kgo.Client
+	transactional bool
+}
+
+// withLoadGenerator starts the producers, warms up the servers with them, and calls f.
+func (c *cluster) withLoadGenerator(ctx context.Context, o *options, transactional bool, warmup time.Duration, f func(*loadGenerator) error) error {
+	g := &loadGenerator{transactional: transactional}
+	for i := range o.producers {
+		opts := []kgo.Opt{kgo.MaxBufferedRecords(bufferedRecordsMax / o.producers)}
+		if transactional {
+			opts = append(opts, kgo.TransactionalID(fmt.Sprint(partThroughput, i)))
+		}
+		producer, err := c.newProducer(ctx, wideTopic, opts...)
+		if err != nil {
+			return err
+		}
+		defer producer.Close()
+		g.producers = append(g.producers, producer)
+	}
+	if _, err := g.run(ctx, warmup); err != nil {
+		return err
+	}
+	return f(g)
+}
+
+// run writes for about the given time, and until all records are acknowledged and committed.
+func (g *loadGenerator) run(ctx context.Context, d time.Duration) (s throughputSample, err error) {
+	syscall.Sync() // Otherwise this run would pay for the unsynced writes of the previous one.
+	ctx, cancel := context.WithTimeout(ctx, d+stallMax)
+	defer cancel()
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	var records, transactions int
+	start := time.Now()
+	for _, producer := range g.producers {
+		wg.Go(func() {
+			n, commits, runErr := g.runProducer(ctx, producer, start.Add(d))
+			mu.Lock()
+			defer mu.Unlock()
+			records, transactions, err = records+n, transactions+commits, errors.Join(err, runErr)
+		})
+	}
+	wg.Wait()
+	seconds := time.Since(start).Seconds()
+	return throughputSample{float64(records) / seconds, seconds * 1000 * float64(len(g.producers)) / float64(transactions)}, err
+}
+
+func (g *loadGenerator) runProducer(ctx context.Context, producer *kgo.Client, end time.Time) (records, commits int, err error) {
+	if !g.transactional {
+		records, err = produceUntil(ctx, producer, end)
+		return records, 0, err
+	}
+	for ; commits == 0 || time.Now().Before(end); commits++ {
+		if err := producer.BeginTransaction(); err != nil {
+			return 0, 0, err
+		}
+		n, err := produceUntil(ctx, producer, time.Now().Add(min(commitInterval, time.Until(end))))
+		if err != nil {
+			return 0, 0, err
+		}
+		if err := producer.EndTransaction(ctx, kgo.TryCommit); err != nil {
+			return 0, 0, fmt.Errorf("committing: %w", err)
+		}
+		records += n
+	}
+	return records, commits, nil
+}
+
+// produceUntil writes to every partition at least once, and waits for all acknowledgments.
+func produceUntil(ctx context.Context, producer *kgo.Client, end time.Time) (records int, err error) {
+	value := make([]byte, throughputRecordBytes)
+	rand.Read(value) // It never fails.
+	first := kgo.AbortingFirstErrPromise(producer)
+	for run := 0; run < widePartitions || time.Now().Before(end) && ctx.Err() == nil; run++ {
+		for range recordsPerPartitionRun {
+			producer.Produce(ctx, &kgo.Record{Partition: int32(run % widePartitions), Value: value}, first.Promise())
+		}
+		records += recordsPerPartitionRun
+	}
+	if err := first.Err(); err != nil {
+		return 0, fmt.Errorf("producing: %w", err)
+	}
+	return records, nil
+}
+
+// alternate runs two load generators in alternating order, and appends one sample per round to each
+// of the results.
+func alternate(ctx context.Context, rounds int, d time.Duration, generators [2]*loadGenerator, results *[2][]throughputSample) error {
+	return trial.RunInRotatingOrder(rounds, len(generators), func(_, i int) error {
+		s, err := generators[i].run(ctx, d)
+		if err == nil {
+			results[i] = append(results[i], s)
+		}
+		return err
+	})
+}
+
+func (c *cluster) profileLoad(ctx context.Context, o *options, name string, g *loadGenerator) error {
+	return c.profile(ctx, o, name, func(d time.Duration) error {
+		_, err := g.run(ctx, d)
+		return err
+	})
+}
+
+func (c *cluster) measureThroughput(ctx context.Context, o *options, r *systemResults) error {
+	c.Logf("comparing transactional with idempotent throughput")
+	return c.withLoadGenerator(ctx, o, false, o.warmup/6, func(idempotent *loadGenerator) error {
+		return c.withLoadGenerator(ctx, o, true, o.warmup/6, func(transactional *loadGenerator) error {
+			if err := alternate(ctx, o.rounds, o.duration, [2]*loadGenerator{measured: transactional, base: idempotent}, &r.throughput); err != nil {
+				return err
+			}
+			return errors.Join(c.profileLoad(ctx, o, "transactional", transactional), c.profileLoad(ctx, o, "idempotent", idempotent))
+		})
+	})
+}
+
+// measureOverhead compares the idempotent throughput of two builds, on new clusters.
+func measureOverhead(ctx context.Context, o *options, r *report) error {
+	configs := []kafkabench.Config{measured: {Name: multiraftd, BinDir: o.binDir}, base: {Name: "baseline", BinDir: o.binDir, Binary: o.baseline}}
+	return withClusters(ctx, configs, func(clusters []*cluster) error {
+		return clusters[measured].withLoadGenerator(ctx, o, false, o.warmup/3, func(current *loadGenerator) error {
+			return clusters[base].withLoadGenerator(ctx, o, false, o.warmup/3, func(baseline *loadGenerator) error {
+				return alternate(ctx, o.overheadRounds, o.duration, [2]*loadGenerator{measured: current, base: baseline}, &r.overhead)
+			})
+		})
+	})
+}
