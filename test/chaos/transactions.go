@@ -153,8 +153,8 @@ func acceptsConnections(ctx context.Context, addr string) bool {
 	return err == nil && conn.Close() == nil
 }
 
-// read passes the committed records of the topic to r until ctx is done. It includes the markers, so
-// that r reaches the end of each partition.
+// read passes the committed records of the topic to r until ctx is done. It includes the markers,
+// so that r reaches the end of each partition.
 func (b *bank) read(ctx context.Context, r *ledgerReader) error {
 	cl, err := b.connect(kgo.ConsumeTopics(bankTopic), kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(bankElectionTimeout))

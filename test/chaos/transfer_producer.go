@@ -15,11 +15,12 @@ import (
 const (
 	accountsPerPartition = 4
 	transferInterval     = 5 * time.Millisecond
-	// A regular transaction must outlast all faults, so that every fencing is either planned or a bug.
+	// A regular transaction must outlast all faults, so that every fencing is either planned or a
+	// bug.
 	regularTransactionTimeout   = 10 * time.Minute
 	abandonedTransactionTimeout = 2 * time.Second
-	// abandonedPartitions is how many partitions get abandoned transactions. Those block readers for
-	// a long time, because each new coordinator extends their timeout.
+	// abandonedPartitions is how many partitions get abandoned transactions. Those block readers
+	// for a long time, because each new coordinator extends their timeout.
 	abandonedPartitions = 2
 )
 

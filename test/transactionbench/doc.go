@@ -1,6 +1,6 @@
-// Command transactionbench measures Kafka transactions on three multiraftd nodes and on three Apache
-// Kafka brokers, with and without fsync. It prints Markdown tables with the results, and with the
-// goals that multiraftd met or missed. `make compare-transactions` builds and runs it, and
+// Command transactionbench measures Kafka transactions on three multiraftd nodes and on three
+// Apache Kafka brokers, with and without fsync. It prints Markdown tables with the results, and
+// with the goals that multiraftd met or missed. `make compare-transactions` builds and runs it, and
 // docs/benchmarks.md describes the method.
 //
 //	bin/transactionbench -parts latency -systems multiraftd,kafka-fsync

@@ -32,9 +32,10 @@ func (c *cluster) measureFailover(ctx context.Context, o *options, r *systemResu
 	}
 }
 
-// killCoordinatorAfterCommit commits a transaction with a record in each partition of the wide topic,
-// and kills the coordinator's server as soon as EndTxn returns. At that time the result is decided,
-// but the markers are still being written. It returns the time until a consumer has all the records.
+// killCoordinatorAfterCommit commits a transaction with a record in each partition of the wide
+// topic, and kills the coordinator's server as soon as EndTxn returns. At that time the result is
+// decided, but the markers are still being written. It returns the time until a consumer has all
+// the records.
 func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalID string) (victim int, elapsed time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stallMax)
 	defer cancel()
@@ -63,7 +64,8 @@ func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalI
 		return 0, 0, err
 	}
 	start, killed := time.Now(), make(chan error, 1)
-	// A consumer fetches from a server again only after a poll, so polling must not wait for the exit.
+	// A consumer fetches from a server again only after a poll, so polling must not wait for the
+	// exit.
 	go func() { killed <- c.Kill(victim) }()
 	err = awaitRecords(ctx, consumer, widePartitions)
 	elapsed = time.Since(start)

@@ -19,8 +19,8 @@ const (
 	raftEntriesMetric  = "multiraft_replica_entries_proposed_total"
 )
 
-// protocolOptions selects version 1 or 2 of the transaction protocol, at index 0 or 1. Kafka 3.7 has
-// no requests of version 2.
+// protocolOptions selects version 1 or 2 of the transaction protocol, at index 0 or 1. Kafka 3.7
+// has no requests of version 2.
 var protocolOptions = [2][]kgo.Opt{{kgo.MaxVersions(kversion.V3_7_0())}, nil}
 
 // latencySample is the result of one run of back-to-back transactions.
@@ -48,7 +48,8 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 	for protocol := range protocolOptions {
 		err := trial.RunInRotatingOrder(o.rounds, len(clusters), func(round, i int) error {
 			c := clusters[i]
-			// The partition changes, so that its leader is on the coordinator's server in a third of the rounds.
+			// The partition changes, so that its leader is on the coordinator's server in a third
+			// of the rounds.
 			s, err := c.runBackToBack(ctx, protocol, int32(round%narrowPartitions), o.duration)
 			if err != nil {
 				return c.nameError(err)
