@@ -133,7 +133,7 @@ func (g *serverAssignedGroup) updateFromHeartbeat(m *serverAssignedMember, r *Co
 		next.Topics = r.SubscribedTopics
 	}
 	if r.TopicPattern != nil && *r.TopicPattern != next.Pattern {
-		if _, err := compileSubscriptionPattern(*r.TopicPattern); err != nil {
+		if _, err := CompilePattern(*r.TopicPattern); err != nil {
 			return err
 		}
 		next.Pattern = *r.TopicPattern

@@ -128,7 +128,7 @@ func FuzzPattern(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, pattern string) {
 		decodetest.Bounded(t, patternInstructionsMax, allocBytesPerRegexpInstruction, func() {
-			if re, err := compileSubscriptionPattern(pattern); err == nil {
+			if re, err := CompilePattern(pattern); err == nil {
 				re.MatchString("orders-eu")
 			}
 		})

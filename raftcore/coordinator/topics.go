@@ -49,9 +49,9 @@ const (
 	patternInstructionsMax = 8192
 )
 
-// compileSubscriptionPattern compiles an RE2 subscription pattern so that it matches whole topic
-// names.
-func compileSubscriptionPattern(pattern string) (*regexp.Regexp, error) {
+// CompilePattern compiles a client's RE2 pattern so that it matches whole names. It returns
+// ErrInvalidPattern if the pattern is malformed or too large.
+func CompilePattern(pattern string) (*regexp.Regexp, error) {
 	if len(pattern) > patternBytesMax {
 		return nil, ErrInvalidPattern
 	}
@@ -82,7 +82,7 @@ func estimateRegexpInstructions(re *syntax.Regexp) int {
 // matchingTopics returns the topics whose names match pattern. It returns nil for an invalid
 // pattern, but heartbeats with such a pattern have already been rejected.
 func matchingTopics(pattern string, topics Topics) (all []Topic) {
-	re, err := compileSubscriptionPattern(pattern)
+	re, err := CompilePattern(pattern)
 	if err != nil {
 		return nil
 	}

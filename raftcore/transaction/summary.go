@@ -1,0 +1,91 @@
+package transaction
+
+import (
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+)
+
+// State is the state of a transactional ID, named as in Kafka.
+type State string
+
+// The states of a transactional ID.
+const (
+	StateEmpty   State = "Empty" // the producer has not opened a transaction yet
+	StateOngoing State = "Ongoing"
+	// In these two states the result is decided, but some participants have not confirmed it.
+	StatePrepareCommit State = "PrepareCommit"
+	StatePrepareAbort  State = "PrepareAbort"
+
+	StateCompleteCommit State = "CompleteCommit"
+	StateCompleteAbort  State = "CompleteAbort"
+)
+
+// Summary describes a transactional ID to an operator.
+type Summary struct {
+	ID            string
+	Producer      Producer
+	State         State
+	TimeoutMillis int32
+	// StartMillis is when the unfinished transaction was opened, in Unix milliseconds, or -1 if there
+	// is none.
+	StartMillis int64
+}
+
+// Unfinished returns the open transaction of t, or else the latest one that some participants have
+// not confirmed, or nil.
+func Unfinished(t *coordinatorv1.TransactionalState) *coordinatorv1.Transaction {
+	if ending := t.GetEnding(); t.GetOpen() == nil && len(ending) > 0 {
+		return ending[len(ending)-1]
+	}
+	return t.GetOpen()
+}
+
+// Summarize returns the Summary of t.
+func Summarize(t *coordinatorv1.TransactionalState) Summary {
+	s := Summary{ID: t.GetId(), Producer: ProducerOf(t.GetProducer()), TimeoutMillis: t.GetTimeoutMs(), StartMillis: -1}
+	unfinished := Unfinished(t)
+	if unfinished != nil {
+		s.StartMillis = unfinished.GetStartMs()
+	}
+	switch {
+	case t.GetOpen() != nil:
+		s.State = StateOngoing
+	case unfinished.GetResult() == Committed:
+		s.State = StatePrepareCommit
+	case unfinished != nil:
+		s.State = StatePrepareAbort
+	case t.GetLastResult() == Committed:
+		s.State = StateCompleteCommit
+	case t.GetLastResult() != NotEnded:
+		s.State = StateCompleteAbort
+	default:
+		s.State = StateEmpty
+	}
+	return s
+}
+
+// ListRequest asks for the summaries of all transactional IDs of a coordinator, in no particular
+// order. It blocks the replica for less time than a DescribeRequest for all IDs.
+type ListRequest struct {
+	// Filter selects the summaries to return. It runs on the replica's goroutine, so it must be fast.
+	Filter func(Summary) bool
+	Reply  func([]Summary, error)
+}
+
+// Refuse implements Request.
+func (r *ListRequest) Refuse(err error) { r.Reply(nil, err) }
+
+func (r *ListRequest) serve(c *Coordinator) {
+	c.afterConfirmingLeadership(func(err error) {
+		if err != nil {
+			r.Refuse(err)
+			return
+		}
+		var selected []Summary
+		for _, t := range c.state.byID { // the reply has no particular order
+			if s := Summarize(c.withoutConfirmed(t)); r.Filter(s) {
+				selected = append(selected, s)
+			}
+		}
+		r.Reply(selected, nil)
+	})
+}
