@@ -21,9 +21,9 @@ import (
 // Allow returns an ACL that allows a user to perform an operation on a resource, for example
 // Allow("billing", "read", "topic:orders.*").
 //
-// The resource is "topic:NAME", "group:NAME" (a consumer group) or "cluster". A trailing * in NAME
-// matches every name with that prefix. The user "*" matches all users. [multiraftv1.AccessRule]
-// lists the operations.
+// The resource is "topic:NAME", "group:NAME" (a consumer group), "transactional-id:NAME" or
+// "cluster". A trailing * in NAME matches every name with that prefix. The user "*" matches all
+// users. [multiraftv1.AccessRule] lists the operations.
 func Allow(user, operation, resource string) *multiraftv1.AccessRule {
 	kind, name, _ := strings.Cut(resource, ":")
 	r := &multiraftv1.AccessRule{Principal: "User:" + user, Operation: operation, Kind: kind, Name: name}
@@ -169,7 +169,8 @@ func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsers
 // Host to an IP address or a CIDR range.
 //
 // The error is [InvalidArgument] if an ACL to add could never match, for example because its host
-// is a host name. It is [UpgradeIncomplete] for a CIDR range before cluster version 8.
+// is a host name. It is [UpgradeIncomplete] for a CIDR range or a transactional ID before cluster
+// version 8.
 func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.AccessRule) (resp *multiraftv1.ChangeRulesResponse, err error) {
 	if add, err = markHostRanges(ctx, c, "change ACLs", add); err != nil {
 		return nil, err

@@ -17,6 +17,10 @@ const usersMinClusterVersion = 5
 // hostRangesMinClusterVersion is the first cluster version that supports ACLs for CIDR ranges.
 const hostRangesMinClusterVersion = 8
 
+// transactionsACLMinClusterVersion is the first cluster version that supports ACLs on transactional
+// IDs.
+const transactionsACLMinClusterVersion = 8
+
 // Upper bounds on the users, ACLs and SCRAM keys in a manifest.
 const (
 	usersMax           = 100_000
@@ -80,6 +84,12 @@ type Rule struct {
 
 func (a *Access) hasHostRanges() bool {
 	return slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.HostIsRange })
+}
+
+// hasTransactionalIDRules reports whether a has ACLs on transactional IDs. They must not raise the
+// format version: an earlier mrctl copies the resource type as text, so its backups can have them.
+func (a *Access) hasTransactionalIDRules() bool {
+	return slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.Kind == "transactional-id" })
 }
 
 func (a *Access) needsFormatVersion6() bool {
@@ -229,6 +239,9 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 	}
 	if a.hasHostRanges() && existing.GetVersion() < hostRangesMinClusterVersion {
 		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs for CIDR ranges require cluster version %d; upgrade all nodes, run mrctl cluster finalize, and repeat the restore", client.UpgradeIncomplete, hostRangesMinClusterVersion)
+	}
+	if a.hasTransactionalIDRules() && existing.GetVersion() < transactionsACLMinClusterVersion {
+		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs on transactional IDs require cluster version %d; upgrade all nodes, run mrctl cluster finalize, and repeat the restore", client.UpgradeIncomplete, transactionsACLMinClusterVersion)
 	}
 	if err := r.restoreAuthenticationSetting(callCtx, a, existing, len(rules) > 0); err != nil {
 		return err

@@ -133,15 +133,19 @@ func (a aclRow) Permission() string {
 
 // Resource describes the resources that the ACL matches.
 func (a aclRow) Resource() string {
+	kind := a.GetKind()
+	if kind == acl.TransactionalID.String() {
+		kind = "transactional ID"
+	}
 	switch {
 	case a.GetKind() == acl.Cluster.String():
 		return "the cluster"
 	case a.GetPrefixed():
-		return fmt.Sprintf("%ss with prefix “%s”", a.GetKind(), a.GetName())
+		return fmt.Sprintf("%ss with prefix “%s”", kind, a.GetName())
 	case a.GetName() == acl.AnyName:
-		return "all " + a.GetKind() + "s"
+		return "all " + kind + "s"
 	}
-	return fmt.Sprintf("%s “%s”", a.GetKind(), a.GetName())
+	return fmt.Sprintf("%s “%s”", kind, a.GetName())
 }
 
 // From describes the client addresses that the ACL matches.
@@ -195,7 +199,7 @@ var (
 
 func addACLForm(*http.Request, *visitor) (*formPage, error) {
 	var kinds, operations []string
-	for _, kind := range []acl.Kind{acl.Topic, acl.Group, acl.Cluster} {
+	for _, kind := range []acl.Kind{acl.Topic, acl.Group, acl.TransactionalID, acl.Cluster} {
 		kinds = append(kinds, kind.String())
 		for _, op := range kind.Operations() {
 			if !slices.Contains(operations, op.String()) {
@@ -221,8 +225,8 @@ func (a accessAdmin) addACL(r *http.Request, v *visitor) (string, error) {
 	}
 	rule := &multiraftv1.AccessRule{Principal: field("principal"), Deny: field("permission") == "deny", Operation: field("operation"), Kind: field("kind"),
 		Name: field("resource"), Prefixed: field("pattern") == "prefix", Host: field("host"), HostIsRange: strings.Contains(field("host"), "/")}
-	if rule.GetKind() == acl.Group.String() {
-		rule.Name = r.FormValue("resource") // a consumer group's name can start or end with a space
+	if rule.GetKind() == acl.Group.String() || rule.GetKind() == acl.TransactionalID.String() {
+		rule.Name = r.FormValue("resource") // these names can start or end with a space
 	}
 	// The server ignores the name in an ACL for the cluster, which would then be wider than
 	// intended.

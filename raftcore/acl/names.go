@@ -5,8 +5,8 @@ import "strings"
 // Operation is an ACL operation, numbered as in the Kafka protocol.
 type Operation uint8
 
-// Supported operations. Transactions and delegation tokens are not supported, so their operations
-// are omitted.
+// Supported operations. Delegation tokens and two-phase commit (KIP-939) are not supported, so their
+// operations are omitted.
 const (
 	All             Operation = 2
 	Read            Operation = 3
@@ -51,7 +51,7 @@ var operationNames = map[Operation]string{
 	DescribeConfigs: "describe-configs", AlterConfigs: "alter-configs", IdempotentWrite: "idempotent-write",
 }
 
-var kindNames = map[Kind]string{Topic: "topic", Group: "group", Cluster: "cluster"}
+var kindNames = map[Kind]string{Topic: "topic", Group: "group", Cluster: "cluster", TransactionalID: "transactional-id"}
 
 // String returns the operation's command-line name, or "" if it is unknown.
 func (o Operation) String() string { return operationNames[o] }
@@ -85,6 +85,8 @@ var operationsByKind = map[Kind][]Operation{
 	Topic:   {All, Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs},
 	Group:   {All, Read, Delete, Describe},
 	Cluster: {All, Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite},
+
+	TransactionalID: {All, Write, Describe},
 }
 
 // Operations returns the valid operations for k in numeric order.

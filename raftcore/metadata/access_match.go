@@ -46,6 +46,9 @@ func checkRuleSupported(r acl.Rule, v raftcore.Version) error {
 	if r.HostRange.IsSet() && !v.Has(raftcore.FeatureACLHostRanges) {
 		return invalidFieldErrorf("host", "cluster version %d does not support the CIDR range %s in an ACL; upgrade all nodes, then run mrctl cluster finalize", v, r.Host)
 	}
+	if r.Kind == acl.TransactionalID && !v.Has(raftcore.FeatureTransactions) {
+		return invalidFieldErrorf("kind", "cluster version %d does not support ACLs on transactional IDs; upgrade all nodes, then run mrctl cluster finalize", v)
+	}
 	return CheckPrincipalSupported(r.Principal, v)
 }
 
@@ -62,7 +65,7 @@ func checkPrincipalCanMatch(principal string) error {
 
 func checkPatternCanMatch(p acl.Pattern) error {
 	switch {
-	// A consumer group ID may contain any character, so every name can match.
+	// A consumer group ID or transactional ID may contain any character, so every name can match.
 	case p.Kind != acl.Topic, p.Name == acl.AnyName && !p.Prefixed:
 		return nil
 	case strings.Contains(p.Name, "*"):

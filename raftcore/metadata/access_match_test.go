@@ -76,3 +76,20 @@ func TestRangeAndAuthenticationNeedVersion8(t *testing.T) {
 		t.Errorf("the range matches: %v; authentication is required: %v", d.Allowed, a.AuthenticationRequired())
 	}
 }
+
+func TestTransactionalIDRuleNeedsVersion8(t *testing.T) {
+	w := newFixtureWithPartition(t)
+	rule := allowReadRule("ada", "app-")
+	rule.Kind, rule.Operation = uint32(acl.TransactionalID), uint32(acl.Write)
+	command := changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: []*metav1.Rule{rule}})
+	w.entryClusterVersion = raftcore.Version7
+	if err := mustBeRejected(t, w.applyCommand(command)); !errors.Is(err, ErrInvalid) {
+		t.Errorf("at version 7: %v", err)
+	}
+	w.entryClusterVersion = raftcore.Version8
+	w.mustApplyCommand(command)
+	w.reopenStateMachine()
+	if d := w.machine.State().Access().Rules().Decide(acl.Caller{Principal: "User:ada"}, acl.Describe, acl.Resource{Kind: acl.TransactionalID, Name: "app-1"}); !d.Allowed {
+		t.Error("the stored ACL does not match")
+	}
+}

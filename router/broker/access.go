@@ -44,6 +44,9 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 		if slices.ContainsFunc(c.GetRules(), (*metav1.Rule).GetHostIsRange) && !s.backend.Version().Has(raftcore.FeatureACLHostRanges) {
 			return nil, errNeedsUpgrade(s.backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
 		}
+		if slices.ContainsFunc(c.GetRules(), isTransactionalIDRule) && !s.backend.Version().Has(raftcore.FeatureTransactions) {
+			return nil, errNeedsUpgrade(s.backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
+		}
 		revision := before.Revision()
 		c.Revision = &revision
 		_, err = s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
@@ -62,6 +65,8 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 		}
 	}
 }
+
+func isTransactionalIDRule(r *metav1.Rule) bool { return r.GetKind() == uint32(acl.TransactionalID) }
 
 // changeAccessAtLeader runs a request that modifies users or ACLs on the metadata leader. If this
 // node is the leader, it calls serveLocally. Otherwise it forwards req.
@@ -146,6 +151,8 @@ func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*m
 			}
 		}
 		switch {
+		case rule.Kind == acl.TransactionalID && !known.Has(raftcore.FeatureTransactions):
+			return nil, errNeedsUpgrade(backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
 		case rule.HostRange.IsSet() && !known.Has(raftcore.FeatureACLHostRanges):
 			return nil, errNeedsUpgrade(backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
 		// An earlier mrctl restores an inactive range exactly as it adds a new one.

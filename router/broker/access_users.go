@@ -168,7 +168,7 @@ func parseACLs(list []*multiraftv1.AccessRule) (all []*metav1.Rule, err error) {
 func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 	kind, ok := acl.ParseKind(r.GetKind())
 	if !ok {
-		return nil, reason.InvalidField("kind", "unknown resource type %.40q; must be topic, group or cluster", r.GetKind())
+		return nil, reason.InvalidField("kind", "unknown resource type %.40q; must be topic, group, transactional-id or cluster", r.GetKind())
 	}
 	operation, ok := acl.ParseOperation(r.GetOperation())
 	if !ok || !slices.Contains(kind.Operations(), operation) {

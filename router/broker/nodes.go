@@ -229,13 +229,14 @@ func (s *NodeAdmin) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeR
 
 // These are the feature names in the error message "FEATURE requires cluster version N".
 const (
-	featureNameAlterReplication = "changing a topic's replication factor"
-	featureNameTopicSettings    = "setting Kafka topic configs"
-	featureNameAddPartitions    = "adding partitions to a topic"
-	featureNameFirstOffsets     = "creating a topic whose offsets do not start at 0"
-	featureNameUndelete         = "keeping and undeleting deleted topics"
-	featureNameAccessControl    = "managing users and ACLs"
-	featureNameACLHostRanges    = "an ACL for a CIDR range"
+	featureNameAlterReplication    = "changing a topic's replication factor"
+	featureNameTopicSettings       = "setting Kafka topic configs"
+	featureNameAddPartitions       = "adding partitions to a topic"
+	featureNameFirstOffsets        = "creating a topic whose offsets do not start at 0"
+	featureNameUndelete            = "keeping and undeleting deleted topics"
+	featureNameAccessControl       = "managing users and ACLs"
+	featureNameTransactionalIDACLs = "an ACL on a transactional ID"
+	featureNameACLHostRanges       = "an ACL for a CIDR range"
 
 	featureNameRequiredAuthentication = "requiring authentication"
 )

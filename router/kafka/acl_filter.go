@@ -85,7 +85,6 @@ func invalidACLError(format string, args ...any) error {
 
 // unsupportedResourceTypes names the Kafka ACL resource types that multiraftd does not have.
 var unsupportedResourceTypes = map[kmsg.ACLResourceType]string{
-	kmsg.ACLResourceTypeTransactionalId: "transactional IDs",
 	kmsg.ACLResourceTypeDelegationToken: "delegation tokens",
 	kmsg.ACLResourceTypeUser:            "users",
 }

@@ -67,28 +67,28 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	resp, errs := kmsg.NewPtrCreateACLsResponse(), make([]error, len(req.Creations))
 	denied := h.authorizer.authorizeCluster(ctx, req)
 	var rules []acl.Rule
-	hasRange := make([]bool, len(req.Creations))
+	isNewType := make([]bool, len(req.Creations))
 	for i, wanted := range req.Creations {
 		rule, err := aclFromCreateRequest(wanted, h.broker.Table().Meta.Version())
 		if errs[i] = err; err == nil {
-			rules, hasRange[i] = append(rules, rule), rule.HostRange.IsSet()
+			rules, isNewType[i] = append(rules, rule), needsVersion8(rule)
 		}
 	}
 	err := denied
 	if err == nil && len(rules) > 0 {
 		err = h.broker.ChangeRules(ctx, rules, nil)
 	}
-	// Only the metadata leader knows for certain whether the cluster version supports CIDR ranges.
+	// Only the metadata leader knows for certain whether the cluster version supports an ACL.
 	// If it does not, the other ACLs of the request are still created.
-	rangeErr := err
-	if err != nil && reason.FromError(err) == reason.UpgradeIncomplete && slices.Contains(hasRange, true) {
-		if rules = slices.DeleteFunc(rules, func(r acl.Rule) bool { return r.HostRange.IsSet() }); len(rules) > 0 {
+	newTypeErr := err
+	if err != nil && reason.FromError(err) == reason.UpgradeIncomplete && slices.Contains(isNewType, true) {
+		if rules = slices.DeleteFunc(rules, needsVersion8); len(rules) > 0 {
 			err = h.broker.ChangeRules(ctx, rules, nil)
 		}
 	}
 	for i, own := range errs {
-		if hasRange[i] {
-			own = rangeErr
+		if isNewType[i] {
+			own = newTypeErr
 		} else if own == nil || denied != nil {
 			own = err
 		}
@@ -98,6 +98,9 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	}
 	return resp
 }
+
+// needsVersion8 reports whether an ACL is of a type that earlier cluster versions cannot store.
+func needsVersion8(r acl.Rule) bool { return r.HostRange.IsSet() || r.Kind == acl.TransactionalID }
 
 // deleteACLs deletes all matching ACLs in one change, and returns the matches of each filter.
 func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg.Response {

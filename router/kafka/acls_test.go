@@ -101,14 +101,14 @@ func TestCreateACLsRejectsOnlyInvalidEntry(t *testing.T) {
 	c := startCluster(t, 1)
 	cl, right := c.kafkaClient(), allowTopicReadACL("ada", "orders")
 	wrong := map[string]func(*kmsg.CreateACLsRequestCreation){
-		"on transactional IDs":           func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeTransactionalId },
-		"on delegation tokens":           func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeDelegationToken },
-		"ACLs on users":                  func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeUser },
-		"is not topic, group or cluster": func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeAny },
-		"does not apply to":              func(a *kmsg.CreateACLsRequestCreation) { a.Operation = kmsg.ACLOperationCreateTokens },
-		"ALLOW or DENY":                  func(a *kmsg.CreateACLsRequestCreation) { a.PermissionType = kmsg.ACLPermissionTypeAny },
-		"LITERAL or PREFIXED":            func(a *kmsg.CreateACLsRequestCreation) { a.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch },
-		"must be User:NAME":              func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "Group:x" },
+		"type transactional-id":         func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeTransactionalId },
+		"on delegation tokens":          func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeDelegationToken },
+		"ACLs on users":                 func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeUser },
+		"is not topic, group, transact": func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeAny },
+		"does not apply to":             func(a *kmsg.CreateACLsRequestCreation) { a.Operation = kmsg.ACLOperationCreateTokens },
+		"ALLOW or DENY":                 func(a *kmsg.CreateACLsRequestCreation) { a.PermissionType = kmsg.ACLPermissionTypeAny },
+		"LITERAL or PREFIXED":           func(a *kmsg.CreateACLsRequestCreation) { a.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch },
+		"must be User:NAME":             func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "Group:x" },
 		"kafka-cluster": func(a *kmsg.CreateACLsRequestCreation) {
 			a.ResourceType, a.Operation = kmsg.ACLResourceTypeCluster, kmsg.ACLOperationAlter
 		},

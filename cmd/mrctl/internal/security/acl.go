@@ -23,8 +23,9 @@ OPERATION is read, write, create, delete, alter, describe, describe-configs,
 alter-configs, cluster-action, idempotent-write or all, as in Kafka. An ACL that allows
 read, write, alter or delete also allows describe.
 
-RESOURCE is topic:NAME, group:NAME (a consumer group) or cluster. A trailing * matches
-every name with that prefix, as in 'topic:orders.*'. A * is not allowed elsewhere.`
+RESOURCE is topic:NAME, group:NAME (a consumer group), transactional-id:NAME or cluster.
+A trailing * matches every name with that prefix, as in 'topic:orders.*'. A * is not
+allowed elsewhere.`
 
 // NewACLCommand returns the "mrctl acl" command.
 func NewACLCommand(o *cli.Options) *cobra.Command {
@@ -60,7 +61,7 @@ func completeACLArgs(_ *cobra.Command, args []string, _ string) ([]string, cobra
 	case 1:
 		return aclOperations, cobra.ShellCompDirectiveNoFileComp
 	case 2:
-		return []string{"topic:", "group:", "cluster"}, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+		return []string{"topic:", "group:", "transactional-id:", "cluster"}, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 	}
 	return nil, cobra.ShellCompDirectiveNoFileComp
 }
@@ -69,7 +70,7 @@ func completeACLArgs(_ *cobra.Command, args []string, _ string) ([]string, cobra
 // client.Deny. An empty clientIP makes the ACL apply to any address.
 func parseACL(args []string, clientIP string, newACL func(user, operation, resource string) *multiraftv1.AccessRule) (*multiraftv1.AccessRule, error) {
 	if !strings.Contains(args[2], ":") && args[2] != "cluster" {
-		return nil, cli.UsageError(fmt.Errorf("invalid resource %q: want topic:NAME, group:NAME or cluster", args[2]))
+		return nil, cli.UsageError(fmt.Errorf("invalid resource %q: want topic:NAME, group:NAME, transactional-id:NAME or cluster", args[2]))
 	}
 	// User: may be omitted, but user:ada and Group:admins must not become the names of users.
 	if strings.Contains(args[0], ":") && !strings.HasPrefix(args[0], "User:") {
@@ -190,7 +191,7 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 					status = "there already"
 				}
 				warnAboutPrincipal(ctx, o, c, rule)
-				warnAboutGroupName(o, rule)
+				warnAboutLiteralName(o, rule)
 				return aclChangeResult{Changed: resp.GetAdded()}.print(o, cmd, status, formatACL(rule))
 			})
 		},
@@ -199,11 +200,12 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 	return cmd
 }
 
-// warnAboutGroupName prints a warning if the name in a new ACL is valid for a consumer group, but
-// is more likely a misplaced wildcard or the result of a wrong line ending.
-func warnAboutGroupName(o *cli.Options, rule *multiraftv1.AccessRule) {
-	if name := rule.GetName(); rule.GetKind() == "group" && name != "*" && (strings.Contains(name, "*") || quote.Printable(name) != name) {
-		fmt.Fprintf(o.Stderr, "mrctl: warning: the ACL applies only to consumer groups with exactly the characters %q; a * is a wildcard only at the end of a name\n", name)
+// warnAboutLiteralName prints a warning if the name in a new ACL is valid for a consumer group or
+// a transactional ID, but is more likely a misplaced wildcard or the result of a wrong line ending.
+func warnAboutLiteralName(o *cli.Options, rule *multiraftv1.AccessRule) {
+	resources := map[string]string{"group": "consumer groups", "transactional-id": "transactional IDs"}[rule.GetKind()]
+	if name := rule.GetName(); resources != "" && name != "*" && (strings.Contains(name, "*") || quote.Printable(name) != name) {
+		fmt.Fprintf(o.Stderr, "mrctl: warning: the ACL applies only to %s with exactly the characters %q; a * is a wildcard only at the end of a name\n", resources, name)
 	}
 }
 
