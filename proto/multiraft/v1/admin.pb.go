@@ -2890,9 +2890,11 @@ type ReplicaStatus struct {
 	Version uint32 `protobuf:"varint,84,opt,name=version,proto3" json:"version,omitempty"`
 	// File in which the replica has corrupt data, or empty. A corrupt replica is repaired in place or
 	// replaced.
-	Damage        string `protobuf:"bytes,90,opt,name=damage,proto3" json:"damage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Damage string `protobuf:"bytes,90,opt,name=damage,proto3" json:"damage,omitempty"`
+	// The open transaction that holds back the partition's last stable offset. Absent if there is none.
+	OldestTransaction *OldestTransaction `protobuf:"bytes,100,opt,name=oldest_transaction,json=oldestTransaction,proto3" json:"oldest_transaction,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ReplicaStatus) Reset() {
@@ -3114,6 +3116,86 @@ func (x *ReplicaStatus) GetDamage() string {
 	return ""
 }
 
+func (x *ReplicaStatus) GetOldestTransaction() *OldestTransaction {
+	if x != nil {
+		return x.OldestTransaction
+	}
+	return nil
+}
+
+// OldestTransaction is the open transaction that has the lowest first offset in a partition.
+type OldestTransaction struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Transactional ID.
+	TransactionalId string `protobuf:"bytes,1,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
+	// The partition's last stable offset, at which read_committed consumers wait.
+	LastStableOffset int64 `protobuf:"varint,2,opt,name=last_stable_offset,json=lastStableOffset,proto3" json:"last_stable_offset,omitempty"`
+	// Time at which the transaction began in the partition, in Unix milliseconds.
+	StartMs int64 `protobuf:"varint,3,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
+	// Transaction timeout in milliseconds.
+	TimeoutMs     int32 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OldestTransaction) Reset() {
+	*x = OldestTransaction{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OldestTransaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OldestTransaction) ProtoMessage() {}
+
+func (x *OldestTransaction) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OldestTransaction.ProtoReflect.Descriptor instead.
+func (*OldestTransaction) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *OldestTransaction) GetTransactionalId() string {
+	if x != nil {
+		return x.TransactionalId
+	}
+	return ""
+}
+
+func (x *OldestTransaction) GetLastStableOffset() int64 {
+	if x != nil {
+		return x.LastStableOffset
+	}
+	return 0
+}
+
+func (x *OldestTransaction) GetStartMs() int64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
+}
+
+func (x *OldestTransaction) GetTimeoutMs() int32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
 // ReplicaDetail is a consistent view of a replica's internal state, taken between two mailbox
 // messages.
 type ReplicaDetail struct {
@@ -3145,7 +3227,7 @@ type ReplicaDetail struct {
 
 func (x *ReplicaDetail) Reset() {
 	*x = ReplicaDetail{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3239,7 @@ func (x *ReplicaDetail) String() string {
 func (*ReplicaDetail) ProtoMessage() {}
 
 func (x *ReplicaDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3252,7 @@ func (x *ReplicaDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDetail.ProtoReflect.Descriptor instead.
 func (*ReplicaDetail) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReplicaDetail) GetVote() uint64 {
@@ -3272,7 +3354,7 @@ type MemberProgress struct {
 
 func (x *MemberProgress) Reset() {
 	*x = MemberProgress{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3284,7 +3366,7 @@ func (x *MemberProgress) String() string {
 func (*MemberProgress) ProtoMessage() {}
 
 func (x *MemberProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3297,7 +3379,7 @@ func (x *MemberProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberProgress.ProtoReflect.Descriptor instead.
 func (*MemberProgress) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MemberProgress) GetReplicaId() uint64 {
@@ -3392,7 +3474,7 @@ type EntrySummary struct {
 
 func (x *EntrySummary) Reset() {
 	*x = EntrySummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3404,7 +3486,7 @@ func (x *EntrySummary) String() string {
 func (*EntrySummary) ProtoMessage() {}
 
 func (x *EntrySummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3417,7 +3499,7 @@ func (x *EntrySummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntrySummary.ProtoReflect.Descriptor instead.
 func (*EntrySummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *EntrySummary) GetIndex() uint64 {
@@ -3481,7 +3563,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3493,7 +3575,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3506,7 +3588,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DescribeGroupResponse) GetGroupId() uint64 {
@@ -3563,7 +3645,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3575,7 +3657,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3588,7 +3670,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LostRange) GetRecovery() uint64 {
@@ -3634,7 +3716,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3646,7 +3728,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3659,7 +3741,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NodeStatusRequest) GetGroupIds() []uint64 {
@@ -3728,7 +3810,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3740,7 +3822,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3753,7 +3835,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NodeStatusResponse) GetNodeId() uint64 {
@@ -3903,7 +3985,7 @@ type RegisterNodeRequest struct {
 
 func (x *RegisterNodeRequest) Reset() {
 	*x = RegisterNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3915,7 +3997,7 @@ func (x *RegisterNodeRequest) String() string {
 func (*RegisterNodeRequest) ProtoMessage() {}
 
 func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3928,7 +4010,7 @@ func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeRequest.ProtoReflect.Descriptor instead.
 func (*RegisterNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RegisterNodeRequest) GetNodeId() uint64 {
@@ -4010,7 +4092,7 @@ type RegisterNodeResponse struct {
 
 func (x *RegisterNodeResponse) Reset() {
 	*x = RegisterNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4022,7 +4104,7 @@ func (x *RegisterNodeResponse) String() string {
 func (*RegisterNodeResponse) ProtoMessage() {}
 
 func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4035,7 +4117,7 @@ func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeResponse.ProtoReflect.Descriptor instead.
 func (*RegisterNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 // JoinNodeRequest describes a node that is joining the cluster.
@@ -4057,7 +4139,7 @@ type JoinNodeRequest struct {
 
 func (x *JoinNodeRequest) Reset() {
 	*x = JoinNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4069,7 +4151,7 @@ func (x *JoinNodeRequest) String() string {
 func (*JoinNodeRequest) ProtoMessage() {}
 
 func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4082,7 +4164,7 @@ func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeRequest.ProtoReflect.Descriptor instead.
 func (*JoinNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *JoinNodeRequest) GetStoreId() string {
@@ -4137,7 +4219,7 @@ type JoinNodeResponse struct {
 
 func (x *JoinNodeResponse) Reset() {
 	*x = JoinNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4149,7 +4231,7 @@ func (x *JoinNodeResponse) String() string {
 func (*JoinNodeResponse) ProtoMessage() {}
 
 func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4162,7 +4244,7 @@ func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeResponse.ProtoReflect.Descriptor instead.
 func (*JoinNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *JoinNodeResponse) GetClusterId() string {
@@ -4206,7 +4288,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4218,7 +4300,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4231,7 +4313,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -4269,7 +4351,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4281,7 +4363,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4294,7 +4376,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DrainNodeResponse) GetReplicasLeft() uint32 {
@@ -4353,7 +4435,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4365,7 +4447,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4378,7 +4460,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -4404,7 +4486,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4416,7 +4498,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4429,7 +4511,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 // FinalizeUpgradeRequest has no fields.
@@ -4441,7 +4523,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4453,7 +4535,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4466,7 +4548,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 // FinalizeUpgradeResponse contains the active cluster version.
@@ -4480,7 +4562,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4492,7 +4574,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4505,7 +4587,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *FinalizeUpgradeResponse) GetVersion() uint32 {
@@ -4526,7 +4608,7 @@ type CanStopRequest struct {
 
 func (x *CanStopRequest) Reset() {
 	*x = CanStopRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4538,7 +4620,7 @@ func (x *CanStopRequest) String() string {
 func (*CanStopRequest) ProtoMessage() {}
 
 func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4551,7 +4633,7 @@ func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopRequest.ProtoReflect.Descriptor instead.
 func (*CanStopRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CanStopRequest) GetNodeId() uint64 {
@@ -4574,7 +4656,7 @@ type CanStopResponse struct {
 
 func (x *CanStopResponse) Reset() {
 	*x = CanStopResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4586,7 +4668,7 @@ func (x *CanStopResponse) String() string {
 func (*CanStopResponse) ProtoMessage() {}
 
 func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4599,7 +4681,7 @@ func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopResponse.ProtoReflect.Descriptor instead.
 func (*CanStopResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CanStopResponse) GetCanStop() bool {
@@ -4641,7 +4723,7 @@ type MovePartitionRequest struct {
 
 func (x *MovePartitionRequest) Reset() {
 	*x = MovePartitionRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4653,7 +4735,7 @@ func (x *MovePartitionRequest) String() string {
 func (*MovePartitionRequest) ProtoMessage() {}
 
 func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4666,7 +4748,7 @@ func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionRequest.ProtoReflect.Descriptor instead.
 func (*MovePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *MovePartitionRequest) GetTopic() string {
@@ -4730,7 +4812,7 @@ type MovePartitionResponse struct {
 
 func (x *MovePartitionResponse) Reset() {
 	*x = MovePartitionResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4742,7 +4824,7 @@ func (x *MovePartitionResponse) String() string {
 func (*MovePartitionResponse) ProtoMessage() {}
 
 func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4755,7 +4837,7 @@ func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionResponse.ProtoReflect.Descriptor instead.
 func (*MovePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MovePartitionResponse) GetTargetId() uint64 {
@@ -4808,7 +4890,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4820,7 +4902,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4833,7 +4915,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TransferLeaderRequest) GetTopic() string {
@@ -4868,7 +4950,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4880,7 +4962,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4893,7 +4975,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TransferLeaderResponse) GetLeader() uint64 {
@@ -5106,7 +5188,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\areasons\x18\x02 \x03(\v2\x1a.multiraft.v1.HealthReasonR\areasons\x120\n" +
 	"\x05notes\x18\x03 \x03(\v2\x1a.multiraft.v1.HealthReasonR\x05notes\"1\n" +
 	"\x14DescribeGroupRequest\x12\x19\n" +
-	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\"\xa3\x06\n" +
+	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\"\xf3\x06\n" +
 	"\rReplicaStatus\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1d\n" +
@@ -5138,7 +5220,14 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x06detail\x18R \x01(\v2\x1b.multiraft.v1.ReplicaDetailR\x06detail\x12!\n" +
 	"\fmachine_hash\x18S \x01(\x06R\vmachineHash\x12\x18\n" +
 	"\aversion\x18T \x01(\rR\aversion\x12\x16\n" +
-	"\x06damage\x18Z \x01(\tR\x06damage\"\xb1\x03\n" +
+	"\x06damage\x18Z \x01(\tR\x06damage\x12N\n" +
+	"\x12oldest_transaction\x18d \x01(\v2\x1f.multiraft.v1.OldestTransactionR\x11oldestTransaction\"\xa6\x01\n" +
+	"\x11OldestTransaction\x12)\n" +
+	"\x10transactional_id\x18\x01 \x01(\tR\x0ftransactionalId\x12,\n" +
+	"\x12last_stable_offset\x18\x02 \x01(\x03R\x10lastStableOffset\x12\x19\n" +
+	"\bstart_ms\x18\x03 \x01(\x03R\astartMs\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x04 \x01(\x05R\ttimeoutMs\"\xb1\x03\n" +
 	"\rReplicaDetail\x12\x12\n" +
 	"\x04vote\x18\x01 \x01(\x04R\x04vote\x126\n" +
 	"\amembers\x18\x02 \x03(\v2\x1c.multiraft.v1.MemberProgressR\amembers\x124\n" +
@@ -5340,7 +5429,7 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_multiraft_v1_admin_proto_goTypes = []any{
 	(ReplicaRole)(0),                     // 0: multiraft.v1.ReplicaRole
 	(MemberState)(0),                     // 1: multiraft.v1.MemberState
@@ -5384,29 +5473,30 @@ var file_multiraft_v1_admin_proto_goTypes = []any{
 	(*ClusterHealthResponse)(nil),        // 39: multiraft.v1.ClusterHealthResponse
 	(*DescribeGroupRequest)(nil),         // 40: multiraft.v1.DescribeGroupRequest
 	(*ReplicaStatus)(nil),                // 41: multiraft.v1.ReplicaStatus
-	(*ReplicaDetail)(nil),                // 42: multiraft.v1.ReplicaDetail
-	(*MemberProgress)(nil),               // 43: multiraft.v1.MemberProgress
-	(*EntrySummary)(nil),                 // 44: multiraft.v1.EntrySummary
-	(*DescribeGroupResponse)(nil),        // 45: multiraft.v1.DescribeGroupResponse
-	(*LostRange)(nil),                    // 46: multiraft.v1.LostRange
-	(*NodeStatusRequest)(nil),            // 47: multiraft.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),           // 48: multiraft.v1.NodeStatusResponse
-	(*RegisterNodeRequest)(nil),          // 49: multiraft.v1.RegisterNodeRequest
-	(*RegisterNodeResponse)(nil),         // 50: multiraft.v1.RegisterNodeResponse
-	(*JoinNodeRequest)(nil),              // 51: multiraft.v1.JoinNodeRequest
-	(*JoinNodeResponse)(nil),             // 52: multiraft.v1.JoinNodeResponse
-	(*DrainNodeRequest)(nil),             // 53: multiraft.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),            // 54: multiraft.v1.DrainNodeResponse
-	(*RemoveNodeRequest)(nil),            // 55: multiraft.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),           // 56: multiraft.v1.RemoveNodeResponse
-	(*FinalizeUpgradeRequest)(nil),       // 57: multiraft.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),      // 58: multiraft.v1.FinalizeUpgradeResponse
-	(*CanStopRequest)(nil),               // 59: multiraft.v1.CanStopRequest
-	(*CanStopResponse)(nil),              // 60: multiraft.v1.CanStopResponse
-	(*MovePartitionRequest)(nil),         // 61: multiraft.v1.MovePartitionRequest
-	(*MovePartitionResponse)(nil),        // 62: multiraft.v1.MovePartitionResponse
-	(*TransferLeaderRequest)(nil),        // 63: multiraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),       // 64: multiraft.v1.TransferLeaderResponse
+	(*OldestTransaction)(nil),            // 42: multiraft.v1.OldestTransaction
+	(*ReplicaDetail)(nil),                // 43: multiraft.v1.ReplicaDetail
+	(*MemberProgress)(nil),               // 44: multiraft.v1.MemberProgress
+	(*EntrySummary)(nil),                 // 45: multiraft.v1.EntrySummary
+	(*DescribeGroupResponse)(nil),        // 46: multiraft.v1.DescribeGroupResponse
+	(*LostRange)(nil),                    // 47: multiraft.v1.LostRange
+	(*NodeStatusRequest)(nil),            // 48: multiraft.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),           // 49: multiraft.v1.NodeStatusResponse
+	(*RegisterNodeRequest)(nil),          // 50: multiraft.v1.RegisterNodeRequest
+	(*RegisterNodeResponse)(nil),         // 51: multiraft.v1.RegisterNodeResponse
+	(*JoinNodeRequest)(nil),              // 52: multiraft.v1.JoinNodeRequest
+	(*JoinNodeResponse)(nil),             // 53: multiraft.v1.JoinNodeResponse
+	(*DrainNodeRequest)(nil),             // 54: multiraft.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),            // 55: multiraft.v1.DrainNodeResponse
+	(*RemoveNodeRequest)(nil),            // 56: multiraft.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),           // 57: multiraft.v1.RemoveNodeResponse
+	(*FinalizeUpgradeRequest)(nil),       // 58: multiraft.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),      // 59: multiraft.v1.FinalizeUpgradeResponse
+	(*CanStopRequest)(nil),               // 60: multiraft.v1.CanStopRequest
+	(*CanStopResponse)(nil),              // 61: multiraft.v1.CanStopResponse
+	(*MovePartitionRequest)(nil),         // 62: multiraft.v1.MovePartitionRequest
+	(*MovePartitionResponse)(nil),        // 63: multiraft.v1.MovePartitionResponse
+	(*TransferLeaderRequest)(nil),        // 64: multiraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),       // 65: multiraft.v1.TransferLeaderResponse
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	5,  // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
@@ -5426,71 +5516,72 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	38, // 14: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
 	38, // 15: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
 	0,  // 16: multiraft.v1.ReplicaStatus.role:type_name -> multiraft.v1.ReplicaRole
-	42, // 17: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
-	43, // 18: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
-	44, // 19: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
-	1,  // 20: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
-	41, // 21: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	46, // 22: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
-	41, // 23: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	38, // 24: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
-	2,  // 25: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
-	38, // 26: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
-	35, // 27: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	38, // 28: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	7,  // 29: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	10, // 30: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	12, // 31: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	14, // 32: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	16, // 33: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	18, // 34: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	21, // 35: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	24, // 36: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	26, // 37: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	28, // 38: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	31, // 39: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	34, // 40: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	37, // 41: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	40, // 42: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	47, // 43: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	49, // 44: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	51, // 45: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	53, // 46: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	55, // 47: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	57, // 48: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	59, // 49: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	61, // 50: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	63, // 51: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	3,  // 52: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	30, // 53: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	11, // 54: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	13, // 55: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	15, // 56: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	17, // 57: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	20, // 58: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	22, // 59: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	25, // 60: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	27, // 61: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	29, // 62: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	33, // 63: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	36, // 64: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	39, // 65: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	45, // 66: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	48, // 67: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	50, // 68: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	52, // 69: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	54, // 70: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	56, // 71: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	58, // 72: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	60, // 73: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	62, // 74: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	64, // 75: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	6,  // 76: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	53, // [53:77] is the sub-list for method output_type
-	29, // [29:53] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	43, // 17: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
+	42, // 18: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
+	44, // 19: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
+	45, // 20: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
+	1,  // 21: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
+	41, // 22: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	47, // 23: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
+	41, // 24: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	38, // 25: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
+	2,  // 26: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
+	38, // 27: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
+	35, // 28: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	38, // 29: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	7,  // 30: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	10, // 31: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	12, // 32: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	14, // 33: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	16, // 34: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	18, // 35: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	21, // 36: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	24, // 37: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	26, // 38: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	28, // 39: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	31, // 40: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	34, // 41: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	37, // 42: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	40, // 43: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	48, // 44: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	50, // 45: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	52, // 46: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	54, // 47: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	56, // 48: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	58, // 49: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	60, // 50: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	62, // 51: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	64, // 52: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	3,  // 53: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	30, // 54: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	11, // 55: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	13, // 56: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	15, // 57: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	17, // 58: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	20, // 59: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	22, // 60: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	25, // 61: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	27, // 62: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	29, // 63: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	33, // 64: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	36, // 65: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	39, // 66: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	46, // 67: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	49, // 68: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	51, // 69: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	53, // 70: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	55, // 71: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	57, // 72: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	59, // 73: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	61, // 74: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	63, // 75: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	65, // 76: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	6,  // 77: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	54, // [54:78] is the sub-list for method output_type
+	30, // [30:54] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }
@@ -5526,7 +5617,7 @@ func file_multiraft_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   62,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

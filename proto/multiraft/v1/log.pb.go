@@ -1522,9 +1522,12 @@ type PartitionInfo struct {
 	// First offset that is still stored, or -1 if unknown to the responding node.
 	LogStart int64 `protobuf:"varint,8,opt,name=log_start,json=logStart,proto3" json:"log_start,omitempty"`
 	// CompactionProgress.clean_end of the leader. Set only in a linearizable response.
-	CleanEnd      int64 `protobuf:"varint,9,opt,name=clean_end,json=cleanEnd,proto3" json:"clean_end,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	CleanEnd int64 `protobuf:"varint,9,opt,name=clean_end,json=cleanEnd,proto3" json:"clean_end,omitempty"`
+	// First offset of the oldest open transaction, or the high watermark if there is none. Set only in
+	// a linearizable response. Older builds omit this field, and store no transactions.
+	LastStableOffset *int64 `protobuf:"varint,10,opt,name=last_stable_offset,json=lastStableOffset,proto3,oneof" json:"last_stable_offset,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PartitionInfo) Reset() {
@@ -1616,6 +1619,13 @@ func (x *PartitionInfo) GetLogStart() int64 {
 func (x *PartitionInfo) GetCleanEnd() int64 {
 	if x != nil {
 		return x.CleanEnd
+	}
+	return 0
+}
+
+func (x *PartitionInfo) GetLastStableOffset() int64 {
+	if x != nil && x.LastStableOffset != nil {
+		return *x.LastStableOffset
 	}
 	return 0
 }
@@ -1925,7 +1935,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"partitions\x18\x04 \x03(\rR\n" +
 	"partitions\x12%\n" +
 	"\x0erenew_settings\x18< \x01(\bR\rrenewSettingsB\a\n" +
-	"\x05topic\"\x8d\x02\n" +
+	"\x05topic\"\xd7\x02\n" +
 	"\rPartitionInfo\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12\x16\n" +
@@ -1935,7 +1945,10 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\blearners\x18\x06 \x03(\x04R\blearners\x12%\n" +
 	"\x0ehigh_watermark\x18\a \x01(\x03R\rhighWatermark\x12\x1b\n" +
 	"\tlog_start\x18\b \x01(\x03R\blogStart\x12\x1b\n" +
-	"\tclean_end\x18\t \x01(\x03R\bcleanEnd\"G\n" +
+	"\tclean_end\x18\t \x01(\x03R\bcleanEnd\x121\n" +
+	"\x12last_stable_offset\x18\n" +
+	" \x01(\x03H\x00R\x10lastStableOffset\x88\x01\x01B\x15\n" +
+	"\x13_last_stable_offset\"G\n" +
 	"\vNodeAddress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
@@ -2065,6 +2078,7 @@ func file_multiraft_v1_log_proto_init() {
 		(*DescribeRequest_Name)(nil),
 		(*DescribeRequest_TopicId)(nil),
 	}
+	file_multiraft_v1_log_proto_msgTypes[17].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
