@@ -96,6 +96,11 @@ const (
 	// OffsetInUse means that a batch cannot be appended at its own offsets, as a restore does,
 	// because the partition already extends beyond the batch's base offset.
 	OffsetInUse Reason = "OFFSET_IN_USE"
+	// UnknownTransactionalID means that the transactional ID does not exist, has expired, or belongs
+	// to another producer ID.
+	UnknownTransactionalID Reason = "UNKNOWN_TRANSACTIONAL_ID"
+	// InvalidTransactionState means that the request contradicts the state of the transaction.
+	InvalidTransactionState Reason = "INVALID_TRANSACTION_STATE"
 	// InvalidTimestamp means that a record's timestamp is outside the range that the topic accepts.
 	InvalidTimestamp Reason = "INVALID_TIMESTAMP"
 	// CorruptBatch means that the batch does not match its checksum.

@@ -202,6 +202,7 @@ var grpcServices = []struct {
 	{"RaftService", raftv1.RaftService_ServiceDesc, true},
 	{"LogService", multiraftv1.LogService_ServiceDesc, false},
 	{"AdminService", multiraftv1.AdminService_ServiceDesc, false},
+	{"TransactionAdminService", multiraftv1.TransactionAdminService_ServiceDesc, false},
 	{"ConsumerService", multiraftv1.ConsumerService_ServiceDesc, false},
 	{"AccessService", multiraftv1.AccessService_ServiceDesc, false},
 }

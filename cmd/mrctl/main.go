@@ -21,6 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/security"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/trace"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/txn"
 )
 
 func main() {
@@ -105,6 +106,7 @@ stderr.`,
 		records.NewAppendCommand(o),
 		records.NewReadCommand(o),
 		consumer.NewCommand(o),
+		txn.NewCommand(o),
 		cluster.NewCommand(o),
 		cluster.NewNodeCommand(o),
 		cluster.NewPartitionCommand(o),

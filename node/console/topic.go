@@ -49,6 +49,8 @@ type partitionStatus struct {
 	InSyncCount     int
 	HasStatus       bool
 	hasLocalReplica bool
+	// BlockingID is the transactional ID of OldestTransaction, if the visitor may describe it.
+	BlockingID string
 	// Replication is "in sync", "under-replicated" or "no leader". It is empty if the status of the
 	// replicas has not been queried yet.
 	Replication string
@@ -121,6 +123,11 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 			if v.canSeeConsumerGroup(l.Group) && len(p.LaggingGroups) < laggingGroupsMax {
 				p.LaggingGroups = append(p.LaggingGroups, l)
 			}
+		}
+	}
+	for i := range partitions {
+		if open := partitions[i].OldestTransaction; open != nil && c.cfg.Gate.Sees(v.ctx, acl.Resource{Kind: acl.TransactionalID, Name: open.GetTransactionalId()}) {
+			partitions[i].BlockingID = open.GetTransactionalId()
 		}
 	}
 	p.PartitionRows = paginate(partitions, r, len(partitions))

@@ -60,6 +60,8 @@ type AbortRequest struct {
 	ID string
 	// Producer is the producer that the transaction must have, or NoProducer for any.
 	Producer Producer
+	// Sequence is the sequence that the transaction's number must have, or 0 for any.
+	Sequence uint64
 	Reply    func(error)
 }
 
@@ -146,6 +148,8 @@ func (r *AbortRequest) serve(c *Coordinator) {
 		case t == nil:
 			r.Refuse(ErrUnknownID)
 		case t.GetOpen() == nil || r.Producer != NoProducer && r.Producer != ProducerOf(t.GetOpen().GetProducer()):
+			r.Refuse(ErrInvalidState)
+		case r.Sequence != 0 && r.Sequence != t.GetOpen().GetNumber().GetSequence():
 			r.Refuse(ErrInvalidState)
 		default:
 			c.forceAbort(t, &c.cfg.Counters.AbortedByOperator, r.Reply)

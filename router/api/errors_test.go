@@ -121,6 +121,8 @@ func (r *rpcErrorFixture) withReplicaError(err error, call func() error) func() 
 				m.Reply.Transferred(0, err)
 			case *actors.ConsumerGroupRequest:
 				m.Request.Refuse(err)
+			case *actors.TransactionRequest:
+				m.Request.Refuse(err)
 			default:
 				return false
 			}
@@ -398,6 +400,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 	r.addAdminCases()
 	r.addShutdownCases()
 	r.addWrongClusterCases()
+	r.addTransactionAdminCasesBeforeUpgrade()
 	r.addAccessCasesBeforeUpgrade()
 	r.addUpgradeCases()
 	r.addConsumerGroupCases()
@@ -405,6 +408,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 	r.addQuotaCases()
 	r.addUndeleteCases()
 	r.addAutoCreateBlockCases()
+	r.addTransactionAdminCases()
 	r.addTimestampCases()
 	r.addOffsetGapCases()
 	seen := map[string][]string{}
@@ -419,7 +423,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 		seen[c.rpcName] = append(seen[c.rpcName], c.wantReason.Name())
 	}
 	rows := parseErrorDocRows(t)
-	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc} {
+	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
 		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
 		var rpcs []string
 		for _, m := range d.Methods {

@@ -109,6 +109,13 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	multiraftv1.AdminService_MovePartition_FullMethodName:   {authorizeRequest: requireClusterPermission(acl.Alter)},
 	multiraftv1.AdminService_TransferLeader_FullMethodName:  {authorizeRequest: requireClusterPermission(acl.Alter)},
 
+	// The broker filters these responses, because it must do so before it limits a list's length.
+	multiraftv1.TransactionAdminService_ListTransactions_FullMethodName: {authorizeRequest: allowAnyCaller},
+	multiraftv1.TransactionAdminService_DescribeTransaction_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeTransactionRequest) error {
+		return a.deps.cfg.Gate.May(a.ctx, acl.Describe, acl.Resource{Kind: acl.TransactionalID, Name: r.GetTransactionalId()})
+	})},
+	multiraftv1.TransactionAdminService_AbortTransaction_FullMethodName: {authorizeRequest: requireClusterPermission(acl.Alter)},
+
 	multiraftv1.ConsumerService_ListConsumerGroups_FullMethodName: {authorizeRequest: allowAnyCaller, filterResponse: adaptResponseFilter(func(a *authorizer, r *multiraftv1.ListConsumerGroupsResponse) {
 		r.Groups = slices.DeleteFunc(r.GetGroups(), func(g *multiraftv1.ConsumerGroupSummary) bool { return !a.canDescribe(acl.Group, g.GetGroup()) })
 		for _, g := range r.GetGroups() {
@@ -170,7 +177,7 @@ func authorizeAlterUser(a *authorizer, r *multiraftv1.AlterUserRequest) error {
 // authorization. The gRPC health and reflection services need none, because they reveal nothing
 // about the cluster.
 func isMultiraftMethod(method string) bool {
-	for _, s := range []string{multiraftv1.LogService_ServiceDesc.ServiceName, multiraftv1.AdminService_ServiceDesc.ServiceName, multiraftv1.ConsumerService_ServiceDesc.ServiceName, multiraftv1.AccessService_ServiceDesc.ServiceName} {
+	for _, s := range []string{multiraftv1.LogService_ServiceDesc.ServiceName, multiraftv1.AdminService_ServiceDesc.ServiceName, multiraftv1.ConsumerService_ServiceDesc.ServiceName, multiraftv1.AccessService_ServiceDesc.ServiceName, multiraftv1.TransactionAdminService_ServiceDesc.ServiceName} {
 		if len(method) > len(s)+1 && method[1:len(s)+1] == s {
 			return true
 		}

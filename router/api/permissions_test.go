@@ -165,6 +165,9 @@ func (g *authFixture) permissionCases() []permissionCase {
 
 func (g *authFixture) accessServicePermissionCases() []permissionCase {
 	return []permissionCase{
+		{listTransactionsRPC, nil, bindUnaryCall(multiraftv1.NewTransactionAdminServiceClient(g.clientConn).ListTransactions, &multiraftv1.ListTransactionsRequest{})},
+		{describeTransactionRPC, []string{"describe transactional-id:tx"}, bindUnaryCall(multiraftv1.NewTransactionAdminServiceClient(g.clientConn).DescribeTransaction, &multiraftv1.DescribeTransactionRequest{TransactionalId: "tx"})},
+		{abortTransactionRPC, []string{"alter cluster"}, bindUnaryCall(multiraftv1.NewTransactionAdminServiceClient(g.clientConn).AbortTransaction, &multiraftv1.AbortTransactionRequest{TransactionalId: "tx"})},
 		{"AccessService.CreateUser", []string{"alter cluster"}, bindUnaryCall(g.accessClient.CreateUser, &multiraftv1.CreateUserRequest{})},
 		{"AccessService.AlterUser", []string{"alter cluster"}, bindUnaryCall(g.accessClient.AlterUser, &multiraftv1.AlterUserRequest{Name: "root"})},
 		{"AccessService.DeleteUser", []string{"alter cluster"}, bindUnaryCall(g.accessClient.DeleteUser, &multiraftv1.DeleteUserRequest{Name: "none"})},
@@ -222,6 +225,7 @@ var docResourceNameReplacer = strings.NewReplacer("topic:none", "topic:orders", 
 func TestPermissionsOfEveryRPC(t *testing.T) {
 	t.Parallel()
 	g := newAuthFixture(t)
+	g.raiseToTransactionACLs()
 	var table strings.Builder
 	seen := map[string]bool{}
 	for _, a := range g.permissionCases() {
@@ -238,7 +242,7 @@ func TestPermissionsOfEveryRPC(t *testing.T) {
 		}
 		fmt.Fprintf(&table, "| %s | %s |\n", name, needs)
 	}
-	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc} {
+	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
 		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
 		for _, m := range d.Methods {
 			if !seen[service+"."+m.MethodName] {

@@ -91,6 +91,7 @@ type Services struct {
 	unimplementedServers
 	logService
 	adminService
+	transactionAdminService
 	consumerService
 	accessService
 
@@ -114,6 +115,7 @@ func callBroker[Req, Resp any](ctx context.Context, req Req, op func(context.Con
 type unimplementedServers struct {
 	multiraftv1.UnimplementedLogServiceServer
 	multiraftv1.UnimplementedAdminServiceServer
+	multiraftv1.UnimplementedTransactionAdminServiceServer
 	multiraftv1.UnimplementedConsumerServiceServer
 	multiraftv1.UnimplementedAccessServiceServer
 }
@@ -144,7 +146,8 @@ func NewServices(cfg ServicesConfig) *Services {
 		ElectionTimeout: cfg.ElectionTimeout, LagMeasurementInterval: cfg.LagInterval,
 	})
 	return &Services{
-		serviceDeps: s, logService: logService{serviceDeps: s}, adminService: adminService{s}, consumerService: consumerService{s}, accessService: accessService{s},
+		transactionAdminService: transactionAdminService{s},
+		serviceDeps:             s, logService: logService{serviceDeps: s}, adminService: adminService{s}, consumerService: consumerService{s}, accessService: accessService{s},
 	}
 }
 
@@ -161,6 +164,7 @@ func (s *Services) Close() {
 func (s *Services) Register(r grpc.ServiceRegistrar) {
 	multiraftv1.RegisterLogServiceServer(r, s)
 	multiraftv1.RegisterAdminServiceServer(r, s)
+	multiraftv1.RegisterTransactionAdminServiceServer(r, s)
 	multiraftv1.RegisterConsumerServiceServer(r, s)
 	multiraftv1.RegisterAccessServiceServer(r, s)
 }

@@ -80,6 +80,7 @@ type Broker struct {
 	NodeAdmin           *NodeAdmin
 	StatusReporter      *StatusReporter
 	ConsumerGroups      *ConsumerGroups
+	TransactionAdmin    *TransactionAdmin
 	AccessAdmin         *AccessAdmin
 	LocalTransactions   *LocalTransactions
 
@@ -131,6 +132,7 @@ func New(cfg Config) *Broker {
 		NodeAdmin:           &NodeAdmin{d},
 		StatusReporter:      &StatusReporter{d},
 		ConsumerGroups:      &ConsumerGroups{sharedDeps: d, lagTracker: watch, lagMonitor: monitor},
+		TransactionAdmin:    &TransactionAdmin{d},
 		AccessAdmin:         &AccessAdmin{d},
 		CallTracker:         d.callTracker,
 		Admission:           d.admission,

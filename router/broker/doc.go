@@ -12,6 +12,7 @@
 //	NodeAdmin            register, join, drain and remove nodes; finalize upgrades
 //	StatusReporter       node and cluster status, health
 //	ConsumerGroups       consumer groups, their offsets and their lag
+//	TransactionAdmin     list, describe and abort transactions
 //	AccessAdmin          users, ACLs and quotas
 //	LocalTransactions    the transaction coordinators that this node leads
 //

@@ -89,6 +89,7 @@ func replicaStatusToAPI(st *actors.Status, mailboxMessages int) *multiraftv1.Rep
 		Voters: nodeIDsToUint64(st.Voters), Learners: nodeIDsToUint64(st.Learners), Failure: st.Failure, Damage: st.Damage,
 		Joint: st.Joint, Lagging: laggingNodes(st), Waits: st.Waits.String(),
 		RecordBytes: st.Bytes, FirstIndex: uint64(st.FirstIndex), Stalled: st.Stalled, Quiet: st.Quiet, MailboxMessages: uint32(mailboxMessages),
+		OldestTransaction: oldestTransactionToAPI(st),
 	}
 }
 
@@ -171,6 +172,8 @@ type Standing struct {
 	Leader     raftcore.NodeID // 0 if no leader is known
 	Start, End int64           // log start offset and high watermark (exclusive)
 	Bytes      int64
+	// OldestTransaction holds back the partition's last stable offset. It is nil if none does.
+	OldestTransaction *multiraftv1.OldestTransaction
 }
 
 // RaftGroupSummary returns the status summary of the local replica of g, or false if no such
@@ -184,7 +187,7 @@ func (s *statusCollector) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) 
 	if st == nil || st.Failure != "" {
 		return Standing{}, false
 	}
-	return Standing{g, st.Leader, int64(st.LogStart), int64(st.HighWatermark), st.Bytes}, true
+	return Standing{g, st.Leader, int64(st.LogStart), int64(st.HighWatermark), st.Bytes, oldestTransactionToAPI(st)}, true
 }
 
 // peerLiveness returns the nodes from which this node has recently received a message, and the

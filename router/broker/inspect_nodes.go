@@ -127,7 +127,7 @@ func (s *statusCollector) collectClusterView(ctx context.Context) *health.Cluste
 	})
 	s.retryUnresponsiveViaRelay(ctx, responses, all, everything)
 	return health.NewClusterView(health.ClusterViewInput{
-		LocalNode: self, Meta: t.Meta, ClusterVersion: version, Nodes: all, StatusByNode: responses,
+		LocalNode: self, Meta: t.Meta, ClusterVersion: version, Nodes: all, StatusByNode: responses, NowMillis: time.Now().UnixMilli(),
 		ReplicaNodes: func(g raftcore.GroupID) []raftcore.NodeID { return s.routeFinder.replicaNodes(t, g) },
 	})
 }

@@ -131,7 +131,7 @@ func (s *statusCollector) fillOffsetsFromLocalLeaders(ctx context.Context, infos
 	ends, err := s.proposer.linearizableLogBounds(ctx, reloadSettings, groups...)
 	for i, b := range ends {
 		infos[i].HighWatermark, infos[i].LogStart, infos[i].Term = int64(b.highWatermark), int64(b.logStart), b.term
-		infos[i].CleanEnd = int64(b.cleanEnd)
+		infos[i].CleanEnd, infos[i].LastStableOffset = int64(b.cleanEnd), new(int64(b.lastStable))
 	}
 	return err
 }
@@ -151,6 +151,7 @@ func (s *statusCollector) fillOffsetsFromRemoteLeader(ctx context.Context, o Req
 	for i, p := range resp.GetPartitions() {
 		infos[i].Leader, infos[i].Term = p.GetLeader(), p.GetTerm()
 		infos[i].HighWatermark, infos[i].LogStart, infos[i].CleanEnd = p.GetHighWatermark(), p.GetLogStart(), p.GetCleanEnd()
+		infos[i].LastStableOffset = p.LastStableOffset
 	}
 	return nil
 }

@@ -1,13 +1,23 @@
 package broker
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+	"sync"
 
 	"github.com/multiraftd/multiraftd/actors"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -53,5 +63,218 @@ func (s *LocalTransactions) List(ctx context.Context, filter func(transaction.Su
 func listCoordinator(ctx context.Context, d *sharedDeps, g raftcore.GroupID, filter func(transaction.Summary) bool) ([]transaction.Summary, error) {
 	return callReplica(ctx, d, g, func(reply func([]transaction.Summary, error)) any {
 		return &actors.TransactionRequest{Request: &transaction.ListRequest{Filter: filter, Reply: reply}}
+	})
+}
+
+// OpenTransactions returns the transactions that are open in the partition.
+func (l *Led) OpenTransactions(ctx context.Context) (open *transaction.ParticipantState, err error) {
+	r, err := l.newLinearizableCursor(ctx)
+	if err == nil {
+		err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
+			open, err = partition.LoadTransactions(v, prefix)
+			return err
+		})
+	}
+	return open, toClientError(l.reader.backend, err)
+}
+
+// Describe is like TransactionAdmin.DescribeTransaction, but fails unless this node leads the
+// coordinator. The error for an unknown ID is transaction.ErrUnknownID.
+func (s *LocalTransactions) Describe(ctx context.Context, id string) (*multiraftv1.DescribeTransactionResponse, error) {
+	if !s.Enabled() {
+		return nil, transaction.ErrUnknownID
+	}
+	g, err := s.CoordinatorGroup(id)
+	if err == nil {
+		_, err = s.routeFinder.findLeader(s.backend.Table(), g, RequestOrigin{NoForward: true})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return describeTransaction(ctx, s.sharedDeps, g, id)
+}
+
+// Abort aborts a transaction on whichever node leads its coordinator. See
+// multiraftv1.AbortTransactionRequest for sequence.
+func (s *LocalTransactions) Abort(ctx context.Context, id string, sequence uint64) error {
+	_, err := (&TransactionAdmin{s.sharedDeps}).AbortTransaction(ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: id, Sequence: sequence})
+	return err
+}
+
+// describeTransaction describes id, whose coordinator g this node leads. It omits the topics that
+// the caller may not describe.
+func describeTransaction(ctx context.Context, d *sharedDeps, g raftcore.GroupID, id string) (*multiraftv1.DescribeTransactionResponse, error) {
+	states, err := callReplica(ctx, d, g, func(reply func([]*coordinatorv1.TransactionalState, error)) any {
+		return &actors.TransactionRequest{Request: &transaction.DescribeRequest{IDs: []string{id}, Reply: reply}}
+	})
+	if err != nil || len(states) == 0 {
+		return nil, cmp.Or(err, error(transaction.ErrUnknownID))
+	}
+	unfinished, meta := transaction.Unfinished(states[0]), d.backend.Table().Meta
+	resp := &multiraftv1.DescribeTransactionResponse{Transaction: transactionSummaryToAPI(transaction.Summarize(states[0]), d.backend.Node()), Sequence: unfinished.GetNumber().GetSequence()}
+	byName := map[string]*multiraftv1.DescribeTransactionResponse_Topic{}
+	for _, participant := range unfinished.GetParticipants() {
+		switch t, p, ok := meta.Partition(raftcore.GroupID(participant)); {
+		case !ok: // the topic is deleted
+		case t.GetTopicId() == meta.Coordinators().GetTopicId():
+			resp.HasOffsets = true
+		case byName[t.GetName()] != nil:
+			byName[t.GetName()].Partitions = append(byName[t.GetName()].Partitions, p)
+		case d.cfg.AccessGate.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: t.GetName()}):
+			byName[t.GetName()] = &multiraftv1.DescribeTransactionResponse_Topic{Name: t.GetName(), Partitions: []uint32{p}}
+			resp.Topics = append(resp.Topics, byName[t.GetName()])
+		}
+	}
+	return resp, nil
+}
+
+func transactionSummaryToAPI(s transaction.Summary, coordinator raftcore.NodeID) *multiraftv1.TransactionSummary {
+	t := &multiraftv1.TransactionSummary{TransactionalId: s.ID, State: string(s.State), ProducerId: s.Producer.ID, ProducerEpoch: int32(s.Producer.Epoch),
+		TimeoutMs: s.TimeoutMillis, Coordinator: uint64(coordinator)}
+	if s.StartMillis >= 0 {
+		t.StartMs = new(s.StartMillis)
+	}
+	return t
+}
+
+// oldestTransactionToAPI returns the transaction that holds back a replica's last stable offset, or
+// nil.
+func oldestTransactionToAPI(st *actors.Status) *multiraftv1.OldestTransaction {
+	t := st.OldestTransaction
+	if t == nil {
+		return nil
+	}
+	return &multiraftv1.OldestTransaction{TransactionalId: t.GetCommand().GetId(), LastStableOffset: int64(st.LastStable), StartMs: t.GetTimeMs(), TimeoutMs: t.GetCommand().GetTimeoutMs()}
+}
+
+// TransactionAdmin lists, describes and aborts transactions on whichever node coordinates them. It
+// omits the transactional IDs and topics that the caller may not describe from its responses.
+type TransactionAdmin struct{ *sharedDeps }
+
+// listedTransactionsMax keeps a list of the longest IDs within gRPC's default message size.
+const listedTransactionsMax = 2000
+
+// beginCall registers a call, and returns its context and the function that ends it.
+func (s *TransactionAdmin) beginCall(ctx context.Context) (context.Context, func(), error) {
+	if err := s.callTracker.BeginCall(); err != nil {
+		return nil, nil, err
+	}
+	if !s.backend.Table().Meta.Version().Has(raftcore.FeatureTransactions) {
+		s.callTracker.EndCall()
+		return nil, nil, errNeedsUpgrade(s.backend, "managing transactions", raftcore.FeatureTransactions)
+	}
+	ctx, cancel := WithDefaultTimeout(ctx)
+	return ctx, func() { cancel(); s.callTracker.EndCall() }, nil
+}
+
+// ListTransactions lists the transactional IDs of all coordinators.
+func (s *TransactionAdmin) ListTransactions(ctx context.Context, req *multiraftv1.ListTransactionsRequest) (*multiraftv1.ListTransactionsResponse, error) {
+	ctx, end, err := s.beginCall(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	count := len(s.backend.Table().Meta.Coordinators().GetPartitions())
+	switch {
+	case count == 0:
+		return nil, errNoCoordinators()
+	case len(req.GetPrefix()) > transaction.IDBytesMax:
+		return nil, reason.InvalidField("prefix", "the prefix is longer than a transactional ID, which has at most %d bytes", transaction.IDBytesMax)
+	case req.Coordinator != nil && int64(req.GetCoordinator()) >= int64(count):
+		return nil, reason.InvalidField("coordinator", "the coordinator index is out of range: the cluster has %d coordinators, numbered from 0", count)
+	case req.Coordinator != nil:
+		return s.listOneCoordinator(ctx, req)
+	}
+	responses, errs := make([]*multiraftv1.ListTransactionsResponse, count), make([]error, count)
+	var wg sync.WaitGroup
+	for i := range count {
+		wg.Go(func() {
+			responses[i], errs[i] = s.listOneCoordinator(ctx, &multiraftv1.ListTransactionsRequest{Prefix: req.GetPrefix(), IncludeIdle: req.GetIncludeIdle(), Coordinator: new(uint32(i))})
+		})
+	}
+	wg.Wait()
+	if err := cmp.Or(errs...); err != nil {
+		return nil, err
+	}
+	merged := &multiraftv1.ListTransactionsResponse{}
+	for _, r := range responses {
+		merged.Transactions, merged.Omitted = append(merged.Transactions, r.GetTransactions()...), merged.GetOmitted()+r.GetOmitted()
+	}
+	sortAndLimitTransactions(merged)
+	return merged, nil
+}
+
+func (s *TransactionAdmin) listOneCoordinator(ctx context.Context, req *multiraftv1.ListTransactionsRequest) (*multiraftv1.ListTransactionsResponse, error) {
+	g, gate := raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[req.GetCoordinator()].GetGroupId()), s.cfg.AccessGate
+	return runAtLeader(ctx, s.routeFinder, g, connLossRetriable, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTransactionsResponse, error) {
+		all, err := listCoordinator(ctx, s.sharedDeps, g, func(t transaction.Summary) bool {
+			return (req.GetIncludeIdle() || t.StartMillis >= 0) && strings.HasPrefix(t.ID, req.GetPrefix())
+		})
+		resp := &multiraftv1.ListTransactionsResponse{}
+		for _, t := range all {
+			if gate.Sees(ctx, acl.Resource{Kind: acl.TransactionalID, Name: t.ID}) {
+				resp.Transactions = append(resp.Transactions, transactionSummaryToAPI(t, s.backend.Node()))
+			}
+		}
+		sortAndLimitTransactions(resp)
+		return resp, cmp.Or(err, gate.CheckCurrent(ctx, acl.Resource{Kind: acl.TransactionalID, Name: acl.AnyName}))
+	})
+}
+
+// sortAndLimitTransactions puts the oldest transactions first and the idle IDs last, and counts the
+// entries beyond listedTransactionsMax as omitted.
+func sortAndLimitTransactions(resp *multiraftv1.ListTransactionsResponse) {
+	start := func(t *multiraftv1.TransactionSummary) int64 { return cmp.Or(t.GetStartMs(), math.MaxInt64) }
+	slices.SortFunc(resp.Transactions, func(a, b *multiraftv1.TransactionSummary) int {
+		return cmp.Or(cmp.Compare(start(a), start(b)), cmp.Compare(a.GetTransactionalId(), b.GetTransactionalId()))
+	})
+	if excess := len(resp.Transactions) - listedTransactionsMax; excess > 0 {
+		resp.Transactions, resp.Omitted = slices.Clone(resp.Transactions[:listedTransactionsMax]), resp.GetOmitted()+uint32(excess)
+	}
+}
+
+func (s *TransactionAdmin) coordinatorOf(id string) (raftcore.GroupID, error) {
+	if !transaction.IsValidID(id) {
+		return 0, reason.InvalidField("transactional_id", "%v", transaction.ErrInvalidID)
+	}
+	return (&LocalTransactions{sharedDeps: s.sharedDeps}).CoordinatorGroup(id)
+}
+
+// DescribeTransaction returns the state of a transactional ID.
+func (s *TransactionAdmin) DescribeTransaction(ctx context.Context, req *multiraftv1.DescribeTransactionRequest) (*multiraftv1.DescribeTransactionResponse, error) {
+	ctx, end, err := s.beginCall(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	g, err := s.coordinatorOf(req.GetTransactionalId())
+	if err != nil {
+		return nil, err
+	}
+	return runAtLeader(ctx, s.routeFinder, g, connLossRetriable, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeTransactionResponse, error) {
+		return describeTransaction(ctx, s.sharedDeps, g, req.GetTransactionalId())
+	})
+}
+
+// AbortTransaction aborts the open transaction of a transactional ID.
+func (s *TransactionAdmin) AbortTransaction(ctx context.Context, req *multiraftv1.AbortTransactionRequest) (*multiraftv1.AbortTransactionResponse, error) {
+	ctx, end, err := s.beginCall(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	g, err := s.coordinatorOf(req.GetTransactionalId())
+	if err != nil {
+		return nil, err
+	}
+	return runAtLeader(ctx, s.routeFinder, g, connLossOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.AbortTransactionResponse, error) {
+		_, err := callReplica(ctx, s.sharedDeps, g, func(reply func(struct{}, error)) any {
+			return &actors.TransactionRequest{Request: &transaction.AbortRequest{ID: req.GetTransactionalId(), Producer: transaction.NoProducer, Sequence: req.GetSequence(),
+				Reply: func(err error) { reply(struct{}{}, err) }}}
+		})
+		if errors.Is(err, transaction.ErrInvalidState) {
+			err = reason.Errorf(reason.InvalidTransactionState, "no transaction is open, or the selected one has ended")
+		}
+		return &multiraftv1.AbortTransactionResponse{}, err
 	})
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// sampleRequestPerAPI returns one request of each type. The requests use name for both the topic
-// and the group.
+// sampleRequestPerAPI returns one request of each type. The requests use name for the topic, the
+// group and the transactional ID.
 func sampleRequestPerAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 	batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("x")}})
 	must(t, err)
@@ -71,6 +71,14 @@ func sampleRequestPerAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 		kmsg.AlterClientQuotas:            &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{quotaChange(text("somebody"), "producer_byte_rate", 1e6)}},
 		kmsg.DescribeUserSCRAMCredentials: &kmsg.DescribeUserSCRAMCredentialsRequest{},
 		kmsg.AlterUserSCRAMCredentials:    &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, "somebody", "somebody's", 1)}},
+		kmsg.AddPartitionsToTxn:           &kmsg.AddPartitionsToTxnRequest{TransactionalID: name, Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: name, Partitions: one}}},
+		kmsg.AddOffsetsToTxn:              &kmsg.AddOffsetsToTxnRequest{TransactionalID: name, Group: name},
+		kmsg.EndTxn:                       &kmsg.EndTxnRequest{TransactionalID: name},
+		kmsg.TxnOffsetCommit:              &kmsg.TxnOffsetCommitRequest{TransactionalID: name, Group: name, Generation: -1, Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{}}}}},
+		kmsg.DescribeProducers:            &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: name, Partitions: one}}},
+		kmsg.ListTransactions:             &kmsg.ListTransactionsRequest{DurationFilterMillis: -1},
+		kmsg.DescribeTransactions:         &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{name}},
+		kmsg.WriteTxnMarkers:              abortMarkerRequest(name, 1, 0, 0),
 		kmsg.ConsumerGroupHeartbeat:       beat,
 		kmsg.ConsumerGroupDescribe:        &kmsg.ConsumerGroupDescribeRequest{Groups: []string{name}},
 	}
@@ -80,7 +88,8 @@ func sampleRequestPerAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 // depth.
 func hasAuthorizationError(v reflect.Value) bool {
 	if code := v.FieldByName("ErrorCode"); code.IsValid() && slices.Contains([]int64{
-		int64(kerr.TopicAuthorizationFailed.Code), int64(kerr.GroupAuthorizationFailed.Code), int64(kerr.ClusterAuthorizationFailed.Code)}, code.Int()) {
+		int64(kerr.TopicAuthorizationFailed.Code), int64(kerr.GroupAuthorizationFailed.Code), int64(kerr.ClusterAuthorizationFailed.Code),
+		int64(kerr.TransactionalIDAuthorizationFailed.Code)}, code.Int()) {
 		return true
 	}
 	for i := range v.NumField() {
@@ -110,6 +119,10 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 		name := strings.ToLower(key.Name())
 		if key != kmsg.CreateTopics {
 			g.createTopicAsAdmin(name)
+		}
+		if key == kmsg.ListTransactions {
+			_, _, err := g.kafkaClient(saslPasswordOption("root", rootPassword), kgo.TransactionalID(name)).ProducerID(g.ctx)
+			must(t, err)
 		}
 		denied := func(cl *kgo.Client, req kmsg.Request) bool {
 			// ListGroups and OffsetDelete need a consumer group that has a committed offset.
@@ -148,13 +161,16 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 	}
 }
 
-// isDenied sends a request and reports whether authorization failed. ListGroups omits denied
-// groups, so an empty list counts as a denial.
+// isDenied sends a request and reports whether authorization failed. A listing omits denied
+// resources, so an empty list counts as a denial.
 func (g *authCluster) isDenied(cl *kgo.Client, req kmsg.Request) bool {
 	g.t.Helper()
 	resp := sendRequestToNode[kmsg.Response](g.cluster, cl, 1, req)
 	if listed, ok := resp.(*kmsg.ListGroupsResponse); ok {
 		return len(listed.Groups) == 0
+	}
+	if listed, ok := resp.(*kmsg.ListTransactionsResponse); ok {
+		return len(listed.TransactionStates) == 0
 	}
 	return hasAuthorizationError(reflect.ValueOf(resp).Elem())
 }
@@ -174,10 +190,10 @@ func retargetConfigToBroker(req kmsg.Request) kmsg.Request {
 }
 
 // sufficientACLSets returns sets of ACLs, each of which should be enough to authorize a request.
-// One set has the topic and group ACLs, and the other has only the cluster ACL.
+// One set has the ACLs on named resources, and the other has only the cluster ACL.
 func sufficientACLSets(required map[acl.Kind]acl.Operation, name string) (sets [][]*multiraftv1.AccessRule) {
 	var own []*multiraftv1.AccessRule
-	for _, kind := range []acl.Kind{acl.Group, acl.Topic} {
+	for _, kind := range []acl.Kind{acl.Group, acl.Topic, acl.TransactionalID} {
 		if op := required[kind]; op != 0 {
 			own = append(own, allowRule("ada", op, kind, name))
 		}

@@ -79,6 +79,8 @@ func supportedAPIs(l *listener) apiTable {
 		{kmsg.AlterUserSCRAMCredentials, 0, 0, blockingHandler(l.securityHandler.alterCredentials), requiredACLOps{cluster: acl.Alter}},
 		{kmsg.DescribeProducers, 0, 0, blockingHandler(l.transactionHandler.describeProducers), requiredACLOps{topic: acl.Read}},
 		{kmsg.ListTransactions, 0, 2, blockingHandler(l.transactionHandler.listTransactions), requiredACLOps{transactionalID: acl.Describe}},
+		{kmsg.DescribeTransactions, 0, 0, blockingHandler(l.transactionHandler.describeTransactions), requiredACLOps{transactionalID: acl.Describe}},
+		{kmsg.WriteTxnMarkers, 1, 2, blockingHandler(l.transactionHandler.writeTxnMarkers), requiredACLOps{cluster: acl.Alter}},
 		{kmsg.ConsumerGroupHeartbeat, 0, 1, l.groupHandler.consumerHeartbeat, requiredACLOps{group: acl.Read, topic: acl.Describe}},
 		{kmsg.ConsumerGroupDescribe, 0, 1, blockingHandler(l.groupHandler.describeConsumerGroups), requiredACLOps{group: acl.Describe}},
 	}

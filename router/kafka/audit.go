@@ -35,6 +35,7 @@ var auditedAPIs = map[kmsg.Key]func(*requestAudit, kmsg.Request, kmsg.Response){
 	kmsg.OffsetCommit:              itemLogger((*requestAudit).offsetCommit),
 	kmsg.OffsetDelete:              itemLogger((*requestAudit).offsetDelete),
 	kmsg.DeleteGroups:              itemLogger((*requestAudit).deleteGroups),
+	kmsg.WriteTxnMarkers:           itemLogger((*requestAudit).writeTxnMarkers),
 	kmsg.CreateACLs:                itemLogger((*requestAudit).createACLs),
 	kmsg.DeleteACLs:                itemLogger((*requestAudit).deleteACLs),
 	kmsg.AlterClientQuotas:         itemLogger((*requestAudit).alterClientQuotas),
@@ -95,6 +96,8 @@ type requestAudit struct {
 	// offsetsBefore holds the partitions that had a committed offset before an OffsetDelete request.
 	// It is nil if they are unknown.
 	offsetsBefore map[coordinator.Partition]bool
+	// aborts holds the items of a WriteTxnMarkers request, whose response has no transactional IDs.
+	aborts []audit.Item
 }
 
 type requestAuditContextKey struct{}
@@ -328,6 +331,20 @@ func (a *requestAudit) offsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg.Of
 func (a *requestAudit) deleteGroups(_ *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) {
 	for _, got := range resp.Groups {
 		a.logGroupItem(audit.New(audit.DeleteGroup, audit.Group(got.Group)), got.Group, itemResult{code: got.ErrorCode})
+	}
+}
+
+// auditAbort records the result of one partition of a WriteTxnMarkers request.
+func auditAbort(ctx context.Context, action audit.Action, err error) {
+	if a, isAudited := ctx.Value(requestAuditContextKey{}).(*requestAudit); isAudited {
+		code, message := codeAndMessage(err)
+		a.aborts = append(a.aborts, newAuditItem(action, code, message))
+	}
+}
+
+func (a *requestAudit) writeTxnMarkers(*kmsg.WriteTxnMarkersRequest, *kmsg.WriteTxnMarkersResponse) {
+	for _, item := range a.aborts {
+		a.request.LogItem(item)
 	}
 }
 

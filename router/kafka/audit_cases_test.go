@@ -20,11 +20,12 @@ import (
 var notAdministrative = map[string]string{
 	"gRPC": `InitProducer Append AppendOnce Read Describe ListDeletedTopics ListAutoCreateBlocks ListTopics ClusterStatus
 		ClusterHealth DescribeGroup NodeStatus CanStop GetTrace ListConsumerGroups DescribeConsumerGroup ConsumerHeartbeat
-		MeasureLag ListUsers ListRules ExplainAccess`,
+		MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction`,
 	"Kafka": `Produce Fetch ListOffsets OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
 		ListGroups ApiVersions SASLHandshake SASLAuthenticate InitProducerID OffsetForLeaderEpoch DescribeACLs DescribeConfigs
 		ListConfigResources DescribeCluster DescribeLogDirs DescribeQuorum DescribeTopicPartitions ListPartitionReassignments
-		DescribeClientQuotas DescribeUserSCRAMCredentials ConsumerGroupHeartbeat ConsumerGroupDescribe`,
+		DescribeClientQuotas DescribeUserSCRAMCredentials ConsumerGroupHeartbeat ConsumerGroupDescribe
+		AddPartitionsToTxn AddOffsetsToTxn EndTxn TxnOffsetCommit DescribeProducers ListTransactions DescribeTransactions`,
 	"POST": `/append /v1/topics/{topic}/records`,
 }
 
@@ -53,7 +54,7 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 	leader, coordinator := c.awaitTopic("t"), c.addGroup("g", id)
 	for _, more := range [][]auditCase{
 		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(c, id, leader), kafkaTopicCases(leader), kafkaGroupCases(coordinator), kafkaAccessCases(),
-		grpcGroupCases(id), grpcNodeCases(testkit.ReserveAddr(c.t)),
+		abortTransactionCases(leader), grpcGroupCases(id), grpcNodeCases(testkit.ReserveAddr(c.t)),
 	} {
 		cases = append(cases, more...)
 	}
@@ -104,6 +105,15 @@ func grpcAccessCases(c *auditedCluster) []auditCase {
 		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(false)}, "unchanged set-authentication cluster required=false"},
 		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(true)}, "refused set-authentication cluster required=true"}, // authorization is off
 		{&v1.SetAuthorizationRequest{On: true}, "failed set-authorization cluster on=true"},                                  // the nodes have no certificates
+	}
+}
+
+// abortTransactionCases has no open transaction. TestTransactionAdmin checks the lines of real aborts.
+func abortTransactionCases(leader raftcore.NodeID) []auditCase {
+	return []auditCase{
+		{&v1.AbortTransactionRequest{TransactionalId: "none"}, "failed abort-transaction transactional-id:none"},
+		{kafkaRequestTo{leader, abortMarkerRequest("t", 7, 0, 0, 9)},
+			"unchanged abort-transaction topic:t/0 producer_id=7 | failed abort-transaction topic:t/9 producer_id=7"},
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -53,10 +55,19 @@ func TestThePageOnKafkaListsSupportedAPIs(t *testing.T) {
 	checkDocTable(t, "../../docs/kafka.md", "| Request | Versions |\n|---|---|\n", want.String())
 }
 
+// withoutOptionalID returns the ACL operations of a request that names a transactional ID only if
+// it must.
+func withoutOptionalID(o apiSpec) requiredACLOps {
+	if o.key == kmsg.Produce || o.key == kmsg.FindCoordinator || o.key == kmsg.InitProducerID {
+		o.requiredACLs.transactionalID = 0
+	}
+	return o.requiredACLs
+}
+
 // formatRequiredOps formats the required operations in the ACL syntax of the docs.
 func formatRequiredOps(n requiredACLOps) string {
 	var own []string
-	for _, on := range []acl.Resource{{Kind: acl.Group, Name: "g"}, {Kind: acl.Topic, Name: "orders"}} {
+	for _, on := range []acl.Resource{{Kind: acl.Group, Name: "g"}, {Kind: acl.Topic, Name: "orders"}, {Kind: acl.TransactionalID, Name: "tx"}} {
 		if op := n.forResourceKind(on.Kind); op != 0 {
 			own = append(own, fmt.Sprintf("`%v %v`", op, on))
 		}
@@ -74,7 +85,7 @@ func formatRequiredOps(n requiredACLOps) string {
 func TestThePageOnPermissionsListsKafkaACLs(t *testing.T) {
 	var want strings.Builder
 	for _, o := range supportedAPIs(new(listener)) {
-		needs := formatRequiredOps(o.requiredACLs)
+		needs := formatRequiredOps(withoutOptionalID(o))
 		if o.requiredACLs == noACLRequired {
 			needs = "none"
 		}

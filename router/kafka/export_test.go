@@ -12,8 +12,8 @@ func RequiredOps() map[kmsg.Key]map[acl.Kind]acl.Operation {
 	all := map[kmsg.Key]map[acl.Kind]acl.Operation{}
 	for _, o := range supportedAPIs(new(listener)) {
 		all[o.key] = map[acl.Kind]acl.Operation{}
-		for _, kind := range []acl.Kind{acl.Topic, acl.Group, acl.Cluster} {
-			if op := o.requiredACLs.forResourceKind(kind); op != 0 {
+		for _, kind := range []acl.Kind{acl.Topic, acl.Group, acl.Cluster, acl.TransactionalID} {
+			if op := withoutOptionalID(o).forResourceKind(kind); op != 0 {
 				all[o.key][kind] = op
 			}
 		}

@@ -10,10 +10,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // describedProducersMax limits the producers without an open transaction in one DescribeProducers
@@ -119,4 +122,126 @@ func listTransactionsFilter(req *kmsg.ListTransactionsRequest, nowMillis int64) 
 		return (len(states) == 0 || states[s.State]) && (len(producers) == 0 || producers[s.Producer.ID]) &&
 			(millis < 0 || s.StartMillis >= 0 && nowMillis-s.StartMillis > millis)
 	}, unknownStates
+}
+
+// describeTransactions describes transactional IDs that this node coordinates.
+func (h *transactionHandler) describeTransactions(ctx context.Context, req *kmsg.DescribeTransactionsRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	resp, mentions := kmsg.NewPtrDescribeTransactionsResponse(), repeatCounter[string]{}
+	for _, id := range req.TransactionalIDs {
+		var d *multiraftv1.DescribeTransactionResponse
+		err := cmp.Or(h.authorizer.authorizeTransactionalID(ctx, req, id), mentions.add(id), ctx.Err())
+		if err == nil && id == "" {
+			err = transaction.ErrInvalidID
+		}
+		if err == nil {
+			d, err = h.broker.Transactions().Describe(ctx, id)
+		}
+		got := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, ErrorCode: transactionErrorCode(req, err)}
+		if t := d.GetTransaction(); t != nil {
+			got.State, got.TimeoutMillis, got.StartTimestamp = t.GetState(), t.GetTimeoutMs(), cmp.Or(t.GetStartMs(), -1)
+			got.ProducerID, got.ProducerEpoch = t.GetProducerId(), int16(t.GetProducerEpoch())
+		}
+		for _, t := range d.GetTopics() {
+			topic := kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: t.GetName()}
+			for _, p := range t.GetPartitions() {
+				topic.Partitions = append(topic.Partitions, int32(p))
+			}
+			got.Topics = append(got.Topics, topic)
+		}
+		resp.TransactionStates = append(resp.TransactionStates, got)
+	}
+	return resp
+}
+
+var (
+	errCommitMarker = &codedError{kerr.InvalidRequest.Code, "cannot write a commit marker: only a transaction's producer can commit it"}
+	errMarkerEpoch  = &codedError{kerr.InvalidProducerEpoch.Code, "cannot abort the transaction: it has another producer epoch"}
+)
+
+// markerWriter serves one WriteTxnMarkers request. It reads each partition and aborts each
+// transaction once, however often the request names them.
+type markerWriter struct {
+	handler     *transactionHandler
+	denied      error
+	byPartition map[markerPartition]*transaction.ParticipantState
+	results     map[abortedTransaction]error
+}
+
+type markerPartition struct {
+	topic  string
+	number int32
+}
+
+type abortedTransaction struct {
+	id       string
+	sequence uint64
+}
+
+// writeTxnMarkers serves the abort requests of admin clients. A marker in a single partition would
+// break atomicity, so the coordinator aborts the whole transaction instead.
+func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	w := markerWriter{h, h.authorizer.authorizeCluster(ctx, req), map[markerPartition]*transaction.ParticipantState{}, map[abortedTransaction]error{}}
+	resp := kmsg.NewPtrWriteTxnMarkersResponse()
+	for _, m := range req.Markers {
+		marker := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID}
+		for _, t := range m.Topics {
+			topic := kmsg.WriteTxnMarkersResponseMarkerTopic{Topic: t.Topic}
+			for _, p := range t.Partitions {
+				code, _ := codeAndMessage(w.abort(ctx, m, markerPartition{t.Topic, p}))
+				topic.Partitions = append(topic.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: p, ErrorCode: code})
+			}
+			marker.Topics = append(marker.Topics, topic)
+		}
+		resp.Markers = append(resp.Markers, marker)
+	}
+	return resp
+}
+
+// abort aborts the transaction that the marker's producer has open in a partition. As in Kafka, it
+// succeeds if there is none.
+func (w *markerWriter) abort(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) error {
+	t, err := w.findTransaction(ctx, m, p)
+	if t.id == "" {
+		auditAbort(ctx, audit.New(audit.AbortTransaction, audit.Partition(audit.Topic(p.topic), p.number)).With("producer_id", m.ProducerID), err)
+		return err
+	}
+	if _, isRepeated := w.results[t]; !isRepeated {
+		err := w.handler.broker.Transactions().Abort(ctx, t.id, t.sequence)
+		if r := reason.FromError(err); err != nil && (r == reason.Unspecified || r == reason.OutcomeUnknown) {
+			err = &codedError{kerr.RequestTimedOut.Code, err.Error()}
+		}
+		w.results[t] = err
+		auditAbort(ctx, audit.New(audit.AbortTransaction, audit.TransactionalID(t.id)), err)
+	}
+	return w.results[t]
+}
+
+// findTransaction returns the transaction that a marker selects, or the zero value. The sequence
+// keeps the abort from affecting a later transaction with the same producer epoch.
+func (w *markerWriter) findTransaction(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) (none abortedTransaction, err error) {
+	switch {
+	case w.denied != nil:
+		return none, w.denied
+	case m.Committed:
+		return none, errCommitMarker
+	case w.byPartition[p] == nil:
+		led, err := w.handler.broker.Led(p.topic, p.number)
+		if err != nil {
+			return none, err
+		}
+		open, err := led.OpenTransactions(ctx)
+		if err != nil {
+			return none, err
+		}
+		w.byPartition[p] = open
+	}
+	begin := w.byPartition[p].Open(m.ProducerID).GetCommand()
+	if begin != nil && begin.GetProducer().GetEpoch() != int32(m.ProducerEpoch) {
+		return none, errMarkerEpoch
+	}
+	return abortedTransaction{begin.GetId(), begin.GetNumber().GetSequence()}, nil
 }

@@ -22,14 +22,13 @@
 
 - reason: >-
     Transactions, share groups, Streams groups, delegation tokens and the requests that manage
-    Kafka's controllers, features and log directories are not supported, and neither is
-    `DescribeProducers`.
+    Kafka's controllers, features and log directories are not supported.
   cases:
     - request: ApiVersions
       versions: 0+
       field: >-
-        ApiKeys[AddOffsetsToTxn | AddPartitionsToTxn | EndTxn | TxnOffsetCommit | WriteTxnMarkers |
-        DescribeTransactions | ListTransactions | DescribeProducers | *Share* | StreamsGroup* |
+        ApiKeys[AddOffsetsToTxn | AddPartitionsToTxn | EndTxn | TxnOffsetCommit |
+        *Share* | StreamsGroup* |
         *DelegationToken | AddRaftVoter | RemoveRaftVoter | UnregisterBroker | UnregisterController |
         UpdateFeatures | AlterReplicaLogDirs]
       kafka: present
@@ -409,15 +408,19 @@
     - {request: OffsetFetch, versions: 9+, field: "Groups[consumer].ErrorCode", kafka: STALE_MEMBER_EPOCH, multiraftd: NONE, when: 'generation (-1|0)'}
     - {request: OffsetFetch, versions: 9+, field: "Groups[consumer].ErrorCode", kafka: UNKNOWN_MEMBER_ID, multiraftd: NONE, when: 'MemberID:"" '}
 
+- reason: A producer's last timestamp is the time at which its last batch was appended, not a timestamp of its records.
+  cases:
+    - {request: DescribeProducers, versions: "0", field: "Topics[*].Partitions[*].ActiveProducers[*].LastTimestamp", kafka: "17*", multiraftd: now}
+
 - reason: >-
-    An ACL is rejected if it could never match: if its resource is a transactional ID, a delegation token
+    An ACL is rejected if it could never match: if its resource is a delegation token
     or a user, if its principal is not a user, if its operation does not apply to the resource, if no
     topic can have its name, or if its host is a host name.
   cases:
     - {request: CreateACLs, versions: 1+, field: "Results[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST, when: 'ResourceName:bad name |Host:host\.example '}
     - {request: CreateACLs, versions: 1+, field: "Results[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST,
        when: "Principal:Group:|ResourceType:GROUP .*Operation:WRITE|ResourceType:TOPIC .*Operation:CLUSTER_ACTION"}
-    - {request: CreateACLs, versions: 1+, field: "Results[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST, when: "ResourceType:(TRANSACTIONAL_ID|DELEGATION_TOKEN|USER) "}
+    - {request: CreateACLs, versions: 1+, field: "Results[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST, when: "ResourceType:(DELEGATION_TOKEN|USER) |ResourceType:TRANSACTIONAL_ID .*Operation:READ"}
 
 - reason: Only users have quotas, not client IDs or IP addresses, and only `producer_byte_rate` and `consumer_byte_rate` are supported.
   cases:

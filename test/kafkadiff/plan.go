@@ -113,7 +113,7 @@ func (p plan) scripts(offered apiVersions) []scriptSpec {
 	for i := range uint64(p.sequences) {
 		all = append(all, scriptSpec{name: fmt.Sprint(randomScriptPrefix, p.seed+i), run: func(s *script) { randomSequence(s, keys) }})
 	}
-	all = append(all, clusterScenarios...)
+	all = slices.Concat(all, transactionAdminScenarios, clusterScenarios)
 	return slices.DeleteFunc(all, func(spec scriptSpec) bool { return p.filter != nil && !p.filter.MatchString(spec.name) })
 }
 

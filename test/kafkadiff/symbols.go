@@ -24,7 +24,7 @@ func (n *normalizer) symbolFor(sc scope, field string, value int64) string {
 		return ""
 	}
 	switch field {
-	case "ProducerID":
+	case "ProducerID", "ProducerIDFilters":
 		return n.ordinal("producer", value)
 	case "SessionID":
 		if value > 0 {
@@ -36,7 +36,7 @@ func (n *normalizer) symbolFor(sc scope, field string, value int64) string {
 		}
 	case "ControllerID", "Leader", "LeaderID":
 		return brokerSymbol(sc, int32(value))
-	case "Timestamp", "MaxTimestamp", "LogAppendTime", "LastFetchTimestamp", "LastCaughtUpTimestamp":
+	case "Timestamp", "MaxTimestamp", "LogAppendTime", "LastFetchTimestamp", "LastCaughtUpTimestamp", "StartTimestamp", "LastTimestamp":
 		// The time of the last fetch by a quorum member can precede the script.
 		if at := time.UnixMilli(value); at.After(n.transcript.Start.Add(-time.Minute)) && !at.After(n.transcript.End) {
 			return "now"

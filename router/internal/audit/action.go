@@ -37,6 +37,7 @@ const (
 	ResetOffsets      = "reset-offsets"
 	DeleteOffsets     = "delete-offsets"
 	DeleteGroup       = "delete-group"
+	AbortTransaction  = "abort-transaction"
 	CreateUser        = "create-user"
 	SetPassword       = "set-password"
 	SetQuota          = "set-quota"
@@ -68,6 +69,9 @@ func Partition[N int32 | uint32](topic string, number N) string {
 
 // Group returns the target for a consumer group. It equals the group's form in ACLs.
 func Group(name string) string { return "group:" + shorten(name) }
+
+// TransactionalID returns the target for a transactional ID. It equals the ID's form in ACLs.
+func TransactionalID(id string) string { return "transactional-id:" + shorten(id) }
 
 // User returns the target for a user.
 func User(name string) string { return "user:" + shorten(name) }

@@ -31,6 +31,8 @@ func Actions(meta *metadata.State, req any) iter.Seq[Action] {
 		return resetOffsets(meta, r)
 	case *multiraftv1.DeleteConsumerGroupRequest:
 		return one(New(DeleteGroup, Group(r.GetGroup())))
+	case *multiraftv1.AbortTransactionRequest:
+		return one(New(AbortTransaction, TransactionalID(r.GetTransactionalId())))
 	case *multiraftv1.CreateUserRequest:
 		return withACLs([]Action{withQuota(New(CreateUser, User(r.GetName())), r.GetQuota(), false)}, nil, r.GetRules())
 	case *multiraftv1.AlterUserRequest:

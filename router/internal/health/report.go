@@ -30,7 +30,7 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	}
 	notes = append(notes, unmatchableACLNotes(c.meta.Access().Rules())...)
 	notes = slices.Concat(notes, c.plaintextListenerNotes(), autoCreateBlockNotes(c.meta.AutoCreateBlocks()),
-		uncompactedTopicNotes(c.meta.Topics(), max(c.meta.Version(), c.localClusterVersion)), MergeConsumerLagNotes(c.nodes, c.statusByNode))
+		uncompactedTopicNotes(c.meta.Topics(), max(c.meta.Version(), c.localClusterVersion)), longTransactionNotes(c.raftGroups, c.nowMillis), MergeConsumerLagNotes(c.nodes, c.statusByNode))
 	return &multiraftv1.ClusterHealthResponse{Healthy: len(reasons) == 0, Reasons: reasons, Notes: notes}
 }
 

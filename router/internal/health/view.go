@@ -20,6 +20,7 @@ type ClusterView struct {
 	nodes               []*metav1.Node // all registered nodes
 	statusByNode        map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
 	raftGroups          []raftGroupState // sorted by ID, so the metadata group is first
+	nowMillis           int64
 }
 
 // raftGroupState is the state of one Raft group, combined from the responses of all nodes.
@@ -43,7 +44,8 @@ type raftGroupState struct {
 	// divergedNodes lists the nodes whose state differs from the leader's at the same applied
 	// index.
 	divergedNodes         []raftcore.NodeID
-	replicaWithLongestLog *multiraftv1.ReplicaStatus // running replica with the largest end offset
+	replicaWithLongestLog *multiraftv1.ReplicaStatus     // running replica with the largest end offset
+	oldestTransaction     *multiraftv1.OldestTransaction // as reported by the leader
 }
 
 // ClusterViewInput is the data that a [ClusterView] is built from.
@@ -57,11 +59,12 @@ type ClusterViewInput struct {
 	StatusByNode map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
 	// ReplicaNodes returns the nodes that should have a replica of a Raft group.
 	ReplicaNodes func(raftcore.GroupID) []raftcore.NodeID
+	NowMillis    int64 // Unix time at which the responses were collected
 }
 
 // NewClusterView combines the nodes' responses into the state of each Raft group.
 func NewClusterView(in ClusterViewInput) *ClusterView {
-	c := &ClusterView{localNode: in.LocalNode, nodes: in.Meta.Nodes(), meta: in.Meta, localClusterVersion: in.ClusterVersion, statusByNode: in.StatusByNode}
+	c := &ClusterView{localNode: in.LocalNode, nodes: in.Meta.Nodes(), meta: in.Meta, localClusterVersion: in.ClusterVersion, statusByNode: in.StatusByNode, nowMillis: in.NowMillis}
 	byGroup := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
 	for _, n := range in.Nodes {
 		for _, st := range c.statusByNode[n].GetReplicas() {
@@ -124,7 +127,7 @@ func mergeReplicaStatuses(g raftGroupState, replicas []*multiraftv1.ReplicaStatu
 		g.leader = raftcore.NodeID(leader.GetNodeId())
 		g.voters, g.laggingNodes, g.inJointConsensus = toNodeIDs(leader.GetVoters()), toNodeIDs(leader.GetLagging()), leader.GetJoint()
 		g.assignedNodes = append(slices.Clone(g.voters), toNodeIDs(leader.GetLearners())...)
-		g.divergedNodes = divergedNodes(leader, replicas)
+		g.divergedNodes, g.oldestTransaction = divergedNodes(leader, replicas), leader.GetOldestTransaction()
 	}
 	for _, n := range g.assignedNodes {
 		if !runs[n] {

@@ -113,6 +113,8 @@ type partitionDescription struct {
 	Learners       []uint64 `json:"learners"`
 	HighWatermark  int64    `json:"high_watermark"`
 	LogStartOffset int64    `json:"log_start"`
+	// LastStableOffset is set only while an open transaction holds it below the high watermark.
+	LastStableOffset *int64 `json:"last_stable_offset,omitempty"`
 }
 
 func newDescribeCommand(o *cli.Options) *cobra.Command {
@@ -124,6 +126,9 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 The EPOCH column is the partition's Raft term. The LEARNERS column lists the nodes whose
 replica is not yet a Raft voter. The GROUP column is the ID of the partition's Raft
 group, which you can pass to "mrctl group describe".
+
+A second table shows the last stable offset of each partition in which an open
+transaction holds back consumers. To find the transaction, run "mrctl txn list".
 
 Kafka topic settings are listed only if they were set explicitly. If cleanup.policy
 includes compact, the COMPACTION line shows whether the topic is being compacted.`,
@@ -165,6 +170,9 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 		t.Partitions = append(t.Partitions, partitionDescription{Partition: p.GetPartition(), RaftGroupID: p.GetGroupId(),
 			Leader: p.GetLeader(), Term: p.GetTerm(), Replicas: output.EmptyIfNil(p.GetReplicas()), Learners: output.EmptyIfNil(p.GetLearners()),
 			HighWatermark: p.GetHighWatermark(), LogStartOffset: p.GetLogStart()})
+		if p.LastStableOffset != nil && p.GetLastStableOffset() < p.GetHighWatermark() {
+			t.Partitions[len(t.Partitions)-1].LastStableOffset = p.LastStableOffset
+		}
 	}
 	return t
 }
@@ -179,6 +187,13 @@ func (t *Description) writeText(w io.Writer) {
 	for _, p := range t.Partitions {
 		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%d\n", p.Partition, output.FormatIDOrNone(p.Leader), p.Term, output.FormatList(p.Replicas),
 			formatOffsetOrDash(p.LogStartOffset), formatOffsetOrDash(p.HighWatermark), output.FormatList(p.Learners), p.RaftGroupID)
+	}
+	header := "\nPARTITION\tLAST-STABLE-OFFSET\n"
+	for _, p := range t.Partitions {
+		if p.LastStableOffset != nil {
+			fmt.Fprintf(w, "%s%d\t%d\n", header, p.Partition, *p.LastStableOffset)
+			header = ""
+		}
 	}
 }
 

@@ -1,0 +1,58 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// ListTransactions lists the unfinished transactions whose transactional ID starts with prefix,
+// oldest first. If includeIdle is true, the IDs without such a transaction follow. The response has
+// at most 2000 entries, and counts the omitted ones.
+func (c *Client) ListTransactions(ctx context.Context, prefix string, includeIdle bool) (resp *multiraftv1.ListTransactionsResponse, err error) {
+	err = c.rpcClient.callTransactionAdminService(ctx, "list transactions", func(ctx context.Context, s multiraftv1.TransactionAdminServiceClient) (err error) {
+		resp, err = s.ListTransactions(ctx, &multiraftv1.ListTransactionsRequest{Prefix: prefix, IncludeIdle: includeIdle})
+		return err
+	})
+	return resp, err
+}
+
+// DescribeTransaction returns the state of a transactional ID and the partitions of its unfinished
+// transaction. The error is [UnknownTransactionalID] if the ID does not exist.
+func (c *Client) DescribeTransaction(ctx context.Context, id string) (resp *multiraftv1.DescribeTransactionResponse, err error) {
+	err = c.rpcClient.callTransactionAdminService(ctx, fmt.Sprintf("describe transactional ID %.80q", id), func(ctx context.Context, s multiraftv1.TransactionAdminServiceClient) (err error) {
+		resp, err = s.DescribeTransaction(ctx, &multiraftv1.DescribeTransactionRequest{TransactionalId: id})
+		return err
+	})
+	return resp, err
+}
+
+// AbortTransaction aborts the open transaction of a transactional ID on all its partitions, as a
+// timeout does. The error is [InvalidTransactionState] if no transaction is open.
+func (c *Client) AbortTransaction(ctx context.Context, id string) error {
+	op, maybeApplied := fmt.Sprintf("abort the transaction of %.80q", id), false
+	err := c.rpcClient.callTransactionAdminService(ctx, op, func(ctx context.Context, s multiraftv1.TransactionAdminServiceClient) error {
+		var p peer.Peer
+		_, err := s.AbortTransaction(ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: id}, grpc.Peer(&p))
+		if err != nil && p.Addr != nil { // p.Addr is nil if the request was never sent
+			maybeApplied = maybeApplied || errorFromStatus(op, err).maybeStored()
+		}
+		return err
+	})
+	if maybeApplied && errors.Is(err, InvalidTransactionState) {
+		return &Error{Op: op, Code: codes.Aborted, Reason: OutcomeUnknown, Message: "no transaction is open; an earlier attempt of this request may have aborted it, but its response was lost"}
+	}
+	return err
+}
+
+func (c *rpcClient) callTransactionAdminService(ctx context.Context, op string, call func(context.Context, multiraftv1.TransactionAdminServiceClient) error) error {
+	return c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return call(ctx, multiraftv1.NewTransactionAdminServiceClient(conn))
+	}})
+}

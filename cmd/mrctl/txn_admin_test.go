@@ -1,0 +1,38 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+)
+
+func TestTxnCommandsAndACLBackup(t *testing.T) {
+	t.Parallel()
+	g, dir := startAuthFixture(t), filepath.Join(t.TempDir(), "backup")
+	g.runAsRoot("cluster", "finalize")
+	if out := g.runAsRoot("txn", "list", "--all", "-o", "json"); out != "[]\n" {
+		t.Errorf("txn list: %s", out)
+	}
+	for _, command := range []string{"describe", "abort"} {
+		if r := g.runAs("root", g.rootPasswordFile, "", "txn", command, "none"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "unknown transactional ID") {
+			t.Errorf("txn %s: %+v", command, r)
+		}
+	}
+
+	g.runAsRoot("topic", "create", "t", "--partitions", "1")
+	g.runAsRoot("acl", "allow", "User:ada", "write", "transactional-id:app-*")
+	g.runAsRoot("backup", dir)
+	// An earlier mrctl writes the same manifest, and a manifest must have the lowest possible version.
+	if manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || !strings.Contains(collapseSpaces(string(manifest)), `"version": 4`) {
+		t.Errorf("%v, %s", err, manifest)
+	}
+	g.runAsRoot("acl", "remove", "User:ada", "write", "transactional-id:app-*")
+	g.runAsRoot("topic", "delete", "t")
+	g.runAsRoot("restore", dir)
+	if got, want := collapseSpaces(g.runAsRoot("acl", "list")), "mrctl acl allow User:ada write 'transactional-id:app-*'"; got != want {
+		t.Errorf("restored %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,263 @@
+package kafka_test
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// listTransactions returns the IDs and states that all nodes list for a request.
+func (c *cluster) listTransactions(cl *kgo.Client, change func(*kmsg.ListTransactionsRequest)) string {
+	c.t.Helper()
+	var all []string
+	testkit.Eventually(c.t, "every coordinator has a leader", func() error {
+		all = nil
+		for _, node := range c.IDs() {
+			req := kmsg.NewPtrListTransactionsRequest()
+			change(req)
+			resp := sendRequestToNode[*kmsg.ListTransactionsResponse](c, cl, int(node), req)
+			if resp.ErrorCode == kerr.CoordinatorLoadInProgress.Code {
+				return kerr.CoordinatorLoadInProgress
+			}
+			if resp.ErrorCode != 0 {
+				all = append(all, kerr.TypedErrorForCode(resp.ErrorCode).Message)
+			}
+			for _, s := range resp.TransactionStates {
+				all = append(all, s.TransactionalID+":"+s.TransactionState)
+			}
+			all = append(all, resp.UnknownStateFilters...)
+		}
+		return nil
+	})
+	slices.Sort(all)
+	return strings.Join(slices.Compact(all), " ")
+}
+
+func abortMarkerRequest(topic string, producerID int64, epoch int16, partitions ...int32) *kmsg.WriteTxnMarkersRequest {
+	return &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: producerID, ProducerEpoch: epoch,
+		Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: topic, Partitions: partitions}}}}}
+}
+
+// An operator finds an open transaction with each tool, and aborts it in both protocols.
+func TestTransactionAdmin(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	audited := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir)), insecure.NewCredentials()), dir)
+	c := audited.cluster
+	c.createTopic("t", 2)
+	leader, admin := int(audited.awaitTopic("t")), c.kafkaClient()
+	// The transaction's coordinator must be on another node than the leader of partition 0.
+	var id string
+	for i := 0; id == ""; i++ {
+		found, err := (&kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{fmt.Sprint("<open>", i)}}).RequestWith(c.ctx, admin)
+		must(t, err)
+		if got := found.Coordinators[0]; got.ErrorCode == 0 && int(got.NodeID) != leader {
+			id = got.Key
+		}
+	}
+	newProducer := func(id string) *kgo.Client {
+		return c.kafkaClient(kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	}
+	producer := newProducer(id)
+	_, _, err := newProducer("idle").ProducerID(c.ctx)
+	must(t, err)
+	c.writeTransaction(producer, "t", "aborted")
+	producerID, epoch, err := producer.ProducerID(c.ctx)
+	must(t, err)
+
+	checkTransactionFilters(c, admin, id, producerID)
+	checkOpenTransactionIsDescribed(c, admin, id, producerID)
+	checkOpenTransactionIsMonitored(c, id)
+
+	commit := abortMarkerRequest("t", producerID, epoch, 0)
+	commit.Markers[0].Committed = true
+	for _, tc := range []struct {
+		req  *kmsg.WriteTxnMarkersRequest
+		want error
+	}{{commit, kerr.InvalidRequest}, {abortMarkerRequest("t", producerID, epoch+1, 0), kerr.InvalidProducerEpoch}, {abortMarkerRequest("t", producerID, epoch, 0, 0), nil}} {
+		for _, p := range sendRequestToNode[*kmsg.WriteTxnMarkersResponse](c, admin, leader, tc.req).Markers[0].Topics[0].Partitions {
+			if got := kerr.ErrorForCode(p.ErrorCode); !errors.Is(got, tc.want) {
+				t.Errorf("%+v: got %v, want %v", tc.req.Markers, got, tc.want)
+			}
+		}
+	}
+	if producer.EndTransaction(c.ctx, kgo.TryCommit) == nil {
+		t.Error("the aborted transaction has committed")
+	}
+
+	c.writeTransaction(newProducer("second"), "t", "aborted")
+	_, err = multiraftv1.NewTransactionAdminServiceClient(audited.conn).AbortTransaction(c.ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: "second", Sequence: 2})
+	if err == nil {
+		t.Error("a request for a later transaction has aborted the first")
+	}
+	must(t, c.goClient.AbortTransaction(c.ctx, "second"))
+	if err := c.goClient.AbortTransaction(c.ctx, "second"); !errors.Is(err, client.InvalidTransactionState) {
+		t.Errorf("aborting twice: %v", err)
+	}
+	last := newProducer("last")
+	c.writeTransaction(last, "t", "last")
+	must(t, last.EndTransaction(c.ctx, kgo.TryCommit))
+	if got := c.readUntilValue("t", 1, kgo.ReadCommitted(), "last"); strings.Contains(fmt.Sprint(got), "aborted") {
+		t.Errorf("partition 1, which no request named, has %q", got)
+	}
+	audited.awaitAbortLines("transactional-id:"+id, "transactional-id:second")
+	c.awaitClusterMetric("transactions_ended_total", 3)
+}
+
+// awaitAbortLines waits until the audit log has exactly one successful abort for each target. The
+// targets must be sorted.
+func (c *auditedCluster) awaitAbortLines(targets ...string) {
+	testkit.Eventually(c.t, "each abort has one audit line", func() error {
+		var done []string
+		for _, l := range c.lines("User:ANONYMOUS") {
+			if l.Decision == "done" && l.Operation == "abort-transaction" {
+				done = append(done, l.Target)
+			}
+		}
+		if slices.Sort(done); !slices.Equal(done, targets) {
+			return fmt.Errorf("got %q", done)
+		}
+		return nil
+	})
+}
+
+func checkTransactionFilters(c *cluster, admin *kgo.Client, id string, producerID int64) {
+	type request = kmsg.ListTransactionsRequest
+	open := id + ":Ongoing"
+	for name, tc := range map[string]struct { // order does not matter
+		change func(*request)
+		want   string
+	}{
+		"none":            {func(*request) {}, open + " idle:Empty"},
+		"state":           {func(r *request) { r.StateFilters = []string{"Empty", "Dead"} }, "idle:Empty"},
+		"unknown state":   {func(r *request) { r.StateFilters = []string{"ongoing"} }, "ongoing"},
+		"producer":        {func(r *request) { r.ProducerIDFilters = []int64{producerID} }, open},
+		"short duration":  {func(r *request) { r.DurationFilterMillis, r.StateFilters = 0, []string{"Empty"} }, ""},
+		"long duration":   {func(r *request) { r.DurationFilterMillis = 3600_000 }, ""},
+		"pattern":         {func(r *request) { r.TransactionalIDPattern = new("i.*") }, "idle:Empty"},
+		"partial pattern": {func(r *request) { r.TransactionalIDPattern = new("idl") }, ""},
+		"invalid pattern": {func(r *request) { r.TransactionalIDPattern = new("(") }, "INVALID_REGULAR_EXPRESSION"},
+	} {
+		if got := c.listTransactions(admin, tc.change); got != tc.want {
+			c.t.Errorf("filter %s: got %q, want %q", name, got, tc.want)
+		}
+	}
+	testkit.Eventually(c.t, "the transaction has a duration", func() bool {
+		return c.listTransactions(admin, func(r *request) { r.DurationFilterMillis = 0 }) == open
+	})
+}
+
+func checkOpenTransactionIsDescribed(c *cluster, admin *kgo.Client, id string, producerID int64) {
+	described, err := (&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id, "none"}}).RequestWith(c.ctx, admin)
+	must(c.t, err)
+	slices.SortFunc(described.TransactionStates, func(a, b kmsg.DescribeTransactionsResponseTransactionState) int {
+		return strings.Compare(a.TransactionalID, b.TransactionalID)
+	})
+	if s := described.TransactionStates; s[0].State != "Ongoing" || s[0].ProducerID != producerID || s[0].StartTimestamp <= 0 ||
+		len(s[0].Topics) != 1 || !slices.Equal(s[0].Topics[0].Partitions, []int32{0, 1}) || s[1].ErrorCode != kerr.TransactionalIDNotFound.Code {
+		c.t.Errorf("DescribeTransactions: %+v", s)
+	}
+	producers, err := (&kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{1}}}}).RequestWith(c.ctx, admin)
+	must(c.t, err)
+	if p := producers.Topics[0].Partitions[0].ActiveProducers; len(p) != 1 || p[0].ProducerID != producerID || p[0].CurrentTxnStartOffset != 0 || p[0].LastSequence != 0 || p[0].LastTimestamp <= 0 {
+		c.t.Errorf("DescribeProducers: %+v", producers.Topics)
+	}
+	topic, err := c.goClient.Describe(c.ctx, "t", true)
+	must(c.t, err)
+	for _, p := range topic.GetPartitions() {
+		if p.LastStableOffset == nil || p.GetLastStableOffset() != 0 || p.GetHighWatermark() != 1 {
+			c.t.Errorf("Describe: %v", p)
+		}
+	}
+	for includeIdle, want := range map[bool]int{false: 1, true: 2} { // order does not matter
+		listed, err := c.goClient.ListTransactions(c.ctx, "", includeIdle)
+		if all := listed.GetTransactions(); err != nil || len(all) != want || all[0].GetTransactionalId() != id {
+			c.t.Errorf("ListTransactions with idle IDs %v: %v, %v", includeIdle, listed, err)
+		}
+	}
+}
+
+func checkOpenTransactionIsMonitored(c *cluster, id string) {
+	c.awaitClusterMetric("transactional_ids", 2)
+	c.awaitClusterMetric("transactions_open", 1)
+	testkit.Eventually(c.t, "the transaction has an age", func() bool { return c.clusterMetric("transaction_oldest_open_seconds") > 0 })
+	want := `last stable 0, transaction <span class="name">` + strings.NewReplacer("<", "&lt;", ">", "&gt;").Replace(id)
+	testkit.Eventually(c.t, "the console names the transaction", func() bool {
+		resp, err := http.Get("http://" + c.Nodes[1].HTTPAddr() + "/topic?name=t")
+		must(c.t, err)
+		page, err := io.ReadAll(resp.Body)
+		must(c.t, errors.Join(err, resp.Body.Close()))
+		return strings.Contains(string(page), want)
+	})
+}
+
+// clusterMetric returns the sum of a metric over all nodes.
+func (c *cluster) clusterMetric(name string) (sum float64) {
+	for _, node := range c.IDs() {
+		sum += c.metricSums(node)[name]
+	}
+	return sum
+}
+
+func (c *cluster) awaitClusterMetric(name string, want float64) {
+	c.t.Helper()
+	testkit.Eventually(c.t, fmt.Sprint(name, " is ", want), func() bool { return c.clusterMetric(name) == want })
+}
+
+// Three requests need a permission on a transactional ID only if they name one. The other requests
+// are in TestRequestsRequireListedACLs.
+func TestOptionalTransactionalIDNeedsACL(t *testing.T) {
+	t.Parallel()
+	g := startAuthCluster(t)
+	g.createTopicAsAdmin("app-1")
+	g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "*"), allowRule("ada", acl.All, acl.Group, "*"), allowRule("ada", acl.All, acl.Cluster, ""))
+	ada := g.kafkaClient(saslLoginAs("ada"))
+	requests := sampleRequestPerAPI(t, "app-1")
+	find, initID, produce := requests[kmsg.FindCoordinator].(*kmsg.FindCoordinatorRequest), requests[kmsg.InitProducerID].(*kmsg.InitProducerIDRequest), requests[kmsg.Produce].(*kmsg.ProduceRequest)
+	find.CoordinatorType, initID.TransactionalID, initID.TransactionTimeoutMillis, produce.TransactionID = 1, new("app-1"), 60_000, new("app-1")
+	markTransactional(produce.Topics[0].Partitions[0].Records)
+	check := func(when string, want ...bool) {
+		t.Helper()
+		for i, req := range []kmsg.Request{find, initID, g.withProduceTopicID(produce)} {
+			if resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req); hasAuthorizationError(reflect.ValueOf(resp).Elem()) == want[i] {
+				t.Errorf("%s %s: got %+v, want allowed = %v", kmsg.NameForKey(req.Key()), when, resp, want[i])
+			}
+		}
+	}
+	check("without an ACL", false, false, false)
+	g.changeACLs([]*multiraftv1.AccessRule{allowRule("ada", acl.Describe, acl.TransactionalID, "app-1"), allowRule("ada", acl.Write, acl.TransactionalID, "app")}, nil)
+	check("with describe", true, false, false)
+	created := sendRequestToNode[*kmsg.CreateACLsResponse](g.cluster, ada, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{
+		ResourceType: kmsg.ACLResourceTypeTransactionalId, ResourceName: "app-", ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
+		Principal: "User:ada", Host: "*", Operation: kmsg.ACLOperationWrite, PermissionType: kmsg.ACLPermissionTypeAllow}}})
+	must(t, kerr.ErrorForCode(created.Results[0].ErrorCode))
+	check("with write on a prefix", true, true, true)
+}
+
+// markTransactional sets the transactional flag of an encoded batch, and gives it a producer.
+func markTransactional(batch []byte) {
+	var b kmsg.RecordBatch
+	if err := b.ReadFrom(batch); err != nil {
+		panic(err)
+	}
+	b.Attributes, b.ProducerID, b.ProducerEpoch, b.FirstSequence = b.Attributes|0x10, 1, 0, 0
+	const crcEnd = 21
+	b.CRC = int32(crc32.Checksum(b.AppendTo(nil)[crcEnd:], crc32.MakeTable(crc32.Castagnoli)))
+	copy(batch, b.AppendTo(nil))
+}
