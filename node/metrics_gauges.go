@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"runtime"
 	"strconv"
+	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -37,6 +38,9 @@ type scrapeSnapshot struct {
 	maxReplicationLag, maxApplyLag                                                                               raftcore.Index
 	queuedMailboxMessages                                                                                        int
 	consumerGroups, consumerGroupMembers                                                                         int
+
+	transactionalIDs, openTransactions int
+	oldestTransactionAge               time.Duration // over the partitions that this node leads
 }
 
 // scrapedReplica is the state of one local replica during a scrape.
@@ -79,6 +83,9 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 	case st.Role == raftcore.Leader:
 		s.leaderReplicas++
 		s.maxReplicationLag = max(s.maxReplicationLag, st.Lag())
+		if t := st.OldestTransaction; t != nil {
+			s.oldestTransactionAge = max(s.oldestTransactionAge, time.Since(time.UnixMilli(t.GetTimeMs())))
+		}
 		if st.UnderReplicated() {
 			s.underReplicatedGroups++
 		}
@@ -87,6 +94,7 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 		s.quiescedReplicas++
 	}
 	s.consumerGroups, s.consumerGroupMembers = s.consumerGroups+st.ConsumerGroups, s.consumerGroupMembers+st.Consumers
+	s.transactionalIDs, s.openTransactions = s.transactionalIDs+st.TransactionalIDs, s.openTransactions+st.OpenTransactions
 	s.maxApplyLag = max(s.maxApplyLag, st.Commit-st.Applied)
 }
 
@@ -190,6 +198,12 @@ var gaugeDefinitions = []gaugeDefinition{
 	})},
 	{"compaction_delay_seconds", "Time since the oldest unfinished log compaction pass on this node became due; 0 if no pass is due.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
 		return float64(s.nodeMetrics.counters.actors.Compaction.DelaySeconds.Load())
+	})},
+
+	{"transactional_ids", "Transactional IDs that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.transactionalIDs) })},
+	{"transactions_open", "Open transactions that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.openTransactions) })},
+	{"transaction_oldest_open_seconds", "Age of the oldest open transaction that has records in a partition led by this node; 0 if there is none. read_committed consumers of that partition wait for it.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
+		return s.oldestTransactionAge.Seconds()
 	})},
 
 	{"kafka_connections", "Open Kafka client connections.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.counters.kafka.OpenConnections.Load()) })},

@@ -30,7 +30,7 @@ type nodeCounters struct {
 }
 
 func (h *sharedNodeState) counterSources() []counterSource {
-	return []counterSource{h.peerTransport.Counters(), &h.counters.store, &h.counters.raftCore, &h.counters.actors, &h.counters.actors.Compaction, &h.counters.router, &h.counters.kafka, &h.counters.quotas, &h.counters.certs, lostLogLinesCounter(h.cfg.LogLinesLost), h.auditLog}
+	return []counterSource{h.peerTransport.Counters(), &h.counters.store, &h.counters.raftCore, &h.counters.actors, &h.counters.actors.Compaction, &h.counters.actors.Transactions, &h.counters.router, &h.counters.kafka, &h.counters.quotas, &h.counters.certs, lostLogLinesCounter(h.cfg.LogLinesLost), h.auditLog}
 }
 
 // lostLogLinesCounter exports Config.LogLinesLost as a counter.

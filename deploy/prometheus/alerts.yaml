@@ -125,6 +125,14 @@ groups:
           summary: "Log compaction on {{ $labels.instance }} keeps failing"
           description: "Compacted topics keep growing until a pass succeeds. The usual cause is a nearly full disk. Run mrctl cluster health, and search the node's log for the word compact."
 
+      - alert: MultiraftdTransactionOpenTooLong
+        expr: multiraft_transaction_oldest_open_seconds > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction on {{ $labels.instance }} has been open for {{ $value | humanizeDuration }}"
+          description: "read_committed consumers of its partitions cannot read past it. Run mrctl cluster health to see its transactional ID, and check that producer."
+
       - alert: MultiraftdAppendsRefused
         expr: sum by (instance, reason) (rate(multiraft_router_appends_failed_total{reason=~"overloaded|no_leader|outcome_unknown|replica_failed|corrupt_batch"}[5m])) > 1
         for: 10m

@@ -173,6 +173,21 @@ tests:
               description: "A compaction pass has been waiting or running for more than 30 minutes, so compacted topics keep growing. If the node writes at its --compaction-rate, raise that limit. Otherwise give the node more CPU or memory, or spread the compacted partitions over more nodes."
       - {eval_time: 70m, alertname: MultiraftdCompactionBehind, exp_alerts: []}
 
+  - name: TransactionOpenTooLong ignores a transaction of 15 minutes, and fires for a longer one.
+    interval: 1m
+    input_series:
+      - {series: 'multiraft_transaction_oldest_open_seconds{job="multiraftd", instance="node1:7090"}', values: "0+60x15 0+60x30 0x10"}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: MultiraftdTransactionOpenTooLong, exp_alerts: []}
+      - eval_time: 41m
+        alertname: MultiraftdTransactionOpenTooLong
+        exp_alerts:
+          - exp_labels: {job: multiraftd, instance: "node1:7090", severity: warning}
+            exp_annotations:
+              summary: A transaction on node1:7090 has been open for 25m 0s
+              description: "read_committed consumers of its partitions cannot read past it. Run mrctl cluster health to see its transactional ID, and check that producer."
+      - {eval_time: 50m, alertname: MultiraftdTransactionOpenTooLong, exp_alerts: []}
+
   - name: CompactionFailing ignores a single failure, and fires for a failure every minute.
     interval: 1m
     input_series:
