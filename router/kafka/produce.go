@@ -47,6 +47,7 @@ const (
 var (
 	errTransactionsNotEnabled = &codedError{kerr.TransactionalIDAuthorizationFailed.Code, transaction.ErrNotEnabled.Error()}
 	errNoTransactionalID      = &codedError{kerr.TransactionalIDAuthorizationFailed.Code, "the request has a transactional batch, but no transactional ID"}
+	errInvalidTransactionalID = &codedError{kerr.InvalidRequest.Code, transaction.ErrInvalidID.Error()}
 	errProduceUnknownTopicID  = &codedError{kerr.UnknownTopicID.Code, "no topic has this ID"}
 )
 
@@ -80,6 +81,8 @@ type pendingProduceBatch struct {
 	inFlightAppend *broker.Appending
 	err            error // set if the append could not start, or has failed
 	wellFramed     bool  // the partition's data is exactly one batch of the current format
+	transactional  bool
+	requestVersion int16
 
 	library clientLibrary
 	// resends is set for the batches of idempotent librdkafka producers. The other two fields
@@ -142,9 +145,9 @@ func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.Pro
 		}
 		for j, p := range t.Partitions {
 			b := &pending.batches[j]
-			b.partition, b.err = p.Partition, err
+			b.partition, b.err, b.requestVersion = p.Partition, err, req.Version
 			opts := broker.AppendOptions{OldestUnacked: h.inspectBatch(c, b, pending.key, p.Records)}
-			if req.TransactionID != nil && isTransactionalBatch(p) {
+			if b.transactional = req.TransactionID != nil && isTransactionalBatch(p); b.transactional {
 				opts.Transaction = &transaction.Writer{ID: *req.TransactionID, AddsParticipant: req.Version >= produceTransactionV2Version}
 			}
 			if b.err == nil {
@@ -168,6 +171,8 @@ func (h *recordHandler) checkTransactionalProduce(ctx context.Context, req *kmsg
 		return errNoTransactionalID
 	case !h.broker.Transactions().Enabled():
 		return errTransactionsNotEnabled
+	case !transaction.IsValidID(*req.TransactionID):
+		return errInvalidTransactionalID
 	}
 	return h.authorizer.authorizeTransactionalID(ctx, req, *req.TransactionID)
 }
@@ -230,12 +235,20 @@ func (b *pendingProduceBatch) awaitResult(ctx context.Context) kmsg.ProduceRespo
 	if reason.FromError(b.err) == reason.UnknownProducer {
 		p.ErrorCode = b.unknownProducerCode()
 	}
-	if b.led != nil && b.wellFramed && !slices.Contains(errorsWithoutLogStart, p.ErrorCode) {
+	if b.transactional && slices.Contains(transactionCoordinatorErrors, p.ErrorCode) {
+		if p.ErrorCode == kerr.InvalidTxnState.Code && b.requestVersion >= produceAbortableVersion {
+			p.ErrorCode = kerr.TransactionAbortable.Code
+		}
+	} else if b.led != nil && b.wellFramed && !slices.Contains(errorsWithoutLogStart, p.ErrorCode) {
 		p.LogStartOffset = int64(b.led.LogStart())
 		p.ErrorRecords = invalidRecords(b.err)
 	}
 	return p
 }
+
+// transactionCoordinatorErrors lists the errors with which the coordinator rejects a transactional
+// batch. Kafka leaves the log start offset at -1 for them.
+var transactionCoordinatorErrors = []int16{kerr.InvalidProducerEpoch.Code, kerr.InvalidProducerIDMapping.Code, kerr.InvalidTxnState.Code}
 
 // errorsWithoutLogStart lists the errors of an append for which Kafka leaves the log start offset
 // at -1.

@@ -30,6 +30,13 @@ const (
 	offsetCommitTransactionV2Version = 5
 )
 
+// The first request versions that report a write outside a transaction as TRANSACTION_ABORTABLE
+// instead of INVALID_TXN_STATE.
+const (
+	produceAbortableVersion      = 11
+	offsetCommitAbortableVersion = 4
+)
+
 // producerFencedMinVersions holds the first version of each request that can return PRODUCER_FENCED
 // instead of INVALID_PRODUCER_EPOCH.
 var producerFencedMinVersions = map[kmsg.Key]int16{kmsg.InitProducerID: 4, kmsg.AddPartitionsToTxn: 2, kmsg.AddOffsetsToTxn: 2, kmsg.EndTxn: 2}
@@ -70,10 +77,10 @@ func (c *conn) transactionConnection() transaction.Connection {
 func (h *transactionHandler) initProducerID(ctx context.Context, c *conn, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp, p := kmsg.NewPtrInitProducerIDResponse(), transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	switch err := h.authorizer.authorizeTransactionalID(ctx, req, *req.TransactionalID); {
+	switch err := h.checkID(ctx, req, *req.TransactionalID); {
 	case err != nil:
 		resp.ErrorCode = transactionErrorCode(req, err)
-	case *req.TransactionalID == "" || (p.ID == -1) != (p.Epoch == -1):
+	case (p.ID == -1) != (p.Epoch == -1):
 		resp.ErrorCode = kerr.InvalidRequest.Code
 	case !h.broker.Transactions().Enabled(): // clients do not retry this code
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
@@ -86,7 +93,7 @@ func (h *transactionHandler) initProducerID(ctx context.Context, c *conn, req *k
 
 // addPartitions serves AddPartitionsToTxn. If one partition is unknown or denied, none is added.
 func (h *transactionHandler) addPartitions(ctx context.Context, c *conn, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
-	resp, denied := kmsg.NewPtrAddPartitionsToTxnResponse(), h.authorizer.authorizeTransactionalID(ctx, req, req.TransactionalID)
+	resp, denied := kmsg.NewPtrAddPartitionsToTxnResponse(), h.checkID(ctx, req, req.TransactionalID)
 	add := transaction.AddRequest{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Connection: c.transactionConnection()}
 	var codes []*int16 // the response's error code for each participant
 	allFound := true
@@ -127,9 +134,19 @@ func (h *transactionHandler) findTopic(ctx context.Context, req kmsg.Request, na
 	return topic, transactionErrorCode(req, denied)
 }
 
-// checkIDAndGroup authorizes a request that names a transactional ID and a consumer group.
+// checkID authorizes req on a transactional ID, and rejects an invalid ID. Any node rejects it,
+// because such an ID has no coordinator that the client could look for.
+func (h *transactionHandler) checkID(ctx context.Context, req kmsg.Request, id string) error {
+	err := h.authorizer.authorizeTransactionalID(ctx, req, id)
+	if err == nil && !transaction.IsValidID(id) {
+		return transaction.ErrInvalidID
+	}
+	return err
+}
+
+// checkIDAndGroup calls checkID, and authorizes req on a consumer group.
 func (h *transactionHandler) checkIDAndGroup(ctx context.Context, req kmsg.Request, id, group string) error {
-	if err := h.authorizer.authorizeTransactionalID(ctx, req, id); err != nil {
+	if err := h.checkID(ctx, req, id); err != nil {
 		return err
 	}
 	return h.authorizer.authorizeGroup(ctx, req, group)
@@ -153,7 +170,7 @@ func (h *transactionHandler) endTxn(ctx context.Context, c *conn, req *kmsg.EndT
 	if end.RaiseEpoch = req.Version >= endTxnTransactionV2Version; !end.RaiseEpoch {
 		end.Connection = c.transactionConnection()
 	}
-	next, err := transaction.NoProducer, h.authorizer.authorizeTransactionalID(ctx, req, req.TransactionalID)
+	next, err := transaction.NoProducer, h.checkID(ctx, req, req.TransactionalID)
 	if err == nil {
 		next, err = h.broker.Transactions().End(ctx, end)
 	}
@@ -193,9 +210,11 @@ func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *km
 	}
 	rejected, err := h.broker.Transactions().CommitOffsets(ctx, commit)
 	for i, code := range codes {
-		// Producers do not know STALE_MEMBER_EPOCH.
-		if *code = transactionErrorCode(req, cmp.Or(err, rejected[i])); *code == kerr.StaleMemberEpoch.Code {
+		switch *code = transactionErrorCode(req, cmp.Or(err, rejected[i])); {
+		case *code == kerr.StaleMemberEpoch.Code: // producers do not know this code
 			*code = kerr.IllegalGeneration.Code
+		case *code == kerr.InvalidTxnState.Code && req.Version >= offsetCommitAbortableVersion:
+			*code = kerr.TransactionAbortable.Code
 		}
 	}
 	return resp
