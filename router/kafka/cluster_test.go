@@ -282,7 +282,8 @@ func formatPartitionPage(t *testing.T, resp *kmsg.DescribeTopicPartitionsRespons
 func testAPIVersionsFeatures(t *testing.T, w *rawConn) {
 	for version := int16(3); version <= 5; version++ {
 		resp := decodedRoundTrip[*kmsg.ApiVersionsResponse](w, version, kmsg.NewPtrApiVersionsRequest())
-		if f := resp.FinalizedFeatures; len(resp.SupportedFeatures) != 1 || len(f) != 1 || f[0].Name != "group.version" || f[0].MaxVersionLevel != 1 || resp.FinalizedFeaturesEpoch < 0 {
+		if f := resp.FinalizedFeatures; len(resp.SupportedFeatures) != 2 || len(f) != 2 || f[0].Name != "group.version" || f[0].MaxVersionLevel != 1 ||
+			f[1].Name != "transaction.version" || f[1].MaxVersionLevel != 2 || resp.FinalizedFeaturesEpoch < 0 {
 			t.Errorf("version %d returned the features %+v and %+v in epoch %d", version, resp.SupportedFeatures, f, resp.FinalizedFeaturesEpoch)
 		}
 	}
@@ -316,7 +317,7 @@ func testFindCoordinatorKeyTypes(t *testing.T, w *rawConn) {
 	for keyType := range int8(4) {
 		resp := decodedRoundTrip[*kmsg.FindCoordinatorResponse](w, 6, &kmsg.FindCoordinatorRequest{CoordinatorType: keyType, CoordinatorKeys: []string{"g", "", "g"}})
 		wantCode, wantNode := kerr.InvalidRequest.Code, int32(-1)
-		if keyType == 0 {
+		if keyType <= 1 { // a consumer group or a transactional ID
 			wantCode, wantNode = 0, 1
 		}
 		if len(resp.Coordinators) != 3 || slices.ContainsFunc(resp.Coordinators, func(c kmsg.FindCoordinatorResponseCoordinator) bool {

@@ -186,7 +186,8 @@ func testProduceInvalidBatches(t *testing.T, c *cluster, topic string) {
 	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, withS2, withSnappy)), "INVALID_RECORD -1 0", "OK 0 0")
 }
 
-// A transactional batch fails the whole request. A transactional ID alone has no effect.
+// A transactional batch without a transactional ID fails the whole request. A transactional ID
+// alone has no effect.
 func testProduceTransactional(t *testing.T, c *cluster, topic string) {
 	w, plain := c.dialAsLibrary("test"), encodeProducerBatch(t, recordbatch.None, "v")
 	transactional := setBatchAttributes(encodeProducerBatch(t, recordbatch.Producer{ID: 1}, "v"), 0x10)
@@ -291,7 +292,6 @@ func TestInitProducerID(t *testing.T) {
 		{kmsg.InitProducerIDRequest{ProducerID: 5, ProducerEpoch: -1}, kerr.InvalidRequest},
 		{kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: 5}, kerr.InvalidRequest},
 		{kmsg.InitProducerIDRequest{TransactionalID: kmsg.StringPtr("")}, kerr.InvalidRequest},
-		{kmsg.InitProducerIDRequest{TransactionalID: kmsg.StringPtr("id")}, kerr.TransactionalIDAuthorizationFailed},
 	} {
 		if got := requestAtVersion[*kmsg.InitProducerIDResponse](c, 5, &x.req); got.ErrorCode != x.want.Code || got.ProducerID != -1 || got.ProducerEpoch != -1 {
 			t.Errorf("%+v: got %+v, want %s", x.req, got, x.want.Message)

@@ -37,6 +37,7 @@ func (c *cluster) readUntilValue(topic string, partition int32, level kgo.Isolat
 }
 
 func TestTransactionsWithFranzGo(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	for name, versions := range transactionProtocols {
 		t.Run(name, func(t *testing.T) {

@@ -1,0 +1,230 @@
+package kafka_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// txnProducer sends the requests of a transactional producer on one connection. The name of its
+// topic is also its transactional ID and the name of its consumer group.
+type txnProducer struct {
+	*fetchedTopic
+	conn         *rawConn
+	usesV2       bool // version 2 of the transaction protocol
+	producerID   int64
+	epoch        int16
+	nextSequence [2]int32
+}
+
+// startTxnProducer initializes a producer on the given node, which must be its coordinator.
+func (f *fetchedTopic) startTxnProducer(node int32, usesV2 bool) *txnProducer {
+	f.t.Helper()
+	p := (&txnProducer{fetchedTopic: f, usesV2: usesV2, producerID: -1, epoch: -1}).connectedTo(node)
+	p.want(p.initRequest(), nil)
+	return p
+}
+
+// connectedTo returns a copy of p that has a new connection.
+func (p *txnProducer) connectedTo(node int32) *txnProducer {
+	other := *p
+	other.conn = p.dial(p.Nodes[raftcore.NodeID(node)].KafkaAddrs()[0])
+	other.send(&kmsg.ApiVersionsRequest{}) // the node has accepted the connection once it responds
+	return &other
+}
+
+// version returns the request version for p's protocol.
+func (p *txnProducer) version(firstOfV2 int16) int16 {
+	if p.usesV2 {
+		return firstOfV2
+	}
+	return firstOfV2 - 1
+}
+
+func (p *txnProducer) initRequest() *kmsg.InitProducerIDRequest {
+	return &kmsg.InitProducerIDRequest{Version: 5, TransactionalID: &p.name, TransactionTimeoutMillis: 600_000, ProducerID: p.producerID, ProducerEpoch: p.epoch}
+}
+
+func (p *txnProducer) addPartitionsRequest(partitions ...int32) *kmsg.AddPartitionsToTxnRequest {
+	return &kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch,
+		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: p.name, Partitions: partitions}}}
+}
+
+func (p *txnProducer) addOffsetsRequest() *kmsg.AddOffsetsToTxnRequest {
+	return &kmsg.AddOffsetsToTxnRequest{Version: 4, TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch, Group: p.name}
+}
+
+func (p *txnProducer) produceRequest(partition int32, value string) *kmsg.ProduceRequest {
+	batch := encodeProducerBatch(p.t, recordbatch.Producer{ID: p.producerID, Epoch: p.epoch, Sequence: p.nextSequence[partition]}, value)
+	recordbatch.SetTransactional(batch, true)
+	req := produceRequestFor(p.name, batch)
+	req.Version, req.TransactionID, req.Topics[0].Partitions[0].Partition = p.version(12), &p.name, partition
+	return req
+}
+
+func (p *txnProducer) commitOffsetRequest(offset int64) *kmsg.TxnOffsetCommitRequest {
+	return &kmsg.TxnOffsetCommitRequest{Version: p.version(5), TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch, Group: p.name, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: p.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}}}
+}
+
+func (p *txnProducer) endRequest(commit bool) *kmsg.EndTxnRequest {
+	return &kmsg.EndTxnRequest{Version: p.version(5), TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch, Commit: commit}
+}
+
+// send returns the response to a request. If the response has a new producer epoch, p adopts it.
+func (p *txnProducer) send(req kmsg.Request) kmsg.Response {
+	p.t.Helper()
+	resp := decodedRoundTrip[kmsg.Response](p.conn, req.GetVersion(), req)
+	id, epoch := int64(-1), int16(-1)
+	switch resp := resp.(type) {
+	case *kmsg.InitProducerIDResponse:
+		id, epoch = resp.ProducerID, resp.ProducerEpoch
+	case *kmsg.EndTxnResponse:
+		id, epoch = resp.ProducerID, resp.ProducerEpoch
+	}
+	if id >= 0 && (id != p.producerID || epoch != p.epoch) {
+		p.producerID, p.epoch, p.nextSequence = id, epoch, [2]int32{}
+	}
+	return resp
+}
+
+// want sends a request, and checks the error of each partition, or else that of the whole response.
+// Like a client, it repeats the request while the previous transaction is ending.
+func (p *txnProducer) want(req kmsg.Request, want ...error) {
+	p.t.Helper()
+	var got []error
+	testkit.Eventually(p.t, "the previous transaction has ended", func() bool {
+		got = responseErrors(reflect.ValueOf(p.send(req)).Elem())
+		return len(got) == 0 || got[0] != kerr.ConcurrentTransactions
+	})
+	if !reflect.DeepEqual(got, want) {
+		p.t.Fatalf("%s version %d: got %v, want %v", kmsg.NameForKey(req.Key()), req.GetVersion(), got, want)
+	}
+}
+
+func responseErrors(v reflect.Value) (all []error) {
+	for _, name := range []string{"Topics", "Partitions"} {
+		for list, i := v.FieldByName(name), 0; list.IsValid() && i < list.Len(); i++ {
+			all = append(all, responseErrors(list.Index(i))...)
+		}
+	}
+	if code := v.FieldByName("ErrorCode"); all == nil && code.IsValid() {
+		return []error{kerr.ErrorForCode(int16(code.Int()))}
+	}
+	return all
+}
+
+// write adds a record to the transaction.
+func (p *txnProducer) write(partition int32, value string) {
+	p.t.Helper()
+	if !p.usesV2 {
+		p.want(p.addPartitionsRequest(partition), nil)
+	}
+	p.want(p.produceRequest(partition, value), nil)
+	p.nextSequence[partition]++
+}
+
+// commitOffset adds an offset for partition 0 to the transaction.
+func (p *txnProducer) commitOffset(offset int64) {
+	p.t.Helper()
+	if !p.usesV2 {
+		p.want(p.addOffsetsRequest(), nil)
+	}
+	p.want(p.commitOffsetRequest(offset), nil)
+}
+
+func (p *txnProducer) end(commit bool) {
+	p.t.Helper()
+	p.want(p.endRequest(commit), nil)
+}
+
+// fetchOffset returns the consumer group's offset in partition 0, or the name of the error.
+func (p *txnProducer) fetchOffset(requireStable bool, topics ...kmsg.OffsetFetchRequestTopic) string {
+	p.t.Helper()
+	resp := p.send(&kmsg.OffsetFetchRequest{Version: 7, Group: p.name, RequireStable: requireStable, Topics: topics}).(*kmsg.OffsetFetchResponse)
+	switch errs := responseErrors(reflect.ValueOf(*resp)); {
+	case errs[0] != nil:
+		return errs[0].(*kerr.Error).Message
+	case len(resp.Topics) == 0:
+		return "none"
+	}
+	return fmt.Sprint(resp.Topics[0].Partitions[0].Offset)
+}
+
+func (p *txnProducer) awaitStableOffset(want string) {
+	p.t.Helper()
+	var got string
+	testkit.Eventually(p.t, "the offset is stable", func() bool {
+		got = p.fetchOffset(true)
+		return got != kerr.UnstableOffsetCommit.Message
+	})
+	wantText(p.t, got, want)
+}
+
+// listOffsetAt returns the result of ListOffsets for partition 0 on node 1.
+func (f *fetchedTopic) listOffsetAt(isolationLevel int8, timestamp int64) int64 {
+	f.t.Helper()
+	req := &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1, IsolationLevel: isolationLevel, Topics: []kmsg.ListOffsetsRequestTopic{
+		{Topic: f.name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: timestamp}}}}}
+	got := f.startRequest(1, req)().(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+	must(f.t, kerr.ErrorForCode(got.ErrorCode))
+	return got.Offset
+}
+
+func (f *fetchedTopic) awaitLastStable(offset int64) {
+	f.t.Helper()
+	testkit.Eventually(f.t, fmt.Sprint("the last stable offset is ", offset), func() bool { return f.listOffsetAt(1, -1) == offset })
+}
+
+func readCommitted(req *kmsg.FetchRequest) *kmsg.FetchRequest {
+	req.IsolationLevel = 1
+	return req
+}
+
+// describeBatches summarizes a Fetch response. Each partition is "LAST_STABLE/HIGH_WATERMARK",
+// followed by the offset and value of each batch. A marker's value is COMMIT or ABORT.
+func describeBatches(t testing.TB, resp kmsg.Response) string {
+	t.Helper()
+	var all []string
+	for _, topic := range resp.(*kmsg.FetchResponse).Topics {
+		for _, p := range topic.Partitions {
+			if must(t, kerr.ErrorForCode(p.ErrorCode)); len(p.AbortedTransactions) > 0 {
+				t.Errorf("got the aborted transactions %v, want none", p.AbortedTransactions)
+			}
+			all = append(all, fmt.Sprintf("%d/%d", p.LastStableOffset, p.HighWatermark))
+			for rest := p.RecordBatches; len(rest) > 0; rest = rest[12+binary.BigEndian.Uint32(rest[8:]):] {
+				var batch kmsg.RecordBatch
+				var record kmsg.Record
+				must(t, batch.ReadFrom(rest))
+				must(t, record.ReadFrom(batch.Records))
+				if batch.Attributes&0x20 != 0 {
+					record.Value = []byte([]string{"ABORT", "COMMIT"}[record.Key[3]])
+				}
+				all = append(all, fmt.Sprintf("%d:%s", batch.FirstOffset, record.Value))
+			}
+		}
+	}
+	return strings.Join(all, " ")
+}
+
+// wantBatches sends a Fetch to node 1 and compares the response in the format of describeBatches.
+func (f *fetchedTopic) wantBatches(req *kmsg.FetchRequest, want string) {
+	f.t.Helper()
+	wantText(f.t, describeBatches(f.t, f.fetchFrom(1, req)), want)
+}
+
+func wantText(t testing.TB, got, want string) {
+	t.Helper()
+	if got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,315 @@
+package kafka_test
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// Each case runs in both versions of the protocol, with a new producer and a topic of two partitions.
+func TestTransactionRequests(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	c.awaitCoordinators()
+	for name, test := range map[string]func(*txnProducer){ // order does not matter
+		"Init": testTxnInit, "AddPartitions": testTxnAddPartitions, "Produce": testTxnProduce, "End": testTxnEnd, "Fencing": testTxnFencing,
+		"Offsets": testTxnOffsets, "OffsetErrors": testTxnOffsetErrors, "DelayedRequests": testTxnDelayedRequests,
+		"Reads": testTxnReads, "OnlyAborted": testTxnFetchOnlyAborted, "LongPoll": testTxnLongPoll, "Session": testTxnFetchSession,
+	} {
+		for protocol := 1; protocol <= 2; protocol++ {
+			name := fmt.Sprint(name, "V", protocol)
+			t.Run(name, func(t *testing.T) { test(c.createFetchedTopic(t, name, 2).startTxnProducer(1, protocol == 2)) })
+		}
+	}
+}
+
+func testTxnInit(p *txnProducer) {
+	first, retry := p.producerID, p.initRequest()
+	wantText(p.t, fmt.Sprint(p.epoch), "0") // Flink recognizes an unused transactional ID by this epoch
+	for range 2 {
+		if p.want(retry, nil); p.producerID != first || p.epoch != 1 {
+			p.t.Errorf("got producer %d in epoch %d, want %d in epoch 1", p.producerID, p.epoch, first)
+		}
+	}
+	for _, x := range []struct {
+		change func(*kmsg.InitProducerIDRequest)
+		want   error
+	}{
+		{func(r *kmsg.InitProducerIDRequest) { r.TransactionTimeoutMillis = 0 }, kerr.InvalidTransactionTimeout},
+		{func(r *kmsg.InitProducerIDRequest) { r.TransactionTimeoutMillis = transaction.TimeoutMillisMax + 1 }, kerr.InvalidTransactionTimeout},
+		{func(r *kmsg.InitProducerIDRequest) { r.TransactionTimeoutMillis = transaction.TimeoutMillisMax }, nil},
+		{func(r *kmsg.InitProducerIDRequest) {
+			r.TransactionalID = new(strings.Repeat("x", transaction.IDBytesMax+1))
+		}, kerr.InvalidRequest},
+		{func(r *kmsg.InitProducerIDRequest) { r.TransactionalID = new("\xff") }, kerr.InvalidRequest},
+		{func(r *kmsg.InitProducerIDRequest) { r.ProducerEpoch = -1 }, kerr.InvalidRequest},
+		{func(r *kmsg.InitProducerIDRequest) { r.ProducerID++ }, kerr.ProducerFenced},
+	} {
+		req := p.initRequest()
+		x.change(req)
+		p.want(req, x.want)
+	}
+}
+
+func testTxnAddPartitions(p *txnProducer) {
+	p.want(p.addPartitionsRequest(0, 2, -1), kerr.OperationNotAttempted, kerr.UnknownTopicOrPartition, kerr.UnknownTopicOrPartition)
+	p.want(p.endRequest(true), kerr.InvalidTxnState) // the request has not opened a transaction
+	unknown := p.addPartitionsRequest(0)
+	unknown.TransactionalID = "unknown"
+	p.want(unknown, kerr.InvalidProducerIDMapping)
+	p.want(p.addPartitionsRequest(0, 1, 0), nil, nil, nil)
+	p.write(1, "a")
+	p.end(true)
+	p.want(p.initRequest(), nil) // returns when the transaction has ended in both partitions
+	// A partition without records in the transaction gets no marker.
+	p.wantBatches(readCommitted(p.request(fetchAt(0, 0), fetchAt(1, 0))), "0/0 2/2 0:a 1:COMMIT")
+}
+
+func testTxnProduce(p *txnProducer) {
+	if !p.usesV2 {
+		notAdded := p.produceRequest(0, "not added")
+		p.want(notAdded, kerr.TransactionAbortable)
+		notAdded.Version = 10
+		p.want(notAdded, kerr.InvalidTxnState)
+	}
+	retry := p.produceRequest(0, "a")
+	p.write(0, "a")
+	p.want(retry, nil)
+	otherID := p.produceRequest(0, "another transactional ID")
+	otherID.TransactionID = new("unknown")
+	p.want(otherID, kerr.InvalidProducerIDMapping)
+	otherID.TransactionID = new("")
+	p.want(otherID, kerr.InvalidRequest)
+	p.want(produceRequestFor(p.name, encodeProducerBatch(p.t, recordbatch.Producer{ID: p.producerID, Sequence: 1}, "not transactional")), kerr.InvalidTxnState)
+	marker := p.produceRequest(0, "")
+	marker.Topics[0].Partitions[0].Records = recordbatch.NewMarker(p.producerID, p.epoch, true, 0)
+	p.want(marker, kerr.InvalidRecord)
+	late := p.produceRequest(0, "after the end")
+	p.end(true)
+	p.awaitLastStable(2)
+	if p.usesV2 {
+		p.want(late, kerr.InvalidProducerEpoch)
+	} else {
+		p.want(late, kerr.TransactionAbortable)
+	}
+	p.wantBatches(p.request(fetchAt(0, 0)), "2/2 0:a 1:COMMIT")
+}
+
+func testTxnEnd(p *txnProducer) {
+	p.want(p.endRequest(true), kerr.InvalidTxnState)
+	for _, commit := range []bool{true, false} {
+		p.write(0, "a")
+		wantEpoch, same, opposite := p.epoch, p.endRequest(commit), p.endRequest(!commit)
+		if p.usesV2 {
+			wantEpoch++
+		}
+		p.want(same, nil)
+		p.want(same, nil)
+		p.want(opposite, kerr.InvalidTxnState)
+		same.Version = 3 // a Flink job that recovers commits in version 1 of the protocol
+		p.want(same, nil)
+		wantText(p.t, fmt.Sprint(p.epoch), fmt.Sprint(wantEpoch))
+	}
+}
+
+func testTxnFencing(p *txnProducer) {
+	p.write(0, "fenced")
+	p.commitOffset(1)
+	p.startTxnProducer(1, p.usesV2)
+	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "2/2 1:ABORT")
+	wantText(p.t, p.fetchOffset(true), "none")
+	p = p.connectedTo(1)
+	p.want(p.produceRequest(0, "a"), kerr.InvalidProducerEpoch)
+	p.want(p.commitOffsetRequest(2), kerr.InvalidProducerEpoch)
+	for req, since := range map[kmsg.Request]int16{p.initRequest(): 4, p.addPartitionsRequest(0): 2, p.addOffsetsRequest(): 2, p.endRequest(true): 2} { // order does not matter
+		p.want(req, kerr.ProducerFenced)
+		req.SetVersion(since)
+		p.want(req, kerr.ProducerFenced)
+		req.SetVersion(since - 1)
+		p.want(req, kerr.InvalidProducerEpoch)
+	}
+}
+
+func testTxnOffsets(p *txnProducer) {
+	named := kmsg.OffsetFetchRequestTopic{Topic: p.name, Partitions: []int32{0}}
+	p.commitOffset(1)
+	wantText(p.t, p.fetchOffset(false), "none")
+	wantText(p.t, p.fetchOffset(true, named), "UNSTABLE_OFFSET_COMMIT")
+	wantText(p.t, p.fetchOffset(true, kmsg.OffsetFetchRequestTopic{Topic: p.name, Partitions: []int32{1}}), "-1")
+	p.end(true)
+	p.awaitStableOffset("1")
+	p.commitOffset(2)
+	wantText(p.t, p.fetchOffset(false, named), "1")
+	wantText(p.t, p.fetchOffset(true), "UNSTABLE_OFFSET_COMMIT")
+	p.end(false)
+	p.awaitStableOffset("1")
+}
+
+func testTxnOffsetErrors(p *txnProducer) {
+	if !p.usesV2 {
+		notAdded := p.commitOffsetRequest(1)
+		p.want(notAdded, kerr.TransactionAbortable)
+		notAdded.Version = 3
+		p.want(notAdded, kerr.InvalidTxnState)
+		p.want(p.addOffsetsRequest(), nil)
+	}
+	stranger := p.commitOffsetRequest(2)
+	stranger.MemberID, stranger.Generation = "stranger", 1
+	p.want(stranger, kerr.IllegalGeneration)
+	mixed := p.commitOffsetRequest(3)
+	mixed.Topics[0].Partitions = append([]kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 2}, {Partition: 1, Metadata: new(strings.Repeat("m", 4097))}}, mixed.Topics[0].Partitions...)
+	p.want(mixed, kerr.UnknownTopicOrPartition, kerr.OffsetMetadataTooLarge, nil)
+	p.end(true)
+	p.awaitStableOffset("3")
+}
+
+// The network delays requests on a connection that the client has abandoned. They must not affect
+// the client's next transaction.
+func testTxnDelayedRequests(abandoned *txnProducer) {
+	abandoned.write(0, "first")
+	abandoned.commitOffset(1)
+	delayedEnd, delayedOffset := abandoned.endRequest(true), abandoned.commitOffsetRequest(1)
+	p := abandoned.connectedTo(1)
+	p.end(true) // a new connection need not repeat its request
+	p.write(0, "second")
+	p.commitOffset(2)
+	if p.usesV2 {
+		abandoned.want(delayedOffset, kerr.InvalidProducerEpoch)
+		abandoned.want(delayedEnd, nil) // the epoch identifies the first transaction
+	} else {
+		abandoned.want(delayedOffset, kerr.CoordinatorLoadInProgress)
+		abandoned.want(delayedEnd, kerr.CoordinatorLoadInProgress)
+	}
+	p.end(false)
+	p.awaitLastStable(4)
+	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "4/4 0:first 1:COMMIT 3:ABORT")
+	if !p.usesV2 { // a client that does use an older connection succeeds when it repeats the request
+		third := p.connectedTo(1)
+		third.write(0, "third")
+		p.want(p.endRequest(true), kerr.CoordinatorLoadInProgress)
+		p.end(true)
+	}
+}
+
+func testTxnReads(p *txnProducer) {
+	p.write(0, "a")
+	p.end(true)
+	p.write(0, "b")
+	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("plain"), TimestampMillis: farFutureMillis}})
+	must(p.t, err)
+	p.want(produceRequestFor(p.name, plain), nil)
+	p.wantBatches(p.request(fetchAt(0, 0)), "2/4 0:a 1:COMMIT 2:b 3:plain")
+	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "2/4 0:a 1:COMMIT")
+	p.wantBatches(readCommitted(p.request(fetchAt(0, 3))), "2/4")
+	wantText(p.t, fmt.Sprint(p.listOffsetAt(0, -1), p.listOffsetAt(1, -1)), "4 2")
+	wantText(p.t, fmt.Sprint(p.listOffsetAt(0, farFutureMillis), p.listOffsetAt(1, farFutureMillis)), "3 -1")
+	p.end(false)
+	p.awaitLastStable(5)
+	p.wantBatches(p.request(fetchAt(0, 2)), "5/5 2:b 3:plain 4:ABORT")
+	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "5/5 0:a 1:COMMIT 3:plain 4:ABORT")
+	wantText(p.t, fmt.Sprint(p.listOffsetAt(1, farFutureMillis)), "3")
+}
+
+// farFutureMillis is later than the timestamp of any marker.
+const farFutureMillis = 1 << 50
+
+// A fetch that finds only aborted records returns a marker, or the consumer would never pass them.
+func testTxnFetchOnlyAborted(p *txnProducer) {
+	p.write(0, "a")
+	p.write(0, "b")
+	p.end(false)
+	p.awaitLastStable(3)
+	for offset, want := range []string{"3/3 0:COMMIT", "3/3 1:COMMIT", "3/3 2:ABORT"} {
+		position := fetchAt(0, int64(offset))
+		position.PartitionMaxBytes = 1
+		p.wantBatches(waiting(readCommitted(p.request(position))), want)
+	}
+}
+
+// A fetch at the last stable offset waits although the partition has later records.
+func testTxnLongPoll(p *txnProducer) {
+	p.write(0, "a")
+	response := p.startRequest(1, waiting(readCommitted(p.request(fetchAt(0, 0)))))
+	p.awaitWaitingReaders(1, 0, 1)
+	p.write(0, "b")
+	p.end(true)
+	wantText(p.t, describeBatches(p.t, response()), "3/3 0:a 1:b 2:COMMIT")
+}
+
+func testTxnFetchSession(p *txnProducer) {
+	s := p.openSession("0:[0,0) 1:[0,0)", fetchAt(0, 0), fetchAt(1, 0))
+	p.write(0, "a")
+	p.wantBatches(readCommitted(s.next()), "0/1")
+	p.wantBatches(readCommitted(s.next()), "")
+	response := p.startRequest(1, waiting(readCommitted(s.next())))
+	p.end(true)
+	wantText(p.t, describeBatches(p.t, response()), "2/2 0:a 1:COMMIT")
+	p.wantBatches(readCommitted(s.next(fetchAt(0, 2))), "")
+}
+
+// A transaction stays open when its coordinator stops. The new coordinator does not know the
+// producer's connection, so version 1 of the protocol must repeat EndTxn.
+func TestTransactionSurvivesCoordinator(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	f := c.createFetchedTopic(t, "t", 1)
+	c.awaitCoordinators()
+	c.awaitVoters(2+16, 3)
+	awaitCoordinator := func(stopped int32) (node int32) {
+		testkit.Eventually(t, "a coordinator serves requests", func() bool {
+			found := f.startRequest(stopped%3+1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: f.name})().(*kmsg.FindCoordinatorResponse)
+			if node = found.NodeID; found.ErrorCode != 0 || node == stopped {
+				return false
+			}
+			return (&txnProducer{fetchedTopic: f}).connectedTo(node).fetchOffset(false) == "none"
+		})
+		return node
+	}
+	first := awaitCoordinator(0)
+	p := f.startTxnProducer(first, false)
+	p.commitOffset(7)
+	p.connectedTo(first%3+1).want(p.endRequest(true), kerr.NotCoordinator)
+	invalid := p.endRequest(true)
+	invalid.TransactionalID = ""
+	for node := range int32(3) {
+		p.connectedTo(node+1).want(invalid, kerr.InvalidRequest)
+	}
+	c.Stop(raftcore.NodeID(first))
+
+	p = p.connectedTo(awaitCoordinator(first))
+	wantText(t, p.fetchOffset(true), "UNSTABLE_OFFSET_COMMIT")
+	p.want(p.endRequest(true), kerr.CoordinatorLoadInProgress)
+	p.end(true)
+	p.awaitStableOffset("7")
+}
+
+// Permissions on the topic and the consumer group are not enough for a transactional request.
+func TestTransactionsRequireACLOnID(t *testing.T) {
+	t.Parallel()
+	g := startAuthCluster(t)
+	g.createUser("ada")
+	g.createTopicAsAdmin("t")
+	g.changeACLs([]*multiraftv1.AccessRule{allowRule("ada", acl.All, acl.Topic, "t"), allowRule("ada", acl.All, acl.Group, "t")}, nil)
+	ada, p := g.kafkaClient(saslLoginAs("ada")), &txnProducer{fetchedTopic: &fetchedTopic{cluster: g.cluster, name: "t"}}
+	for _, req := range []kmsg.Request{p.initRequest(), p.addPartitionsRequest(0), p.addOffsetsRequest(), p.produceRequest(0, "a"), p.commitOffsetRequest(1), p.endRequest(true)} {
+		resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req)
+		if got := responseErrors(reflect.ValueOf(resp).Elem()); len(got) != 1 || got[0] != kerr.TransactionalIDAuthorizationFailed {
+			t.Errorf("%s: got %v", kmsg.NameForKey(req.Key()), got)
+		}
+	}
+	found := sendRequestToNode[*kmsg.FindCoordinatorResponse](g.cluster, ada, 1, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{"t"}})
+	if got := kerr.ErrorForCode(found.Coordinators[0].ErrorCode); got != kerr.TransactionalIDAuthorizationFailed {
+		t.Errorf("FindCoordinator: got %v", got)
+	}
+}
