@@ -21,34 +21,87 @@
 # The default run fails if a case that is not intermittent matches nothing.
 
 - reason: >-
-    Transactions, share groups, Streams groups, delegation tokens and the requests that manage
+    Share groups, Streams groups, delegation tokens and the requests that manage
     Kafka's controllers, features and log directories are not supported.
   cases:
     - request: ApiVersions
       versions: 0+
       field: >-
-        ApiKeys[AddOffsetsToTxn | AddPartitionsToTxn | EndTxn | TxnOffsetCommit |
-        *Share* | StreamsGroup* |
+        ApiKeys[*Share* | StreamsGroup* |
         *DelegationToken | AddRaftVoter | RemoveRaftVoter | UnregisterBroker | UnregisterController |
         UpdateFeatures | AlterReplicaLogDirs]
       kafka: present
       multiraftd: absent
 
-- reason: The only feature is `group.version` at level 1, and it cannot be disabled.
+- reason: The only features are `group.version` at level 1 and `transaction.version` at level 2. They cannot be disabled.
   cases:
-    - {request: ApiVersions, versions: 3+, field: "FinalizedFeatures[eligible.leader.replicas.version | metadata.version | share.version | streams.version | transaction.version]", kafka: present, multiraftd: absent}
-    - {request: ApiVersions, versions: 3+, field: "SupportedFeatures[eligible.leader.replicas.version | kraft.version | metadata.version | share.version | streams.version | transaction.version]", kafka: present, multiraftd: absent}
-    - {request: ApiVersions, versions: "3", field: "SupportedFeatures[group.version]", kafka: absent, multiraftd: present}
-    - {request: ApiVersions, versions: 4+, field: "SupportedFeatures[group.version].MinVersion", kafka: "0", multiraftd: "1"}
+    - {request: ApiVersions, versions: 3+, field: "FinalizedFeatures[eligible.leader.replicas.version | metadata.version | share.version | streams.version]", kafka: present, multiraftd: absent}
+    - {request: ApiVersions, versions: 3+, field: "SupportedFeatures[eligible.leader.replicas.version | kraft.version | metadata.version | share.version | streams.version]", kafka: present, multiraftd: absent}
+    - {request: ApiVersions, versions: "3", field: "SupportedFeatures[group.version | transaction.version]", kafka: absent, multiraftd: present}
+    - {request: ApiVersions, versions: 4+, field: "SupportedFeatures[group.version | transaction.version].MinVersion", kafka: "0", multiraftd: "1"}
 
 - reason: An empty or malformed client software name or version is accepted.
   cases:
     - {request: ApiVersions, versions: 3+, field: ErrorCode, kafka: INVALID_REQUEST, multiraftd: NONE | REBOOTSTRAP_REQUIRED, when: 'ClientSoftwareName:(""|bad name) |ClientSoftwareVersion:(""|-1) '}
 
-- reason: A transactional producer fails during initialization, because transactions are not supported.
+- reason: >-
+    `AddPartitionsToTxn` ends at version 3, because only Kafka's brokers send the later versions.
+    `TxnOffsetCommit` ends at version 5, so it identifies topics by name.
   cases:
-    - {request: FindCoordinator, versions: "3", field: ErrorCode, kafka: NONE, multiraftd: INVALID_REQUEST, when: "CoordinatorType:1"}
-    - {request: InitProducerID, versions: 0+, field: ErrorCode, kafka: NONE, multiraftd: TRANSACTIONAL_ID_AUTHORIZATION_FAILED, when: "TransactionalID:transaction"}
+    - {request: ApiVersions, versions: 0+, field: "ApiKeys[AddPartitionsToTxn].MaxVersion", kafka: "5", multiraftd: "3"}
+    - {request: ApiVersions, versions: 0+, field: "ApiKeys[TxnOffsetCommit].MaxVersion", kafka: "6", multiraftd: "5"}
+
+- reason: >-
+    A `read_committed` fetch omits aborted records, so its list of aborted transactions is empty. Kafka
+    sends the records and the list, and the consumer drops the records.
+  cases:
+    - {request: Fetch, versions: 4+, field: "Topics[*].Partitions[*].AbortedTransactions[*]", kafka: present, multiraftd: absent, when: transactions v}
+
+- reason: >-
+    A transaction marker has the producer epoch of its transaction. In version 2 of the transaction
+    protocol, Kafka's marker has the next epoch.
+  cases:
+    - {request: Fetch, versions: 4+, field: "Topics[*].Partitions[*].RecordBatches[*].ProducerEpoch", kafka: "1", multiraftd: "0", when: transactions v2}
+    - {request: Fetch, versions: 4+, field: "Topics[*].Partitions[*].RecordBatches[*].ProducerEpoch", kafka: "2", multiraftd: "1", when: transactions v2}
+    - {request: Fetch, versions: 4+, field: "Topics[*].Partitions[*].RecordBatches[*].ProducerEpoch", kafka: "3", multiraftd: "2", when: transactions v2}
+
+- reason: A transaction writes no marker to a partition in which it has no records, whereas Kafka's marker takes an offset.
+  cases:
+    - {request: ListOffsets, versions: 1+, field: "Topics[*].Partitions[*].Offset", kafka: "1", multiraftd: "0", when: transaction without records}
+
+- reason: >-
+    If a transaction is open, one request aborts it and returns the new epoch, whereas Kafka makes the
+    client retry. A request with a wrong epoch is fenced and aborts nothing.
+  cases:
+    - {request: InitProducerID, versions: 0+, field: ErrorCode, kafka: CONCURRENT_TRANSACTIONS, multiraftd: NONE, when: open transaction}
+    - {request: InitProducerID, versions: 3+, field: ErrorCode, kafka: CONCURRENT_TRANSACTIONS, multiraftd: PRODUCER_FENCED, when: future epoch}
+
+- reason: The maximum transaction timeout is 1 hour. Kafka's default maximum is 15 minutes.
+  cases:
+    - {request: InitProducerID, versions: 0+, field: ErrorCode, kafka: INVALID_TRANSACTION_TIMEOUT, multiraftd: NONE, when: "TransactionTimeoutMillis:3600000 "}
+
+- reason: >-
+    Every transactional write must name the producer's transactional ID. Kafka checks the ID only in a
+    transaction's first write to a partition.
+  cases:
+    - {request: Produce, versions: 3+, field: "Topics[*].Partitions[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST, when: without ID}
+    - {request: TxnOffsetCommit, versions: 0+, field: "Topics[*].Partitions[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST, when: without ID}
+
+- reason: >-
+    With `require_stable`, a request for all offsets also reports a partition whose first offset is in
+    an open transaction, which Kafka omits. An offset is stable if it was committed after the
+    transaction's offset, because the transaction can no longer change it.
+  cases:
+    - {request: OffsetFetch, versions: "7", field: "Topics[*]", kafka: absent, multiraftd: present, when: first offset is pending}
+    - {request: OffsetFetch, versions: 8+, field: "Groups[*].Topics[*]", kafka: absent, multiraftd: present, when: first offset is pending}
+    - {request: OffsetFetch, versions: "7", field: "Topics[*].Partitions[0].ErrorCode", kafka: UNSTABLE_OFFSET_COMMIT, multiraftd: NONE, when: is superseded}
+    - {request: OffsetFetch, versions: 8+, field: "Groups[*].Topics[*].Partitions[0].ErrorCode", kafka: UNSTABLE_OFFSET_COMMIT, multiraftd: NONE, when: is superseded}
+
+- reason: >-
+    Offsets in an open transaction do not create their consumer group. A commit by an unknown member of
+    that group therefore gets `ILLEGAL_GENERATION` instead of `UNKNOWN_MEMBER_ID`.
+  cases:
+    - {request: TxnOffsetCommit, versions: 3+, field: "Topics[*].Partitions[*].ErrorCode", kafka: UNKNOWN_MEMBER_ID, multiraftd: ILLEGAL_GENERATION, when: "Group:simple .*MemberID:stranger"}
 
 - reason: multiraftd still offers the oldest versions of four requests, which Kafka 4.0 removed.
   cases:

@@ -207,7 +207,7 @@ func checkProducerIDs(cl *client) (err error) {
 }
 
 // checkTransactionCoordinator makes Kafka create its transaction log, which would otherwise appear
-// during a script. multiraftd rejects the request, which passes the check too.
+// during a script.
 func checkTransactionCoordinator(cl *client) error {
 	resp, err := call[*kmsg.FindCoordinatorResponse](cl, 1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: sharedPrefix})
 	if err == nil && resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {

@@ -234,7 +234,7 @@ func pairChildren(a, b *node) (pairs [][2]*node) {
 
 // stateChanges lists the requests, other than metadataChanges, that change a cluster's state.
 var stateChanges = []kmsg.Key{kmsg.Produce, kmsg.DeleteRecords, kmsg.OffsetCommit, kmsg.OffsetDelete, kmsg.DeleteGroups,
-	kmsg.JoinGroup, kmsg.SyncGroup, kmsg.LeaveGroup, kmsg.ConsumerGroupHeartbeat}
+	kmsg.JoinGroup, kmsg.SyncGroup, kmsg.LeaveGroup, kmsg.ConsumerGroupHeartbeat, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.TxnOffsetCommit, kmsg.EndTxn}
 
 // changesState reports whether the difference shows that only one cluster may have made a change.
 func (d *difference) changesState() bool {

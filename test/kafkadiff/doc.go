@@ -30,7 +30,8 @@
 // The comparison reads only the transcripts, so it can be repeated without servers. normalize.go
 // turns each message into a tree without cluster-specific IDs, addresses, times, error messages
 // or meaningless order. compare.go finds the differing fields. A difference fails the test unless
-// accepted.yaml lists it.
+// accepted.yaml lists it. Aborted batches are removed from Kafka's Fetch responses first, as a
+// consumer would remove them.
 //
 // The test does not compare requests that ACLs deny, TLS, quota enforcement or timing.
 package main

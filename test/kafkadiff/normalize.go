@@ -122,6 +122,9 @@ func (n *normalizer) normalize(e *exchange) (request, response *node, err error)
 		return nil, nil, fmt.Errorf("decoding a recorded %s response: %w", e.Key.Name(), err)
 	}
 	normalizeConfigSources(resp)
+	if fetched, ok := resp.(*kmsg.FetchResponse); ok {
+		removeAbortedBatches(fetched)
+	}
 	if e.Race != 0 {
 		normalizeRace(resp)
 	}

@@ -103,7 +103,7 @@ func (p plan) includesDefaultRun() bool {
 
 // scripts returns the scripts in the order in which they start.
 func (p plan) scripts(offered apiVersions) []scriptSpec {
-	all := slices.Concat(compactionScenarios, recordScenarios, topicScenarios, groupScenarios)
+	all := slices.Concat(compactionScenarios, recordScenarios, topicScenarios, groupScenarios, transactionScenarios)
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(offered)), func(key kmsg.Key) bool { return generators[key] == nil })
 	for number := 1; number == 1 || !p.short && number <= fullSweepCount; number++ {
 		for _, key := range keys {

@@ -20,7 +20,6 @@ var recordScenarios = []scriptSpec{
 	{name: "scenario/timestamp-search", run: timestampSearchScenario},
 	{name: "scenario/idempotence", run: idempotenceScenario},
 	{name: "scenario/unknown-producer", run: unknownProducerScenario, independent: true},
-	{name: "scenario/transactions", run: transactionsScenario},
 	{name: "scenario/concurrent-producers", run: concurrentProducersScenario},
 	{name: "scenario/fetch-limits", run: fetchLimitsScenario},
 	{name: "scenario/fetch-wait", run: fetchWaitScenario},
@@ -180,17 +179,6 @@ func unknownProducerScenario(s *script) {
 	produce(s, t, 0, newBatch(1).withProducer(p.id, 0, 5))
 	s.note("unknown producer")
 	produce(s, t, 1, newBatch(1).withProducer(p.id, 0, 5))
-}
-
-// transactionsScenario sends the first requests of a transactional producer.
-func transactionsScenario(s *script) {
-	find := &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: s.name("transaction")}
-	to := route{broker: s.home, role: "transaction coordinator"}
-	if resp, ok := s.send(s.toAnyBroker(), find).(*kmsg.FindCoordinatorResponse); ok && resp.ErrorCode == 0 {
-		to.broker = resp.NodeID
-	}
-	s.send(to, &kmsg.InitProducerIDRequest{Version: latest(s, kmsg.InitProducerID), TransactionalID: &find.CoordinatorKey,
-		TransactionTimeoutMillis: 60000, ProducerID: -1, ProducerEpoch: -1})
 }
 
 func concurrentProducersScenario(s *script) {

@@ -22,6 +22,8 @@ func (n *normalizer) symbolFor(sc scope, field string, value int64) string {
 		return "any" // depends on whether the quorum's leader has changed since the broker stopped
 	case value < 0:
 		return ""
+	case (field == "NodeID" || field == "Port") && isTransactionLookup(sc.request):
+		return "of the coordinator" // the clusters map transactional IDs to brokers differently
 	}
 	switch field {
 	case "ProducerID", "ProducerIDFilters":
@@ -49,6 +51,11 @@ func (n *normalizer) symbolFor(sc scope, field string, value int64) string {
 		return "an epoch"
 	}
 	return epochSymbol(sc, field, value)
+}
+
+func isTransactionLookup(req kmsg.Request) bool {
+	find, ok := req.(*kmsg.FindCoordinatorRequest)
+	return ok && find.CoordinatorType == coordinatorTypeTransaction
 }
 
 func (n *normalizer) ordinal(kind string, id int64) string {

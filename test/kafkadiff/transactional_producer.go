@@ -1,0 +1,211 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	transactionTimeoutMillis = 60_000
+	isolationReadCommitted   = 1
+)
+
+// transactionVersions holds the request versions of a transactional producer.
+type transactionVersions struct{ init, addPartitions, addOffsets, produce, commitOffsets, end int16 }
+
+// The latest request versions in each version of the transaction protocol (KIP-890). Version 2 does
+// not use the requests that add participants.
+var (
+	transactionV1 = transactionVersions{init: 5, addPartitions: 3, addOffsets: 4, produce: 11, commitOffsets: 4, end: 4}
+	transactionV2 = transactionVersions{init: 5, addPartitions: 3, addOffsets: 4, produce: 12, commitOffsets: 5, end: 5}
+)
+
+// transactionalProducer builds the requests of one transactional ID, for one topic and the script's
+// consumer group without members.
+type transactionalProducer struct {
+	s           *script
+	versions    transactionVersions
+	topic       *topic
+	coordinator route
+
+	transactionalID string
+	id              int64
+	epoch           int16
+	nextSequence    map[int32]int32
+}
+
+// newTransactionalProducer initializes a producer with a new transactional ID.
+func newTransactionalProducer(s *script, versions transactionVersions, t *topic) *transactionalProducer {
+	p := &transactionalProducer{s: s, versions: versions, topic: t, transactionalID: s.uniqueName("transaction"), id: -1, epoch: -1}
+	s.await("the transaction coordinator serves requests", func() error {
+		found, err := call[*kmsg.FindCoordinatorResponse](s.client, s.home, p.findRequest(3))
+		if err != nil || found.ErrorCode != 0 {
+			return fmt.Errorf("got %+v: %v", found, err)
+		}
+		p.coordinator = route{broker: found.NodeID, role: "transaction coordinator"}
+		resp, err := call[*kmsg.EndTxnResponse](s.client, found.NodeID, p.endRequest(false))
+		if err != nil {
+			return err
+		}
+		return firstError(resp, kerr.InvalidProducerIDMapping)
+	})
+	p.adoptIdentity(s.send(p.coordinator, p.initRequest()))
+	return p
+}
+
+func (p *transactionalProducer) usesV2() bool { return p.versions.end >= transactionV2.end }
+
+// adoptIdentity takes the producer ID and epoch from a response that has them.
+func (p *transactionalProducer) adoptIdentity(resp kmsg.Response) {
+	switch resp := resp.(type) {
+	case *kmsg.InitProducerIDResponse:
+		p.s.must(firstError(resp))
+		p.id, p.epoch, p.nextSequence = resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}
+	case *kmsg.EndTxnResponse:
+		if p.s.must(firstError(resp)); p.usesV2() {
+			p.id, p.epoch, p.nextSequence = resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}
+		}
+	}
+}
+
+func (p *transactionalProducer) findRequest(version int16) *kmsg.FindCoordinatorRequest {
+	return &kmsg.FindCoordinatorRequest{Version: version, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: p.transactionalID, CoordinatorKeys: []string{p.transactionalID}}
+}
+
+func (p *transactionalProducer) initRequest() *kmsg.InitProducerIDRequest {
+	return &kmsg.InitProducerIDRequest{Version: p.versions.init, TransactionalID: new(p.transactionalID), TransactionTimeoutMillis: transactionTimeoutMillis, ProducerID: p.id, ProducerEpoch: p.epoch}
+}
+
+func (p *transactionalProducer) addPartitionsRequest(numbers ...int32) *kmsg.AddPartitionsToTxnRequest {
+	return &kmsg.AddPartitionsToTxnRequest{Version: p.versions.addPartitions, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch,
+		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: p.topic.name, Partitions: numbers}}}
+}
+
+func (p *transactionalProducer) addOffsetsRequest() *kmsg.AddOffsetsToTxnRequest {
+	return &kmsg.AddOffsetsToTxnRequest{Version: p.versions.addOffsets, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Group: p.s.groups.name(simpleLabel)}
+}
+
+// produceRequest returns a request with the partition's next batch, which has one record.
+func (p *transactionalProducer) produceRequest(number int32) *kmsg.ProduceRequest {
+	b := newBatch(1).withProducer(p.id, p.epoch, p.nextSequence[number])
+	b.Attributes |= transactionalBit
+	req := produceRequest(p.versions.produce, p.topic, number, b.encode())
+	req.TransactionID = new(p.transactionalID)
+	return req
+}
+
+func (p *transactionalProducer) commitOffsetRequest(offset int64) *kmsg.TxnOffsetCommitRequest {
+	return &kmsg.TxnOffsetCommitRequest{Version: p.versions.commitOffsets, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Group: p.s.groups.name(simpleLabel), Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: p.topic.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1, Metadata: new("metadata")}}}}}
+}
+
+func (p *transactionalProducer) endRequest(commit bool) *kmsg.EndTxnRequest {
+	return &kmsg.EndTxnRequest{Version: p.versions.end, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Commit: commit}
+}
+
+// send sends one of the producer's requests to the broker that serves it.
+func (p *transactionalProducer) send(req kmsg.Request) kmsg.Response {
+	switch req := req.(type) {
+	case *kmsg.ProduceRequest:
+		return p.s.send(toLeaderOf(p.topic, req.Topics[0].Partitions[0].Partition), req)
+	case *kmsg.TxnOffsetCommitRequest:
+		return p.s.send(p.s.toCoordinator(), req)
+	}
+	return p.s.send(p.coordinator, req)
+}
+
+// write adds one record for each partition to the transaction.
+func (p *transactionalProducer) write(numbers ...int32) {
+	if !p.usesV2() {
+		p.send(p.addPartitionsRequest(numbers...))
+	}
+	for _, number := range numbers {
+		p.send(p.produceRequest(number))
+		p.nextSequence[number]++
+	}
+}
+
+// commitOffset adds an offset for partition 0 to the transaction.
+func (p *transactionalProducer) commitOffset(offset int64) {
+	if !p.usesV2() {
+		p.send(p.addOffsetsRequest())
+	}
+	p.send(p.commitOffsetRequest(offset))
+}
+
+// end ends the transaction, and waits until Kafka's coordinator has written its markers. Until
+// then, a repeated request fails with CONCURRENT_TRANSACTIONS.
+func (p *transactionalProducer) end(commit bool) {
+	req := p.endRequest(commit)
+	p.adoptIdentity(p.send(req))
+	p.s.await("the transaction has ended", func() error { return callOK(p.s.client, p.coordinator.broker, req) })
+}
+
+// fence starts another producer with the same transactional ID, without comparing the responses.
+// That aborts the open transaction, and returns once all participants have stored the result.
+func (p *transactionalProducer) fence() {
+	req := p.initRequest()
+	req.ProducerID, req.ProducerEpoch = -1, -1
+	p.s.await("another producer has started", func() error { return callOK(p.s.client, p.coordinator.broker, req) })
+}
+
+// awaitLastStableOffset waits until a partition's last stable offset has reached the given offset.
+func awaitLastStableOffset(s *script, t *topic, number int32, want int64) {
+	req := listOffsetsRequest(latest(s, kmsg.ListOffsets), t, number, latestOffset)
+	req.IsolationLevel = isolationReadCommitted
+	s.await(fmt.Sprint("the last stable offset is ", want), func() error {
+		resp, err := call[*kmsg.ListOffsetsResponse](s.client, t.partitions[number].Leader, req)
+		if err == nil && resp.Topics[0].Partitions[0].Offset < want {
+			return fmt.Errorf("got %+v", resp.Topics)
+		}
+		return err
+	})
+}
+
+func stableOffsetsRequest(s *script, version int16) *kmsg.OffsetFetchRequest {
+	req := fetchOffsetsRequest(version, s.groups.name(simpleLabel))
+	req.RequireStable = true
+	return req
+}
+
+// awaitStableOffsets waits until no transaction has offsets for the script's consumer group.
+func awaitStableOffsets(s *script, t *topic) {
+	req := stableOffsetsRequest(s, 7)
+	req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: t.name, Partitions: []int32{0}}}
+	s.await("the committed offsets are stable", func() error { return callOK(s.client, s.home, req) })
+}
+
+// removeAbortedBatches does to a Fetch response what a read_committed consumer does: it drops the
+// batches that the list of aborted transactions covers. multiraftd does that on the server.
+func removeAbortedBatches(resp *kmsg.FetchResponse) {
+	for _, t := range resp.Topics {
+		for i := range t.Partitions {
+			if p := &t.Partitions[i]; len(p.AbortedTransactions) > 0 {
+				p.RecordBatches = withoutAborted(p.RecordBatches, slices.Clone(p.AbortedTransactions))
+			}
+		}
+	}
+}
+
+func withoutAborted(data []byte, aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction) (kept []byte) {
+	for {
+		var b kmsg.RecordBatch
+		if b.ReadFrom(data) != nil {
+			return append(kept, data...)
+		}
+		size := batchLengthEnd + int(b.Length)
+		i := slices.IndexFunc(aborted, func(a kmsg.FetchResponseTopicPartitionAbortedTransaction) bool {
+			return a.ProducerID == b.ProducerID && a.FirstOffset <= b.FirstOffset
+		})
+		isMarker := b.Attributes&controlBit != 0
+		if i < 0 || isMarker {
+			kept = append(kept, data[:size]...)
+		}
+		if data = data[size:]; i >= 0 && isMarker {
+			aborted = slices.Delete(aborted, i, i+1)
+		}
+	}
+}
