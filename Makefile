@@ -163,13 +163,13 @@ bin/kafka/goclients: $(wildcard test/tools/kafka/goclients/*)
 bin/kafka/confluent-kafka-go.test: test/tools/kafka/confluent/go.mod test/tools/kafka/confluent/go.sum | cc
 	CGO_ENABLED=1 go -C $(<D) test -c -o $(CURDIR)/$@ github.com/confluentinc/confluent-kafka-go/v2/kafka
 
-bin/kafka/java bin/kafka/server: bin/kafka/%: test/tools/kafka/%/pom.xml
+bin/kafka/java bin/kafka/java3.9 bin/kafka/server: bin/kafka/%: test/tools/kafka/%/pom.xml
 	@test/tools/need mvn=maven java=default-jre-headless
 	@rm -rf $@
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@ && touch $@
 
 PYTHON := /usr/lib/python3/dist-packages
-kafka-clients: deps bin/kafka/franz-go.test bin/kafka/kafka-go.test bin/kafka/confluent-kafka-go.test bin/kafka/goclients bin/kafka/java
+kafka-clients: deps bin/kafka/franz-go.test bin/kafka/kafka-go.test bin/kafka/confluent-kafka-go.test bin/kafka/goclients bin/kafka/java bin/kafka/java3.9
 
 # What is tested here needs tools of Debian's; a test that lacks one fails.
 test-deploy: deps ## check deploy/ with the tools and types of systemd, Prometheus and Kubernetes

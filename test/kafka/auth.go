@@ -43,12 +43,12 @@ func (r *fixture) enableAuth(ctx context.Context, cfg *localcluster.Config) erro
 func (r *fixture) passwordFile(user string) string { return filepath.Join(r.dir, user+".password") }
 
 // createTestSuiteUser creates the user that runs a Kafka client library's own test suite. The user
-// may use and manage topics and consumer groups, but not cluster settings or users.
+// may run transactions and manage topics and consumer groups, but not cluster settings or users.
 func (r *fixture) createTestSuiteUser(ctx context.Context) error {
 	if err := r.createUser(ctx, suiteUser, "--read", "*", "--write", "*", "--group", "*"); err != nil {
 		return err
 	}
-	for _, rule := range []string{"create topic:*", "delete topic:*", "delete group:*", "alter topic:*", "alter-configs topic:*"} {
+	for _, rule := range []string{"create topic:*", "delete topic:*", "delete group:*", "alter topic:*", "alter-configs topic:*", "write transactional-id:*"} {
 		if err := r.addAllowACL(ctx, suiteUser, rule); err != nil {
 			return err
 		}

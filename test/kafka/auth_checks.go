@@ -158,8 +158,8 @@ func checkKafkaACLsTool(ctx context.Context, r *fixture) error {
 	if err != nil || !strings.Contains(out, "User:acl") || !strings.Contains(out, "READ") {
 		return fmt.Errorf("the rules do not show: %s, %w", out, err)
 	}
-	if _, err := acls("--add", "--allow-principal", "User:acl", "--producer", "--topic", "acl", "--transactional-id", "x"); err == nil || !strings.Contains(err.Error(), "ACLs on transactional IDs are not supported") {
-		return fmt.Errorf("a rule on a transactional id: %w", err)
+	if _, err := acls("--add", "--allow-principal", "User:acl", "--producer", "--topic", "acl", "--transactional-id", "x"); err != nil {
+		return fmt.Errorf("adding the ACLs of a transactional producer: %w", err)
 	}
 	if _, err := acls("--remove", "--force", "--allow-principal", "User:acl", "--consumer", "--topic", "acl-", "--resource-pattern-type", "prefixed", "--group", "acl-"); err != nil {
 		return err

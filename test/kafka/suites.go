@@ -31,7 +31,7 @@ var suites = []suite{
 		env:                 []string{"KGO_SEEDS=" + seedBrokers(), "KGO_TEST_RF=3", "KGO_TEST_RECORDS=10000"},
 	}},
 	{name: "confluent-kafka-go", description: "2.14.1, its integration tests: librdkafka", timeout: 6 * time.Minute, testRunner: goTestSuite{
-		runPattern: "^TestIntegration$", shortModeRunPattern: "^TestIntegration$/^Test(Consumer(Poll|Committed|Offsets)|ProducerConsumer|AdminClient_(Describe|Delete))",
+		runPattern: "^(TestIntegration|TestTransactionalProducer|TestTransactionalSendOffsets)$", shortModeRunPattern: "^TestIntegration$/^Test(Consumer(Poll|Committed|Offsets)|ProducerConsumer|AdminClient_(Describe|Delete))",
 		configFileName: "testconf.json",
 		configText:     `{"Brokers": "` + seedBrokers() + `", "TopicName": "test", "GroupID": "testgroup", "PerfMsgCount": 10000, "PerfMsgSize": 100}`,
 	}},
@@ -53,5 +53,6 @@ var suites = []suite{
 			"KGO_TEST_TLS=ca:certs/ca.crt,cert:certs/client-" + suiteUser + ".crt,key:certs/client-" + suiteUser + ".key"},
 	}},
 	{name: "compaction", description: "six clients read a compacted topic from offsets that have no record", timeout: 4 * time.Minute, testRunner: compactionSuite{}},
+	{name: "transactions", description: "Java 3.9 and 4.4, sarama and librdkafka run transactions while the nodes restart", timeout: 4 * time.Minute, testRunner: transactionSuite{}},
 	{name: "java", description: "Apache Kafka's own tools, 4.4.0", timeout: 6 * time.Minute, testRunner: javaChecks()},
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-var errUsage = errors.New("usage: goclients create SEEDS TOPIC, or goclients CLIENT SEEDS TOPIC END START [START...]")
+var errUsage = errors.New("usage: goclients create|transact SEEDS TOPIC, or goclients CLIENT SEEDS TOPIC END START [START...]")
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
@@ -20,6 +20,9 @@ func main() {
 func run(args []string) error {
 	if len(args) == 3 && args[0] == "create" {
 		return createAndFill(strings.Split(args[1], ","), args[2], os.Stdin)
+	}
+	if len(args) == 3 && args[0] == "transact" {
+		return transactWithSarama(strings.Split(args[1], ","), args[2])
 	}
 	if len(args) < 5 || readers[args[0]] == nil {
 		return errUsage
