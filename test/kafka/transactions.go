@@ -68,8 +68,9 @@ func transactionalClients(r *fixture) []*transactionalClient {
 		program("java-3.9", java("java3.9"), `EndTxnResponseData\(.*errorCode=14\b`, `TxnOffsetCommitResponseData\(.*errorCode=14\b`),
 		program("java-4.4", java("java")),
 		program("sarama", []string{filepath.Join(r.binDir, "kafka", "goclients"), "transact"}, `endtxn.*still loading`, `txn-offset-commit.*still loading`),
+		// Without -E, kcat exits once it has lost its connection to each node.
 		{name: "librdkafka", input: lines, recordsBeforeRestart: 1, wantRecords: lines, repeatPatterns: []string{`EndTxn.*COORDINATOR_LOAD_IN_PROGRESS`},
-			command: []string{"kcat", "-b", seedBrokers(), "-P", "-t", "librdkafka", "-p", "0", "-m", "60", "-d", "eos", "-X", "transactional.id=librdkafka", "-X", "transaction.timeout.ms=300000"}},
+			command: []string{"kcat", "-b", seedBrokers(), "-P", "-E", "-t", "librdkafka", "-p", "0", "-m", "60", "-d", "eos", "-X", "transactional.id=librdkafka", "-X", "transaction.timeout.ms=300000"}},
 	}
 }
 
