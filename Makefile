@@ -184,16 +184,17 @@ test-jaeger: build deps bin/jaeger ## check the traces of three processes in a r
 APPS := $(patsubst test/%/pom.xml,bin/%,$(wildcard test/apps/*/pom.xml))
 MIRRORMAKER := bin/kafka/mirror3.9 bin/kafka/mirror4.3 bin/kafka/server
 
-test-apps: build $(APPS) $(MIRRORMAKER) ## run Kafka Streams and MirrorMaker 2 against three processes (3 minutes; ARGS='-run Streams -artifacts')
+test-apps: build $(APPS) $(MIRRORMAKER) ## run Kafka Streams, Flink, Kafka Connect and MirrorMaker 2 against three processes (5 minutes; ARGS='-run Streams -artifacts')
 	@test/tools/need java=default-jre-headless
 	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -p 1 -timeout 15m -v ./test/apps ./test/mirrormaker $(ARGS)
 
-# An application's classes and libraries. The directory gets its name only once it is complete.
+# An application's classes, libraries and service manifests. The directory gets its name only once it is complete.
 bin/apps/%: test/apps/%/pom.xml test/apps/%/Main.java
 	@test/tools/need mvn=maven javac=default-jdk-headless
 	@rm -rf $@ $@.new
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@.new
 	javac -Xlint:all -Werror -cp '$@.new/*' -d $@.new $(<D)/Main.java
+	@if [ -d $(<D)/META-INF ]; then cp -r $(<D)/META-INF $@.new; fi
 	@mv $@.new $@
 
 test-mirrormaker: build $(MIRRORMAKER) ## migrate topics from Apache Kafka 3.9 and 4.4 with MirrorMaker 2 (2 minutes; ARGS=-artifacts keeps the logs)

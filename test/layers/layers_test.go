@@ -145,7 +145,7 @@ var importRules = []importRule{
 	{packagePattern: "test/compactionbench", allowedImports: "test/kafkabench test/trial"},
 	{packagePattern: "test/transactionbench", allowedImports: "test/kafkabench test/trial"},
 	{packagePattern: "test/mirrormaker", allowedImports: "", allowedTestImports: "test/apachekafka test/apps/harness test/localcluster"},
-	{packagePattern: "test/apps", allowedImports: "", allowedTestImports: "test/apps/harness"},
+	{packagePattern: "test/apps", allowedImports: "", allowedTestImports: "test/apps/harness test/localcluster"},
 	{packagePattern: "test/apps/harness", allowedImports: "test/localcluster test/testkit"},
 	{packagePattern: "test/manifests", allowedImports: "", allowedTestImports: "test/localcluster"},
 	{packagePattern: "test/prometheus", allowedImports: "", allowedTestImports: "test/localcluster"},

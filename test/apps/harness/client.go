@@ -107,3 +107,23 @@ func (c *Client) CheckCommittedOffset(ctx context.Context, group, topic string, 
 	}
 	return kerr.ErrorForCode(got.ErrorCode)
 }
+
+// OpenTransactions returns the node ID of each open transaction's coordinator, by producer ID.
+func (c *Client) OpenTransactions(ctx context.Context) (map[int64]int, error) {
+	req := kmsg.NewPtrListTransactionsRequest()
+	req.StateFilters = []string{"Ongoing"}
+	coordinators := map[int64]int{}
+	for _, shard := range c.RequestSharded(ctx, req) {
+		resp, err := shard.Resp, shard.Err
+		if err == nil {
+			err = kerr.ErrorForCode(resp.(*kmsg.ListTransactionsResponse).ErrorCode)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("listing the transactions of node %d: %w", shard.Meta.NodeID, err)
+		}
+		for _, transaction := range resp.(*kmsg.ListTransactionsResponse).TransactionStates {
+			coordinators[transaction.ProducerID] = int(shard.Meta.NodeID)
+		}
+	}
+	return coordinators, nil
+}

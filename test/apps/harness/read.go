@@ -18,12 +18,19 @@ const (
 	earliestOffset = -2
 )
 
+// Isolation levels of ListOffsets and Fetch requests.
+const (
+	readUncommitted = 0
+	readCommitted   = 1
+)
+
 // Contents holds the records of a topic.
 type Contents struct {
-	// Records is in offset order within each partition.
+	// Records is in offset order within each partition. It has no transaction markers.
 	Records []*kgo.Record
 	// Removed is the number of offsets that have no record, between the start and the end of each
-	// partition. Retention moves the start, so only compaction raises this number.
+	// partition. Retention moves the start, so only compaction and the aborted records that
+	// ReadCommitted omits raise this number.
 	Removed int64
 }
 
@@ -39,19 +46,31 @@ func (c Contents) LatestValues() map[string]string {
 	return values
 }
 
-// ReadTopic reads a topic from its start, at least up to its current end.
+// ReadTopic reads a topic from its start, at least up to its current end. The result includes the
+// records of open and aborted transactions.
 func (c *Client) ReadTopic(ctx context.Context, topic string) (Contents, error) {
+	return c.read(ctx, topic, readUncommitted, kgo.ReadUncommitted())
+}
+
+// ReadCommitted reads a topic with read_committed, at least up to its current last stable offset.
+func (c *Client) ReadCommitted(ctx context.Context, topic string) (Contents, error) {
+	return c.read(ctx, topic, readCommitted, kgo.ReadCommitted())
+}
+
+func (c *Client) read(ctx context.Context, topic string, listLevel int8, fetchLevel kgo.IsolationLevel) (Contents, error) {
 	ctx, cancel := context.WithTimeout(ctx, testkit.Timeout)
 	defer cancel()
-	next, err := c.listOffsets(ctx, topic, earliestOffset)
+	next, err := c.listOffsets(ctx, topic, earliestOffset, listLevel)
 	if err != nil {
 		return Contents{}, err
 	}
-	ends, err := c.listOffsets(ctx, topic, latestOffset)
+	ends, err := c.listOffsets(ctx, topic, latestOffset, listLevel)
 	if err != nil {
 		return Contents{}, err
 	}
-	consumer, err := newKgoClient(c.Addrs, kgo.ConsumeTopics(topic), kgo.FetchMaxWait(100*time.Millisecond))
+	// The last offset can be a marker, so the loop below must receive markers to reach the end.
+	consumer, err := newKgoClient(c.Addrs, kgo.ConsumeTopics(topic), kgo.FetchMaxWait(100*time.Millisecond),
+		kgo.FetchIsolationLevel(fetchLevel), kgo.KeepControlRecords())
 	if err != nil {
 		return Contents{}, err
 	}
@@ -64,7 +83,9 @@ func (c *Client) ReadTopic(ctx context.Context, topic string) (Contents, error) 
 				return Contents{}, fmt.Errorf("reading %s/%d at offset %d of %d: %w", topic, partition, next[partition], end, err)
 			}
 			for record := range fetches.RecordsAll() {
-				contents.Records = append(contents.Records, record)
+				if !record.Attrs.IsControl() {
+					contents.Records = append(contents.Records, record)
+				}
 				contents.Removed += record.Offset - next[record.Partition]
 				next[record.Partition] = record.Offset + 1
 			}
@@ -74,7 +95,7 @@ func (c *Client) ReadTopic(ctx context.Context, topic string) (Contents, error) 
 }
 
 // listOffsets returns the offset for a timestamp in each partition of a topic.
-func (c *Client) listOffsets(ctx context.Context, topic string, timestamp int64) ([]int64, error) {
+func (c *Client) listOffsets(ctx context.Context, topic string, timestamp int64, isolationLevel int8) ([]int64, error) {
 	partitions, err := c.DescribePartitions(ctx, topic)
 	if err != nil {
 		return nil, fmt.Errorf("describing topic %s: %w", topic, err)
@@ -84,7 +105,7 @@ func (c *Client) listOffsets(ctx context.Context, topic string, timestamp int64)
 		item.Partitions = append(item.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: timestamp})
 	}
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Topics = append(req.Topics, item)
+	req.Topics, req.IsolationLevel = append(req.Topics, item), isolationLevel
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return nil, fmt.Errorf("listing the offsets of topic %s: %w", topic, err)

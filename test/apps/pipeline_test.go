@@ -1,0 +1,234 @@
+package apps
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/apps/harness"
+	"github.com/multiraftd/multiraftd/test/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+const (
+	// The Main.java files of the exactly-once applications define these names.
+	inputTopic  = "input"
+	outputTopic = "output"
+
+	pipelineKeyCount = 100
+	// valuesPerStep is how many records addInput adds for each key. streams-counts/Main.java pauses
+	// at the multiples of this number.
+	valuesPerStep = 10
+)
+
+// pipeline is the fixture of the exactly-once tests. Each key of the input has the values 1, 2, 3
+// and so on, and the committed output must have exactly the same values in the same order.
+//
+// An application leaves a transaction open while the pause file exists, so a test knows which
+// records are undecided when it kills a process.
+type pipeline struct {
+	cluster        *localcluster.Cluster
+	client         *harness.Client
+	dir, pauseFile string
+	application    *harness.JVM
+	// writeInput passes lines of the form "KEY VALUE" to the application. Line i has the key number
+	// i % pipelineKeyCount. The default writes to the input topic.
+	writeInput func(t *testing.T, lines []string)
+	lastValue  int // the last value of every key in the input
+	killedNode int
+}
+
+func newPipeline(t *testing.T) *pipeline {
+	t.Helper()
+	p := &pipeline{dir: t.ArtifactDir()}
+	p.pauseFile, p.writeInput = filepath.Join(p.dir, "pause"), p.produceInput
+	p.cluster, p.client = harness.StartCluster(t, p.dir)
+	p.client.CreateTopic(t, inputTopic, partitionCount, nil)
+	p.client.CreateTopic(t, outputTopic, partitionCount, nil)
+	return p
+}
+
+func (p *pipeline) bootstrapServers() string { return strings.Join(p.client.Addrs, ",") }
+
+// startApplication runs the application in the directory name. Its first argument is the path of a
+// file with the given properties.
+func (p *pipeline) startApplication(t *testing.T, name, properties string, args ...string) {
+	t.Helper()
+	file := filepath.Join(p.dir, name+".properties")
+	testkit.Must(t, os.WriteFile(file, []byte(properties), 0o644))
+	p.application = harness.StartJVM(t, filepath.Join(p.dir, name+".log"), filepath.Join(harness.BinDir(t), "apps", name),
+		"Main", append([]string{file}, args...)...)
+}
+
+// addInput adds the next valuesPerStep values of every key.
+func (p *pipeline) addInput(t *testing.T) {
+	t.Helper()
+	var lines []string
+	for range valuesPerStep {
+		p.lastValue++
+		for key := range pipelineKeyCount {
+			lines = append(lines, fmt.Sprintf("key%d %d", key, p.lastValue))
+		}
+	}
+	p.writeInput(t, lines)
+}
+
+func (p *pipeline) produceInput(t *testing.T, lines []string) {
+	t.Helper()
+	var records []*kgo.Record
+	for i, line := range lines {
+		key, _, _ := strings.Cut(line, " ")
+		records = append(records, &kgo.Record{Topic: inputTopic, Partition: int32(i % pipelineKeyCount % partitionCount),
+			Key: []byte(key), Value: []byte(line)})
+	}
+	testkit.Must(t, p.client.ProduceSync(testkit.Context(t), records...).FirstErr())
+}
+
+// pause adds input, and makes the application stop before it commits all of it. The application
+// must have committed all earlier input.
+func (p *pipeline) pause(t *testing.T) {
+	t.Helper()
+	testkit.Must(t, os.WriteFile(p.pauseFile, nil, 0o644))
+	p.addInput(t)
+}
+
+func (p *pipeline) resume(t *testing.T) {
+	t.Helper()
+	testkit.Must(t, os.Remove(p.pauseFile))
+}
+
+// waitForLastValue returns an output record that has the last value of the input. If the
+// application is paused, the record belongs to an open transaction.
+func (p *pipeline) waitForLastValue(t *testing.T) (found *kgo.Record) {
+	t.Helper()
+	p.application.WaitUntil(t, "the application has written the last value", func() error {
+		output, err := p.client.ReadTopic(t.Context(), outputTopic)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(output.Records, func(r *kgo.Record) bool { return valueOf(t, r) == p.lastValue })
+		if i < 0 {
+			return fmt.Errorf("none of %d records has the value %d", len(output.Records), p.lastValue)
+		}
+		found = output.Records[i]
+		return nil
+	})
+	return found
+}
+
+func valueOf(t *testing.T, record *kgo.Record) int {
+	t.Helper()
+	value, err := strconv.Atoi(string(record.Value))
+	testkit.Must(t, err)
+	return value
+}
+
+// killCoordinator checks that the transaction of an output record is open, and sends SIGKILL to the
+// broker that coordinates it.
+func (p *pipeline) killCoordinator(t *testing.T, record *kgo.Record) {
+	t.Helper()
+	p.checkCommitted(t, record, false)
+	p.application.WaitUntil(t, "the transaction is listed as open", func() error {
+		coordinators, err := p.client.OpenTransactions(t.Context())
+		if p.killedNode = coordinators[record.ProducerID]; err == nil && p.killedNode == 0 {
+			return fmt.Errorf("producer %d is not among %v", record.ProducerID, coordinators)
+		}
+		return err
+	})
+	_, err := p.cluster.Kill(p.killedNode)
+	testkit.Must(t, err)
+}
+
+func (p *pipeline) restartBroker(t *testing.T) {
+	t.Helper()
+	testkit.Must(t, p.cluster.Start(p.killedNode))
+	testkit.Must(t, p.cluster.Healthy(testkit.Context(t)))
+}
+
+// checkProgress adds input, and waits until the committed output equals the whole input.
+func (p *pipeline) checkProgress(t *testing.T) {
+	t.Helper()
+	p.addInput(t)
+	p.waitForExactOutput(t)
+}
+
+// waitForExactOutput waits until the committed output equals the input. A duplicated, skipped or
+// reordered value ends the test immediately.
+func (p *pipeline) waitForExactOutput(t *testing.T) {
+	t.Helper()
+	p.application.WaitUntil(t, "the committed output is complete", func() error {
+		output, err := p.client.ReadCommitted(t.Context(), outputTopic)
+		if err != nil {
+			return err
+		}
+		lastValues := map[string]int{}
+		for _, r := range output.Records {
+			key := string(r.Key)
+			if lastValues[key]++; valueOf(t, r) != lastValues[key] || lastValues[key] > p.lastValue {
+				t.Fatalf("committed record number %d of %s has the value %s (partition %d, offset %d); the input ends at %d",
+					lastValues[key], key, r.Value, r.Partition, r.Offset, p.lastValue)
+			}
+		}
+		if want := p.lastValue * pipelineKeyCount; len(output.Records) != want {
+			return fmt.Errorf("%d records are committed, want %d", len(output.Records), want)
+		}
+		return nil
+	})
+}
+
+// checkCoordinatorFailover kills the coordinator of a paused transaction, and checks that the
+// application continues without a restart.
+func (p *pipeline) checkCoordinatorFailover(t *testing.T, open *kgo.Record) {
+	t.Helper()
+	p.killCoordinator(t, open)
+	p.resume(t)
+	p.checkProgress(t)
+	p.restartBroker(t)
+}
+
+// checkCommitted checks whether a read_committed consumer receives the offset of an output record.
+func (p *pipeline) checkCommitted(t *testing.T, record *kgo.Record, want bool) {
+	t.Helper()
+	output := p.readOutput(t, p.client.ReadCommitted)
+	got := slices.ContainsFunc(output, func(r *kgo.Record) bool { return r.Partition == record.Partition && r.Offset == record.Offset })
+	if got != want {
+		t.Fatalf("offset %d of partition %d is committed: %t, want %t", record.Offset, record.Partition, got, want)
+	}
+}
+
+// readOutput retries a read, because a partition may be changing its leader.
+func (p *pipeline) readOutput(t *testing.T, read func(context.Context, string) (harness.Contents, error)) []*kgo.Record {
+	t.Helper()
+	var output harness.Contents
+	testkit.Eventually(t, "the output is readable", func() (err error) {
+		output, err = read(t.Context(), outputTopic)
+		return err
+	})
+	return output.Records
+}
+
+// checkRecovery checks that a restarted application completes the output while the killed broker is
+// still down, that the abandoned output record is aborted, and that no transaction stays open.
+func (p *pipeline) checkRecovery(t *testing.T, abandoned *kgo.Record) {
+	t.Helper()
+	p.checkProgress(t)
+	p.restartBroker(t)
+	p.application.WaitUntil(t, "no transaction is open", func() error {
+		open, err := p.client.OpenTransactions(t.Context())
+		if len(open) > 0 {
+			return fmt.Errorf("open transactions, as producer ID and coordinator: %v", open)
+		}
+		return err
+	})
+	p.waitForExactOutput(t)
+	p.checkCommitted(t, abandoned, false)
+	committed := p.lastValue * pipelineKeyCount
+	t.Logf("%d records are committed and %d are aborted", committed, len(p.readOutput(t, p.client.ReadTopic))-committed)
+}
