@@ -635,8 +635,9 @@ type ConsumerPosition struct {
 	Metadata string `protobuf:"bytes,6,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// ID of the member that is assigned the partition, or empty.
 	MemberId string `protobuf:"bytes,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	// Log end offset. If the partition leader did not respond, this field and all following fields
-	// are absent.
+	// Log end offset. While a transaction is open, it is the last stable offset, unless the consumer
+	// group has read beyond that. If the partition leader did not respond, this field and all
+	// following fields are absent.
 	End *int64 `protobuf:"varint,20,opt,name=end,proto3,oneof" json:"end,omitempty"`
 	// Number of stored records that the consumer group has not committed. Without a committed offset,
 	// the count starts at the member's first fetch, or at the log start offset if the member has not
@@ -1613,9 +1614,12 @@ type ConsumerHeartbeatResponse struct {
 	Reads []*PartitionsOfTopic `protobuf:"bytes,3,rep,name=reads,proto3" json:"reads,omitempty"`
 	// Committed offsets of the assigned partitions that the request did not list. For a partition
 	// without a committed offset, the member chooses where to start.
-	Committed     []*ConsumerPosition `protobuf:"bytes,4,rep,name=committed,proto3" json:"committed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Committed []*ConsumerPosition `protobuf:"bytes,4,rep,name=committed,proto3" json:"committed,omitempty"`
+	// True if reads omits a newly assigned partition, because an open transaction may still change its
+	// committed offset. A later response lists the partition once that transaction has ended.
+	AwaitsStableOffsets bool `protobuf:"varint,5,opt,name=awaits_stable_offsets,json=awaitsStableOffsets,proto3" json:"awaits_stable_offsets,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ConsumerHeartbeatResponse) Reset() {
@@ -1674,6 +1678,13 @@ func (x *ConsumerHeartbeatResponse) GetCommitted() []*ConsumerPosition {
 		return x.Committed
 	}
 	return nil
+}
+
+func (x *ConsumerHeartbeatResponse) GetAwaitsStableOffsets() bool {
+	if x != nil {
+		return x.AwaitsStableOffsets
+	}
+	return false
 }
 
 var File_multiraft_v1_consumer_proto protoreflect.FileDescriptor
@@ -1794,12 +1805,13 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\rR\n" +
-	"partitions\"\xe7\x01\n" +
+	"partitions\"\x9b\x02\n" +
 	"\x19ConsumerHeartbeatResponse\x12!\n" +
 	"\fmember_epoch\x18\x01 \x01(\x05R\vmemberEpoch\x122\n" +
 	"\x15heartbeat_interval_ms\x18\x02 \x01(\rR\x13heartbeatIntervalMs\x125\n" +
 	"\x05reads\x18\x03 \x03(\v2\x1f.multiraft.v1.PartitionsOfTopicR\x05reads\x12<\n" +
-	"\tcommitted\x18\x04 \x03(\v2\x1e.multiraft.v1.ConsumerPositionR\tcommitted*\xfe\x01\n" +
+	"\tcommitted\x18\x04 \x03(\v2\x1e.multiraft.v1.ConsumerPositionR\tcommitted\x122\n" +
+	"\x15awaits_stable_offsets\x18\x05 \x01(\bR\x13awaitsStableOffsets*\xfe\x01\n" +
 	"\x12ConsumerGroupState\x12$\n" +
 	" CONSUMER_GROUP_STATE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aCONSUMER_GROUP_STATE_EMPTY\x10\x01\x12,\n" +

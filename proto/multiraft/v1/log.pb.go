@@ -31,7 +31,8 @@ const (
 	Position_POSITION_UNSPECIFIED Position = 0
 	// The log start offset ("earliest" in Kafka).
 	Position_POSITION_START Position = 1
-	// The linearizable high watermark at the time of the call ("latest" in Kafka).
+	// The linearizable end of the partition at the time of the call ("latest" in Kafka). See
+	// ReadRequest.uncommitted.
 	Position_POSITION_END Position = 2
 )
 
@@ -990,7 +991,7 @@ type ReadRequest struct {
 	//	*ReadRequest_TimestampMs
 	From isReadRequest_From `protobuf_oneof:"from"`
 	// Offset at which the stream stops, exclusive. If absent, the stream stops at the linearizable
-	// high watermark at the time of the call.
+	// end of the partition at the time of the call. A larger offset is lowered to that end.
 	ToOffset *int64 `protobuf:"varint,6,opt,name=to_offset,json=toOffset,proto3,oneof" json:"to_offset,omitempty"`
 	// If true, the stream waits for new records at the end of the log. Cannot be combined with
 	// to_offset.
@@ -1009,13 +1010,17 @@ type ReadRequest struct {
 	// node converts them to uncompressed batches of the type CreateTime with the same timestamps.
 	// Older builds ignore this field, and store no such batches.
 	TakesLogAppendTime bool `protobuf:"varint,11,opt,name=takes_log_append_time,json=takesLogAppendTime,proto3" json:"takes_log_append_time,omitempty"`
-	// If true, the client accepts offsets that have no record, as on a compacted topic. If false, the
-	// stream fails with FAILED_PRECONDITION (OFFSET_GAP) at the first gap. Older builds ignore this
-	// field, and store no gaps.
+	// If true, the client accepts offsets that have no record, as on a compacted topic, and batches
+	// with the transactional flag. If false, the stream fails with FAILED_PRECONDITION (OFFSET_GAP) at
+	// the first of either. Older builds ignore this field, and store neither.
 	TakesGaps bool `protobuf:"varint,12,opt,name=takes_gaps,json=takesGaps,proto3" json:"takes_gaps,omitempty"`
 	// If true, to_offset is the end of an earlier stream that had no to_offset. The node may then move
 	// the end as described for ReadResponse.end_offset.
 	EndMayMove bool `protobuf:"varint,13,opt,name=end_may_move,json=endMayMove,proto3" json:"end_may_move,omitempty"`
+	// If true, the stream includes the records of open and aborted transactions, and the end of the
+	// partition is its high watermark. If false, the end is its last stable offset. A stream never
+	// includes transaction markers. Older builds ignore this field, and store no transactions.
+	Uncommitted bool `protobuf:"varint,14,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`
 	// ID of the consumer group member that is reading, or empty. The cluster uses the ID to determine
 	// whether the members of a lagging consumer group are fetching. Older builds ignore this field.
 	MemberId string `protobuf:"bytes,20,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
@@ -1157,6 +1162,13 @@ func (x *ReadRequest) GetTakesGaps() bool {
 func (x *ReadRequest) GetEndMayMove() bool {
 	if x != nil {
 		return x.EndMayMove
+	}
+	return false
+}
+
+func (x *ReadRequest) GetUncommitted() bool {
+	if x != nil {
+		return x.Uncommitted
 	}
 	return false
 }
@@ -1882,7 +1894,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x11AppendOnceRequest\x12,\n" +
 	"\x04item\x18\x01 \x01(\v2\x18.multiraft.v1.AppendItemR\x04item\"E\n" +
 	"\x12AppendOnceResponse\x12/\n" +
-	"\areceipt\x18\x01 \x01(\v2\x15.multiraft.v1.ReceiptR\areceipt\"\xaf\x04\n" +
+	"\areceipt\x18\x01 \x01(\v2\x15.multiraft.v1.ReceiptR\areceipt\"\xd1\x04\n" +
 	"\vReadRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x18\n" +
@@ -1899,7 +1911,8 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"takes_gaps\x18\f \x01(\bR\ttakesGaps\x12 \n" +
 	"\fend_may_move\x18\r \x01(\bR\n" +
-	"endMayMove\x12\x1b\n" +
+	"endMayMove\x12 \n" +
+	"\vuncommitted\x18\x0e \x01(\bR\vuncommitted\x12\x1b\n" +
 	"\tmember_id\x18\x14 \x01(\tR\bmemberId\x12\x1f\n" +
 	"\brecovery\x18\x15 \x01(\x04H\x02R\brecovery\x88\x01\x01B\x06\n" +
 	"\x04fromB\f\n" +
