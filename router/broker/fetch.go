@@ -61,6 +61,7 @@ type readCursor struct {
 	// highWatermarkAtStart is the high watermark when the read began. It distinguishes a lagging
 	// replica, which lacks a lower offset, from records that have not been written yet.
 	highWatermarkAtStart raftcore.Offset
+	lastStableAtStart    raftcore.Offset // serves the same purpose in a wait for committed records
 }
 
 // Records holds record batches in pooled memory. The caller may release the memory when it no
@@ -175,9 +176,13 @@ func (r *readCursor) offsetForTimestamp(millis int64) (o raftcore.Offset, err er
 // awaitReadable waits until offset o can be read from the store. If o is actors.AllAppliedRecords, it
 // waits until all applied records can be read. It returns an error if the replica fails, lags or
 // stays leaderless, so that the client can try another replica.
-func (r *readCursor) awaitReadable(o raftcore.Offset) error {
+func (r *readCursor) awaitReadable(o raftcore.Offset) error { return r.awaitOffset(o, false) }
+
+// awaitOffset is like awaitReadable. If stable is true, it also waits until the last stable offset
+// has passed o.
+func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 	id, reply := r.reader.lastWaitReadableID.Add(1), make(chan error, 1)
-	r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.WaitReadable{ID: id, Offset: o, Reply: reply}})
+	r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.WaitReadable{ID: id, Offset: o, Stable: stable, Reply: reply}})
 	began, lastLed := time.Now(), time.Now()
 	ticker := time.NewTicker(flow.StuckProposalCheckInterval)
 	defer ticker.Stop()
@@ -193,7 +198,7 @@ func (r *readCursor) awaitReadable(o raftcore.Offset) error {
 			if st.Leader != 0 {
 				lastLed = now
 			}
-			if err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx), r.checkReplicaUsable(o, st, now.Sub(began), now.Sub(lastLed))); err != nil {
+			if err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx), r.checkReplicaUsable(o, stable, st, now.Sub(began), now.Sub(lastLed))); err != nil {
 				r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.CancelWaitReadable{ID: id}})
 				return err
 			}
@@ -201,12 +206,16 @@ func (r *readCursor) awaitReadable(o raftcore.Offset) error {
 	}
 }
 
-func (r *readCursor) checkReplicaUsable(o raftcore.Offset, st *actors.Status, waited, leaderlessFor time.Duration) error {
+func (r *readCursor) checkReplicaUsable(o raftcore.Offset, stable bool, st *actors.Status, waited, leaderlessFor time.Duration) error {
+	existingEnd := r.highWatermarkAtStart
+	if stable {
+		existingEnd = r.lastStableAtStart
+	}
 	switch {
 	case st.Failure != "":
 		return reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", r.replica.Group, r.reader.backend.Node(), st.Failure)
-	case o < r.highWatermarkAtStart && waited > replicaCatchUpTimeout:
-		return reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: its high watermark is %d, but the read needs offset %d", r.reader.backend.Node(), st.HighWatermark, o)
+	case o < existingEnd && waited > replicaCatchUpTimeout:
+		return reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: its high watermark is %d and its last stable offset is %d, but the read needs offset %d", r.reader.backend.Node(), st.HighWatermark, st.LastStable, o)
 	case leaderlessFor > electionTimeoutsWithoutLeaderMax*r.reader.cfg.ElectionTimeout:
 		return reason.Errorf(reason.NoLeader, "cannot read from the replica on node %d: the partition has no leader", r.reader.backend.Node())
 	}

@@ -13,6 +13,10 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
+// unstableOffsetsPollMillis is the heartbeat interval of a member that waits for a transaction to
+// commit or abort the offset of a newly assigned partition.
+const unstableOffsetsPollMillis = 200
+
 // ConsumerHeartbeat processes a group member's heartbeat and returns its partition assignment.
 func (s *ConsumerGroups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
@@ -74,9 +78,18 @@ func (s *ConsumerGroups) heartbeatAsCoordinator(ctx context.Context, h *dispatch
 	if err != nil {
 		return nil, err
 	}
-	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.MemberEpoch, HeartbeatIntervalMs: uint32(assigned.HeartbeatIntervalMillis), Reads: partitionsByTopic(s.backend.Table().Meta, assigned.Assignment)}
-	resp.Committed, err = s.committedOffsets(ctx, h, req.GetGroup(), subtractPartitions(assigned.Assignment, reads))
-	return resp, err
+	committed, unstable, err := s.stableOffsets(ctx, h, req.GetGroup(), subtractPartitions(assigned.Assignment, reads))
+	if err != nil {
+		return nil, err
+	}
+	// Withhold the partitions whose offsets are unstable. An error would also stop the member from
+	// reading and releasing its other partitions.
+	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.MemberEpoch, HeartbeatIntervalMs: uint32(assigned.HeartbeatIntervalMillis),
+		Reads: partitionsByTopic(s.backend.Table().Meta, subtractPartitions(assigned.Assignment, unstable)), Committed: committed, AwaitsStableOffsets: len(unstable) > 0}
+	if resp.GetAwaitsStableOffsets() {
+		resp.HeartbeatIntervalMs = min(resp.GetHeartbeatIntervalMs(), unstableOffsetsPollMillis)
+	}
+	return resp, nil
 }
 
 // mapGroupMemberError converts the coordinator's errors about group membership, such as a fenced
@@ -119,13 +132,19 @@ func partitionsByTopic(meta *metadata.State, all []coordinator.Partition) (topic
 	return topics
 }
 
-// committedOffsets returns a group's committed offsets for the given partitions.
-func (s *ConsumerGroups) committedOffsets(ctx context.Context, h *dispatch.Hosted, group string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, error) {
+// stableOffsets returns a group's committed offsets for the given partitions. It returns separately
+// the partitions whose offsets an open transaction may still change.
+func (s *ConsumerGroups) stableOffsets(ctx context.Context, h *dispatch.Hosted, group string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, []coordinator.Partition, error) {
 	if len(partitions) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
+	var unstable []coordinator.Partition // the coordinator's actor owns it until the reply
 	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-		return &coordinator.OffsetFetchRequest{Group: group, Partitions: partitions, Reply: reply}
+		return &coordinator.OffsetFetchRequest{Group: group, Partitions: partitions, Reply: reply,
+			RequireStable: true, OnUnstable: func(p coordinator.Partition) { unstable = append(unstable, p) }}
 	})
-	return consumerPositions(s.backend.Table().Meta, nil, committed), err
+	if err != nil {
+		return nil, nil, err
+	}
+	return consumerPositions(s.backend.Table().Meta, nil, committed), unstable, nil
 }

@@ -151,7 +151,7 @@ func (s *statusCollector) fillOffsetsFromRemoteLeader(ctx context.Context, o Req
 	for i, p := range resp.GetPartitions() {
 		infos[i].Leader, infos[i].Term = p.GetLeader(), p.GetTerm()
 		infos[i].HighWatermark, infos[i].LogStart, infos[i].CleanEnd = p.GetHighWatermark(), p.GetLogStart(), p.GetCleanEnd()
-		infos[i].LastStableOffset = p.LastStableOffset
+		infos[i].LastStableOffset = new(p.CommittedEnd())
 	}
 	return nil
 }

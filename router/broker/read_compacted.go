@@ -26,9 +26,9 @@ func (r *readCursor) awaitCleanEnd(cleanEnd raftcore.Offset) (local logBounds, e
 	return local, err
 }
 
-// trimAtFirstGap keeps only the leading batches of c whose offsets have no gaps. It returns an
-// error if a gap comes first. The error must not be OFFSET_OUT_OF_RANGE, which older clients
-// attribute to retention and skip.
+// trimAtFirstGap keeps only the leading batches of c that have no gaps and are not transactional,
+// because older clients accept neither. It returns an error if there is no such batch. The error
+// must not be OFFSET_OUT_OF_RANGE, which older clients attribute to retention and skip.
 func (r *readCursor) trimAtFirstGap(c *partition.Chunk) error {
 	next, n := r.nextOffset, 0
 	for ; n < len(c.Batches); n++ {
@@ -36,13 +36,13 @@ func (r *readCursor) trimAtFirstGap(c *partition.Chunk) error {
 		if err != nil {
 			return errors.Join(partition.ErrCorrupt, err)
 		}
-		if info.HasGaps() || raftcore.Offset(info.BaseOffset) > next {
+		if info.HasGaps() || info.Transactional || raftcore.Offset(info.BaseOffset) > next {
 			break
 		}
 		next = raftcore.Offset(info.EndOffset())
 	}
 	if n == 0 && c.Next > r.nextOffset {
-		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: compaction has removed records there, and this client does not support gaps between offsets. Upgrade the client, or set takes_gaps in the read request",
+		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: compaction or a transaction has left gaps between offsets there, and this client does not support gaps. Upgrade the client, or set takes_gaps in the read request",
 			r.partition, r.topic.GetName(), r.nextOffset)
 	}
 	c.Batches, c.Next = c.Batches[:n], next

@@ -67,7 +67,7 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 		return s.relayRead(ctx, t, g, st, req, out)
 	}
 	r := &readCursor{reader: s, ctx: ctx, replica: h, topic: topic, partition: req.GetPartition(), sink: out,
-		chunkBytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressed: req.GetTakesCompressed(), acceptsLogAppendTime: req.GetTakesLogAppendTime(), acceptsGaps: req.GetTakesGaps(), wantsAppendTimes: req.GetLogTimes(), memberID: req.GetMemberId()}
+		chunkBytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressed: req.GetTakesCompressed(), acceptsLogAppendTime: req.GetTakesLogAppendTime(), acceptsGaps: req.GetTakesGaps(), wantsAppendTimes: req.GetLogTimes(), memberID: req.GetMemberId(), committedOnly: !req.GetUncommitted()}
 	first, err := r.resolveOffsetRange(req)
 	if err != nil {
 		return err
@@ -133,7 +133,7 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		return nil, err
 	}
 	end := local
-	if needsLeaderLogBounds(req, local.highWatermark) || r.topic.GetConfig().GetCompacting() || local.cleanEnd > 0 {
+	if needsLeaderLogBounds(req, r.readableEnd(local)) || r.topic.GetConfig().GetCompacting() || local.cleanEnd > 0 {
 		if end, err = r.fetchLeaderLogBounds(); err != nil {
 			return nil, err
 		}
@@ -144,16 +144,16 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		}
 	}
 	r.endMayMove = r.acceptsGaps && !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
-	r.highWatermarkAtStart = max(local.highWatermark, end.highWatermark)
+	r.highWatermarkAtStart, r.lastStableAtStart = max(local.highWatermark, end.highWatermark), max(local.lastStable, end.lastStable)
 	if r.nextOffset, err = r.resolveStartOffset(req, local, end); err != nil {
 		return nil, err
 	}
-	r.endOffset = end.highWatermark
+	r.endOffset = r.readableEnd(end)
 	switch {
 	case req.GetFollow():
 		r.endOffset = -1
 	case req.ToOffset != nil:
-		r.endOffset = min(raftcore.Offset(req.GetToOffset()), r.highWatermarkAtStart)
+		r.endOffset = min(raftcore.Offset(req.GetToOffset()), max(r.readableEnd(local), r.readableEnd(end)))
 	}
 	if r.endOffset >= 0 {
 		if _, byTime := req.GetFrom().(*multiraftv1.ReadRequest_TimestampMs); byTime {
@@ -164,9 +164,17 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		Recovery: &r.reader.cfg.DisasterRecoveryNumber}, nil
 }
 
+// readableEnd returns the offset in b at which the read's records end.
+func (r *readCursor) readableEnd(b logBounds) raftcore.Offset {
+	if r.committedOnly {
+		return b.lastStable
+	}
+	return b.highWatermark
+}
+
 // needsLeaderLogBounds reports whether a read needs the log start or end offset from the partition
-// leader, because the local replica's offsets may be stale.
-func needsLeaderLogBounds(req *multiraftv1.ReadRequest, localHighWatermark raftcore.Offset) bool {
+// leader, because the local replica's offsets may be stale. localEnd is that replica's readableEnd.
+func needsLeaderLogBounds(req *multiraftv1.ReadRequest, localEnd raftcore.Offset) bool {
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_TimestampMs:
 		return true // the local replica may not have the first matching record yet
@@ -175,18 +183,18 @@ func needsLeaderLogBounds(req *multiraftv1.ReadRequest, localHighWatermark raftc
 			return true
 		}
 	case *multiraftv1.ReadRequest_Offset:
-		if errors.Is(partition.CheckFetchOffset(raftcore.Offset(from.Offset), 0, localHighWatermark, partition.UnconfirmedHighWatermark), partition.ErrOffsetUnconfirmed) {
+		if errors.Is(partition.CheckFetchOffset(raftcore.Offset(from.Offset), 0, localEnd, partition.UnconfirmedHighWatermark), partition.ErrOffsetUnconfirmed) {
 			return true
 		}
 	}
 	if req.ToOffset != nil {
-		return raftcore.Offset(req.GetToOffset()) > localHighWatermark
+		return raftcore.Offset(req.GetToOffset()) > localEnd
 	}
 	// Most reads need the leader's offsets: a replica that was offline may have a stale log start
 	// offset, and a replica that is still being built looks empty. The exception is a read that
 	// tails a non-empty replica from an explicit offset.
 	_, offset := req.GetFrom().(*multiraftv1.ReadRequest_Offset)
-	return !req.GetFollow() || !offset || localHighWatermark == 0
+	return !req.GetFollow() || !offset || localEnd == 0
 }
 
 func (r *readCursor) resolveStartOffset(req *multiraftv1.ReadRequest, local, latest logBounds) (raftcore.Offset, error) {
@@ -203,7 +211,7 @@ func (r *readCursor) resolveStartOffset(req *multiraftv1.ReadRequest, local, lat
 		return r.offsetForTimestamp(from.TimestampMs)
 	case *multiraftv1.ReadRequest_Position:
 		if from.Position == multiraftv1.Position_POSITION_END {
-			return latest.highWatermark, nil
+			return r.readableEnd(latest), nil
 		}
 	}
 	// Start at the later of the local and the leader's log start offsets, because a lagging replica
@@ -243,7 +251,7 @@ func (r *readCursor) streamChunks() error {
 			if err := r.sink.Flush(); err != nil {
 				return err
 			}
-			if err := r.awaitReadable(r.nextOffset); err != nil {
+			if err := r.awaitOffset(r.nextOffset, r.committedOnly); err != nil {
 				return err
 			}
 			continue
@@ -355,7 +363,7 @@ func (s *Reader) fetchLeaderLogBounds(ctx context.Context, g raftcore.GroupID, t
 				return logBounds{}, reason.Errorf(reason.NoLeader, "unexpected response: the leader of Raft group %d returned offsets for %d partitions, but the request was for one partition", g, len(resp.GetPartitions()))
 			}
 			p := resp.GetPartitions()[0]
-			return logBounds{logStart: raftcore.Offset(p.GetLogStart()), highWatermark: raftcore.Offset(p.GetHighWatermark()), cleanEnd: raftcore.Offset(p.GetCleanEnd()), term: p.GetTerm()}, nil
+			return logBounds{logStart: raftcore.Offset(p.GetLogStart()), lastStable: raftcore.Offset(p.CommittedEnd()), highWatermark: raftcore.Offset(p.GetHighWatermark()), cleanEnd: raftcore.Offset(p.GetCleanEnd()), term: p.GetTerm()}, nil
 		})
 }
 

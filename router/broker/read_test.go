@@ -36,7 +36,7 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 		"election in progress": {9, actors.Status{}, time.Hour, testElectionTimeout, reason.Unspecified},
 		"catching up":          {4, actors.Status{Leader: 1}, replicaCatchUpTimeout, 0, reason.Unspecified},
 	} {
-		err := r.checkReplicaUsable(tc.offset, &tc.st, tc.waited, tc.leaderless)
+		err := r.checkReplicaUsable(tc.offset, false, &tc.st, tc.waited, tc.leaderless)
 		if tc.want == reason.Unspecified {
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -45,6 +45,16 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 		}
 		wantReason(t, err, tc.want)
 	}
+}
+
+// A reader that waits for an open transaction must not be sent to another replica.
+func TestCommittedReadWaitsForTransaction(t *testing.T) {
+	t.Parallel()
+	r := &readCursor{reader: newBroker(t, Config{}).Reader, replica: &dispatch.Hosted{}, lastStableAtStart: 3, highWatermarkAtStart: 5}
+	if err := r.checkReplicaUsable(3, true, &actors.Status{Leader: 1, LastStable: 3, HighWatermark: 5}, time.Hour, 0); err != nil {
+		t.Errorf("a current replica: %v", err)
+	}
+	wantReason(t, r.checkReplicaUsable(2, true, &actors.Status{Leader: 1, LastStable: 1, HighWatermark: 4}, time.Hour, 0), reason.NoLeader)
 }
 
 func TestReadQueriesLeaderOnlyWhenNeeded(t *testing.T) {

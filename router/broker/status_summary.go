@@ -65,7 +65,7 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 			}
 			running[g] = append(running[g], st)
 			if _, local := slices.BinarySearchFunc(found.Groups, g, func(st Standing, id raftcore.GroupID) int { return cmp.Compare(st.Group, id) }); !local {
-				others = append(others, Standing{g, raftcore.NodeID(st.GetLeader()), st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes(), st.GetOldestTransaction()})
+				others = append(others, Standing{g, raftcore.NodeID(st.GetLeader()), st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes(), st.GetOldestTransaction(), 0})
 			}
 		}
 		resp.Replicas = nil
