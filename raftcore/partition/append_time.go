@@ -1,6 +1,8 @@
 package partition
 
 import (
+	"slices"
+
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -40,6 +42,16 @@ func (b *partitionState) endOfBatchesBefore(v store.View, prefix []byte, src Raf
 		end = max(end, batches[i].EndOffset())
 	}
 	return end, err
+}
+
+// HasTransactions reports whether the partition may hold markers or aborted records, without
+// reading any record. The state of an ended transaction expires only when a later one is stored.
+func HasTransactions(v store.View, prefix []byte) (found bool, err error) {
+	err = v.Scan(append(slices.Clone(prefix), transactionKeySpace), append(slices.Clone(prefix), transactionKeySpace+1), false, func(_, _ []byte) bool {
+		found = true
+		return false
+	})
+	return found, err
 }
 
 // AppendTimeAtOffset returns the append time of the first record at or after offset from, by the

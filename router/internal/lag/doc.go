@@ -6,6 +6,9 @@
 // other nodes. The history distinguishes a slow consumer from one that has stopped fetching or
 // committing.
 //
+// In a partition with transactions, lag is measured from the first record that a consumer would
+// receive, up to the last stable offset. Markers and aborted records before that record are not lag.
+//
 // The data path calls [RecordFetch] and [RecordTracedAppend]. With that information, the trace of a
 // sampled append also gets spans for its consumers' fetches and offset commits.
 //

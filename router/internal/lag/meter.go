@@ -19,7 +19,7 @@ const QueriesPerRPCMax = 1500
 
 // MeasureLocalReplicas evaluates lag queries against the replicas on this node.
 func (mon *Monitor) MeasureLocalReplicas(req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
-	m := &lagQueryEvaluator{localNode: mon.localNode, tracer: mon.tracer, routingTable: mon.localNode.Table(), now: time.Now()}
+	m := &lagQueryEvaluator{localNode: mon.localNode, tracer: mon.tracer, routingTable: mon.localNode.Table(), now: time.Now(), searchBytesLeft: searchBytesPerCallMax}
 	resp := &multiraftv1.MeasureLagResponse{Answers: make([]*multiraftv1.LagAnswer, len(req.GetQuestions()))}
 	if t := mon.localNode.Time(); t.Known {
 		resp.NowMs = t.Millis
@@ -44,6 +44,8 @@ type lagQueryEvaluator struct {
 	routingTable *dispatch.Table
 	now          time.Time
 	storeView    store.View
+
+	searchBytesLeft int // see searchBytesPerCallMax
 }
 
 func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.LagAnswer, error) {
@@ -74,41 +76,65 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 	case seen:
 		next = last.initialFetchOffset
 	}
-	next = min(max(next, st.LogStart), st.HighWatermark)
-	end := int64(st.HighWatermark)
-	a.End, a.Next = &end, int64(next)
-	if next == st.HighWatermark || q.Timed != nil && q.GetTimed() == int64(next) {
-		return a, nil
-	}
-	var err error
-	a.TimeMs, err = m.logAppendTime(h.Group, next)
-	return a, err
+	return a, m.measureFrom(h, st, min(max(next, st.LogStart), st.HighWatermark), q, a)
 }
 
-// logAppendTime returns the log append time of the first record at or after o, in Unix
-// milliseconds. It returns 0 if the partition has just been deleted or the time is unreadable. For a
-// record that is too new to be visible in the store, it returns the current time.
-func (m *lagQueryEvaluator) logAppendTime(g raftcore.GroupID, o raftcore.Offset) (millis int64, err error) {
+// measureFrom sets the offsets and the time in a, for a consumer group whose position is from.
+func (m *lagQueryEvaluator) measureFrom(h *dispatch.Hosted, st *actors.Status, from raftcore.Offset, q *multiraftv1.LagQuestion, a *multiraftv1.LagAnswer) error {
+	// Only a consumer of uncommitted records can be beyond the last stable offset.
+	committedOnly, invisible := from <= st.LastStable, &consumerActivityOf(h).invisibleOffsets
+	next, end := from, st.HighWatermark
+	if committedOnly {
+		next, end = min(invisible.skip(from), st.LastStable), st.LastStable
+	}
+	if a.End, a.Next = new(int64(end)), int64(next); next == end {
+		return nil
+	}
+	p, err := m.openPartition(h.Group)
+	if p == nil {
+		return err
+	}
+	next, err = p.firstVisibleOffset(next, end, committedOnly, &m.searchBytesLeft)
+	if a.Next = int64(next); committedOnly {
+		invisible.add(from, next)
+	}
+	if err == nil && next < end && (q.Timed == nil || q.GetTimed() != int64(next)) {
+		a.TimeMs, err = m.logAppendTime(p, next)
+	}
+	// The store reports a corrupt Raft entry for repair. One such entry must not fail the queries for
+	// all other partitions.
+	if errors.Is(err, store.ErrDamaged) {
+		return nil
+	}
+	return err
+}
+
+// openPartition returns the stored partition of g, or nil if it has just been deleted.
+func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartition, err error) {
 	if m.storeView == nil {
 		if m.storeView, err = m.localNode.View(); err != nil {
-			return 0, err
+			return nil, err
 		}
 	}
 	generation, err := store.CurrentKeyGeneration(m.storeView, g)
 	if errors.Is(err, store.ErrNoGroup) || errors.Is(err, store.ErrTombstone) {
-		return 0, nil
+		return nil, nil
 	}
+	if err != nil {
+		return nil, err
+	}
+	return &storedPartition{m.storeView, store.StateMachineKeyPrefix(g, generation), partition.EntriesIn(m.storeView, g, generation)}, nil
+}
+
+// logAppendTime returns the log append time of the first record at or after o, in Unix
+// milliseconds. For a record that is too new to be visible in the store, it returns the current time.
+func (m *lagQueryEvaluator) logAppendTime(p *storedPartition, o raftcore.Offset) (int64, error) {
+	millis, ok, err := partition.AppendTimeAtOffset(p.view, p.keyPrefix, p.entries, o)
 	if err != nil {
 		return 0, err
 	}
-	millis, ok, err := partition.AppendTimeAtOffset(m.storeView, store.StateMachineKeyPrefix(g, generation), partition.EntriesIn(m.storeView, g, generation), o)
-	// The times of compacted records are stored in Raft entries. The store reports a corrupt entry
-	// for repair, and one such entry must not fail the queries for all other partitions.
-	if errors.Is(err, store.ErrDamaged) {
-		return 0, nil
-	}
-	if !ok && err == nil {
+	if !ok {
 		millis = m.localNode.Time().Millis
 	}
-	return millis, err
+	return millis, nil
 }

@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -30,8 +33,9 @@ func TestAppendTimeOfCorruptDataIsUnknown(t *testing.T) {
 	v, err := kv.View()
 	testkit.Must(t, err)
 	m := &lagQueryEvaluator{storeView: corruptView{v, store.StateMachineKeyPrefix(group, 1)}}
-	if millis, err := m.logAppendTime(group, 0); millis != 0 || err != nil {
-		t.Errorf("got %d, %v; want an unknown time and no error", millis, err)
+	a := new(multiraftv1.LagAnswer)
+	if err := m.measureFrom(&dispatch.Hosted{Group: group}, &actors.Status{LastStable: 1, HighWatermark: 1}, 0, new(multiraftv1.LagQuestion), a); a.GetTimeMs() != 0 || a.GetEnd() != 1 || err != nil {
+		t.Errorf("got %v, %v; want an unknown time and no error", a, err)
 	}
 	testkit.Must(t, v.Close())
 }

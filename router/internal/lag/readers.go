@@ -14,6 +14,8 @@ import (
 type replicaConsumerActivity struct {
 	fetches       fetchTracker
 	tracedAppends tracedAppends
+
+	invisibleOffsets invisibleRange
 }
 
 func consumerActivityOf(h *dispatch.Hosted) *replicaConsumerActivity {
