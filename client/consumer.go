@@ -28,6 +28,9 @@ type ConsumerConfig struct {
 	// Consumer is removed from the consumer group, and the other member receives the record again.
 	// The default is 1 minute.
 	ReleaseTimeout time.Duration
+	// Uncommitted includes the records of open and aborted transactions; see
+	// [ReadConfig.Uncommitted].
+	Uncommitted bool
 }
 
 // Consumed is a record together with its topic and partition.
@@ -46,6 +49,9 @@ type Consumed struct {
 // before it gives up a partition in a rebalance, and in Close. The record that was being processed
 // when the program exited is therefore redelivered. After a crash, all records since the last
 // commit are redelivered.
+//
+// If an open transaction has committed an offset for a newly assigned partition, the Consumer reads
+// that partition only after the transaction has ended.
 //
 // A Consumer survives node failures and outages of the whole cluster. If its session times out, the
 // coordinator reassigns its partitions. The Consumer then rejoins and logs a warning to
@@ -119,7 +125,9 @@ func (k *Consumer) nextBufferedRecord() (Consumed, bool) {
 // Consumer.
 func (k *Consumer) decodeCurrentBatch() {
 	s, err := k.currentBatch.partition, k.currentBatch.err
-	if err == nil {
+	if err == nil && k.currentBatch.batch == nil {
+		k.member.assignment.markGapProcessed(s, k.currentBatch.firstOffset)
+	} else if err == nil {
 		k.bufferedRecords, err = k.currentBatch.decodeRecords()
 	}
 	switch {

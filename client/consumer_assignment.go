@@ -90,6 +90,16 @@ func (a *assignment) markReadToEnd(s *assignedPartition, endOffset int64) {
 	}
 }
 
+// markGapProcessed moves the processed offset of partition s to the end of a gap. The application
+// must have processed all records before the gap.
+func (a *assignment) markGapProcessed(s *assignedPartition, gapEnd int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !s.revoked { // a revoked partition may have records that the application did not receive
+		s.offsetAfterLastProcessed = max(s.offsetAfterLastProcessed, gapEnd)
+	}
+}
+
 // uncommittedOffsets returns the offsets to commit, by topic ID.
 func (a *assignment) uncommittedOffsets() map[uint64][]*multiraftv1.OffsetToCommit {
 	a.mu.Lock()

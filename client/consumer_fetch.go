@@ -26,7 +26,12 @@ type fetcher struct {
 	assignment *assignment
 }
 
-// fetchedBatch is one batch of a partition, or the error that ended the partition's fetch.
+// errGapSkipped reports that a Reader has moved past offsets without records, and has no batch to
+// return yet.
+var errGapSkipped = errors.New("skipped offsets without records")
+
+// fetchedBatch is one batch of a partition, or the error that ended the partition's fetch. If it has
+// neither, the offsets between the previous batch and firstOffset have no records.
 type fetchedBatch struct {
 	partition   *assignedPartition
 	batch       []byte
@@ -38,7 +43,7 @@ type fetchedBatch struct {
 // run reads partition s and sends its batches to f.batches until ctx ends or the read fails. leader
 // is the ID of the node to try first.
 func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig, leader uint64) {
-	r := &Reader{client: f.client, cfg: cfg, topic: s.topic, topicID: s.topicID, leader: leader, startPosition: cfg.From, endOffset: -1, cancel: func() {}}
+	r := &Reader{client: f.client, cfg: cfg, topic: s.topic, topicID: s.topicID, leader: leader, startPosition: cfg.From, endOffset: -1, reportsGaps: true, cancel: func() {}}
 	defer r.disconnect()
 	r.onOffsetRewound = func(to int64) { f.assignment.rewindProcessedOffset(s, to) }
 	r.SkipTruncated(func(first, next int64) {
@@ -94,12 +99,16 @@ func (r *Reader) awaitStartOffset(ctx context.Context) error {
 }
 
 // nextRawBatch returns the next batch without decompressing it. firstOffset is the offset of the
-// batch's first unread record.
+// batch's first unread record. If a response ends in a gap, such as a transaction marker,
+// nextRawBatch returns no batch and the end of that gap.
 func (r *Reader) nextRawBatch(ctx context.Context) (batch []byte, firstOffset int64, err error) {
 	err = r.forEachBatchUntil(ctx, func(b []byte) (taken bool, err error) {
 		batch, firstOffset = b, r.nextOffset
 		return r.advancePastBatch(b)
 	})
+	if errors.Is(err, errGapSkipped) {
+		return nil, r.nextOffset, nil
+	}
 	return batch, firstOffset, err
 }
 

@@ -57,6 +57,10 @@ type groupMember struct {
 	allPartitionsRead   bool      // whether the endOfRecords channel is closed
 	rebalanceWaitSince  time.Time // when the Consumer finished reading but a rebalance was running
 	rebalanceWaitLogged bool      // whether the wait for a rebalance has been logged
+	// unstableOffsetsSince is when the coordinator began to withhold a partition because of an open
+	// transaction. It is zero if no partition is withheld.
+	unstableOffsetsSince  time.Time
+	unstableOffsetsLogged bool
 
 	commitRequests     chan chan error // each Commit call sends a channel for its result
 	heartbeatRequested chan struct{}   // requests an early heartbeat; capacity 1
@@ -98,7 +102,9 @@ func (m *groupMember) join(ctx context.Context) (interval time.Duration, err err
 			at := topicPartition{topic.GetTopicId(), p.GetPartition()}
 			m.partitionLeaders[at] = p.GetLeader()
 			if m.endOffsetsAtJoin != nil {
-				m.endOffsetsAtJoin[at] = p.GetHighWatermark()
+				if m.endOffsetsAtJoin[at] = p.CommittedEnd(); m.cfg.Uncommitted {
+					m.endOffsetsAtJoin[at] = p.GetHighWatermark()
+				}
 			}
 		}
 	}
@@ -170,6 +176,7 @@ func (m *groupMember) commitAndHeartbeat(ctx context.Context) (interval time.Dur
 			return 0, err
 		}
 		m.memberEpoch = resp.GetMemberEpoch()
+		m.trackUnstableOffsets(resp.GetAwaitsStableOffsets(), time.Now())
 		interval = time.Duration(resp.GetHeartbeatIntervalMs()) * time.Millisecond
 		if !m.applyAssignment(resp) {
 			return interval, nil
@@ -220,7 +227,7 @@ func (m *groupMember) applyAssignment(resp *multiraftv1.ConsumerHeartbeatRespons
 // has none.
 func (m *groupMember) startFetch(s *assignedPartition) {
 	cfg := ReadConfig{Partition: s.partition, From: m.cfg.From, Follow: true, RetryTimeout: m.cfg.RetryTimeout,
-		ResponseBytes: m.assignment.fetchBytesPerPartition(), memberID: m.memberID}
+		ResponseBytes: m.assignment.fetchBytesPerPartition(), memberID: m.memberID, Uncommitted: m.cfg.Uncommitted}
 	if s.offsetAfterLastProcessed >= 0 {
 		cfg.From = Offset(s.offsetAfterLastProcessed)
 	}
@@ -241,7 +248,7 @@ func (m *groupMember) startFetch(s *assignedPartition) {
 // stopIfAllPartitionsRead implements ConsumerConfig.ToEnd. It closes endOfRecords once this member
 // has read all its partitions to the end and no rebalance is in progress.
 func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time.Duration) (time.Duration, error) {
-	if !m.assignment.allReadToEnd() {
+	if !m.assignment.allReadToEnd() || !m.unstableOffsetsSince.IsZero() {
 		return interval, nil
 	}
 	group, err := m.client.DescribeConsumerGroup(ctx, m.groupName)
@@ -256,6 +263,20 @@ func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time
 	m.allPartitionsRead = true
 	close(m.endOfRecords)
 	return interval, nil
+}
+
+// trackUnstableOffsets records whether the coordinator withholds a partition because of an open
+// transaction. It logs once per wait, after the wait has lasted a few seconds.
+func (m *groupMember) trackUnstableOffsets(isWaiting bool, now time.Time) {
+	switch {
+	case !isWaiting:
+		m.unstableOffsetsSince, m.unstableOffsetsLogged = time.Time{}, false
+	case m.unstableOffsetsSince.IsZero():
+		m.unstableOffsetsSince = now
+	case !m.unstableOffsetsLogged && now.Sub(m.unstableOffsetsSince) > outageLogDelay:
+		m.unstableOffsetsLogged = true
+		m.client.cfg.Logger.Info("multiraftd: this consumer is waiting for an open transaction that commits offsets of its consumer group", "group", m.groupName)
+	}
 }
 
 // logRebalanceWait logs that the Consumer has read all its partitions and is waiting for a

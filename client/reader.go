@@ -34,8 +34,9 @@ const (
 // Start returns the position of the oldest retained record, like Kafka's "earliest".
 func Start() Position { return Position{} }
 
-// End returns the position after the last committed record, like Kafka's "latest". The offset is
-// determined linearizably when the read starts.
+// End returns the position after the last committed record, like Kafka's "latest". While a
+// transaction is open, that is the transaction's first offset, unless the read includes uncommitted
+// records. The offset is determined linearizably when the read starts.
 func End() Position { return Position{kind: positionEnd} }
 
 // Offset returns the position of offset o.
@@ -78,14 +79,18 @@ type ReadConfig struct {
 	// the offset in From was saved. Set it to the value of [Reader.Recovery] that was saved with
 	// that offset. See [ErrLogRewound]. Nil disables the check.
 	Recovery *uint64
+	// Uncommitted includes the records of open and aborted transactions, like Kafka's
+	// read_uncommitted. By default, a read omits aborted records and does not pass the first record
+	// of an open transaction.
+	Uncommitted bool
 
 	memberID string // consumer group member ID if the Reader belongs to a Consumer
 }
 
 // Reader reads one partition in offset order. If a node fails, the Reader resumes at the next
 // offset on another node. It verifies each batch's checksum, and that no records are missing
-// between responses. On a compacted topic, offsets have gaps. A Reader is not safe for concurrent
-// use.
+// between responses. Compaction and transactions leave gaps between offsets. A Reader is not safe
+// for concurrent use.
 type Reader struct {
 	client                 *Client
 	cfg                    ReadConfig
@@ -97,6 +102,7 @@ type Reader struct {
 	startOffsetKnown       bool     // whether the first response has set nextOffset and endOffset
 	disasterRecoveryNumber *uint64  // number of the last known disaster recovery; nil if unknown
 	hasReadRecords         bool     // whether any record has been returned or decoded
+	reportsGaps            bool     // whether forEachBatchUntil returns errGapSkipped
 
 	// endOffset is exclusive. It is -1 with ReadConfig.Follow, and before the first response.
 	nextOffset, endOffset, logStart, highWatermark int64
@@ -174,15 +180,25 @@ func (r *Reader) Compaction() *multiraftv1.CompactionProgress { return r.compact
 // offset set, and is decompressed unless ReadConfig.Compressed is set. The first batch may start
 // before From, and the last batch may extend past To. The batch stays valid after later calls, and
 // errors are the same as for Next. Do not mix Next and NextBatch on one Reader.
+//
+// The batch never has the transactional flag, so it can be appended to another partition.
 func (r *Reader) NextBatch(ctx context.Context) ([]byte, error) {
 	var whole []byte
 	err := r.forEachBatchUntil(ctx, func(batch []byte) (taken bool, err error) {
 		if taken, err = r.advancePastBatch(batch); taken {
+			clearTransactionalFlag(batch)
 			whole, err = r.decompressUnlessRawRequested(batch)
 		}
 		return taken, err
 	})
 	return whole, err
+}
+
+// clearTransactionalFlag clears the flag in place. The batch's checksum must have been verified.
+func clearTransactionalFlag(batch []byte) {
+	if info, err := recordbatch.ParseStoredHeader(batch); err == nil && info.Transactional {
+		recordbatch.SetTransactional(batch, false)
+	}
 }
 
 // decompressUnlessRawRequested decompresses batch and gives it the timestamp type CreateTime, unless
@@ -273,10 +289,14 @@ func (r *Reader) forEachBatchUntil(ctx context.Context, take func(batch []byte) 
 			}
 			continue
 		}
+		gapStart := r.nextOffset
 		r.advanceTo(r.coveredEnd)
 		if r.startOffsetKnown && r.endOffset >= 0 && r.nextOffset >= r.endOffset {
 			r.terminalErr = io.EOF
 			break
+		}
+		if r.reportsGaps && r.nextOffset > gapStart {
+			return errGapSkipped
 		}
 		if err := r.receiveResponse(ctx); err != nil {
 			return err

@@ -165,7 +165,7 @@ func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error
 }
 
 func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
-	req := &multiraftv1.ReadRequest{TopicId: r.topicID, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, TakesLogAppendTime: true, TakesGaps: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.memberID, Recovery: r.disasterRecoveryNumber}
+	req := &multiraftv1.ReadRequest{TopicId: r.topicID, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, TakesLogAppendTime: true, TakesGaps: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.memberID, Recovery: r.disasterRecoveryNumber, Uncommitted: r.cfg.Uncommitted}
 	switch r.startPosition.kind {
 	case positionOffset:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.startPosition.value}
