@@ -46,8 +46,8 @@ type Options struct {
 	NoConsumers bool
 	// NoUsers omits users, ACLs and quotas.
 	NoUsers bool
-	// Timeout limits each request to the cluster. The backup also fails with [ErrStalled] if it
-	// makes no progress for twice this long. 0 means no timeout.
+	// Timeout limits each request to the cluster, and the wait for open transactions. The backup also
+	// fails with [ErrStalled] if it makes no progress for twice this long. 0 means no timeout.
 	Timeout time.Duration
 	// Progress, if not nil, is updated while the backup runs.
 	Progress *Progress
@@ -70,7 +70,7 @@ type Amount struct{ Records, Bytes int64 }
 // it fails, it removes the files that it wrote and leaves any existing backup unchanged.
 //
 // The error can match [ErrNotEmpty], [ErrOtherCluster], [ErrRetired], [ErrShorter], [ErrStalled],
-// [ErrChanged] or a [client.Reason].
+// [ErrChanged], [ErrOpenTransaction] or a [client.Reason].
 func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	if o.Progress == nil {
 		o.Progress = &Progress{}
@@ -165,6 +165,9 @@ func (b *backupRun) copyClusterData(ctx context.Context) (*Manifest, error) {
 		return nil, err
 	}
 	if err := b.readCommittedOffsets(ctx); err != nil {
+		return nil, err
+	}
+	if err := b.awaitOpenTransactions(ctx, chosen); err != nil {
 		return nil, err
 	}
 	return m, b.copyAllPartitions(ctx, m, chosen)

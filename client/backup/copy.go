@@ -203,8 +203,12 @@ func (c *partitionCopyJob) extend(ctx context.Context, part Partition) (Partitio
 	if c.backupRun.hasRestorePoints { // retention may delete records between restore points
 		r.SkipTruncated(func(_, next int64) { w.nextOffset = next })
 	}
+	isResumed := part.Start != startOffsetNotCopied
+	if isResumed {
+		w.nextOffset = part.End // the next segment includes the trailing gap
+	}
 	watcher := newCompactionWatcher(c.topic, &part)
-	err = c.copyBatches(ctx, r, w, watcher)
+	err = c.copyBatches(ctx, r, w, watcher, isResumed)
 	if part.Generation == c.oldManifestEntry.Generation {
 		c.recovery = r.Recovery()
 	} else if err == nil && r.Recovery() != c.recovery { // the old copy must be checked again
@@ -220,6 +224,7 @@ func (c *partitionCopyJob) extend(ctx context.Context, part Partition) (Partitio
 	c.logStartOffset, _ = r.Bounds()
 	part.Recovery = r.Recovery()
 	part.addSegments(w, watcher.horizon)
+	part.TrailingGap = max(0, r.Offset()-part.End)
 	if watcher.isFullCopy && c.topic.Compacting {
 		part.FullCopyBytes = part.Bytes()
 	}
@@ -247,7 +252,7 @@ func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*cl
 	timeout := c.backupRun.options.Timeout
 	cfg := client.ReadConfig{Partition: part.Partition, To: client.End(), RetryTimeout: timeout, Compressed: true, LogTimes: true}
 	if part.Start != startOffsetNotCopied {
-		cfg.From, cfg.Recovery = client.Offset(part.End), new(part.Recovery)
+		cfg.From, cfg.Recovery = client.Offset(part.End+part.TrailingGap), new(part.Recovery)
 	}
 	callCtx, cancel := withTimeout(ctx, timeout)
 	defer cancel()
@@ -262,16 +267,19 @@ func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*cl
 }
 
 // copyBatches writes all remaining batches of r to w. If the read ends in a gap, w ends before that
-// gap.
-func (c *partitionCopyJob) copyBatches(ctx context.Context, r *client.Reader, w *partitionWriter, watcher *compactionWatcher) error {
+// gap. Unless isResumed is true, w starts at the offset at which r does.
+func (c *partitionCopyJob) copyBatches(ctx context.Context, r *client.Reader, w *partitionWriter, watcher *compactionWatcher, isResumed bool) error {
 	for {
 		batch, err := r.NextBatch(ctx)
 		isAtEnd := errors.Is(err, io.EOF)
 		if err != nil && !isAtEnd {
 			return err
 		}
-		w.nextOffset = max(w.nextOffset, r.StartOffset())
-		if err := watcher.observe(r.Compaction(), w.nextOffset); err != nil {
+		copiedEnd := max(w.nextOffset, r.StartOffset())
+		if !isResumed {
+			w.nextOffset = copiedEnd
+		}
+		if err := watcher.observe(r.Compaction(), copiedEnd); err != nil {
 			return err
 		}
 		if isAtEnd {

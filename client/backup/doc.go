@@ -64,6 +64,15 @@
 //
 // A copy that stops before its horizon may lack a key, so a point-in-time restore never ends there.
 //
+// # Transactions
+//
+// A backup holds only committed records, without the transactional flag. Markers and aborted records
+// become gaps. After it has read the committed offsets, Backup waits for the transactions that are
+// open, so that it never holds the offsets of a transaction without its records.
+//
+// A restored partition ends at its last record. A committed offset in the gap after that record is
+// lowered to the partition's end, where it still means that every record has been consumed.
+//
 // # Restoring
 //
 // Restore preserves the keys, values, headers, timestamps and offsets of records. It appends them

@@ -23,6 +23,9 @@ var (
 	// ErrRetired means that retention deleted records, or tombstones expired, before they were
 	// backed up.
 	ErrRetired = errors.New("retention deleted records before they were backed up")
+	// ErrOpenTransaction means that a transaction that was open when the backup started did not end
+	// within Options.Timeout.
+	ErrOpenTransaction = errors.New("timed out waiting for an open transaction")
 )
 
 // Errors returned by [Verify] and [Restore].

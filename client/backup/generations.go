@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"errors"
+	"math"
 	"slices"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -97,7 +98,7 @@ func (m *Manifest) hasRecopiedPartition() bool {
 // hasCompactionFields reports whether t uses any manifest field that describes compaction or gaps.
 func (t *Topic) hasCompactionFields() bool {
 	return t.Compacting || slices.ContainsFunc(t.Partitions, func(p Partition) bool {
-		return p.Gaps != 0 || p.Horizon != 0 || p.Generation != 0 || p.FullCopyBytes != 0
+		return p.Gaps != 0 || p.TrailingGap != 0 || p.Horizon != 0 || p.Generation != 0 || p.FullCopyBytes != 0
 	})
 }
 
@@ -135,6 +136,9 @@ func (p *Partition) validateGenerations(t *Topic, hasRestorePoints bool) error {
 }
 
 func (p *Partition) checkCompactionFields(t *Topic) error {
+	if p.TrailingGap < 0 || p.TrailingGap > math.MaxInt64-p.End {
+		return corruptBackupError(manifestName, "partition %s/%d: trailing_gap (%d) is invalid for the end offset %d", t.Name, p.Partition, p.TrailingGap, p.End)
+	}
 	if p.Gaps < 0 || p.Gaps > p.End-p.Start || p.Horizon < 0 || p.Horizon > p.End || p.FullCopyBytes < 0 {
 		return corruptBackupError(manifestName, "partition %s/%d: gaps (%d), horizon (%d) or full_copy_bytes (%d) is invalid for the offsets %d to %d", t.Name, p.Partition, p.Gaps, p.Horizon, p.FullCopyBytes, p.Start, p.End)
 	}

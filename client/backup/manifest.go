@@ -107,6 +107,10 @@ type Partition struct {
 	// Gaps is the number of offsets in the range that have no record. In a restore point that
 	// starts inside a segment, it is a lower bound.
 	Gaps int64 `json:"gaps,omitempty"`
+	// TrailingGap is the number of offsets from End on that are known to have no record, such as
+	// transaction markers. The next backup continues after them, because retention may have deleted
+	// them by then.
+	TrailingGap int64 `json:"trailing_gap,omitempty"`
 	// Horizon is the lowest offset at which a point-in-time restore may end. Compaction has removed
 	// records in favor of later ones up to that offset.
 	Horizon int64 `json:"horizon,omitempty"`

@@ -126,7 +126,7 @@ func (p *committedOffsets) clampedOffsets(t *Topic, copied *Partition) []Positio
 		at.Offset = min(max(was, copied.Start), copied.End)
 		text := fmt.Sprintf("consumer group %s in partition %s/%d (offset %d stored as %d)", quote.Printable(at.Group), t.Name, copied.Partition, was, at.Offset)
 		switch {
-		case was > at.Offset:
+		case was > copied.End+copied.TrailingGap:
 			p.offsetPastEndWarnings = append(p.offsetPastEndWarnings, text)
 		case was < at.Offset:
 			p.offsetBeforeStartWarnings = append(p.offsetBeforeStartWarnings, text)

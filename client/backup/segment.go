@@ -217,6 +217,9 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 	if err != nil {
 		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "invalid batch at byte %d, record offset %d: %v", d.bytesRead, d.nextOffset, err)
 	}
+	if info.Transactional {
+		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "invalid batch at byte %d, record offset %d: the batch has the transactional flag", d.bytesRead, d.nextOffset)
+	}
 	isInRange := info.BaseOffset >= d.nextOffset && info.BaseOffset < d.endOffset && int64(info.LastOffsetDelta) < d.endOffset-info.BaseOffset
 	gaps := info.EndOffset() - d.nextOffset - int64(info.Count)
 	if !isInRange || gaps < 0 || gaps > d.gapsRemaining {
