@@ -49,8 +49,21 @@ func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []part
 	for _, info := range resp.GetPartitions() {
 		if p := remote[info.GetPartition()]; p != nil {
 			p.Start, p.End, p.HasStatus = info.GetLogStart(), info.GetHighWatermark(), true
+			p.Unstable = info.GetHighWatermark() - info.CommittedEnd()
 		}
 	}
+}
+
+// readablePartitions refreshes the offsets of partitions, and returns a copy in which each partition
+// ends at its last stable offset. A cursor beyond that offset would skip the records of an open
+// transaction.
+func (t topicReader) readablePartitions(ctx context.Context, partitions []partitionStatus) []partitionStatus {
+	t.refreshRemoteOffsets(ctx, partitions)
+	partitions = slices.Clone(partitions)
+	for i := range partitions {
+		partitions[i].End -= partitions[i].Unstable
+	}
+	return partitions
 }
 
 // newSource returns a source of the partition's records in [low, high).
@@ -73,6 +86,9 @@ func (t topicReader) newSource(p *partitionStatus, low, high int64, backward boo
 			records = append(records, formatRecord(p.PartitionNumber, r))
 			return len(records) < limit
 		})
+		if req.GetToOffset() < to { // the cached offsets of a remote partition include open transactions
+			p.End = min(p.End, req.GetToOffset())
+		}
 		return records, err
 	}
 	return s
@@ -209,7 +225,7 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 func (t topicReader) tail(ctx context.Context, partitions []partitionStatus, after offsetCursor, isPoll bool, page *tailPage) {
 	ctx, cancel := context.WithTimeout(ctx, pageReadTimeout)
 	defer cancel()
-	t.refreshRemoteOffsets(ctx, partitions)
+	partitions = t.readablePartitions(ctx, partitions)
 	sources := make([]*recordSource, len(partitions))
 	for i := range partitions {
 		sources[i] = t.newSource(&partitions[i], after[i], partitions[i].End, true)

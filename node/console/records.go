@@ -96,7 +96,7 @@ func (c *Console) browseOrSearchRecords(r *http.Request, v *visitor, t *metav1.T
 	}
 	defer done()
 	reader := topicReader{c, t}
-	reader.refreshRemoteOffsets(v.ctx, partitions)
+	partitions = reader.readablePartitions(v.ctx, partitions)
 	if f.Query != "" {
 		c.searchRecords(v, t, partitions, place, r.FormValue("on"), f)
 	} else if err := reader.browse(r, partitions, place, f); err != nil {
@@ -136,11 +136,12 @@ func (p *partitionStatus) newReadRequest(t *metav1.Topic, at offsetSpec) *multir
 const leaderEpochMax = 1_500_000_000
 
 // scanRecords calls f for each record that req selects, until f returns false. It returns the
-// offset after the last record passed to f.
+// offset after the last record passed to f. It lowers req.ToOffset to the end of the partition.
 func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest, f func(*storedRecord) bool) (next int64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	req.TakesGaps = true
+	requestedEnd := req.GetToOffset()
 	rpc, err := c.logClient.Read(ctx, req)
 	if err != nil {
 		return 0, err
@@ -148,13 +149,13 @@ func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest,
 	for begun := false; ; begun = true {
 		resp, err := rpc.Recv()
 		if errors.Is(err, io.EOF) {
-			return req.GetToOffset(), nil
+			return requestedEnd, nil
 		}
 		if err != nil {
 			return next, err
 		}
 		if !begun {
-			next = resp.GetNextOffset()
+			next, req.ToOffset = resp.GetNextOffset(), new(resp.GetEndOffset())
 		}
 		for _, b := range resp.GetBatches() {
 			header, err := recordbatch.ParseStoredHeader(b)

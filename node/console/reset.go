@@ -79,7 +79,7 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 		}
 	}
 	for _, info := range topic.GetPartitions() {
-		m := offsetReset{Partition: info.GetPartition(), CommittedOffset: was[info.GetPartition()], StartOffset: info.GetLogStart(), EndOffset: info.GetHighWatermark()}
+		m := offsetReset{Partition: info.GetPartition(), CommittedOffset: was[info.GetPartition()], StartOffset: info.GetLogStart(), EndOffset: info.CommittedEnd()}
 		if m.NewOffset, err = c.resolveOffset(ctx, p.TopicID, m, to); err != nil {
 			return nil, err
 		}

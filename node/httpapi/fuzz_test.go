@@ -48,7 +48,7 @@ func FuzzAppendRequest(f *testing.F) {
 		if names := formatUnknownNames(unknown); !safe.MatchString(names) || len(names) > 2<<10 {
 			t.Errorf("unsafe header value %q", names)
 		}
-		_, followErr := parseFollow(q.Get("follow"))
+		_, followErr := parseBool(q, "follow")
 		headers, headerErr := parseRecordHeaders(q[recordHeaderParameter])
 		batch, batchErr := encodeBatch(recordbatch.Record{Key: []byte(q.Get("key")), Headers: headers}, body, q.Get("split"))
 		if errors.Join(err, followErr, headerErr, batchErr) == nil {

@@ -49,7 +49,7 @@ func (h *Handler) routes() []route {
 		{"GET /v1/openapi.json", nil, serveOpenAPI},
 		{"GET /v1/topics", nil, h.serveTopicList},
 		{"POST /v1/topics/{topic}/records", []string{"key", "partition", "split", recordHeaderParameter}, limitConcurrency(h.appendSemaphore, h.serveAppend)},
-		{"GET /v1/topics/{topic}/records", []string{"partition", "from", "limit", "follow"}, limitConcurrency(h.readSemaphore, h.serveRead)},
+		{"GET /v1/topics/{topic}/records", []string{"partition", "from", "limit", "follow", "uncommitted"}, limitConcurrency(h.readSemaphore, h.serveRead)},
 	}
 }
 

@@ -24,7 +24,11 @@ func parseStartPosition(text string) (startPositionSetter, error) {
 		return func(r *multiraftv1.ReadRequest, p *multiraftv1.PartitionInfo) {
 			offset := n
 			if n < 0 {
-				offset = max(0, p.GetLogStart(), p.GetHighWatermark()+n)
+				end := p.CommittedEnd()
+				if r.GetUncommitted() {
+					end = p.GetHighWatermark()
+				}
+				offset = max(0, p.GetLogStart(), end+n)
 			}
 			r.From = &multiraftv1.ReadRequest_Offset{Offset: offset}
 		}, nil

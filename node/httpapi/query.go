@@ -65,16 +65,17 @@ func formatUnknownNames(names []string) string {
 	return strings.Join(shown, ", ")
 }
 
-// parseFollow parses the follow parameter. It accepts the ways in which HTTP libraries and forms
-// write a boolean.
-func parseFollow(text string) (bool, error) {
+// parseBool parses a boolean parameter. It accepts the ways in which HTTP libraries and forms write
+// a boolean.
+func parseBool(q url.Values, name string) (bool, error) {
+	text := q.Get(name)
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "true", "1", "yes", "on":
 		return true, nil
 	case "false", "0", "no", "off", "":
 		return false, nil
 	}
-	return false, fmt.Errorf("invalid parameter follow=%.100q: use true or false", text)
+	return false, fmt.Errorf("invalid parameter %s=%.100q: use true or false", name, text)
 }
 
 // parseRecordHeaders parses the values of the header parameter, each of the form NAME:VALUE.

@@ -22,7 +22,8 @@ type readParams struct {
 	topic            *multiraftv1.DescribeResponse
 	partitions       []int
 	setStartPosition startPositionSetter
-	recordLimit      int // maximum number of records; 0 means no limit
+	recordLimit      int  // maximum number of records; 0 means no limit
+	uncommitted      bool // include the records of open and aborted transactions
 }
 
 // serveRead serves records, either as JSON lines up to the current end or as an endless event
@@ -44,7 +45,10 @@ func (h *Handler) serveRead(w http.ResponseWriter, r *http.Request, q url.Values
 		writeBadRequest(w, "invalid parameter limit=%.100q: use a non-negative number of records", q.Get("limit"))
 		return
 	}
-	follows, err := parseFollow(q.Get("follow"))
+	follows, err := parseBool(q, "follow")
+	if err == nil {
+		params.uncommitted, err = parseBool(q, "uncommitted")
+	}
 	if err != nil {
 		writeBadRequest(w, "%v", err)
 		return
@@ -111,7 +115,7 @@ func (h *Handler) writeJSONLines(w http.ResponseWriter, r *http.Request, params 
 func (h *Handler) readPartition(ctx context.Context, params readParams, partition int, follow bool, onStart func(int64) error, f func(*recordbatch.Record) error) error {
 	ctx, cancel := context.WithCancel(ctx) // ends the RPC if f stops early
 	defer cancel()
-	req := &multiraftv1.ReadRequest{TopicId: params.topic.GetTopicId(), Partition: uint32(partition), Follow: follow, TakesGaps: true}
+	req := &multiraftv1.ReadRequest{TopicId: params.topic.GetTopicId(), Partition: uint32(partition), Follow: follow, TakesGaps: true, Uncommitted: params.uncommitted}
 	params.setStartPosition(req, params.topic.GetPartitions()[partition])
 	rpc, err := h.logClient.Read(ctx, req)
 	if err != nil {

@@ -154,7 +154,8 @@ func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (
 // resolveOffset converts the target into an offset in partition p. committed is nil if the
 // partition has no committed offset.
 func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, committed *int64) (int64, error) {
-	start, end := p.GetLogStart(), p.GetHighWatermark()
+	// An end inside an open transaction would make the consumer group skip part of it.
+	start, end := p.GetLogStart(), p.CommittedEnd()
 	switch to := r.target; {
 	case to.IsRelative && committed == nil:
 		fmt.Fprintf(r.Stderr, "%s/%d: there is no committed offset to move from; using the log start, offset %d\n", r.topic, p.GetPartition(), start)

@@ -34,6 +34,7 @@ type readOptions struct {
 	fromPosition, toPosition string
 	maxRecords               int64
 	follow                   bool
+	uncommitted              bool
 	printFormat              string
 	consumerGroup            string
 
@@ -57,6 +58,9 @@ If a partition has not reached the --from offset yet, mrctl skips that partition
 
 On a compacted topic, offsets have gaps, and the end can move up so that no key is
 missed. Only --print json distinguishes a tombstone (null) from an empty value.
+
+mrctl omits the records of aborted transactions, and a partition ends at the first
+record of an open transaction. --uncommitted prints both kinds of records.
 
 With --group, mrctl joins a consumer group, resumes from the committed offsets, and
 commits the offsets of the records that it prints. In a consumer group, --from applies
@@ -91,6 +95,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&r.toPosition, "to", "end", "stop reading before this `offset`; \"end\" or \"latest\" means each partition's end offset when the command starts")
 	f.Int64Var(&r.maxRecords, "max", 0, "stop after this many records; 0 means no limit")
 	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
+	f.BoolVar(&r.uncommitted, "uncommitted", false, "also print the records of open and aborted transactions, like Kafka's read_uncommitted")
 	f.StringVar(&r.consumerGroup, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")
 	f.StringVar(&r.printFormat, "print", "value", "record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
 	return cmd
@@ -122,7 +127,7 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	if r.OutputFormat == "json" && !f.Changed("print") {
 		r.printFormat = "json"
 	}
-	r.readConfig = client.ReadConfig{From: from, To: to, Follow: r.follow, RetryTimeout: r.Timeout}
+	r.readConfig = client.ReadConfig{From: from, To: to, Follow: r.follow, RetryTimeout: r.Timeout, Uncommitted: r.uncommitted}
 	if r.writeRecord, err = parseFormat(r.printFormat); err != nil {
 		return cli.UsageError(err)
 	}
@@ -243,7 +248,9 @@ func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([
 		cfg.Partition = p.GetPartition()
 		end := p.GetHighWatermark() // -1 if unknown
 		if toEnd && end >= 0 && r.fromPosition != "end" {
-			cfg.To, cfg.EndMayMove = client.Offset(end), true
+			if cfg.To, cfg.EndMayMove = client.Offset(p.CommittedEnd()), true; r.uncommitted {
+				cfg.To = client.Offset(end)
+			}
 		}
 		if end < 0 || end >= from {
 			configs = append(configs, cfg)

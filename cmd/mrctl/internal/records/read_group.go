@@ -37,7 +37,7 @@ func (r *readOptions) validateGroupFlags(cmd *cobra.Command) error {
 func (r *readOptions) consumeInGroup(ctx context.Context, c *client.Client, out *bufio.Writer) (err error) {
 	joining, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	k, err := c.NewConsumer(joining, r.consumerGroup, []string{r.topic}, client.ConsumerConfig{From: r.readConfig.From, ToEnd: !r.follow, RetryTimeout: r.Timeout})
+	k, err := c.NewConsumer(joining, r.consumerGroup, []string{r.topic}, client.ConsumerConfig{From: r.readConfig.From, ToEnd: !r.follow, RetryTimeout: r.Timeout, Uncommitted: r.uncommitted})
 	if err != nil {
 		return err
 	}

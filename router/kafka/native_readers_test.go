@@ -1,0 +1,411 @@
+package kafka_test
+
+import (
+	"errors"
+	"fmt"
+	"html"
+	"io"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/backup"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// transactionalTopic is a topic with one partition, which franz-go writes in transactions.
+type transactionalTopic struct {
+	*cluster
+	name     string
+	producer *kgo.Client
+}
+
+// TestNativeReadsOfTransactions reads the transactions of a Kafka client through gRPC, HTTP, the
+// console and backups.
+func TestNativeReadsOfTransactions(t *testing.T) {
+	t.Parallel()
+	shared := startCluster(t, 3)
+	for name, test := range map[string]func(*transactionalTopic){ // the order does not matter
+		"reader": testCommittedReader, "replicas": testCommittedReadOnReplicas, "http": testCommittedHTTP, "console": testCommittedConsole,
+		"consumer": testConsumerReachesEnd, "unstable": testConsumerAwaitsStableOffsets, "lag": testLagOfTransactions,
+		"backup": testBackupOfTransactions, "wait": testBackupAwaitsTransaction, "expired": testBackupAfterMarkerExpired,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := &cluster{Cluster: shared.Cluster, t: t, ctx: testkit.Context(t), goClient: shared.goClient}
+			c.createTopic(name, 1)
+			p := &transactionalTopic{c, name, c.kafkaClient(kgo.TransactionalID(name), kgo.DefaultProduceTopic(name), kgo.ProducerLinger(0))}
+			// Every test starts with the markers at the offsets 2 and 4.
+			p.appendPlain("plain")
+			p.transact(kgo.TryCommit, committedValue)
+			p.transact(kgo.TryAbort, "aborted")
+			test(p)
+		})
+	}
+}
+
+// committedValue is long enough for franz-go to compress its batch.
+var committedValue = strings.Repeat("committed", 20)
+
+var initialRecords = []string{"0:plain", "1:" + committedValue}
+
+func (p *transactionalTopic) appendPlain(value string) {
+	_, err := p.goClient.AppendOnce(p.ctx, p.name, 0, client.Record{Value: []byte(value)})
+	must(p.t, err)
+}
+
+// begin opens a transaction and writes one batch for each value.
+func (p *transactionalTopic) begin(values ...string) {
+	must(p.t, p.producer.BeginTransaction())
+	for _, v := range values {
+		must(p.t, p.producer.ProduceSync(p.ctx, kgo.StringRecord(v)).FirstErr())
+	}
+}
+
+// end ends the open transaction, and waits until the partition has its marker.
+func (p *transactionalTopic) end(result kgo.TransactionEndTry) {
+	must(p.t, p.producer.EndTransaction(p.ctx, result))
+	testkit.Eventually(p.t, "the transaction has ended in the partition", func() bool {
+		info := p.describe().GetPartitions()[0]
+		return info.GetLastStableOffset() == info.GetHighWatermark()
+	})
+}
+
+func (p *transactionalTopic) transact(result kgo.TransactionEndTry, values ...string) {
+	p.begin(values...)
+	p.end(result)
+}
+
+func (p *transactionalTopic) describe() *multiraftv1.DescribeResponse {
+	desc, err := p.goClient.Describe(p.ctx, p.name, true)
+	must(p.t, err)
+	return desc
+}
+
+// wantRead reads a topic to its end, and checks its records and the reader's final offset.
+func (p *transactionalTopic) wantRead(topic string, cfg client.ReadConfig, wantEnd int64, want ...string) {
+	p.t.Helper()
+	r, err := p.goClient.NewReader(p.ctx, topic, cfg)
+	must(p.t, err)
+	defer r.Close()
+	var got []string
+	for record, err := range r.All(p.ctx) {
+		must(p.t, err)
+		got = append(got, fmt.Sprintf("%d:%s", record.Offset, record.Value))
+	}
+	if !slices.Equal(got, want) || r.Offset() != wantEnd {
+		p.t.Errorf("%s, %+v: got %q up to offset %d, want %q up to offset %d", topic, cfg, got, r.Offset(), want, wantEnd)
+	}
+}
+
+func testCommittedReader(p *transactionalTopic) {
+	p.begin("open")
+	p.appendPlain("blocked")
+	p.wantRead(p.name, client.ReadConfig{}, 5, initialRecords...)
+	p.wantRead(p.name, client.ReadConfig{To: client.Offset(7), ResponseBytes: 1}, 5, initialRecords...)
+	p.wantRead(p.name, client.ReadConfig{From: client.Offset(2)}, 5)
+	p.wantRead(p.name, client.ReadConfig{From: client.Offset(6)}, 6)
+	p.wantRead(p.name, client.ReadConfig{From: client.End()}, 5)
+	p.wantRead(p.name, client.ReadConfig{From: client.Time(time.Now().Add(time.Hour))}, 5)
+	p.wantRead(p.name, client.ReadConfig{From: client.Offset(2), Uncommitted: true}, 7, "3:aborted", "5:open", "6:blocked")
+	p.wantRead(p.name, client.ReadConfig{From: client.End(), Uncommitted: true}, 7)
+	r, err := p.goClient.NewReader(p.ctx, p.name, client.ReadConfig{From: client.Offset(1)})
+	must(p.t, err)
+	defer r.Close()
+	batch, err := r.NextBatch(p.ctx)
+	must(p.t, err)
+	_, err = recordbatch.Check(batch) // rejects the transactional flag
+	must(p.t, err)
+}
+
+// readStream is a Read call on one node.
+type readStream = grpc.ServerStreamingClient[multiraftv1.ReadResponse]
+
+func (p *transactionalTopic) openStream(addr string, req *multiraftv1.ReadRequest) (readStream, *multiraftv1.ReadResponse) {
+	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	must(p.t, err)
+	p.t.Cleanup(func() { must(p.t, conn.Close()) })
+	req.TopicId = p.describe().GetTopicId()
+	stream, err := multiraftv1.NewLogServiceClient(conn).Read(p.ctx, req)
+	must(p.t, err)
+	first, err := stream.Recv()
+	must(p.t, err)
+	return stream, first
+}
+
+// receiveBatches returns the base offsets of a stream's batches, until the stream reaches the offset
+// end or fails.
+func (p *transactionalTopic) receiveBatches(stream readStream, end int64) (offsets []int64, err error) {
+	for {
+		resp, err := stream.Recv()
+		for _, b := range resp.GetBatches() {
+			info, err := recordbatch.CheckStored(b)
+			must(p.t, err)
+			offsets = append(offsets, info.BaseOffset)
+		}
+		if err != nil || resp.GetNextOffset() >= end {
+			return offsets, err
+		}
+	}
+}
+
+func testCommittedReadOnReplicas(p *transactionalTopic) {
+	p.begin("open")
+	var tails []readStream
+	for _, id := range p.IDs() {
+		addr := p.Configs[id].ClientAddr
+		stream, first := p.openStream(addr, &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Offset{}, TakesGaps: true})
+		if got, err := p.receiveBatches(stream, 6); !slices.Equal(got, []int64{0, 1}) || !errors.Is(err, io.EOF) || first.GetEndOffset() != 5 {
+			p.t.Errorf("node %d: got the batches %v, %v and the end offset %d", id, got, err, first.GetEndOffset())
+		}
+		for from, want := range map[int64][]int64{0: {0}, 2: nil, 3: nil} { // the order does not matter
+			stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Offset{Offset: from}})
+			if got, err := p.receiveBatches(stream, 6); !slices.Equal(got, want) || status.Code(err) != codes.FailedPrecondition {
+				p.t.Errorf("node %d, without takes_gaps from offset %d: got the batches %v, %v", id, from, got, err)
+			}
+		}
+		stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}, TakesGaps: true, Follow: true})
+		tails = append(tails, stream)
+	}
+	p.end(kgo.TryCommit)
+	for _, stream := range tails {
+		if got, err := p.receiveBatches(stream, 7); !slices.Equal(got, []int64{5}) || err != nil {
+			p.t.Errorf("after the commit: got the batches %v, %v", got, err)
+		}
+	}
+}
+
+func (p *transactionalTopic) httpGet(path string) string {
+	req, err := http.NewRequestWithContext(p.ctx, http.MethodGet, "http://"+p.Configs[1].HTTPAddr+path, nil)
+	must(p.t, err)
+	req.Close = true
+	resp, err := http.DefaultClient.Do(req)
+	must(p.t, err)
+	body, err := io.ReadAll(resp.Body)
+	if must(p.t, errors.Join(err, resp.Body.Close())); resp.StatusCode != http.StatusOK {
+		p.t.Fatalf("%s: status %d: %s", path, resp.StatusCode, body)
+	}
+	return string(body)
+}
+
+func testCommittedHTTP(p *transactionalTopic) {
+	p.begin("open")
+	for query, want := range map[string]string{ // the order does not matter
+		"": "01", "from=-4": "1", "from=end": "", "uncommitted=true": "0135", "uncommitted=1&from=-1": "5",
+	} {
+		got := ""
+		for _, m := range regexp.MustCompile(`"offset":(\d+)`).FindAllStringSubmatch(p.httpGet("/v1/topics/"+p.name+"/records?"+query), -1) {
+			got += m[1]
+		}
+		if got != want {
+			p.t.Errorf("%q: got the offsets %q, want %q", query, got, want)
+		}
+	}
+}
+
+func testCommittedConsole(p *transactionalTopic) {
+	p.begin("in-flight")
+	var page string
+	testkit.Eventually(p.t, "the live tail has reached the open transaction", func() bool {
+		page = p.httpGet("/tail?name=" + p.name)
+		return strings.Contains(page, "after=5")
+	})
+	if !strings.Contains(page, "committedcommitted") || strings.Contains(page, "aborted") || strings.Contains(page, "in-flight") {
+		p.t.Errorf("the live tail shows the wrong records: %s", page)
+	}
+	p.end(kgo.TryCommit)
+	next := html.UnescapeString(regexp.MustCompile(`data-next="([^"]+)"`).FindStringSubmatch(page)[1])
+	testkit.Eventually(p.t, "the next poll shows the committed record", func() bool { return strings.Contains(p.httpGet(next), "in-flight") })
+}
+
+// position returns the position of the consumer group that is named after the topic.
+func (p *transactionalTopic) position() *multiraftv1.ConsumerPosition {
+	group, err := p.goClient.DescribeConsumerGroup(p.ctx, p.name)
+	if must(p.t, err); len(group.GetPositions()) == 0 {
+		return nil
+	}
+	return group.GetPositions()[0]
+}
+
+func (p *transactionalTopic) commitOffset(offset int64) {
+	must(p.t, p.goClient.CommitOffsets(p.ctx, p.name, &multiraftv1.OffsetToCommit{TopicId: p.describe().GetTopicId(), Offset: offset}))
+}
+
+// consume starts a consumer. The returned function waits until it has ended, and returns the offsets
+// of its records.
+func (p *transactionalTopic) consume(cfg client.ConsumerConfig, lastValue string) (wait func() []int64) {
+	consumer, err := p.goClient.NewConsumer(p.ctx, p.name, []string{p.name}, cfg)
+	must(p.t, err)
+	var offsets []int64
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		for record := (client.Consumed{}); err == nil && string(record.Value) != lastValue; {
+			if record, err = consumer.Next(p.ctx); err == nil {
+				offsets = append(offsets, record.Offset)
+			}
+		}
+		if errors.Is(err, io.EOF) {
+			err = nil
+		}
+		done <- errors.Join(err, consumer.Close())
+	}()
+	return func() []int64 {
+		must(p.t, <-done)
+		return offsets
+	}
+}
+
+func testConsumerReachesEnd(p *transactionalTopic) {
+	wait := p.consume(client.ConsumerConfig{}, "last")
+	testkit.Eventually(p.t, "the consumer has committed the offset after the last marker", func() bool { return p.position().GetCommitted() == 5 })
+	p.appendPlain("last")
+	if got := wait(); !slices.Equal(got, []int64{0, 1, 5}) {
+		p.t.Errorf("got the offsets %v", got)
+	}
+	p.begin("open")
+	if got := p.consume(client.ConsumerConfig{ToEnd: true}, "none")(); !slices.Equal(got, []int64{5}) || p.position().GetCommitted() != 6 {
+		p.t.Errorf("up to an open transaction: got the offsets %v and the position %v", got, p.position())
+	}
+}
+
+func testConsumerAwaitsStableOffsets(p *transactionalTopic) {
+	p.commitOffset(0)
+	p.begin("output")
+	id, epoch, err := p.producer.ProducerID(p.ctx)
+	must(p.t, err)
+	resp, err := (&kmsg.TxnOffsetCommitRequest{TransactionalID: p.name, Group: p.name, ProducerID: id, ProducerEpoch: epoch, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: p.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}}}}}).RequestWith(p.ctx, p.producer)
+	if must(p.t, err); resp.Topics[0].Partitions[0].ErrorCode != 0 {
+		p.t.Fatalf("TxnOffsetCommit: %+v", resp)
+	}
+	wait := p.consume(client.ConsumerConfig{ToEnd: true}, "none")
+	if at := p.position(); at.Committed == nil || at.GetCommitted() != 0 {
+		p.t.Errorf("during the transaction, the position is %v", at)
+	}
+	p.end(kgo.TryCommit)
+	if got := wait(); !slices.Equal(got, []int64{1}) {
+		p.t.Errorf("got the offsets %v, want only the record at the transaction's offset", got)
+	}
+}
+
+func testLagOfTransactions(p *transactionalTopic) {
+	wantLag := func(committed, lag, end int64) {
+		p.t.Helper()
+		p.commitOffset(committed)
+		// The leader's store can briefly lag behind its status.
+		testkit.Eventually(p.t, fmt.Sprintf("the lag from offset %d is %d, up to offset %d", committed, lag, end), func() bool {
+			at := p.position()
+			return at.GetLag() == lag && at.GetEnd() == end && (lag > 0 || at.LagMs != nil && at.GetLagMs() == 0)
+		})
+	}
+	wantLag(1, 4, 5)
+	wantLag(2, 0, 5)
+	p.begin("open", "open")
+	wantLag(2, 0, 5)
+	wantLag(6, 1, 7)
+	p.end(kgo.TryCommit)
+	wantLag(2, 3, 8)
+	wantLag(7, 0, 8)
+}
+
+func (p *transactionalTopic) backupOptions() map[string]backup.Options {
+	return map[string]backup.Options{
+		"incremental": {Dir: filepath.Join(p.t.TempDir(), "backup"), Topics: []string{p.name}, Incremental: true},
+		"points":      {Dir: filepath.Join(p.t.TempDir(), "backup"), Topics: []string{p.name}, Keep: 2},
+	}
+}
+
+func (p *transactionalTopic) backUp(runs map[string]backup.Options) {
+	p.t.Helper()
+	for name, o := range runs { // the order does not matter
+		result, err := backup.Backup(p.ctx, p.goClient, o)
+		must(p.t, err)
+		_, problems, err := backup.Verify(p.ctx, o.Dir, nil)
+		if must(p.t, errors.Join(append(problems, err)...)); len(result.Notes) > 0 {
+			p.t.Errorf("%s: unexpected warnings: %q", name, result.Notes)
+		}
+	}
+}
+
+// restore restores a backup twice, as a test restore does, and returns the name of the new topic.
+func (p *transactionalTopic) restore(name string, o backup.Options) string {
+	p.t.Helper()
+	as := p.name + "-" + name
+	for _, isRepeated := range []bool{false, true} {
+		restored, err := backup.Restore(p.ctx, p.goClient, backup.RestoreOptions{Dir: o.Dir, As: as})
+		must(p.t, err)
+		t := restored[0]
+		if isRepeated && (t.Records > 0 || t.WereThere != t.Topic.Records()) || slices.ContainsFunc(t.Groups, func(g backup.RestoredGroup) bool { return g.Left != "" }) {
+			p.t.Errorf("%s: the restore is incomplete: %+v", name, t)
+		}
+	}
+	return as
+}
+
+func testBackupOfTransactions(p *transactionalTopic) {
+	runs := p.backupOptions()
+	p.commitOffset(5)
+	p.backUp(runs)
+	p.transact(kgo.TryAbort, "aborted")
+	p.backUp(runs) // adds only a gap
+	p.transact(kgo.TryCommit, "second")
+	p.commitOffset(9)
+	p.backUp(runs)
+	for name, o := range runs { // the order does not matter
+		must(p.t, p.goClient.DeleteConsumerGroup(p.ctx, p.name))
+		p.wantRead(p.restore(name, o), client.ReadConfig{Uncommitted: true}, 8, append(slices.Clone(initialRecords), "7:second")...)
+		if at := p.position(); at.GetCommitted() != 8 || at.GetEnd() != 8 {
+			p.t.Errorf("%s: the restored position is %v, want the end of the partition", name, at)
+		}
+	}
+}
+
+func testBackupAwaitsTransaction(p *transactionalTopic) {
+	p.begin("open")
+	o := p.backupOptions()["incremental"]
+	o.Timeout = 2 * time.Second
+	if _, err := backup.Backup(p.ctx, p.goClient, o); !errors.Is(err, backup.ErrOpenTransaction) || !strings.Contains(err.Error(), p.name+"/0") {
+		p.t.Fatalf("got %v, want a timeout that names the partition", err)
+	}
+	o.Timeout, o.Progress = 0, new(backup.Progress)
+	done := make(chan error, 1)
+	go func() {
+		_, err := backup.Backup(p.ctx, p.goClient, o)
+		done <- err
+	}()
+	testkit.Eventually(p.t, "the backup waits for the partition", func() bool { return strings.Contains(o.Progress.State().Phase, p.name+"/0") })
+	p.end(kgo.TryCommit)
+	must(p.t, <-done)
+	p.wantRead(p.restore("copy", o), client.ReadConfig{From: client.Offset(2)}, 6, "5:open")
+}
+
+// testBackupAfterMarkerExpired deletes the markers after the last record that a backup holds. No
+// record is lost, so the backup must continue.
+func testBackupAfterMarkerExpired(p *transactionalTopic) {
+	runs := p.backupOptions()
+	p.backUp(runs)
+	resp, err := (&kmsg.DeleteRecordsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: p.name,
+		Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 5}}}}}).RequestWith(p.ctx, p.producer)
+	if must(p.t, err); resp.Topics[0].Partitions[0].LowWatermark != 5 {
+		p.t.Fatalf("DeleteRecords: %+v", resp)
+	}
+	p.transact(kgo.TryCommit, "second")
+	p.backUp(runs)
+	p.wantRead(p.restore("incremental", runs["incremental"]), client.ReadConfig{}, 6, append(slices.Clone(initialRecords), "5:second")...)
+	p.wantRead(p.restore("points", runs["points"]), client.ReadConfig{}, 6, "5:second")
+}
