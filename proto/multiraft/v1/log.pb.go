@@ -379,9 +379,14 @@ type AppendItem struct {
 	// offsets. The base offset must not be below the partition's high watermark, and the offsets
 	// between the two become a gap. A restore of a compacted topic sets this field. The caller needs
 	// the alter permission on the topic. Requires cluster version 8; older builds ignore this field.
-	KeepOffsets   bool `protobuf:"varint,9,opt,name=keep_offsets,json=keepOffsets,proto3" json:"keep_offsets,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeepOffsets bool `protobuf:"varint,9,opt,name=keep_offsets,json=keepOffsets,proto3" json:"keep_offsets,omitempty"`
+	// If set, the batch is part of this ID's transaction, and opens the transaction if necessary (see
+	// TransactionService). The batch field is then required, and the batch must have the
+	// transactional flag and the transaction's producer ID and epoch. Older builds ignore this field,
+	// but reject a batch with that flag.
+	TransactionalId string `protobuf:"bytes,10,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AppendItem) Reset() {
@@ -486,6 +491,13 @@ func (x *AppendItem) GetKeepOffsets() bool {
 		return x.KeepOffsets
 	}
 	return false
+}
+
+func (x *AppendItem) GetTransactionalId() string {
+	if x != nil {
+		return x.TransactionalId
+	}
+	return ""
 }
 
 type isAppendItem_Content interface {
@@ -1849,7 +1861,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x06_value\"<\n" +
 	"\n" +
 	"RecordList\x12.\n" +
-	"\arecords\x18\x01 \x03(\v2\x14.multiraft.v1.RecordR\arecords\"\xf1\x02\n" +
+	"\arecords\x18\x01 \x03(\v2\x14.multiraft.v1.RecordR\arecords\"\x9c\x03\n" +
 	"\n" +
 	"AppendItem\x12\x1d\n" +
 	"\n" +
@@ -1861,7 +1873,9 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\vtraceparent\x18\x06 \x01(\tR\vtraceparent\x12.\n" +
 	"\x11first_sent_ms_ago\x18\a \x01(\x04H\x01R\x0efirstSentMsAgo\x88\x01\x01\x12'\n" +
 	"\x0fkeep_timestamps\x18\b \x01(\bR\x0ekeepTimestamps\x12!\n" +
-	"\fkeep_offsets\x18\t \x01(\bR\vkeepOffsetsB\t\n" +
+	"\fkeep_offsets\x18\t \x01(\bR\vkeepOffsets\x12)\n" +
+	"\x10transactional_id\x18\n" +
+	" \x01(\tR\x0ftransactionalIdB\t\n" +
 	"\acontentB\x14\n" +
 	"\x12_first_sent_ms_ago\"\xd3\x01\n" +
 	"\aReceipt\x12\x1c\n" +

@@ -806,7 +806,9 @@ type TransactionMessage struct {
 	//	*TransactionMessage_EndRequest
 	//	*TransactionMessage_EndResponse
 	//	*TransactionMessage_OrphanCheck
-	Message       isTransactionMessage_Message `protobuf_oneof:"message"`
+	Message isTransactionMessage_Message `protobuf_oneof:"message"`
+	// W3C traceparent if the transaction is sampled for tracing. It is never stored.
+	Traceparent   string `protobuf:"bytes,15,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -898,6 +900,13 @@ func (x *TransactionMessage) GetOrphanCheck() *ParticipantCommand {
 		}
 	}
 	return nil
+}
+
+func (x *TransactionMessage) GetTraceparent() string {
+	if x != nil {
+		return x.Traceparent
+	}
+	return ""
 }
 
 type isTransactionMessage_Message interface {
@@ -1391,7 +1400,7 @@ const file_multiraft_coordinator_v1_transaction_proto_rawDesc = "" +
 	"\acommand\x18\x01 \x01(\v2,.multiraft.coordinator.v1.ParticipantCommandR\acommand\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12&\n" +
 	"\ffirst_offset\x18\x03 \x01(\x03H\x00R\vfirstOffset\x88\x01\x01B\x0f\n" +
-	"\r_first_offset\"\xeb\x06\n" +
+	"\r_first_offset\"\x8d\a\n" +
 	"\x12TransactionMessage\x12\x1d\n" +
 	"\n" +
 	"from_group\x18\x01 \x01(\x04R\tfromGroup\x12`\n" +
@@ -1400,7 +1409,8 @@ const file_multiraft_coordinator_v1_transaction_proto_rawDesc = "" +
 	"\vend_request\x18\x04 \x01(\v2,.multiraft.coordinator.v1.ParticipantCommandH\x00R\n" +
 	"endRequest\x12Q\n" +
 	"\fend_response\x18\x05 \x01(\v2,.multiraft.coordinator.v1.ParticipantCommandH\x00R\vendResponse\x12Q\n" +
-	"\forphan_check\x18\x06 \x01(\v2,.multiraft.coordinator.v1.ParticipantCommandH\x00R\vorphanCheck\x1a\xab\x01\n" +
+	"\forphan_check\x18\x06 \x01(\v2,.multiraft.coordinator.v1.ParticipantCommandH\x00R\vorphanCheck\x12 \n" +
+	"\vtraceparent\x18\x0f \x01(\tR\vtraceparent\x1a\xab\x01\n" +
 	"\fBeginRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12F\n" +
 	"\bproducer\x18\x02 \x01(\v2*.multiraft.coordinator.v1.ProducerIdentityR\bproducer\x12\x10\n" +
