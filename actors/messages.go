@@ -31,6 +31,9 @@ type Propose struct {
 	// Transaction identifies the sender of a transactional batch, and is nil for other payloads. Err
 	// in the result can then also be a transaction.Error.
 	Transaction *transaction.Writer
+	// ProducerTrace is the sampled trace context that the producer sent with a transactional batch,
+	// if any. The transaction joins that trace.
+	ProducerTrace trace.Context
 	// MailboxSpan is the trace span for the time in the mailbox, or nil if the append is not
 	// sampled.
 	MailboxSpan *trace.Span

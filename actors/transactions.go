@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -23,6 +24,8 @@ type TransactionalOffsetCommit struct {
 	Writer     transaction.Writer
 	Connection transaction.Connection
 	Request    *coordinator.OffsetCommitRequest
+
+	ProducerTrace trace.Context // see Propose
 }
 
 // TransactionMessage is a message between the leaders of a coordinator and a participant.
@@ -48,6 +51,7 @@ type transactionLeader struct {
 
 	coordinator        *transaction.Coordinator // nil unless active
 	participant        *transaction.Participant // nil unless active
+	traces             *transaction.Traces      // nil unless active and tracing is enabled
 	awaitingActivation []any
 
 	ticksUntilOrphanCheck, ticksUntilIDExpiry int
@@ -83,10 +87,14 @@ func (t *transactionLeader) serve(msg any) {
 	}
 	switch m := msg.(type) {
 	case *Propose:
+		t.traces.BeforeAdmit(*m.Transaction, m.ProducerTrace)
 		t.participant.Admit(*m.Transaction, func(err error) {
 			if err != nil {
 				m.reject(err)
 				return
+			}
+			if span := t.traces.StartWriteSpan(m.Transaction.ID, m.proposeSpan.Above()); span != nil {
+				m.Reply = tracedWriteReply{m.Reply, span.Set(trace.Number(trace.AttrBodyBytes, len(m.Payload)))}
 			}
 			t.proposer.queuedProposals = append(t.proposer.queuedProposals, m)
 		})
@@ -99,9 +107,26 @@ func (t *transactionLeader) serve(msg any) {
 		}
 		t.coordinator.Serve(m.Request)
 	case *TransactionMessage:
+		t.traces.BeforeReceive(m.Message)
 		t.participant.Receive(m.From, m.Message)
 		t.deliverToCoordinator(m)
 	}
+}
+
+// tracedWriteReply ends the span of an append in its transaction's trace.
+type tracedWriteReply struct {
+	ProposeReply
+	span *trace.Span
+}
+
+// Proposed implements ProposeReply.
+func (r tracedWriteReply) Proposed(res ProposeResult) {
+	rejection, _ := res.Outcome.Value.(error)
+	if r.span.Fail(cmp.Or(res.Err, rejection)); res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
+		r.span.Set(trace.Number(trace.AttrOffset, int64(res.Outcome.Offset)))
+	}
+	r.span.End()
+	r.ProposeReply.Proposed(res)
 }
 
 // commitOffsets checks the consumer's membership only once the transaction has begun here. The
@@ -111,6 +136,7 @@ func (t *transactionLeader) commitOffsets(m *TransactionalOffsetCommit) {
 		m.Request.Refuse(err)
 		return
 	}
+	t.traces.BeforeAdmit(m.Writer, m.ProducerTrace)
 	t.participant.Admit(m.Writer, func(err error) {
 		if err != nil {
 			m.Request.Refuse(err)
@@ -162,6 +188,13 @@ func (t *transactionLeader) activate() {
 		return
 	}
 	cfg := transaction.Config{Group: t.cfg.Group, Term: t.leaderTerm, Replica: t, Cluster: t.cfg.TransactionCluster, Limits: t.cfg.Transactions, Counters: &t.cfg.Counters.Transactions}
+	if tracer := t.cfg.Tracing.Tracer; tracer != nil {
+		var coordinated *transaction.CoordinatorState
+		if m, ok := t.stateMachine.(*coordinator.StateMachine); ok {
+			coordinated = m.Transactions()
+		}
+		t.traces, cfg.Cluster = transaction.NewTraces(cfg, coordinated, tracer.Start)
+	}
 	switch m := t.stateMachine.(type) {
 	case TransactionalStateMachine:
 		t.participant = transaction.NewParticipant(m.Transactions(), cfg)
@@ -185,35 +218,42 @@ func (t *transactionLeader) deactivate(err error) {
 	for _, m := range t.awaitingActivation {
 		failTransactionRequest(m, err)
 	}
-	t.coordinator, t.participant, t.awaitingActivation = nil, nil, nil
+	t.traces.Shutdown(err)
+	t.coordinator, t.participant, t.traces, t.awaitingActivation = nil, nil, nil, nil
 }
 
 // ProposeTransaction implements transaction.Replica.
 func (t *transactionLeader) ProposeTransaction(c *coordinatorv1.TransactionCommand, then func(transaction.Result, error)) {
 	payload, err := proto.Marshal(&coordinatorv1.Command{Command: &coordinatorv1.Command_Transaction{Transaction: c}})
-	proposeTransactionCommand(t, payload, err, then)
+	span, then := t.traces.TraceCoordinatorCommand(c, then)
+	proposeTransactionCommand(t, payload, err, span, then)
 }
 
 // ProposeParticipant implements transaction.Replica.
 func (t *transactionLeader) ProposeParticipant(c *coordinatorv1.ParticipantCommand, then func(transaction.Effect, error)) {
+	span, then := t.traces.TraceParticipantCommand(c, then)
 	if _, ok := t.stateMachine.(TransactionalStateMachine); ok {
 		payload, err := partition.EncodeTransactionCommand(c)
-		proposeTransactionCommand(t, payload, err, then)
+		proposeTransactionCommand(t, payload, err, span, then)
 		return
 	}
 	payload, err := proto.Marshal(&coordinatorv1.Command{Command: &coordinatorv1.Command_Participant{Participant: c}})
-	proposeTransactionCommand(t, payload, err, then)
+	proposeTransactionCommand(t, payload, err, span, then)
 }
 
 // proposeTransactionCommand proposes payload unless encodeErr is set. The callback gets the
-// outcome's Value.
-func proposeTransactionCommand[T any](t *transactionLeader, payload []byte, encodeErr error, then func(T, error)) {
+// outcome's Value. span is nil unless the command is traced.
+func proposeTransactionCommand[T any](t *transactionLeader, payload []byte, encodeErr error, span *trace.Span, then func(T, error)) {
 	reply := transactionCommandReply[T]{t.groupCoordinator, then}
 	if encodeErr != nil {
 		reply.Proposed(ProposeResult{Err: encodeErr})
 		return
 	}
-	t.proposer.queuedProposals = append(t.proposer.queuedProposals, &Propose{Payload: payload, Term: t.leaderTerm, Reply: reply})
+	p := &Propose{Payload: payload, Term: t.leaderTerm, Reply: reply}
+	if span != nil {
+		p.proposeSpan = t.cfg.Tracing.startSpan(trace.SpanPropose, span.At())
+	}
+	t.proposer.queuedProposals = append(t.proposer.queuedProposals, p)
 }
 
 type transactionCommandReply[T any] struct {
@@ -263,6 +303,7 @@ func (t *transactionLeader) advanceExpiryTimers(ticks int) {
 	}
 	if t.coordinator != nil {
 		t.coordinator.AdvanceClock(t.ticksToMillis(ticks))
+		t.traces.DropFinished()
 		if t.ticksUntilIDExpiry -= ticks; t.ticksUntilIDExpiry <= 0 {
 			t.ticksUntilIDExpiry = t.cfg.MinuteTicks
 			if now := t.timeFromVoterClocks(); now.Agreed {

@@ -30,6 +30,14 @@ const (
 	SpanTransfer     = "leadership transfer"
 	SpanFetch        = "fetch"
 	SpanConsume      = "consume"
+
+	SpanClientTransaction     = "transaction"
+	SpanTransactionCoordinate = "transaction coordinate"
+	SpanTransactionAdd        = "transaction add"
+	SpanTransactionBegin      = "transaction begin"
+	SpanTransactionWrite      = "transaction write"
+	SpanTransactionDecision   = "transaction decision"
+	SpanTransactionEnd        = "transaction end"
 )
 
 // Attribute names. The Attributes table below describes each attribute. Names without the
@@ -54,6 +62,7 @@ const (
 	AttrPreVote            = "multiraft.pre_vote"
 	AttrSnapshot           = "multiraft.snapshot"
 	AttrChunks             = "multiraft.snapshot.chunks"
+	AttrTransactionalID    = "multiraft.transactional_id"
 	AttrMessagingSystem    = "messaging.system"
 	AttrMessagingOperation = "messaging.operation.name"
 	AttrMessagingType      = "messaging.operation.type"
@@ -97,6 +106,13 @@ var Spans = []Name{
 	{SpanTransfer, "Time from the start of a Raft leadership transfer until the target replica becomes leader or the transfer is abandoned."},
 	{SpanFetch, "Time from acknowledging a record batch to its producer until a consumer receives the batch. The leader treats the consumer's next request as proof that the batch arrived."},
 	{SpanConsume, "Time from a consumer receiving a batch until the consumer group commits an offset past the batch."},
+	{SpanClientTransaction, "The Go client's span for one transaction, until the result is known."},
+	{SpanTransactionCoordinate, "A transaction at its coordinator, from its opening until the decision to commit or abort is stored."},
+	{SpanTransactionAdd, "The coordinator's Raft command that adds participants (partitions or consumer group coordinators) to a transaction. The first one opens the transaction."},
+	{SpanTransactionBegin, "A participant's Raft command that begins a transaction there."},
+	{SpanTransactionWrite, "An append of a transaction that has no spans of its own in the transaction's trace. If the append is sampled in another trace, this span links to it."},
+	{SpanTransactionDecision, "The coordinator's Raft command that commits or aborts a transaction."},
+	{SpanTransactionEnd, "A participant's Raft command that stores the result of a transaction there."},
 }
 
 // Attributes describes every attribute. The table in docs/traces.md must match it.
@@ -116,10 +132,11 @@ var Attributes = []Name{
 	{AttrSharedAppends, "Number of writes that shared the fsync and contained Raft log entries (a subset of `multiraft.fsync.writes`)."},
 	{AttrTarget, "ID of the replica reassignment (partition move), as recorded in the cluster metadata."},
 	{AttrChange, "The Raft membership change in etcd/raft notation, such as `v4 r1` (add voter 4, remove node 1)."},
-	{AttrResult, "The outcome. An election is `won` or `lost`. A vote is `granted`, `refused` or `not waited for` (the election ended before the response). A membership change lists the resulting voters and learners."},
+	{AttrResult, "The outcome. An election is `won` or `lost`. A vote is `granted`, `refused` or `not waited for` (the election ended before the response). A membership change lists the resulting voters and learners. A transaction is `committed` or `aborted`."},
 	{AttrPreVote, "`true` for a Raft pre-vote, which only checks whether a vote would be granted."},
 	{AttrSnapshot, "Snapshot ID, unique within the sending node."},
 	{AttrChunks, "Number of snapshot chunks that the leader read. A snapshot is sent to a follower as a series of chunks."},
+	{AttrTransactionalID, "Transactional ID."},
 	{AttrMessagingSystem, "Always `multiraft`."},
 	{AttrMessagingOperation, "Always `append`."},
 	{AttrMessagingType, "Always `send`."},

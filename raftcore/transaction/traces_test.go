@@ -1,0 +1,73 @@
+package transaction
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+)
+
+// tracesFixture is the Traces of a coordinator, with a tracer that samples all new traces or none.
+type tracesFixture struct {
+	*Traces
+	ended []*trace.Span
+}
+
+func (f *tracesFixture) Ended(s *trace.Span) { f.ended = append(f.ended, s) }
+
+func newTracesFixture(sampleAll bool) *tracesFixture {
+	f := new(tracesFixture)
+	f.Traces, _ = NewTraces(Config{}, &CoordinatorState{}, func(name string, parent trace.Context) *trace.Span {
+		if !parent.Valid() && !sampleAll {
+			return nil
+		}
+		return trace.New(name, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{1}}, parent.SpanID, time.Time{}, f)
+	})
+	return f
+}
+
+func newOpeningCommand(id string) *coordinatorv1.TransactionCommand {
+	return &coordinatorv1.TransactionCommand{Id: id, Operation: &coordinatorv1.TransactionCommand_Add_{Add: &coordinatorv1.TransactionCommand_Add{}}}
+}
+
+func TestTracesUnsampledDoesNotAllocate(t *testing.T) {
+	f, add, begin := newTracesFixture(false), newOpeningCommand("id"), &coordinatorv1.ParticipantCommand{Id: "id"}
+	m := &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_EndRequest{EndRequest: begin}}
+	if n := testing.AllocsPerRun(10, func() {
+		f.BeforeAdmit(Writer{ID: "id"}, trace.Context{})
+		f.BeforeReceive(m)
+		first, _ := f.TraceCoordinatorCommand(add, nil)
+		second, _ := f.TraceParticipantCommand(begin, nil)
+		if first != nil || second != nil || f.StartWriteSpan("id", trace.Context{}) != nil || f.contextFor(m).Traceparent() != "" {
+			t.Error("an unsampled transaction is traced")
+		}
+	}); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+func TestTracesEndWhenOpeningFails(t *testing.T) {
+	t.Parallel()
+	f := newTracesFixture(true)
+	_, then := f.TraceCoordinatorCommand(newOpeningCommand("id"), func(Result, error) {})
+	if f.DropFinished(); len(f.coordinated) != 1 {
+		t.Fatal("the transaction is not traced while its first command is in flight")
+	}
+	then(Result{}, ErrFenced)
+	if f.DropFinished(); len(f.coordinated) != 0 || len(f.ended) != 2 || f.ended[1].Failure != errNotOpened.Error() {
+		t.Errorf("%d transactions are still traced, and the ended spans are %+v", len(f.coordinated), f.ended)
+	}
+}
+
+func TestTracesAreLimitedAndEndWithTerm(t *testing.T) {
+	t.Parallel()
+	f := newTracesFixture(true)
+	for i := range tracedTransactionsMax + 1 {
+		f.TraceCoordinatorCommand(newOpeningCommand(string(rune('a'+i))), nil)
+	}
+	if f.Shutdown(errors.New("deposed")); len(f.ended) != tracedTransactionsMax {
+		t.Errorf("%d spans have ended, want %d", len(f.ended), tracedTransactionsMax)
+	}
+}
