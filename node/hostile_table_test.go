@@ -201,6 +201,7 @@ var grpcServices = []struct {
 }{
 	{"RaftService", raftv1.RaftService_ServiceDesc, true},
 	{"LogService", multiraftv1.LogService_ServiceDesc, false},
+	{"TransactionService", multiraftv1.TransactionService_ServiceDesc, false},
 	{"AdminService", multiraftv1.AdminService_ServiceDesc, false},
 	{"TransactionAdminService", multiraftv1.TransactionAdminService_ServiceDesc, false},
 	{"ConsumerService", multiraftv1.ConsumerService_ServiceDesc, false},

@@ -2,7 +2,7 @@
 // errors to gRPC statuses (errors.go).
 //
 //	Server           listens on a client address and enforces the limits of package guard
-//	Services         implements LogService, AdminService, ConsumerService and AccessService
+//	Services         implements the services of package multiraft.v1
 //	authInterceptor  authenticates each call and checks its ACLs (permissions.go)
 //	forwarder        forwards calls to other nodes, for the broker and for Append and Read streams
 //	Peers            handles the Raft RPCs for a single group, for the node's transport

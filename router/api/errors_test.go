@@ -123,6 +123,8 @@ func (r *rpcErrorFixture) withReplicaError(err error, call func() error) func() 
 				m.Request.Refuse(err)
 			case *actors.TransactionRequest:
 				m.Request.Refuse(err)
+			case *actors.TransactionRequest, *actors.TransactionalOffsetCommit:
+				actors.FailRequest(m, err)
 			default:
 				return false
 			}
@@ -395,6 +397,7 @@ func (r *rpcErrorFixture) addShutdownCases() {
 func TestErrorDocsMatchEveryRPC(t *testing.T) {
 	t.Parallel()
 	r := newErrorFixture(t)
+	r.addTransactionCasesBeforeUpgrade()
 	r.addAppendCases()
 	r.addReadCases()
 	r.addAdminCases()
@@ -411,6 +414,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 	r.addTransactionAdminCases()
 	r.addTimestampCases()
 	r.addOffsetGapCases()
+	r.addTransactionCases()
 	seen := map[string][]string{}
 	for _, c := range r.cases {
 		t.Run(c.rpcName+" "+c.wantReason.Name(), func(t *testing.T) {
@@ -423,7 +427,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 		seen[c.rpcName] = append(seen[c.rpcName], c.wantReason.Name())
 	}
 	rows := parseErrorDocRows(t)
-	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
+	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
 		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
 		var rpcs []string
 		for _, m := range d.Methods {

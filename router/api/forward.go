@@ -35,6 +35,7 @@ type forwarder struct {
 var methodByRequestType = func() map[protoreflect.FullName]string {
 	all := map[protoreflect.FullName]string{}
 	for _, file := range []protoreflect.FileDescriptor{
+		multiraftv1.File_multiraft_v1_transaction_proto,
 		multiraftv1.File_multiraft_v1_log_proto, multiraftv1.File_multiraft_v1_admin_proto, multiraftv1.File_multiraft_v1_transaction_admin_proto,
 		multiraftv1.File_multiraft_v1_consumer_proto, multiraftv1.File_multiraft_v1_access_proto,
 	} {

@@ -26,7 +26,7 @@ func (s *Services) Inside() grpc.ClientConnInterface { return inProcessConn{s} }
 
 type inProcessConn struct{ services *Services }
 
-var serviceDescs = []*grpc.ServiceDesc{&multiraftv1.LogService_ServiceDesc, &multiraftv1.AdminService_ServiceDesc, &multiraftv1.ConsumerService_ServiceDesc, &multiraftv1.AccessService_ServiceDesc, &multiraftv1.TransactionAdminService_ServiceDesc}
+var serviceDescs = []*grpc.ServiceDesc{&multiraftv1.LogService_ServiceDesc, &multiraftv1.AdminService_ServiceDesc, &multiraftv1.ConsumerService_ServiceDesc, &multiraftv1.AccessService_ServiceDesc, &multiraftv1.TransactionService_ServiceDesc, &multiraftv1.TransactionAdminService_ServiceDesc}
 
 func unknownMethodError(method string) error {
 	return status.Errorf(codes.Unimplemented, "gRPC method %s is not available to in-process clients (code that runs inside the node)", method)

@@ -49,11 +49,18 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	multiraftv1.LogService_Append_FullMethodName: {authorizeRequest: allowAnyCaller},
 	multiraftv1.LogService_Read_FullMethodName:   {authorizeRequest: allowAnyCaller},
 	multiraftv1.LogService_AppendOnce_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.AppendOnceRequest) error {
-		return a.authorizeTopicOpByID(acl.Write, r.GetItem().GetTopicId())
+		if err := a.authorizeTopicOpByID(acl.Write, r.GetItem().GetTopicId()); err != nil || r.GetItem().GetTransactionalId() == "" {
+			return err
+		}
+		return authorizeTransactionalProducer(a, r.GetItem())
 	})},
 	multiraftv1.LogService_Describe_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeRequest) error {
 		return a.authorizeTopicOp(acl.Describe, r)
 	})},
+
+	multiraftv1.TransactionService_InitTransactions_FullMethodName:         {authorizeRequest: adaptRequestCheck(authorizeTransactionalProducer)},
+	multiraftv1.TransactionService_CommitTransactionOffsets_FullMethodName: {authorizeRequest: adaptRequestCheck(authorizeTransactionOffsets)},
+	multiraftv1.TransactionService_EndTransaction_FullMethodName:           {authorizeRequest: adaptRequestCheck(authorizeTransactionalProducer)},
 
 	multiraftv1.AdminService_CreateTopic_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.CreateTopicRequest) error {
 		return a.authorizeCreateTopic(r.GetName())
@@ -125,15 +132,7 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	multiraftv1.ConsumerService_DescribeConsumerGroup_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeConsumerGroupRequest) error {
 		return a.authorizeConsumerGroupOp(acl.Describe, r.GetGroup())
 	}), filterResponse: adaptResponseFilter(removeUnauthorizedTopics)},
-	multiraftv1.ConsumerService_CommitOffsets_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.CommitOffsetsRequest) error {
-		err := a.authorizeConsumerGroupOp(acl.Read, r.GetGroup())
-		for _, o := range r.GetOffsets() {
-			if err == nil {
-				err = a.authorizeTopicOpByID(acl.Read, o.GetTopicId())
-			}
-		}
-		return err
-	})},
+	multiraftv1.ConsumerService_CommitOffsets_FullMethodName: {authorizeRequest: adaptRequestCheck(authorizeOffsetCommit)},
 	multiraftv1.ConsumerService_ConsumerHeartbeat_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.ConsumerHeartbeatRequest) error {
 		err := a.authorizeConsumerGroupOp(acl.Read, r.GetGroup())
 		for _, name := range r.GetTopics() {
@@ -158,6 +157,16 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	multiraftv1.AccessService_SetAuthorization_FullMethodName: {authorizeRequest: requireClusterPermission(acl.Alter)},
 }
 
+func authorizeOffsetCommit(a *authorizer, r *multiraftv1.CommitOffsetsRequest) error {
+	err := a.authorizeConsumerGroupOp(acl.Read, r.GetGroup())
+	for _, o := range r.GetOffsets() {
+		if err == nil {
+			err = a.authorizeTopicOpByID(acl.Read, o.GetTopicId())
+		}
+	}
+	return err
+}
+
 // authorizeAlterUser authorizes an AlterUser request:
 //   - A logged-in user may always change their own password.
 //   - Changing a quota requires the alter-configs permission on the cluster, as in Kafka.
@@ -177,7 +186,7 @@ func authorizeAlterUser(a *authorizer, r *multiraftv1.AlterUserRequest) error {
 // authorization. The gRPC health and reflection services need none, because they reveal nothing
 // about the cluster.
 func isMultiraftMethod(method string) bool {
-	for _, s := range []string{multiraftv1.LogService_ServiceDesc.ServiceName, multiraftv1.AdminService_ServiceDesc.ServiceName, multiraftv1.ConsumerService_ServiceDesc.ServiceName, multiraftv1.AccessService_ServiceDesc.ServiceName, multiraftv1.TransactionAdminService_ServiceDesc.ServiceName} {
+	for _, s := range []string{multiraftv1.LogService_ServiceDesc.ServiceName, multiraftv1.AdminService_ServiceDesc.ServiceName, multiraftv1.ConsumerService_ServiceDesc.ServiceName, multiraftv1.AccessService_ServiceDesc.ServiceName, multiraftv1.TransactionService_ServiceDesc.ServiceName, multiraftv1.TransactionAdminService_ServiceDesc.ServiceName} {
 		if len(method) > len(s)+1 && method[1:len(s)+1] == s {
 			return true
 		}

@@ -160,7 +160,7 @@ func (g *authFixture) permissionCases() []permissionCase {
 		{"ConsumerService.ConsumerHeartbeat", []string{"read group:h", "read " + topic}, bindUnaryCall(consumers.ConsumerHeartbeat, &multiraftv1.ConsumerHeartbeatRequest{Group: "h", Topics: []string{"orders"}})},
 		{"ConsumerService.DeleteConsumerGroup", []string{"delete group:g"}, bindUnaryCall(consumers.DeleteConsumerGroup, &multiraftv1.DeleteConsumerGroupRequest{Group: "g"})},
 		{"ConsumerService.MeasureLag", []string{"cluster-action cluster"}, bindUnaryCall(consumers.MeasureLag, &multiraftv1.MeasureLagRequest{})},
-	}, g.accessServicePermissionCases()...)
+	}, append(g.transactionPermissionCases(), g.accessServicePermissionCases()...)...)
 }
 
 func (g *authFixture) accessServicePermissionCases() []permissionCase {
@@ -216,7 +216,8 @@ func (g *authFixture) checkPermissionCase(t *testing.T, a permissionCase) {
 
 // extraDocRowSuffixes lists the RPCs that have two rows in docs/permissions.md. The value is the
 // text that follows the RPC name in the second row.
-var extraDocRowSuffixes = map[string]string{"AdminService.AlterTopic": " to change the replication factor", "AdminService.UndeleteTopic": " with a new name"}
+var extraDocRowSuffixes = map[string]string{"AdminService.AlterTopic": " to change the replication factor", "AdminService.UndeleteTopic": " with a new name",
+	"LogService.Append": " in a transaction", "LogService.AppendOnce": " in a transaction"}
 
 // docResourceNameReplacer maps the resource names in some test calls to those that
 // docs/permissions.md uses.
@@ -242,7 +243,7 @@ func TestPermissionsOfEveryRPC(t *testing.T) {
 		}
 		fmt.Fprintf(&table, "| %s | %s |\n", name, needs)
 	}
-	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
+	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
 		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
 		for _, m := range d.Methods {
 			if !seen[service+"."+m.MethodName] {

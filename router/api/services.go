@@ -83,13 +83,14 @@ type ServicesConfig struct {
 	LagInterval time.Duration
 }
 
-// Services implements a node's LogService, AdminService, ConsumerService and AccessService, and
+// Services implements a node's gRPC services for clients, such as LogService and AdminService, and
 // provides the Raft RPC handler for its transport. Each handler calls one operation of the broker
 // core and converts its error to a gRPC status.
 type Services struct {
 	*serviceDeps
 	unimplementedServers
 	logService
+	transactionService
 	adminService
 	transactionAdminService
 	consumerService
@@ -114,6 +115,7 @@ func callBroker[Req, Resp any](ctx context.Context, req Req, op func(context.Con
 // unimplementedServers returns UNIMPLEMENTED for RPCs that are added to the proto files later.
 type unimplementedServers struct {
 	multiraftv1.UnimplementedLogServiceServer
+	multiraftv1.UnimplementedTransactionServiceServer
 	multiraftv1.UnimplementedAdminServiceServer
 	multiraftv1.UnimplementedTransactionAdminServiceServer
 	multiraftv1.UnimplementedConsumerServiceServer
@@ -146,6 +148,8 @@ func NewServices(cfg ServicesConfig) *Services {
 		ElectionTimeout: cfg.ElectionTimeout, LagMeasurementInterval: cfg.LagInterval,
 	})
 	return &Services{
+		transactionService: transactionService{s},
+
 		transactionAdminService: transactionAdminService{s},
 		serviceDeps:             s, logService: logService{serviceDeps: s}, adminService: adminService{s}, consumerService: consumerService{s}, accessService: accessService{s},
 	}
@@ -163,6 +167,7 @@ func (s *Services) Close() {
 // Register implements Service.
 func (s *Services) Register(r grpc.ServiceRegistrar) {
 	multiraftv1.RegisterLogServiceServer(r, s)
+	multiraftv1.RegisterTransactionServiceServer(r, s)
 	multiraftv1.RegisterAdminServiceServer(r, s)
 	multiraftv1.RegisterTransactionAdminServiceServer(r, s)
 	multiraftv1.RegisterConsumerServiceServer(r, s)

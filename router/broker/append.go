@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
@@ -57,13 +58,19 @@ const (
 
 // validateAndAdmit checks free disk space, validates the item, applies the topic's settings,
 // charges the user's quota and reserves in-flight capacity. The caller must have set a.Replica and
-// a.ResultReceiver, and a.Msg.Transaction for an append in a transaction.
+// a.ResultReceiver, and a.Msg.Transaction for an append in a Kafka client's transaction.
 //
 // In the two modes for gRPC streams, the caller passes the item's arrival time, and must send the
 // append to the replica afterward. In the other modes, this method sends the append.
 func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, arrivedAt time.Time) error {
 	if err := s.backend.RoomFor(a.Replica); err != nil {
 		return err
+	}
+	if id := item.GetTransactionalId(); id != "" {
+		if err := checkTransactionalID(s.backend, id); err != nil {
+			return err
+		}
+		a.Msg.Transaction = &transaction.Writer{ID: id, AddsParticipant: true}
 	}
 	rules := s.validator.appendRules(item.GetTopicId())
 	if item.GetKeepOffsets() {
@@ -93,14 +100,15 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 		partition.MarkAsOldestUnacked(stored)
 	}
 	s.proposer.setPayload(&a.Proposal, stored, millisSinceFirstSent(item))
-	switch mode {
-	case queueIfOverQuota, queueWithoutQuota:
-		a.Msg.MailboxSpan = s.proposer.startDispatchSpan(a.Span)
-		return a.Admit(arrivedAt)
-	case blockIfOverloaded:
+	if mode == blockIfOverloaded {
 		// Kafka clients put trace contexts in record headers, so the span can start only now that
 		// the batch is decompressed.
 		a.Span = s.startBatchSpan(item, batch.decompressed)
+	}
+	a.Msg.ProducerTrace = a.Span.Above()
+	if mode == queueIfOverQuota || mode == queueWithoutQuota {
+		a.Msg.MailboxSpan = s.proposer.startDispatchSpan(a.Span)
+		return a.Admit(arrivedAt)
 	}
 	s.cfg.Counters.AppendsAdmitted.Add(1)
 	a.admittedAtNanos = s.cfg.Counters.Now()

@@ -59,6 +59,11 @@ func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 	if err := authorizeTopic(p.ctx, s.sharedDeps, acl.Write, it.GetTopicId()); err != nil {
 		return Route{}, err
 	}
+	if id := it.GetTransactionalId(); id != "" {
+		if err := s.cfg.AccessGate.May(p.ctx, acl.Write, acl.Resource{Kind: acl.TransactionalID, Name: id}); err != nil {
+			return Route{}, err
+		}
+	}
 	return s.routeFinder.findLeader(p.routingTable, g, p.origin)
 }
 

@@ -84,6 +84,8 @@ type Broker struct {
 	AccessAdmin         *AccessAdmin
 	LocalTransactions   *LocalTransactions
 
+	TransactionalProducers *TransactionalProducers
+
 	CallTracker    *flow.CallTracker   // requests in progress
 	Admission      *flow.Admission     // appends in flight
 	ResponseBuffer *flow.BufferLimiter // responses that clients have not read yet
@@ -141,6 +143,7 @@ func New(cfg Config) *Broker {
 		deps:                d,
 	}
 	b.LocalTransactions = &LocalTransactions{d, b.ProducerIDAllocator}
+	b.TransactionalProducers = &TransactionalProducers{d, b.LocalTransactions, b.ConsumerGroups}
 	b.backgroundLoops.Go(func() { d.admission.FailStuckProposalsLoop(d.callTracker.DrainEndedCtx) })
 	b.backgroundLoops.Go(func() { monitor.Run(d.callTracker.DrainStartedCtx) })
 	return b

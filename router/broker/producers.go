@@ -2,10 +2,17 @@ package broker
 
 import (
 	"context"
+	"errors"
+	"math"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -63,4 +70,129 @@ func (s *ProducerIDAllocator) nextProducerID(ctx context.Context, h *dispatch.Ho
 	}
 	p.nextID++
 	return p.nextID - 1, nil
+}
+
+// TransactionalProducers serves the transactional producers of the gRPC API, in version 2 of the
+// transaction protocol. It forwards each request to its coordinator.
+type TransactionalProducers struct {
+	*sharedDeps
+	local  *LocalTransactions
+	groups *ConsumerGroups
+}
+
+// InitTransactions registers a producer with a transactional ID, and fences the previous one.
+func (s *TransactionalProducers) InitTransactions(ctx context.Context, req *multiraftv1.InitTransactionsRequest) (*multiraftv1.InitTransactionsResponse, error) {
+	return runForProducer(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.InitTransactionsResponse, error) {
+		next, err := s.local.Init(ctx, transaction.InitRequest{ID: req.GetTransactionalId(), TimeoutMillis: req.GetTimeoutMs(), Producer: p})
+		if errors.Is(err, transaction.ErrInvalidTimeout) {
+			return nil, reason.InvalidField("timeout_ms", "%v", err)
+		}
+		return &multiraftv1.InitTransactionsResponse{Producer: producerToAPI(next), CoordinatorNodeId: uint64(s.backend.Node())}, err
+	})
+}
+
+// CommitTransactionOffsets adds a group member's offsets to a transaction.
+func (s *TransactionalProducers) CommitTransactionOffsets(ctx context.Context, req *multiraftv1.CommitTransactionOffsetsRequest) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
+	commit := req.GetCommit()
+	return runForProducer(ctx, s, req, commit.GetGroup(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
+		if commit.GetMemberId() == "" || commit.GetMemberEpoch() <= 0 {
+			return nil, reason.InvalidField("member_id", "only a member of the consumer group can commit offsets in a transaction: set the member ID and its epoch")
+		}
+		offsets, err := s.groups.parseOffsetCommit(commit)
+		if err != nil {
+			return nil, err
+		}
+		// Without OnOffsetRejected, the coordinator accepts all offsets or none.
+		_, err = callCoordinatorOf(ctx, s.local, commit.GetGroup(), func(reply func(struct{}, error)) any {
+			return &actors.TransactionalOffsetCommit{
+				Writer: transaction.Writer{ID: req.GetTransactionalId(), Producer: p, AddsParticipant: true}, ProducerTrace: SpanFromContext(ctx).At(),
+				Request: &coordinator.OffsetCommitRequest{Group: commit.GetGroup(), Generation: commit.GetMemberEpoch(), MemberID: commit.GetMemberId(),
+					Offsets: offsets, Producer: &p, Reply: func(err error) { reply(struct{}{}, err) }},
+			}
+		})
+		return &multiraftv1.CommitTransactionOffsetsResponse{}, mapCoordinatorError(mapGroupMemberError(err))
+	})
+}
+
+// EndTransaction commits or aborts a transaction, and waits until its participants have stored the
+// result.
+func (s *TransactionalProducers) EndTransaction(ctx context.Context, req *multiraftv1.EndTransactionRequest) (*multiraftv1.EndTransactionResponse, error) {
+	return runForProducer(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.EndTransactionResponse, error) {
+		next, err := s.local.End(ctx, transaction.EndRequest{ID: req.GetTransactionalId(), Producer: p, Commit: req.GetCommit(), RaiseEpoch: true, AwaitParticipants: true})
+		if mayFollowDecision(err) {
+			return nil, reason.Errorf(reason.OutcomeUnknown, "the transaction may have ended, but not all its partitions have confirmed that; repeat the request: %v", err)
+		}
+		return &multiraftv1.EndTransactionResponse{Producer: producerToAPI(next), CoordinatorNodeId: uint64(s.backend.Node())}, err
+	})
+}
+
+// mayFollowDecision reports whether a request to end a transaction can fail with err although the
+// coordinator has stored the result. While the request waits for the participants, even a leader
+// change does not mean that it had no effect.
+func mayFollowDecision(err error) bool {
+	if rejection, ok := errors.AsType[transaction.Error](err); ok {
+		return rejection == transaction.ErrPreviousStillEnding
+	}
+	_, wasNotSent := errors.AsType[*reason.Error](err)
+	return err != nil && !wasNotSent
+}
+
+// producerRequest is a request of a transactional producer.
+type producerRequest interface {
+	proto.Message
+	GetTransactionalId() string
+	GetProducer() *multiraftv1.ProducerEpoch
+}
+
+// runForProducer validates req, and runs it on the coordinator of coordinatorKey, which is a
+// transactional ID or a consumer group.
+func runForProducer[T any](ctx context.Context, s *TransactionalProducers, req producerRequest, coordinatorKey string, serve func(context.Context, transaction.Producer) (*T, error)) (*T, error) {
+	if err := s.callTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.callTracker.EndCall()
+	ctx, cancel := WithDefaultTimeout(ctx)
+	defer cancel()
+	if err := checkTransactionalID(s.backend, req.GetTransactionalId()); err != nil {
+		return nil, err
+	}
+	producer, err := producerOfRequest(req)
+	if err != nil {
+		return nil, err
+	}
+	g, err := s.local.CoordinatorGroup(coordinatorKey)
+	if err != nil {
+		return nil, err
+	}
+	return runAtLeader(ctx, s.routeFinder, g, connLossOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
+		// The coordinator may ask the metadata leader for a producer ID. The hops of the client's
+		// request must not count against that call.
+		return serve(WithOrigin(ctx, RequestOrigin{}), producer)
+	})
+}
+
+func producerOfRequest(req producerRequest) (transaction.Producer, error) {
+	p := req.GetProducer()
+	if _, isOptional := req.(*multiraftv1.InitTransactionsRequest); isOptional && p == nil {
+		return transaction.NoProducer, nil
+	}
+	if p == nil || p.GetProducerId() < 0 || p.GetEpoch() < 0 || p.GetEpoch() > math.MaxInt16 {
+		return transaction.NoProducer, reason.InvalidField("producer", "set the producer ID and epoch that InitTransactions or EndTransaction returned last")
+	}
+	return transaction.Producer{ID: p.GetProducerId(), Epoch: int16(p.GetEpoch())}, nil
+}
+
+func producerToAPI(p transaction.Producer) *multiraftv1.ProducerEpoch {
+	return &multiraftv1.ProducerEpoch{ProducerId: p.ID, Epoch: int32(p.Epoch)}
+}
+
+// checkTransactionalID returns an error unless the cluster supports transactions and id is valid.
+func checkTransactionalID(backend Backend, id string) error {
+	if !backend.Table().Meta.Version().Has(raftcore.FeatureTransactions) {
+		return errNeedsUpgrade(backend, "a transaction", raftcore.FeatureTransactions)
+	}
+	if !transaction.IsValidID(id) {
+		return reason.InvalidField("transactional_id", "%v", transaction.ErrInvalidID)
+	}
+	return nil
 }

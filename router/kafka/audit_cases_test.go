@@ -19,6 +19,7 @@ import (
 // needs a case in auditCases.
 var notAdministrative = map[string]string{
 	"gRPC": `InitProducer Append AppendOnce Read Describe ListDeletedTopics ListAutoCreateBlocks ListTopics ClusterStatus
+		InitTransactions CommitTransactionOffsets EndTransaction
 		ClusterHealth DescribeGroup NodeStatus CanStop GetTrace ListConsumerGroups DescribeConsumerGroup ConsumerHeartbeat
 		MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction`,
 	"Kafka": `Produce Fetch ListOffsets OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups

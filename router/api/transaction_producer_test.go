@@ -1,0 +1,141 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+const (
+	initTransactionsRPC  = "TransactionService.InitTransactions"
+	transactionOffsetRPC = "TransactionService.CommitTransactionOffsets"
+	endTransactionRPC    = "TransactionService.EndTransaction"
+)
+
+// producerRequests holds one valid request for each call of a transactional producer.
+type producerRequests struct {
+	init    *multiraftv1.InitTransactionsRequest
+	offsets *multiraftv1.CommitTransactionOffsetsRequest
+	end     *multiraftv1.EndTransactionRequest
+	item    *multiraftv1.AppendItem
+}
+
+func (n *testNode) newProducerRequests(topicID uint64, id string) producerRequests {
+	p := &multiraftv1.ProducerEpoch{ProducerId: 1 << 40}
+	batch := encodeBatch(n.t, recordbatch.Producer{ID: p.GetProducerId()}, "v")
+	recordbatch.SetTransactional(batch, true)
+	item := newAppendItem(0, topicID, 0, batch)
+	item.TransactionalId, item.KeepTimestamps = id, true // another case may have limited the topic's timestamps
+	return producerRequests{
+		init: &multiraftv1.InitTransactionsRequest{TransactionalId: id, TimeoutMs: 60_000},
+		offsets: &multiraftv1.CommitTransactionOffsetsRequest{TransactionalId: id, Producer: p,
+			Commit: &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "m", MemberEpoch: 1, Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(topicID, 0, 0)}}},
+		end:  &multiraftv1.EndTransactionRequest{TransactionalId: id, Producer: p, Commit: true},
+		item: item,
+	}
+}
+
+// producerCall returns a function that calls rpc, after change has modified the requests.
+func (r *rpcErrorFixture) producerCall(rpc string, change func(producerRequests)) func() error {
+	return func() error {
+		c, reqs := multiraftv1.NewTransactionServiceClient(r.clientConn), r.newProducerRequests(r.topicID, "producer")
+		if change != nil {
+			change(reqs)
+		}
+		switch rpc {
+		case initTransactionsRPC:
+			return bindUnaryCall(c.InitTransactions, reqs.init)(r.ctx)
+		case transactionOffsetRPC:
+			return bindUnaryCall(c.CommitTransactionOffsets, reqs.offsets)(r.ctx)
+		case endTransactionRPC:
+			return bindUnaryCall(c.EndTransaction, reqs.end)(r.ctx)
+		}
+		return r.appendUnaryAndStreamed(reqs.item)
+	}
+}
+
+func (r *rpcErrorFixture) addProducerCase(rpc string, want reason.Reason, change func(producerRequests)) {
+	r.addCase(rpc, want, r.producerCall(rpc, change))
+}
+
+func (r *rpcErrorFixture) addTransactionCasesBeforeUpgrade() {
+	for _, rpc := range []string{initTransactionsRPC, transactionOffsetRPC, endTransactionRPC, "LogService.AppendOnce"} {
+		r.addProducerCase(rpc, reason.UpgradeIncomplete, nil)
+	}
+	s := r.closedServices
+	r.addCase(initTransactionsRPC, reason.Stopping, func() error { _, err := s.InitTransactions(r.ctx, nil); return err })
+	r.addCase(transactionOffsetRPC, reason.Stopping, func() error { _, err := s.CommitTransactionOffsets(r.ctx, nil); return err })
+	r.addCase(endTransactionRPC, reason.Stopping, func() error { _, err := s.EndTransaction(r.ctx, nil); return err })
+}
+
+func (r *rpcErrorFixture) addTransactionCases() {
+	const appendRPC = "LogService.AppendOnce"
+	r.addProducerCase(initTransactionsRPC, reason.InvalidArgument, func(q producerRequests) {
+		r.raiseVersionAndWait(raftcore.FeatureTransactions.Version())
+		q.init.TimeoutMs = transaction.TimeoutMillisMax + 1
+	})
+	withError := func(rpc string, want reason.Reason, err error) {
+		r.addCase(rpc, want, r.withReplicaError(err, r.producerCall(rpc, nil)))
+	}
+	for _, rpc := range []string{initTransactionsRPC, transactionOffsetRPC, endTransactionRPC, appendRPC} {
+		r.addProducerCase(rpc, reason.InvalidArgument, func(q producerRequests) {
+			long := strings.Repeat("x", transaction.IDBytesMax+1)
+			q.init.TransactionalId, q.offsets.TransactionalId, q.end.TransactionalId, q.item.TransactionalId = long, long, long, long
+		})
+		withError(rpc, reason.ProducerFenced, transaction.ErrFenced)
+		if rpc != initTransactionsRPC {
+			r.addProducerCase(rpc, reason.UnknownTransactionalID, nil)
+		}
+	}
+	r.addReplicaErrorCases(initTransactionsRPC, r.producerCall(initTransactionsRPC, nil))
+	r.addReplicaErrorCases(transactionOffsetRPC, r.producerCall(transactionOffsetRPC, nil))
+
+	// Only an error from routing shows that EndTransaction had no effect.
+	withError(endTransactionRPC, reason.NotLeader, reason.Errorf(reason.NotLeader, "routing"))
+	withError(endTransactionRPC, reason.NoLeader, reason.Errorf(reason.NoLeader, "routing"))
+	withError(endTransactionRPC, reason.OutcomeUnknown, transaction.ErrPreviousStillEnding)
+	withError(endTransactionRPC, reason.OutcomeUnknown, errors.New("the leader has changed"))
+	withError(endTransactionRPC, reason.InvalidTransactionState, transaction.ErrInvalidState)
+	r.addProducerCase(endTransactionRPC, reason.InvalidArgument, func(q producerRequests) { q.end.Producer = nil })
+	r.addProducerCase(endTransactionRPC, reason.InvalidArgument, func(q producerRequests) { q.end.Producer.Epoch = 1 << 16 })
+
+	withError(transactionOffsetRPC, reason.ConsumerReplaced, coordinator.ErrUnknownMember)
+	withError(transactionOffsetRPC, reason.InvalidBatch, transaction.ErrTooManyParticipants)
+	r.addProducerCase(transactionOffsetRPC, reason.InvalidArgument, func(q producerRequests) { q.offsets.Commit.MemberId = "" })
+	r.addProducerCase(transactionOffsetRPC, reason.InvalidArgument, func(q producerRequests) { q.offsets.Commit = nil })
+	r.addProducerCase(transactionOffsetRPC, reason.UnknownTopic, func(q producerRequests) { q.offsets.Commit.Offsets[0].TopicId = 99 })
+	r.addProducerCase(transactionOffsetRPC, reason.UnknownPartition, func(q producerRequests) { q.offsets.Commit.Offsets[0].Partition = 7 })
+
+	// A batch is never stored unless both it and its item belong to a transaction.
+	r.addProducerCase(appendRPC, reason.InvalidBatch, func(q producerRequests) { q.item.TransactionalId = "" })
+	r.addProducerCase(appendRPC, reason.InvalidBatch, func(q producerRequests) { recordbatch.SetTransactional(q.item.GetBatch(), false) })
+	withError(appendRPC, reason.InvalidTransactionState, transaction.ErrInvalidState)
+}
+
+func (g *authFixture) transactionPermissionCases() []permissionCase {
+	const id = "write transactional-id:tx"
+	g.raiseVersionAndWait(raftcore.FeatureTransactions.Version())
+	c, reqs := multiraftv1.NewTransactionServiceClient(g.clientConn), g.newProducerRequests(g.topicID, "tx")
+	reqs.item.KeepTimestamps = false
+	return []permissionCase{
+		{"LogService.Append", []string{id, "write topic:orders"}, func(ctx context.Context) error {
+			rpc, err := g.logClient.Append(ctx)
+			must(g.t, err)
+			sendItems(g.t, rpc, reqs.item)
+			result := recvAppendResults(g.t, rpc)[0]
+			must(g.t, rpc.CloseSend())
+			return rpcErrorFromAppendError(result.GetError()) // the producer is not registered
+		}},
+		{"LogService.AppendOnce", []string{id, "write topic:orders"}, bindUnaryCall(g.logClient.AppendOnce, &multiraftv1.AppendOnceRequest{Item: reqs.item})},
+		{initTransactionsRPC, []string{id}, bindUnaryCall(c.InitTransactions, reqs.init)},
+		{transactionOffsetRPC, []string{id, "read group:g", "read topic:orders"}, bindUnaryCall(c.CommitTransactionOffsets, reqs.offsets)},
+		{endTransactionRPC, []string{id}, bindUnaryCall(c.EndTransaction, reqs.end)},
+	}
+}
