@@ -10,6 +10,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
 // AppendOnce appends records to one partition as a single batch, in a unary RPC. It is not
@@ -52,7 +53,7 @@ func (a *unaryAppender) appendToKnownTopic(ctx context.Context, desc *multiraftv
 	if err != nil {
 		return Receipt{}, err
 	}
-	span := a.client.startAppendSpan(desc.GetName(), uint32(partition), len(records))
+	span := a.client.startAppendSpan(desc.GetName(), uint32(partition), len(records), trace.Context{})
 	item.Traceparent = span.At().Traceparent()
 	var receipt *multiraftv1.Receipt
 	err = a.client.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "append", preferredNode: desc.GetPartitions()[partition].GetLeader(), attemptTimeout: appendTimeout, atMostOnce: true,

@@ -75,9 +75,9 @@ type Config struct {
 	// DialOptions are appended to the Client's own gRPC dial options, for example to add
 	// interceptors or use other credentials.
 	DialOptions []grpc.DialOption
-	// Tracer starts a span for each Producer batch and each AppendOnce call, and makes the sampling
-	// decision. If Tracer is nil the Client starts no spans, but a sampled W3C traceparent in a
-	// record's headers still reaches the nodes.
+	// Tracer starts a span for each Producer batch, AppendOnce call and transaction, and makes the
+	// sampling decision. If Tracer is nil the Client starts no spans, but a sampled W3C traceparent in
+	// a record's headers still reaches the nodes.
 	Tracer Tracer
 }
 

@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"sync/atomic"
 	"time"
 )
 
 // ConsumerConfig configures a [Consumer]. The zero value selects the defaults.
 type ConsumerConfig struct {
+	isTransactional bool // set by Transactor.NewConsumer
+
 	// From is where to start in a partition that has no committed offset, like Kafka's
 	// auto.offset.reset. It must be [Start] (the default), [End] or a [Time]. With End, the
 	// consumer group skips all records that exist when it first reads the partition.
@@ -63,6 +66,7 @@ type Consumer struct {
 	member          *groupMember
 	currentBatch    fetchedBatch
 	bufferedRecords []Record // records of currentBatch that Next has not returned yet
+	isClosed        atomic.Bool
 }
 
 // NewConsumer joins a consumer group and subscribes to topics. The consumer group is created if it
@@ -94,9 +98,10 @@ func (k *Consumer) Next(ctx context.Context) (Consumed, error) {
 		if r, ok := k.nextBufferedRecord(); ok {
 			return r, nil
 		}
+		endOfRecords, _ := k.member.assignment.endState()
 		select {
 		case <-ctx.Done():
-		case <-k.member.endOfRecords:
+		case <-endOfRecords:
 			return Consumed{}, io.EOF
 		case <-k.member.ctx.Done():
 			return Consumed{}, context.Cause(k.member.ctx)
@@ -157,8 +162,11 @@ func (k *Consumer) All(ctx context.Context) iter.Seq2[Consumed, error] {
 // Commit marks all records returned so far as processed, including the latest one, and waits until
 // their offsets are committed. It returns [ConsumerReplaced] if this member was removed from the
 // consumer group. In that case the records since the last commit are redelivered to the members
-// that now own their partitions.
+// that now own their partitions. Commit fails for a Consumer from [Transactor.NewConsumer].
 func (k *Consumer) Commit(ctx context.Context) error {
+	if k.member.cfg.isTransactional {
+		return errors.New("client: the Consumer belongs to a Transactor, so only Transactor.Do can commit its offsets")
+	}
 	k.member.assignment.markRecordProcessed()
 	stored := make(chan error, 1)
 	select {
@@ -178,8 +186,9 @@ func (k *Consumer) Commit(ctx context.Context) error {
 
 // Close commits the offsets of processed records and leaves the consumer group, so that the other
 // members take over immediately. Close takes at most 10 seconds. If it returns an error, some
-// records may be redelivered.
+// records may be redelivered. A Consumer from [Transactor.NewConsumer] commits nothing in Close.
 func (k *Consumer) Close() error {
+	defer k.isClosed.Store(true)
 	k.member.cancel(ErrClosed)
 	k.member.wg.Wait()
 	return k.member.leave()

@@ -25,6 +25,12 @@ type assignedPartition struct {
 	committedOffset          int64 // committed offset; -1 if none
 	revoked                  bool  // being moved to another member; no more records are returned
 	readToEnd                bool  // whether the partition has been read to its end
+
+	// These fields are used only with a Transactor.
+	inTransaction          bool  // whether the next commit must include the partition
+	transactionStartOffset int64 // offset of the first record in the transaction
+	offsetInTransaction    int64 // offset that the transaction commits
+	isRewound              bool  // revoked only to be read again from the committed offset
 }
 
 // assignment holds the partitions of a Consumer. It is shared by the application's goroutine and
@@ -35,6 +41,18 @@ type assignment struct {
 
 	processingPartition      *assignedPartition // nil if no record is being processed
 	offsetAfterCurrentRecord int64              // offset after the record being processed
+
+	// With ConsumerConfig.ToEnd, endOfRecords is closed and isAtEnd is set when there will be no more
+	// records. An aborted transaction resets both.
+	endOfRecords chan struct{}
+	isAtEnd      bool
+
+	transactionalAssignment
+}
+
+func newAssignment(isTransactional bool) *assignment {
+	return &assignment{partitions: map[topicPartition]*assignedPartition{}, endOfRecords: make(chan struct{}),
+		transactionalAssignment: transactionalAssignment{isTransactional: isTransactional, resumeOffsets: map[topicPartition]int64{}}}
 }
 
 // markRecordInProgress records that the application is processing a record of partition s.
@@ -45,6 +63,9 @@ func (a *assignment) markRecordInProgress(s *assignedPartition, nextOffset int64
 	defer a.mu.Unlock()
 	if s.revoked {
 		return false
+	}
+	if a.isTransactional {
+		s.joinTransaction(nextOffset - 1)
 	}
 	a.processingPartition, a.offsetAfterCurrentRecord = s, nextOffset
 	return true
@@ -132,7 +153,7 @@ func (a *assignment) releaseRevokedPartitions() (owned []*multiraftv1.Partitions
 	defer a.mu.Unlock()
 	topics := map[uint64]*multiraftv1.PartitionsOfTopic{}
 	for key, s := range a.partitions { // the result is a set, so the order does not matter
-		if s.revoked && s != a.processingPartition && s.offsetAfterLastProcessed <= s.committedOffset {
+		if s.revoked && s != a.processingPartition && !s.inTransaction && (a.isTransactional || s.offsetAfterLastProcessed <= s.committedOffset) {
 			delete(a.partitions, key)
 			continue
 		}
@@ -166,11 +187,38 @@ func (a *assignment) applyAssignment(topics []*multiraftv1.PartitionsOfTopic) (a
 		if !assigned[key] {
 			s.revoked = true
 			s.stopFetch()
-			canRelease = canRelease || s != a.processingPartition
+			canRelease = canRelease || s != a.processingPartition && !s.inTransaction
 		}
 	}
 	maps.Copy(a.partitions, added)
 	return added, canRelease
+}
+
+// setInitialOffsets sets where to start reading the added partitions.
+func (a *assignment) setInitialOffsets(added map[topicPartition]*assignedPartition, committed []*multiraftv1.ConsumerPosition) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for key, s := range added { // the order of partitions does not matter
+		if offset, ok := a.resumeOffsets[key]; ok {
+			s.offsetAfterLastProcessed = offset
+			delete(a.resumeOffsets, key)
+		}
+	}
+	for _, p := range committed {
+		if s := added[topicPartition{p.GetTopicId(), p.GetPartition()}]; s != nil {
+			s.offsetAfterLastProcessed, s.committedOffset = p.GetCommitted(), p.GetCommitted()
+		}
+	}
+}
+
+// setStopFetch stores the function that stops fetching s. It calls the function if an aborted
+// transaction has already revoked s.
+func (a *assignment) setStopFetch(s *assignedPartition, stop context.CancelFunc) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if s.stopFetch = stop; s.revoked {
+		stop()
+	}
 }
 
 // fetchBytesPerPartition returns the size limit for one read response. It divides prefetchBytesMax
@@ -188,6 +236,10 @@ func (a *assignment) dropAllPartitions() (willRedeliver bool) {
 	defer a.mu.Unlock()
 	for _, s := range a.partitions { // the order of partitions does not matter
 		willRedeliver = willRedeliver || s.committedOffset >= 0 && s.offsetAfterLastProcessed > s.committedOffset || s == a.processingPartition
+		if s.inTransaction {
+			a.hasLostPartitions = true
+			a.rewind(s)
+		}
 		s.revoked = true
 		s.stopFetch()
 	}
@@ -205,4 +257,24 @@ func (a *assignment) allReadToEnd() bool {
 		}
 	}
 	return true
+}
+
+// markEndOfRecords closes endOfRecords, unless a partition is about to be read again.
+func (a *assignment) markEndOfRecords() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, s := range a.partitions { // the order of partitions does not matter
+		if s.isRewound {
+			return
+		}
+	}
+	a.isAtEnd = true
+	close(a.endOfRecords)
+}
+
+// endState returns the current values of endOfRecords and isAtEnd.
+func (a *assignment) endState() (endOfRecords <-chan struct{}, isAtEnd bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.endOfRecords, a.isAtEnd
 }

@@ -54,7 +54,6 @@ type groupMember struct {
 	// endOffsetsAtJoin holds each partition's end offset at the time of joining, or -1 if unknown.
 	// It is nil unless ConsumerConfig.ToEnd is set.
 	endOffsetsAtJoin    map[topicPartition]int64
-	allPartitionsRead   bool      // whether the endOfRecords channel is closed
 	rebalanceWaitSince  time.Time // when the Consumer finished reading but a rebalance was running
 	rebalanceWaitLogged bool      // whether the wait for a rebalance has been logged
 	// unstableOffsetsSince is when the coordinator began to withhold a partition because of an open
@@ -64,7 +63,6 @@ type groupMember struct {
 
 	commitRequests     chan chan error // each Commit call sends a channel for its result
 	heartbeatRequested chan struct{}   // requests an early heartbeat; capacity 1
-	endOfRecords       chan struct{}   // closed when there will be no more records
 
 	ctx    context.Context // canceled to stop the heartbeat and fetch goroutines
 	cancel context.CancelCauseFunc
@@ -73,8 +71,8 @@ type groupMember struct {
 
 func newGroupMember(c *Client, group string, topics []string, cfg ConsumerConfig) *groupMember {
 	program := filepath.Base(os.Args[0])
-	m := &groupMember{client: c, cfg: cfg, groupName: group, topics: topics, memberID: program + "-" + rand.Text(), assignment: &assignment{partitions: map[topicPartition]*assignedPartition{}}, partitionLeaders: map[topicPartition]uint64{},
-		commitRequests: make(chan chan error), heartbeatRequested: make(chan struct{}, 1), endOfRecords: make(chan struct{})}
+	m := &groupMember{client: c, cfg: cfg, groupName: group, topics: topics, memberID: program + "-" + rand.Text(), assignment: newAssignment(cfg.isTransactional), partitionLeaders: map[topicPartition]uint64{},
+		commitRequests: make(chan chan error), heartbeatRequested: make(chan struct{}, 1)}
 	m.ctx, m.cancel = context.WithCancelCause(context.Background())
 	m.fetcher = &fetcher{client: c.newFetchClient(), batches: make(chan fetchedBatch), assignment: m.assignment}
 	return m
@@ -141,7 +139,8 @@ func (m *groupMember) run(interval time.Duration) {
 // runHeartbeatCycle commits offsets and sends a heartbeat. With ConsumerConfig.ToEnd, it also
 // checks whether the Consumer has finished. It returns the delay until the next heartbeat.
 func (m *groupMember) runHeartbeatCycle(ctx context.Context) (interval time.Duration, err error) {
-	if interval, err = m.commitAndHeartbeat(ctx); err == nil && m.endOffsetsAtJoin != nil && !m.allPartitionsRead {
+	interval, err = m.commitAndHeartbeat(ctx)
+	if _, isAtEnd := m.assignment.endState(); err == nil && m.endOffsetsAtJoin != nil && !isAtEnd {
 		return m.stopIfAllPartitionsRead(ctx, interval)
 	}
 	return interval, err
@@ -198,6 +197,9 @@ func (m *groupMember) handleRemovalFromGroup() {
 // commitProcessedOffsets commits the offsets of processed records. It sends one request per topic,
 // so that a deleted topic does not fail the commits of the others.
 func (m *groupMember) commitProcessedOffsets(ctx context.Context) error {
+	if m.cfg.isTransactional {
+		return nil
+	}
 	for _, offsets := range m.assignment.uncommittedOffsets() { // topic order does not matter
 		err := m.client.rpcClient.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: m.memberEpoch, Offsets: offsets})
 		if err != nil && !errors.Is(err, UnknownTopic) && !errors.Is(err, UnknownPartition) {
@@ -211,12 +213,9 @@ func (m *groupMember) commitProcessedOffsets(ctx context.Context) error {
 // applyAssignment starts fetching newly assigned partitions and stops fetching revoked ones. It
 // reports whether a revoked partition can be given up immediately.
 func (m *groupMember) applyAssignment(resp *multiraftv1.ConsumerHeartbeatResponse) (canRelease bool) {
+	m.assignment.setMemberEpoch(m.memberEpoch)
 	added, canRelease := m.assignment.applyAssignment(resp.GetReads())
-	for _, p := range resp.GetCommitted() {
-		if s := added[topicPartition{p.GetTopicId(), p.GetPartition()}]; s != nil {
-			s.offsetAfterLastProcessed, s.committedOffset = p.GetCommitted(), p.GetCommitted()
-		}
-	}
+	m.assignment.setInitialOffsets(added, resp.GetCommitted())
 	for _, s := range added { // the order of partitions does not matter
 		m.startFetch(s)
 	}
@@ -239,7 +238,7 @@ func (m *groupMember) startFetch(s *assignedPartition) {
 		}
 	}
 	ctx, stop := context.WithCancel(m.ctx)
-	s.stopFetch = stop
+	m.assignment.setStopFetch(s, stop)
 	if !s.readToEnd {
 		m.wg.Go(func() { m.fetcher.run(ctx, s, cfg, m.partitionLeaders[s.topicPartition]) })
 	}
@@ -260,8 +259,7 @@ func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time
 		m.logRebalanceWait(time.Now())
 		return min(interval, rebalancePollInterval), nil
 	}
-	m.allPartitionsRead = true
-	close(m.endOfRecords)
+	m.assignment.markEndOfRecords()
 	return interval, nil
 }
 

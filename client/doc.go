@@ -14,6 +14,7 @@
 //   - [Producer] batches records and appends them to one topic.
 //   - [Reader] reads one partition in offset order.
 //   - [Consumer] reads topics as a member of a consumer group.
+//   - [Transactor] appends records and commits offsets in transactions.
 //
 // The client keeps no state on disk. Connections are plaintext unless Config.TLS or
 // Config.DialOptions enable TLS. Package clienttest provides an in-memory cluster for tests.

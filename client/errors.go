@@ -20,13 +20,15 @@ import (
 // Errors that originate in the client. An error from a node is an [*Error], which errors.Is matches
 // against its [Reason].
 var (
-	// ErrClosed means that the Client, Producer, Reader or Consumer has been closed.
+	// ErrClosed means that the Client, Producer, Transactor, Reader or Consumer has been closed.
 	ErrClosed = errors.New("client closed")
 	// ErrUnreachable means that no node responded. An append that may have reached a node fails
 	// with [OutcomeUnknown] instead.
 	ErrUnreachable = errors.New("no node is reachable")
 	// ErrTimedOut means that ProducerConfig.DeliveryTimeout expired and the batch was not stored.
 	ErrTimedOut = errors.New("delivery timeout expired before the batch was stored")
+	// ErrAborted means that a transaction had no effect; see [Transactor.Do].
+	ErrAborted = errors.New("the transaction was aborted")
 	// ErrGap means that a node's response does not continue where the previous one ended, so
 	// records may be missing. The gaps that compaction leaves do not cause this error.
 	ErrGap = errors.New("the node skipped offsets in a read response; offsets must be consecutive")
@@ -82,7 +84,8 @@ const (
 	SequenceGap Reason = "SEQUENCE_GAP"
 	// UnknownProducer means that the partition has no state for the producer ID.
 	UnknownProducer Reason = "UNKNOWN_PRODUCER"
-	// ProducerFenced means that the producer ID is in use with a newer epoch.
+	// ProducerFenced means that the producer ID is in use with a newer epoch, or that another
+	// producer has taken over the transactional ID.
 	ProducerFenced Reason = "PRODUCER_FENCED"
 	// RecordTooLarge means that a record exceeds the size limit.
 	RecordTooLarge Reason = "RECORD_TOO_LARGE"

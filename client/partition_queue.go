@@ -100,13 +100,16 @@ func (q *partitionQueue) nextSendableBatch(now time.Time, inFlightMax int) *batc
 }
 
 // assignSequence assigns the producer ID and the next sequence number to b, unless b already has
-// them.
-func (q *partitionQueue) assignSequence(b *batch) error {
+// them. The transactional flag makes a node that does not know transactions reject the batch.
+func (q *partitionQueue) assignSequence(b *batch, isTransactional bool) error {
 	if b.bytesWithSequence != nil {
 		return nil
 	}
 	if err := b.assignSequence(q.producerIDAndSequence); err != nil {
 		return err
+	}
+	if isTransactional {
+		recordbatch.SetTransactional(b.bytesWithSequence, true)
 	}
 	if !b.preEncoded {
 		q.lastBatchBytes = len(b.bytesWithSequence)

@@ -51,7 +51,7 @@ func (t *queueFixture) markSendableBatchesSent() []*batch {
 	var out []*batch
 	t.queue.resumeAfterError()
 	for b := t.queue.nextSendableBatch(t.now, testInFlightLimit); b != nil; b = t.queue.nextSendableBatch(t.now, testInFlightLimit) {
-		if err := t.queue.assignSequence(b); err != nil {
+		if err := t.queue.assignSequence(b, false); err != nil {
 			t.Fatal(err)
 		}
 		t.queue.markSent(b, t.sender, uint64(len(out)), t.now)
@@ -307,7 +307,7 @@ func TestQueueRetriesOutOfOrderBatch(t *testing.T) {
 		q.openBatch.addRecord(&Record{Value: []byte("v")}, 10)
 		q.closeOpenBatch(now)
 		b := q.nextSendableBatch(now, 5)
-		if err := q.assignSequence(b); err != nil {
+		if err := q.assignSequence(b, false); err != nil {
 			t.Fatal(err)
 		}
 		q.markSent(b, sender, uint64(i), now)

@@ -14,6 +14,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
 // Producer appends records to one topic. It stores each record exactly once, in the order of the
@@ -42,6 +43,11 @@ type Producer struct {
 	cfg     ProducerConfig
 	topic   string
 	topicID uint64
+
+	// transactionalID is set if the Producer belongs to a Transactor. Such a Producer gets its
+	// producer ID from each transaction, and never renews it.
+	transactionalID  string
+	transactionTrace trace.Context // guarded by mu; invalid unless the transaction is sampled
 
 	// keepsTimestampType reports whether AppendBatch sends batches of the timestamp type
 	// LogAppendTime unchanged.
@@ -100,15 +106,19 @@ func (c *Client) NewProducer(ctx context.Context, topic string, cfg ProducerConf
 		return nil, err
 	}
 	p := newProducer(c, cfg.withDefaults(), desc, id)
+	p.startGoroutines()
+	return p, nil
+}
+
+func (p *Producer) startGoroutines() {
 	p.wg.Go(p.runTimerLoop)
 	p.wg.Go(p.metadataRefresher.run)
 	p.wg.Go(p.ackNotifier.run)
-	if cfg.Compression != NoCompression {
+	if p.cfg.Compression != NoCompression {
 		for range min(compressWorkersMax, runtime.GOMAXPROCS(0)) {
 			p.wg.Go(p.compressor.runWorker)
 		}
 	}
-	return p, nil
 }
 
 // keepOffsetsMinClusterVersion is the first cluster version that supports

@@ -57,7 +57,7 @@ func (r *metadataRefresher) refreshPartitionLeaders() {
 // renewProducerIDs assigns a new producer ID to each queue that needs one. The queues can share the
 // ID, because sequence numbers are per partition.
 func (r *metadataRefresher) renewProducerIDs() {
-	if len(r.queuesNeedingProducerID()) == 0 {
+	if r.producer.transactionalID != "" || len(r.queuesNeedingProducerID()) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.producer.ctx, attemptTimeout)

@@ -25,6 +25,9 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 	if q.inFlightCount == 0 && q.fatalErr != nil {
 		q.failAllBatches(q.fatalErr)
 	}
+	if q.inFlightCount == 0 && q.needsProducerID && p.transactionalID != "" && !q.idle() {
+		q.failAllBatches(errCannotContinueTransaction(q.partition))
+	}
 	p.collectCompletedBatches(q, now) // they must not count against the in-flight limit
 	if q.inFlightCount == 0 && q.keepOffsetsErr != nil && !q.idle() {
 		q.failAllBatches(q.keepOffsetsErr)
@@ -37,7 +40,7 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 		p.compressor.enqueue(q)
 	}
 	for b := q.nextSendableBatch(now, p.cfg.InFlight); b != nil; b = q.nextSendableBatch(now, p.cfg.InFlight) {
-		if err := q.assignSequence(b); err != nil {
+		if err := q.assignSequence(b, p.transactionalID != ""); err != nil {
 			b.complete(Receipt{}, err)
 			p.collectCompletedBatches(q, now)
 			continue
@@ -78,7 +81,7 @@ func (p *Producer) sendBatch(q *partitionQueue, b *batch, sender appendSender, n
 	p.inFlightBatches[p.lastRequestID] = b
 	q.markSent(b, sender, p.lastRequestID, now)
 	item := &multiraftv1.AppendItem{RequestId: p.lastRequestID, TopicId: p.topicID, Partition: q.partition, FirstSentMsAgo: b.millisSinceFirstSend(now),
-		KeepTimestamps: p.cfg.KeepTimestamps, KeepOffsets: p.cfg.KeepOffsets, Content: &multiraftv1.AppendItem_Batch{Batch: b.bytesWithSequence}}
+		KeepTimestamps: p.cfg.KeepTimestamps, KeepOffsets: p.cfg.KeepOffsets, TransactionalId: p.transactionalID, Content: &multiraftv1.AppendItem_Batch{Batch: b.bytesWithSequence}}
 	if p.client.cfg.Tracer != nil {
 		p.traceBatch(b)
 		item.Traceparent = b.span.At().Traceparent()

@@ -12,11 +12,11 @@ import (
 )
 
 // startAppendSpan starts the span for a batch. It returns nil if the batch is not sampled.
-func (c *Client) startAppendSpan(topic string, partition uint32, records int) *trace.Span {
+func (c *Client) startAppendSpan(topic string, partition uint32, records int, parent trace.Context) *trace.Span {
 	if c.cfg.Tracer == nil {
 		return nil
 	}
-	span := c.cfg.Tracer.Start(trace.SpanClientAppend, trace.Context{})
+	span := c.cfg.Tracer.Start(trace.SpanClientAppend, parent)
 	if span == nil {
 		return nil
 	}
@@ -37,13 +37,14 @@ func endAppendSpan(span *trace.Span, r Receipt, err error) {
 	span.End()
 }
 
-// traceBatch starts the span for b when b is first sent. Retries belong to the same span.
+// traceBatch starts the span for b when b is first sent. Retries belong to the same span. A batch
+// in a transaction is sampled if the transaction is.
 func (p *Producer) traceBatch(b *batch) {
-	if b.traceSamplingDecided {
+	if b.traceSamplingDecided || p.transactionalID != "" && !p.transactionTrace.Valid() {
 		return
 	}
 	b.traceSamplingDecided = true
-	b.span = p.client.startAppendSpan(p.topic, b.queue.partition, b.ack.Records)
+	b.span = p.client.startAppendSpan(p.topic, b.queue.partition, b.ack.Records, p.transactionTrace)
 	b.ack.TraceID = b.span.At().ID()
 }
 

@@ -1,0 +1,167 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/proto/trace"
+)
+
+// Tx is a transaction in progress. It is safe for concurrent use, and is valid until the function
+// that [Transactor.Do] passed it to returns.
+type Tx struct {
+	transactor *Transactor
+	span       *trace.Span // nil unless the transaction is sampled
+
+	appendsInProgress sync.WaitGroup
+
+	mu         sync.Mutex
+	producers  map[string]*Producer // the Producers that this transaction has used, by topic
+	firstErr   error                // the first error that Append has returned
+	hasWrites  bool                 // whether the coordinator may have opened the transaction
+	isComplete bool                 // no more appends are accepted
+}
+
+// Append adds a record to the transaction. Like [Producer.Append], it only buffers the record, and
+// partition can be [AnyPartition]. There is no need to wait for the Ticket, which reports that the
+// record is stored, not that it is committed.
+//
+// If Append returns an error or the record cannot be stored, the transaction is aborted, even if the
+// caller ignores the error.
+func (tx *Tx) Append(ctx context.Context, topic string, partition int, r Record) (Ticket, error) {
+	p, err := tx.beginAppend(ctx, topic)
+	if err != nil {
+		return Ticket{}, err
+	}
+	defer tx.appendsInProgress.Done()
+	ticket, err := p.Append(ctx, partition, r)
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	tx.firstErr, tx.hasWrites = cmp.Or(tx.firstErr, err), tx.hasWrites || err == nil
+	return ticket, err
+}
+
+// TraceID returns the transaction's hexadecimal trace ID, or "" if Config.Tracer has not sampled it.
+func (tx *Tx) TraceID() string { return tx.span.At().ID() }
+
+// beginAppend returns the Producer for a topic. If it succeeds, the caller must call
+// tx.appendsInProgress.Done.
+func (tx *Tx) beginAppend(ctx context.Context, topic string) (*Producer, error) {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	if tx.isComplete {
+		return nil, fmt.Errorf("append: the transaction has ended: %w", ErrClosed)
+	}
+	if tx.firstErr == nil && tx.producers[topic] == nil {
+		tx.firstErr = tx.addProducer(ctx, topic)
+	}
+	if tx.firstErr != nil {
+		return nil, tx.firstErr
+	}
+	tx.appendsInProgress.Add(1)
+	return tx.producers[topic], nil
+}
+
+// addProducer prepares a topic's Producer for this transaction. Producers are kept between
+// transactions, together with their streams and the partition leaders.
+func (tx *Tx) addProducer(ctx context.Context, topic string) error {
+	t := tx.transactor
+	p := t.producers[topic]
+	if p == nil {
+		desc, err := t.client.Describe(ctx, topic, false)
+		if err != nil {
+			return err
+		}
+		p = newProducer(t.client, t.cfg.Producer.withDefaults(), desc, recordbatch.None)
+		p.transactionalID = t.id
+		p.startGoroutines()
+		t.producers[topic] = p
+	}
+	p.beginTransaction(recordbatch.Producer{ID: t.identity.GetProducerId(), Epoch: int16(t.identity.GetEpoch())}, tx.span.At())
+	tx.producers[topic] = p
+	return nil
+}
+
+// complete ends the appends of tx. Unless cause is set, it then writes the remaining records and the
+// Consumers' offsets. It returns the reason to abort, or nil.
+func (tx *Tx) complete(ctx context.Context, cause error) error {
+	tx.mu.Lock()
+	tx.isComplete = true
+	tx.mu.Unlock()
+	tx.appendsInProgress.Wait()
+	if err := cmp.Or(cause, tx.firstErr); err != nil {
+		return err
+	}
+	for _, p := range tx.producers { // the order of topics does not matter
+		p.startFlush()
+	}
+	for _, k := range tx.transactor.consumers {
+		if err := tx.commitOffsets(ctx, k.member); err != nil {
+			return err
+		}
+	}
+	for _, p := range tx.producers { // the order of topics does not matter
+		if err := p.Flush(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// commitOffsets adds the offsets of the records that a Consumer has returned to the transaction.
+func (tx *Tx) commitOffsets(ctx context.Context, m *groupMember) error {
+	offsets, epoch, ok := m.assignment.offsetsForTransaction()
+	if !ok {
+		return &Error{Op: "commit offsets of consumer group " + m.groupName, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,
+			Message: "this member has left or was removed from the consumer group since it received the transaction's records"}
+	}
+	if len(offsets) == 0 {
+		return nil
+	}
+	t := tx.transactor
+	req := &multiraftv1.CommitTransactionOffsetsRequest{TransactionalId: t.id, Producer: t.identity,
+		Commit: &multiraftv1.CommitOffsetsRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: epoch, Offsets: offsets}}
+	tx.hasWrites = true
+	return t.call(ctx, "commit offsets of consumer group "+m.groupName+" in transaction of", 0, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
+		_, err := s.CommitTransactionOffsets(ctx, req)
+		return err
+	})
+}
+
+// beginTransaction gives an idle transactional Producer the identity and the trace of the next
+// transaction.
+func (p *Producer) beginTransaction(id recordbatch.Producer, parent trace.Context) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.transactionTrace = parent
+	for _, q := range p.partitionQueues {
+		q.renewProducerID(id)
+	}
+}
+
+// discard stops a transactional Producer immediately. Its pending batches fail.
+func (p *Producer) discard() {
+	p.mu.Lock()
+	p.closed = true
+	for _, q := range p.partitionQueues {
+		q.failAllBatches(ErrAborted)
+		p.collectCompletedBatches(q, time.Now())
+	}
+	clear(p.inFlightBatches)
+	p.mu.Unlock()
+	p.cancel()
+	p.wg.Wait()
+}
+
+// errCannotContinueTransaction is the error for the batches that a Producer outside a transaction
+// would send with a new producer ID.
+func errCannotContinueTransaction(partition uint32) error {
+	return newClientSideAppendError(UnknownProducer, codes.FailedPrecondition, "the transaction cannot continue in partition %d: an earlier batch has failed, or the partition has expired the producer's state", partition)
+}

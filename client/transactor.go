@@ -1,0 +1,327 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+)
+
+// abortTimeout limits the request to abort a transaction, which outlives the caller's context.
+const abortTimeout = 5 * time.Second
+
+// TransactorConfig configures a [Transactor]. The zero value selects the defaults.
+type TransactorConfig struct {
+	// Timeout is how long after its first write the cluster aborts a transaction, like Kafka's
+	// transaction.timeout.ms. If the program dies, readers wait this long for its open transaction,
+	// unless a new Transactor with the same ID starts earlier. The default is 1 minute.
+	Timeout time.Duration
+	// Producer configures the batching for each topic. BufferBytes applies per topic. OnAck reports
+	// that a batch is stored, not that it is committed, and is called concurrently for different
+	// topics. KeepOffsets must not be set.
+	Producer ProducerConfig
+}
+
+// Validate returns an error that lists every invalid field, or nil.
+func (c *TransactorConfig) Validate() error {
+	errs := []error{c.Producer.Validate()}
+	if c.Timeout != 0 && (c.Timeout < time.Millisecond || c.Timeout.Milliseconds() > math.MaxInt32) {
+		errs = append(errs, fmt.Errorf("client: TransactorConfig.Timeout is %v, but must be between 1 ms and the cluster's maximum", c.Timeout))
+	}
+	if c.Producer.KeepOffsets {
+		errs = append(errs, errors.New("client: ProducerConfig.KeepOffsets cannot be used in transactions"))
+	}
+	return errors.Join(errs...)
+}
+
+// Transactor runs transactions under one transactional ID. A transaction appends records to any
+// topics and commits the offsets of the Transactor's Consumers, all or nothing.
+//
+// A Transactor is safe for concurrent use, but runs one transaction at a time. To run transactions
+// in parallel, use several Transactors with different IDs.
+type Transactor struct {
+	client *Client
+	id     string
+	cfg    TransactorConfig
+
+	semaphore chan struct{} // one slot; guards the fields below
+	identity  *multiraftv1.ProducerEpoch
+	// needsInit is set if the coordinator has not confirmed the end of the last transaction, so
+	// identity may be out of date.
+	needsInit       bool
+	coordinatorNode uint64               // the node to try first
+	producers       map[string]*Producer // by topic
+	consumers       []*Consumer
+	terminalErr     error // set once the Transactor is fenced or closed
+}
+
+// NewTransactor registers a producer with a transactional ID. That fences any earlier producer with
+// the same ID, and aborts its open transaction. Give each instance of a program its own ID, and keep
+// the ID across restarts. ctx limits only this call.
+//
+// NewTransactor fails with [UpgradeIncomplete] before cluster version 8.
+func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorConfig) (*Transactor, error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	setDefault(&cfg.Timeout, time.Minute)
+	t := &Transactor{client: c, id: id, cfg: cfg, semaphore: make(chan struct{}, 1), producers: map[string]*Producer{}}
+	err := t.initProducer(ctx)
+	if e, ok := errors.AsType[*Error](err); ok && e.isNonClientAddress() {
+		return nil, &Error{Op: e.Op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
+			Message: "no node at the client's addresses supports transactions; upgrade all nodes, then run mrctl cluster finalize (" + e.Message + ")"}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// NewConsumer is like [Client.NewConsumer], but the Consumer's offsets are committed only by
+// [Transactor.Do]. Each transaction commits all records that the Consumer has returned since the
+// previous one ended, before Do or inside it. If a transaction does not commit, the Consumer goes
+// back to its committed offsets.
+//
+// A rebalance waits for the transaction of the records that were returned, for at most
+// ConsumerConfig.ReleaseTimeout. Read from the Consumer and call Do in the same goroutine. Do not
+// call NewConsumer inside Do.
+func (t *Transactor) NewConsumer(ctx context.Context, group string, topics []string, cfg ConsumerConfig) (*Consumer, error) {
+	if err := t.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer t.release()
+	if t.terminalErr != nil {
+		return nil, t.terminalErr
+	}
+	cfg.isTransactional = true
+	k, err := t.client.NewConsumer(ctx, group, topics, cfg)
+	if err == nil {
+		t.consumers = append(t.consumers, k)
+	}
+	return k, err
+}
+
+// Do runs fn in a transaction. It commits the transaction if fn returns nil and all appends have
+// succeeded, and aborts it otherwise, also if fn panics. Do never calls fn again. The error is one
+// of:
+//
+//   - nil: the transaction is committed, and all its partitions have stored that result. A read
+//     that starts now includes its records, unless an older open transaction precedes them.
+//   - [ErrAborted]: the transaction had no effect. The error also wraps the cause, such as the error
+//     of fn. The next transaction can follow.
+//   - [ProducerFenced]: the transaction had no effect, because another producer has started with
+//     the same ID. All later calls fail too.
+//   - [OutcomeUnknown]: the commit was requested, but ctx ended or the Transactor was fenced before
+//     it was confirmed. The transaction takes effect completely or not at all.
+//   - [ErrClosed]: the Transactor was closed before the call.
+//
+// Do waits while another transaction of t is running, so fn must not call the methods of t. If ctx
+// has ended, Do takes up to 5 s more to abort.
+func (t *Transactor) Do(ctx context.Context, fn func(tx *Tx) error) (err error) {
+	if err := t.acquire(ctx); err != nil {
+		return &abortedError{t.id, err}
+	}
+	defer t.release()
+	if t.terminalErr != nil {
+		return t.terminalErr
+	}
+	tx := t.newTx()
+	err = errFunctionPanicked // the deferred call sees this unless fn returns
+	defer func() { err = t.finish(ctx, tx, err) }()
+	if t.needsInit {
+		if err := t.initProducer(tx.withTrace(ctx)); err != nil {
+			t.stopIfFenced(err)
+			return err
+		}
+	}
+	return fn(tx)
+}
+
+var errFunctionPanicked = errors.New("the transaction's function did not return")
+
+// finish commits tx if cause is nil and all its writes succeed, and aborts it otherwise. It returns
+// the result of Do.
+func (t *Transactor) finish(ctx context.Context, tx *Tx, cause error) (err error) {
+	ctx = tx.withTrace(ctx)
+	if cause = tx.complete(ctx, cause); cause == nil && tx.hasWrites {
+		cause, err = t.commit(ctx)
+	}
+	if cause != nil {
+		err = t.abort(ctx, tx, cause)
+	}
+	for _, k := range t.consumers {
+		k.member.endTransaction(err == nil)
+	}
+	t.consumers = slices.DeleteFunc(t.consumers, func(k *Consumer) bool { return k.isClosed.Load() })
+	tx.span.Fail(err)
+	tx.span.End()
+	return err
+}
+
+// commit requests the commit. It returns abortCause if the transaction definitely has not
+// committed, and unknown if it may have.
+func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
+	if err := ctx.Err(); err != nil {
+		return err, nil
+	}
+	mayHaveEnded, err := t.endTransaction(ctx, true)
+	switch {
+	case err == nil:
+		return nil, nil
+	case errors.Is(err, InvalidTransactionState): // a repeated commit would have succeeded
+		return fmt.Errorf("the transaction has timed out or was aborted by an operator: %w", err), nil
+	case !mayHaveEnded:
+		return err, nil
+	}
+	t.stopIfFenced(err)
+	unknown = &Error{Op: fmt.Sprintf("commit transaction of %q", t.id), Code: codes.Aborted, Reason: OutcomeUnknown,
+		Message: "the transaction may or may not have committed: " + err.Error()}
+	return nil, unknown
+}
+
+// abort aborts tx because of cause. If the coordinator cannot be reached, the transaction is aborted
+// by the next one or by its timeout.
+func (t *Transactor) abort(ctx context.Context, tx *Tx, cause error) error {
+	// The Producers may have gaps in their sequence numbers, or belong to deleted topics.
+	t.discardProducers(tx.producers)
+	if tx.hasWrites {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+		defer cancel()
+		_, err := t.endTransaction(ctx, false)
+		if t.stopIfFenced(err); err == nil && errors.Is(cause, ProducerFenced) {
+			cause = fmt.Errorf("the transaction has timed out or was aborted by an operator: %w", cause)
+		}
+	}
+	if t.terminalErr != nil {
+		return t.terminalErr
+	}
+	return &abortedError{t.id, cause}
+}
+
+// stopIfFenced makes all later calls fail if the coordinator has responded with ProducerFenced. A
+// partition returns the same reason after a timeout, from which the Transactor recovers.
+func (t *Transactor) stopIfFenced(coordinatorErr error) {
+	if errors.Is(coordinatorErr, ProducerFenced) {
+		t.terminalErr = &Error{Op: fmt.Sprintf("transaction of %q", t.id), Code: codes.FailedPrecondition, Reason: ProducerFenced,
+			Message: "another producer has started with the same transactional ID, or the cluster was recovered from a disaster"}
+	}
+}
+
+// initProducer obtains a producer ID and epoch. If t has an identity, the call ends whatever
+// transaction that identity has left open, and fails if t has been fenced.
+func (t *Transactor) initProducer(ctx context.Context) error {
+	req := &multiraftv1.InitTransactionsRequest{TransactionalId: t.id, TimeoutMs: int32(t.cfg.Timeout.Milliseconds()), Producer: t.identity}
+	return t.call(ctx, "start transactional producer", t.coordinatorNode, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
+		resp, err := s.InitTransactions(ctx, req)
+		if err == nil {
+			t.identity, t.coordinatorNode, t.needsInit = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
+		}
+		return err
+	})
+}
+
+// endTransaction commits or aborts. With an error, mayHaveEnded reports whether an attempt may have
+// taken effect anyway.
+func (t *Transactor) endTransaction(ctx context.Context, commit bool) (mayHaveEnded bool, err error) {
+	req := &multiraftv1.EndTransactionRequest{TransactionalId: t.id, Producer: t.identity, Commit: commit}
+	t.needsInit = true
+	err = t.call(ctx, "end transaction of", t.coordinatorNode, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
+		var p peer.Peer // has no address if the request never got a connection
+		resp, err := s.EndTransaction(ctx, req, grpc.Peer(&p))
+		if err == nil {
+			t.identity, t.coordinatorNode, t.needsInit = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
+		} else if e := errorFromStatus("", err); e.maybeStored() && (p.Addr != nil || !e.isUnreachable()) {
+			mayHaveEnded = true
+		}
+		return err
+	})
+	return mayHaveEnded, err
+}
+
+// call makes an RPC with retries. All RPCs of the service are safe to repeat.
+func (t *Transactor) call(ctx context.Context, op string, preferredNode uint64, rpc func(context.Context, multiraftv1.TransactionServiceClient) error) error {
+	return t.client.rpcClient.callWithRetries(ctx, unaryRequest{operationName: fmt.Sprintf("%s %q", op, t.id), preferredNode: preferredNode, attemptTimeout: attemptTimeout, changesState: true,
+		call: func(ctx context.Context, conn *grpc.ClientConn) error {
+			return rpc(ctx, multiraftv1.NewTransactionServiceClient(conn))
+		}})
+}
+
+// discardProducers stops the given Producers without sending their remaining batches.
+func (t *Transactor) discardProducers(byTopic map[string]*Producer) {
+	for topic, p := range byTopic { // the order of topics does not matter
+		p.discard()
+		delete(t.producers, topic)
+	}
+}
+
+// acquire takes t.semaphore. If the semaphore is free, it succeeds even if ctx has ended, so that Do
+// rewinds the Consumers.
+func (t *Transactor) acquire(ctx context.Context) error {
+	select {
+	case t.semaphore <- struct{}{}:
+		return nil
+	default:
+	}
+	select {
+	case t.semaphore <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (t *Transactor) release() { <-t.semaphore }
+
+// Close waits for the running transaction, if any, and stops the Transactor's goroutines. It does
+// not close the Transactor's Consumers.
+func (t *Transactor) Close() {
+	t.semaphore <- struct{}{}
+	defer t.release()
+	t.discardProducers(t.producers)
+	t.terminalErr = fmt.Errorf("transaction of %q: %w", t.id, ErrClosed)
+}
+
+func (t *Transactor) newTx() *Tx {
+	tx := &Tx{transactor: t, producers: map[string]*Producer{}}
+	if tracer := t.client.cfg.Tracer; tracer != nil {
+		tx.span = tracer.Start(trace.SpanClientTransaction, trace.Context{}).As(trace.Client).Set(trace.Text(trace.AttrTransactionalID, t.id))
+	}
+	return tx
+}
+
+// withTrace returns a context whose RPCs belong to the transaction's trace, if it is sampled.
+func (tx *Tx) withTrace(ctx context.Context) context.Context {
+	if tx.span == nil {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, traceparentKey, tx.span.At().Traceparent())
+}
+
+// abortedError is the result of an aborted transaction.
+type abortedError struct {
+	transactionalID string
+	cause           error
+}
+
+func (e *abortedError) Error() string {
+	return fmt.Sprintf("transaction of %q was aborted: %v", e.transactionalID, e.cause)
+}
+
+// Is matches ErrAborted and the cause. It hides the reasons that stand for other results of a
+// transaction: an aborted transaction has no effect, even if the outcome of an append is unknown.
+func (e *abortedError) Is(target error) bool {
+	return target == ErrAborted || target != error(OutcomeUnknown) && target != error(ProducerFenced) && errors.Is(e.cause, target)
+}
+
+// As makes errors.As search the cause.
+func (e *abortedError) As(target any) bool { return errors.As(e.cause, target) }

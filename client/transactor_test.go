@@ -1,0 +1,35 @@
+package client
+
+import (
+	"errors"
+	"io/fs"
+	"testing"
+	"time"
+)
+
+// Like a node of an earlier release, the in-memory cluster has no TransactionService.
+func TestNewTransactorFailsOnOldServer(t *testing.T) {
+	t.Parallel()
+	_, c := startCluster(t, 2)
+	if _, err := c.NewTransactor(testContext(t), "id", TransactorConfig{}); !errors.Is(err, UpgradeIncomplete) {
+		t.Errorf("got %v, want %v", err, UpgradeIncomplete)
+	}
+}
+
+func TestTransactorConfigValidate(t *testing.T) {
+	t.Parallel()
+	for _, cfg := range []TransactorConfig{{Timeout: -time.Second}, {Timeout: time.Microsecond}, {Timeout: 1000 * time.Hour}, {Producer: ProducerConfig{KeepOffsets: true}}} {
+		if cfg.Validate() == nil {
+			t.Errorf("%+v is accepted", cfg)
+		}
+	}
+}
+
+func TestAbortedErrorMatchesOneResult(t *testing.T) {
+	t.Parallel()
+	var err error = &abortedError{"id", errors.Join(unknownOutcomeError(nil), &Error{Reason: ProducerFenced}, fs.ErrExist)}
+	_, hasDetails := errors.AsType[*Error](err)
+	if !errors.Is(err, ErrAborted) || !errors.Is(err, fs.ErrExist) || !hasDetails || errors.Is(err, OutcomeUnknown) || errors.Is(err, ProducerFenced) {
+		t.Errorf("%v must match ErrAborted and its cause, but no other result", err)
+	}
+}

@@ -1,0 +1,454 @@
+package kafka_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node"
+	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// This file tests the Go client's transactions. A Kafka client reads the results.
+
+// transactorFixture is one subtest's view of a shared cluster. name is its transactional ID, its
+// consumer group and its output topic, which has two partitions.
+type transactorFixture struct {
+	*cluster
+	name string
+}
+
+var errRejectedByTest = errors.New("rejected by the test")
+
+func (f *transactorFixture) newTransactor(c *client.Client, cfg client.TransactorConfig) *client.Transactor {
+	f.t.Helper()
+	t, err := c.NewTransactor(f.ctx, f.name, cfg)
+	must(f.t, err)
+	f.t.Cleanup(t.Close)
+	return t
+}
+
+// write appends value to both partitions, and waits until it is stored.
+func (f *transactorFixture) write(tx *client.Tx, value string) error {
+	for partition := range 2 {
+		ticket, err := tx.Append(f.ctx, f.name, partition, client.Record{Value: []byte(value)})
+		if err == nil {
+			_, err = ticket.Wait(f.ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run runs a transaction that writes value and then calls then, unless that is nil.
+func (f *transactorFixture) run(t *client.Transactor, value string, then func(*client.Tx) error) error {
+	return t.Do(f.ctx, func(tx *client.Tx) error {
+		if err := f.write(tx, value); err != nil || then == nil {
+			return err
+		}
+		return then(tx)
+	})
+}
+
+// wantResult checks that err matches want, and no other result of a transaction.
+func (f *transactorFixture) wantResult(err, want error) {
+	f.t.Helper()
+	for _, result := range []error{client.ErrAborted, client.ProducerFenced, client.OutcomeUnknown} {
+		if errors.Is(err, result) != (result == want) {
+			f.t.Fatalf("got %v, want only %v", err, want)
+		}
+	}
+}
+
+// committedValues returns the committed values of a partition, after t has written a final one.
+func (f *transactorFixture) committedValues(t *client.Transactor) (byPartition [2][]string) {
+	f.t.Helper()
+	must(f.t, f.run(t, "last", nil))
+	for partition := range byPartition {
+		records := f.readUntilValue(f.name, int32(partition), kgo.ReadCommitted(), "last")
+		for _, r := range records[:len(records)-1] {
+			_, value, _ := strings.Cut(r, ":")
+			byPartition[partition] = append(byPartition[partition], value)
+		}
+	}
+	return byPartition
+}
+
+func (f *transactorFixture) wantCommitted(t *client.Transactor, want ...string) {
+	f.t.Helper()
+	if got := f.committedValues(t); !slices.Equal(got[0], want) || !slices.Equal(got[1], want) {
+		f.t.Errorf("the partitions have %q, want %q in each", got, want)
+	}
+}
+
+// newInputConsumer creates an input topic with the given values, and a Consumer for it.
+func (f *transactorFixture) newInputConsumer(t *client.Transactor, cfg client.ConsumerConfig, values ...string) *client.Consumer {
+	f.t.Helper()
+	f.createTopic(f.name+"-in", 1)
+	f.appendInput(values...)
+	k, err := t.NewConsumer(f.ctx, f.name, []string{f.name + "-in"}, cfg)
+	must(f.t, err)
+	f.t.Cleanup(func() { must(f.t, k.Close()) })
+	return k
+}
+
+func (f *transactorFixture) appendInput(values ...string) {
+	f.t.Helper()
+	for _, v := range values {
+		_, err := f.goClient.AppendOnce(f.ctx, f.name+"-in", 0, client.Record{Value: []byte(v)})
+		must(f.t, err)
+	}
+}
+
+func (f *transactorFixture) wantNext(k *client.Consumer, want string) {
+	f.t.Helper()
+	if r, err := k.Next(f.ctx); err != nil || string(r.Value) != want {
+		f.t.Fatalf("the consumer returned %q and %v, want %q", r.Value, err, want)
+	}
+}
+
+func (f *transactorFixture) wantCommittedOffset(want int64) {
+	f.t.Helper()
+	g, err := f.goClient.DescribeConsumerGroup(f.ctx, f.name)
+	if must(f.t, err); len(g.GetPositions()) != 1 || g.GetPositions()[0].GetCommitted() != want {
+		f.t.Fatalf("the positions are %v, want the committed offset %d", g.GetPositions(), want)
+	}
+}
+
+// clientWithHook returns a client that calls hook after each successful unary call of method. The
+// caller receives the hook's error.
+func (f *transactorFixture) clientWithHook(method string, hook func() error) *client.Client {
+	return f.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(
+		func(ctx context.Context, called string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if err := invoke(ctx, called, req, resp, conn, opts...); err != nil || called != method {
+				return err
+			}
+			return hook()
+		})}})
+}
+
+func TestTransactor(t *testing.T) {
+	t.Parallel()
+	shared := startCluster(t, 3, func(cfg *node.Config) { cfg.Tracing.Headers = true })
+	run := func(t *testing.T, name string, test func(*transactorFixture)) {
+		f := &transactorFixture{&cluster{Cluster: shared.Cluster, t: t, ctx: testkit.Context(t), goClient: shared.goClient}, name}
+		f.createTopic(name, 2)
+		test(f)
+	}
+	t.Run("healthy", func(t *testing.T) {
+		for name, test := range map[string]func(*transactorFixture){ // order does not matter
+			"abort": testTransactorAborts, "fencing": testTransactorFencing, "timeout": testTransactorTimeout, "recreated": testTransactorRecreatedTopic,
+			"callers": testTransactorTwoCallers, "rewind": testTransactorRewindsConsumer, "from-end": testTransactorRewindsWithoutOffset,
+			"unknown": testTransactorOutcomeUnknown, "membership": testTransactorChecksMembership, "trace": testTransactorTrace, "kafka-trace": testKafkaTransactionTrace,
+		} {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				run(t, name, test)
+			})
+		}
+	})
+	t.Run("failover", func(t *testing.T) { run(t, "failover", testTransactorFailover) })
+}
+
+func testTransactorAborts(f *transactorFixture) {
+	t := f.newTransactor(f.goClient, client.TransactorConfig{Producer: client.ProducerConfig{Compression: client.Zstd}})
+	must(f.t, t.Do(f.ctx, func(*client.Tx) error { return nil }))
+	var ended *client.Tx
+	must(f.t, f.run(t, "first", func(tx *client.Tx) error { ended = tx; return nil }))
+	if err := f.write(ended, "late"); !errors.Is(err, client.ErrClosed) {
+		f.t.Errorf("an append after the transaction returned %v", err)
+	}
+	f.wantResult(f.run(t, "error", func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
+	f.wantResult(f.run(t, "ignored error", func(tx *client.Tx) error {
+		_, _ = tx.Append(f.ctx, f.name, 7, client.Record{}) // the partition does not exist
+		return nil
+	}), client.ErrAborted)
+	ctx, cancel := context.WithCancel(f.ctx)
+	f.wantResult(t.Do(ctx, func(tx *client.Tx) error { defer cancel(); return f.write(tx, "canceled") }), client.ErrAborted)
+	func() {
+		defer func() {
+			if r := recover(); r != errRejectedByTest {
+				f.t.Errorf("recovered %v", r)
+			}
+		}()
+		must(f.t, f.run(t, "panic", func(*client.Tx) error { panic(errRejectedByTest) }))
+	}()
+	f.wantCommitted(t, "first")
+}
+
+func testTransactorFencing(f *transactorFixture) {
+	old := f.newTransactor(f.goClient, client.TransactorConfig{})
+	var successor *client.Transactor
+	f.wantResult(f.run(old, "zombie", func(*client.Tx) error {
+		successor = f.newTransactor(f.goClient, client.TransactorConfig{})
+		return nil
+	}), client.ProducerFenced)
+	f.wantResult(f.run(old, "zombie", nil), client.ProducerFenced)
+	f.newTransactor(f.goClient, client.TransactorConfig{}) // fences the successor before it writes
+	f.wantResult(f.run(successor, "zombie", nil), client.ProducerFenced)
+	f.wantCommitted(f.newTransactor(f.goClient, client.TransactorConfig{}))
+}
+
+// The Transactor continues after a timeout, whether a commit or an append finds out about it.
+func testTransactorTimeout(f *transactorFixture) {
+	t := f.newTransactor(f.goClient, client.TransactorConfig{Timeout: 100 * time.Millisecond})
+	for _, appendsAgain := range []bool{false, true} {
+		err := t.Do(f.ctx, func(tx *client.Tx) error {
+			ticket, err := tx.Append(f.ctx, f.name, 0, client.Record{Value: []byte("slow")})
+			must(f.t, err)
+			offset, err := ticket.Wait(f.ctx)
+			if err != nil { // on a slow machine, the transaction times out before its first record
+				return err
+			}
+			testkit.Eventually(f.t, "the abort marker is stored", func() bool {
+				d, err := f.goClient.Describe(f.ctx, f.name, true, 0)
+				return err == nil && d.GetPartitions()[0].GetHighWatermark() > offset+1
+			})
+			if appendsAgain {
+				_, err = tx.Append(f.ctx, f.name, 0, client.Record{Value: []byte("too late")})
+			}
+			return err
+		})
+		if f.wantResult(err, client.ErrAborted); !strings.Contains(err.Error(), "timed out") {
+			f.t.Errorf("the error does not name the timeout: %v", err)
+		}
+	}
+	f.wantCommitted(f.newTransactor(f.goClient, client.TransactorConfig{}))
+}
+
+func testTransactorRecreatedTopic(f *transactorFixture) {
+	t := f.newTransactor(f.goClient, client.TransactorConfig{})
+	err := f.run(t, "old topic", func(tx *client.Tx) error {
+		_, err := f.goClient.DeleteTopicNow(f.ctx, f.name)
+		must(f.t, err)
+		f.createTopic(f.name, 2)
+		_, err = tx.Append(f.ctx, f.name, 0, client.Record{Value: []byte("old transaction")})
+		return err
+	})
+	if f.wantResult(err, client.ErrAborted); !errors.Is(err, client.UnknownTopic) {
+		f.t.Errorf("the cause is %v", err)
+	}
+	f.wantCommitted(t)
+}
+
+// Each transaction has many batches in flight. The records of two callers must not interleave.
+func testTransactorTwoCallers(f *transactorFixture) {
+	const transactions, records = 3, 20
+	t := f.newTransactor(f.goClient, client.TransactorConfig{Producer: client.ProducerConfig{BatchBytes: 100}})
+	var callers sync.WaitGroup
+	for caller := range 2 {
+		callers.Go(func() {
+			for n := range transactions {
+				if err := t.Do(f.ctx, func(tx *client.Tx) (err error) {
+					for i := 0; i < records && err == nil; i++ {
+						_, err = tx.Append(f.ctx, f.name, 0, client.Record{Value: fmt.Append(nil, caller, n, i)})
+					}
+					return err
+				}); err != nil {
+					f.t.Error(err)
+				}
+			}
+		})
+	}
+	callers.Wait()
+	got := f.committedValues(t)[0]
+	if len(got) != 2*transactions*records {
+		f.t.Fatalf("%d records are committed: %q", len(got), got)
+	}
+	for i, value := range got {
+		if want := fmt.Sprint(strings.TrimSuffix(got[i-i%records], "0"), i%records); value != want {
+			f.t.Fatalf("record %d is %q, want %q", i, value, want)
+		}
+	}
+}
+
+func testTransactorRewindsConsumer(f *transactorFixture) {
+	t := f.newTransactor(f.goClient, client.TransactorConfig{})
+	k := f.newInputConsumer(t, client.ConsumerConfig{ToEnd: true}, "a", "b", "c")
+	f.wantNext(k, "a")
+	must(f.t, f.run(t, "a", nil))
+	f.wantCommittedOffset(1)
+	readRest := func(result error) error {
+		return f.run(t, "bc", func(*client.Tx) error {
+			f.wantNext(k, "b")
+			f.wantNext(k, "c")
+			if _, err := k.Next(f.ctx); !errors.Is(err, io.EOF) {
+				f.t.Fatalf("got %v, want io.EOF", err)
+			}
+			return result
+		})
+	}
+	f.wantResult(readRest(errRejectedByTest), client.ErrAborted)
+	f.wantCommittedOffset(1)
+	must(f.t, readRest(nil))
+	f.wantCommittedOffset(3)
+	if k.Commit(f.ctx) == nil {
+		f.t.Error("the Consumer has committed outside a transaction")
+	}
+	f.wantCommitted(t, "a", "bc")
+}
+
+// Without a committed offset, going back to ConsumerConfig.From would skip the aborted record.
+func testTransactorRewindsWithoutOffset(f *transactorFixture) {
+	t := f.newTransactor(f.goClient, client.TransactorConfig{})
+	k := f.newInputConsumer(t, client.ConsumerConfig{From: client.End()})
+	var first client.Consumed
+	n := 0
+	testkit.Eventually(f.t, "the consumer has started", func() (err error) {
+		n++
+		f.appendInput(fmt.Sprint(n))
+		ctx, cancel := context.WithTimeout(f.ctx, 100*time.Millisecond)
+		defer cancel()
+		first, err = k.Next(ctx)
+		return err
+	})
+	f.wantResult(t.Do(f.ctx, func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
+	f.wantNext(k, string(first.Value))
+}
+
+func testTransactorOutcomeUnknown(f *transactorFixture) {
+	var beforeLosingResponse func()
+	c := f.clientWithHook(v1.TransactionService_EndTransaction_FullMethodName, func() error {
+		hook := beforeLosingResponse
+		if beforeLosingResponse = nil; hook == nil {
+			return nil
+		}
+		hook()
+		return status.Error(codes.Unavailable, "the response was lost")
+	})
+	t := f.newTransactor(c, client.TransactorConfig{})
+	k := f.newInputConsumer(t, client.ConsumerConfig{}, "a", "b", "c")
+
+	f.wantNext(k, "a")
+	beforeLosingResponse = func() {}
+	must(f.t, f.run(t, "a", nil)) // the retry succeeds
+
+	f.wantNext(k, "b")
+	ctx, cancel := context.WithCancel(f.ctx)
+	defer cancel()
+	beforeLosingResponse = cancel
+	f.wantResult(t.Do(ctx, func(tx *client.Tx) error { return f.write(tx, "b") }), client.OutcomeUnknown)
+
+	f.wantNext(k, "c")
+	var successor *client.Transactor
+	beforeLosingResponse = func() { successor = f.newTransactor(f.goClient, client.TransactorConfig{}) }
+	f.wantResult(f.run(t, "c", nil), client.OutcomeUnknown) // the retry is fenced, but the first attempt has committed
+	f.wantResult(f.run(t, "zombie", nil), client.ProducerFenced)
+	f.wantCommitted(successor, "a", "b", "c")
+}
+
+// A member that was removed from its consumer group cannot commit the records that it had received.
+func testTransactorChecksMembership(f *transactorFixture) {
+	t := f.newTransactor(f.goClient, client.TransactorConfig{})
+	k := f.newInputConsumer(t, client.ConsumerConfig{}, "a")
+	f.wantNext(k, "a")
+	g, err := f.goClient.DescribeConsumerGroup(f.ctx, f.name)
+	must(f.t, err)
+	conn, err := grpc.NewClient(f.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	must(f.t, err)
+	defer func() { must(f.t, conn.Close()) }()
+	_, err = v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, &v1.ConsumerHeartbeatRequest{Group: f.name, MemberId: g.GetMembers()[0].GetMemberId(), MemberEpoch: -1})
+	must(f.t, err)
+	err = f.run(t, "removed", nil)
+	if f.wantResult(err, client.ErrAborted); !errors.Is(err, client.ConsumerReplaced) {
+		f.t.Errorf("the cause is %v", err)
+	}
+	f.wantNext(k, "a")
+	must(f.t, f.run(t, "a", nil))
+	f.wantCommitted(t, "a")
+}
+
+// A transaction survives a new partition leader, and the loss of its coordinator's node.
+func testTransactorFailover(f *transactorFixture) {
+	t := f.newTransactor(f.goClient, client.TransactorConfig{})
+	k := f.newInputConsumer(t, client.ConsumerConfig{}, "a")
+	f.wantNext(k, "a")
+	var coordinator raftcore.NodeID
+	must(f.t, f.run(t, "before", func(tx *client.Tx) error {
+		groups, err := f.goClient.ListConsumerGroups(f.ctx) // the same name has the same coordinator
+		must(f.t, err)
+		coordinator = raftcore.NodeID(groups[slices.IndexFunc(groups, func(g *v1.ConsumerGroupSummary) bool { return g.GetGroup() == f.name })].GetCoordinator())
+		for _, leader := range []raftcore.NodeID{coordinator%3 + 1, coordinator} {
+			_, err = f.goClient.TransferLeader(f.ctx, f.name, 0, uint64(leader))
+			must(f.t, err)
+			must(f.t, f.write(tx, "moved"))
+		}
+		f.Stop(coordinator)
+		return f.write(tx, "after")
+	}))
+	f.wantCommittedOffset(1)
+	f.Start(coordinator) // node 1 is the Kafka client's seed broker
+	f.wantCommitted(t, "before", "moved", "moved", "after")
+}
+
+// sampleAllTracer samples every trace, and discards the spans.
+type sampleAllTracer struct{}
+
+func (sampleAllTracer) Start(name string, parent trace.Context) *trace.Span {
+	at := trace.Derive(name)
+	if parent.Valid() {
+		at.TraceID = parent.TraceID
+	}
+	return trace.New(name, at, parent.SpanID, time.Now(), nil)
+}
+
+// wantSpans waits until the nodes have at least the given numbers of spans in a trace.
+func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
+	f.t.Helper()
+	testkit.Eventually(f.t, "the trace is complete", func() error {
+		nodes, err := f.goClient.Trace(f.ctx, traceID)
+		got := map[string]int{}
+		for _, n := range nodes {
+			for _, s := range n.GetSpans() {
+				got[s.GetName()]++
+			}
+		}
+		for name, n := range want { // order does not matter
+			if got[name] < n {
+				return errors.Join(err, fmt.Errorf("the trace has %v, want %v", got, want))
+			}
+		}
+		return nil
+	})
+}
+
+func testTransactorTrace(f *transactorFixture) {
+	t := f.newTransactor(f.Client(client.Config{Tracer: sampleAllTracer{}}), client.TransactorConfig{})
+	f.wantNext(f.newInputConsumer(t, client.ConsumerConfig{}, "a"), "a")
+	var traceID string
+	must(f.t, f.run(t, "a", func(tx *client.Tx) error { traceID = tx.TraceID(); return nil }))
+	f.wantSpans(traceID, map[string]int{trace.SpanTransactionCoordinate: 1, trace.SpanTransactionAdd: 3, trace.SpanTransactionBegin: 3, trace.SpanAppend: 2,
+		trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 3, trace.SpanCommit: 12, "multiraft.v1.TransactionService/EndTransaction": 1})
+}
+
+// Only the first record has a trace context. The second partition joins the trace anyway.
+func testKafkaTransactionTrace(f *transactorFixture) {
+	for name, versions := range transactionProtocols { // order does not matter
+		parent := trace.Derive(f.name + name)
+		producer := f.kafkaClient(append(slices.Clone(versions), kgo.TransactionalID(f.name+name), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+		must(f.t, producer.BeginTransaction())
+		must(f.t, producer.ProduceSync(f.ctx, &kgo.Record{Topic: f.name, Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte(parent.Traceparent())}}}).FirstErr())
+		must(f.t, producer.ProduceSync(f.ctx, &kgo.Record{Topic: f.name, Partition: 1}).FirstErr())
+		must(f.t, producer.EndTransaction(f.ctx, kgo.TryAbort))
+		f.wantSpans(parent.ID(), map[string]int{trace.SpanTransactionCoordinate: 1, trace.SpanTransactionAdd: 1, trace.SpanTransactionBegin: 2, trace.SpanAppend: 1,
+			trace.SpanTransactionWrite: 1, trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 2})
+	}
+}
