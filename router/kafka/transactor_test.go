@@ -20,7 +20,6 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/node"
 	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -157,7 +156,8 @@ func TestTransactor(t *testing.T) {
 		for name, test := range map[string]func(*transactorFixture){ // order does not matter
 			"abort": testTransactorAborts, "fencing": testTransactorFencing, "timeout": testTransactorTimeout, "recreated": testTransactorRecreatedTopic,
 			"callers": testTransactorTwoCallers, "rewind": testTransactorRewindsConsumer, "from-end": testTransactorRewindsWithoutOffset,
-			"unknown": testTransactorOutcomeUnknown, "membership": testTransactorChecksMembership, "trace": testTransactorTrace, "kafka-trace": testKafkaTransactionTrace,
+			"unknown": testTransactorOutcomeUnknown, "membership": testTransactorChecksMembership, "rebalance": testTransactorDelaysRebalance,
+			"trace": testTransactorTrace, "kafka-trace": testKafkaTransactionTrace,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -376,6 +376,47 @@ func testTransactorChecksMembership(f *transactorFixture) {
 	f.wantCommitted(t, "a")
 }
 
+// A partition moves to another member only when the transaction of its records has ended.
+func testTransactorDelaysRebalance(f *transactorFixture) {
+	input := f.name + "-in"
+	f.createTopic(input, 2)
+	appendToBoth := func(value string) {
+		for partition := range 2 {
+			_, err := f.goClient.AppendOnce(f.ctx, input, partition, client.Record{Value: []byte(value)})
+			must(f.t, err)
+		}
+	}
+	t := f.newTransactor(f.goClient, client.TransactorConfig{})
+	revoked, reportRevoked := context.WithCancel(f.ctx)
+	defer reportRevoked()
+	observed, err := f.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(
+		func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			err := invoke(ctx, method, req, resp, conn, opts...)
+			if r, ok := resp.(*v1.ConsumerHeartbeatResponse); ok && len(r.GetReads()) == 1 && len(r.GetReads()[0].GetPartitions()) == 1 {
+				reportRevoked()
+			}
+			return err
+		})}}).NewTransactor(f.ctx, f.name+"-first", client.TransactorConfig{})
+	must(f.t, err)
+	defer observed.Close()
+	join := func(t *client.Transactor) *client.Consumer {
+		k, err := t.NewConsumer(f.ctx, f.name, []string{input}, client.ConsumerConfig{})
+		must(f.t, err)
+		f.t.Cleanup(func() { must(f.t, k.Close()) })
+		return k
+	}
+	appendToBoth("a")
+	first := join(observed)
+	f.wantNext(first, "a")
+	f.wantNext(first, "a")
+	second := join(t)
+	<-revoked.Done()
+	must(f.t, f.run(observed, "a", nil))
+	appendToBoth("b")
+	f.wantNext(first, "b")
+	f.wantNext(second, "b")
+}
+
 // A transaction survives a new partition leader, and the loss of its coordinator's node.
 func testTransactorFailover(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{})
@@ -397,58 +438,4 @@ func testTransactorFailover(f *transactorFixture) {
 	f.wantCommittedOffset(1)
 	f.Start(coordinator) // node 1 is the Kafka client's seed broker
 	f.wantCommitted(t, "before", "moved", "moved", "after")
-}
-
-// sampleAllTracer samples every trace, and discards the spans.
-type sampleAllTracer struct{}
-
-func (sampleAllTracer) Start(name string, parent trace.Context) *trace.Span {
-	at := trace.Derive(name)
-	if parent.Valid() {
-		at.TraceID = parent.TraceID
-	}
-	return trace.New(name, at, parent.SpanID, time.Now(), nil)
-}
-
-// wantSpans waits until the nodes have at least the given numbers of spans in a trace.
-func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
-	f.t.Helper()
-	testkit.Eventually(f.t, "the trace is complete", func() error {
-		nodes, err := f.goClient.Trace(f.ctx, traceID)
-		got := map[string]int{}
-		for _, n := range nodes {
-			for _, s := range n.GetSpans() {
-				got[s.GetName()]++
-			}
-		}
-		for name, n := range want { // order does not matter
-			if got[name] < n {
-				return errors.Join(err, fmt.Errorf("the trace has %v, want %v", got, want))
-			}
-		}
-		return nil
-	})
-}
-
-func testTransactorTrace(f *transactorFixture) {
-	t := f.newTransactor(f.Client(client.Config{Tracer: sampleAllTracer{}}), client.TransactorConfig{})
-	f.wantNext(f.newInputConsumer(t, client.ConsumerConfig{}, "a"), "a")
-	var traceID string
-	must(f.t, f.run(t, "a", func(tx *client.Tx) error { traceID = tx.TraceID(); return nil }))
-	f.wantSpans(traceID, map[string]int{trace.SpanTransactionCoordinate: 1, trace.SpanTransactionAdd: 3, trace.SpanTransactionBegin: 3, trace.SpanAppend: 2,
-		trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 3, trace.SpanCommit: 12, "multiraft.v1.TransactionService/EndTransaction": 1})
-}
-
-// Only the first record has a trace context. The second partition joins the trace anyway.
-func testKafkaTransactionTrace(f *transactorFixture) {
-	for name, versions := range transactionProtocols { // order does not matter
-		parent := trace.Derive(f.name + name)
-		producer := f.kafkaClient(append(slices.Clone(versions), kgo.TransactionalID(f.name+name), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
-		must(f.t, producer.BeginTransaction())
-		must(f.t, producer.ProduceSync(f.ctx, &kgo.Record{Topic: f.name, Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte(parent.Traceparent())}}}).FirstErr())
-		must(f.t, producer.ProduceSync(f.ctx, &kgo.Record{Topic: f.name, Partition: 1}).FirstErr())
-		must(f.t, producer.EndTransaction(f.ctx, kgo.TryAbort))
-		f.wantSpans(parent.ID(), map[string]int{trace.SpanTransactionCoordinate: 1, trace.SpanTransactionAdd: 1, trace.SpanTransactionBegin: 2, trace.SpanAppend: 1,
-			trace.SpanTransactionWrite: 1, trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 2})
-	}
 }
