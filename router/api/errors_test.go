@@ -123,8 +123,6 @@ func (r *rpcErrorFixture) withReplicaError(err error, call func() error) func() 
 				m.Request.Refuse(err)
 			case *actors.TransactionRequest:
 				m.Request.Refuse(err)
-			case *actors.TransactionRequest, *actors.TransactionalOffsetCommit:
-				actors.FailRequest(m, err)
 			default:
 				return false
 			}
