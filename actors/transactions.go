@@ -34,6 +34,16 @@ type TransactionMessage struct {
 	Message *coordinatorv1.TransactionMessage
 }
 
+// CoordinatorWaitObserver is an optional interface of a ProposeReply. It reports the time in which a
+// transactional append waits for its coordinator, and not for the disk. Its methods must not block.
+type CoordinatorWaitObserver interface {
+	// BeginCoordinatorWait returns an error if the append must fail instead of waiting.
+	BeginCoordinatorWait() error
+	// EndCoordinatorWait is called before the append is proposed. It is not called if the append
+	// fails while it waits.
+	EndCoordinatorWait()
+}
+
 // TransactionalStateMachine is a Machine whose records can be written in transactions.
 type TransactionalStateMachine interface {
 	Machine
@@ -87,17 +97,7 @@ func (t *transactionLeader) serve(msg any) {
 	}
 	switch m := msg.(type) {
 	case *Propose:
-		t.traces.BeforeAdmit(*m.Transaction, m.ProducerTrace)
-		t.participant.Admit(*m.Transaction, func(err error) {
-			if err != nil {
-				m.reject(err)
-				return
-			}
-			if span := t.traces.StartWriteSpan(m.Transaction.ID, m.proposeSpan.Above()); span != nil {
-				m.Reply = tracedWriteReply{m.Reply, span.Set(trace.Number(trace.AttrBodyBytes, len(m.Payload)))}
-			}
-			t.proposer.queuedProposals = append(t.proposer.queuedProposals, m)
-		})
+		t.admitAppend(m)
 	case *TransactionalOffsetCommit:
 		t.commitOffsets(m)
 	case *TransactionRequest:
@@ -127,6 +127,30 @@ func (r tracedWriteReply) Proposed(res ProposeResult) {
 	}
 	r.span.End()
 	r.ProposeReply.Proposed(res)
+}
+
+func (t *transactionLeader) admitAppend(m *Propose) {
+	observer, isObserved := m.Reply.(CoordinatorWaitObserver)
+	if isObserved = isObserved && t.participant.MustWait(*m.Transaction); isObserved {
+		if err := observer.BeginCoordinatorWait(); err != nil {
+			m.reject(err)
+			return
+		}
+	}
+	t.traces.BeforeAdmit(*m.Transaction, m.ProducerTrace)
+	t.participant.Admit(*m.Transaction, func(err error) {
+		if err != nil {
+			m.reject(err)
+			return
+		}
+		if isObserved {
+			observer.EndCoordinatorWait()
+		}
+		if span := t.traces.StartWriteSpan(m.Transaction.ID, m.proposeSpan.Above()); span != nil {
+			m.Reply = tracedWriteReply{m.Reply, span.Set(trace.Number(trace.AttrBodyBytes, len(m.Payload)))}
+		}
+		t.proposer.queuedProposals = append(t.proposer.queuedProposals, m)
+	})
 }
 
 // commitOffsets checks the consumer's membership only once the transaction has begun here. The

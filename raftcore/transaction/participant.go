@@ -76,6 +76,11 @@ func (p *Participant) Admit(w Writer, then func(error)) {
 	}
 }
 
+// MustWait reports whether Admit would hold a write until the coordinator has responded.
+func (p *Participant) MustWait(w Writer) bool {
+	return p.queues[w.Producer.ID] != nil || !p.hasBegun(w)
+}
+
 func (p *Participant) hasBegun(w Writer) bool {
 	begin := p.beginning[w.Producer.ID]
 	if begin == nil {

@@ -121,8 +121,8 @@ func (r *rpcErrorFixture) withReplicaError(err error, call func() error) func() 
 				m.Reply.Transferred(0, err)
 			case *actors.ConsumerGroupRequest:
 				m.Request.Refuse(err)
-			case *actors.TransactionRequest:
-				m.Request.Refuse(err)
+			case *actors.TransactionRequest, *actors.TransactionalOffsetCommit:
+				actors.FailRequest(m, err)
 			default:
 				return false
 			}

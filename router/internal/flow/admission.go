@@ -27,6 +27,7 @@ type Admission struct {
 	nodeInFlightBytesMax, partitionInFlightBytesMax int64
 	backpressureQueue                               diskBackpressureQueue
 	quotaThrottledBytes                             atomic.Int64 // bytes of appends that wait for their user's quota
+	awaitingCoordinatorBytes                        atomic.Int64 // bytes of appends in stageAwaitingCoordinator
 	dispatcher                                      Dispatcher
 	counters                                        *dispatch.Counters
 }
@@ -177,8 +178,13 @@ type Proposal struct {
 const (
 	stageAdmitted int32 = iota
 	stageDispatched
+	stageAwaitingCoordinator // a transactional append that will return to stageDispatched
 	stageReleased
 )
+
+// awaitingCoordinatorDivisor limits the appends that wait for a transaction coordinator to a quarter
+// of the node's in-flight bytes, so that an unavailable coordinator leaves room for other appends.
+const awaitingCoordinatorDivisor = 4
 
 // ResultReceiver receives the result of a proposal exactly once. Its Ended method must not block.
 type ResultReceiver interface{ Ended(actors.ProposeResult) }
@@ -210,6 +216,36 @@ func (p *Proposal) Proposed(res actors.ProposeResult) {
 	p.deliverResult(res)
 }
 
+var _ actors.CoordinatorWaitObserver = (*Proposal)(nil)
+
+// BeginCoordinatorWait implements actors.CoordinatorWaitObserver. It removes the append from the
+// dispatch window, where it would delay the appends to all other partitions.
+func (p *Proposal) BeginCoordinatorWait() error {
+	a := p.NodeAdmission
+	if waiting := a.awaitingCoordinatorBytes.Add(p.Bytes); waiting > max(p.Bytes, a.nodeInFlightBytesMax/awaitingCoordinatorDivisor) {
+		a.awaitingCoordinatorBytes.Add(-p.Bytes)
+		return reason.Errorf(reason.Overloaded, "the node is overloaded: appends totaling %d bytes are waiting for their transaction coordinators; retry later", waiting-p.Bytes)
+	}
+	if p.lifecycleStage.CompareAndSwap(stageDispatched, stageAwaitingCoordinator) {
+		a.backpressureQueue.onProposalReleased(p)
+	} else { // the append was abandoned
+		a.awaitingCoordinatorBytes.Add(-p.Bytes)
+	}
+	return nil
+}
+
+// EndCoordinatorWait implements actors.CoordinatorWaitObserver. The append counts against the
+// dispatch window again, even if it does not fit.
+func (p *Proposal) EndCoordinatorWait() {
+	q := &p.NodeAdmission.backpressureQueue
+	q.dispatchedBytes.Add(p.Bytes)
+	if p.lifecycleStage.CompareAndSwap(stageAwaitingCoordinator, stageDispatched) {
+		p.NodeAdmission.awaitingCoordinatorBytes.Add(-p.Bytes)
+	} else { // the append was abandoned
+		q.onProposalReleased(p)
+	}
+}
+
 func (p *Proposal) deliverResult(res actors.ProposeResult) {
 	if p.resultDelivered.CompareAndSwap(false, true) {
 		p.ResultReceiver.Ended(res)
@@ -227,8 +263,11 @@ func (p *Proposal) Release() {
 		p.replicaProposals.release(p.Bytes)
 	}
 	p.NodeAdmission.release(p.Bytes)
-	if stage == stageDispatched {
+	switch stage {
+	case stageDispatched:
 		p.NodeAdmission.backpressureQueue.onProposalReleased(p)
+	case stageAwaitingCoordinator:
+		p.NodeAdmission.awaitingCoordinatorBytes.Add(-p.Bytes)
 	}
 }
 

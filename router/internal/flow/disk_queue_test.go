@@ -184,3 +184,38 @@ func TestDiskQueueEmptiesWhenReplicaStops(t *testing.T) {
 	}
 	q.wantEmpty()
 }
+
+// An append that waits for its transaction coordinator does not delay other partitions' appends.
+func TestDiskQueueSkipsCoordinatorWait(t *testing.T) {
+	q := newQueueFixture(t)
+	waiting := q.admitAndSend(&dispatch.Hosted{}, windowBytesMin, "transactional")[0]
+	q.admitAndSend(&dispatch.Hosted{}, 1, "a")
+	q.fakeDispatcher.wantPending("transactional")
+	must(t, waiting.BeginCoordinatorWait())
+	q.fakeDispatcher.wantPending("transactional a")
+	waiting.EndCoordinatorWait()
+	q.admitAndSend(&dispatch.Hosted{}, 1, "b")
+	q.fakeDispatcher.wantPending("transactional a")
+	q.fakeDispatcher.completeOldest(3)
+	q.wantEmpty()
+}
+
+func TestCoordinatorWaitIsLimited(t *testing.T) {
+	q := newQueueFixture(t)
+	send := func() *Proposal { return q.admitAndSend(&dispatch.Hosted{}, windowBytesMin, "a")[0] }
+	const fitting = nodeBytesMax / awaitingCoordinatorDivisor / windowBytesMin
+	var last *Proposal
+	for range fitting {
+		last = send()
+		must(t, last.BeginCoordinatorWait())
+	}
+	if err, ok := errors.AsType[*reason.Error](send().BeginCoordinatorWait()); !ok || err.Reason != reason.Overloaded {
+		t.Errorf("beyond the limit: got %v, want OVERLOADED", err)
+	}
+	last.Release() // abandoned while it waits
+	last.EndCoordinatorWait()
+	q.fakeDispatcher.completeOldest(fitting + 1)
+	if q.wantEmpty(); q.awaitingCoordinatorBytes.Load() != 0 {
+		t.Errorf("%d bytes are still counted as waiting", q.awaitingCoordinatorBytes.Load())
+	}
+}
