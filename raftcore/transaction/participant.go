@@ -27,6 +27,10 @@ type Participant struct {
 	queues        map[int64]*writeQueue // by producer ID
 	// beginning holds the begin commands that are proposed and not yet applied, by producer ID.
 	beginning map[int64]*coordinatorv1.ParticipantCommand
+	// unverified holds the producer IDs whose open transaction is from an earlier term. A disaster
+	// recovery may have lost its end command. In version 1 of the protocol, the writes of the next
+	// transaction would then join it, so the first write asks the coordinator again.
+	unverified map[int64]bool
 }
 
 // writeQueue holds the writes of one producer ID while the first of them waits for the coordinator.
@@ -49,7 +53,11 @@ type queuedWrite struct {
 // NewParticipant returns the Participant for a new leader's term.
 func NewParticipant(s *ParticipantState, cfg Config) *Participant {
 	cfg.Limits = cfg.Limits.withDefaults()
-	return &Participant{cfg: cfg, state: s, queues: map[int64]*writeQueue{}, beginning: map[int64]*coordinatorv1.ParticipantCommand{}}
+	p := &Participant{cfg: cfg, state: s, queues: map[int64]*writeQueue{}, beginning: map[int64]*coordinatorv1.ParticipantCommand{}, unverified: map[int64]bool{}}
+	for _, t := range s.AllOpen() {
+		p.unverified[producerIDOf(t)] = true
+	}
+	return p
 }
 
 // CheckConnection returns ErrRepeatRequest if a write that has no sequence number may be a delayed
@@ -83,7 +91,7 @@ func (p *Participant) MustWait(w Writer) bool {
 
 func (p *Participant) hasBegun(w Writer) bool {
 	begin := p.beginning[w.Producer.ID]
-	if begin == nil {
+	if begin == nil && !p.unverified[w.Producer.ID] {
 		begin = p.state.Open(w.Producer.ID).GetCommand()
 	}
 	return begin.GetId() == w.ID && ProducerOf(begin.GetProducer()) == w.Producer
@@ -132,6 +140,9 @@ func (p *Participant) propose(c *coordinatorv1.ParticipantCommand, then func(err
 	p.cfg.Replica.ProposeParticipant(c, func(e Effect, err error) {
 		if e.Orphaned {
 			p.cfg.Counters.Orphaned.Add(1)
+		}
+		if err == nil && c.GetResult() == NotEnded {
+			delete(p.unverified, c.GetProducer().GetId())
 		}
 		then(err)
 	})
@@ -202,11 +213,12 @@ func (p *Participant) failQueue(producerID int64, err error) {
 	}
 }
 
-// CheckForOrphans asks the coordinators about the transactions that are open beyond their timeout.
+// CheckForOrphans asks the coordinators about the transactions that are open beyond their timeout,
+// or that are from an earlier term and have had no write since.
 func (p *Participant) CheckForOrphans(unixMillis int64) {
 	for _, t := range p.state.AllOpen() {
 		// The log time can be ahead of the clock, and must not postpone the check indefinitely.
-		if age, timeout := unixMillis-t.GetTimeMs(), int64(t.GetCommand().GetTimeoutMs()); age > timeout || age < -timeout {
+		if age, timeout := unixMillis-t.GetTimeMs(), int64(t.GetCommand().GetTimeoutMs()); age > timeout || age < -timeout || p.unverified[producerIDOf(t)] {
 			p.sendToCoordinator(t.GetCommand().GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_OrphanCheck{OrphanCheck: t.GetCommand()}}, true)
 		}
 	}
