@@ -79,10 +79,12 @@ func (c *Coordinator) Shutdown(err error) {
 	}
 }
 
-// propose replicates a command, together with the confirmations that are not stored yet.
+// propose replicates a command, together with the confirmations that no other command carries.
 func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then func(Result, error)) {
-	command.EpochLimit, command.Confirmations = c.cfg.Limits.Epoch, c.active[command.GetId()].confirmations()
+	a := c.active[command.GetId()]
+	command.EpochLimit, command.Confirmations = c.cfg.Limits.Epoch, a.takeConfirmations()
 	c.cfg.Replica.ProposeTransaction(command, func(r Result, err error) {
+		a.finishStoring(command.GetConfirmations(), err)
 		switch r.Ended {
 		case Committed:
 			c.cfg.Counters.Committed.Add(1)

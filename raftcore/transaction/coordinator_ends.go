@@ -2,6 +2,7 @@ package transaction
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 
@@ -26,10 +27,9 @@ type activeID struct {
 	newestEnded *coordinatorv1.TransactionNumber // the last transaction added to unconfirmed
 	// hasRunningParticipant is false if unconfirmed had only suspended groups when last checked.
 	hasRunningParticipant bool
-	// confirmed holds the confirmations that are not in the replicated state yet.
-	confirmed              []*coordinatorv1.TransactionCommand_Confirmation
-	isStoringConfirmations bool
-	waiters                []confirmationWaiter
+	// confirmed holds the confirmations that are not proposed yet, and storing those in flight.
+	confirmed, storing []*coordinatorv1.TransactionCommand_Confirmation
+	waiters            map[uint64][]confirmationWaiter // by the first of their groups
 }
 
 type pendingEnd struct {
@@ -39,7 +39,8 @@ type pendingEnd struct {
 
 // confirmationWaiter is a request that waits until participants have confirmed all end commands.
 type confirmationWaiter struct {
-	groups         []uint64 // nil for all running participants
+	groups         []uint64 // the participants that are left to check
+	skipsSuspended bool
 	deadlineMillis int64
 	then           func(error)
 }
@@ -52,7 +53,7 @@ func (c *Coordinator) track(id string) *activeID {
 		return nil
 	}
 	if c.isBusy = true; a == nil {
-		a = &activeID{id: id, unconfirmed: map[uint64][]*pendingEnd{}}
+		a = &activeID{id: id, unconfirmed: map[uint64][]*pendingEnd{}, waiters: map[uint64][]confirmationWaiter{}}
 		c.active[id], c.activeInOrder = a, append(c.activeInOrder, a)
 	}
 	if t == nil { // the ID has expired, so its numbers start again
@@ -61,7 +62,6 @@ func (c *Coordinator) track(id string) *activeID {
 	if open := t.GetOpen(); open != nil && compareNumbers(open.GetNumber(), a.timed) != 0 {
 		a.timed, a.deadlineMillis = open.GetNumber(), c.nowMillis+int64(t.GetTimeoutMs())
 	}
-	a.dropStoredConfirmations(t)
 	hasNewEnds := false
 	for _, e := range t.GetEnding() {
 		if compareNumbers(e.GetNumber(), a.newestEnded) <= 0 {
@@ -119,7 +119,7 @@ func (c *Coordinator) recordConfirmation(end *coordinatorv1.ParticipantCommand, 
 		c.sendOldestEnd(a, g)
 	}
 	c.isBusy = true
-	c.runWaiters(a)
+	c.runWaitersOf(a, g)
 }
 
 func (a *activeID) confirmOldestEnd(g uint64) {
@@ -136,43 +136,40 @@ func (a *activeID) confirmOldestEnd(g uint64) {
 	a.confirmed[i].Participants = append(a.confirmed[i].Participants, g)
 }
 
-// confirmations returns the confirmations to include in a command. a may be nil.
-func (a *activeID) confirmations() []*coordinatorv1.TransactionCommand_Confirmation {
-	if a == nil {
-		return nil
+// takeConfirmations returns the confirmations to include in a command. Only one command carries each
+// confirmation, because a transaction can add thousands of participants concurrently. a may be nil.
+func (a *activeID) takeConfirmations() (taken []*coordinatorv1.TransactionCommand_Confirmation) {
+	if a != nil {
+		taken, a.confirmed, a.storing = a.confirmed, nil, append(a.storing, a.confirmed...)
 	}
-	return a.confirmed
+	return taken
 }
 
-// dropStoredConfirmations forgets the confirmations that the replicated state t already reflects.
-func (a *activeID) dropStoredConfirmations(t *coordinatorv1.TransactionalState) {
-	a.confirmed = slices.DeleteFunc(a.confirmed, func(c *coordinatorv1.TransactionCommand_Confirmation) bool {
-		var missing []uint64
-		for _, e := range t.GetEnding() {
-			if compareNumbers(e.GetNumber(), c.GetNumber()) == 0 {
-				missing = e.GetParticipants()
-			}
-		}
-		c.Participants = slices.DeleteFunc(c.Participants, func(g uint64) bool { return !containsSorted(missing, g) })
-		return len(c.Participants) == 0
-	})
+// finishStoring handles the result of the command that carried the given confirmations.
+func (a *activeID) finishStoring(taken []*coordinatorv1.TransactionCommand_Confirmation, err error) {
+	if len(taken) == 0 {
+		return
+	}
+	a.storing = slices.DeleteFunc(a.storing, func(c *coordinatorv1.TransactionCommand_Confirmation) bool { return slices.Contains(taken, c) })
+	if _, wasApplied := errors.AsType[Error](err); err != nil && !wasApplied {
+		a.confirmed = append(a.confirmed, taken...)
+	}
 }
 
 // storeConfirmations proposes the confirmations that no other command has carried.
 func (c *Coordinator) storeConfirmations(a *activeID) {
-	if len(a.confirmed) > 0 && !a.isStoringConfirmations {
-		a.isStoringConfirmations = true
-		c.propose(&coordinatorv1.TransactionCommand{Id: a.id}, func(Result, error) { a.isStoringConfirmations = false }) // the next tick retries
+	if len(a.confirmed) > 0 {
+		c.propose(&coordinatorv1.TransactionCommand{Id: a.id}, func(Result, error) {}) // the next tick retries
 	}
 }
 
 // withoutConfirmed returns t, which may be nil, as it will be once all confirmations are stored.
 func (c *Coordinator) withoutConfirmed(t *coordinatorv1.TransactionalState) *coordinatorv1.TransactionalState {
-	confirmed := c.active[t.GetId()].confirmations()
-	if len(confirmed) == 0 {
+	a := c.active[t.GetId()]
+	if a == nil || len(a.confirmed)+len(a.storing) == 0 {
 		return t
 	}
-	u := stateUpdate{TransactionalState: proto.CloneOf(t), command: &coordinatorv1.TransactionCommand{Confirmations: confirmed}}
+	u := stateUpdate{TransactionalState: proto.CloneOf(t), command: &coordinatorv1.TransactionCommand{Confirmations: slices.Concat(a.storing, a.confirmed)}}
 	u.applyConfirmations()
 	return u.TransactionalState
 }
@@ -186,37 +183,44 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 	}
 	// The callback of a command that has just ended a transaction may not have run yet.
 	a := c.track(id)
-	if a == nil || c.haveConfirmed(a, groups) {
+	if a == nil {
 		then(nil)
 		return
 	}
-	a.waiters = append(a.waiters, confirmationWaiter{groups, c.nowMillis + c.cfg.Limits.EndWaitMillis, then})
+	w := confirmationWaiter{groups: groups, deadlineMillis: c.nowMillis + c.cfg.Limits.EndWaitMillis, then: then}
+	if groups == nil {
+		w.groups, w.skipsSuspended = slices.Sorted(maps.Keys(a.unconfirmed)), true
+	}
+	c.continueWaiter(a, w)
 }
 
-func (c *Coordinator) haveConfirmed(a *activeID, groups []uint64) bool {
-	if groups != nil {
-		return !slices.ContainsFunc(groups, func(g uint64) bool { return len(a.unconfirmed[g]) > 0 })
+// continueWaiter completes a request, or makes it wait for its next unconfirmed participant.
+func (c *Coordinator) continueWaiter(a *activeID, w confirmationWaiter) {
+	next := slices.IndexFunc(w.groups, func(g uint64) bool {
+		return len(a.unconfirmed[g]) > 0 && (!w.skipsSuspended || c.cfg.Cluster.GroupStatus(raftcore.GroupID(g)) == GroupRunning)
+	})
+	switch {
+	case c.shutdownErr == nil && next < 0:
+		w.then(nil)
+	case c.shutdownErr != nil || c.nowMillis > w.deadlineMillis:
+		w.then(cmp.Or(c.shutdownErr, error(ErrPreviousStillEnding)))
+	default:
+		w.groups = w.groups[next:]
+		a.waiters[w.groups[0]], c.isBusy = append(a.waiters[w.groups[0]], w), true
 	}
-	for g := range a.unconfirmed { // any match is enough, so order does not matter
-		if c.cfg.Cluster.GroupStatus(raftcore.GroupID(g)) == GroupRunning {
-			return false
-		}
-	}
-	return true
 }
 
 // runWaiters completes the waiting requests that can continue or have waited too long.
 func (c *Coordinator) runWaiters(a *activeID) {
-	waiters := a.waiters
-	a.waiters = nil
+	for _, g := range slices.Sorted(maps.Keys(a.waiters)) {
+		c.runWaitersOf(a, g)
+	}
+}
+
+func (c *Coordinator) runWaitersOf(a *activeID, g uint64) {
+	waiters := a.waiters[g]
+	delete(a.waiters, g)
 	for _, w := range waiters {
-		switch {
-		case c.shutdownErr == nil && c.haveConfirmed(a, w.groups):
-			w.then(nil)
-		case c.shutdownErr != nil || c.nowMillis > w.deadlineMillis:
-			w.then(cmp.Or(c.shutdownErr, error(ErrPreviousStillEnding)))
-		default:
-			a.waiters, c.isBusy = append(a.waiters, w), true
-		}
+		c.continueWaiter(a, w)
 	}
 }

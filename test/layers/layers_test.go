@@ -202,7 +202,7 @@ const wallClockFunctions = "time.Now time.Since time.Until time.Sleep time.After
 
 var determinismRules = []determinismRule{
 	// host.go is exempt because it parses addresses with net/netip, which does no I/O.
-	{appliesToPaths: "raftcore raftcore/measure raftcore/partition raftcore/compaction raftcore/metadata raftcore/acl raftcore/coordinator raftcore/recovery", exemptFiles: "raftcore/acl/host.go",
+	{appliesToPaths: "raftcore raftcore/measure raftcore/partition raftcore/compaction raftcore/metadata raftcore/acl raftcore/coordinator raftcore/transaction raftcore/recovery", exemptFiles: "raftcore/acl/host.go",
 		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
 		reason:        "the core and the machines take messages and ticks and return effects, nothing else"},
 	// The Pebble files are exempt, because they do the real disk I/O.
