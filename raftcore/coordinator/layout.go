@@ -54,7 +54,11 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 	var errIDs, errOffsets error
 	m.transactions, errIDs = transaction.LoadCoordinatorState(v, append(slices.Clone(prefix), transactionKeySpace))
 	m.offsetTransactions, errOffsets = transaction.LoadParticipantState(v, append(slices.Clone(prefix), offsetTransactionKeySpace))
-	return m, errors.Join(errIDs, errOffsets, m.loadKeySpace(v, groupKeySpace, m.loadGroup), m.loadKeySpace(v, memberKeySpace, m.loadConsumerRecord),
+	err := errors.Join(errIDs, errOffsets)
+	if errors.Is(err, transaction.ErrCorrupt) {
+		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	return m, errors.Join(err, m.loadKeySpace(v, groupKeySpace, m.loadGroup), m.loadKeySpace(v, memberKeySpace, m.loadConsumerRecord),
 		m.loadKeySpace(v, offsetKeySpace, m.loadCommittedOffset), m.loadKeySpace(v, pendingOffsetKeySpace, m.loadPendingOffsets))
 }
 

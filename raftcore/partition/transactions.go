@@ -3,6 +3,7 @@ package partition
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -76,7 +77,9 @@ func LoadTransactions(v store.View, prefix []byte) (*transaction.ParticipantStat
 }
 
 func (m *StateMachine) loadTransactions(v store.View) (err error) {
-	if m.transactions, err = LoadTransactions(v, m.keyPrefix); err != nil {
+	if m.transactions, err = LoadTransactions(v, m.keyPrefix); errors.Is(err, transaction.ErrCorrupt) {
+		return corruptErrorf("%v", err)
+	} else if err != nil {
 		return fmt.Errorf("partition: read the stored transactions: %w", err)
 	}
 	stored := m.state.transactions
