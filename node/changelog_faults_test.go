@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -13,9 +12,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
-	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/rot"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -62,23 +59,7 @@ func TestChangelogSurvivesDisasterRecovery(t *testing.T) {
 	l.awaitFirstPackTruncated(1)
 	c.stopNode(2)
 	c.stopNode(3)
-	c.Stop(1)
-	kv := c.kvs[1]
-	report, err := recovery.BuildReport(kv, partition.Limits{})
-	must(t, err)
-	plan, err := recovery.BuildPlan([]*recovery.Report{report}, []raftcore.NodeID{2, 3})
-	must(t, err)
-	v, err := kv.View()
-	must(t, err)
-	self, _, err := store.LoadNodeRecord(v)
-	must(t, errors.Join(err, v.Close()))
-	b := new(store.Batch)
-	must(t, plan.AddWritesToBatch(kv, self, "", time.Now().UnixMilli(), b))
-	must(t, errors.Join(kv.Commit(b, true), kv.Close()))
-
-	c.startNodes(1)
-	must(t, c.Nodes[1].Ready(c.ctx))
-	c.client = openClient(t, client.Config{Addrs: []string{c.Configs[1].ClientAddr}})
+	c.recoverOnNode1(func(*recovery.Report) {})
 	l.wantSurvivorsReadable()
 	l.put("kept", "changed=3")
 	l.awaitCompacted(1)

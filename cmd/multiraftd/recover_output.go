@@ -153,7 +153,11 @@ func describeIntactRaftGroups(groups int) string {
 func (r *recoveryRun) printOffsetResets() {
 	for i := range r.recoveryPlan.ConsumerOffsetResets {
 		b := &r.recoveryPlan.ConsumerOffsetResets[i]
-		fmt.Fprintf(r.out, "Consumer group %s: the committed offset will be reset from %d to %d in %s.\n", quote.Printable(b.ConsumerGroup), b.Offset, b.NewOffset, &b.Partition)
+		kind := "committed offset"
+		if b.PendingFor != nil {
+			kind = "offset in an open transaction"
+		}
+		fmt.Fprintf(r.out, "Consumer group %s: the %s will be reset from %d to %d in %s.\n", quote.Printable(b.ConsumerGroup), kind, b.Offset, b.NewOffset, &b.Partition)
 	}
 	if len(r.recoveryPlan.ConsumerOffsetResets) > 0 {
 		fmt.Fprintln(r.out)

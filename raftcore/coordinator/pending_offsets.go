@@ -77,6 +77,18 @@ func (p *pendingOffsets) partitionsOf(group string, wanted []Partition) []Partit
 	return slices.DeleteFunc(slices.Clone(wanted), func(w Partition) bool { return pending[w] == nil })
 }
 
+// ForEachPending calls f for every offset of an open transaction, sorted by group and partition, and
+// then in the order of the commits.
+func (m *StateMachine) ForEachPending(f func(group string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity)) {
+	for _, group := range slices.Sorted(maps.Keys(m.pending.byGroup)) {
+		for _, p := range m.pending.partitionsOf(group, nil) {
+			for _, e := range m.pending.entries(groupPartition{group, p}) {
+				f(group, e.GetOffset(), m.offsetTransactions.Open(e.GetProducerId()).GetCommand().GetProducer())
+			}
+		}
+	}
+}
+
 // Transactions returns the state of the transactional IDs that this group coordinates.
 func (m *StateMachine) Transactions() *transaction.CoordinatorState { return m.transactions }
 

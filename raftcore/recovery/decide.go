@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
@@ -69,6 +70,8 @@ type GroupRecovery struct {
 	//   - KnownEndBeforeLoss: records below this offset are known to have existed. It is 0 if
 	//     there is no evidence of records beyond EndOffsetAfterRecovery.
 	SurvivingRecordsEnd, EndOffsetAfterRecovery, KnownEndBeforeLoss raftcore.Offset
+	// transactions is the command that aborts a coordinator's affected transactions, or nil.
+	transactions *coordinatorv1.RecoverTransactions
 }
 
 // OffsetReset resets a consumer group's committed offset to the end of the recovered log.
@@ -122,6 +125,7 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	}
 	d.planPartitionRecoveries(meta)
 	d.planOffsetResets()
+	d.planTransactionAborts(meta)
 	d.planMetadataGroupRecovery(voter)
 	return d.plan, d.assignRecoveryNumber(lost)
 }
@@ -323,10 +327,47 @@ func (d *recoveryPlanner) planOffsetResets() {
 		}
 	}
 	for _, b := range d.plan.ConsumerOffsetResets {
-		if _, known := d.recoveryIndexByGroup[b.CoordinatorRaftGroup]; !known {
-			d.planGroupRecovery(d.partitionByGroup[b.CoordinatorRaftGroup])
-			d.plan.GroupRecoveries[d.recoveryIndexByGroup[b.CoordinatorRaftGroup]].MajoritySurvived = true
-			d.plan.HealthyGroupCount--
+		d.includeCoordinator(b.CoordinatorRaftGroup)
+	}
+}
+
+// includeCoordinator adds a coordinator to the plan, so that the recovery can append commands to its
+// log. The result is valid until the next group is added.
+func (d *recoveryPlanner) includeCoordinator(g raftcore.GroupID) *GroupRecovery {
+	if _, known := d.recoveryIndexByGroup[g]; !known {
+		d.planGroupRecovery(d.partitionByGroup[g])
+		d.plan.GroupRecoveries[d.recoveryIndexByGroup[g]].MajoritySurvived = true
+		d.plan.HealthyGroupCount--
+	}
+	return &d.plan.GroupRecoveries[d.recoveryIndexByGroup[g]]
+}
+
+// mayHaveLostEntries reports whether a Raft group has lost its majority.
+func (d *recoveryPlanner) mayHaveLostEntries(g raftcore.GroupID) bool {
+	i, isRecovered := d.recoveryIndexByGroup[g]
+	return isRecovered && !d.plan.GroupRecoveries[i].MajoritySurvived
+}
+
+// planTransactionAborts plans the abort of each open transaction whose coordinator or participant
+// may have lost entries. It skips a coordinator whose newest replica has no transactional IDs, so a
+// cluster without raftcore.FeatureTransactions never gets the command.
+func (d *recoveryPlanner) planTransactionAborts(meta *Metadata) {
+	for _, p := range meta.Partitions {
+		if newest := d.mostUpToDateReplica(p.Group); newest == nil || newest.TransactionalIDs == 0 {
+			continue
+		}
+		c := &coordinatorv1.RecoverTransactions{CoordinatorTruncated: d.mayHaveLostEntries(p.Group)}
+		// A coordinator that is left out of the plan may elect a replica other than the newest.
+		for _, r := range d.replicasByGroup[p.Group] {
+			for _, g := range r.TransactionParticipants {
+				if d.mayHaveLostEntries(g) {
+					c.TruncatedGroups = append(c.TruncatedGroups, uint64(g))
+				}
+			}
+		}
+		slices.Sort(c.TruncatedGroups)
+		if c.TruncatedGroups = slices.Compact(c.TruncatedGroups); c.GetCoordinatorTruncated() || len(c.TruncatedGroups) > 0 {
+			d.includeCoordinator(p.Group).transactions = c
 		}
 	}
 }

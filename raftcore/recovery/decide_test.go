@@ -5,6 +5,9 @@ import (
 	"reflect"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
@@ -168,5 +171,51 @@ func TestPlanSkipsAndListsCorruptReplica(t *testing.T) {
 	one.CorruptReplicas = []Replica{{Group: 4, ReplicaID: 1}}
 	if d := groupRecoveryOf(t, mustBuildPlan(t, []raftcore.NodeID{2, 3}, one), 4); !d.RecreateEmpty || d.CorruptReplicaNode != 1 {
 		t.Errorf("got %+v", d)
+	}
+}
+
+// A coordinator that has kept its majority is recovered only if a transaction of it has to abort.
+func TestPlanAbortsAffectedTransactions(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		participants []raftcore.GroupID // as the older replica of the coordinator reports them
+		want         []uint64
+	}{{"healthy participant", []raftcore.GroupID{4}, nil}, {"truncated participant", []raftcore.GroupID{3, 4}, []uint64{3}}} {
+		newer, older := newReplica(2, 4, 9, 0, 0), newReplica(2, 4, 8, 0, 0)
+		newer.TransactionalIDs, older.TransactionalIDs, older.TransactionParticipants = 1, 1, c.participants
+		meta, healthy := newReplica(1, 4, 9, 0, 0), newReplica(4, 2, 5, 5, 5)
+		p := mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, meta, newer, newReplica(3, 2, 5, 5, 5), healthy), newReport(2, meta, older, healthy))
+		if c.want == nil {
+			if p.HealthyGroupCount != 2 {
+				t.Errorf("%s: recovers %+v, want only the metadata and group 3", c.name, p.GroupRecoveries)
+			}
+		} else if g := groupRecoveryOf(t, p, 2); !g.MajoritySurvived || g.transactions.GetCoordinatorTruncated() || !reflect.DeepEqual(g.transactions.GetTruncatedGroups(), c.want) {
+			t.Errorf("%s: got %+v with the command %v, want the truncated groups %v", c.name, g, g.transactions, c.want)
+		}
+	}
+}
+
+// Nodes of an earlier cluster version cannot apply the command that aborts transactions.
+func TestPlanOmitsCommandWithoutTransactions(t *testing.T) {
+	for ids, want := range []bool{false, true} {
+		coordinator := newReplica(2, 4, 9, 0, 0)
+		coordinator.TransactionalIDs = ids
+		c := groupRecoveryOf(t, mustBuildPlan(t, []raftcore.NodeID{2, 3}, newReport(1, newReplica(1, 4, 9, 0, 0), coordinator)), 2).transactions
+		if (c != nil) != want || c.GetCoordinatorTruncated() != want {
+			t.Errorf("with %d transactional IDs: got the command %v", ids, c)
+		}
+	}
+}
+
+// A pending offset must not become a committed one, because its transaction may abort.
+func TestPlanKeepsResetOffsetPending(t *testing.T) {
+	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 8))
+	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "g", PartitionRaftGroup: 3, Offset: 12, PendingFor: &Producer{7, 1}}}
+	var c coordinatorv1.Command
+	if err := proto.Unmarshal(mustBuildPlan(t, []raftcore.NodeID{2, 3}, one).offsetResetCommands(2)[0], &c); err != nil {
+		t.Fatal(err)
+	}
+	if got := c.GetTransactionalCommit(); got.GetProducer().GetId() != 7 || got.GetProducer().GetEpoch() != 1 || got.GetCommit().GetOffsets()[0].GetOffset() != 8 {
+		t.Errorf("got %v, want offset 8 in the transaction of producer 7", &c)
 	}
 }

@@ -27,11 +27,14 @@
 // and keeps its whole log. A group with no surviving replica is recreated empty, starting at the
 // highest committed consumer offset. Terms rise by RecoveryTermIncrement, above any that was in
 // use, which lets Kafka clients detect the truncation. Committed offsets beyond the new end of the
-// log are reset to it.
+// log are reset to it, and so are offsets that are pending in a transaction.
+//
+// An open transaction is aborted if its coordinator or one of its participants has lost its
+// majority. Such a coordinator also fences all its producers.
 //
 // The metadata group is recovered whenever another group is, because it must learn of the recovery
-// first. So is a consumer group coordinator that has offsets to reset. Neither loses data if a
-// majority of its replicas survived. All other groups are unchanged.
+// first. So is a coordinator that has offsets to reset or transactions to abort. Neither loses data
+// if a majority of its replicas survived. All other groups are unchanged.
 //
 // The package uses no clock, files or network. It deliberately breaks Raft's safety guarantees: no
 // node may use the store during a recovery, and a disk that was declared lost must never be used

@@ -79,6 +79,9 @@ func (p *Plan) makeReplicaSoleVoter(kv store.KV, g *GroupRecovery, nowMillis int
 		entry.Payloads = marshalCommands(metadata.NewRaiseVersionCommand(raftcore.FeatureRecovery.Version(), p.ClusterID), p.newRecoverCommand())
 	} else if g.TopicID == 0 {
 		entry.Payloads = p.offsetResetCommands(g.Group)
+		if g.transactions != nil {
+			entry.Payloads = append(entry.Payloads, marshalCommands(&coordinatorv1.Command{Command: &coordinatorv1.Command_RecoverTransactions{RecoverTransactions: g.transactions}})...)
+		}
 	}
 	var finalEntryData []byte
 	if len(entry.Payloads) > 0 {
@@ -114,9 +117,14 @@ func (p *Plan) offsetResetCommands(g raftcore.GroupID) (payloads [][]byte) {
 	i, _ := slices.BinarySearchFunc(p.ConsumerOffsetResets, g, func(b OffsetReset, g raftcore.GroupID) int { return int(int64(b.CoordinatorRaftGroup) - int64(g)) })
 	for ; i < len(p.ConsumerOffsetResets) && p.ConsumerOffsetResets[i].CoordinatorRaftGroup == g; i++ {
 		back := &p.ConsumerOffsetResets[i]
-		payloads = append(payloads, marshalCommands(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{
-			Group: back.ConsumerGroup, Offsets: []*coordinatorv1.Committed{{TopicId: back.Partition.TopicID, Partition: back.Partition.PartitionIndex,
-				Offset: int64(back.NewOffset), LeaderEpoch: -1, Metadata: back.OffsetMetadata}}}}})...)
+		commit := &coordinatorv1.Commit{Group: back.ConsumerGroup, Offsets: []*coordinatorv1.Committed{{TopicId: back.Partition.TopicID, Partition: back.Partition.PartitionIndex,
+			Offset: int64(back.NewOffset), LeaderEpoch: -1, Metadata: back.OffsetMetadata}}}
+		command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
+		if w := back.PendingFor; w != nil { // the offset stays pending, because its transaction may abort
+			command.Command = &coordinatorv1.Command_TransactionalCommit{TransactionalCommit: &coordinatorv1.TransactionalCommit{
+				Producer: &coordinatorv1.ProducerIdentity{Id: w.ID, Epoch: w.Epoch}, Commit: commit}}
+		}
+		payloads = append(payloads, marshalCommands(command)...)
 	}
 	return payloads
 }

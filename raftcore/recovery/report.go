@@ -39,6 +39,10 @@ type Replica struct {
 	// Records below CommittedEndOffset are known to be committed.
 	CommittedEndOffset raftcore.Offset `json:"sure"`
 	EndOffset          raftcore.Offset `json:"end"` // offset after the last record in the log
+	// TransactionalIDs is the number of transactional IDs that a coordinator stores.
+	// TransactionParticipants lists the Raft groups in their open transactions, in ascending order.
+	TransactionalIDs        int                `json:"transactional_ids,omitempty"`
+	TransactionParticipants []raftcore.GroupID `json:"transaction_participants,omitempty"`
 }
 
 // hasNewerLogThan reports whether the log of r is more up to date than the log of o.
@@ -93,6 +97,14 @@ type CommittedOffset struct {
 	Offset               raftcore.Offset  `json:"offset"`
 	// Metadata string that the client committed with the offset.
 	OffsetMetadata string `json:"note,omitempty"`
+	// PendingFor is set if the offset is in an open transaction of that producer.
+	PendingFor *Producer `json:"pending_for,omitempty"`
+}
+
+// Producer identifies a transactional producer.
+type Producer struct {
+	ID    int64 `json:"id"`
+	Epoch int32 `json:"epoch"`
 }
 
 // RecoveryNumber identifies a disaster recovery. The high 32 bits count the cluster's recoveries.

@@ -107,6 +107,9 @@ func (s *reportBuilder) addReplica(g store.StoredReplica) error {
 		return err
 	}
 	r.Group, r.ReplicaID = g.Group, g.Replica
+	if c, ok := m.(*coordinator.StateMachine); ok {
+		r.addTransactions(c.Transactions().All())
+	}
 	s.report.Replicas = append(s.report.Replicas, *r)
 	s.committedEndByGroup[g.Group] = r.CommittedEndOffset
 	switch m := m.(type) {
@@ -196,6 +199,17 @@ func (r *Replica) addVoterSets(conf *raftpb.ConfState) {
 	}
 }
 
+func (r *Replica) addTransactions(states []*coordinatorv1.TransactionalState) {
+	var groups []raftcore.GroupID
+	for _, t := range states {
+		for _, g := range t.GetOpen().GetParticipants() {
+			groups = append(groups, raftcore.GroupID(g))
+		}
+	}
+	slices.Sort(groups)
+	r.TransactionalIDs, r.TransactionParticipants = len(states), slices.Compact(groups)
+}
+
 func summarizeMetadata(s *metadata.State) *Metadata {
 	m := new(Metadata)
 	for _, n := range s.Nodes() {
@@ -217,19 +231,24 @@ func summarizeMetadata(s *metadata.State) *Metadata {
 	return m
 }
 
-// addConsumerOffsets adds committed consumer offsets to the report. It omits an offset if this
-// node's replica of the partition has committed records up to that offset.
+// addConsumerOffsets adds committed and pending consumer offsets to the report. It omits an offset
+// if this node's replica of the partition has committed records up to that offset. Pending offsets
+// come last, because resetting a committed offset discards the pending offsets of its partition.
 func (s *reportBuilder) addConsumerOffsets() {
 	if s.clusterMetadata == nil {
 		return
 	}
 	for i, m := range s.coordinators {
-		m.ForEachCommitted(func(consumers string, o *coordinatorv1.Committed) {
+		add := func(consumers string, o *coordinatorv1.Committed, pendingFor *Producer) {
 			g, ok := partitionGroupOfOffset(s.clusterMetadata, o)
 			if sure, here := s.committedEndByGroup[g]; !ok || here && raftcore.Offset(o.GetOffset()) <= sure {
 				return
 			}
-			s.report.ConsumerOffsets = append(s.report.ConsumerOffsets, CommittedOffset{s.coordinatorRaftGroupIDs[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata()})
+			s.report.ConsumerOffsets = append(s.report.ConsumerOffsets, CommittedOffset{s.coordinatorRaftGroupIDs[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata(), pendingFor})
+		}
+		m.ForEachCommitted(func(consumers string, o *coordinatorv1.Committed) { add(consumers, o, nil) })
+		m.ForEachPending(func(consumers string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity) {
+			add(consumers, o, &Producer{p.GetId(), p.GetEpoch()})
 		})
 	}
 }

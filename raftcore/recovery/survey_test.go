@@ -113,7 +113,7 @@ func TestReportHasCommitAndLogEndOffsets(t *testing.T) {
 	if len(r.Replicas) != 3 || r.Replicas[2].CommittedEndOffset != 5 || r.Replicas[2].EndOffset != 8 || r.Replicas[2].Term != 4 || r.Replicas[2].LastTerm != 3 {
 		t.Errorf("replicas %+v", r.Replicas)
 	}
-	if len(r.ConsumerOffsets) != 1 || r.ConsumerOffsets[0] != (CommittedOffset{coordinatorGroup, "ahead", topicGroup, 12, "mine"}) {
+	if len(r.ConsumerOffsets) != 1 || r.ConsumerOffsets[0] != (CommittedOffset{coordinatorGroup, "ahead", topicGroup, 12, "mine", nil}) {
 		t.Errorf("positions %+v", r.ConsumerOffsets)
 	}
 	if r.Metadata == nil || len(r.Metadata.Nodes) != 3 || len(r.Metadata.Partitions) != 3 {
