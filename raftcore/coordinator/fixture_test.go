@@ -11,14 +11,15 @@ var testKeyPrefix = store.StateMachineKeyPrefix(7, 1)
 
 // fixture is a StateMachine on an in-memory store, with the Coordinator of the current term.
 type fixture struct {
-	t             testing.TB
-	kv            *store.MemKV
-	machine       *StateMachine
-	coordinator   *Coordinator
-	nowMillis     int64
-	raftTerm      uint64
-	lastRaftIndex raftcore.Index
-	limits        Limits
+	t              testing.TB
+	kv             *store.MemKV
+	machine        *StateMachine
+	coordinator    *Coordinator
+	nowMillis      int64
+	raftTerm       uint64
+	lastRaftIndex  raftcore.Index
+	limits         Limits
+	clusterVersion raftcore.Version
 
 	// If set, proposals stay pending until a test script runs "store" or "lose".
 	keepProposalsPending bool
@@ -104,7 +105,7 @@ func (r *fixture) applyCommands(commands ...[]byte) []raftcore.Outcome {
 	r.lastRaftIndex++
 	r.nowMillis++
 	var b store.Batch
-	outcomes := r.machine.Apply(raftcore.Position{Index: r.lastRaftIndex, Term: r.raftTerm}, &raftcore.Entry{Time: r.nowMillis, Payloads: commands}, &b)
+	outcomes := r.machine.Apply(raftcore.Position{Index: r.lastRaftIndex, Term: r.raftTerm}, &raftcore.Entry{Time: r.nowMillis, Version: r.clusterVersion, Payloads: commands}, &b)
 	r.commitBatch(&b)
 	return outcomes
 }

@@ -78,6 +78,9 @@ func FuzzApply(f *testing.F) {
 func FuzzOpen(f *testing.F) {
 	f.Add([]byte{groupKeySpace, 'g'}, []byte{formatVersion, 10, 1, 'g'})
 	f.Add(offsetKey(nil, "g", Partition{1, 2}), []byte{formatVersion, 8, 1, 16, 2})
+	f.Add(pendingOffsetKey(nil, groupPartition{group: "g"}), []byte{formatVersion, 10, 1, 'g', 18, 2, 18, 0})
+	f.Add([]byte{transactionKeySpace, 'i'}, []byte{formatVersion, 10, 1, 'i', 18, 0})
+	f.Add([]byte{offsetTransactionKeySpace, 1}, []byte{formatVersion})
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		r := newFixture(t)
 		var b store.Batch

@@ -39,6 +39,7 @@ func FuzzStoredValue(f *testing.F) {
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{highWatermark: 300, clusterVersion: raftcore.Version8, compaction: CompactionState{1, 200, 70, 100, 200, 50}}))
 	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, offsetCount: 1 << 40, hasTimestamp: true, keepsOffsets: true}))
 	f.Add(uint8(packKeySpace), id(300), encodePackValue(&Pack{BaseOffset: 7, EndOffset: 300, RaftIndex: 9, Bytes: 70, MaxTimestamp: -1, FirstTombstone: NoTombstone}))
+	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{highWatermark: 300, clusterVersion: raftcore.Version8, transactions: transactionOffsets{true, 299, 200}}))
 	f.Add(uint8(passHistoryKeySpace), []byte{}, encodePassHistory(PassHistory{{7, -1}, {300, 1 << 40}}))
 	f.Fuzz(func(t *testing.T, space uint8, suffix, value []byte) {
 		space %= passHistoryKeySpace + 1

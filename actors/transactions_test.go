@@ -1,0 +1,92 @@
+package actors
+
+import (
+	"errors"
+	"testing"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+)
+
+// fakeTransactionCluster records the messages that a participant sends to its coordinator.
+type fakeTransactionCluster struct {
+	transaction.Cluster
+	sent []*coordinatorv1.TransactionMessage
+}
+
+func (c *fakeTransactionCluster) CoordinatorOf(string) (raftcore.GroupID, bool) { return 2, true }
+
+func (c *fakeTransactionCluster) Send(_ raftcore.GroupID, m *coordinatorv1.TransactionMessage, _ bool) {
+	c.sent = append(c.sent, m)
+}
+
+// observedAppend is the reply of a transactional append. It refuses to wait if waitErr is set.
+type observedAppend struct {
+	proposalResult
+	waitErr   error
+	isWaiting bool
+}
+
+func (a *observedAppend) EndCoordinatorWait() { a.isWaiting = false }
+
+func (a *observedAppend) BeginCoordinatorWait() error {
+	a.isWaiting = a.waitErr == nil
+	return a.waitErr
+}
+
+func newTransactionFixture(t *testing.T, v raftcore.Version) (*fixture, *fakeTransactionCluster) {
+	cluster := new(fakeTransactionCluster)
+	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Gate, c.TransactionCluster = NewGate(v, nil), cluster })
+	r.electAsLeader()
+	return r, cluster
+}
+
+// queueTransactionalAppend queues the first batch of producer 1.
+func (r *fixture) queueTransactionalAppend(waitErr error) *observedAppend {
+	b, err := recordbatch.Encode(nil, recordbatch.Producer{ID: 1}, make([]recordbatch.Record, 1))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	recordbatch.SetTransactional(b, true)
+	a := &observedAppend{proposalResult: proposalResult{t: r.t}, waitErr: waitErr}
+	r.queueForReplica(&Propose{Payload: b, Reply: a, Transaction: &transaction.Writer{ID: "id", Producer: transaction.Producer{ID: 1}}})
+	return a
+}
+
+func TestTransactionalAppendAwaitsCoordinator(t *testing.T) {
+	r, cluster := newTransactionFixture(t, raftcore.Version8)
+	refused, a := r.queueTransactionalAppend(ErrOverloaded), r.queueTransactionalAppend(nil)
+	if r.runUntilIdle(); !errors.Is(refused.Err, ErrOverloaded) || !a.isWaiting || a.completed || len(cluster.sent) != 1 {
+		t.Fatalf("got %+v and %+v after sending %v, want one refused and one waiting append", refused, a, cluster.sent)
+	}
+	request := cluster.sent[0].GetBeginRequest()
+	begin := &coordinatorv1.ParticipantCommand{Id: "id", Producer: request.GetProducer(), Number: &coordinatorv1.TransactionNumber{Sequence: 1}}
+	r.queueForReplica(&TransactionMessage{Message: &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_BeginResponse_{
+		BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Begin: begin}}}})
+	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.runUntilIdle()
+	if s := r.status(); a.isWaiting || !a.completed || a.Err != nil || s.HighWatermark != 1 || s.LastStable != 0 || s.OldestTransaction.GetCommand().GetId() != "id" {
+		t.Errorf("got %+v and the status %+v, want one record in an open transaction", a, s)
+	}
+}
+
+func TestTransactionalAppendFailsWithLeadership(t *testing.T) {
+	r, _ := newTransactionFixture(t, raftcore.Version8)
+	a := r.queueTransactionalAppend(nil)
+	r.runUntilIdle()
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
+	if r.runUntilIdle(); !a.completed || a.Err == nil {
+		t.Errorf("got %+v, want an error", a)
+	}
+}
+
+func TestTransactionalAppendNeedsVersion8(t *testing.T) {
+	r, cluster := newTransactionFixture(t, raftcore.Version7)
+	a := r.queueTransactionalAppend(nil)
+	if r.runUntilIdle(); !errors.Is(a.Err, transaction.ErrNotEnabled) || len(cluster.sent) > 0 {
+		t.Errorf("got error %v after sending %v, want ErrNotEnabled", a.Err, cluster.sent)
+	}
+}

@@ -1,0 +1,280 @@
+package compaction
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// TestTransactionsMatchModel interleaves transactions with plain appends, compaction, truncations
+// and restarts. After each step it compares all kinds of reads with the list of written records.
+func TestTransactionsMatchModel(t *testing.T) {
+	t.Parallel()
+	for run := range uint64(testkit.QuickOrLong(8, 400)) {
+		rng := rand.New(rand.NewPCG(uint64(testkit.Seed()), run))
+		m := &transactionModel{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng}
+		// Half of the runs keep everything, so that the aborted index needs several scans.
+		m.removesRecords = run%2 == 0
+		var pass *Pass
+		for step := range 120 {
+			if m.removesRecords && (pass == nil || pass.Finished()) && rng.IntN(8) == 0 {
+				pass = m.startPass(eager)
+			}
+			if m.randomChange(); pass != nil && !pass.Finished() {
+				m.step(pass, m.randomChange)
+			}
+			if step%4 == 3 {
+				m.withSource(m.check)
+			}
+		}
+		m.finish()
+	}
+}
+
+type transactionModel struct {
+	*fixture
+	rng            *rand.Rand
+	removesRecords bool
+	producers      [5]modelProducer
+	records        []modelRecord // indexed by offset
+}
+
+type modelProducer struct {
+	recordbatch.Producer
+	transactions uint64
+	open         *modelTransaction
+}
+
+type modelTransaction struct {
+	result     coordinatorv1.TransactionResult
+	hasRecords bool
+}
+
+type modelRecord struct {
+	recordbatch.Record
+	*modelTransaction
+	isMarker bool
+}
+
+func (r *modelRecord) isCommittedData() bool { return !r.isMarker && r.result == transaction.Committed }
+
+func (m *transactionModel) randomChange() {
+	m.nowMillis += m.rng.Int64N(200)
+	switch n := m.rng.IntN(40); {
+	case n < 2:
+		m.term++
+		m.reopen()
+	case n < 4 && m.removesRecords:
+		m.truncate()
+	default:
+		var payloads [][]byte
+		for range 1 + m.rng.IntN(6) {
+			payloads = append(payloads, m.randomPayload())
+		}
+		m.applyAll(payloads...)
+	}
+}
+
+func (m *transactionModel) applyAll(payloads ...[]byte) {
+	for i, o := range m.apply(payloads...) {
+		if o.Verdict != raftcore.Accepted {
+			m.t.Fatalf("payload %d: %+v", i, o)
+		}
+	}
+}
+
+// randomPayload returns a batch or a command, and adds its effect to the model.
+func (m *transactionModel) randomPayload() []byte {
+	// The first producer is chosen rarely, so its transactions span many others.
+	id := max(m.rng.IntN(len(m.producers)), m.rng.IntN(len(m.producers)))
+	p := &m.producers[id]
+	switch n := m.rng.IntN(20); {
+	case n < 2:
+		return m.randomBatch(recordbatch.None, &modelTransaction{result: transaction.Committed})
+	case p.open == nil || n == 2:
+		if p.open != nil { // an orphaned transaction is aborted without a marker
+			p.open.result = transaction.Aborted
+		}
+		p.ID, p.transactions, p.open = int64(id), p.transactions+1, &modelTransaction{}
+		return p.command(transaction.NotEnded)
+	case n < 12:
+		b := m.randomBatch(p.Producer, p.open)
+		recordbatch.SetTransactional(b, true)
+		p.Sequence += int32(must(recordbatch.CheckStored(b)).Count)
+		return b
+	case n < 15:
+		return m.end(p, transaction.Committed)
+	}
+	return m.end(p, transaction.Aborted)
+}
+
+func (p *modelProducer) command(result coordinatorv1.TransactionResult) []byte {
+	return must(partition.EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{
+		Id: "id", Producer: &coordinatorv1.ProducerIdentity{Id: p.ID}, Number: &coordinatorv1.TransactionNumber{Sequence: p.transactions}, Result: result}))
+}
+
+func (m *transactionModel) end(p *modelProducer, result coordinatorv1.TransactionResult) []byte {
+	if p.open.result = result; p.open.hasRecords {
+		m.records = append(m.records, modelRecord{modelTransaction: p.open, isMarker: true})
+	}
+	p.open = nil
+	return p.command(result)
+}
+
+func (m *transactionModel) randomBatch(p recordbatch.Producer, t *modelTransaction) []byte {
+	records := make([]recordbatch.Record, 1+m.rng.IntN(3))
+	for i := range records {
+		// One of the keys equals the key of an abort marker.
+		records[i] = recordbatch.Record{Key: []byte{0, 0, 0, byte(m.rng.IntN(12))}, TimestampMillis: m.rng.Int64N(100)}
+		if m.rng.IntN(5) > 0 {
+			records[i].Value = []byte{byte(len(m.records))}
+		}
+		m.records, t.hasRecords = append(m.records, modelRecord{Record: records[i], modelTransaction: t}), true
+	}
+	return must(recordbatch.Compress(must(recordbatch.Encode(nil, p, records)), recordbatch.Codec(2*(m.rng.IntN(8)/7))))
+}
+
+// truncate runs DeleteRecords, which may pass the last stable offset, or retention, which must not.
+func (m *transactionModel) truncate() {
+	var t partition.Truncation
+	var ok bool
+	var err error
+	m.withSource(func(s *Source) {
+		if m.rng.IntN(2) == 0 {
+			t, ok, err = partition.NewTruncationToOffset(s.view, testPrefix, raftcore.Offset(m.rng.IntN(len(m.records)+1)))
+			return
+		}
+		retention := partition.Retention{Millis: m.rng.Int64N(2) * 2000, Bytes: m.rng.Int64N(2) * 700}
+		if t, ok, err = retention.Truncation(s.view, testPrefix, s.entries, m.nowMillis); t.To > s.LastStable {
+			m.t.Fatalf("retention truncates to %d, beyond the last stable offset %d", t.To, s.LastStable)
+		}
+	})
+	if must(ok, err) {
+		m.applyAll(t.AppendTo(nil))
+	}
+}
+
+func (m *transactionModel) check(s *Source) {
+	stable := raftcore.Offset(len(m.records))
+	if i := slices.IndexFunc(m.records, func(r modelRecord) bool { return r.result == transaction.NotEnded }); i >= 0 {
+		stable = max(raftcore.Offset(i), s.LogStart)
+	}
+	if s.LastStable != stable || int(s.HighWatermark) != len(m.records) || s.Summary != m.machine.Summary() {
+		m.t.Fatalf("got %+v, want the last stable offset %d and the high watermark %d", s.Summary, stable, len(m.records))
+	}
+	randomOptions := func(committedOnly bool) partition.ReadOptions {
+		return partition.ReadOptions{MaxBytes: 1 << m.rng.IntN(16), IndexRowsPerScan: m.rng.IntN(4), CommittedOnly: committedOnly, WithMarkers: m.rng.IntN(2) == 0}
+	}
+	from := s.LogStart + raftcore.Offset(m.rng.Int64N(int64(s.HighWatermark-s.LogStart)+1)*m.rng.Int64N(2))
+	m.checkRead(s, from, stable, randomOptions(true))
+	m.checkTimestampSearch(s, m.checkRead(s, s.LogStart, s.HighWatermark, randomOptions(false)))
+	must(partition.LoadOldestRecord(s.view, testPrefix, s.entries))
+	_, end, err := partition.LeaderEpochEndOffset(s.view, testPrefix, s.entries, m.term)
+	if must(end, err) != s.HighWatermark {
+		m.t.Fatalf("the current term ends at offset %d, want %d", end, s.HighWatermark)
+	}
+}
+
+// checkRead reads from an offset to the end, and returns the offsets of the records.
+func (m *transactionModel) checkRead(s *Source, from, end raftcore.Offset, opts partition.ReadOptions) (offsets []raftcore.Offset) {
+	for next := from; next < end; {
+		c := must(partition.Read(s.view, testPrefix, s.entries, next, opts))
+		if c.Next <= next || c.Next > end || opts.WithMarkers && len(c.Batches) == 0 {
+			m.t.Fatalf("a read of [%d, %d) with %+v returned %+v", next, end, opts, c)
+		}
+		for _, b := range c.Batches {
+			offsets = append(offsets, m.checkBatch(b, next, opts)...)
+		}
+		next = c.Next
+	}
+	rest := offsets
+	for o := from; o < end; o++ {
+		r := &m.records[o]
+		isSelected := r.isCommittedData() || !r.isMarker && !opts.CommittedOnly
+		if len(rest) > 0 && rest[0] == o && isSelected {
+			rest = rest[1:]
+		} else if isSelected && !m.mayBeCompacted(s, o) {
+			m.t.Fatalf("a read from %d with %+v omits offset %d; summary %+v", from, opts, o, s.Summary)
+		}
+	}
+	if len(rest) > 0 {
+		m.t.Fatalf("a read from %d with %+v returns offset %d: %+v", from, opts, rest[0], m.records[rest[0]].modelTransaction)
+	}
+	return offsets
+}
+
+func (m *transactionModel) checkBatch(b []byte, from raftcore.Offset, opts partition.ReadOptions) (offsets []raftcore.Offset) {
+	info := must(recordbatch.CheckStored(b))
+	for _, r := range must(recordbatch.Decode(must(recordbatch.Inflate(b)))) {
+		switch want := m.records[r.Offset]; {
+		case info.Control:
+			// A read that has only omitted offsets returns a commit marker without a timestamp.
+			isSynthetic := info.MaxTimestamp == recordbatch.NoTimestamp
+			if !opts.WithMarkers || !isSynthetic && (!want.isMarker || (r.Key[3] == 1) != (want.result == transaction.Committed)) {
+				m.t.Fatalf("a read with %+v returns the marker %+v in place of %+v", opts, r, want)
+			}
+		case !bytes.Equal(r.Key, want.Key) || !bytes.Equal(r.Value, want.Value):
+			m.t.Fatalf("read %+v, but wrote %+v", r, want.Record)
+		case raftcore.Offset(r.Offset) >= from:
+			offsets = append(offsets, raftcore.Offset(r.Offset))
+		}
+	}
+	return offsets
+}
+
+// mayBeCompacted reports whether compaction may have removed the record at offset o. Only a
+// committed record can replace another.
+func (m *transactionModel) mayBeCompacted(s *Source, o raftcore.Offset) bool {
+	r := &m.records[o]
+	return o < s.PackedEnd && (r.result == transaction.Aborted || r.Value == nil && o < s.PurgedEnd ||
+		o < s.Horizon && slices.ContainsFunc(m.records[o+1:s.Horizon], func(later modelRecord) bool { return later.isCommittedData() && bytes.Equal(later.Key, r.Key) }))
+}
+
+// checkTimestampSearch checks that searches find the records of an uncommitted read, and no marker.
+func (m *transactionModel) checkTimestampSearch(s *Source, offsets []raftcore.Offset) {
+	compare := func(millis int64, got partition.Timed, ok bool, err error) {
+		i := slices.IndexFunc(offsets, func(o raftcore.Offset) bool { return m.records[o].TimestampMillis >= millis })
+		if must(ok, err) != (i >= 0) || ok && got.Offset != offsets[i] {
+			m.t.Fatalf("the search for timestamp %d found %+v (%v), want element %d of %v", millis, got, ok, i, offsets)
+		}
+	}
+	millis, latest := m.rng.Int64N(110), int64(0)
+	for _, o := range offsets {
+		latest = max(latest, m.records[o].TimestampMillis)
+	}
+	got, ok, err := partition.FindByTimestamp(s.view, testPrefix, s.entries, millis)
+	compare(millis, got, ok, err)
+	got, ok, err = partition.FindMaxTimestamp(s.view, testPrefix, s.entries)
+	compare(latest, got, ok, err)
+}
+
+// finish ends all transactions, and checks that compaction then leaves no trace of the aborted ones.
+func (m *transactionModel) finish() {
+	for i := range m.producers {
+		if p := &m.producers[i]; p.open != nil {
+			m.applyAll(m.end(p, transaction.Aborted))
+		}
+	}
+	m.withSource(m.check)
+	for m.nowMillis++; m.plan(eager).Due; {
+		for pass := m.startPass(eager); !pass.Finished(); {
+			m.step(pass, func() {})
+		}
+	}
+	m.withSource(m.check)
+	m.withSource(func(s *Source) {
+		for _, o := range m.checkRead(s, s.LogStart, s.HighWatermark, partition.ReadOptions{}) {
+			if !m.records[o].isCommittedData() {
+				m.t.Fatalf("compaction has kept the aborted record at offset %d; summary %+v", o, s.Summary)
+			}
+		}
+	})
+}

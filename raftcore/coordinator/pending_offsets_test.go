@@ -1,0 +1,149 @@
+package coordinator
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+)
+
+// participantCommand encodes a command for the first transaction of a producer in epoch 0.
+func participantCommand(t testing.TB, producerID int64, result coordinatorv1.TransactionResult) []byte {
+	return encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Participant{Participant: &coordinatorv1.ParticipantCommand{
+		Id: "id", Producer: &coordinatorv1.ProducerIdentity{Id: producerID}, Number: &coordinatorv1.TransactionNumber{Sequence: 1}, Result: result}}})
+}
+
+// newTransactionFixture returns a fixture in which producers 1 and 2 have open transactions.
+func newTransactionFixture(t testing.TB) *fixture {
+	r := newFixture(t)
+	r.clusterVersion = raftcore.Version8
+	r.applyCommands(participantCommand(t, 1, transaction.NotEnded), participantCommand(t, 2, transaction.NotEnded))
+	return r
+}
+
+// commitAs commits an offset of group "g" in a producer's transaction, or without one for ID 0.
+func (r *fixture) commitAs(producerID, offset int64) (err error) {
+	request := &OffsetCommitRequest{Group: "g", Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: offset}}, Reply: func(e error) { err = e }}
+	if producerID != 0 {
+		request.Producer = &transaction.Producer{ID: producerID}
+	}
+	r.coordinator.Serve(request)
+	r.completeProposals(nil)
+	return err
+}
+
+// wantOffsets restarts the replica, and checks the committed offsets of group "g".
+func (r *fixture) wantOffsets(want string, isStable bool) {
+	r.t.Helper()
+	r.reopenStateMachine()
+	r.startNewTerm()
+	for _, requireStable := range []bool{false, true} {
+		got := ""
+		r.coordinator.Serve(&OffsetFetchRequest{Group: "g", MemberEpoch: -1, RequireStable: requireStable, Reply: func(offsets []*coordinatorv1.Committed, err error) {
+			for _, o := range offsets {
+				got += fmt.Sprint(o.GetOffset())
+			}
+			if err != nil {
+				got = err.Error()
+			}
+		}})
+		if requireStable && !isStable {
+			want = ErrUnstableOffsets.Error()
+		}
+		if got != want {
+			r.t.Fatalf("with RequireStable %v: got %q, want %q", requireStable, got, want)
+		}
+	}
+}
+
+func TestPendingOffsetsApplyInLogOrder(t *testing.T) {
+	type commit struct{ producerID, offset int64 }
+	const committed, aborted = transaction.Committed, transaction.Aborted
+	for name, c := range map[string]struct { // the order does not matter
+		commits            []commit
+		before             string
+		result2, result1   coordinatorv1.TransactionResult // producer 2 ends first
+		want               string
+		isStableBeforeEnds bool
+	}{
+		"commit":                  {[]commit{{0, 1}, {1, 5}, {1, 6}}, "1", aborted, committed, "6", false},
+		"abort":                   {[]commit{{0, 1}, {1, 5}}, "1", committed, aborted, "1", false},
+		"later plain commit":      {[]commit{{1, 5}, {0, 3}}, "3", aborted, committed, "3", true},
+		"later transaction":       {[]commit{{1, 5}, {2, 7}}, "", committed, committed, "7", false},
+		"earlier transaction":     {[]commit{{2, 7}, {1, 5}}, "", committed, committed, "5", false},
+		"later transaction fails": {[]commit{{1, 5}, {2, 7}}, "", aborted, committed, "5", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newTransactionFixture(t)
+			for _, one := range c.commits {
+				if err := r.commitAs(one.producerID, one.offset); err != nil {
+					t.Fatal(err)
+				}
+			}
+			r.wantOffsets(c.before, c.isStableBeforeEnds)
+			r.applyCommands(participantCommand(t, 2, c.result2), participantCommand(t, 1, c.result1))
+			if r.machine.pending.count != 0 {
+				t.Errorf("%d offsets are still pending", r.machine.pending.count)
+			}
+			r.wantOffsets(c.want, true)
+		})
+	}
+}
+
+func TestPendingOffsetsNeedOpenTransaction(t *testing.T) {
+	r := newTransactionFixture(t)
+	if err := r.commitAs(3, 5); !errors.Is(err, ErrWriteNotConfirmed) {
+		t.Errorf("got %v, want ErrWriteNotConfirmed", err)
+	}
+	r.wantOffsets("", true)
+	r = newFixture(t)
+	r.clusterVersion = raftcore.Version7
+	if o := r.applyCommands(participantCommand(t, 1, transaction.NotEnded)); o[0].Verdict != raftcore.Invalid {
+		t.Errorf("at cluster version 7: got %v, want Invalid", o[0].Verdict)
+	}
+}
+
+func TestPendingOffsetsKeepGroup(t *testing.T) {
+	r := newTransactionFixture(t)
+	var deleteErr error
+	if err := errors.Join(r.commitAs(0, 1), r.commitAs(1, 5)); err != nil {
+		t.Fatal(err)
+	}
+	r.coordinator.Serve(&DeleteGroupRequest{Group: "g", Reply: func(err error) { deleteErr = err }})
+	forget := encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}}})
+	if r.applyCommands(forget); !errors.Is(deleteErr, ErrNotEmpty) {
+		t.Errorf("got %v, want ErrNotEmpty", deleteErr)
+	}
+	r.wantOffsets("1", false)
+}
+
+// FuzzTransactionCommand checks that any two commands leave a state that loads with the same pending
+// offsets and transactions.
+func FuzzTransactionCommand(f *testing.F) {
+	pending := encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_TransactionalCommit{TransactionalCommit: &coordinatorv1.TransactionalCommit{
+		Producer: &coordinatorv1.ProducerIdentity{Id: 2}, Commit: &coordinatorv1.Commit{Group: "g", Offsets: []*coordinatorv1.Committed{committedOffset(0), committedOffset(0)}}}}})
+	f.Add(pending, participantCommand(f, 2, transaction.Committed))
+	f.Add(encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Transaction{Transaction: &coordinatorv1.TransactionCommand{
+		Id: "id", SpareProducerId: new(int64(1)), Operation: &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{}}}}}),
+		encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_RecoverTransactions{RecoverTransactions: &coordinatorv1.RecoverTransactions{CoordinatorTruncated: true}}}))
+	summarize := func(m *StateMachine) string {
+		s := fmt.Sprint(m.pending.count, m.committedOffsetCount, m.transactions.All(), m.offsetTransactions.AllOpen())
+		m.ForEachPending(func(group string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity) {
+			s += fmt.Sprint(group, o, p)
+		})
+		return s
+	}
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		r := newTransactionFixture(t)
+		for _, command := range [][]byte{pending, first, second, first} {
+			r.applyCommands(command)
+			before := summarize(r.machine)
+			if r.reopenStateMachine(); summarize(r.machine) != before {
+				t.Fatalf("the state was %s, and is %s after a restart", before, summarize(r.machine))
+			}
+		}
+	})
+}

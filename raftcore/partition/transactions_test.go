@@ -1,0 +1,111 @@
+package partition
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/proto/decodetest"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+)
+
+// Package compaction has a model test of reads from partitions with transactions.
+
+// transactionCommand encodes a command for the first transaction of a producer in epoch 0.
+func transactionCommand(producerID int64, result coordinatorv1.TransactionResult) []byte {
+	b, err := EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{
+		Id: "id", Producer: &coordinatorv1.ProducerIdentity{Id: producerID}, Number: &coordinatorv1.TransactionNumber{Sequence: 1}, Result: result})
+	if err != nil {
+		panic(err)
+	}
+	return b
+}
+
+func transactionalBatch(p recordbatch.Producer) []byte {
+	b := newRecordBatch(p, 1)
+	recordbatch.SetTransactional(b, true)
+	return b
+}
+
+func TestTransactionalBatchNeedsOpenTransaction(t *testing.T) {
+	w := newFixtureWith(t, Limits{}, raftcore.Version8)
+	first, second := transactionalBatch(recordbatch.Producer{ID: 1}), transactionalBatch(recordbatch.Producer{ID: 1, Sequence: 1})
+	expectOutcomes(t, w.applyRaftEntry(1, first, transactionCommand(1, transaction.NotEnded)), "refused -1", "accepted -1")
+	w.reopenStateMachine()
+	otherEpoch, marker := transactionalBatch(recordbatch.Producer{ID: 1, Epoch: 1}), recordbatch.NewMarker(1, 0, true, 1)
+	expectOutcomes(t, w.applyRaftEntry(1, first, first, otherEpoch, producerBatch(1, 1, 1), marker), "accepted 0", "duplicate 0", "refused -1", "refused -1", "invalid -1")
+	commit := transactionCommand(1, transaction.Committed)
+	expectOutcomes(t, w.applyRaftEntry(1, commit, commit, second), "accepted 1", "duplicate -1", "refused -1")
+	// A transaction without records has no marker.
+	expectOutcomes(t, w.applyRaftEntry(1, transactionCommand(2, transaction.NotEnded), transactionCommand(2, transaction.Aborted)), "accepted -1", "accepted -1")
+}
+
+func TestTransactionsNeedVersion8(t *testing.T) {
+	w := newFixtureWith(t, Limits{}, raftcore.Version7)
+	expectOutcomes(t, w.applyRaftEntry(1, transactionCommand(1, transaction.NotEnded), transactionalBatch(recordbatch.Producer{ID: 1})), "invalid -1", "invalid -1")
+}
+
+func TestTruncationDeletesAbortedIndex(t *testing.T) {
+	w := newFixtureWith(t, Limits{}, raftcore.Version8)
+	for id := range int64(2) {
+		w.applyRaftEntry(1, transactionCommand(id, transaction.NotEnded), transactionalBatch(recordbatch.Producer{ID: id}), transactionCommand(id, transaction.Aborted))
+	}
+	truncation, _, err := NewTruncationToOffset(w.newStoreView(), testKeyPrefix, 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.applyRaftEntry(1, truncation.AppendTo(nil))
+	f := abortedFilter{view: w.newStoreView(), keyPrefix: testKeyPrefix}
+	if err := f.loadThrough(0); err != nil || len(f.byProducerID) != 1 || len(f.byProducerID[1]) != 1 {
+		t.Errorf("got the aborted transactions %v and error %v, want only that of producer 1", f.byProducerID, err)
+	}
+}
+
+// FuzzTransactionCommand checks that any two commands leave a partition that can be opened and read.
+func FuzzTransactionCommand(f *testing.F) {
+	for _, result := range []coordinatorv1.TransactionResult{transaction.NotEnded, transaction.Committed, transaction.ForcedAbort, 9} {
+		f.Add(transactionCommand(1, result)[len(transactionMagic):], transactionCommand(2, result)[len(transactionMagic):])
+	}
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		w := newFixtureWith(t, Limits{}, raftcore.Version8)
+		w.applyRaftEntry(1, transactionCommand(1, transaction.NotEnded), transactionalBatch(recordbatch.Producer{ID: 1}))
+		decodetest.Bounded(t, len(first)+len(second), decodetest.PerByte, func() {
+			w.applyRaftEntry(2, append([]byte(transactionMagic), first...), transactionalBatch(recordbatch.Producer{ID: 2}), append([]byte(transactionMagic), second...))
+		})
+		before := w.machine.Summary()
+		w.reopenStateMachine()
+		c, err := Read(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0, ReadOptions{MaxBytes: 1 << 30, CommittedOnly: true, WithMarkers: true})
+		if err != nil || c.Next != before.LastStable || w.machine.Summary() != before {
+			t.Fatalf("read %+v with error %v; the summary was %+v, and is %+v after a restart", c, err, before, w.machine.Summary())
+		}
+	})
+}
+
+// FuzzAbortedTransaction checks that an entry of the aborted index is reported as corrupt, or encodes
+// back to the same bytes.
+func FuzzAbortedTransaction(f *testing.F) {
+	f.Add([]byte{7: 9, 15: 1}, []byte{abortedFormat, 3, 9})
+	f.Add([]byte{7: 9}, []byte{abortedFormat, 9, 10})
+	f.Fuzz(func(t *testing.T, suffix, value []byte) {
+		key := slices.Concat(testKeyPrefix, []byte{abortedKeySpace}, suffix)
+		aborted, err := decodeAbortedTransaction(testKeyPrefix, key, value)
+		if errors.Is(err, ErrCorrupt) {
+			return
+		}
+		w, b := newFixture(t), new(store.Batch)
+		aborted.put(testKeyPrefix, b)
+		var again []byte
+		err = errors.Join(err, w.kv.Commit(b, false), w.newStoreView().Scan(key, append(slices.Clone(key), 0), false, func(_, v []byte) bool {
+			again = slices.Clone(v)
+			return false
+		}))
+		if err != nil || !bytes.Equal(again, value) {
+			t.Errorf("%x: %x became %x, with error %v", key, value, again, err)
+		}
+	})
+}

@@ -1,0 +1,270 @@
+package transaction
+
+import (
+	"encoding/binary"
+	"errors"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+const (
+	testID           = "id"
+	coordinatorGroup = 2
+	groupA, groupB   = 10, 11
+	testTimeout      = 60_000
+)
+
+var (
+	coordinatorPrefix = []byte{1}
+	errNoReply        = errors.New("no reply yet")
+	errDeposed        = errors.New("no longer the leader")
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// fixture connects one coordinator with its participants. Proposals and messages wait in a queue
+// until settle runs them.
+type fixture struct {
+	t            testing.TB
+	kv           *store.MemKV
+	limits       Limits
+	counters     Counters
+	term         uint64
+	nowMillis    int64
+	nextSpareID  int64
+	coordinator  *Coordinator
+	participants map[raftcore.GroupID]*Participant
+	queue        []func()
+
+	status        map[raftcore.GroupID]GroupStatus
+	isUnreachable map[raftcore.GroupID]bool
+	proposalErr   error // if set, proposals and ReadIndex requests fail with it
+	commandBytes  int   // total size of the coordinator's commands
+	// results lists how each participant has closed its transactions: C is a commit, A an abort.
+	results map[raftcore.GroupID]string
+}
+
+func newFixture(t testing.TB, l Limits) *fixture {
+	f := &fixture{t: t, kv: store.NewMem(), limits: l, nowMillis: 1_000_000, nextSpareID: 100, participants: map[raftcore.GroupID]*Participant{},
+		status: map[raftcore.GroupID]GroupStatus{}, isUnreachable: map[raftcore.GroupID]bool{}, results: map[raftcore.GroupID]string{}}
+	f.restartCoordinator()
+	return f
+}
+
+func (f *fixture) config(g raftcore.GroupID) Config {
+	f.term++
+	h := &host{f, g}
+	return Config{Group: g, Term: f.term, Replica: h, Cluster: h, Limits: f.limits, Counters: &f.counters}
+}
+
+func (f *fixture) commit(b *store.Batch) {
+	if err := f.kv.Commit(b, false); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func load[S any](f *fixture, open func(store.View, []byte) (S, error), prefix []byte) (S, error) {
+	v := must(f.kv.View())
+	s, err := open(v, prefix)
+	return s, errors.Join(err, v.Close())
+}
+
+// restartCoordinator loads the coordinator from the store, and starts a new term.
+func (f *fixture) restartCoordinator() {
+	if f.coordinator != nil {
+		f.coordinator.Shutdown(errDeposed)
+	}
+	f.coordinator = NewCoordinator(must(load(f, LoadCoordinatorState, coordinatorPrefix)), f.config(coordinatorGroup), f.nowMillis)
+}
+
+func participantPrefix(g raftcore.GroupID) []byte {
+	return append(binary.BigEndian.AppendUint64([]byte{2}, uint64(g)), 0)
+}
+
+// participant returns the leader of g. Delete it from f.participants to restart it.
+func (f *fixture) participant(g raftcore.GroupID) *Participant {
+	if f.participants[g] == nil {
+		f.participants[g] = NewParticipant(must(load(f, LoadParticipantState, participantPrefix(g))), f.config(g))
+	}
+	return f.participants[g]
+}
+
+func (f *fixture) settle() {
+	for len(f.queue) > 0 {
+		next := f.queue[0]
+		f.queue = f.queue[1:]
+		next()
+	}
+}
+
+func (f *fixture) advance(millis int64) {
+	f.nowMillis += millis
+	f.coordinator.AdvanceClock(millis)
+	f.participant(groupA).AdvanceClock(millis)
+	f.participant(groupB).AdvanceClock(millis)
+	f.settle()
+}
+
+// reply is the result of a request. It is filled in when the request completes.
+type reply struct {
+	Producer
+	err error
+}
+
+func (r *reply) set(p Producer, err error) { r.Producer, r.err = p, err }
+func (r *reply) setError(err error)        { r.err = err }
+
+func (f *fixture) serve(build func(*reply) Request) *reply {
+	r := &reply{err: errNoReply}
+	f.coordinator.Serve(build(r))
+	f.settle()
+	return r
+}
+
+func (f *fixture) want(r *reply, err error) Producer {
+	f.t.Helper()
+	if !errors.Is(r.err, err) {
+		f.t.Fatalf("got error %v, want %v", r.err, err)
+	}
+	return r.Producer
+}
+
+func (f *fixture) wantResults(g raftcore.GroupID, want string) {
+	f.t.Helper()
+	if f.results[g] != want {
+		f.t.Fatalf("participant %d has the results %q, want %q", g, f.results[g], want)
+	}
+}
+
+func (f *fixture) spareID() *int64 {
+	f.nextSpareID++
+	return new(f.nextSpareID)
+}
+
+func (f *fixture) initID(id string, p Producer) *reply {
+	return f.serve(func(r *reply) Request {
+		return &InitRequest{ID: id, TimeoutMillis: testTimeout, Producer: p, SpareProducerID: f.spareID(), Reply: r.set}
+	})
+}
+
+func (f *fixture) newProducer() Producer {
+	f.t.Helper()
+	return f.want(f.initID(testID, NoProducer), nil)
+}
+
+func (f *fixture) add(p Producer, groups ...raftcore.GroupID) *reply {
+	return f.serve(func(r *reply) Request {
+		return &AddRequest{ID: testID, Producer: p, Participants: groups, Reply: r.setError}
+	})
+}
+
+// end sends request for p, with the fields that identify it filled in.
+func (f *fixture) end(p Producer, request EndRequest) *reply {
+	return f.serve(func(r *reply) Request {
+		request.ID, request.Producer, request.SpareProducerID, request.Reply = testID, p, f.spareID(), r.set
+		return &request
+	})
+}
+
+// The EndTxn requests of both protocol versions.
+var (
+	commitV1, abortV1 = EndRequest{Commit: true}, EndRequest{}
+	commitV2, abortV2 = EndRequest{Commit: true, RaiseEpoch: true}, EndRequest{RaiseEpoch: true}
+)
+
+// startWrite submits a write without running the queue. Its result is that of the state machine.
+func (f *fixture) startWrite(g raftcore.GroupID, p Producer, addsParticipant bool) *reply {
+	r := &reply{err: errNoReply}
+	f.participant(g).Admit(Writer{testID, p, addsParticipant}, func(err error) {
+		f.queue = append(f.queue, func() {
+			if r.err = err; err == nil && !f.participant(g).state.Accepts(p) {
+				r.err = ErrNotBegun
+			}
+		})
+	})
+	return r
+}
+
+func (f *fixture) writeV1(g raftcore.GroupID, p Producer) *reply {
+	defer f.settle()
+	return f.startWrite(g, p, false)
+}
+
+func (f *fixture) writeV2(g raftcore.GroupID, p Producer) *reply {
+	defer f.settle()
+	return f.startWrite(g, p, true)
+}
+
+// host is the Replica and Cluster of one Raft group in a fixture.
+type host struct {
+	*fixture
+	group raftcore.GroupID
+}
+
+func propose[T any](h *host, apply func(*store.Batch) raftcore.Outcome, then func(T, error)) {
+	h.queue = append(h.queue, func() {
+		o := raftcore.Outcome{Value: h.proposalErr}
+		if h.proposalErr == nil {
+			var b store.Batch
+			o = apply(&b)
+			h.commit(&b)
+		}
+		if o.Verdict == raftcore.Invalid {
+			o.Value = errors.New("invalid command")
+		}
+		value, _ := o.Value.(T)
+		err, _ := o.Value.(error)
+		then(value, err)
+	})
+}
+
+func (h *host) ProposeTransaction(c *coordinatorv1.TransactionCommand, then func(Result, error)) {
+	c = proto.CloneOf(c)
+	h.commandBytes += proto.Size(c)
+	propose(h, func(b *store.Batch) raftcore.Outcome {
+		defer h.coordinator.state.Flush(b)
+		return h.coordinator.state.Apply(c, h.coordinator.cfg.Term, h.nowMillis)
+	}, then)
+}
+
+func (h *host) ProposeParticipant(c *coordinatorv1.ParticipantCommand, then func(Effect, error)) {
+	c = proto.CloneOf(c)
+	propose(h, func(b *store.Batch) raftcore.Outcome {
+		o, e := h.participant(h.group).state.Apply(c, h.nowMillis, b)
+		if e.Closed != nil {
+			h.results[h.group] += map[bool]string{true: "C", false: "A"}[e.Committed]
+		}
+		return o
+	}, then)
+}
+
+func (h *host) ConfirmLeadership(then func(error)) {
+	h.queue = append(h.queue, func() { then(h.proposalErr) })
+}
+
+func (h *host) Send(to raftcore.GroupID, m *coordinatorv1.TransactionMessage, _ bool) {
+	m, from := proto.CloneOf(m), Address{Group: h.group}
+	h.queue = append(h.queue, func() {
+		switch {
+		case h.isUnreachable[to]:
+		case to == coordinatorGroup:
+			h.coordinator.Receive(from, m)
+		default:
+			h.participant(to).Receive(from, m)
+		}
+	})
+}
+
+func (h *host) Respond(to Address, m *coordinatorv1.TransactionMessage) { h.Send(to.Group, m, false) }
+func (h *host) CoordinatorOf(string) (raftcore.GroupID, bool)           { return coordinatorGroup, true }
+func (h *host) GroupStatus(g raftcore.GroupID) GroupStatus              { return h.status[g] }

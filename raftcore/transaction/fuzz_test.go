@@ -1,0 +1,131 @@
+package transaction
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/proto/decodetest"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// newBusyFixture returns a fixture in which producer 101 has an open transaction at groupA, and a
+// write that waits at groupB.
+func newBusyFixture(t testing.TB) *fixture {
+	f := newFixture(t, Limits{})
+	p := f.newProducer()
+	f.want(f.writeV2(groupA, p), nil)
+	f.isUnreachable[coordinatorGroup] = true
+	f.writeV2(groupB, p)
+	clear(f.isUnreachable)
+	return f
+}
+
+func equalMessages[M proto.Message](a, b []M) bool {
+	return slices.EqualFunc(a, b, func(a, b M) bool { return proto.Equal(a, b) })
+}
+
+// checkStoredState checks that the store holds the state that is in memory.
+func (f *fixture) checkStoredState() {
+	if stored := must(load(f, LoadCoordinatorState, coordinatorPrefix)); !equalMessages(stored.All(), f.coordinator.state.All()) || stored.openCount != f.coordinator.state.openCount {
+		f.t.Fatalf("the coordinator has %v, but has stored %v", f.coordinator.state.All(), stored.All())
+	}
+	for g, p := range f.participants { // the order does not matter
+		if stored := must(load(f, LoadParticipantState, participantPrefix(g))); !equalMessages(stored.AllOpen(), p.state.AllOpen()) || stored.ended.Len() != p.state.ended.Len() {
+			f.t.Fatalf("participant %d has %v, but has stored %v", g, p.state.AllOpen(), stored.AllOpen())
+		}
+	}
+}
+
+// FuzzMessage checks that no message from a peer causes a panic or a state that cannot be loaded.
+func FuzzMessage(f *testing.F) {
+	end := participantCommand(101, 1, Committed)
+	request := &coordinatorv1.TransactionMessage_BeginRequest{Id: testID, Producer: end.GetProducer(), Add: true, Term: 3, RequestId: 1}
+	for _, m := range []*coordinatorv1.TransactionMessage{
+		{Message: &coordinatorv1.TransactionMessage_BeginRequest_{BeginRequest: request}},
+		{Message: &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Begin: participantCommand(101, 1, NotEnded)}}},
+		{Message: &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Error: 99}}},
+		{Message: &coordinatorv1.TransactionMessage_EndRequest{EndRequest: end}},
+		{Message: &coordinatorv1.TransactionMessage_EndResponse{EndResponse: end}},
+		{Message: &coordinatorv1.TransactionMessage_OrphanCheck{OrphanCheck: &coordinatorv1.ParticipantCommand{}}},
+	} {
+		f.Add(must(proto.Marshal(m)))
+	}
+	f.Fuzz(func(t *testing.T, encoded []byte) {
+		x, m := newBusyFixture(t), new(coordinatorv1.TransactionMessage)
+		decodetest.Bounded(t, len(encoded), decodetest.PerByte, func() {
+			if proto.Unmarshal(encoded, m) != nil {
+				return
+			}
+			x.coordinator.Receive(Address{Group: groupB}, m)
+			x.participant(groupA).Receive(Address{Group: coordinatorGroup}, m)
+			x.participant(groupB).Receive(Address{Group: coordinatorGroup}, m)
+			x.advance(testTimeout + 1)
+		})
+		x.checkStoredState()
+	})
+}
+
+// FuzzCommand checks that any two coordinator commands leave a state that can be loaded.
+func FuzzCommand(f *testing.F) {
+	p, number := Producer{ID: 101}.Proto(), &coordinatorv1.TransactionNumber{Term: 1, Sequence: 1}
+	var previous []byte
+	for _, c := range []*coordinatorv1.TransactionCommand{
+		{Operation: &coordinatorv1.TransactionCommand_Add_{Add: &coordinatorv1.TransactionCommand_Add{Producer: p, Participants: []uint64{3, 3}}}},
+		{Operation: &coordinatorv1.TransactionCommand_End_{End: &coordinatorv1.TransactionCommand_End{Producer: p, RaiseEpoch: true}}},
+		{Operation: &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{}}, EpochLimit: 1, SpareProducerId: new(int64(7))},
+		{Operation: &coordinatorv1.TransactionCommand_ForceAbort{ForceAbort: number}},
+		{Operation: &coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs{ExpireIfUpdatedByMs: 1 << 40}, Confirmations: []*coordinatorv1.TransactionCommand_Confirmation{{Number: number, Participants: []uint64{groupA}}}},
+	} {
+		c.Id = testID
+		encoded := must(proto.Marshal(c))
+		f.Add(previous, encoded)
+		previous = encoded
+	}
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		x := newBusyFixture(t)
+		for _, encoded := range [][]byte{first, second, first} {
+			if c := new(coordinatorv1.TransactionCommand); proto.Unmarshal(encoded, c) == nil {
+				x.coordinator.cfg.Replica.ProposeTransaction(c, func(Result, error) {}) // any result is acceptable
+				x.settle()
+				x.checkStoredState()
+			}
+		}
+	})
+}
+
+// FuzzStoredValue checks that any stored value loads or is reported as corrupt, and that the leaders
+// can run on a value that has loaded.
+func FuzzStoredValue(f *testing.F) {
+	seed := newBusyFixture(f)
+	f.Add(encodeValue(seed.coordinator.state.byID[testID]))
+	f.Add(encodeValue(seed.participant(groupA).state.Open(101)))
+	f.Fuzz(func(t *testing.T, value []byte) {
+		x := newBusyFixture(t)
+		var b store.Batch
+		b.Set(x.coordinator.state.key(testID), value)
+		b.Set(x.participant(groupA).state.key(101), value)
+		x.commit(&b)
+		var coordinatorErr, participantErr error
+		decodetest.Bounded(t, len(value), decodetest.PerByte, func() {
+			_, coordinatorErr = load(x, LoadCoordinatorState, coordinatorPrefix)
+			_, participantErr = load(x, LoadParticipantState, participantPrefix(groupA))
+		})
+		for _, err := range []error{coordinatorErr, participantErr} {
+			if err != nil && !errors.Is(err, ErrCorrupt) {
+				t.Fatalf("got %v, want ErrCorrupt", err)
+			}
+		}
+		if coordinatorErr == nil {
+			x.restartCoordinator()
+		}
+		if participantErr == nil {
+			delete(x.participants, groupA)
+		}
+		x.participant(groupA).CheckForOrphans(x.nowMillis)
+		x.advance(testTimeout + 1)
+	})
+}

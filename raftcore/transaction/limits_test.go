@@ -1,0 +1,26 @@
+package transaction
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestLimitsMatchDocs(t *testing.T) {
+	page, l := string(must(os.ReadFile("../../docs/limits.md"))), Limits{}.withDefaults()
+	for _, want := range []string{
+		fmt.Sprintf("| Transactional ID length | %d bytes |", IDBytesMax),
+		fmt.Sprintf("| Transaction timeout | %d hour |", l.TimeoutMillis/3600_000),
+		fmt.Sprintf("| Transactional IDs per coordinator | %d |", l.IDs),
+		fmt.Sprintf("| Open transactions per coordinator | %d |", l.Open),
+		fmt.Sprintf("| Partitions per transaction | %d |", l.Participants),
+		fmt.Sprintf("| Wait for the previous transaction to end | %d s |", l.EndWaitMillis/1000),
+		fmt.Sprintf("| Wait of a write for its coordinator | %d s |", l.BeginWaitMillis/1000),
+		fmt.Sprintf("A transactional ID expires after %d days", l.IDIdleMillis/(24*3600_000)),
+	} {
+		if !strings.Contains(page, want) {
+			t.Errorf("docs/limits.md lacks %q", want)
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package transaction
+
+import (
+	"slices"
+	"testing"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+func participantCommand(producerID int64, sequence uint64, result coordinatorv1.TransactionResult) *coordinatorv1.ParticipantCommand {
+	return &coordinatorv1.ParticipantCommand{Id: testID, Producer: Producer{ID: producerID}.Proto(), Number: &coordinatorv1.TransactionNumber{Term: 1, Sequence: sequence}, Result: result}
+}
+
+// applyAndRestart applies a command to the stored state of groupA.
+func (f *fixture) applyAndRestart(c *coordinatorv1.ParticipantCommand) (raftcore.Outcome, Effect) {
+	var b store.Batch
+	o, e := f.participant(groupA).state.Apply(c, f.nowMillis, &b)
+	f.commit(&b)
+	delete(f.participants, groupA)
+	return o, e
+}
+
+func TestParticipantOrdersCommandsByNumber(t *testing.T) {
+	f := newFixture(t, Limits{})
+	for i, step := range []struct {
+		sequence            uint64
+		result              coordinatorv1.TransactionResult
+		want                raftcore.Verdict
+		committed, orphaned bool
+	}{
+		{sequence: 0, want: raftcore.Invalid},
+		{sequence: 1, result: Aborted},
+		{sequence: 1, want: raftcore.Refused}, // the end command has overtaken it
+		{sequence: 2},
+		{sequence: 2, want: raftcore.Duplicate},
+		{sequence: 1, result: Committed, want: raftcore.Duplicate},
+		{sequence: 2, result: Committed, committed: true},
+		{sequence: 2, result: Aborted, want: raftcore.Duplicate},
+		{sequence: 3},
+		{sequence: 4, orphaned: true},
+		{sequence: 5, result: Committed, orphaned: true},
+	} {
+		if o, e := f.applyAndRestart(participantCommand(1, step.sequence, step.result)); o.Verdict != step.want || e.Committed != step.committed || e.Orphaned != step.orphaned {
+			t.Fatalf("step %d: got %v and %+v, want %+v", i, o.Verdict, e, step)
+		}
+	}
+}
+
+func TestParticipantExpiresOnlyEndedState(t *testing.T) {
+	f := newFixture(t, Limits{})
+	f.applyAndRestart(participantCommand(1, 1, Aborted))
+	f.applyAndRestart(participantCommand(2, 1, NotEnded))
+	f.nowMillis += endedStateMillisMax + 1
+	f.applyAndRestart(participantCommand(3, 1, Aborted))
+	if s := f.participant(groupA).state; s.ended.find(1) != nil || s.Open(2) == nil || s.ended.find(3) == nil {
+		t.Errorf("got the open transactions %v and the ended ones %v", s.AllOpen(), s.ended.all)
+	}
+}
+
+func TestAdmitKeepsOrderAndRetries(t *testing.T) {
+	f := newFixture(t, Limits{})
+	w, order := Writer{testID, f.newProducer(), true}, []int(nil)
+	f.isUnreachable[coordinatorGroup] = true
+	for i := range 3 {
+		if !f.participant(groupA).MustWait(w) {
+			t.Fatalf("write %d does not wait", i)
+		}
+		f.participant(groupA).Admit(w, func(err error) { order = append(order, must(i, err)) })
+		f.settle()
+	}
+	f.isUnreachable[coordinatorGroup] = false
+	if f.advance(resendMillisMin); !slices.Equal(order, []int{0, 1, 2}) || f.participant(groupA).MustWait(w) || f.participant(groupA).IsBusy() {
+		t.Errorf("admitted the writes %v, want all three and no more waiting", order)
+	}
+}
+
+func TestAdmitFailsWithoutCoordinator(t *testing.T) {
+	f := newFixture(t, Limits{})
+	p := f.newProducer()
+	f.isUnreachable[coordinatorGroup] = true
+	first := f.writeV2(groupA, p)
+	f.advance(5000)
+	second := f.writeV2(groupA, p)
+	f.want(first, errNoReply)
+	f.advance(1)
+	f.want(first, ErrNotBegun)
+	f.want(second, ErrNotBegun)
+	third := f.writeV2(groupA, p)
+	f.participant(groupA).Shutdown(errDeposed)
+	f.settle()
+	f.want(third, errDeposed)
+}
+
+// loseEndCommand commits a version 1 transaction, and then returns groupA to the state before its
+// end command, as a disaster recovery can.
+func (f *fixture) loseEndCommand(p Producer) {
+	f.t.Helper()
+	f.want(f.add(p, groupA), nil)
+	f.want(f.writeV1(groupA, p), nil)
+	var b store.Batch
+	s := f.participant(groupA).state
+	b.Set(s.key(p.ID), encodeValue(s.Open(p.ID)))
+	f.want(f.end(p, commitV1), nil)
+	f.advance(100)
+	f.commit(&b)
+	delete(f.participants, groupA)
+	clear(f.results)
+}
+
+// The next transaction has the same epoch, but its writes must not join the orphaned one.
+func TestWriteDoesNotJoinOrphan(t *testing.T) {
+	f := newFixture(t, Limits{})
+	p := f.newProducer()
+	f.loseEndCommand(p)
+	f.want(f.add(p, groupA), nil)
+	f.want(f.writeV1(groupA, p), nil)
+	f.want(f.end(p, commitV1), nil)
+	f.wantResults(groupA, "AC")
+}
+
+func TestOrphanCheckAbortsOnlyOrphans(t *testing.T) {
+	f := newFixture(t, Limits{})
+	check := func() {
+		delete(f.participants, groupA)
+		f.participant(groupA).CheckForOrphans(f.nowMillis)
+		f.settle()
+	}
+	p := f.newProducer()
+	f.loseEndCommand(p)
+	check()
+	f.wantResults(groupA, "A")
+
+	f.want(f.writeV2(groupA, p), nil)
+	check()
+	f.isUnreachable[groupA] = true
+	f.want(f.end(p, commitV2), nil)
+	f.isUnreachable[groupA] = false
+	check()
+	f.advance(resendMillisMin)
+	if f.wantResults(groupA, "AC"); f.counters.Orphaned.Load() != 1 {
+		t.Errorf("%d orphans are counted, want 1", f.counters.Orphaned.Load())
+	}
+}
