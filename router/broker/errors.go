@@ -18,6 +18,10 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
+func isAnyError(err error, targets []error) bool {
+	return slices.ContainsFunc(targets, func(t error) bool { return errors.Is(err, t) })
+}
+
 // ClassifyError converts an internal error to the error that a client receives. No other function
 // maps internal errors to client error reasons.
 func ClassifyError(err error, m *metadata.State) *reason.Error {
@@ -30,9 +34,7 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 	var denied *access.DeniedError
 	var quota *access.QuotaExceededError
 	var txn transaction.Error
-	is := func(targets ...error) bool {
-		return slices.ContainsFunc(targets, func(t error) bool { return errors.Is(err, t) })
-	}
+	is := func(targets ...error) bool { return isAnyError(err, targets) }
 	switch {
 	case errors.As(err, &f):
 		return f

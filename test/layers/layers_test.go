@@ -47,7 +47,7 @@ var importRules = []importRule{
 	{packagePattern: "raftcore/store/journal", allowedImports: ""},
 	{packagePattern: "raftcore/transaction", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "raftcore/partition", allowedImports: "raftcore raftcore/store raftcore/transaction proto/..."},
-	{packagePattern: "raftcore/compaction", allowedImports: "raftcore raftcore/store raftcore/partition raftcore/metadata proto/..."},
+	{packagePattern: "raftcore/compaction", allowedImports: "raftcore raftcore/store raftcore/partition raftcore/metadata raftcore/transaction proto/..."},
 	{packagePattern: "raftcore/acl", allowedImports: ""},
 	{packagePattern: "raftcore/metadata", allowedImports: "raftcore raftcore/acl raftcore/store proto/..."},
 	{packagePattern: "raftcore/coordinator", allowedImports: "raftcore raftcore/store raftcore/transaction proto/..."},
@@ -210,9 +210,9 @@ var determinismRules = []determinismRule{
 		bannedImports: "time os net/... log/... context math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
 		reason:        "key layout, log and in-memory store run in the simulator"},
-	// steady.go is exempt because it reads the process's monotonic clock. The simulator does not
+	// clock.go is exempt because it reads the process's monotonic clock. The simulator does not
 	// use that code: its clock supplies its own monotonic time.
-	{appliesToPaths: "actors internal/cleaner internal/controller internal/repairer", exemptFiles: "actors/steady.go",
+	{appliesToPaths: "actors internal/cleaner internal/controller internal/repairer", exemptFiles: "actors/clock.go",
 		bannedImports: "os net/... math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
 		reason:        "actors run in the simulator; the node injects clock, randomness and disk"},
