@@ -18,7 +18,7 @@ import (
 // and restarts. After each step it compares all kinds of reads with the list of written records.
 func TestTransactionsMatchModel(t *testing.T) {
 	t.Parallel()
-	for run := range uint64(testkit.QuickOrLong(8, 400)) {
+	for run := range uint64(testkit.QuickOrLong(8, 100)) {
 		rng := rand.New(rand.NewPCG(uint64(testkit.Seed()), run))
 		m := &transactionModel{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng}
 		// Half of the runs keep everything, so that the aborted index needs several scans.

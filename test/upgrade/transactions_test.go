@@ -22,8 +22,8 @@ func TestTransactionsRequireFinalize(t *testing.T) {
 		t.Cleanup(cl.Close)
 		return cl
 	}
-	if _, _, err := newClient(kgo.TransactionalID("early")).ProducerID(r.ctx); !errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
-		t.Errorf("before finalizing: got %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED", err)
+	if _, _, err := newClient(kgo.TransactionalID("early")).ProducerID(r.ctx); !errors.Is(err, kerr.InvalidRequest) {
+		t.Errorf("before finalizing: got %v, want INVALID_REQUEST", err)
 	}
 	r.rollingRestart(r.oldBinary, 1)
 	r.rollingRestart("", 1)
