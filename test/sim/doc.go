@@ -62,10 +62,10 @@
 //	compacted/           readers see the latest value of each key
 //	corruption.go        corrupt entries are repaired or their replicas replaced, and the last
 //	                     intact copy is never deleted
-//	responses.go         a valid offset is never out of range, and a batch acknowledged as a
-//	                     duplicate is really stored
+//	producer.go          a batch acknowledged as a duplicate is really stored
 //	topics.go            partitions start at the requested offsets
-//	record_check.go      acknowledged and served records are fsynced on a majority
+//	record_check.go      acknowledged and served records are fsynced on a majority, and a valid
+//	                     offset is never out of range
 //	liveness.go          pending requests finish, and replicas converge byte for byte
 //	consumers.go         partition assignments and committed offsets of a consumer group, with
 //	                     client-side or server-side assignment (member_kip848.go)

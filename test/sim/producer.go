@@ -382,3 +382,27 @@ func (p *producer) bumpEpoch() {
 	p.epoch++
 	p.seq, p.unackedBatches, p.pausedAfterFailure, p.sequenceResetPending, p.conn = 0, nil, false, false, clientConn{}
 }
+
+// sequenceResetPerMille is the chance that an idle producer restarts its sequence before its next
+// batch.
+const sequenceResetPerMille = 30
+
+// maybeResetSequence sometimes makes the next batch start at sequence 0 in the same epoch, as
+// franz-go does after PurgeTopicsFromClient. It waits until the epoch's first batch has left the
+// deduplication window, so that the new batch cannot be mistaken for a retry of that batch.
+func (p *producer) maybeResetSequence() {
+	if p.idempotent() && p.sim.faultInjector.enabled && len(p.unackedBatches) == 0 && p.seq > batchRecordsMax*(batchesInFlightMax+1) && p.sim.randomBoolPerMille(sequenceResetPerMille) {
+		p.sim.recordFault(sequenceRestarted, "producer %d restarts its sequence at %d", p.clientID, p.seq)
+		p.seq, p.sequenceResetPending = 0, true
+	}
+}
+
+// finishSequenceReset checks that a batch that restarted at sequence 0 was not treated as a
+// duplicate. The producer then continues in a new epoch.
+func (p *producer) finishSequenceReset(res *actors.ProposeResult) {
+	if res != nil && res.Err == nil && res.Outcome.Verdict == raftcore.Duplicate {
+		p.sim.failf("new records are acknowledged as a duplicate", "group %d: producer %d, offset %d", p.partition.group, p.producerID, res.Outcome.Offset)
+	}
+	p.updateLeader(res)
+	p.bumpEpoch()
+}

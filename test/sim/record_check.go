@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/actors"
@@ -9,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/sim/compacted"
 	"github.com/multiraftd/multiraftd/test/sim/history"
 )
@@ -243,4 +245,47 @@ func (n *node) readAll(g raftcore.GroupID) (start raftcore.Offset, values []uint
 		values, next = append(values, p.recordValues...), p.nextOffset
 	}
 	return start, values, nil
+}
+
+// outOfRangeCheck tracks a read at a valid offset that a lagging replica has not stored yet. The
+// read must not fail as out of range.
+type outOfRangeCheck struct {
+	node         *node
+	incarnation  int
+	group        raftcore.GroupID
+	errFromStore partition.OutOfRangeError
+}
+
+// checkOffsetNotRejected checks that node n does not reject a valid offset as out of range just
+// because its own log is behind. If n cannot decide locally and acts as leader,
+// checkOffsetNotRejected asks it for a high watermark that a quorum has confirmed.
+func (rc *recordChecker) checkOffsetNotRejected(n *node, g raftcore.GroupID, stored *partition.OutOfRangeError) {
+	c := &outOfRangeCheck{n, n.incarnation, g, *stored}
+	if s := n.status(g); c.checkAgainstHighWatermark(partition.UnconfirmedHighWatermark) || s == nil || s.Role != raftcore.Leader {
+		return
+	}
+	n.pendingRequests[c] = true
+	n.routerCore.Dispatch(dispatch.Routed{Group: g, Msg: &actors.ReadEndOffset{Reply: c}})
+}
+
+// ReadEnd implements actors.EndOffsetReply.
+func (c *outOfRangeCheck) ReadEnd(_, high raftcore.Offset, _ uint64, err error) {
+	if !c.node.stillRunning(c.incarnation) {
+		return
+	}
+	if delete(c.node.pendingRequests, c); err == nil {
+		c.node.sim.recordFault(offsetCheckedWithQuorum, "")
+		c.checkAgainstHighWatermark(high)
+	}
+}
+
+// checkAgainstHighWatermark checks that the offset is not rejected as out of range, given the high
+// watermark confirmed. It returns false if the decision still needs a high watermark that a quorum
+// has confirmed.
+func (c *outOfRangeCheck) checkAgainstHighWatermark(confirmed raftcore.Offset) bool {
+	err := partition.CheckFetchOffset(c.errFromStore.Offset, c.errFromStore.LogStart, c.errFromStore.HighWatermark, confirmed)
+	if errors.Is(err, partition.ErrOutOfRange) {
+		c.node.sim.failf("a valid offset is out of range", "node %d, group %d: %v", c.node.id, c.group, err)
+	}
+	return !errors.Is(err, partition.ErrOffsetUnconfirmed)
 }
