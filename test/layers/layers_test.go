@@ -125,6 +125,7 @@ var importRules = []importRule{
 	{packagePattern: "test/sim/history", allowedImports: ""},
 	// The model of compaction must not share code with the cleaner (raftcore/compaction).
 	{packagePattern: "test/sim/compacted", allowedImports: "proto/... raftcore raftcore/partition raftcore/store"},
+	{packagePattern: "test/sim/transactional", allowedImports: "actors proto/... raftcore raftcore/coordinator raftcore/partition raftcore/transaction"},
 	// Test/v2 holds the state machines of an older build, which the simulator runs.
 	{packagePattern: "test/v2/partition", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "test/v2/metadata", allowedImports: "raftcore raftcore/store proto/..."},

@@ -279,6 +279,9 @@ func (d *compactionDriver) keepsVersion7(current raftcore.Version) bool {
 // maybeDisturbPass is called after each mailbox run on node n. If the node's cleaner has just
 // worked, it sometimes sends a request that races with the cleaner's next command.
 func (d *compactionDriver) maybeDisturbPass(n *node) {
+	if d.topic == nil {
+		return
+	}
 	before := d.cleanerBytesRead
 	if d.cleanerBytesRead = d.sim.actorMetrics.Compaction.BytesRead.Load(); d.cleanerBytesRead == before || !d.sim.faultInjector.enabled {
 		return

@@ -46,8 +46,8 @@
 // The simulation type (simulation.go) holds the nodes, the trace and one field for each component:
 // the event loop, the network, the clients, the fault injectors and the invariant checkers. A
 // component keeps its own state and a pointer to the simulation. A scenario (scenario.go,
-// overload.go, disaster.go) drives a simulation through its phases. Package sweep runs many seeds
-// in worker processes.
+// overload.go, disaster.go, transactions.go) drives a simulation through its phases. Package sweep
+// runs many seeds in worker processes.
 //
 // # Invariants
 //
@@ -73,6 +73,8 @@
 //	                     decisions match an independent model (acl_model.go) and are not stale
 //	disaster.go          a cluster that lost most disks recovers from the rest, and ignores the
 //	                     lost disks if they return
+//	transactions.go      transactions are atomic, reads see only committed records, each input of
+//	transactional/       a pipeline has exactly one output, and no transaction stays open
 //	history/             the clients' responses are consistent with the final log
 //
 // # Mutations

@@ -5,6 +5,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/sim/transactional"
 	"github.com/multiraftd/multiraftd/transport"
 )
 
@@ -90,7 +91,9 @@ const (
 	compactPolicyBeforeVersion8
 	sparseBatchAppended
 	tableRead
-	numFaultKinds
+	transactionMessageDelayed
+	firstTransactionEvent // one kind for each transactional.Event starts here
+	numFaultKinds         = firstTransactionEvent + faultKind(transactional.EventCount)
 )
 
 var faultNames = [numFaultKinds]string{
@@ -114,6 +117,9 @@ var faultNames = [numFaultKinds]string{
 	"entries repaired in place", "producers that restarted their sequence", "offsets beyond a leader's stored log",
 	"compaction passes", "superseded records removed", "tombstones expired", "stale compaction commands", "topics fully compacted",
 	"cleanup settings altered", "compact policies set before version 8", "batches appended at their own offsets", "compacted partitions read to the end",
+	"transaction messages delayed",
+	"transactions committed", "transactions aborted", "transactions aborted by a timeout or an operator", "zombie producers fenced", "producer IDs that ran out of epochs",
+	"requests rejected on an old connection", "aborted records omitted from reads", "compacted records omitted from transactional reads",
 }
 
 func (k faultKind) String() string { return faultNames[k] }

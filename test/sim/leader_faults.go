@@ -178,6 +178,20 @@ func (lf *leaderFaultInjector) scheduleDeposeLeader() {
 	}
 }
 
+// pickGroupToDepose returns a partition that has readers, or in the transaction scenario a
+// coordinator group.
+func (lf *leaderFaultInjector) pickGroupToDepose() (raftcore.GroupID, bool) {
+	if t := lf.sim.transactions; t != nil {
+		return t.coordinatorGroups[lf.deposeLeaderRand.IntN(len(t.coordinatorGroups))], true
+	}
+	readers := lf.sim.workload.readers
+	logs := readers[lf.deposeLeaderRand.IntN(len(readers))].partitions
+	if len(logs) == 0 {
+		return 0, false
+	}
+	return logs[lf.deposeLeaderRand.IntN(len(logs))].group, true
+}
+
 // deposeLeaderDuringRead tries to provoke a stale linearizable read. It delays the responses to a
 // leader's ReadIndex round, and meanwhile makes the followers elect a new leader. The old leader
 // must not use those late responses to confirm later reads.
@@ -187,11 +201,10 @@ func (lf *leaderFaultInjector) deposeLeaderDuringRead() {
 		return
 	}
 	defer lf.scheduleDeposeLeader()
-	logs := sim.workload.readers[lf.deposeLeaderRand.IntN(len(sim.workload.readers))].partitions
-	if len(logs) == 0 {
+	g, ok := lf.pickGroupToDepose()
+	if !ok {
 		return
 	}
-	g := logs[lf.deposeLeaderRand.IntN(len(logs))].group
 	old := sim.leaderOf(g)
 	if old == nil {
 		return

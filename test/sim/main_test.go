@@ -87,6 +87,33 @@ func TestSeedsExerciseCompaction(t *testing.T) {
 	}
 }
 
+// The checks of transactions pass trivially if no transaction commits, aborts or is fenced, so the
+// first seeds must reach each such event.
+func TestSeedsExerciseTransactions(t *testing.T) {
+	const seedsMax = 30
+	var missing []faultKind
+	for k := transactionMessageDelayed; k < numFaultKinds; k++ {
+		missing = append(missing, k)
+	}
+	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
+		r := runTransactionScenario(seed, nil)
+		if r.Violation != "" {
+			t.Fatalf("seed %d: %s", seed, r.Violation)
+		}
+		missing = slices.DeleteFunc(missing, func(k faultKind) bool { return r.FaultCounts[k] > 0 })
+	}
+	if len(missing) > 0 {
+		t.Errorf("events that did not occur in %d seeds: %q", seedsMax, missing)
+	}
+}
+
+func TestTransactionScenarioIsDeterministic(t *testing.T) {
+	seed := testkit.Seed()
+	if first, second := runTransactionScenario(seed, nil), runTransactionScenario(seed, nil); first.TraceHash != second.TraceHash {
+		t.Errorf("seed %d has the traces %x and %x", seed, first.TraceHash, second.TraceHash)
+	}
+}
+
 func TestOverloadedClusterElectsLeaders(t *testing.T) {
 	r := runOverloadScenario(1, 200, func(string) {})
 	if r.Violation != "" || r.FaultCounts[nodeCrashed] != 1 || r.AckedRecords == 0 {

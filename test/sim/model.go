@@ -203,7 +203,9 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 		var at raftcore.Position
 		var data []byte
 		if at, data, err = store.ReadEntryData(v, s.Group, generation, m.appliedIndex+1); err == nil {
-			sim.compaction.onEntryApplied(n, s.Group, m.apply(at, data))
+			applied := m.apply(at, data)
+			sim.compaction.onEntryApplied(n, s.Group, applied)
+			sim.transactions.onEntryApplied(s.Group, applied)
 			sim.aclChecker.onEntryApplied(s.Group, data)
 		}
 	}

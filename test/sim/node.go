@@ -140,6 +140,9 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	c.Controller.Plan, c.Limits = l.controllerLimits, l.nodeLimits
 	c.Cleaner.KeyMapBytes, c.Cleaner.PackBytes, c.Cleaner.BytesPerSecond = sim.compaction.keyMapBytes, sim.compaction.packBytes, sim.compaction.bytesPerSecond
 	r.Coordinator.SessionMillis, r.Topics = sessionTimeout.Milliseconds(), sim.consumerGroup.topicLookup(n)
+	if sim.transactions != nil {
+		r.Transactions = sim.transactions.limits
+	}
 	if sim.aclChecker != nil {
 		c.InformedMax = sim.aclChecker.aclStalenessMax
 	}
@@ -354,6 +357,8 @@ type invariantCheckingSender struct {
 func (s invariantCheckingSender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	if s.node.stillRunning(s.incarnation) && actors.IsRepairMessage(env) {
 		s.node.transportLink.Send(uint64(to), env)
+	} else if s.node.stillRunning(s.incarnation) && env.GetType() == raftv1.MessageType_MESSAGE_TYPE_TRANSACTION {
+		s.node.sim.transactions.sendMessage(s.node, uint64(to), env)
 	} else if s.node.stillRunning(s.incarnation) {
 		s.node.durabilityChecker.checkFsyncedBeforeResponse(env)
 		s.node.disk.checkCampaignAndVoteTiming(env)

@@ -96,6 +96,8 @@ func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
 			sim.failf("the commit index falls", "node %d, group %d: %d after %d", n.id, s.Group, s.Commit, last.Commit)
 		case s.HighWatermark < last.HighWatermark:
 			sim.failf("the watermark falls", "node %d, group %d: %d after %d", n.id, s.Group, s.HighWatermark, last.HighWatermark)
+		case s.LastStable < last.LastStable:
+			sim.failf("the last stable offset falls", "node %d, group %d: %d after %d", n.id, s.Group, s.LastStable, last.LastStable)
 		case s.LogStart < last.LogStart:
 			sim.failf("the log start falls", "node %d, group %d: %d after %d", n.id, s.Group, s.LogStart, last.LogStart)
 		}
@@ -109,6 +111,7 @@ func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
 	rc.checkLogMatching(n, s)
 	sim.stateMachineChecker.advanceReferenceMachine(n, s)
 	sim.recordChecker.checkRetention(s)
+	sim.transactions.checkStatus(s)
 	if last != nil && s.FirstIndex != last.FirstIndex {
 		rc.logTruncationCount++
 		sim.recordChecker.checkLogAfterTruncation(n, s.Group)

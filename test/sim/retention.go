@@ -86,6 +86,9 @@ func (rc *recordChecker) checkLogAfterTruncation(n *node, g raftcore.GroupID) {
 	if err != nil || g == raftcore.MetadataGroup {
 		return
 	}
+	if rc.sim.transactions != nil {
+		return // offsets may have no record, so the scenario's own reads check the log
+	}
 	if rc.sim.compaction.modelByGroup[g] != nil {
 		rc.sim.compaction.checkReplica(n, v, g, generation, s.TruncatedIndex, false)
 		return

@@ -19,11 +19,14 @@ const (
 	convergeTimeout = 60 * electionTimeout
 )
 
-// runSeed runs the standard scenario and, for some seeds, the disaster scenario too.
+// runSeed runs the standard scenario and, for some seeds, the disaster and transaction scenarios.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
 		mergeResult(&r, runDisasterScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsTransactionScenario(seed) {
+		mergeResult(&r, runTransactionScenario(seed, logLine))
 	}
 	return r
 }

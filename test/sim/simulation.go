@@ -55,8 +55,9 @@ type simulation struct {
 	joinAndDrainDriver   joinAndDrainDriver
 	upgrade              rollingUpgrade
 	compaction           compactionDriver
-	consumerGroup        *consumerGroup // nil if there is no consumer group
-	aclChecker           *aclChecker    // nil if there are no users or ACLs
+	consumerGroup        *consumerGroup       // nil if there is no consumer group
+	aclChecker           *aclChecker          // nil if there are no users or ACLs
+	transactions         *transactionScenario // nil in other scenarios
 
 	// Fault injectors.
 	faultInjector          faultInjector
@@ -312,6 +313,9 @@ func (sim *simulation) activeRaftGroups() []raftcore.GroupID {
 				all = append(all, l.group)
 			}
 		}
+	}
+	if sim.transactions != nil {
+		return append(all, sim.transactions.coordinatorGroups...)
 	}
 	return append(all, sim.consumerGroup.coordinatorRaftGroups()...)
 }

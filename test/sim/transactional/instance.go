@@ -1,0 +1,192 @@
+package transactional
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+)
+
+// This file starts and stops the instances of a pipeline.
+
+// instance is one process of a pipeline. It is a zombie once a newer instance has started.
+type instance struct {
+	*client
+	workload *Workload
+	model    *Model
+	pipeline *pipeline
+	number   int
+	id       string // the transactional ID
+	timeout  time.Duration
+	step     string // for reports
+
+	member       *membership
+	producer     transaction.Producer
+	nextSequence map[raftcore.GroupID]int32
+	nextInput    int64
+}
+
+// membership is a consumer's place in its group. It has generation -1 if the consumer has not joined.
+type membership struct {
+	memberID, instanceID string
+	generation           int32
+	isReplaced           bool // a consumer that joined later has received its assignment
+}
+
+func (in *instance) String() string {
+	return fmt.Sprintf("instance %d of %s (version 2: %v, producer %v)", in.number, in.pipeline.name, in.isVersion2, in.producer)
+}
+
+func (w *Workload) startInstance(p *pipeline) {
+	in := &instance{
+		client: w.newClient(w.chance(500)), workload: w, model: w.model, pipeline: p, number: len(p.instances), id: p.name,
+		timeout: time.Second + w.upTo(2*time.Second), member: &membership{generation: -1}, producer: transaction.NoProducer,
+	}
+	if p.instances = append(p.instances, in); !p.fencesByMembership {
+		in.initProducer()
+		return
+	}
+	in.id = fmt.Sprint(p.name, "-", in.number)
+	in.joinGroup()
+}
+
+func (in *instance) setStep(step string) {
+	in.step = step
+	in.Logf("%v: %s", in, step)
+}
+
+func (in *instance) isZombie() bool { return in != in.pipeline.newest() }
+
+// exit ends the process. A supervisor replaces it, unless it was a zombie.
+func (in *instance) exit() {
+	in.setStep("exit")
+	in.hasExited = true
+	in.afterBackoff(func() {
+		if !in.isZombie() && !in.pipeline.isFinished {
+			in.workload.startInstance(in.pipeline)
+		}
+	})
+}
+
+func (in *instance) exitAsFenced() {
+	if in.isZombie() {
+		in.Count(ZombieFenced)
+	}
+	in.exit()
+}
+
+// exitIfUnneeded ends an instance that has no more work after the faults.
+func (in *instance) exitIfUnneeded() bool {
+	if in.pipeline.isFinished || in.isZombie() && !in.InjectsFaults() {
+		in.exit()
+	}
+	return in.hasExited
+}
+
+// maybeReplace sometimes starts a successor, as a supervisor does that takes the instance for dead.
+func (in *instance) maybeReplace(perMille int) {
+	if in.InjectsFaults() && !in.isZombie() && in.chance(perMille) {
+		in.workload.startInstance(in.pipeline)
+	}
+}
+
+// continueWith runs the next step of a transaction. The process may first crash, be replaced, or
+// stall until about the transaction's timeout.
+func (in *instance) continueWith(next func()) {
+	in.maybeReplace(10)
+	switch perMille := in.rnd.IntN(1000); {
+	case !in.InjectsFaults() || perMille >= 35:
+		next()
+	case perMille < 5:
+		in.exit()
+	default:
+		in.setStep("stall")
+		in.maybeReplace(300)
+		in.After(in.timeout/2+in.upTo(in.timeout), next)
+	}
+}
+
+func (in *instance) joinGroup() {
+	if in.exitIfUnneeded() {
+		return
+	}
+	in.setStep("join the group")
+	p, earlier := in.pipeline, slices.Clone(in.pipeline.memberships)
+	call(in.client, in.CoordinatorOf(p.name), func(_ transaction.Connection, reply func(coordinator.JoinResponse, error)) any {
+		in.workload.lastMemberID++
+		return &actors.ConsumerGroupRequest{Request: &coordinator.JoinRequest{
+			Group: p.name, InstanceID: instanceID, GeneratedMemberID: fmt.Sprint("member-", in.workload.lastMemberID), ProtocolType: "consumer",
+			SessionTimeoutMillis: coordinator.SessionMillisMax, RebalanceTimeoutMillis: 1000, Protocols: []*coordinatorv1.Protocol{{Name: "range"}}, Reply: reply,
+		}}
+	}, func(joined coordinator.JoinResponse, err error) {
+		if err != nil {
+			in.afterBackoff(in.joinGroup)
+			return
+		}
+		in.syncGroup(&membership{memberID: joined.MemberID, instanceID: instanceID, generation: joined.Generation}, earlier)
+	})
+}
+
+// syncGroup completes a join, which replaces the members that had joined before it began.
+func (in *instance) syncGroup(m *membership, earlier []*membership) {
+	p := in.pipeline
+	callUntilDefinite(in.client, in.CoordinatorOf(p.name), func(_ transaction.Connection, reply func(coordinator.SyncResponse, error)) any {
+		return &actors.ConsumerGroupRequest{Request: &coordinator.SyncRequest{
+			Group: p.name, Generation: m.generation, MemberID: m.memberID, InstanceID: instanceID, Assignments: map[string][]byte{m.memberID: {0}}, Reply: reply,
+		}}
+	}, func(_ coordinator.SyncResponse, err error) {
+		if err != nil {
+			in.afterBackoff(in.joinGroup)
+			return
+		}
+		for _, replaced := range earlier {
+			replaced.isReplaced = true
+		}
+		in.member, p.memberships = m, append(p.memberships, m)
+		in.initProducer()
+	})
+}
+
+// initProducer gets the first or a new epoch, which aborts the open transaction.
+func (in *instance) initProducer() {
+	in.setStep("init the producer")
+	r := transaction.InitRequest{ID: in.id, TimeoutMillis: int32(in.timeout.Milliseconds()), Producer: in.producer}
+	in.model.coordinatorView(in.id).hasOperator = in.pipeline.hasOperator
+	callUntilDefinite(in.client, in.CoordinatorOf(in.id), func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
+		attempt := r
+		attempt.SpareProducerID, attempt.Connection, attempt.Reply = in.workload.newProducerID(), conn, reply
+		return &actors.TransactionRequest{Request: &attempt}
+	}, func(next transaction.Producer, err error) {
+		if err != nil {
+			in.model.checkRejection(in, err)
+			in.exitAsFenced()
+			return
+		}
+		in.setProducer(next)
+		in.rewind()
+	})
+}
+
+func (in *instance) setProducer(next transaction.Producer) {
+	if next == in.producer {
+		return
+	}
+	if in.producer != transaction.NoProducer && next.ID != in.producer.ID {
+		in.Count(ProducerIDReplaced)
+	}
+	in.producer, in.nextSequence = next, map[raftcore.GroupID]int32{}
+}
+
+// rewind continues from the pipeline's committed offset.
+func (in *instance) rewind() {
+	in.setStep("fetch the offset")
+	in.workload.fetchOffset(in.client, in.pipeline, func(offset int64) {
+		in.nextInput = offset
+		in.beginTransaction()
+	})
+}

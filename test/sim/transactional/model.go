@@ -1,0 +1,241 @@
+package transactional
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+)
+
+// Model holds what is known about every transaction and record.
+type Model struct {
+	cluster           Cluster
+	partitions        []*Partition
+	records           []*record // by ID
+	transactionByName map[string]*clientTransaction
+	viewByID          map[string]*coordinatorView
+}
+
+// NewModel returns a model without partitions.
+func NewModel(c Cluster) *Model {
+	return &Model{cluster: c, transactionByName: map[string]*clientTransaction{}, viewByID: map[string]*coordinatorView{}}
+}
+
+// result is how a transaction has ended, or "" if that is not known.
+type result string
+
+const (
+	committed result = "committed"
+	aborted   result = "aborted"
+)
+
+func resultOf(r coordinatorv1.TransactionResult) result {
+	if r == transaction.Committed {
+		return committed
+	}
+	return aborted
+}
+
+// clientTransaction is a transaction as its producer intends it.
+type clientTransaction struct {
+	name                 string
+	member               *membership
+	firstInput, endInput int64
+	outputs              []*record // one for each input
+	initsAtBegin         int       // coordinatorView.inits
+	beganAfterFaults     bool
+	isWriting            bool // the producer waits for the acknowledgements of the outputs
+	isCommitRequested    bool
+
+	result   result
+	evidence string // the first observation that showed the result
+}
+
+func (m *Model) newTransaction(in *instance, inputs int64) *clientTransaction {
+	t := &clientTransaction{
+		name: fmt.Sprint("t", len(m.transactionByName)), member: in.member, firstInput: in.nextInput, endInput: in.nextInput + inputs,
+		initsAtBegin: m.coordinatorView(in.id).inits, beganAfterFaults: !m.cluster.InjectsFaults(), isWriting: true,
+	}
+	m.transactionByName[t.name], in.pipeline.transactions = t, append(in.pipeline.transactions, t)
+	return t
+}
+
+// recordResult checks one piece of evidence of a transaction's result against all earlier ones.
+func (m *Model) recordResult(t *clientTransaction, r result, evidence string) {
+	switch {
+	case r == committed && !t.isCommitRequested:
+		m.cluster.Failf("a transaction commits without its producer's request", "%s is committed according to %s", t.name, evidence)
+	case t.result == "":
+		t.result, t.evidence = r, evidence
+	case t.result != r:
+		m.cluster.Failf("a transaction is not atomic", "%s is %s according to %s, but %s according to %s", t.name, t.result, t.evidence, r, evidence)
+	}
+}
+
+// record is a record that a client has created.
+type record struct {
+	id          int
+	key         byte
+	transaction *clientTransaction // nil for a plain record
+	partition   *Partition
+	offset      raftcore.Offset // -1 until the partition accepts the record
+}
+
+func (m *Model) newRecord(t *clientTransaction, p *Partition, key byte) *record {
+	r := &record{id: len(m.records), key: key, transaction: t, partition: p, offset: -1}
+	if m.records = append(m.records, r); t != nil {
+		t.outputs = append(t.outputs, r)
+	}
+	return r
+}
+
+func (r *record) encode() recordbatch.Record {
+	return recordbatch.Record{Key: []byte{r.key}, Value: binary.BigEndian.AppendUint32(nil, uint32(r.id)), TimestampMillis: 1}
+}
+
+// decodeRecord is the inverse of record.encode. It returns nil for a record that no client created.
+func (m *Model) decodeRecord(r *recordbatch.Record) *record {
+	if len(r.Value) != 4 || int(binary.BigEndian.Uint32(r.Value)) >= len(m.records) {
+		return nil
+	}
+	return m.records[binary.BigEndian.Uint32(r.Value)]
+}
+
+func (r *record) isCommitted() bool { return r.transaction == nil || r.transaction.result == committed }
+
+// committedEnd returns the end of the inputs whose transactions are known to be committed.
+func (p *pipeline) committedEnd() (end int64) {
+	for _, t := range p.transactions {
+		if t.result == committed {
+			end = max(end, t.endInput)
+		}
+	}
+	return end
+}
+
+// checkExactlyOnce checks that each input before the pipeline's final offset has one committed
+// output, and that no later input has any.
+func (m *Model) checkExactlyOnce(p *pipeline, finalOffset int64) {
+	all := slices.DeleteFunc(slices.Clone(p.transactions), func(t *clientTransaction) bool { return t.result != committed })
+	slices.SortStableFunc(all, func(a, b *clientTransaction) int { return cmp.Compare(a.firstInput, b.firstInput) })
+	next := int64(0)
+	for _, t := range all {
+		// A transaction may have written only to a topic that was deleted before it stored the marker,
+		// so the evidence for the preceding inputs can be missing.
+		if t.firstInput < next || t.firstInput > next && !p.mayHaveCommittedUnseen(next) {
+			m.cluster.Failf("an input does not have exactly one output", "%s: %s starts at input %d, but the transactions before it end at %d", p.name, t.name, t.firstInput, next)
+		}
+		if slices.ContainsFunc(t.outputs, func(r *record) bool { return r.offset < 0 }) {
+			m.cluster.Failf("a transaction is not atomic", "%s is committed according to %s, but one of its records is not stored", t.name, t.evidence)
+		}
+		next = t.endInput
+	}
+	if next != finalOffset {
+		m.cluster.Failf("an input does not have exactly one output", "%s: the inputs before %d have outputs, but the committed offset is %d", p.name, next, finalOffset)
+	}
+}
+
+// mayHaveCommittedUnseen reports whether a transaction that starts at the given input may have
+// committed without leaving evidence.
+func (p *pipeline) mayHaveCommittedUnseen(firstInput int64) bool {
+	return slices.ContainsFunc(p.transactions, func(t *clientTransaction) bool {
+		return t.firstInput == firstInput && t.isCommitRequested && t.result == "" && !slices.ContainsFunc(t.outputs, func(r *record) bool { return !r.partition.IsDeleted })
+	})
+}
+
+// coordinatorView is what the committed log of a coordinator shows about one transactional ID.
+type coordinatorView struct {
+	producer    transaction.Producer
+	inits       int      // accepted init commands
+	decisions   []result // of the ID's transactions, in order
+	timeout     time.Duration
+	hasOperator bool
+
+	openedInTerm uint64 // 0 unless a transaction is open
+	openedAt     time.Duration
+}
+
+func (m *Model) coordinatorView(id string) *coordinatorView {
+	if m.viewByID[id] == nil {
+		m.viewByID[id] = &coordinatorView{producer: transaction.NoProducer}
+	}
+	return m.viewByID[id]
+}
+
+// checkRejection checks that a producer is rejected definitely only after it has lost its epoch.
+func (m *Model) checkRejection(in *instance, err error) {
+	if isProducerRejected(err) && m.coordinatorView(in.id).producer == in.producer {
+		m.cluster.Failf("the current producer is rejected", "%v, at the step %q: %v", in, in.step, err)
+	}
+}
+
+// ApplyCoordinatorEntry adds the next entry of a coordinator's log to the model.
+func (m *Model) ApplyCoordinatorEntry(term uint64, e *raftcore.Entry, outcomes []raftcore.Outcome) {
+	for i, payload := range e.Payloads {
+		c := new(coordinatorv1.Command)
+		if err := proto.Unmarshal(payload, c); err != nil {
+			m.cluster.Failf("a coordinator's command cannot be decoded", "%v", err)
+			return
+		}
+		if outcomes[i].Verdict != raftcore.Accepted {
+			continue
+		}
+		if r, ok := outcomes[i].Value.(transaction.Result); ok {
+			m.applyTransactionCommand(term, c.GetTransaction(), r)
+		}
+		m.checkEndIsDecided(c.GetParticipant())
+		for _, o := range c.GetTransactionalCommit().GetCommit().GetOffsets() {
+			if t := m.transactionByName[o.GetMetadata()]; t.member.isReplaced {
+				m.cluster.Failf("a replaced consumer commits an offset", "%s of %s", t.name, t.member.memberID)
+			}
+		}
+	}
+}
+
+func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.TransactionCommand, r transaction.Result) {
+	v, now := m.coordinatorView(c.GetId()), m.cluster.Now()
+	switch {
+	case c.GetInit() != nil:
+		if v.inits++; r.Producer != v.producer {
+			v.timeout = time.Duration(c.GetInit().GetTimeoutMs()) * time.Millisecond
+		}
+	case c.GetAdd() != nil && v.openedInTerm == 0:
+		v.openedInTerm, v.openedAt = term, now
+	case c.GetForceAbort() != nil:
+		m.cluster.Count(ForciblyAborted)
+		// A leader measures the timeout in ticks of a clock that may run fast. The ticks of a pause
+		// arrive late, and a new leader has to estimate the elapsed time.
+		if age := now - v.openedAt; age < v.timeout*2/3 && term == v.openedInTerm && !v.hasOperator && !m.cluster.HasPausedNode() {
+			m.cluster.Failf("a transaction times out early", "%s: after %v of %v", c.GetId(), age, v.timeout)
+		}
+	}
+	if v.producer = r.Producer; r.Ended == transaction.NotEnded {
+		return
+	}
+	m.cluster.Logf("the coordinator ends transaction %d of %s: %v", len(v.decisions)+1, c.GetId(), r.Ended)
+	if v.decisions, v.openedInTerm = append(v.decisions, resultOf(r.Ended)), 0; r.Ended == transaction.Committed {
+		m.cluster.Count(Committed)
+	} else {
+		m.cluster.Count(Aborted)
+	}
+}
+
+// checkEndIsDecided checks that a participant ends a transaction only as the coordinator's committed
+// log has decided. c may be nil or a begin command.
+func (m *Model) checkEndIsDecided(c *coordinatorv1.ParticipantCommand) {
+	if c.GetResult() == transaction.NotEnded {
+		return
+	}
+	decisions, n := m.coordinatorView(c.GetId()).decisions, int(c.GetNumber().GetSequence())
+	if n > len(decisions) || decisions[n-1] != resultOf(c.GetResult()) {
+		m.cluster.Failf("a participant ends an undecided transaction", "%v; the coordinator has decided %v", c, decisions)
+	}
+}

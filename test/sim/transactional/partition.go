@@ -1,0 +1,192 @@
+package transactional
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+)
+
+// Partition is the model of an output partition. As in Kafka, a marker ends all earlier records of
+// its producer ID.
+type Partition struct {
+	// IsDeleted must be set when the permanent deletion of the partition's topic is requested.
+	IsDeleted bool
+
+	model *Model
+	group raftcore.GroupID
+	log   []*record // by offset; nil for a marker
+	open  []openRecord
+	// stableByEnd holds the last stable offset for each high watermark so far, before it is raised to
+	// the log start.
+	stableByEnd []raftcore.Offset
+}
+
+// openRecord is a transactional record that no marker has ended yet.
+type openRecord struct {
+	*record
+	producerID int64
+}
+
+// AddPartition adds an empty partition that starts at offset 0.
+func (m *Model) AddPartition(g raftcore.GroupID) *Partition {
+	p := &Partition{model: m, group: g, stableByEnd: []raftcore.Offset{0}}
+	m.partitions = append(m.partitions, p)
+	return p
+}
+
+func (p *Partition) failf(invariant, format string, args ...any) {
+	p.model.cluster.Failf(invariant, "group %d: %s", p.group, fmt.Sprintf(format, args...))
+}
+
+// Apply adds the next entry of the partition's log to the model.
+func (p *Partition) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome) error {
+	commandPrefix, err := partition.EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{})
+	for i := 0; i < len(e.Payloads) && err == nil; i++ {
+		encoded, isCommand := bytes.CutPrefix(e.Payloads[i], commandPrefix)
+		switch o := outcomes[i]; {
+		case o.Verdict != raftcore.Accepted:
+		case isCommand:
+			err = p.applyCommand(encoded, o.Count > 0)
+		case o.Count > 0:
+			err = p.appendBatch(e.Payloads[i])
+		}
+	}
+	return err
+}
+
+func (p *Partition) append(r *record) {
+	p.log = append(p.log, r)
+	stable := raftcore.Offset(len(p.log))
+	if len(p.open) > 0 {
+		stable = p.open[0].offset
+	}
+	p.stableByEnd = append(p.stableByEnd, stable)
+}
+
+func (p *Partition) applyCommand(encoded []byte, isMarker bool) error {
+	c := new(coordinatorv1.ParticipantCommand)
+	if err := proto.Unmarshal(encoded, c); err != nil {
+		return err
+	}
+	if p.model.checkEndIsDecided(c); !isMarker {
+		return nil
+	}
+	evidence := fmt.Sprintf("the marker at offset %d of group %d", len(p.log), p.group)
+	p.open = slices.DeleteFunc(p.open, func(r openRecord) bool {
+		isEnded := r.producerID == c.GetProducer().GetId()
+		if isEnded {
+			p.model.recordResult(r.transaction, resultOf(c.GetResult()), evidence)
+		}
+		return isEnded
+	})
+	p.append(nil)
+	return nil
+}
+
+func (p *Partition) appendBatch(batch []byte) error {
+	info, records, err := decodeBatch(batch)
+	for i := range records {
+		r := p.model.decodeRecord(&records[i])
+		if r == nil || r.offset >= 0 {
+			p.failf("a record is stored twice or was never written", "offset %d: %+v", len(p.log), records[i])
+			return nil
+		}
+		if r.offset = raftcore.Offset(len(p.log)); r.transaction != nil {
+			p.open = append(p.open, openRecord{r, info.ProducerID})
+		}
+		p.append(r)
+	}
+	return err
+}
+
+func decodeBatch(batch []byte) (recordbatch.Info, []recordbatch.Record, error) {
+	info, err := recordbatch.CheckStored(batch)
+	if err != nil || info.Control {
+		return info, nil, err
+	}
+	records, err := recordbatch.Decode(batch)
+	return info, records, err
+}
+
+// CheckOffsets checks the offsets that a replica reports. deleteBefore is the highest offset before
+// which a client has asked to delete the records.
+func (p *Partition) CheckOffsets(logStart, lastStable, highWatermark, deleteBefore raftcore.Offset) {
+	if int(highWatermark) > len(p.log) {
+		p.failf("a partition has offsets without records or markers", "high watermark %d, expected at most %d", highWatermark, len(p.log))
+		return
+	}
+	stable := p.stableByEnd[highWatermark]
+	if lastStable != max(stable, logStart) {
+		p.failf("the last stable offset is wrong", "%d instead of %d, with the offsets %d to %d", lastStable, stable, logStart, highWatermark)
+	}
+	if logStart > max(stable, deleteBefore) {
+		p.failf("retention deletes records of an open transaction", "log start %d, last stable offset %d", logStart, stable)
+	}
+}
+
+// CheckRead checks the result of partition.Read. The caller must check the chunk's offsets first.
+func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, chunk *partition.Chunk) error {
+	end := chunk.HighWatermark
+	if opts.CommittedOnly {
+		end = max(from, chunk.LastStable)
+	}
+	if chunk.Next > end || chunk.Next <= from && from < end || opts.WithMarkers && chunk.Next > from && len(chunk.Batches) == 0 {
+		p.failf("a read ends at the wrong offset", "%+v: %d batches from %d to %d, and the readable records end at %d", opts, len(chunk.Batches), from, chunk.Next, end)
+		return nil
+	}
+	next := from
+	for _, batch := range chunk.Batches {
+		info, records, err := decodeBatch(batch)
+		if err != nil {
+			return err
+		}
+		if info.Control && !opts.WithMarkers {
+			p.failf("a read returns a marker", "offset %d", info.BaseOffset)
+		}
+		for i := range records {
+			offset, r := raftcore.Offset(records[i].Offset), p.model.decodeRecord(&records[i])
+			switch {
+			case offset < from:
+				continue
+			case offset < next || offset >= chunk.Next || r == nil || r != p.log[offset]:
+				p.failf("a read returns the wrong record", "offset %d of a read from %d to %d: %+v", offset, from, chunk.Next, records[i])
+				return nil
+			case opts.CommittedOnly && !r.isCommitted():
+				p.failf("an aborted record is read", "offset %d, of %s", offset, r.transaction.name)
+			}
+			p.checkOmitted(next, offset, opts.CommittedOnly, chunk)
+			next = offset + 1
+		}
+	}
+	p.checkOmitted(next, chunk.Next, opts.CommittedOnly, chunk)
+	return nil
+}
+
+// checkOmitted requires a reason for each record in [from, to), which a read has not returned.
+func (p *Partition) checkOmitted(from, to raftcore.Offset, committedOnly bool, chunk *partition.Chunk) {
+	for _, r := range p.log[from:to] {
+		if r == nil {
+			continue
+		}
+		mayBeCompacted := r.offset < min(chunk.Compaction.PackedEnd, chunk.LastStable)
+		supersedes := func(later *record) bool { return later != nil && later.key == r.key && later.isCommitted() }
+		switch {
+		case !r.isCommitted() && (committedOnly || mayBeCompacted):
+			p.model.cluster.Count(AbortedRecordOmitted)
+		case mayBeCompacted && slices.ContainsFunc(p.log[r.offset+1:chunk.LastStable], supersedes):
+			p.model.cluster.Count(RecordCompacted)
+		default:
+			p.failf("a read omits a record", "offset %d with the key %c; last stable offset %d, %+v", r.offset, r.key, chunk.LastStable, chunk.Compaction)
+		}
+	}
+}
+
+// HasOpenRecords reports whether the partition has a transactional record without a marker.
+func (p *Partition) HasOpenRecords() bool { return len(p.open) > 0 }

@@ -1,0 +1,211 @@
+package transactional
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+)
+
+// This file holds the steps of one transaction: write the outputs, commit the offset, and end.
+
+const (
+	// inputsPerTransactionMax keeps a partition's batches within its deduplication window.
+	inputsPerTransactionMax = 5
+	writeAttemptsMax        = 10
+)
+
+func (in *instance) beginTransaction() {
+	if in.exitIfUnneeded() {
+		return
+	}
+	t := in.model.newTransaction(in, 1+in.rnd.Int64N(inputsPerTransactionMax))
+	in.setStep("begin " + t.name)
+	recordsByGroup := map[raftcore.GroupID][]*record{}
+	var groups []raftcore.GroupID
+	for range t.endInput - t.firstInput {
+		p := in.workload.randomPartition()
+		if recordsByGroup[p.group] == nil {
+			groups = append(groups, p.group)
+		}
+		recordsByGroup[p.group] = append(recordsByGroup[p.group], in.model.newRecord(t, p, in.workload.randomKey()))
+	}
+	in.addParticipants(groups, func() { in.writeOutputs(t, groups, recordsByGroup) })
+}
+
+// addParticipants adds Raft groups to the transaction. In version 2, the first write does that.
+func (in *instance) addParticipants(groups []raftcore.GroupID, next func()) {
+	if in.isVersion2 {
+		next()
+		return
+	}
+	producer := in.producer
+	callUntilDefiniteOrGiveUp(in, in.CoordinatorOf(in.id), writeAttemptsMax, func(conn transaction.Connection, reply func(struct{}, error)) any {
+		return &actors.TransactionRequest{Request: &transaction.AddRequest{ID: in.id, Producer: producer, Participants: groups, Connection: conn, Reply: withoutValue(reply)}}
+	}, func(err error) {
+		if err != nil {
+			in.initProducer()
+			return
+		}
+		next()
+	})
+}
+
+// callUntilDefiniteOrGiveUp is like callUntilDefinite, but limits the attempts, because a
+// participant's topic may have been deleted. It also checks that a rejection is justified.
+func callUntilDefiniteOrGiveUp(in *instance, g raftcore.GroupID, attempts int, build messageBuilder[struct{}], done func(error)) {
+	call(in.client, g, build, func(_ struct{}, err error) {
+		if in.model.checkRejection(in, err); err == nil || attempts == 1 || isProducerRejected(err) || isMemberRejected(err) {
+			done(err)
+			return
+		}
+		in.afterBackoff(func() { callUntilDefiniteOrGiveUp(in, g, attempts-1, build, done) })
+	})
+}
+
+func (in *instance) writer() transaction.Writer {
+	return transaction.Writer{ID: in.id, Producer: in.producer, AddsParticipant: in.isVersion2}
+}
+
+// writeOutputs writes to all partitions concurrently. Sometimes it aborts without waiting for that.
+func (in *instance) writeOutputs(t *clientTransaction, groups []raftcore.GroupID, recordsByGroup map[raftcore.GroupID][]*record) {
+	left := len(groups)
+	for _, g := range groups {
+		var payloads [][]byte
+		for records := range slices.Chunk(recordsByGroup[g], 1+in.rnd.IntN(2)) {
+			payloads = append(payloads, in.workload.encodeBatch(recordbatch.Producer{ID: in.producer.ID, Epoch: in.producer.Epoch, Sequence: in.nextSequence[g]}, records))
+			in.nextSequence[g] += int32(len(records))
+		}
+		in.writeBatches(t, g, payloads, writeAttemptsMax, func() {
+			if left--; left == 0 {
+				t.isWriting = false
+				in.continueWith(func() { in.commitOffset(t) })
+			}
+		})
+	}
+	if in.InjectsFaults() && in.chance(100) {
+		in.After(in.upTo(50*time.Millisecond), func() { in.abandonWrites(t) })
+	}
+}
+
+// abandonWrites aborts a transaction that has unacknowledged writes. They may still arrive, so the
+// producer needs a new epoch.
+func (in *instance) abandonWrites(t *clientTransaction) {
+	if t.isWriting && !in.hasExited {
+		t.isWriting = false
+		in.abortWithNewEpoch(t)
+	}
+}
+
+func (in *instance) abortWithNewEpoch(t *clientTransaction) {
+	if in.isVersion2 {
+		in.endTransaction(t, aborted)
+		return
+	}
+	in.initProducer()
+}
+
+// writeBatches pipelines the batches of one partition, and repeats those that fail.
+func (in *instance) writeBatches(t *clientTransaction, g raftcore.GroupID, payloads [][]byte, attempts int, done func()) {
+	if !t.isWriting {
+		return
+	}
+	verdicts, errs, left, writer := make([]raftcore.Verdict, len(payloads)), make([]error, len(payloads)), len(payloads), in.writer()
+	onAllResponses := func() {
+		stored := 0
+		for stored < len(payloads) && errs[stored] == nil && (verdicts[stored] == raftcore.Accepted || verdicts[stored] == raftcore.Duplicate) {
+			stored++
+		}
+		switch {
+		case stored == len(payloads):
+			done()
+		case errs[stored] == nil:
+			in.Failf("a transactional batch is refused although it is in sequence", "%v, %s, group %d: %v", in, t.name, g, verdicts[stored])
+		case isProducerRejected(errs[stored]) || attempts == 1:
+			in.model.checkRejection(in, errs[stored])
+			in.abandonWrites(t)
+		default:
+			in.afterBackoff(func() { in.writeBatches(t, g, payloads[stored:], attempts-1, done) })
+		}
+	}
+	for i, payload := range payloads {
+		call(in.client, g, func(_ transaction.Connection, reply func(raftcore.Verdict, error)) any {
+			return &actors.Propose{Payload: payload, Transaction: new(writer), Reply: proposeReply(reply)}
+		}, func(v raftcore.Verdict, err error) {
+			verdicts[i], errs[i] = v, err
+			if left--; left == 0 && t.isWriting {
+				onAllResponses()
+			}
+		})
+	}
+}
+
+func (in *instance) commitOffset(t *clientTransaction) {
+	in.setStep("commit the offset of " + t.name)
+	g, writer, m := in.CoordinatorOf(in.pipeline.name), in.writer(), in.member
+	in.addParticipants([]raftcore.GroupID{g}, func() {
+		if in.pipeline.fencesByMembership {
+			in.maybeReplace(150) // the successor's join races with the offset commit
+		}
+		callUntilDefiniteOrGiveUp(in, g, writeAttemptsMax, func(conn transaction.Connection, reply func(struct{}, error)) any {
+			return &actors.TransactionalOffsetCommit{Writer: writer, Connection: conn, Request: &coordinator.OffsetCommitRequest{
+				Group: in.pipeline.name, Generation: m.generation, MemberID: m.memberID, InstanceID: m.instanceID, Producer: &writer.Producer,
+				Offsets: []*coordinatorv1.Committed{{TopicId: inputTopicID, Offset: t.endInput, Metadata: t.name}}, Reply: withoutValue(reply),
+			}}
+		}, func(err error) {
+			switch {
+			case isMemberRejected(err):
+				in.exitAsFenced() // the transaction times out
+			case err != nil:
+				in.abortWithNewEpoch(t)
+			case in.InjectsFaults() && in.chance(250):
+				in.continueWith(func() { in.endTransaction(t, aborted) })
+			default:
+				in.continueWith(func() { in.endTransaction(t, committed) })
+			}
+		})
+	})
+}
+
+// endTransaction commits or aborts t, and repeats the request until the response is definite.
+func (in *instance) endTransaction(t *clientTransaction, wanted result) {
+	in.setStep("end " + t.name + " as " + string(wanted))
+	t.isCommitRequested = wanted == committed
+	r := transaction.EndRequest{ID: in.id, Producer: in.producer, Commit: wanted == committed, RaiseEpoch: in.isVersion2, AwaitParticipants: in.chance(200)}
+	deliveries := 0
+	callUntilDefinite(in.client, in.CoordinatorOf(in.id), func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
+		deliveries++
+		attempt := r
+		attempt.SpareProducerID, attempt.Connection, attempt.Reply = in.workload.newProducerID(), conn, reply
+		return &actors.TransactionRequest{Request: &attempt}
+	}, func(next transaction.Producer, err error) {
+		if err != nil {
+			// An earlier copy of the request may have committed t. The coordinator forgets that when a
+			// producer initializes, and in version 1 also when a delayed request opens a transaction.
+			mayBeForgotten := in.model.coordinatorView(in.id).inits > t.initsAtBegin || !in.isVersion2 && errors.Is(err, transaction.ErrFenced)
+			if in.model.checkRejection(in, err); deliveries == 1 || !mayBeForgotten {
+				in.model.recordResult(t, aborted, "the response "+err.Error())
+			}
+			in.initProducer()
+			return
+		}
+		in.model.recordResult(t, wanted, "the response to its producer")
+		if in.isVersion2 {
+			in.setProducer(next)
+		}
+		if in.nextInput = t.firstInput; wanted == committed {
+			in.nextInput, in.pipeline.isFinished = t.endInput, in.pipeline.isFinished || t.beganAfterFaults
+		}
+		if in.chance(700) {
+			in.beginTransaction()
+			return
+		}
+		in.After(in.upTo(300*time.Millisecond), in.rewind)
+	})
+}

@@ -1,0 +1,182 @@
+package transactional
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+)
+
+const (
+	inputTopicID    = 1 << 60 // larger than any real topic ID
+	firstProducerID = 1 << 41 // larger than any ID that the metadata group allocates
+	// instanceID is the group.instance.id of all consumers, so that each one fences the one before.
+	instanceID = "instance"
+)
+
+// Workload runs the pipelines, a producer without transactions, and sometimes an operator.
+type Workload struct {
+	*network
+	model          *Model
+	pipelines      []*pipeline
+	lastProducerID int64
+	lastMemberID   int
+}
+
+// pipeline is an application that reads one input partition as its own consumer group.
+type pipeline struct {
+	name string // the consumer group, and the prefix of the transactional IDs
+	// fencesByMembership gives each instance its own transactional ID. Only the consumer group then
+	// fences zombies (KIP-447). Otherwise all instances share one ID, and do not join the group.
+	fencesByMembership bool
+	hasOperator        bool // an operator aborts its transactions
+	instances          []*instance
+	memberships        []*membership
+	transactions       []*clientTransaction
+	isFinished         bool // a transaction that began after the faults has committed
+}
+
+func (p *pipeline) newest() *instance { return p.instances[len(p.instances)-1] }
+
+// StartWorkload starts clients that write to the model's partitions. After the faults end, each
+// pipeline commits one more transaction and stops.
+func StartWorkload(m *Model, rnd *rand.Rand) *Workload {
+	n := &network{Cluster: m.cluster, rnd: rnd, faultsPerMille: 5 + rnd.IntN(50), newestIDByNode: map[Node]uint64{}}
+	w := &Workload{network: n, model: m, lastProducerID: firstProducerID}
+	for i := range 2 + rnd.IntN(3) {
+		p := &pipeline{name: fmt.Sprint("pipeline-", i), fencesByMembership: rnd.IntN(3) == 0, hasOperator: rnd.IntN(5) == 0}
+		w.pipelines = append(w.pipelines, p)
+		if w.startInstance(p); p.hasOperator {
+			w.abortLoop(w.newClient(true), p)
+		}
+	}
+	w.plainProduceLoop(w.newClient(false))
+	return w
+}
+
+func (w *Workload) newProducerID() *int64 {
+	w.lastProducerID++
+	return new(w.lastProducerID)
+}
+
+// abortLoop aborts a pipeline's open transaction at random intervals.
+func (w *Workload) abortLoop(c *client, p *pipeline) {
+	w.After(w.upTo(4*time.Second), func() {
+		if id := p.newest().id; w.InjectsFaults() {
+			call(c, w.CoordinatorOf(id), func(_ transaction.Connection, reply func(struct{}, error)) any {
+				return &actors.TransactionRequest{Request: &transaction.AbortRequest{ID: id, Producer: transaction.NoProducer, Reply: withoutValue(reply)}}
+			}, func(struct{}, error) { w.abortLoop(c, p) })
+		}
+	})
+}
+
+// plainProduceLoop appends records between those of the transactions. It never retries.
+func (w *Workload) plainProduceLoop(c *client) {
+	w.After(w.upTo(500*time.Millisecond), func() {
+		if !w.InjectsFaults() {
+			return
+		}
+		p := w.randomPartition()
+		payload := w.encodeBatch(recordbatch.None, []*record{w.model.newRecord(nil, p, w.randomKey())})
+		call(c, p.group, func(_ transaction.Connection, reply func(raftcore.Verdict, error)) any {
+			return &actors.Propose{Payload: payload, Reply: proposeReply(reply)}
+		}, func(raftcore.Verdict, error) { w.plainProduceLoop(c) })
+	})
+}
+
+// randomPartition returns a partition that is not being deleted permanently.
+func (w *Workload) randomPartition() *Partition {
+	for {
+		if p := w.model.partitions[w.rnd.IntN(len(w.model.partitions))]; !p.IsDeleted {
+			return p
+		}
+	}
+}
+
+func (w *Workload) randomKey() byte { return 'a' + byte(w.rnd.IntN(8)) }
+
+func (w *Workload) encodeBatch(p recordbatch.Producer, records []*record) []byte {
+	var encoded []recordbatch.Record
+	for _, r := range records {
+		encoded = append(encoded, r.encode())
+	}
+	payload, err := recordbatch.Encode(nil, p, encoded)
+	if err != nil {
+		panic("mrsim: cannot encode a batch: " + err.Error())
+	}
+	recordbatch.SetTransactional(payload, p != recordbatch.None)
+	return payload
+}
+
+// proposeReply receives the verdict on a batch, or the reason why it has none.
+type proposeReply func(raftcore.Verdict, error)
+
+// Proposed implements actors.ProposeReply.
+func (f proposeReply) Proposed(res actors.ProposeResult) {
+	if rejection, ok := res.Outcome.Value.(error); ok && res.Err == nil {
+		res.Err = rejection
+	}
+	f(res.Outcome.Verdict, res.Err)
+}
+
+// fetchOffset fetches and checks a pipeline's stable offset, retrying while it is pending.
+func (w *Workload) fetchOffset(c *client, p *pipeline, done func(offset int64)) {
+	atLeast := p.committedEnd()
+	callUntilDefinite(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]*coordinatorv1.Committed, error)) any {
+		return &actors.ConsumerGroupRequest{Request: &coordinator.OffsetFetchRequest{Group: p.name, RequireStable: true, Reply: reply}}
+	}, func(offsets []*coordinatorv1.Committed, err error) {
+		var fetched *coordinatorv1.Committed
+		if len(offsets) > 0 {
+			fetched = offsets[0]
+			w.model.recordResult(w.model.transactionByName[fetched.GetMetadata()], committed, "a fetched offset")
+		}
+		if err != nil || fetched.GetOffset() < atLeast {
+			w.Failf("a committed transaction's offset is missing", "%s: fetched offset %d, error %v, but the inputs before %d are committed", p.name, fetched.GetOffset(), err, atLeast)
+		}
+		done(fetched.GetOffset())
+	})
+}
+
+// DescribeRunningClient describes a pipeline that has not finished, or returns "".
+func (w *Workload) DescribeRunningClient() string {
+	for _, p := range w.pipelines {
+		if i := slices.IndexFunc(p.instances, func(in *instance) bool { return !in.hasExited }); i >= 0 {
+			return fmt.Sprintf("%v is still at the step %q", p.instances[i], p.instances[i].step)
+		}
+		if !p.isFinished {
+			return p.name + " has not committed since the faults ended"
+		}
+	}
+	return ""
+}
+
+// DescribeUnansweredRequest describes a request that a running node has not answered, or returns "".
+func (w *Workload) DescribeUnansweredRequest() string {
+	if r := w.oldestUnanswered(); r != nil {
+		return fmt.Sprintf("a request to group %d on %v has no response", r.group, r.node)
+	}
+	return ""
+}
+
+// CheckOutputsAndLeave checks that each consumed input has exactly one output, and empties the
+// consumer groups. All transactions must have ended. The result reports whether it has finished.
+func (w *Workload) CheckOutputsAndLeave() (isDone func() bool) {
+	left := len(w.pipelines)
+	for _, p := range w.pipelines {
+		c := w.newClient(false)
+		w.fetchOffset(c, p, func(offset int64) {
+			w.model.checkExactlyOnce(p, offset)
+			callUntilDefinite(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]error, error)) any {
+				return &actors.ConsumerGroupRequest{Request: &coordinator.LeaveRequest{Group: p.name, Members: []coordinator.MemberIdentity{{InstanceID: instanceID}}, Reply: reply}}
+			}, func([]error, error) { left-- }) // a group that was never joined has no such member
+		})
+	}
+	return func() bool { return left == 0 }
+}

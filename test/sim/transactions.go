@@ -1,0 +1,355 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/test/sim/compacted"
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
+	"github.com/multiraftd/multiraftd/test/sim/transactional"
+)
+
+// transactionScenario runs the clients of package transactional in a simulation of their own, and
+// passes the logs, statuses and reads of that simulation to the package's model. The faults and the
+// checks of Raft are those of the standard scenario.
+type transactionScenario struct {
+	standardScenario
+	rnd    *rand.Rand
+	limits transaction.Limits
+	// messageDelayPerMille is the chance that a message between a coordinator and a participant is
+	// delayed, in addition to the faults of its frame.
+	messageDelayPerMille int
+
+	coordinatorGroups []raftcore.GroupID
+	metadata          *metadata.State // a state that has the coordinators
+	partitions        []*observedPartition
+	model             *transactional.Model
+	modelByGroup      map[raftcore.GroupID]*transactional.Partition
+	workload          *transactional.Workload
+}
+
+// seedRunsTransactionScenario selects a third of the seeds.
+func seedRunsTransactionScenario(seed uint64) bool {
+	return rand.New(rand.NewPCG(seed, 43)).IntN(3) == 0
+}
+
+func runTransactionScenario(seed uint64, logLine func(string)) sweep.Result {
+	sc := newTransactionScenario(seed, logLine)
+	sim := sc.sim
+	for _, phase := range []func(){sc.createCoordinators, sc.createTopics, sc.injectFaults, sc.awaitClients, sc.restoreAllNodes, sc.awaitAllEnded, sc.checkFinalState} {
+		if sim.violation == nil {
+			phase()
+		}
+	}
+	sim.network.collectFaultCounts()
+	r := sweep.Result{Seed: seed, TraceHash: sim.traceHash, SimulatedTime: sim.eventLoop.now, FaultCounts: sim.faultCounts[:]}
+	if sim.violation != nil {
+		r.Violation = "transactions: " + sim.violation.String()
+	}
+	return r
+}
+
+func newTransactionScenario(seed uint64, logLine func(string)) *transactionScenario {
+	sim, rnd := newSimulationWithoutNodes(seed, logLine), rand.New(rand.NewPCG(seed, 44))
+	sc := &transactionScenario{standardScenario: standardScenario{sim: sim}, rnd: rnd, messageDelayPerMille: 20 + rnd.IntN(300), modelByGroup: map[raftcore.GroupID]*transactional.Partition{}}
+	sc.limits = transaction.Limits{Epoch: 5, GraceMillis: 500 + rnd.Int64N(2000), BeginWaitMillis: 500 + rnd.Int64N(2000)}
+	sc.model, sim.transactions = transactional.NewModel(transactionCluster{sc}), sc
+
+	sim.config, sim.limits, sim.upgrade.initialVersion = randomConfig(sim.rnd), randomLimits(seed), raftcore.VersionKnown
+	sim.config.faultWeights[producerEpochBumped] = 0 // applies only to the standard scenario's producers
+	// A transaction takes many round trips, so it needs a fast cluster to overlap with the next one.
+	if rnd.IntN(4) > 0 {
+		sim.config.frameDelayMax, sim.config.frameLossPerMille = 2*time.Millisecond+sim.config.frameDelayMax/8, sim.config.frameLossPerMille/4
+		sim.config.diskLatencyMaxByNode = slices.Repeat([]time.Duration{2 * time.Millisecond}, sim.config.nodes)
+		sim.limits.peerSendDelayMillis = 0
+	}
+	sim.leaderFaultInjector.deposeLeaderRand, sim.wrongClockFault.rnd = newDeposeLeaderRand(seed), rnd
+	sim.reassigner, sim.recordDeleter = newPartitionReassigner(sim, seed), newRecordDeleter(sim, seed)
+	sim.joinAndDrainDriver.lastMetadataByNode = map[uint64]*metadata.State{}
+	if kind := rnd.IntN(4); kind < 2 {
+		sim.topicUndeleter = topicUndeleter{sim: sim, rnd: rnd, letsGracePeriodExpire: kind == 1}
+	}
+	sim.compaction.packBytes, sim.compaction.keyMapBytes = 100+rnd.IntN(300), rnd.IntN(2)*rnd.IntN(200)
+	sim.startNodes()
+	return sc
+}
+
+// await runs the simulation until describeObstacle returns "", and fails it if that takes too long.
+func (sc *transactionScenario) await(limit time.Duration, describeObstacle func() string) {
+	if !sc.sim.eventLoop.await(limit, func() bool { return describeObstacle() == "" }) && sc.sim.violation == nil {
+		sc.sim.failf("liveness", "after %v: %s", limit, describeObstacle())
+	}
+}
+
+func (sc *transactionScenario) createCoordinators() {
+	sim, count := sc.sim, uint32(1+min(sc.rnd.IntN(3), 1))
+	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
+		return sim.leaderOf(raftcore.MetadataGroup) != nil && sim.livenessChecker.allNodesRegistered()
+	}) {
+		sim.failf("liveness", "the cluster does not come up")
+		return
+	}
+	sc.await(bootstrapTimeout, func() string {
+		coordinators := sim.nodes[0].routerCore.Table().Meta.Coordinators()
+		if coordinators == nil {
+			sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: count}}}, nil)
+			return "there are no coordinators"
+		}
+		for _, p := range coordinators.GetPartitions() {
+			sc.coordinatorGroups = append(sc.coordinatorGroups, raftcore.GroupID(p.GetGroupId()))
+		}
+		sc.metadata = sim.nodes[0].routerCore.Table().Meta
+		return ""
+	})
+}
+
+// createTopics creates two output topics. The second is often compacted, and is sometimes deleted
+// permanently during the fault phase.
+func (sc *transactionScenario) createTopics() {
+	sim := sc.sim
+	config := sim.topicAdmin.chooseRetention()
+	if s := (compacted.Generator{Rand: sc.rnd}).ShortSettings(); sc.rnd.IntN(2) == 0 {
+		_, config = compacted.NewTopic(&s, true)
+	}
+	first, second := sim.topicAdmin.createTopic(1+sc.rnd.IntN(2), sim.config.replicationFactor), sim.topicAdmin.createTopicWithConfig("second", 1, 3, config, nil)
+	sc.await(bootstrapTimeout, sim.livenessChecker.describePendingWork)
+	sc.partitions = slices.Concat(first.partitions, second.partitions)
+	for _, l := range sc.partitions {
+		sc.modelByGroup[l.group] = sc.model.AddPartition(l.group)
+	}
+	if sim.violation == nil && (sim.topicUndeleter.letsGracePeriodExpire || sc.rnd.IntN(8) == 0) {
+		sim.eventLoop.scheduleAfter(sim.randomDuration(electionTimeout, sim.config.faultPhaseDuration), func() {
+			sc.modelByGroup[second.partitions[0].group].IsDeleted = true
+			second.delete()
+		})
+	}
+}
+
+func (sc *transactionScenario) injectFaults() {
+	sim := sc.sim
+	sim.faultInjector.start()
+	sc.workload = transactional.StartWorkload(sc.model, sc.rnd)
+	sc.readLoop()
+	sim.topicAdmin.alterRetentionLoop()
+	sim.reassigner.randomReassignmentLoop()
+	sim.recordDeleter.proposeCommandsLoop()
+	sim.topicUndeleter.deleteUndeleteLoop()
+	sim.eventLoop.runUntil(sim.eventLoop.now + sim.config.faultPhaseDuration)
+}
+
+// awaitClients checks that every pipeline commits again once a quorum is up.
+func (sc *transactionScenario) awaitClients() {
+	sc.stopFaultsAndAwaitProgress()
+	sc.await(3*progressTimeout, sc.workload.DescribeRunningClient)
+}
+
+func (sc *transactionScenario) awaitAllEnded() {
+	sc.await(progressTimeout, func() string {
+		return cmp.Or(sc.workload.DescribeUnansweredRequest(), sc.describeUnfinishedTransaction())
+	})
+}
+
+// describeUnfinishedTransaction describes a transaction that is open at a coordinator or a
+// participant, or whose end is not confirmed. It returns "" if there is none.
+func (sc *transactionScenario) describeUnfinishedTransaction() string {
+	for _, g := range sc.sim.activeRaftGroups() {
+		reference := sc.sim.stateMachineChecker.referenceByGroup[g]
+		if reference == nil {
+			continue
+		}
+		switch m := reference.stateMachine.(type) {
+		case *partition.StateMachine:
+			if p := sc.modelByGroup[g]; m.Transactions().HasOpen() || p != nil && p.HasOpenRecords() {
+				return fmt.Sprintf("group %d has open transactions: %v", g, m.Transactions().AllOpen())
+			}
+		case *coordinator.StateMachine:
+			if open := m.OffsetTransactions().AllOpen(); len(open) > 0 {
+				return fmt.Sprintf("group %d has pending offsets: %v", g, open)
+			}
+			for _, t := range m.Transactions().All() {
+				if t.GetOpen() != nil || len(t.GetEnding()) > 0 {
+					return fmt.Sprintf("group %d has an unfinished transaction: %v", g, t)
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// checkFinalState checks the pipelines' outputs, that all Raft groups quiesce, and every replica.
+func (sc *transactionScenario) checkFinalState() {
+	sim := sc.sim
+	if !sim.eventLoop.await(progressTimeout, sc.workload.CheckOutputsAndLeave()) {
+		sim.failf("liveness", "the final offsets are not stable after %v", progressTimeout)
+	}
+	sc.await(convergeTimeout, func() string {
+		return cmp.Or(sim.livenessChecker.describeUnquiescedReplica(), sim.livenessChecker.describeUnconvergedReplica())
+	})
+	for _, g := range sim.activeRaftGroups() {
+		sim.stateMachineChecker.checkVotersStoredState(g)
+	}
+	for _, l := range sc.partitions {
+		if l.deleting || sim.violation != nil {
+			continue
+		}
+		n := sim.leaderOf(l.group)
+		for next, ok := n.status(l.group).LogStart, true; ok && next < n.status(l.group).HighWatermark; {
+			next, ok = sc.read(n, l, next, true)
+		}
+	}
+}
+
+// readLoop reads from random replicas until the fault phase ends.
+func (sc *transactionScenario) readLoop() {
+	sim := sc.sim
+	if sim.faultPhaseOver {
+		return
+	}
+	sim.eventLoop.scheduleAfter(sim.randomDuration(0, 100*time.Millisecond), sc.readLoop)
+	l, n := sc.partitions[sc.rnd.IntN(len(sc.partitions))], sim.nodes[sc.rnd.IntN(len(sim.nodes))]
+	if s := n.status(l.group); s != nil && !n.paused {
+		sc.read(n, l, s.LogStart+raftcore.Offset(sc.rnd.Int64N(int64(s.HighWatermark-s.LogStart)+1)), sc.rnd.IntN(4) > 0)
+	}
+}
+
+// read reads one chunk from node n and checks it. It returns the next offset, or false if the read
+// has failed.
+func (sc *transactionScenario) read(n *node, l *observedPartition, from raftcore.Offset, committedOnly bool) (next raftcore.Offset, ok bool) {
+	opts := sc.sim.readOptions(1 + sc.rnd.IntN(2000))
+	opts.CommittedOnly, opts.WithMarkers = committedOnly, sc.rnd.IntN(2) == 0
+	chunk, err := n.readChunk(l.group, from, opts)
+	if model := sc.modelByGroup[l.group]; err == nil {
+		if model.CheckOffsets(chunk.LogStart, chunk.LastStable, chunk.HighWatermark, l.retention.requestedDeleteOffset); sc.sim.violation == nil {
+			err = model.CheckRead(from, opts, &chunk)
+		}
+	} else if n.hadIOError || errors.Is(err, partition.ErrOutOfRange) || errors.Is(err, store.ErrTombstone) {
+		return 0, false // the store is ahead of the replica's status, or behind it
+	}
+	if err != nil {
+		sc.sim.failf("a read fails", "node %d, group %d, from offset %d: %v", n.id, l.group, from, err)
+	}
+	return chunk.Next, sc.sim.violation == nil
+}
+
+func (n *node) readChunk(g raftcore.GroupID, from raftcore.Offset, opts partition.ReadOptions) (_ partition.Chunk, err error) {
+	v, err := n.routerCore.View()
+	if err != nil {
+		return partition.Chunk{}, err
+	}
+	defer func() { err = errors.Join(err, v.Close()) }()
+	generation, err := store.CurrentKeyGeneration(v, g)
+	if err != nil {
+		return partition.Chunk{}, err
+	}
+	return partition.Read(v, store.StateMachineKeyPrefix(g, generation), partition.EntriesIn(v, g, generation), from, opts)
+}
+
+// onEntryApplied passes an entry to the model when the first replica has applied it. sc may be nil.
+func (sc *transactionScenario) onEntryApplied(g raftcore.GroupID, a *compacted.AppliedEntry) {
+	if sc == nil || a == nil {
+		return
+	}
+	for _, o := range a.Outcomes {
+		if effect, ok := o.Value.(transaction.Effect); ok && effect.Orphaned {
+			sc.sim.failf("a transaction is orphaned without a disaster recovery", "group %d: %v", g, effect.Closed)
+		}
+	}
+	if model := sc.modelByGroup[g]; model != nil {
+		if err := model.Apply(&a.Entry, a.Outcomes); err != nil {
+			sc.sim.failf("an accepted payload cannot be decoded", "group %d, entry %d: %v", g, a.Position.Index, err)
+		}
+	} else if slices.Contains(sc.coordinatorGroups, g) {
+		sc.model.ApplyCoordinatorEntry(a.Position.Term, &a.Entry, a.Outcomes)
+	}
+}
+
+// checkStatus checks the offsets that a replica has published. sc may be nil.
+func (sc *transactionScenario) checkStatus(s *actors.Status) {
+	if sc != nil && sc.modelByGroup[s.Group] != nil {
+		sc.modelByGroup[s.Group].CheckOffsets(s.LogStart, s.LastStable, s.HighWatermark, sc.sim.recordChecker.partitionByGroup[s.Group].retention.requestedDeleteOffset)
+	}
+}
+
+// sendMessage sends a message between a coordinator and a participant. It sometimes delays the
+// message or a copy of it, so that later messages overtake it.
+func (sc *transactionScenario) sendMessage(from *node, to uint64, env *raftv1.Envelope) {
+	sim, incarnation := sc.sim, from.incarnation
+	if sim.faultInjector.enabled && sc.rnd.IntN(1000) < sc.messageDelayPerMille {
+		late := proto.CloneOf(env)
+		sim.recordFault(transactionMessageDelayed, "")
+		sim.eventLoop.scheduleAfter(sim.randomDuration(0, 100*time.Millisecond<<sc.rnd.IntN(5)), func() {
+			if from.stillRunning(incarnation) {
+				from.transportLink.Send(to, late)
+			}
+		})
+		if sc.rnd.IntN(3) > 0 {
+			return
+		}
+	}
+	from.transportLink.Send(to, env)
+}
+
+// transactionCluster implements transactional.Cluster.
+type transactionCluster struct{ *transactionScenario }
+
+func (c transactionCluster) Now() time.Duration              { return c.sim.eventLoop.now }
+func (c transactionCluster) After(d time.Duration, f func()) { c.sim.eventLoop.scheduleAfter(d, f) }
+func (c transactionCluster) InjectsFaults() bool             { return c.sim.faultInjector.enabled }
+func (c transactionCluster) Logf(format string, args ...any) { c.sim.logf(format, args...) }
+
+func (c transactionCluster) Failf(invariant, format string, args ...any) {
+	c.sim.failf(invariant, format, args...)
+}
+
+func (c transactionCluster) Count(e transactional.Event) {
+	c.sim.recordFault(firstTransactionEvent+faultKind(e), "")
+}
+
+func (c transactionCluster) HasPausedNode() bool {
+	return slices.ContainsFunc(c.sim.nodes, func(n *node) bool { return n.pauseCount > 0 })
+}
+
+func (c transactionCluster) CoordinatorOf(id string) raftcore.GroupID {
+	i, _ := c.metadata.CoordinatorOf(id) // the coordinators exist
+	return c.coordinatorGroups[i]
+}
+
+func (c transactionCluster) Leader(g raftcore.GroupID) transactional.Node {
+	n := c.sim.leaderOf(g)
+	if c.InjectsFaults() {
+		n = c.sim.randomLeaderOf(g)
+	}
+	if n == nil {
+		return nil
+	}
+	return nodeIncarnation{n, n.incarnation}
+}
+
+// nodeIncarnation implements transactional.Node.
+type nodeIncarnation struct {
+	node        *node
+	incarnation int
+}
+
+func (n nodeIncarnation) String() string  { return n.node.String() }
+func (n nodeIncarnation) IsRunning() bool { return n.node.stillRunning(n.incarnation) }
+
+func (n nodeIncarnation) Dispatch(g raftcore.GroupID, msg any) {
+	n.node.routerCore.Dispatch(dispatch.Routed{Group: g, Msg: msg})
+}
