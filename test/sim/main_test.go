@@ -161,6 +161,8 @@ var regressionSeeds = map[uint64]string{
 
 	21870:        "mrsim: a deposed leader's report was taken for the report of a later membership change",
 	22509:        "mrsim: a longer segment.ms was expected to protect records that had already left the head",
+	31105:        "mrsim: a record that an abandoned pass had removed counted as a second copy of its key",
+	31305:        "mrsim: a producer that had stored a batch after being idle was not considered to have been idle",
 	1000351:      "mrsim: the time for which a leader with a stalled disk was paused counted against it",
 	1002480:      "mrsim: a leader that had not learned of a topic's deletion counted a deleted replica as missing",
 	1004822:      "raftcore: a group that lost its leader at the end of a membership change could not elect another",

@@ -237,6 +237,10 @@ func (p *producer) resetIfStateExpired(v raftcore.Verdict) bool {
 	if b := p.unackedBatches[0]; b.seq == 0 {
 		idle = time.Duration(b.millisSinceFirstSent(p.sim.eventLoop.now))*time.Millisecond + producerExpiry/5
 	}
+	// The producer may have been idle since the rejected batch, and have stored later batches after that.
+	if v == raftcore.SequenceGap {
+		idle = max(idle, p.sim.eventLoop.now-p.unackedBatches[0].firstSentAt)
+	}
 	if idle < producerExpiry*(100-clockDriftPercentMax)/100 {
 		return false
 	}

@@ -121,11 +121,16 @@ func (p *Partition) isExpiredTombstone(r *modelRecord, b Bounds) bool {
 	})
 }
 
-// checkKeysAreUnique checks that no retained record has a successor before CleanEnd.
+// checkKeysAreUnique checks that no retained record has a successor before CleanEnd. It skips the
+// successors that an abandoned pass has removed in favor of later ones.
 func (p *Partition) checkKeysAreUnique(retained []*modelRecord) error {
 	for _, r := range retained {
-		if r.successor != nil && r.successor.offset() < p.state.CleanEnd {
-			return violationf("a superseded record stays before the clean end", "key %q at offsets %d and %d; %+v", r.Key, r.Offset, r.successor.Offset, p.state)
+		next := r.successor
+		for next != nil && next.removedAtRevision != 0 && next.successor != nil && next.successor.offset() < p.state.Horizon {
+			next = next.successor
+		}
+		if next != nil && next.offset() < p.state.CleanEnd {
+			return violationf("a superseded record stays before the clean end", "key %q at offsets %d and %d; %+v", r.Key, r.Offset, next.Offset, p.state)
 		}
 	}
 	return nil
