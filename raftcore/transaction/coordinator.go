@@ -12,6 +12,10 @@ import (
 // expiriesPerCallMax limits how many transactional IDs one call of ExpireIDs deletes.
 const expiriesPerCallMax = 2000
 
+// graceTermsMax is for how many terms a transaction gets Limits.GraceMillis from each new leader.
+// Without a limit, frequent leader changes would keep an abandoned transaction open forever.
+const graceTermsMax = 10
+
 // Coordinator serves transactional IDs on the leader of a coordinator group, for one Raft term. It
 // holds the timeouts, the waiting requests and the progress of sending end commands. The next leader
 // rebuilds all of that from the CoordinatorState.
@@ -35,8 +39,10 @@ func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordina
 	c := &Coordinator{cfg: cfg, state: s, active: map[string]*activeID{}}
 	for _, t := range s.All() {
 		if a := c.track(t.GetId()); a != nil && t.GetOpen() != nil {
-			elapsed := max(0, unixMillis-t.GetOpen().GetStartMs())
-			a.deadlineMillis = max(int64(t.GetTimeoutMs())-elapsed, cfg.Limits.GraceMillis)
+			a.deadlineMillis = int64(t.GetTimeoutMs()) - max(0, unixMillis-t.GetOpen().GetStartMs())
+			if cfg.Term <= t.GetOpen().GetNumber().GetTerm()+graceTermsMax {
+				a.deadlineMillis = max(a.deadlineMillis, cfg.Limits.GraceMillis)
+			}
 		}
 	}
 	return c

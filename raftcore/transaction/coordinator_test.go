@@ -94,6 +94,17 @@ func TestNewLeaderGrantsGracePeriod(t *testing.T) {
 	f.wantResults(groupA, "A")
 }
 
+func TestFrequentLeaderChangesDoNotKeepTransactionOpen(t *testing.T) {
+	f := newFixture(t, Limits{GraceMillis: 500})
+	f.want(f.writeV2(groupA, f.newProducer()), nil)
+	f.nowMillis += 2 * testTimeout
+	for range graceTermsMax + 1 {
+		f.restartCoordinator()
+		f.advance(499)
+	}
+	f.wantResults(groupA, "A")
+}
+
 // The next transaction waits for the previous end command, which a new leader sends again.
 func TestNewLeaderResendsEnds(t *testing.T) {
 	f := newFixture(t, Limits{})
