@@ -172,6 +172,9 @@ func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
 // ends at the first record that is not in it. That record may be in the middle of a batch.
 func (p *Pass) mapKeys(s *Source, c *commandBuilder) error {
 	batches, err := partition.ReadStored(s.view, s.keyPrefix, s.entries, p.cursor, p.limits.PackBytes)
+	if err == nil && len(batches) == 0 { // an earlier pass has removed the last markers and aborted batches
+		p.cursor = p.limit
+	}
 	for i := 0; i < len(batches) && p.cursor < p.limit && err == nil; i++ {
 		b := &batches[i]
 		c.bytesRead += int64(len(b.Data))

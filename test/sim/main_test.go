@@ -107,6 +107,14 @@ func TestSeedsExerciseTransactions(t *testing.T) {
 	}
 }
 
+// In this seed, a compaction pass once looped forever while it mapped the keys of a partition that
+// has transactions.
+func TestCompactionEndsWithTransactions(t *testing.T) {
+	if r := runTransactionScenario(1165, nil); r.Violation != "" {
+		t.Error(r.Violation)
+	}
+}
+
 func TestTransactionScenarioIsDeterministic(t *testing.T) {
 	seed := testkit.Seed()
 	if first, second := runTransactionScenario(seed, nil), runTransactionScenario(seed, nil); first.TraceHash != second.TraceHash {
