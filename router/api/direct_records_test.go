@@ -19,7 +19,7 @@ func (n *testNode) awaitPartitionLeadership(ctx context.Context) *broker.Led {
 	var l *broker.Led
 	retryWhileRetriable(n.t, func() (err error) {
 		if l, err = n.services.Direct(0).Led("t", 0); err == nil {
-			_, err = l.Bounds(ctx)
+			_, _, err = l.Bounds(ctx)
 		}
 		return err
 	})
@@ -34,7 +34,7 @@ func appendWithTimestamps(ctx context.Context, t *testing.T, l *broker.Led, mill
 	}
 	b, err := recordbatch.Encode(nil, recordbatch.None, records)
 	must(t, err)
-	a, err := l.Append(ctx, b, broker.AppendOptions{})
+	a, err := l.Append(ctx, b)
 	must(t, err)
 	_, err = a.Wait(ctx)
 	must(t, err)
@@ -93,12 +93,12 @@ func TestEndOffsetIncludesAckedAppends(t *testing.T) {
 		appendWithTimestamps(ctx, t, l, 1)
 		ends := make(chan raftcore.Offset, 2)
 		go func() {
-			b, err := l.CurrentBounds(ctx)
+			_, high, err := l.CurrentBounds(ctx)
 			_, end, err2 := l.EpochEnd(ctx, l.Term)
 			if err != nil || err2 != nil {
 				t.Error(err, err2)
 			}
-			ends <- b.HighWatermark
+			ends <- high
 			ends <- end
 		}()
 		close(hold)

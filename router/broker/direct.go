@@ -45,6 +45,9 @@ func (d *Direct) Cluster() string { return d.deps.cfg.ClusterID }
 // RequestBytesMax returns the size of the largest request that fits in the request buffer.
 func (d *Direct) RequestBytesMax() int { return int(d.requestBuffer.HostBytesMax()) }
 
+// RecordBytesMax returns the size of the largest record that this node accepts.
+func (d *Direct) RecordBytesMax() int { return d.deps.cfg.RecordBytesMax }
+
 // Table returns this node's routing table: the topics, the nodes and the local replicas.
 func (d *Direct) Table() *dispatch.Table { return d.deps.backend.Table() }
 
@@ -77,7 +80,7 @@ func (d *Direct) InitProducer(ctx context.Context) (int64, error) {
 type PartitionWatch struct {
 	watch   actors.Watch
 	replica *dispatch.Hosted // nil if the watch is not in use
-	session *SessionActivity // the fetch session that was last passed to FetchedBy
+	session *SessionActivity // the fetch session that was last passed to FetchedInSession
 }
 
 // WatchedReplica is the state of a partition's local replica when a watch began. It is the zero

@@ -27,8 +27,9 @@ type Led struct {
 	partition uint32
 	// Term is the Raft term of the leader, which Kafka calls the leader epoch.
 	Term uint64
-	// CommittedOnly makes reads end at the last stable offset and omit aborted records.
-	CommittedOnly bool
+	// By default, reads end at the last stable offset, and omit aborted records and the markers of
+	// transactions. Uncommitted and WithMarkers change that (see partition.ReadOptions).
+	Uncommitted, WithMarkers bool
 
 	linearizableBounds *logBounds // cached ReadIndex result; nil until first needed
 }
@@ -76,7 +77,12 @@ type AppendOptions struct {
 // Append submits a batch and does not wait for its commit. It blocks only while the node is
 // overloaded. Appends to one partition are stored in call order. The caller must not use batch
 // afterward.
-func (l *Led) Append(ctx context.Context, batch []byte, opts AppendOptions) (*Appending, error) {
+func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
+	return l.AppendWithOptions(ctx, batch, AppendOptions{})
+}
+
+// AppendWithOptions is like Append, with options.
+func (l *Led) AppendWithOptions(ctx context.Context, batch []byte, opts AppendOptions) (*Appending, error) {
 	a := &Appending{leaderPartition: l, result: make(flow.ResultChan, 1)}
 	a.inFlight.oldestUnacked, a.inFlight.Msg.Transaction = opts.OldestUnacked, opts.Transaction
 	a.inFlight.ResultReceiver, a.inFlight.Replica = a.result, l.replica
@@ -132,9 +138,9 @@ func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Rec
 	if err != nil {
 		return Records{}, err
 	}
-	r.nextOffset, r.chunkBytesMax, r.committedOnly, r.withMarkers = from, bytesMax, l.CommittedOnly, true
+	r.nextOffset, r.chunkBytesMax, r.committedOnly, r.withMarkers = from, bytesMax, !l.Uncommitted, l.WithMarkers
 	c, err := r.readChunk()
-	if err != nil || len(c.Batches) > 0 {
+	if err != nil || len(c.Batches) > 0 || c.Next > from {
 		return c, toClientError(l.reader.backend, err)
 	}
 	return l.ReadBoundsOnly(ctx, from)
@@ -142,7 +148,7 @@ func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Rec
 
 // ReadBoundsOnly is like Read, but returns no batches.
 func (l *Led) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records, error) {
-	b, err := l.Bounds(ctx)
+	b, err := l.Offsets(ctx)
 	if err == nil {
 		b, err = l.checkOffset(ctx, from, b)
 	}
@@ -158,10 +164,10 @@ func (l *Led) MayHaveRecords(from raftcore.Offset) bool {
 
 // ReadableEnd returns the one of the two offsets at which l's reads end.
 func (l *Led) ReadableEnd(lastStable, highWatermark raftcore.Offset) raftcore.Offset {
-	if l.CommittedOnly {
-		return lastStable
+	if l.Uncommitted {
+		return highWatermark
 	}
-	return highWatermark
+	return lastStable
 }
 
 // HasWriteInFlight reports whether the store may lack records that this leader has acknowledged.
@@ -203,8 +209,8 @@ func (l *Led) findDivergenceInStore(r *readCursor, term uint64, from raftcore.Of
 	var d Divergence
 	var err error
 	if term == l.Term { // the current term ends at the high watermark, even if it has no records
-		var b Bounds
-		b, err = l.Bounds(r.ctx)
+		var b Offsets
+		b, err = l.Offsets(r.ctx)
 		d.EndOffset = b.HighWatermark
 	} else {
 		err = r.withEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
@@ -221,7 +227,7 @@ func (l *Led) findDivergenceInStore(r *readCursor, term uint64, from raftcore.Of
 // checkOffset returns an error if a fetch offset is out of range. The local store can lag behind
 // acknowledged appends, so an offset beyond its end is checked again after a ReadIndex. checkOffset
 // also returns the latest known bounds.
-func (l *Led) checkOffset(ctx context.Context, offset raftcore.Offset, local Bounds) (Bounds, error) {
+func (l *Led) checkOffset(ctx context.Context, offset raftcore.Offset, local Offsets) (Offsets, error) {
 	if err := partition.CheckFetchOffset(offset, local.LogStart, local.HighWatermark, partition.UnconfirmedHighWatermark); !errors.Is(err, partition.ErrOffsetUnconfirmed) {
 		return local, err
 	}
@@ -230,25 +236,31 @@ func (l *Led) checkOffset(ctx context.Context, offset raftcore.Offset, local Bou
 	if confirmed.err != nil {
 		return local, confirmed.err
 	}
-	latest := Bounds{local.LogStart, max(local.LastStable, confirmed.lastStable), max(local.HighWatermark, confirmed.highWatermark)}
+	latest := Offsets{local.LogStart, max(local.LastStable, confirmed.lastStable), max(local.HighWatermark, confirmed.highWatermark)}
 	return latest, partition.CheckFetchOffset(offset, local.LogStart, local.HighWatermark, confirmed.highWatermark)
 }
 
-// Bounds holds the log start offset, last stable offset and high watermark of a partition.
-type Bounds struct{ LogStart, LastStable, HighWatermark raftcore.Offset }
+// Offsets holds the log start offset, last stable offset and high watermark of a partition.
+type Offsets struct{ LogStart, LastStable, HighWatermark raftcore.Offset }
 
-// Bounds returns the partition's offsets from the local store. The result may briefly lag behind
-// acknowledged appends. Use CurrentBounds for a linearizable result.
-func (l *Led) Bounds(ctx context.Context) (Bounds, error) {
+// Offsets returns the partition's offsets from the local store. The result may briefly lag behind
+// acknowledged appends. Use CurrentOffsets for a linearizable result.
+func (l *Led) Offsets(ctx context.Context) (Offsets, error) {
 	if b, st := l.replica.Board.StoredBounds(), l.replica.Board.Load(); b.Current && st.AppliedTerm == st.Term {
-		return Bounds{b.LogStart, b.LastStable, b.HighWatermark}, nil
+		return Offsets{b.LogStart, b.LastStable, b.HighWatermark}, nil
 	}
 	r, err := l.newCursor(ctx)
 	if err != nil {
-		return Bounds{}, err
+		return Offsets{}, err
 	}
 	b, err := r.localLogBounds()
-	return Bounds{b.logStart, b.lastStable, b.highWatermark}, toClientError(l.reader.backend, err)
+	return Offsets{b.logStart, b.lastStable, b.highWatermark}, toClientError(l.reader.backend, err)
+}
+
+// Bounds is like Offsets, but returns only the log start offset and the high watermark.
+func (l *Led) Bounds(ctx context.Context) (start, high raftcore.Offset, err error) {
+	o, err := l.Offsets(ctx)
+	return o.LogStart, o.HighWatermark, err
 }
 
 // newCursor returns a cursor for reading the partition. It fails until the leader has applied an
@@ -260,10 +272,15 @@ func (l *Led) newCursor(ctx context.Context) (*readCursor, error) {
 	return &readCursor{reader: l.reader, ctx: ctx, replica: l.replica, partition: l.partition, endOffset: -1}, nil
 }
 
-// FetchedBy records that a consumer is fetching the watched partition from the given offset. The
-// lag monitor uses this to diagnose why a consumer group is lagging. If session is not nil, its
-// later requests count as fetches too, until w stops.
-func (l *Led) FetchedBy(fetcher Fetcher, session *SessionActivity, w *PartitionWatch, from raftcore.Offset) {
+// FetchedBy records that a consumer is fetching the partition from the given offset. The lag
+// monitor uses this to diagnose why a consumer group is lagging.
+func (l *Led) FetchedBy(fetcher Fetcher, from raftcore.Offset) {
+	lag.RecordFetch(l.replica, l.reader.cfg.Tracer, fetcher, nil, from)
+}
+
+// FetchedInSession is like FetchedBy, for a watched partition. If session is not nil, its later
+// requests count as fetches too, until w stops.
+func (l *Led) FetchedInSession(fetcher Fetcher, session *SessionActivity, w *PartitionWatch, from raftcore.Offset) {
 	w.session = session
 	lag.RecordFetch(l.replica, l.reader.cfg.Tracer, fetcher, session, from)
 }

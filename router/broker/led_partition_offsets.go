@@ -46,15 +46,21 @@ func (l *Led) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
 // store.
 func (l *Led) LogStart() raftcore.Offset { return l.replica.Board.Load().LogStart }
 
-// CurrentBounds returns the partition's offsets, including every append that was acknowledged
+// CurrentOffsets returns the partition's offsets, including every append that was acknowledged
 // before the call.
-func (l *Led) CurrentBounds(ctx context.Context) (Bounds, error) {
+func (l *Led) CurrentOffsets(ctx context.Context) (Offsets, error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
-		return Bounds{}, toClientError(l.reader.backend, err)
+		return Offsets{}, toClientError(l.reader.backend, err)
 	}
 	b, err := r.localLogBounds()
-	return Bounds{b.logStart, b.lastStable, b.highWatermark}, toClientError(l.reader.backend, err)
+	return Offsets{b.logStart, b.lastStable, b.highWatermark}, toClientError(l.reader.backend, err)
+}
+
+// CurrentBounds is like CurrentOffsets, but returns only the log start offset and the high watermark.
+func (l *Led) CurrentBounds(ctx context.Context) (start, high raftcore.Offset, err error) {
+	o, err := l.CurrentOffsets(ctx)
+	return o.LogStart, o.HighWatermark, err
 }
 
 // FirstSince returns the first record whose timestamp is at least millis, or false if there is

@@ -294,8 +294,8 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 	if err := checkFetchLeader(replica, p.CurrentLeaderEpoch, f.req.Version); err != nil {
 		return err
 	}
-	replica.Led.CommittedOnly = f.req.IsolationLevel == isolationReadCommitted
-	replica.Led.FetchedBy(f.fetcher, f.session.Activity(), &p.Watch, raftcore.Offset(p.Offset))
+	replica.Led.Uncommitted, replica.Led.WithMarkers = f.req.IsolationLevel != isolationReadCommitted, true
+	replica.Led.FetchedInSession(f.fetcher, f.session.Activity(), &p.Watch, raftcore.Offset(p.Offset))
 	if len(f.unread) > 0 && replica.Led.HasWriteInFlight() {
 		f.awaitAcknowledgedRecords(ctx)
 	}
@@ -364,7 +364,7 @@ func checkFetchLeader(replica broker.WatchedReplica, clientEpoch int32, version 
 // record. Raft never truncates committed records, so that happens only after a disaster recovery.
 func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led, r *fetchResult) error {
 	from, epoch, current := raftcore.Offset(r.partition.Offset), r.partition.LastFetchedEpoch, leaderEpoch(led.Term)
-	b, err := led.Bounds(ctx)
+	b, err := led.Offsets(ctx)
 	switch {
 	case err != nil:
 		return err

@@ -108,7 +108,7 @@ func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupQueue, r
 		got.ErrorCode, _ = codeAndMessage(err)
 		return got
 	}
-	led.CommittedOnly = committedOnly
+	led.Uncommitted = !committedOnly
 	switch requested.Timestamp {
 	case timestampLatestTiered, timestampEarliestPendingUpload: // no record is in tiered storage
 	case timestampLatest, timestampEarliest, timestampEarliestLocal:
@@ -131,7 +131,7 @@ func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupQueue, r
 }
 
 func lookUpLogStartOrEnd(ctx context.Context, led *broker.Led, result *kmsg.ListOffsetsResponseTopicPartition, timestamp int64) error {
-	b, err := led.CurrentBounds(ctx)
+	b, err := led.CurrentOffsets(ctx)
 	if err != nil {
 		return err
 	}
@@ -151,9 +151,9 @@ func lookUpOffsetByTimestamp(ctx context.Context, led *broker.Led, result *kmsg.
 	} else {
 		found, ok, err = led.FirstSince(ctx, millis)
 	}
-	if ok && led.CommittedOnly {
-		var b broker.Bounds
-		b, err = led.Bounds(ctx)
+	if ok && !led.Uncommitted {
+		var b broker.Offsets
+		b, err = led.Offsets(ctx)
 		ok = err == nil && found.Offset < b.LastStable
 	}
 	if ok {

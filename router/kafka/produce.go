@@ -154,7 +154,7 @@ func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.Pro
 				b.led, b.err = h.broker.LedByID(pending.topic.GetTopicId(), p.Partition)
 			}
 			if b.err == nil {
-				b.inFlightAppend, b.err = b.led.Append(ctx, p.Records, opts)
+				b.inFlightAppend, b.err = b.led.AppendWithOptions(ctx, p.Records, opts)
 			}
 		}
 	}
