@@ -33,9 +33,9 @@ func sampleMessages() []*raftpb.Message {
 
 func TestEnvelopeRoundTrip(t *testing.T) {
 	ms := sampleMessages()
-	// There is one sample for each wire message type except three: UNSPECIFIED, and the request and
-	// response that repair corrupt entries.
-	if len(ms) != len(raftv1.MessageType_name)-3 {
+	// There is one sample for each wire message type except four: UNSPECIFIED, TRANSACTION, and the
+	// request and response that repair corrupt entries.
+	if len(ms) != len(raftv1.MessageType_name)-4 {
 		t.Errorf("%d types of message have an envelope", len(ms))
 	}
 	for _, m := range ms {
