@@ -28,7 +28,7 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 	switch {
 	case !isValidGroupID(r.Group):
 		return nil, ErrInvalidGroup
-	case c.stateMachine.committedOffsetCount+c.stateMachine.pending.count+len(r.Offsets) > c.limits.Offsets || c.stateMachine.groups[r.Group] == nil && len(c.stateMachine.groups) >= c.limits.Groups:
+	case c.stateMachine.committedOffsetCount+c.stateMachine.pending.count+len(r.Offsets) > c.limits.Offsets || c.hasNoRoomForGroup(r.Group):
 		return nil, ErrLimitReached
 	}
 	// Producers before Kafka 2.5 do not name the member in a transactional commit. They rely on
@@ -58,6 +58,13 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 		}
 	}
 	return accepted, nil
+}
+
+// hasNoRoomForGroup reports whether a group is new and would exceed the limit. A group that has both
+// stored and pending offsets counts twice.
+func (c *Coordinator) hasNoRoomForGroup(id string) bool {
+	m := c.stateMachine
+	return m.groups[id] == nil && m.pending.byGroup[id] == nil && len(m.groups)+len(m.pending.byGroup) >= c.limits.Groups
 }
 
 func (r *OffsetCommitRequest) isFromNonMember() bool {

@@ -125,8 +125,14 @@ func (m *StateMachine) applyTransactionalCommit(c *coordinatorv1.TransactionalCo
 	case !m.offsetTransactions.Accepts(producer):
 		return raftcore.Outcome{Verdict: raftcore.Refused, Value: transaction.ErrNotBegun}
 	}
-	for _, o := range c.GetCommit().GetOffsets() {
+	// Only the last offset of a partition counts. Each write repeats the other producers' offsets.
+	stored := map[groupPartition]bool{}
+	for _, o := range slices.Backward(c.GetCommit().GetOffsets()) {
 		at := groupPartition{group, partitionOf(o)}
+		if stored[at] {
+			continue
+		}
+		stored[at] = true
 		others := slices.DeleteFunc(slices.Clone(m.pending.entries(at)), func(e *coordinatorv1.PendingOffsets_Entry) bool { return e.GetProducerId() == producer.ID })
 		m.storePendingOffsets(at, append(others, &coordinatorv1.PendingOffsets_Entry{ProducerId: producer.ID, Offset: o}), b)
 	}

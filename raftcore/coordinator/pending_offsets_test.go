@@ -7,6 +7,7 @@ import (
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
@@ -118,6 +119,28 @@ func TestPendingOffsetsKeepGroup(t *testing.T) {
 		t.Errorf("got %v, want ErrNotEmpty", deleteErr)
 	}
 	r.wantOffsets("1", false)
+}
+
+func TestRepeatedPendingOffsetIsWrittenOnce(t *testing.T) {
+	r, b := newTransactionFixture(t), new(store.Batch)
+	offsets := []*coordinatorv1.Committed{{TopicId: 1, Offset: 4}, {TopicId: 1, Offset: 5}}
+	r.machine.applyTransactionalCommit(&coordinatorv1.TransactionalCommit{Producer: &coordinatorv1.ProducerIdentity{Id: 1}, Commit: &coordinatorv1.Commit{Group: "g", Offsets: offsets}}, b)
+	if got := r.machine.pending.entries(groupPartition{"g", Partition{TopicID: 1}}); len(b.Ops()) != 1 || len(got) != 1 || got[0].GetOffset().GetOffset() != 5 {
+		t.Errorf("got %d writes and the pending offsets %v, want one write of offset 5", len(b.Ops()), got)
+	}
+}
+
+func TestPendingOffsetsCountTowardGroupLimit(t *testing.T) {
+	r := newTransactionFixture(t)
+	r.coordinator.limits.Groups = 1
+	if err := errors.Join(r.commitAs(1, 5), r.commitAs(2, 6)); err != nil {
+		t.Fatal(err)
+	}
+	var err error
+	r.coordinator.Serve(&OffsetCommitRequest{Group: "other", Generation: -1, Producer: &transaction.Producer{ID: 1}, Offsets: []*coordinatorv1.Committed{{TopicId: 1}}, Reply: func(e error) { err = e }})
+	if !errors.Is(err, ErrLimitReached) {
+		t.Errorf("got %v, want ErrLimitReached", err)
+	}
 }
 
 // FuzzTransactionCommand checks that any two commands leave a state that loads with the same pending

@@ -94,6 +94,12 @@ func TestNewLeaderGrantsGracePeriod(t *testing.T) {
 	f.wantResults(groupA, "A")
 }
 
+func TestWriteWithoutProducerIDIsRejected(t *testing.T) {
+	f := newFixture(t, Limits{})
+	f.newProducer()
+	f.want(f.writeV2(groupA, NoProducer), ErrUnknownProducer)
+}
+
 func TestFrequentLeaderChangesDoNotKeepTransactionOpen(t *testing.T) {
 	f := newFixture(t, Limits{GraceMillis: 500})
 	f.want(f.writeV2(groupA, f.newProducer()), nil)

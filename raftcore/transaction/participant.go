@@ -73,6 +73,8 @@ func (p *Participant) Admit(w Writer, then func(error)) {
 	switch {
 	case !IsValidID(w.ID):
 		then(ErrInvalidID)
+	case !isValidProducer(w.Producer.Proto()):
+		then(ErrUnknownProducer)
 	case q != nil:
 		q.writes = append(q.writes, queuedWrite{w, p.nowMillis + p.cfg.Limits.BeginWaitMillis, then})
 	case p.hasBegun(w):
