@@ -233,3 +233,11 @@ func TestDenialSuggestsNoHiddenWildcard(t *testing.T) {
 		}
 	}
 }
+
+func TestDenialShortensOverlongName(t *testing.T) {
+	t.Parallel()
+	d := &DeniedError{Principal: "User:eve", Operation: acl.Read, Resource: acl.Resource{Kind: acl.Topic, Name: strings.Repeat("n", 1<<20)}}
+	if n := len(d.Error()); n > 500 {
+		t.Errorf("the message has %d bytes", n)
+	}
+}

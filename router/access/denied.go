@@ -25,8 +25,18 @@ type DeniedError struct {
 	AuthenticationRequired bool
 }
 
-// Error escapes control characters, because the client chooses the resource name.
-func (d *DeniedError) Error() string { return quote.Printable(d.message()) }
+// deniedNameBytesMax is the length of the longest valid resource name.
+const deniedNameBytesMax = 1024
+
+// Error escapes control characters and shortens an overlong resource name, because the client
+// chooses that name.
+func (d *DeniedError) Error() string {
+	shown := *d
+	if len(d.Resource.Name) > deniedNameBytesMax {
+		shown.Resource.Name = fmt.Sprintf("%.80s...", d.Resource.Name)
+	}
+	return quote.Printable(shown.message())
+}
 
 func (d *DeniedError) message() string {
 	what := fmt.Sprintf("%s is not authorized to %s %s", d.Principal, d.Operation, d.Resource)

@@ -79,6 +79,27 @@ func codeAndMessage(err error) (code int16, text *string) {
 	return errorCode(err), kmsg.StringPtr(err.Error())
 }
 
+// errorMessagesMax limits the partitions of one response that get an error message. A small request
+// can name millions of partitions. The others get only their error codes.
+const errorMessagesMax = 1000
+
+// messageLimiter enforces errorMessagesMax for one response. The zero value is ready to use.
+type messageLimiter struct{ count int }
+
+// codeAndMessage is like the function of the same name, but omits the messages beyond the limit.
+func (l *messageLimiter) codeAndMessage(err error) (code int16, text *string) {
+	if err == nil {
+		return 0, nil
+	}
+	if l.count++; l.count <= errorMessagesMax {
+		return codeAndMessage(err)
+	}
+	if coded, ok := errors.AsType[*codedError](err); ok {
+		return coded.code, nil
+	}
+	return errorCode(err), nil
+}
+
 // mapAdminError maps the timeouts and leadership errors of an admin operation to Kafka errors. It
 // returns other errors unchanged.
 func mapAdminError(err error) error {

@@ -105,12 +105,12 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 	return func(ctx context.Context) kmsg.Response {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		resp, failed := kmsg.NewPtrProduceResponse(), false
+		resp, failed, messages := kmsg.NewPtrProduceResponse(), false, messageLimiter{}
 		for _, pending := range started {
 			t := kmsg.NewProduceResponseTopic()
 			t.Topic, t.TopicID = pending.key.name, pending.key.id
 			for _, b := range pending.batches {
-				p := b.awaitResult(ctx)
+				p := b.awaitResult(ctx, &messages)
 				if r := reason.FromError(b.err); sendsHints && (r == reason.NotLeader || r == reason.NoLeader) {
 					h.addProduceLeaderHint(resp, &p, pending.topic)
 				}
@@ -214,7 +214,7 @@ func (h *recordHandler) inspectBatch(c *conn, b *pendingProduceBatch, topic prod
 }
 
 // awaitResult waits for the append to complete and returns the partition's response entry.
-func (b *pendingProduceBatch) awaitResult(ctx context.Context) kmsg.ProduceResponseTopicPartition {
+func (b *pendingProduceBatch) awaitResult(ctx context.Context, messages *messageLimiter) kmsg.ProduceResponseTopicPartition {
 	p := kmsg.NewProduceResponseTopicPartition()
 	p.Partition, p.BaseOffset = b.partition, -1
 	if b.err == nil {
@@ -230,7 +230,7 @@ func (b *pendingProduceBatch) awaitResult(ctx context.Context) kmsg.ProduceRespo
 	}
 	if b.err != nil {
 		p.BaseOffset = -1
-		p.ErrorCode, p.ErrorMessage = codeAndMessage(b.err)
+		p.ErrorCode, p.ErrorMessage = messages.codeAndMessage(b.err)
 	}
 	if reason.FromError(b.err) == reason.UnknownProducer {
 		p.ErrorCode = b.unknownProducerCode()

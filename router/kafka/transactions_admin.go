@@ -42,6 +42,7 @@ func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.De
 	}
 	h.broker.Confirm(ctx, found.partitions...)
 	resp, share := kmsg.NewPtrDescribeProducersResponse(), describedProducersMax/max(1, len(found.partitions))
+	var messages messageLimiter
 	for _, t := range topics {
 		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
@@ -51,7 +52,7 @@ func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.De
 				producers, err = led.Producers(ctx, share)
 			}
 			got := kmsg.DescribeProducersResponseTopicPartition{Partition: p}
-			got.ErrorCode, got.ErrorMessage = codeAndMessage(err)
+			got.ErrorCode, got.ErrorMessage = messages.codeAndMessage(err)
 			for _, s := range producers {
 				got.ActiveProducers = append(got.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
 					ProducerID: s.ID, ProducerEpoch: int32(s.Epoch), LastSequence: s.LastSequence, LastTimestamp: s.LastAppendMillis,
@@ -163,10 +164,11 @@ var (
 // markerWriter serves one WriteTxnMarkers request. It reads each partition and aborts each
 // transaction once, however often the request names them.
 type markerWriter struct {
-	handler     *transactionHandler
-	denied      error
-	byPartition map[markerPartition]*transaction.ParticipantState
-	results     map[abortedTransaction]error
+	partitionCount int // partitions of the request so far
+	handler        *transactionHandler
+	denied         error
+	byPartition    map[markerPartition]*transaction.ParticipantState
+	results        map[abortedTransaction]error
 }
 
 type markerPartition struct {
@@ -184,7 +186,7 @@ type abortedTransaction struct {
 func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	w := markerWriter{h, h.authorizer.authorizeCluster(ctx, req), map[markerPartition]*transaction.ParticipantState{}, map[abortedTransaction]error{}}
+	w := markerWriter{handler: h, denied: h.authorizer.authorizeCluster(ctx, req), byPartition: map[markerPartition]*transaction.ParticipantState{}, results: map[abortedTransaction]error{}}
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for _, m := range req.Markers {
 		marker := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID}
@@ -201,9 +203,14 @@ func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.Writ
 	return resp
 }
 
+var errTooManyMarkers = &codedError{kerr.InvalidRequest.Code, "the request names more partitions than a transaction can have"}
+
 // abort aborts the transaction that the marker's producer has open in a partition. As in Kafka, it
 // succeeds if there is none.
 func (w *markerWriter) abort(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) error {
+	if w.partitionCount++; w.partitionCount > transaction.ParticipantsMax {
+		return errTooManyMarkers
+	}
 	t, err := w.findTransaction(ctx, m, p)
 	if t.id == "" {
 		auditAbort(ctx, audit.New(audit.AbortTransaction, audit.Partition(audit.Topic(p.topic), p.number)).With("producer_id", m.ProducerID), err)
