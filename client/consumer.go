@@ -12,8 +12,6 @@ import (
 
 // ConsumerConfig configures a [Consumer]. The zero value selects the defaults.
 type ConsumerConfig struct {
-	isTransactional bool // set by Transactor.NewConsumer
-
 	// From is where to start in a partition that has no committed offset, like Kafka's
 	// auto.offset.reset. It must be [Start] (the default), [End] or a [Time]. With End, the
 	// consumer group skips all records that exist when it first reads the partition.
@@ -31,9 +29,6 @@ type ConsumerConfig struct {
 	// Consumer is removed from the consumer group, and the other member receives the record again.
 	// The default is 1 minute.
 	ReleaseTimeout time.Duration
-	// Uncommitted includes the records of open and aborted transactions; see
-	// [ReadConfig.Uncommitted].
-	Uncommitted bool
 }
 
 // Consumed is a record together with its topic and partition.
@@ -53,8 +48,9 @@ type Consumed struct {
 // when the program exited is therefore redelivered. After a crash, all records since the last
 // commit are redelivered.
 //
-// If an open transaction has committed an offset for a newly assigned partition, the Consumer reads
-// that partition only after the transaction has ended.
+// A Consumer omits the records of open and aborted transactions. If an open transaction has committed
+// an offset for a newly assigned partition, the Consumer reads that partition only after the
+// transaction has ended.
 //
 // A Consumer survives node failures and outages of the whole cluster. If its session times out, the
 // coordinator reassigns its partitions. The Consumer then rejoins and logs a warning to
@@ -72,11 +68,16 @@ type Consumer struct {
 // NewConsumer joins a consumer group and subscribes to topics. The consumer group is created if it
 // does not exist. ctx limits only this call. Close the Consumer before closing the Client.
 func (c *Client) NewConsumer(ctx context.Context, group string, topics []string, cfg ConsumerConfig) (*Consumer, error) {
+	return newConsumer(ctx, c, group, topics, cfg, false)
+}
+
+// newConsumer joins a consumer group. isTransactional is true for the Consumer of a Transactor.
+func newConsumer(ctx context.Context, c *Client, group string, topics []string, cfg ConsumerConfig, isTransactional bool) (*Consumer, error) {
 	if len(topics) == 0 || cfg.From.kind == positionOffset {
 		return nil, errors.New("client: NewConsumer requires at least one topic and a start position (ConsumerConfig.From) of Start, End or a Time, not an Offset")
 	}
 	setDefault(&cfg.ReleaseTimeout, time.Minute)
-	m := newGroupMember(c, group, topics, cfg)
+	m := newGroupMember(c, group, topics, cfg, isTransactional)
 	interval, err := m.join(ctx)
 	if err != nil {
 		return nil, m.abortJoin(err)
@@ -164,7 +165,7 @@ func (k *Consumer) All(ctx context.Context) iter.Seq2[Consumed, error] {
 // consumer group. In that case the records since the last commit are redelivered to the members
 // that now own their partitions. Commit fails for a Consumer from [Transactor.NewConsumer].
 func (k *Consumer) Commit(ctx context.Context) error {
-	if k.member.cfg.isTransactional {
+	if k.member.assignment.isTransactional {
 		return errors.New("client: the Consumer belongs to a Transactor, so only Transactor.Do can commit its offsets")
 	}
 	k.member.assignment.markRecordProcessed()

@@ -69,9 +69,9 @@ type groupMember struct {
 	wg     sync.WaitGroup
 }
 
-func newGroupMember(c *Client, group string, topics []string, cfg ConsumerConfig) *groupMember {
+func newGroupMember(c *Client, group string, topics []string, cfg ConsumerConfig, isTransactional bool) *groupMember {
 	program := filepath.Base(os.Args[0])
-	m := &groupMember{client: c, cfg: cfg, groupName: group, topics: topics, memberID: program + "-" + rand.Text(), assignment: newAssignment(cfg.isTransactional), partitionLeaders: map[topicPartition]uint64{},
+	m := &groupMember{client: c, cfg: cfg, groupName: group, topics: topics, memberID: program + "-" + rand.Text(), assignment: newAssignment(isTransactional), partitionLeaders: map[topicPartition]uint64{},
 		commitRequests: make(chan chan error), heartbeatRequested: make(chan struct{}, 1)}
 	m.ctx, m.cancel = context.WithCancelCause(context.Background())
 	m.fetcher = &fetcher{client: c.newFetchClient(), batches: make(chan fetchedBatch), assignment: m.assignment}
@@ -100,9 +100,7 @@ func (m *groupMember) join(ctx context.Context) (interval time.Duration, err err
 			at := topicPartition{topic.GetTopicId(), p.GetPartition()}
 			m.partitionLeaders[at] = p.GetLeader()
 			if m.endOffsetsAtJoin != nil {
-				if m.endOffsetsAtJoin[at] = p.CommittedEnd(); m.cfg.Uncommitted {
-					m.endOffsetsAtJoin[at] = p.GetHighWatermark()
-				}
+				m.endOffsetsAtJoin[at] = p.CommittedEnd()
 			}
 		}
 	}
@@ -197,7 +195,7 @@ func (m *groupMember) handleRemovalFromGroup() {
 // commitProcessedOffsets commits the offsets of processed records. It sends one request per topic,
 // so that a deleted topic does not fail the commits of the others.
 func (m *groupMember) commitProcessedOffsets(ctx context.Context) error {
-	if m.cfg.isTransactional {
+	if m.assignment.isTransactional {
 		return nil
 	}
 	for _, offsets := range m.assignment.uncommittedOffsets() { // topic order does not matter
@@ -226,7 +224,7 @@ func (m *groupMember) applyAssignment(resp *multiraftv1.ConsumerHeartbeatRespons
 // has none.
 func (m *groupMember) startFetch(s *assignedPartition) {
 	cfg := ReadConfig{Partition: s.partition, From: m.cfg.From, Follow: true, RetryTimeout: m.cfg.RetryTimeout,
-		ResponseBytes: m.assignment.fetchBytesPerPartition(), memberID: m.memberID, Uncommitted: m.cfg.Uncommitted}
+		ResponseBytes: m.assignment.fetchBytesPerPartition(), memberID: m.memberID}
 	if s.offsetAfterLastProcessed >= 0 {
 		cfg.From = Offset(s.offsetAfterLastProcessed)
 	}

@@ -358,3 +358,6 @@ func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
 	}
 	awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool { return len(d.GetMembers()) == 0 })
 }
+
+// Programs may write a ConsumerConfig without field names, so its fields must not change.
+var _ = ConsumerConfig{Start(), true, 0, 0}

@@ -103,8 +103,7 @@ func (t *Transactor) NewConsumer(ctx context.Context, group string, topics []str
 	if t.terminalErr != nil {
 		return nil, t.terminalErr
 	}
-	cfg.isTransactional = true
-	k, err := t.client.NewConsumer(ctx, group, topics, cfg)
+	k, err := newConsumer(ctx, t.client, group, topics, cfg, true)
 	if err == nil {
 		t.consumers = append(t.consumers, k)
 	}

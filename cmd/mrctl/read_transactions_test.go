@@ -32,7 +32,6 @@ func TestReadOmitsUncommittedRecords(t *testing.T) {
 		{"read t", "committed"},
 		{"read t --uncommitted", "committed aborted open"},
 		{"read t --group a", "committed"},
-		{"read t --group b --uncommitted", "committed aborted open"},
 		{"consumer reset c --topic t --to end", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 0 - 4"},
 	} {
 		var stdout, stderr bytes.Buffer
@@ -40,5 +39,9 @@ func TestReadOmitsUncommittedRecords(t *testing.T) {
 		if got := collapseSpaces(stdout.String()); code != cli.ExitOK || got != tt.want {
 			t.Errorf("mrctl %s: exit code %d, output %q, want %q; %s", tt.command, code, got, tt.want, &stderr)
 		}
+	}
+	var out bytes.Buffer
+	if code := run(ctx, []string{"--addr", cluster.Configs[1].ClientAddr, "read", "t", "--group", "b", "--uncommitted"}, nil, &out, &out); code != cli.ExitUsage {
+		t.Errorf("--group with --uncommitted: exit code %d; %s", code, &out)
 	}
 }

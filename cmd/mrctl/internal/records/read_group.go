@@ -23,6 +23,8 @@ func (r *readOptions) validateGroupFlags(cmd *cobra.Command) error {
 		return cli.UsageError(errors.New("--group needs a consumer group name"))
 	case f.Changed("partition"):
 		return cli.UsageError(errors.New("--group and --partition cannot be used together: the consumer group assigns partitions to its members"))
+	case r.uncommitted:
+		return cli.UsageError(errors.New("--group and --uncommitted cannot be used together: a consumer group reads only committed records"))
 	case f.Changed("to"):
 		return cli.UsageError(errors.New("--group and --to cannot be used together; use --max to stop early"))
 	case r.readConfig.From == client.Offset(r.explicitStartOffset()):
@@ -37,7 +39,7 @@ func (r *readOptions) validateGroupFlags(cmd *cobra.Command) error {
 func (r *readOptions) consumeInGroup(ctx context.Context, c *client.Client, out *bufio.Writer) (err error) {
 	joining, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	k, err := c.NewConsumer(joining, r.consumerGroup, []string{r.topic}, client.ConsumerConfig{From: r.readConfig.From, ToEnd: !r.follow, RetryTimeout: r.Timeout, Uncommitted: r.uncommitted})
+	k, err := c.NewConsumer(joining, r.consumerGroup, []string{r.topic}, client.ConsumerConfig{From: r.readConfig.From, ToEnd: !r.follow, RetryTimeout: r.Timeout})
 	if err != nil {
 		return err
 	}
