@@ -49,7 +49,7 @@ func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []part
 	for _, info := range resp.GetPartitions() {
 		if p := remote[info.GetPartition()]; p != nil {
 			p.Start, p.End, p.HasStatus = info.GetLogStart(), info.GetHighWatermark(), true
-			p.Unstable = info.GetHighWatermark() - info.CommittedEnd()
+			p.unstableOffsets = info.GetHighWatermark() - info.CommittedEnd()
 		}
 	}
 }
@@ -61,7 +61,7 @@ func (t topicReader) readablePartitions(ctx context.Context, partitions []partit
 	t.refreshRemoteOffsets(ctx, partitions)
 	partitions = slices.Clone(partitions)
 	for i := range partitions {
-		partitions[i].End -= partitions[i].Unstable
+		partitions[i].End -= partitions[i].unstableOffsets
 	}
 	return partitions
 }

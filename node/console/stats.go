@@ -23,6 +23,7 @@ type clusterStats struct {
 	Bytes                int64
 	groupStatuses        []api.Standing // sorted by group ID
 	outOfSyncNodes       map[raftcore.GroupID][]raftcore.NodeID
+	oldestTransactions   map[raftcore.GroupID]*multiraftv1.OldestTransaction
 }
 
 type nodeStats struct {
@@ -60,7 +61,7 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 	found := c.cfg.Services.Survey(ctx)
 	now.groupStatuses = found.Groups
 	before := c.history.addClusterOffsetSample(now)
-	f := &clusterStats{groupStatuses: found.Groups, outOfSyncNodes: found.OutOfSync, topicsByID: make(map[uint64]topicStats, len(meta.Topics()))}
+	f := &clusterStats{groupStatuses: found.Groups, outOfSyncNodes: found.OutOfSync, oldestTransactions: found.OldestTransactions, topicsByID: make(map[uint64]topicStats, len(meta.Topics()))}
 	leads := map[raftcore.NodeID]int{}
 	for _, g := range found.Groups {
 		leads[g.Leader]++

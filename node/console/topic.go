@@ -49,6 +49,11 @@ type partitionStatus struct {
 	InSyncCount     int
 	HasStatus       bool
 	hasLocalReplica bool
+	// OldestTransaction holds back the partition's last stable offset. It is nil if none does.
+	OldestTransaction *multiraftv1.OldestTransaction
+	// unstableOffsets is the number of offsets from the last stable offset to End. It is 0 in the
+	// cached status of another node's replica.
+	unstableOffsets int64
 	// BlockingID is the transactional ID of OldestTransaction, if the visitor may describe it.
 	BlockingID string
 	// Replication is "in sync", "under-replicated" or "no leader". It is empty if the status of the
@@ -162,6 +167,9 @@ func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
 		p.Standing, p.hasLocalReplica = c.cfg.Services.Standing(id)
 		if p.HasStatus = p.hasLocalReplica; !p.HasStatus {
 			p.Standing, p.HasStatus = findRaftGroupStatus(cached.groupStatuses, id)
+			p.OldestTransaction = cached.oldestTransactions[id]
+		} else if p.OldestTransaction = c.cfg.Services.OldestTransaction(id); p.OldestTransaction != nil {
+			p.unstableOffsets = max(p.End-p.OldestTransaction.GetLastStableOffset(), 0)
 		}
 		for _, m := range metadata.RaftGroupOfPartition(placed).Current {
 			replica := replicaStatus{Node: m.Node}

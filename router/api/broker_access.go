@@ -58,6 +58,12 @@ func (s *Services) Standing(g raftcore.GroupID) (Standing, bool) {
 	return s.broker.StatusReporter.RaftGroupSummary(g)
 }
 
+// OldestTransaction returns the open transaction that holds back the last stable offset of this
+// node's replica of g, or nil if there is none.
+func (s *Services) OldestTransaction(g raftcore.GroupID) *multiraftv1.OldestTransaction {
+	return s.broker.StatusReporter.OldestTransaction(g)
+}
+
 // StandingHere returns the status summary of each replica on this node, ordered by Raft group.
 func (s *Services) StandingHere() []Standing {
 	return s.broker.StatusReporter.LocalRaftGroupSummaries()

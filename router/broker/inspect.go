@@ -172,11 +172,6 @@ type Standing struct {
 	Leader     raftcore.NodeID // 0 if no leader is known
 	Start, End int64           // log start offset and high watermark (exclusive)
 	Bytes      int64
-	// OldestTransaction holds back the partition's last stable offset. It is nil if none does.
-	OldestTransaction *multiraftv1.OldestTransaction
-	// Unstable is the number of offsets from the last stable offset to End. It is 0 in the summary
-	// of another node's replica.
-	Unstable int64
 }
 
 // RaftGroupSummary returns the status summary of the local replica of g, or false if no such
@@ -190,7 +185,7 @@ func (s *statusCollector) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) 
 	if st == nil || st.Failure != "" {
 		return Standing{}, false
 	}
-	return Standing{g, st.Leader, int64(st.LogStart), int64(st.HighWatermark), st.Bytes, oldestTransactionToAPI(st), int64(st.HighWatermark - st.LastStable)}, true
+	return Standing{g, st.Leader, int64(st.LogStart), int64(st.HighWatermark), st.Bytes}, true
 }
 
 // peerLiveness returns the nodes from which this node has recently received a message, and the

@@ -89,3 +89,6 @@ func TestLogBoundsFailForUnknownRaftGroup(t *testing.T) {
 	_, err := newBroker(t, Config{}).Reader.fetchLeaderLogBounds(t.Context(), 99, nil, 0)
 	wantReason(t, err, reason.NotLeader)
 }
+
+// Programs may write an api.Standing without field names, so its fields must not change.
+var _ = Standing{1, 1, 0, 0, 0}

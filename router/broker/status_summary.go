@@ -17,6 +17,17 @@ func (s *StatusReporter) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) {
 	return s.statusCollector.RaftGroupSummary(g)
 }
 
+// OldestTransaction returns the open transaction that holds back the last stable offset of the local
+// replica of g, or nil if there is none.
+func (s *StatusReporter) OldestTransaction(g raftcore.GroupID) *multiraftv1.OldestTransaction {
+	if h, ok := s.backend.Table().Hosted(g); ok {
+		if st := h.Board.Load(); st != nil {
+			return oldestTransactionToAPI(st)
+		}
+	}
+	return nil
+}
+
 // LocalRaftGroupSummaries returns the status summaries of all running local replicas, sorted by
 // Raft group.
 func (s *StatusReporter) LocalRaftGroupSummaries() []Standing {
@@ -39,6 +50,9 @@ type Survey struct {
 	// OutOfSync lists, by Raft group, the member nodes that run no replica or whose replica lags
 	// behind the leader. A Raft group without such members has no entry.
 	OutOfSync map[raftcore.GroupID][]raftcore.NodeID
+	// OldestTransactions holds, by Raft group, the open transaction that holds back the last stable
+	// offset, as reported by the leader.
+	OldestTransactions map[raftcore.GroupID]*multiraftv1.OldestTransaction
 }
 
 // QueryAllNodes asks every live node for its status and the status of its replicas. It runs with
@@ -51,7 +65,7 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 			nodes = append(nodes, id)
 		}
 	}
-	found := &Survey{Groups: s.LocalRaftGroupSummaries()}
+	found := &Survey{Groups: s.LocalRaftGroupSummaries(), OldestTransactions: map[raftcore.GroupID]*multiraftv1.OldestTransaction{}}
 	found.Nodes = s.statusCollector.queryNodesConcurrently(access.ContextWithoutCaller(ctx), nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
 		return s.statusCollector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{})
 	})
@@ -64,8 +78,11 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 				continue
 			}
 			running[g] = append(running[g], st)
+			if t := st.GetOldestTransaction(); t != nil && st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
+				found.OldestTransactions[g] = t
+			}
 			if _, local := slices.BinarySearchFunc(found.Groups, g, func(st Standing, id raftcore.GroupID) int { return cmp.Compare(st.Group, id) }); !local {
-				others = append(others, Standing{g, raftcore.NodeID(st.GetLeader()), st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes(), st.GetOldestTransaction(), 0})
+				others = append(others, Standing{g, raftcore.NodeID(st.GetLeader()), st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes()})
 			}
 		}
 		resp.Replicas = nil
