@@ -31,6 +31,8 @@ type assignedPartition struct {
 	transactionStartOffset int64 // offset of the first record in the transaction
 	offsetInTransaction    int64 // offset that the transaction commits
 	isRewound              bool  // revoked only to be read again from the committed offset
+	// startCommitted is set while the start offset awaits its commit, and is closed by that commit.
+	startCommitted chan struct{}
 }
 
 // assignment holds the partitions of a Consumer. It is shared by the application's goroutine and
@@ -121,15 +123,19 @@ func (a *assignment) markGapProcessed(s *assignedPartition, gapEnd int64) {
 	}
 }
 
-// uncommittedOffsets returns the offsets to commit, by topic ID.
+// uncommittedOffsets returns the offsets to commit, by topic ID. With a Transactor, these are only
+// start offsets.
 func (a *assignment) uncommittedOffsets() map[uint64][]*multiraftv1.OffsetToCommit {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	all := map[uint64][]*multiraftv1.OffsetToCommit{}
 	for _, s := range a.partitions { // all offsets are committed, so order does not matter
+		if a.isTransactional && s.startCommitted == nil {
+			continue
+		}
 		// The processed offset can also be below the committed offset, after a disaster recovery
 		// has truncated the partition. It must be committed in that case too.
-		if s.offsetAfterLastProcessed >= 0 && s.offsetAfterLastProcessed != s.committedOffset {
+		if s.startCommitted != nil || s.offsetAfterLastProcessed >= 0 && s.offsetAfterLastProcessed != s.committedOffset {
 			all[s.topicID] = append(all[s.topicID], &multiraftv1.OffsetToCommit{TopicId: s.topicID, Partition: s.partition, Offset: s.offsetAfterLastProcessed})
 		}
 	}
@@ -142,6 +148,10 @@ func (a *assignment) markCommitted(offsets []*multiraftv1.OffsetToCommit) {
 	for _, o := range offsets {
 		if s := a.partitions[topicPartition{o.GetTopicId(), o.GetPartition()}]; s != nil {
 			s.committedOffset = o.GetOffset()
+			if s.startCommitted != nil {
+				close(s.startCommitted)
+				s.startCommitted = nil
+			}
 		}
 	}
 }

@@ -24,6 +24,9 @@ type fetcher struct {
 	client     *Client
 	batches    chan fetchedBatch
 	assignment *assignment
+	// onStartOffset, if set, is called once a partition's start offset is known, before its first
+	// batch is sent.
+	onStartOffset func(context.Context, *assignedPartition) error
 }
 
 // errGapSkipped reports that a Reader has moved past offsets without records, and has no batch to
@@ -80,6 +83,11 @@ func (f *fetcher) fetchNextBatch(ctx context.Context, s *assignedPartition, r *R
 			return c
 		}
 		f.assignment.setStartOffset(s, r.nextOffset)
+		if f.onStartOffset != nil {
+			if c.err = f.onStartOffset(ctx, s); c.err != nil {
+				return c
+			}
+		}
 	}
 	c.batch, c.firstOffset, c.err = r.nextRawBatch(ctx)
 	if c.endOffset = r.endOffset; c.err != nil {

@@ -75,6 +75,9 @@ func newGroupMember(c *Client, group string, topics []string, cfg ConsumerConfig
 		commitRequests: make(chan chan error), heartbeatRequested: make(chan struct{}, 1)}
 	m.ctx, m.cancel = context.WithCancelCause(context.Background())
 	m.fetcher = &fetcher{client: c.newFetchClient(), batches: make(chan fetchedBatch), assignment: m.assignment}
+	if isTransactional && cfg.From != Start() {
+		m.fetcher.onStartOffset = m.commitStartOffset
+	}
 	return m
 }
 
@@ -195,9 +198,6 @@ func (m *groupMember) handleRemovalFromGroup() {
 // commitProcessedOffsets commits the offsets of processed records. It sends one request per topic,
 // so that a deleted topic does not fail the commits of the others.
 func (m *groupMember) commitProcessedOffsets(ctx context.Context) error {
-	if m.assignment.isTransactional {
-		return nil
-	}
 	for _, offsets := range m.assignment.uncommittedOffsets() { // topic order does not matter
 		err := m.client.rpcClient.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: m.memberEpoch, Offsets: offsets})
 		if err != nil && !errors.Is(err, UnknownTopic) && !errors.Is(err, UnknownPartition) {

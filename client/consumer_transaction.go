@@ -1,13 +1,17 @@
 package client
 
 import (
+	"context"
+	"fmt"
+	"time"
+
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // This file holds the part of a Consumer that serves a Transactor.
 //
-// Such a Consumer never commits offsets itself. A partition joins the transaction when the Consumer
-// returns one of its records, and is not given up until that transaction has ended. To go back to
+// Such a Consumer commits only start offsets itself. A partition joins the transaction when the
+// Consumer returns one of its records, and is kept until that transaction has ended. To go back to
 // the committed offsets, the Consumer gives up the partition and gets it again with the next
 // heartbeat. That is also correct if the outcome is unknown, because the coordinator withholds a
 // partition while a transaction may change its offset.
@@ -28,6 +32,40 @@ func (s *assignedPartition) joinTransaction(offset int64) {
 	if !s.inTransaction {
 		s.inTransaction, s.transactionStartOffset = true, offset
 	}
+}
+
+// commitStartOffset commits the start offset of s outside a transaction, unless s has a committed
+// offset. Otherwise, if no transaction commits, the partition's next owner would resolve
+// ConsumerConfig.From again and skip the records that this member has returned.
+func (m *groupMember) commitStartOffset(ctx context.Context, s *assignedPartition) error {
+	committed := m.assignment.scheduleStartCommit(s)
+	if committed == nil {
+		return nil
+	}
+	m.requestHeartbeat()
+	var timeout <-chan time.Time
+	if m.cfg.RetryTimeout > 0 {
+		timeout = time.After(m.cfg.RetryTimeout)
+	}
+	select {
+	case <-committed:
+		return nil
+	case <-timeout:
+		return fmt.Errorf("commit the start offset: no coordinator has confirmed it within %v: %w", m.cfg.RetryTimeout, ErrUnreachable)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// scheduleStartCommit adds the start offset of s to the next commit, and returns a channel that this
+// commit closes. It returns nil if s has a committed offset.
+func (a *assignment) scheduleStartCommit(s *assignedPartition) <-chan struct{} {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if s.committedOffset < 0 {
+		s.startCommitted = make(chan struct{})
+	}
+	return s.startCommitted
 }
 
 func (a *assignment) setMemberEpoch(epoch int32) {

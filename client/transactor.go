@@ -90,7 +90,8 @@ func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorCon
 // NewConsumer is like [Client.NewConsumer], but the Consumer's offsets are committed only by
 // [Transactor.Do]. Each transaction commits all records that the Consumer has returned since the
 // previous one ended, before Do or inside it. If a transaction does not commit, the Consumer goes
-// back to its committed offsets.
+// back to its committed offsets. If ConsumerConfig.From is End or a Time, the Consumer itself commits
+// the start offset of a partition without a committed offset, before it returns a record from it.
 //
 // A rebalance waits for the transaction of the records that were returned, for at most
 // ConsumerConfig.ReleaseTimeout. Read from the Consumer and call Do in the same goroutine. Do not

@@ -1,0 +1,88 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/multiraftd/multiraftd/client"
+	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
+)
+
+// transactionFixture is one subtest's view of a shared node. name is its transactional ID, its
+// consumer group and its topic, which has one partition.
+type transactionFixture struct {
+	t       *testing.T
+	ctx     context.Context
+	cluster *nodes.Cluster
+	client  *client.Client
+	name    string
+}
+
+func TestTransactionFaults(t *testing.T) {
+	t.Parallel()
+	cluster := nodes.Start(t, 1)
+	c := cluster.Client(client.Config{})
+	for name, test := range map[string]func(*transactionFixture){ // the order does not matter
+		"start-offset": testConsumerCommitsStartOffset,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := &transactionFixture{t, testkit.Context(t), cluster, c, name}
+			_, _, err := c.CreateTopic(f.ctx, name, 1, 1)
+			testkit.Must(t, err)
+			test(f)
+		})
+	}
+}
+
+// newTransactor returns a Transactor whose transactions do not time out during the test.
+func (f *transactionFixture) newTransactor(interceptors ...grpc.UnaryClientInterceptor) *client.Transactor {
+	t, err := f.newClient(interceptors...).NewTransactor(f.ctx, f.name, client.TransactorConfig{Timeout: time.Hour})
+	testkit.Must(f.t, err)
+	f.t.Cleanup(t.Close)
+	return t
+}
+
+func (f *transactionFixture) newClient(interceptors ...grpc.UnaryClientInterceptor) *client.Client {
+	return f.cluster.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(interceptors...)}})
+}
+
+func (f *transactionFixture) appendPlain() {
+	_, err := f.client.AppendOnce(f.ctx, f.name, 0, client.Record{})
+	testkit.Must(f.t, err)
+}
+
+func (f *transactionFixture) describeGroup() *v1.DescribeConsumerGroupResponse {
+	g, err := f.client.DescribeConsumerGroup(f.ctx, f.name)
+	testkit.Must(f.t, err)
+	return g
+}
+
+// The next owner of a partition must not skip a record whose transaction was aborted.
+func testConsumerCommitsStartOffset(f *transactionFixture) {
+	f.appendPlain()
+	t := f.newTransactor()
+	k, err := t.NewConsumer(f.ctx, f.name, []string{f.name}, client.ConsumerConfig{From: client.End()})
+	testkit.Must(f.t, err)
+	var first client.Consumed
+	testkit.Eventually(f.t, "the consumer has started", func() (err error) {
+		f.appendPlain()
+		ctx, cancel := context.WithTimeout(f.ctx, 100*time.Millisecond)
+		defer cancel()
+		first, err = k.Next(ctx)
+		return err
+	})
+	if err := t.Do(f.ctx, func(*client.Tx) error { return errors.New("rejected") }); !errors.Is(err, client.ErrAborted) {
+		f.t.Errorf("got %v, want %v", err, client.ErrAborted)
+	}
+	testkit.Must(f.t, k.Close())
+	if at := f.describeGroup().GetPositions(); len(at) != 1 || at[0].GetCommitted() != first.Offset {
+		f.t.Errorf("the positions are %v, want the committed offset %d", at, first.Offset)
+	}
+}
