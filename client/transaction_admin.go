@@ -34,19 +34,25 @@ func (c *Client) DescribeTransaction(ctx context.Context, id string) (resp *mult
 }
 
 // AbortTransaction aborts the open transaction of a transactional ID on all its partitions, as a
-// timeout does. The error is [InvalidTransactionState] if no transaction is open.
+// timeout does. The error is [InvalidTransactionState] if no transaction is open. If the response is
+// lost, the error is [OutcomeUnknown], because a retry could abort the producer's next transaction.
 func (c *Client) AbortTransaction(ctx context.Context, id string) error {
-	op, maybeApplied := fmt.Sprintf("abort the transaction of %.80q", id), false
-	err := c.rpcClient.callTransactionAdminService(ctx, op, func(ctx context.Context, s multiraftv1.TransactionAdminServiceClient) error {
-		var p peer.Peer
-		_, err := s.AbortTransaction(ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: id}, grpc.Peer(&p))
-		if err != nil && p.Addr != nil { // p.Addr is nil if the request was never sent
-			maybeApplied = maybeApplied || errorFromStatus(op, err).maybeStored()
+	op := fmt.Sprintf("abort the transaction of %.80q", id)
+	var last *Error
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: attemptTimeout, atMostOnce: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		var p peer.Peer // has no address if the request never got a connection
+		_, err := multiraftv1.NewTransactionAdminServiceClient(conn).AbortTransaction(ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: id}, grpc.Peer(&p))
+		if err == nil {
+			return nil
 		}
-		return err
-	})
-	if maybeApplied && errors.Is(err, InvalidTransactionState) {
-		return &Error{Op: op, Code: codes.Aborted, Reason: OutcomeUnknown, Message: "no transaction is open; an earlier attempt of this request may have aborted it, but its response was lost"}
+		if !errors.As(err, &last) {
+			last = errorFromStatus(op, err)
+		}
+		last.requestNotSent = p.Addr == nil
+		return last
+	}})
+	if errors.Is(err, OutcomeUnknown) && last != nil {
+		return &Error{Op: op, Code: codes.Aborted, Reason: OutcomeUnknown, Message: "the transaction may or may not have been aborted; describe it before you try again: " + last.Message}
 	}
 	return err
 }

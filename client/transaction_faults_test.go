@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/client"
 	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -30,6 +32,7 @@ func TestTransactionFaults(t *testing.T) {
 	c := cluster.Client(client.Config{})
 	for name, test := range map[string]func(*transactionFixture){ // the order does not matter
 		"start-offset": testConsumerCommitsStartOffset,
+		"lost-abort":   testAbortIsNotRepeated,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -84,5 +87,38 @@ func testConsumerCommitsStartOffset(f *transactionFixture) {
 	testkit.Must(f.t, k.Close())
 	if at := f.describeGroup().GetPositions(); len(at) != 1 || at[0].GetCommitted() != first.Offset {
 		f.t.Errorf("the positions are %v, want the committed offset %d", at, first.Offset)
+	}
+}
+
+// write appends a record to tx, and waits until it is stored.
+func (f *transactionFixture) write(tx *client.Tx) error {
+	ticket, err := tx.Append(f.ctx, f.name, 0, client.Record{})
+	if err == nil {
+		_, err = ticket.Wait(f.ctx)
+	}
+	return err
+}
+
+// A second attempt could abort the producer's next transaction.
+func testAbortIsNotRepeated(f *transactionFixture) {
+	attempts := 0
+	operator := f.newClient(func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		err := invoke(ctx, method, req, resp, conn, opts...)
+		if method == v1.TransactionAdminService_AbortTransaction_FullMethodName && (err == nil || attempts > 0) {
+			if attempts++; attempts == 1 {
+				return status.Error(codes.Unavailable, "the response was lost")
+			}
+		}
+		return err
+	})
+	err := f.newTransactor().Do(f.ctx, func(tx *client.Tx) error {
+		testkit.Must(f.t, f.write(tx))
+		if err := operator.AbortTransaction(f.ctx, f.name); !errors.Is(err, client.OutcomeUnknown) || attempts != 1 {
+			f.t.Errorf("got %v after %d attempts, want %v after one", err, attempts, client.OutcomeUnknown)
+		}
+		return nil
+	})
+	if !errors.Is(err, client.ErrAborted) {
+		f.t.Errorf("got %v, want %v", err, client.ErrAborted)
 	}
 }
