@@ -33,6 +33,7 @@ func TestTransactionFaults(t *testing.T) {
 	for name, test := range map[string]func(*transactionFixture){ // the order does not matter
 		"start-offset": testConsumerCommitsStartOffset,
 		"lost-abort":   testAbortIsNotRepeated,
+		"lost-commit":  testTransactorEndsUnconfirmedCommit,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -120,5 +121,30 @@ func testAbortIsNotRepeated(f *transactionFixture) {
 	})
 	if !errors.Is(err, client.ErrAborted) {
 		f.t.Errorf("got %v, want %v", err, client.ErrAborted)
+	}
+}
+
+// If a commit never reaches the coordinator, the Consumer must continue without another Do.
+func testTransactorEndsUnconfirmedCommit(f *transactionFixture) {
+	ctx, cancel := context.WithCancel(f.ctx)
+	defer cancel()
+	t := f.newTransactor(func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method == v1.TransactionService_EndTransaction_FullMethodName && req.(*v1.EndTransactionRequest).GetCommit() {
+			cancel()
+			return status.Error(codes.Canceled, "the request was lost")
+		}
+		return invoke(ctx, method, req, resp, conn, opts...)
+	})
+	f.appendPlain()
+	k, err := t.NewConsumer(f.ctx, f.name, []string{f.name}, client.ConsumerConfig{})
+	testkit.Must(f.t, err)
+	defer func() { testkit.Must(f.t, k.Close()) }()
+	_, err = k.Next(f.ctx)
+	testkit.Must(f.t, err)
+	if err := t.Do(ctx, f.write); !errors.Is(err, client.OutcomeUnknown) {
+		f.t.Fatalf("got %v, want %v", err, client.OutcomeUnknown)
+	}
+	if r, err := k.Next(f.ctx); err != nil || r.Offset != 0 {
+		f.t.Errorf("got the offset %d and %v, want the first record again", r.Offset, err)
 	}
 }

@@ -63,6 +63,9 @@ type Transactor struct {
 	producers       map[string]*Producer // by topic
 	consumers       []*Consumer
 	terminalErr     error // set once the Transactor is fenced or closed
+	// stopBackgroundInit, if set, stops the goroutine that release has started, and waits for it.
+	// That goroutine uses the fields above while the semaphore is free.
+	stopBackgroundInit func()
 }
 
 // NewTransactor registers a producer with a transactional ID. That fences any earlier producer with
@@ -122,7 +125,8 @@ func (t *Transactor) NewConsumer(ctx context.Context, group string, topics []str
 //   - [ProducerFenced]: the transaction had no effect, because another producer has started with
 //     the same ID. All later calls fail too.
 //   - [OutcomeUnknown]: the commit was requested, but ctx ended or the Transactor was fenced before
-//     it was confirmed. The transaction takes effect completely or not at all.
+//     it was confirmed. The transaction takes effect completely or not at all. If it is still
+//     open, the Transactor aborts it in the background, until Close.
 //   - [ErrClosed]: the Transactor was closed before the call.
 //
 // Do waits while another transaction of t is running, so fn must not call the methods of t. If ctx
@@ -189,8 +193,8 @@ func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
 	return nil, unknown
 }
 
-// abort aborts tx because of cause. If the coordinator cannot be reached, the transaction is aborted
-// by the next one or by its timeout.
+// abort aborts tx because of cause. If the coordinator cannot be reached, release continues in the
+// background.
 func (t *Transactor) abort(ctx context.Context, tx *Tx, cause error) error {
 	// The Producers may have gaps in their sequence numbers, or belong to deleted topics.
 	t.discardProducers(tx.producers)
@@ -269,23 +273,45 @@ func (t *Transactor) discardProducers(byTopic map[string]*Producer) {
 func (t *Transactor) acquire(ctx context.Context) error {
 	select {
 	case t.semaphore <- struct{}{}:
-		return nil
 	default:
+		select {
+		case t.semaphore <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
-	select {
-	case t.semaphore <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+	if t.stopBackgroundInit != nil {
+		t.stopBackgroundInit()
+		t.stopBackgroundInit = nil
 	}
+	return nil
 }
 
-func (t *Transactor) release() { <-t.semaphore }
+// release frees t.semaphore. If the last transaction may still be open, release starts to end it in
+// the background. That cannot wait for the next Do, because the open transaction blocks the
+// Consumers that would supply its records.
+func (t *Transactor) release() {
+	if t.needsInit && t.terminalErr == nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		done := make(chan struct{})
+		t.stopBackgroundInit = func() { cancel(); <-done }
+		go func() {
+			defer close(done)
+			// After any other error, needsInit stays set, so the next Do tries again and reports it.
+			for errors.Is(t.initProducer(ctx), ErrUnreachable) {
+				if sleep(ctx, retryDelayMax) != nil {
+					return
+				}
+			}
+		}()
+	}
+	<-t.semaphore
+}
 
 // Close waits for the running transaction, if any, and stops the Transactor's goroutines. It does
 // not close the Transactor's Consumers.
 func (t *Transactor) Close() {
-	t.semaphore <- struct{}{}
+	_ = t.acquire(context.Background()) // fails only if the context ends
 	defer t.release()
 	t.discardProducers(t.producers)
 	t.terminalErr = fmt.Errorf("transaction of %q: %w", t.id, ErrClosed)
