@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/client"
@@ -34,6 +35,7 @@ func TestTransactionFaults(t *testing.T) {
 		"start-offset": testConsumerCommitsStartOffset,
 		"lost-abort":   testAbortIsNotRepeated,
 		"lost-commit":  testTransactorEndsUnconfirmedCommit,
+		"withheld":     testWithheldPartitionIsNotStable,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -147,4 +149,56 @@ func testTransactorEndsUnconfirmedCommit(f *transactionFixture) {
 	if r, err := k.Next(f.ctx); err != nil || r.Offset != 0 {
 		f.t.Errorf("got the offset %d and %v, want the first record again", r.Offset, err)
 	}
+}
+
+func (f *transactionFixture) dial() *grpc.ClientConn {
+	conn, err := grpc.NewClient(f.cluster.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	testkit.Must(f.t, err)
+	f.t.Cleanup(func() { testkit.Must(f.t, conn.Close()) })
+	return conn
+}
+
+func (f *transactionFixture) topicID() uint64 {
+	topic, err := f.client.Describe(f.ctx, f.name, false)
+	testkit.Must(f.t, err)
+	return topic.GetTopicId()
+}
+
+// An earlier release's Consumer with ToEnd ignores awaits_stable_offsets, and exits once its group is
+// stable. The group must not be stable until the member has received the partition.
+func testWithheldPartitionIsNotStable(f *transactionFixture) {
+	testkit.Must(f.t, f.client.CommitOffsets(f.ctx, f.name, &v1.OffsetToCommit{TopicId: f.topicID()})) // waits for the coordinator
+	conn := f.dial()
+	transactions := v1.NewTransactionServiceClient(conn)
+	started, err := transactions.InitTransactions(f.ctx, &v1.InitTransactionsRequest{TransactionalId: f.name, TimeoutMs: 3_600_000})
+	testkit.Must(f.t, err)
+	req := &v1.ConsumerHeartbeatRequest{Group: f.name, MemberId: "member", Topics: []string{f.name}, ReleaseTimeoutMs: 60_000}
+	heartbeat := func(wantTopics int) {
+		f.t.Helper()
+		resp, err := v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, req)
+		if req.MemberEpoch = resp.GetMemberEpoch(); err != nil || len(resp.GetReads()) != wantTopics {
+			f.t.Fatalf("got %v and %v, want partitions of %d topics", resp, err, wantTopics)
+		}
+	}
+	wantState := func(want v1.ConsumerGroupState) {
+		f.t.Helper()
+		if got := f.describeGroup().GetState(); got != want {
+			f.t.Errorf("the state is %v, want %v", got, want)
+		}
+	}
+	heartbeat(1)
+	_, err = transactions.CommitTransactionOffsets(f.ctx, &v1.CommitTransactionOffsetsRequest{TransactionalId: f.name, Producer: started.GetProducer(),
+		Commit: &v1.CommitOffsetsRequest{Group: f.name, MemberId: req.GetMemberId(), MemberEpoch: req.GetMemberEpoch(), Offsets: []*v1.OffsetToCommit{{TopicId: f.topicID()}}}})
+	testkit.Must(f.t, err)
+	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE) // pending offsets alone do not count
+	req.MemberEpoch = -1
+	heartbeat(0)
+	req.MemberId, req.MemberEpoch = "successor", 0
+	heartbeat(0)
+	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING)
+	_, err = transactions.EndTransaction(f.ctx, &v1.EndTransactionRequest{TransactionalId: f.name, Producer: started.GetProducer(), Commit: true})
+	testkit.Must(f.t, err)
+	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING)
+	heartbeat(1)
+	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE)
 }

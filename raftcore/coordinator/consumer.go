@@ -29,6 +29,9 @@ type serverAssignedMember struct {
 	// topicFilter comes from the member's latest heartbeat. It is nil until the first heartbeat in
 	// this Raft term.
 	topicFilter TopicFilter
+	// withheldPartitions holds the assigned partitions that the member was last denied because their
+	// offsets were pending. It is not replicated; the member's next heartbeat sets it again.
+	withheldPartitions []Partition
 }
 
 func newServerAssignedMember(stored *coordinatorv1.Consumer) *serverAssignedMember {

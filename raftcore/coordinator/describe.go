@@ -42,6 +42,10 @@ func (g *serverAssignedGroup) describe() Description {
 		if len(m.GetRevoked()) > 0 || !slices.Equal(partitionSetFromProto(m.GetReads()), partitionSetFromProto(m.GetTarget())) {
 			d.State = Reconciling
 		}
+		// A client that stops at the end of its partitions takes Stable to mean that it has them all.
+		if live := g.members[id]; live != nil && slices.ContainsFunc(live.withheldPartitions, live.assignedPartitions.has) {
+			d.State = Reconciling
+		}
 	}
 	return d
 }

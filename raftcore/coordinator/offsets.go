@@ -166,6 +166,9 @@ func (r *OffsetFetchRequest) serve(c *Coordinator) {
 			return
 		}
 	}
+	if g := c.serverAssignedGroups[r.Group]; g != nil && g.members[r.WithholdFrom] != nil {
+		g.members[r.WithholdFrom].withheldPartitions = c.stateMachine.pending.partitionsOf(r.Group, r.Partitions)
+	}
 	offsets := c.stateMachine.committedOffsets(r.Group, r.Partitions)
 	if r.RequireStable {
 		for _, p := range c.stateMachine.pending.partitionsOf(r.Group, r.Partitions) {

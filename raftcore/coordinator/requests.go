@@ -165,7 +165,10 @@ type OffsetFetchRequest struct {
 	// before Reply for each such partition. If it is nil, the request fails with ErrUnstableOffsets.
 	RequireStable bool
 	OnUnstable    func(Partition)
-	Reply         func([]*coordinatorv1.Committed, error)
+	// WithholdFrom, if set, is the ID of a member from which the caller withholds the partitions with
+	// unstable offsets. The group is not Stable until a later request finds none for that member.
+	WithholdFrom string
+	Reply        func([]*coordinatorv1.Committed, error)
 }
 
 // DescribeGroupRequest asks for the state and members of a group.

@@ -78,7 +78,7 @@ func (s *ConsumerGroups) heartbeatAsCoordinator(ctx context.Context, h *dispatch
 	if err != nil {
 		return nil, err
 	}
-	committed, unstable, err := s.stableOffsets(ctx, h, req.GetGroup(), subtractPartitions(assigned.Assignment, reads))
+	committed, unstable, err := s.stableOffsets(ctx, h, req.GetGroup(), req.GetMemberId(), subtractPartitions(assigned.Assignment, reads))
 	if err != nil {
 		return nil, err
 	}
@@ -133,15 +133,16 @@ func partitionsByTopic(meta *metadata.State, all []coordinator.Partition) (topic
 }
 
 // stableOffsets returns a group's committed offsets for the given partitions. It returns separately
-// the partitions whose offsets an open transaction may still change.
-func (s *ConsumerGroups) stableOffsets(ctx context.Context, h *dispatch.Hosted, group string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, []coordinator.Partition, error) {
+// the partitions whose offsets an open transaction may still change, which the caller must withhold
+// from the member.
+func (s *ConsumerGroups) stableOffsets(ctx context.Context, h *dispatch.Hosted, group, memberID string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, []coordinator.Partition, error) {
 	if len(partitions) == 0 {
 		return nil, nil, nil
 	}
 	var unstable []coordinator.Partition // the coordinator's actor owns it until the reply
 	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 		return &coordinator.OffsetFetchRequest{Group: group, Partitions: partitions, Reply: reply,
-			RequireStable: true, OnUnstable: func(p coordinator.Partition) { unstable = append(unstable, p) }}
+			RequireStable: true, WithholdFrom: memberID, OnUnstable: func(p coordinator.Partition) { unstable = append(unstable, p) }}
 	})
 	if err != nil {
 		return nil, nil, err
