@@ -36,6 +36,7 @@ func TestTransactionFaults(t *testing.T) {
 		"lost-abort":   testAbortIsNotRepeated,
 		"lost-commit":  testTransactorEndsUnconfirmedCommit,
 		"withheld":     testWithheldPartitionIsNotStable,
+		"old-reader":   testOldReaderFailsAtOpenTransaction,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -201,4 +202,38 @@ func testWithheldPartitionIsNotStable(f *transactionFixture) {
 	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING)
 	heartbeat(1)
 	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE)
+}
+
+// A client without takes_gaps must not take the last stable offset for the end of the partition.
+func testOldReaderFailsAtOpenTransaction(f *transactionFixture) {
+	f.appendPlain()
+	log := v1.NewLogServiceClient(f.dial())
+	testkit.Must(f.t, f.newTransactor().Do(f.ctx, func(tx *client.Tx) error {
+		testkit.Must(f.t, f.write(tx))
+		f.appendPlain()
+		for _, tt := range []struct {
+			req         *v1.ReadRequest
+			wantBatches int
+			want        codes.Code // Unknown stands for io.EOF
+		}{
+			{&v1.ReadRequest{From: &v1.ReadRequest_Offset{}}, 1, codes.FailedPrecondition},
+			{&v1.ReadRequest{From: &v1.ReadRequest_Offset{}, ToOffset: new(int64(3))}, 1, codes.FailedPrecondition},
+			{&v1.ReadRequest{From: &v1.ReadRequest_Offset{Offset: 2}}, 0, codes.FailedPrecondition},
+			{&v1.ReadRequest{From: &v1.ReadRequest_Offset{}, ToOffset: new(int64(1))}, 1, codes.Unknown},
+			{&v1.ReadRequest{From: &v1.ReadRequest_Offset{}, TakesGaps: true}, 1, codes.Unknown},
+		} {
+			tt.req.TopicId = f.topicID()
+			stream, err := log.Read(f.ctx, tt.req)
+			batches := 0
+			for err == nil {
+				var resp *v1.ReadResponse
+				resp, err = stream.Recv()
+				batches += len(resp.GetBatches())
+			}
+			if batches != tt.wantBatches || status.Code(err) != tt.want {
+				f.t.Errorf("%v: got %d batches and %v, want %d and %v", tt.req, batches, err, tt.wantBatches, tt.want)
+			}
+		}
+		return nil
+	}))
 }

@@ -45,6 +45,10 @@ func (r *readCursor) trimAtFirstGap(c *partition.Chunk) error {
 		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: compaction or a transaction has left gaps between offsets there, and this client does not support gaps. Upgrade the client, or set takes_gaps in the read request",
 			r.partition, r.topic.GetName(), r.nextOffset)
 	}
+	if n == 0 && r.committedOnly && r.nextOffset >= r.lastStableAtStart && r.nextOffset < r.endOffset {
+		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: an open transaction holds back the records there, and this client does not support transactions. Upgrade the client, or set takes_gaps in the read request",
+			r.partition, r.topic.GetName(), r.nextOffset)
+	}
 	c.Batches, c.Next = c.Batches[:n], next
 	return nil
 }

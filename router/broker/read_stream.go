@@ -148,12 +148,18 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 	if r.nextOffset, err = r.resolveStartOffset(req, local, end); err != nil {
 		return nil, err
 	}
-	r.endOffset = r.readableEnd(end)
+	localEnd, latestEnd := r.readableEnd(local), r.readableEnd(end)
+	if !r.acceptsGaps {
+		// Older clients take the end of a read for the end of the log. They must get an error at an
+		// open transaction, not an earlier end.
+		localEnd, latestEnd = local.highWatermark, end.highWatermark
+	}
+	r.endOffset = latestEnd
 	switch {
 	case req.GetFollow():
 		r.endOffset = -1
 	case req.ToOffset != nil:
-		r.endOffset = min(raftcore.Offset(req.GetToOffset()), max(r.readableEnd(local), r.readableEnd(end)))
+		r.endOffset = min(raftcore.Offset(req.GetToOffset()), max(localEnd, latestEnd))
 	}
 	if r.endOffset >= 0 {
 		if _, byTime := req.GetFrom().(*multiraftv1.ReadRequest_TimestampMs); byTime {
