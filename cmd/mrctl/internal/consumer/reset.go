@@ -180,10 +180,10 @@ func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *m
 	return first.Offset, errors.Join(err, reader.Close())
 }
 
-// clampToLog limits offset to the range from the log start to the log end of p, and prints a warning
-// if that changes the offset.
+// clampToLog limits offset to the range from the log start to the last stable offset of p, and
+// prints a warning if that changes the offset.
 func (r *resetOptions) clampToLog(p *multiraftv1.PartitionInfo, offset int64) int64 {
-	start, end := p.GetLogStart(), p.GetHighWatermark()
+	start, end := p.GetLogStart(), p.CommittedEnd()
 	within := min(max(offset, start), end)
 	if within != offset {
 		fmt.Fprintf(r.Stderr, "%s/%d: offset %d is out of range (log start %d, log end %d); using offset %d\n", r.topic, p.GetPartition(), offset, start, end, within)
