@@ -74,7 +74,7 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 	fs.IntVar(&o.sweep.WorkerCount, "jobs", runtime.NumCPU(), "processes that run at once")
 	fs.DurationVar(&o.sweep.SeedTimeout, "seed-timeout", sweep.SeedTimeoutDefault, "in a sweep: fail a seed that runs for longer than this")
 	fs.BoolVar(&o.runMutationSelfTest, "selftest", false, "plant each bug of test/sim/planted in turn and look for it")
-	fs.StringVar(&o.sweep.MutationName, "bug", "", "this planted bug alone")
+	fs.StringVar(&o.sweep.MutationName, "bug", "", "activate this planted bug; with -selftest, check only these (comma-separated)")
 	fs.IntVar(&o.overloadScenarioPartitions, "crowd", 0, "with -seed: run a crowd with so many partitions instead, on nodes that are busy for a while")
 	fs.BoolVar(&o.runAsSweepWorker, "worker", false, "run the seeds named on standard input (used by mrsim itself)")
 	if err := fs.Parse(args); err != nil {

@@ -30,12 +30,12 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	if bugs, err = selectMutations(bugs, o.MutationName); err != nil {
+		return err
+	}
 	var needed []uint64
 	last := o.FirstSeed
 	for _, b := range bugs {
-		if o.MutationName != "" && o.MutationName != b.Name {
-			continue
-		}
 		began := time.Now()
 		mutated := o
 		mutated.WorkerBinary, mutated.MutationName = binary, b.Name
@@ -53,12 +53,24 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 	return verifyUnmutatedSeedsPass(o, out, binary, len(bugs), needed, last)
 }
 
+// selectMutations returns the mutations in a comma-separated list of names, or all if it is empty.
+func selectMutations(all []planted.Bug, names string) (selected []planted.Bug, err error) {
+	if names == "" {
+		return all, nil
+	}
+	for name := range strings.SplitSeq(names, ",") {
+		i := slices.IndexFunc(all, func(b planted.Bug) bool { return b.Name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("test/sim/planted has no mutation named %q", name)
+		}
+		selected = append(selected, all[i])
+	}
+	return selected, nil
+}
+
 // verifyUnmutatedSeedsPass checks that the seeds up to lastSeed pass with all mutations switched
 // off, and prints the summary.
 func verifyUnmutatedSeedsPass(o Options, out io.Writer, binary string, bugCount int, seedsToDetect []uint64, lastSeed uint64) error {
-	if o.MutationName != "" {
-		bugCount = 1
-	}
 	clean := o
 	clean.WorkerBinary, clean.MutationName, clean.SeedCount = binary, "", lastSeed-o.FirstSeed+1
 	t := NewResultTotals(o)
