@@ -4,6 +4,9 @@ import (
 	"errors"
 	"math"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
 // eager is a policy without a head, under which any dirty record makes a pass due.
@@ -140,4 +143,24 @@ func TestPlanWaitsForHeadRatioAndMaxLag(t *testing.T) {
 	f.put("a", "2") // less than half of the bytes are dirty
 	expectDue(9999, false)
 	expectDue(1, true)
+}
+
+// An abandoned pass leaves a dirty range whose last offsets have no batch.
+func TestPassFinishesAfterRemovedTransaction(t *testing.T) {
+	t.Parallel()
+	f, p := newFixture(t, Limits{}), &modelProducer{transactions: 1}
+	f.put("a", "1")
+	aborted := must(recordbatch.Encode(nil, p.Producer, []recordbatch.Record{{Key: []byte("a")}}))
+	recordbatch.SetTransactional(aborted, true)
+	f.apply(p.command(transaction.NotEnded), aborted, p.command(transaction.Aborted))
+	for abandoned := f.startPass(eager); f.machine.Summary().PackedEnd == 0; {
+		f.step(abandoned, func() {})
+	}
+	pass := f.startPass(eager)
+	for steps := 0; !pass.Finished() && steps < 10; steps++ {
+		f.step(pass, func() {})
+	}
+	if s := f.machine.Summary(); s.CleanEnd != 3 {
+		t.Errorf("got %+v, want the clean end 3", s)
+	}
 }
