@@ -39,7 +39,8 @@
 // A recovery can lose entries on either side. A participant then aborts its open transaction when a
 // newer one begins or ends. It also asks the coordinator about a transaction that is from an earlier
 // term or open beyond its timeout, and aborts it if the coordinator does not know it. Such a
-// transaction is called orphaned, and never occurs without a recovery.
+// transaction is called orphaned, and otherwise occurs only in a topic that is being deleted
+// permanently.
 //
 // # Out of scope
 //

@@ -265,8 +265,10 @@ func (sc *transactionScenario) onEntryApplied(g raftcore.GroupID, a *compacted.A
 	if sc == nil || a == nil {
 		return
 	}
+	// The coordinator sends no end command to a deleted topic, whose replicas may run a little longer.
+	isDeleted := sc.modelByGroup[g] != nil && sc.modelByGroup[g].IsDeleted
 	for _, o := range a.Outcomes {
-		if effect, ok := o.Value.(transaction.Effect); ok && effect.Orphaned {
+		if effect, ok := o.Value.(transaction.Effect); ok && effect.Orphaned && !isDeleted {
 			sc.sim.failf("a transaction is orphaned without a disaster recovery", "group %d: %v", g, effect.Closed)
 		}
 	}
