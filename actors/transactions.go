@@ -178,15 +178,19 @@ func (t *transactionLeader) deliverToCoordinator(m *TransactionMessage) {
 	if c == nil {
 		return
 	}
-	if m.Message.GetBeginRequest() == nil || !t.groupCoordinator.mayHaveBeenDeposed() {
+	deliver := func() {
+		t.traces.BeforeCoordinatorReceive(m.Message)
 		c.Receive(m.From, m.Message)
+	}
+	if m.Message.GetBeginRequest() == nil || !t.groupCoordinator.mayHaveBeenDeposed() {
+		deliver()
 		return
 	}
 	resumedAt := t.groupCoordinator.processResumedAtMillis
 	t.ConfirmLeadership(func(err error) {
 		if err == nil && c == t.coordinator { // otherwise the participant asks again
 			t.groupCoordinator.onLeadershipConfirmed(resumedAt)
-			c.Receive(m.From, m.Message)
+			deliver()
 		}
 	})
 }

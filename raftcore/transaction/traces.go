@@ -62,14 +62,20 @@ func (t *Traces) BeforeAdmit(w Writer, producerTrace trace.Context) {
 	}
 }
 
-// BeforeReceive must be called before the Participant and the Coordinator receive a message.
+// BeforeReceive must be called just before Participant.Receive.
 func (t *Traces) BeforeReceive(m *coordinatorv1.TransactionMessage) {
-	if t == nil {
-		return
+	if t != nil {
+		t.receivedTrace, _ = trace.Parse(m.GetTraceparent()) // the context is invalid unless it is sampled
 	}
-	t.receivedTrace, _ = trace.Parse(m.GetTraceparent()) // the context is invalid unless it is sampled
-	if r := m.GetBeginRequest(); r != nil && t.state != nil && t.receivedTrace.Valid() && IsValidID(r.GetId()) {
-		t.startTransaction(r.GetId(), t.receivedTrace)
+}
+
+// BeforeCoordinatorReceive must be called just before Coordinator.Receive. If DropFinished ran in
+// between, it would drop the trace of a transaction that is about to open.
+func (t *Traces) BeforeCoordinatorReceive(m *coordinatorv1.TransactionMessage) {
+	if r := m.GetBeginRequest(); t != nil && IsValidID(r.GetId()) {
+		if parent, _ := trace.Parse(m.GetTraceparent()); parent.Valid() {
+			t.startTransaction(r.GetId(), parent)
+		}
 	}
 }
 

@@ -31,7 +31,7 @@ const linkedAppends = "linked appends"
 func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
 	f.t.Helper()
 	testkit.Eventually(f.t, "the trace is complete", func() error {
-		nodes, err := f.goClient.Trace(f.ctx, traceID)
+		nodes, err := f.goClient.Trace(f.t.Context(), traceID) // f.ctx would end before the last attempt
 		got := map[string]int{}
 		for _, n := range nodes {
 			for _, s := range n.GetSpans() {
