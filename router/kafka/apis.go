@@ -76,7 +76,7 @@ func supportedAPIs(l *listener) apiTable {
 		{kmsg.DescribeClientQuotas, 0, 1, blockingHandler(l.securityHandler.describeClientQuotas), requiredACLOps{cluster: acl.DescribeConfigs}},
 		{kmsg.AlterClientQuotas, 0, 1, blockingHandler(l.securityHandler.alterClientQuotas), requiredACLOps{cluster: acl.AlterConfigs}},
 		{kmsg.DescribeUserSCRAMCredentials, 0, 0, blockingHandler(l.securityHandler.describeCredentials), requiredACLOps{cluster: acl.Describe}},
-		{kmsg.AlterUserSCRAMCredentials, 0, 0, blockingHandler(l.securityHandler.alterCredentials), requiredACLOps{cluster: acl.Alter}},
+		{kmsg.AlterUserSCRAMCredentials, 0, 0, blockingHandlerWithConn(l.securityHandler.alterCredentials), requiredACLOps{cluster: acl.Alter}},
 		{kmsg.DescribeProducers, 0, 0, blockingHandler(l.transactionHandler.describeProducers), requiredACLOps{topic: acl.Read}},
 		{kmsg.ListTransactions, 0, 2, blockingHandler(l.transactionHandler.listTransactions), requiredACLOps{transactionalID: acl.Describe}},
 		{kmsg.DescribeTransactions, 0, 0, blockingHandler(l.transactionHandler.describeTransactions), requiredACLOps{transactionalID: acl.Describe}},

@@ -85,8 +85,12 @@ func newCredentialsResult(name string, u *multiraftv1.UserSummary) kmsg.Describe
 
 // alterCredentials sets and deletes SCRAM credentials, one user at a time. If any change for a user
 // is invalid, that user is left unchanged.
-func (h *securityHandler) alterCredentials(ctx context.Context, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
+func (h *securityHandler) alterCredentials(ctx context.Context, c *conn, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
 	resp, denied := kmsg.NewPtrAlterUserSCRAMCredentialsResponse(), h.authorizer.authorizeCluster(ctx, req)
+	if logins := &c.listener.server.logins; denied == nil {
+		logins.keepOpen(&c.authSession, coordinatorTimeout)
+		defer logins.keepOpen(&c.authSession, loginCheckInterval) // time to write the response
+	}
 	var order []string
 	changes := map[string]*credentialChange{}
 	of := func(name string) *credentialChange {

@@ -28,6 +28,9 @@ type activeLogin struct {
 	userAtLogin *metav1.User
 	tokenExpiry time.Time // expiry time of the token
 	anonymous   bool      // the client sends requests without having logged in
+	// keepOpenUntil postpones the check, so that a client which changes its own password gets the
+	// response. Its other requests are denied meanwhile.
+	keepOpenUntil time.Time
 }
 
 // validate returns an error if the token has expired, the password has changed or the user was
@@ -38,7 +41,7 @@ func (l activeLogin) validate(users *metadata.Access, at time.Time) error {
 		return errLoginRequired
 	case !l.anonymous && l.userAtLogin == nil && !at.Before(l.tokenExpiry):
 		return errTokenExpired
-	case l.userAtLogin != nil && !users.StillHolds(l.userAtLogin):
+	case l.userAtLogin != nil && !at.Before(l.keepOpenUntil) && !users.StillHolds(l.userAtLogin):
 		return errPasswordChanged
 	}
 	return nil
@@ -61,6 +64,16 @@ func (l *loginRegistry) remove(c *authSession) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.bySession, c)
+}
+
+// keepOpen keeps a password change from closing c for the given time.
+func (l *loginRegistry) keepOpen(c *authSession, d time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if entry, ok := l.bySession[c]; ok {
+		entry.keepOpenUntil = time.Now().Add(d)
+		l.bySession[c] = entry
+	}
 }
 
 // expiredSessions returns the sessions whose login is no longer valid, each with the reason.
