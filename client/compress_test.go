@@ -136,9 +136,20 @@ func TestCompressedBatchRetriedOnStaleNode(t *testing.T) {
 		}
 		return clienttest.None
 	})
-	go func() { <-enough; cluster.SetPlainOnly(false) }()
-	appendNumberedRecords(t, p, 0, 1000)
-	wantNumberedRecords(t, cluster, "t", 0, 1000)
+	ctx := testContext(t)
+	// A batch that does not shrink is sent uncompressed, so the record must compress well.
+	if _, err := p.Append(ctx, 0, Record{Value: make([]byte, 4096)}); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-enough:
+	case <-ctx.Done():
+		t.Fatal("the rejected batch is not retried")
+	}
+	cluster.SetPlainOnly(false)
+	if err := p.Flush(ctx); err != nil || cluster.Compressed("t", 0) != 1 {
+		t.Errorf("got %d compressed batches and the error %v, want one batch", cluster.Compressed("t", 0), err)
+	}
 }
 
 func TestCopyingBatchesPreservesCompression(t *testing.T) {
