@@ -27,6 +27,7 @@ type kip848MemberState struct {
 	lastAckedRequestSentAt     time.Duration // send time of the last successful request
 	// The next heartbeat must include all fields, for example after a lost response.
 	needsFullHeartbeat   bool
+	lastFullHeartbeatAt  time.Duration
 	fetchingOffsets      bool
 	assignmentReconciled bool // the coordinator has no partition handoff pending for this member
 	// clientSideAssignment is true if a classic-protocol member computed the assignment, and false
@@ -128,7 +129,12 @@ func (m *consumerMember) resetMembership() {
 
 func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeatRequest {
 	r := &coordinator.ConsumerHeartbeatRequest{Group: "readers", MemberID: m.memberID, MemberEpoch: m.generation}
-	if m.generation == coordinator.JoinEpoch || m.needsFullHeartbeat || m.group.rnd.IntN(4) == 0 {
+	// A real client acknowledges an assignment at once. This one may delay that, but not until it is
+	// evicted: after a rejoin, only the acknowledgment releases the partitions that it had before.
+	now := m.group.sim.eventLoop.now
+	isAckOverdue := !m.assignmentReconciled && now-m.lastFullHeartbeatAt > rebalanceTimeout/4
+	if m.generation == coordinator.JoinEpoch || m.needsFullHeartbeat || m.group.rnd.IntN(4) == 0 || isAckOverdue {
+		m.lastFullHeartbeatAt = now
 		r.SubscribedTopics, r.RebalanceTimeoutMillis, r.OwnedPartitions = []string{"shared"}, rebalanceTimeout.Milliseconds(), m.ownedPartitions()
 	}
 	return r
