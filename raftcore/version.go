@@ -105,6 +105,12 @@ const (
 	FeatureCompaction = Feature(Version8)
 	// FeatureTransactions adds transactional IDs, transactional batches and their markers.
 	FeatureTransactions = Feature(Version8)
+	// FeatureRebalancing adds pinned partitions and the automatic moves that balance replicas and
+	// spread them over racks.
+	FeatureRebalancing = Feature(Version8)
+	// FeatureFollowerFetch lets a leader redirect a Kafka consumer to a follower in the consumer's
+	// rack. An earlier build would reject the consumer's Fetch requests.
+	FeatureFollowerFetch = Feature(Version8)
 )
 
 // Version returns the cluster version that introduced f.
