@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -270,10 +272,17 @@ func (m *topicCommandHandler) alterClusterSettings(c *metav1.AlterCluster, b *st
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	unchanged := m.state.KeepDeletedMillis() == c.GetKeepDeletedMs()
-	next := &metav1.ClusterSettings{KeepDeletedMs: c.KeepDeletedMs}
-	m.state = withClusterSettings(m.state, next)
-	putProtoMessage(b, m.storeKey(settingsKeySpace, nil), next)
+	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) { s.KeepDeletedMs = c.KeepDeletedMs })
 	return raftcore.Outcome{Unchanged: unchanged}
+}
+
+// updateClusterSettings applies change to a copy of the cluster settings and stores the result.
+func (t *machineState) updateClusterSettings(b *store.Batch, change func(*metav1.ClusterSettings)) {
+	next := new(metav1.ClusterSettings)
+	proto.Merge(next, t.state.clusterSettings)
+	change(next)
+	t.state = withClusterSettings(t.state, next)
+	putProtoMessage(b, t.storeKey(settingsKeySpace, nil), next)
 }
 
 // LoadDeletedTopicGroups returns the Raft groups of the deleted topics that can still be undeleted.

@@ -74,6 +74,9 @@
 // rack. The first replica of a partition is its preferred leader and campaigns first. It goes to
 // the chosen node that is the preferred leader of the fewest partitions.
 //
+// The controller later moves replicas to keep the cluster balanced, unless rebalancing is off or
+// the partition is pinned (rebalancing.go). RackLayout decides whether a group depends on one rack.
+//
 // # Changing a command's behavior
 //
 // During a rolling upgrade, old and new builds apply the same commands and must reach the same

@@ -44,6 +44,9 @@ var (
 	// ErrMoveInProgress means that another replica move is in progress for the Raft group. See
 	// MoveInProgressError.
 	ErrMoveInProgress = errors.New("metadata: another replica move is in progress for this Raft group")
+	// ErrAutomaticMoveDisabled means that the controller may not move the partition, because it is
+	// pinned or rebalancing is off.
+	ErrAutomaticMoveDisabled = errors.New("metadata: the partition is pinned or rebalancing is off")
 	// ErrRemovalPending means that the node must first delete an older replica of the group.
 	ErrRemovalPending = errors.New("metadata: cannot place a replica on a node that is still deleting its previous replica of the same Raft group")
 	// ErrStaleStartNumber means that a node reported fewer starts than the cluster has recorded for

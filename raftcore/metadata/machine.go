@@ -122,7 +122,7 @@ func (m *StateMachine) applyCommand(payload []byte, entryVersion raftcore.Versio
 	case *metav1.Command_RemoveNode:
 		return m.removeNode(c.RemoveNode, b)
 	case *metav1.Command_SetTarget:
-		return m.startReplicaMove(c.SetTarget, b)
+		return m.startReplicaMove(c.SetTarget, entryVersion, b)
 	case *metav1.Command_GroupSettled:
 		return m.completeReplicaMove(c.GroupSettled, b)
 	case *metav1.Command_ReplicaGone:
@@ -180,6 +180,10 @@ func (m *StateMachine) applyCommandSinceVersion8(command any, entryVersion raftc
 		return m.blockAutoCreate(c.BlockAutoCreate, b)
 	case *metav1.Command_UnblockAutoCreate:
 		return m.unblockAutoCreate(c.UnblockAutoCreate, b)
+	case *metav1.Command_SetRebalancing:
+		return m.setRebalancing(c.SetRebalancing.GetEnabled(), b)
+	case *metav1.Command_UnpinPartitions:
+		return m.unpinPartitions(c.UnpinPartitions, b)
 	default:
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}

@@ -21,7 +21,11 @@ type Target struct {
 	// Damage is set only if the move replaces a corrupt replica with a new one on the same node. It
 	// describes the corruption.
 	Damage string
+	Reason metav1.MoveReason // set only for an automatic move
 }
+
+// Automatic reports whether the controller started the move to balance the cluster.
+func (t Target) Automatic() bool { return t.Reason != metav1.MoveReason_MOVE_REASON_UNSPECIFIED }
 
 // Nodes returns the node of each voter, in the order of Voters.
 func (t Target) Nodes() []raftcore.NodeID { return nodesOf(t.Voters) }
@@ -59,6 +63,8 @@ type Group struct {
 	// Leaving holds the replicas that an unfinished move added, and that the move which superseded
 	// it does not need. They may still be Raft members.
 	Leaving []Member
+	// Pinned is true if an operator chose the nodes. Automatic moves skip such a group.
+	Pinned bool
 
 	coordinatorReplicaCount int // desired replica count of a coordinator; 0 for other groups
 }
@@ -88,6 +94,15 @@ func (g *Group) Placed() []Member {
 	return all
 }
 
+// DesiredNodes returns the nodes that the Raft group is moving to, or its current nodes if it is not
+// moving.
+func (g *Group) DesiredNodes() []raftcore.NodeID {
+	if g.Moving {
+		return g.Open.Nodes()
+	}
+	return nodesOf(g.Current)
+}
+
 // Members returns the initial members as a map, the form in which the Raft group stores them.
 func (g *Group) Members() map[raftcore.ReplicaID]raftcore.NodeID {
 	members := make(map[raftcore.ReplicaID]raftcore.NodeID, len(g.Replicas))
@@ -99,7 +114,7 @@ func (g *Group) Members() map[raftcore.ReplicaID]raftcore.NodeID {
 
 // RaftGroupOfPartition returns the group of a partition.
 func RaftGroupOfPartition(p *metav1.Partition) Group {
-	g := Group{ID: raftcore.GroupID(p.GetGroupId()), Replicas: membersOf(p.GetReplicas())}
+	g := Group{ID: raftcore.GroupID(p.GetGroupId()), Replicas: membersOf(p.GetReplicas()), Pinned: p.GetPinned()}
 	if g.Current = g.Replicas; len(p.GetMembers()) > 0 {
 		g.Current = membersOf(p.GetMembers())
 	}
@@ -128,7 +143,7 @@ func (s *State) Target(id raftcore.GroupID) (Target, bool) {
 
 func targetMembershipOf(p *metav1.Partition) Target {
 	t := p.GetTarget()
-	return Target{ID: t.GetTargetId(), Voters: membersOf(t.GetVoters()), Damage: t.GetDamage()}
+	return Target{ID: t.GetTargetId(), Voters: membersOf(t.GetVoters()), Damage: t.GetDamage(), Reason: t.GetReason()}
 }
 
 // LatestTarget returns the Target.ID of a partition's latest replica move, or 0 if the partition

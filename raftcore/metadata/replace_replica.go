@@ -34,7 +34,7 @@ func (m *placementCommandHandler) replaceReplica(c *metav1.ReplaceReplica, entry
 		return refusedOutcome(err)
 	}
 	next := withTargetReplicas(m.withIDsSkippedAfterRecovery(p), voters)
-	next.Target.Damage, next.ReplicasWish = c.GetDamage(), p.GetReplicasWish()
+	next.Target.Damage, next.ReplicasWish, next.Pinned = c.GetDamage(), p.GetReplicasWish(), p.GetPinned()
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: new(targetMembershipOf(next))}
 }

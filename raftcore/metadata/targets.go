@@ -22,7 +22,10 @@ type placementCommandHandler struct {
 //
 // If c.Ordered is set, the order of the nodes matters too, because the first is the preferred
 // leader. A move that only reorders the nodes is accepted even during another move.
-func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, b *store.Batch) raftcore.Outcome {
+//
+// An operator's move (c.Ordered) pins the partition and supersedes an automatic move. Any other
+// move unpins it.
+func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if raftcore.GroupID(c.GetGroupId()) == raftcore.MetadataGroup {
 		return m.setMetadataVoters(c.GetVoters(), b)
 	}
@@ -33,11 +36,16 @@ func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, b *store
 	if err := validateVoters(c.GetVoters(), ReplicasMax); err != nil {
 		return refusedOutcome(err)
 	}
+	supportsRebalancing := entryVersion.Has(raftcore.FeatureRebalancing)
+	if supportsRebalancing && c.GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED && (p.GetPinned() || !RebalancingEnabled(m.state)) {
+		return refusedOutcome(fmt.Errorf("%w: Raft group %d", ErrAutomaticMoveDisabled, c.GetGroupId()))
+	}
+	overridesAutomatic := c.GetOrdered() && p.GetTarget().GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED
 	same := sameNodes(desiredReplicas(p), c.GetVoters())
-	if same && (!c.GetOrdered() || slices.EqualFunc(desiredReplicas(p), c.GetVoters(), func(r *metav1.Replica, n uint64) bool { return r.GetNodeId() == n })) {
+	if same && !overridesAutomatic && (!c.GetOrdered() || slices.EqualFunc(desiredReplicas(p), c.GetVoters(), func(r *metav1.Replica, n uint64) bool { return r.GetNodeId() == n })) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: &Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}}
 	}
-	if p.GetTarget() != nil && !c.GetSupersede() && !same {
+	if p.GetTarget() != nil && !c.GetSupersede() && !overridesAutomatic && !same {
 		open := Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}
 		return refusedOutcome(&MoveInProgressError{raftcore.GroupID(p.GetGroupId()), open})
 	}
@@ -49,6 +57,9 @@ func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, b *store
 	next := withTargetNodes(m.withIDsSkippedAfterRecovery(p), c.GetVoters())
 	t, _, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
 	next.ReplicasWish = nextReplicationFactorRevision(t, p, c)
+	if supportsRebalancing {
+		next.Pinned, next.Target.Reason = c.GetOrdered(), c.GetReason()
+	}
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: &Target{ID: next.GetTargetId(), Voters: membersOf(next.GetTarget().GetVoters())}}
 }
@@ -203,7 +214,7 @@ func (m *placementCommandHandler) completeReplicaMove(c *metav1.GroupSettled, b 
 	}
 	after := &metav1.Partition{
 		GroupId: p.GetGroupId(), Replicas: p.GetReplicas(), Members: p.GetTarget().GetVoters(),
-		TargetId: p.GetTargetId(), NextReplicaId: p.GetNextReplicaId(), ReplicasWish: p.GetReplicasWish(), Cuts: p.GetCuts(),
+		TargetId: p.GetTargetId(), NextReplicaId: p.GetNextReplicaId(), ReplicasWish: p.GetReplicasWish(), Cuts: p.GetCuts(), Pinned: p.GetPinned(),
 	}
 	m.scheduleReplicaRemovals(p, after.GetMembers(), b)
 	m.putPartition(p, after, b)

@@ -60,6 +60,9 @@ func (m *StateMachine) raiseClusterVersion(c *metav1.RaiseVersion, entryVersion 
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	a := m.state.idAllocators
+	if isNewCluster := m.state.clusterVersion == 0 && a.Group == initialIDAllocators.Group; isNewCluster && v.Has(raftcore.FeatureRebalancing) {
+		m.setRebalancing(true, b)
+	}
 	a.Topic = max(a.Topic, c.GetFirstTopicId())
 	m.state = withIDAllocators(m.state, a)
 	m.state = withClusterVersion(m.state, v)

@@ -73,6 +73,63 @@ func (NodeState) EnumDescriptor() ([]byte, []int) {
 	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{0}
 }
 
+// MoveReason is the reason for an automatic replica move.
+type MoveReason int32
+
+const (
+	// The move is not automatic: an operator requested it, or a replica cannot stay on its node.
+	MoveReason_MOVE_REASON_UNSPECIFIED MoveReason = 0
+	// Too many of the Raft group's replicas are in one rack.
+	MoveReason_MOVE_REASON_RACK MoveReason = 1
+	// The source node's disk is much fuller than the destination's.
+	MoveReason_MOVE_REASON_DISK MoveReason = 2
+	// The source node has more replicas than the destination.
+	MoveReason_MOVE_REASON_REPLICA_COUNT MoveReason = 3
+)
+
+// Enum value maps for MoveReason.
+var (
+	MoveReason_name = map[int32]string{
+		0: "MOVE_REASON_UNSPECIFIED",
+		1: "MOVE_REASON_RACK",
+		2: "MOVE_REASON_DISK",
+		3: "MOVE_REASON_REPLICA_COUNT",
+	}
+	MoveReason_value = map[string]int32{
+		"MOVE_REASON_UNSPECIFIED":   0,
+		"MOVE_REASON_RACK":          1,
+		"MOVE_REASON_DISK":          2,
+		"MOVE_REASON_REPLICA_COUNT": 3,
+	}
+)
+
+func (x MoveReason) Enum() *MoveReason {
+	p := new(MoveReason)
+	*p = x
+	return p
+}
+
+func (x MoveReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MoveReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_multiraft_meta_v1_meta_proto_enumTypes[1].Descriptor()
+}
+
+func (MoveReason) Type() protoreflect.EnumType {
+	return &file_multiraft_meta_v1_meta_proto_enumTypes[1]
+}
+
+func (x MoveReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MoveReason.Descriptor instead.
+func (MoveReason) EnumDescriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{1}
+}
+
 // Command is the payload of one item in an entry of the metadata Raft log.
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -103,6 +160,8 @@ type Command struct {
 	//	*Command_Recover
 	//	*Command_BlockAutoCreate
 	//	*Command_UnblockAutoCreate
+	//	*Command_SetRebalancing
+	//	*Command_UnpinPartitions
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -352,6 +411,24 @@ func (x *Command) GetUnblockAutoCreate() *UnblockAutoCreate {
 	return nil
 }
 
+func (x *Command) GetSetRebalancing() *SetRebalancing {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetRebalancing); ok {
+			return x.SetRebalancing
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUnpinPartitions() *UnpinPartitions {
+	if x != nil {
+		if x, ok := x.Command.(*Command_UnpinPartitions); ok {
+			return x.UnpinPartitions
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -471,6 +548,16 @@ type Command_UnblockAutoCreate struct {
 	UnblockAutoCreate *UnblockAutoCreate `protobuf:"bytes,32,opt,name=unblock_auto_create,json=unblockAutoCreate,proto3,oneof"`
 }
 
+type Command_SetRebalancing struct {
+	// Turns automatic replica moves on or off.
+	SetRebalancing *SetRebalancing `protobuf:"bytes,33,opt,name=set_rebalancing,json=setRebalancing,proto3,oneof"`
+}
+
+type Command_UnpinPartitions struct {
+	// Lets the controller move pinned partitions again.
+	UnpinPartitions *UnpinPartitions `protobuf:"bytes,34,opt,name=unpin_partitions,json=unpinPartitions,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Command() {}
 
 func (*Command_CreateTopic) isCommand_Command() {}
@@ -516,6 +603,10 @@ func (*Command_Recover) isCommand_Command() {}
 func (*Command_BlockAutoCreate) isCommand_Command() {}
 
 func (*Command_UnblockAutoCreate) isCommand_Command() {}
+
+func (*Command_SetRebalancing) isCommand_Command() {}
+
+func (*Command_UnpinPartitions) isCommand_Command() {}
 
 // AutoCreateBlock is a topic name that must not be auto-created. Stored in the state machine since
 // version 8. A stored block without a name records that the list of blocks has overflowed.
@@ -727,6 +818,8 @@ type ClusterSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// See AlterCluster.keep_deleted_ms. Absent if the setting was never changed.
 	KeepDeletedMs *int64 `protobuf:"varint,1,opt,name=keep_deleted_ms,json=keepDeletedMs,proto3,oneof" json:"keep_deleted_ms,omitempty"`
+	// See SetRebalancing.enabled. Since version 8.
+	Rebalancing   bool `protobuf:"varint,2,opt,name=rebalancing,proto3" json:"rebalancing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -766,6 +859,13 @@ func (x *ClusterSettings) GetKeepDeletedMs() int64 {
 		return *x.KeepDeletedMs
 	}
 	return 0
+}
+
+func (x *ClusterSettings) GetRebalancing() bool {
+	if x != nil {
+		return x.Rebalancing
+	}
+	return false
 }
 
 // DeletedTopic is a deleted topic that can still be restored. Its replicas are stopped, and the
@@ -2733,7 +2833,10 @@ type SetTarget struct {
 	// True if an operator requested exactly these nodes. The order of the nodes is then significant,
 	// and their count overrides the topic's replication factor. If false, the same nodes in a
 	// different order count as the same target.
-	Ordered       bool `protobuf:"varint,4,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	Ordered bool `protobuf:"varint,4,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	// Set if this is an automatic move. It is rejected if the partition is pinned or rebalancing is
+	// off. Since version 8.
+	Reason        MoveReason `protobuf:"varint,5,opt,name=reason,proto3,enum=multiraft.meta.v1.MoveReason" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2794,6 +2897,13 @@ func (x *SetTarget) GetOrdered() bool {
 		return x.Ordered
 	}
 	return false
+}
+
+func (x *SetTarget) GetReason() MoveReason {
+	if x != nil {
+		return x.Reason
+	}
+	return MoveReason_MOVE_REASON_UNSPECIFIED
 }
 
 // GroupSettled records that a Raft group has reached a target membership. The command orders the
@@ -3351,7 +3461,9 @@ type Target struct {
 	Voters []*Replica `protobuf:"bytes,2,rep,name=voters,proto3" json:"voters,omitempty"`
 	// Human-readable description of the corruption, if this target replaces a corrupt replica on the
 	// same node. Otherwise empty. Since version 4.
-	Damage        string `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"`
+	Damage string `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"`
+	// Set if this is an automatic move. Since version 8.
+	Reason        MoveReason `protobuf:"varint,4,opt,name=reason,proto3,enum=multiraft.meta.v1.MoveReason" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3407,6 +3519,114 @@ func (x *Target) GetDamage() string {
 	return ""
 }
 
+func (x *Target) GetReason() MoveReason {
+	if x != nil {
+		return x.Reason
+	}
+	return MoveReason_MOVE_REASON_UNSPECIFIED
+}
+
+// SetRebalancing turns automatic replica moves on or off. Since version 8.
+type SetRebalancing struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If false, no automatic move starts. Moves in progress continue.
+	Enabled       bool `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRebalancing) Reset() {
+	*x = SetRebalancing{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRebalancing) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRebalancing) ProtoMessage() {}
+
+func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRebalancing.ProtoReflect.Descriptor instead.
+func (*SetRebalancing) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *SetRebalancing) GetEnabled() bool {
+	if x != nil {
+		return x.Enabled
+	}
+	return false
+}
+
+// UnpinPartitions clears Partition.pinned. Since version 8.
+type UnpinPartitions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ID of the partitions' topic.
+	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Partition number. Absent means all partitions of the topic.
+	Partition     *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnpinPartitions) Reset() {
+	*x = UnpinPartitions{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnpinPartitions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnpinPartitions) ProtoMessage() {}
+
+func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnpinPartitions.ProtoReflect.Descriptor instead.
+func (*UnpinPartitions) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *UnpinPartitions) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *UnpinPartitions) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
 // Partition holds a partition's Raft group and replicas. A partition that has changed since its
 // creation is stored separately from its topic.
 type Partition struct {
@@ -3429,6 +3649,9 @@ type Partition struct {
 	// Latest Topic.replicas_wish that this partition's targets have fulfilled or overridden. Since
 	// version 3.
 	ReplicasWish uint64 `protobuf:"varint,8,opt,name=replicas_wish,json=replicasWish,proto3" json:"replicas_wish,omitempty"`
+	// True if an operator chose the partition's nodes. The controller then moves its replicas only if
+	// they cannot stay. Since version 8.
+	Pinned bool `protobuf:"varint,9,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	// Records that the partition may have lost in disaster recoveries, oldest recovery first. Since
 	// version 6.
 	Cuts          []*Cut `protobuf:"bytes,20,rep,name=cuts,proto3" json:"cuts,omitempty"`
@@ -3438,7 +3661,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3450,7 +3673,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3463,7 +3686,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Partition) GetGroupId() uint64 {
@@ -3522,6 +3745,13 @@ func (x *Partition) GetReplicasWish() uint64 {
 	return 0
 }
 
+func (x *Partition) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
+}
+
 func (x *Partition) GetCuts() []*Cut {
 	if x != nil {
 		return x.Cuts
@@ -3558,7 +3788,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3570,7 +3800,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3583,7 +3813,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Topic) GetTopicId() uint64 {
@@ -3670,7 +3900,7 @@ type Allocators struct {
 
 func (x *Allocators) Reset() {
 	*x = Allocators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3682,7 +3912,7 @@ func (x *Allocators) String() string {
 func (*Allocators) ProtoMessage() {}
 
 func (x *Allocators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3695,7 +3925,7 @@ func (x *Allocators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allocators.ProtoReflect.Descriptor instead.
 func (*Allocators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Allocators) GetTopicId() uint64 {
@@ -3748,7 +3978,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3760,7 +3990,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3773,7 +4003,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Membership) GetReplicas() []*Replica {
@@ -3794,7 +4024,7 @@ var File_multiraft_meta_v1_meta_proto protoreflect.FileDescriptor
 
 const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\x97\r\n" +
+	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\xb6\x0e\n" +
 	"\aCommand\x12F\n" +
 	"\rregister_node\x18\x01 \x01(\v2\x1f.multiraft.meta.v1.RegisterNodeH\x00R\fregisterNode\x12C\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1e.multiraft.meta.v1.CreateTopicH\x00R\vcreateTopic\x12U\n" +
@@ -3822,7 +4052,9 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\ralter_cluster\x18\x17 \x01(\v2\x1f.multiraft.meta.v1.AlterClusterH\x00R\falterCluster\x126\n" +
 	"\arecover\x18\x1e \x01(\v2\x1a.multiraft.meta.v1.RecoverH\x00R\arecover\x12P\n" +
 	"\x11block_auto_create\x18\x1f \x01(\v2\".multiraft.meta.v1.BlockAutoCreateH\x00R\x0fblockAutoCreate\x12V\n" +
-	"\x13unblock_auto_create\x18  \x01(\v2$.multiraft.meta.v1.UnblockAutoCreateH\x00R\x11unblockAutoCreateB\t\n" +
+	"\x13unblock_auto_create\x18  \x01(\v2$.multiraft.meta.v1.UnblockAutoCreateH\x00R\x11unblockAutoCreate\x12L\n" +
+	"\x0fset_rebalancing\x18! \x01(\v2!.multiraft.meta.v1.SetRebalancingH\x00R\x0esetRebalancing\x12O\n" +
+	"\x10unpin_partitions\x18\" \x01(\v2\".multiraft.meta.v1.UnpinPartitionsH\x00R\x0funpinPartitionsB\t\n" +
 	"\acommand\"=\n" +
 	"\x0fAutoCreateBlock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
@@ -3834,9 +4066,10 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x03all\x18\x02 \x01(\bR\x03all\"O\n" +
 	"\fAlterCluster\x12+\n" +
 	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01B\x12\n" +
-	"\x10_keep_deleted_ms\"R\n" +
+	"\x10_keep_deleted_ms\"t\n" +
 	"\x0fClusterSettings\x12+\n" +
-	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01B\x12\n" +
+	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01\x12 \n" +
+	"\vrebalancing\x18\x02 \x01(\bR\vrebalancingB\x12\n" +
 	"\x10_keep_deleted_ms\"\x9c\x01\n" +
 	"\fDeletedTopic\x12.\n" +
 	"\x05topic\x18\x01 \x01(\v2\x18.multiraft.meta.v1.TopicR\x05topic\x12\x17\n" +
@@ -3996,12 +4229,13 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"RemoveNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x16\n" +
-	"\x06forget\x18\x03 \x01(\bR\x06forget\"v\n" +
+	"\x06forget\x18\x03 \x01(\bR\x06forget\"\xad\x01\n" +
 	"\tSetTarget\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x16\n" +
 	"\x06voters\x18\x02 \x03(\x04R\x06voters\x12\x1c\n" +
 	"\tsupersede\x18\x03 \x01(\bR\tsupersede\x12\x18\n" +
-	"\aordered\x18\x04 \x01(\bR\aordered\"F\n" +
+	"\aordered\x18\x04 \x01(\bR\aordered\x125\n" +
+	"\x06reason\x18\x05 \x01(\x0e2\x1d.multiraft.meta.v1.MoveReasonR\x06reason\"F\n" +
 	"\fGroupSettled\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1b\n" +
 	"\ttarget_id\x18\x02 \x01(\x04R\btargetId\"`\n" +
@@ -4042,11 +4276,19 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\aReplica\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +
-	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"q\n" +
+	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"\xa8\x01\n" +
 	"\x06Target\x12\x1b\n" +
 	"\ttarget_id\x18\x01 \x01(\x04R\btargetId\x122\n" +
 	"\x06voters\x18\x02 \x03(\v2\x1a.multiraft.meta.v1.ReplicaR\x06voters\x12\x16\n" +
-	"\x06damage\x18\x03 \x01(\tR\x06damage\"\x93\x03\n" +
+	"\x06damage\x18\x03 \x01(\tR\x06damage\x125\n" +
+	"\x06reason\x18\x04 \x01(\x0e2\x1d.multiraft.meta.v1.MoveReasonR\x06reason\"*\n" +
+	"\x0eSetRebalancing\x12\x18\n" +
+	"\aenabled\x18\x01 \x01(\bR\aenabled\"]\n" +
+	"\x0fUnpinPartitions\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"\xab\x03\n" +
 	"\tPartition\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x126\n" +
 	"\breplicas\x18\x02 \x03(\v2\x1a.multiraft.meta.v1.ReplicaR\breplicas\x121\n" +
@@ -4055,7 +4297,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\aleaving\x18\x05 \x03(\v2\x1a.multiraft.meta.v1.ReplicaR\aleaving\x12\x1b\n" +
 	"\ttarget_id\x18\x06 \x01(\x04R\btargetId\x124\n" +
 	"\amembers\x18\a \x03(\v2\x1a.multiraft.meta.v1.ReplicaR\amembers\x12#\n" +
-	"\rreplicas_wish\x18\b \x01(\x04R\freplicasWish\x12*\n" +
+	"\rreplicas_wish\x18\b \x01(\x04R\freplicasWish\x12\x16\n" +
+	"\x06pinned\x18\t \x01(\bR\x06pinned\x12*\n" +
 	"\x04cuts\x18\x14 \x03(\v2\x16.multiraft.meta.v1.CutR\x04cuts\"\xd4\x02\n" +
 	"\x05Topic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
@@ -4084,7 +4327,13 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\ttarget_id\x18\x02 \x01(\x04R\btargetId*@\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
-	"\x13NODE_STATE_DRAINING\x10\x01BAZ?github.com/multiraftd/multiraftd/proto/multiraft/meta/v1;metav1b\x06proto3"
+	"\x13NODE_STATE_DRAINING\x10\x01*t\n" +
+	"\n" +
+	"MoveReason\x12\x1b\n" +
+	"\x17MOVE_REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10MOVE_REASON_RACK\x10\x01\x12\x14\n" +
+	"\x10MOVE_REASON_DISK\x10\x02\x12\x1d\n" +
+	"\x19MOVE_REASON_REPLICA_COUNT\x10\x03BAZ?github.com/multiraftd/multiraftd/proto/multiraft/meta/v1;metav1b\x06proto3"
 
 var (
 	file_multiraft_meta_v1_meta_proto_rawDescOnce sync.Once
@@ -4098,115 +4347,122 @@ func file_multiraft_meta_v1_meta_proto_rawDescGZIP() []byte {
 	return file_multiraft_meta_v1_meta_proto_rawDescData
 }
 
-var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(NodeState)(0),             // 0: multiraft.meta.v1.NodeState
-	(*Command)(nil),            // 1: multiraft.meta.v1.Command
-	(*AutoCreateBlock)(nil),    // 2: multiraft.meta.v1.AutoCreateBlock
-	(*BlockAutoCreate)(nil),    // 3: multiraft.meta.v1.BlockAutoCreate
-	(*UnblockAutoCreate)(nil),  // 4: multiraft.meta.v1.UnblockAutoCreate
-	(*AlterCluster)(nil),       // 5: multiraft.meta.v1.AlterCluster
-	(*ClusterSettings)(nil),    // 6: multiraft.meta.v1.ClusterSettings
-	(*DeletedTopic)(nil),       // 7: multiraft.meta.v1.DeletedTopic
-	(*UndeleteTopic)(nil),      // 8: multiraft.meta.v1.UndeleteTopic
-	(*DropDeleted)(nil),        // 9: multiraft.meta.v1.DropDeleted
-	(*DateDeletion)(nil),       // 10: multiraft.meta.v1.DateDeletion
-	(*Recover)(nil),            // 11: multiraft.meta.v1.Recover
-	(*Recovered)(nil),          // 12: multiraft.meta.v1.Recovered
-	(*Cut)(nil),                // 13: multiraft.meta.v1.Cut
-	(*ChangeAccess)(nil),       // 14: multiraft.meta.v1.ChangeAccess
-	(*Access)(nil),             // 15: multiraft.meta.v1.Access
-	(*User)(nil),               // 16: multiraft.meta.v1.User
-	(*Credential)(nil),         // 17: multiraft.meta.v1.Credential
-	(*Quota)(nil),              // 18: multiraft.meta.v1.Quota
-	(*Rule)(nil),               // 19: multiraft.meta.v1.Rule
-	(*ReplaceReplica)(nil),     // 20: multiraft.meta.v1.ReplaceReplica
-	(*CreateCoordinators)(nil), // 21: multiraft.meta.v1.CreateCoordinators
-	(*AddPartitions)(nil),      // 22: multiraft.meta.v1.AddPartitions
-	(*RaiseVersion)(nil),       // 23: multiraft.meta.v1.RaiseVersion
-	(*ClusterVersion)(nil),     // 24: multiraft.meta.v1.ClusterVersion
-	(*RegisterNode)(nil),       // 25: multiraft.meta.v1.RegisterNode
-	(*CreateTopic)(nil),        // 26: multiraft.meta.v1.CreateTopic
-	(*TopicConfig)(nil),        // 27: multiraft.meta.v1.TopicConfig
-	(*TopicSetting)(nil),       // 28: multiraft.meta.v1.TopicSetting
-	(*AlterTopic)(nil),         // 29: multiraft.meta.v1.AlterTopic
-	(*DeleteTopic)(nil),        // 30: multiraft.meta.v1.DeleteTopic
-	(*JoinNode)(nil),           // 31: multiraft.meta.v1.JoinNode
-	(*SetNodeState)(nil),       // 32: multiraft.meta.v1.SetNodeState
-	(*RemoveNode)(nil),         // 33: multiraft.meta.v1.RemoveNode
-	(*SetTarget)(nil),          // 34: multiraft.meta.v1.SetTarget
-	(*GroupSettled)(nil),       // 35: multiraft.meta.v1.GroupSettled
-	(*ReplicaGone)(nil),        // 36: multiraft.meta.v1.ReplicaGone
-	(*AllocateProducers)(nil),  // 37: multiraft.meta.v1.AllocateProducers
-	(*Node)(nil),               // 38: multiraft.meta.v1.Node
-	(*RemovedNode)(nil),        // 39: multiraft.meta.v1.RemovedNode
-	(*Removal)(nil),            // 40: multiraft.meta.v1.Removal
-	(*MetadataVoters)(nil),     // 41: multiraft.meta.v1.MetadataVoters
-	(*Replica)(nil),            // 42: multiraft.meta.v1.Replica
-	(*Target)(nil),             // 43: multiraft.meta.v1.Target
-	(*Partition)(nil),          // 44: multiraft.meta.v1.Partition
-	(*Topic)(nil),              // 45: multiraft.meta.v1.Topic
-	(*Allocators)(nil),         // 46: multiraft.meta.v1.Allocators
-	(*Membership)(nil),         // 47: multiraft.meta.v1.Membership
+	(MoveReason)(0),            // 1: multiraft.meta.v1.MoveReason
+	(*Command)(nil),            // 2: multiraft.meta.v1.Command
+	(*AutoCreateBlock)(nil),    // 3: multiraft.meta.v1.AutoCreateBlock
+	(*BlockAutoCreate)(nil),    // 4: multiraft.meta.v1.BlockAutoCreate
+	(*UnblockAutoCreate)(nil),  // 5: multiraft.meta.v1.UnblockAutoCreate
+	(*AlterCluster)(nil),       // 6: multiraft.meta.v1.AlterCluster
+	(*ClusterSettings)(nil),    // 7: multiraft.meta.v1.ClusterSettings
+	(*DeletedTopic)(nil),       // 8: multiraft.meta.v1.DeletedTopic
+	(*UndeleteTopic)(nil),      // 9: multiraft.meta.v1.UndeleteTopic
+	(*DropDeleted)(nil),        // 10: multiraft.meta.v1.DropDeleted
+	(*DateDeletion)(nil),       // 11: multiraft.meta.v1.DateDeletion
+	(*Recover)(nil),            // 12: multiraft.meta.v1.Recover
+	(*Recovered)(nil),          // 13: multiraft.meta.v1.Recovered
+	(*Cut)(nil),                // 14: multiraft.meta.v1.Cut
+	(*ChangeAccess)(nil),       // 15: multiraft.meta.v1.ChangeAccess
+	(*Access)(nil),             // 16: multiraft.meta.v1.Access
+	(*User)(nil),               // 17: multiraft.meta.v1.User
+	(*Credential)(nil),         // 18: multiraft.meta.v1.Credential
+	(*Quota)(nil),              // 19: multiraft.meta.v1.Quota
+	(*Rule)(nil),               // 20: multiraft.meta.v1.Rule
+	(*ReplaceReplica)(nil),     // 21: multiraft.meta.v1.ReplaceReplica
+	(*CreateCoordinators)(nil), // 22: multiraft.meta.v1.CreateCoordinators
+	(*AddPartitions)(nil),      // 23: multiraft.meta.v1.AddPartitions
+	(*RaiseVersion)(nil),       // 24: multiraft.meta.v1.RaiseVersion
+	(*ClusterVersion)(nil),     // 25: multiraft.meta.v1.ClusterVersion
+	(*RegisterNode)(nil),       // 26: multiraft.meta.v1.RegisterNode
+	(*CreateTopic)(nil),        // 27: multiraft.meta.v1.CreateTopic
+	(*TopicConfig)(nil),        // 28: multiraft.meta.v1.TopicConfig
+	(*TopicSetting)(nil),       // 29: multiraft.meta.v1.TopicSetting
+	(*AlterTopic)(nil),         // 30: multiraft.meta.v1.AlterTopic
+	(*DeleteTopic)(nil),        // 31: multiraft.meta.v1.DeleteTopic
+	(*JoinNode)(nil),           // 32: multiraft.meta.v1.JoinNode
+	(*SetNodeState)(nil),       // 33: multiraft.meta.v1.SetNodeState
+	(*RemoveNode)(nil),         // 34: multiraft.meta.v1.RemoveNode
+	(*SetTarget)(nil),          // 35: multiraft.meta.v1.SetTarget
+	(*GroupSettled)(nil),       // 36: multiraft.meta.v1.GroupSettled
+	(*ReplicaGone)(nil),        // 37: multiraft.meta.v1.ReplicaGone
+	(*AllocateProducers)(nil),  // 38: multiraft.meta.v1.AllocateProducers
+	(*Node)(nil),               // 39: multiraft.meta.v1.Node
+	(*RemovedNode)(nil),        // 40: multiraft.meta.v1.RemovedNode
+	(*Removal)(nil),            // 41: multiraft.meta.v1.Removal
+	(*MetadataVoters)(nil),     // 42: multiraft.meta.v1.MetadataVoters
+	(*Replica)(nil),            // 43: multiraft.meta.v1.Replica
+	(*Target)(nil),             // 44: multiraft.meta.v1.Target
+	(*SetRebalancing)(nil),     // 45: multiraft.meta.v1.SetRebalancing
+	(*UnpinPartitions)(nil),    // 46: multiraft.meta.v1.UnpinPartitions
+	(*Partition)(nil),          // 47: multiraft.meta.v1.Partition
+	(*Topic)(nil),              // 48: multiraft.meta.v1.Topic
+	(*Allocators)(nil),         // 49: multiraft.meta.v1.Allocators
+	(*Membership)(nil),         // 50: multiraft.meta.v1.Membership
 }
 var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
-	25, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
-	26, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
-	37, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
-	31, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
-	32, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
-	33, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
-	34, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
-	35, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
-	36, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
-	29, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
-	30, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
-	23, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
-	21, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
-	22, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
-	20, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
-	14, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
-	8,  // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
-	9,  // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
-	10, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
-	5,  // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
-	11, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
-	3,  // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
-	4,  // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
-	2,  // 23: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
-	45, // 24: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
-	12, // 25: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
-	42, // 26: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
-	13, // 27: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
-	16, // 28: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
-	19, // 29: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
-	19, // 30: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
-	18, // 31: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
-	18, // 32: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
-	17, // 33: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
-	18, // 34: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
-	38, // 35: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
-	27, // 36: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
-	28, // 37: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	28, // 38: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	38, // 39: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	0,  // 40: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	0,  // 41: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	42, // 42: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	42, // 43: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	43, // 44: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	42, // 45: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	42, // 46: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	13, // 47: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	44, // 48: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	27, // 49: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	42, // 50: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	26, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
+	27, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
+	38, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
+	32, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
+	33, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
+	34, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
+	35, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
+	36, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
+	37, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
+	30, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
+	31, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
+	24, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
+	22, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
+	23, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
+	21, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
+	15, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
+	9,  // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
+	10, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
+	11, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
+	6,  // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
+	12, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
+	4,  // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
+	5,  // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
+	45, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
+	46, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
+	3,  // 25: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
+	48, // 26: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
+	13, // 27: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
+	43, // 28: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
+	14, // 29: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
+	17, // 30: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
+	20, // 31: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
+	20, // 32: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
+	19, // 33: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
+	19, // 34: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
+	18, // 35: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
+	19, // 36: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
+	39, // 37: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
+	28, // 38: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
+	29, // 39: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	29, // 40: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	39, // 41: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	0,  // 42: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	1,  // 43: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	0,  // 44: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	43, // 45: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	1,  // 46: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	43, // 47: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	44, // 48: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	43, // 49: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	43, // 50: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	14, // 51: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	47, // 52: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	28, // 53: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	43, // 54: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
@@ -4238,6 +4494,8 @@ func file_multiraft_meta_v1_meta_proto_init() {
 		(*Command_Recover)(nil),
 		(*Command_BlockAutoCreate)(nil),
 		(*Command_UnblockAutoCreate)(nil),
+		(*Command_SetRebalancing)(nil),
+		(*Command_UnpinPartitions)(nil),
 	}
 	file_multiraft_meta_v1_meta_proto_msgTypes[4].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[5].OneofWrappers = []any{}
@@ -4245,13 +4503,14 @@ func file_multiraft_meta_v1_meta_proto_init() {
 	file_multiraft_meta_v1_meta_proto_msgTypes[13].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[27].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[28].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[44].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_meta_v1_meta_proto_rawDesc), len(file_multiraft_meta_v1_meta_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   47,
+			NumEnums:      2,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

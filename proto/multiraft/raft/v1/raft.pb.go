@@ -1894,7 +1894,9 @@ type LedGroup struct {
 	// undo the change.
 	TargetId uint64 `protobuf:"varint,6,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`
 	// Human-readable description of what the membership change is waiting for, or empty.
-	Waits         string `protobuf:"bytes,7,opt,name=waits,proto3" json:"waits,omitempty"`
+	Waits string `protobuf:"bytes,7,opt,name=waits,proto3" json:"waits,omitempty"`
+	// Size of the leader's stored records in bytes. Older builds report 0.
+	Bytes         uint64 `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1976,6 +1978,13 @@ func (x *LedGroup) GetWaits() string {
 		return x.Waits
 	}
 	return ""
+}
+
+func (x *LedGroup) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
 }
 
 // FailedReplica is a replica that has stopped after an error.
@@ -2837,7 +2846,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x0eDeletedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xe0\x01\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xf6\x01\n" +
 	"\bLedGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
@@ -2846,7 +2855,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\tleader_id\x18\x04 \x01(\x04R\bleaderId\x12\x18\n" +
 	"\alagging\x18\x05 \x03(\x04R\alagging\x12\x1b\n" +
 	"\ttarget_id\x18\x06 \x01(\x04R\btargetId\x12\x14\n" +
-	"\x05waits\x18\a \x01(\tR\x05waits\"y\n" +
+	"\x05waits\x18\a \x01(\tR\x05waits\x12\x14\n" +
+	"\x05bytes\x18\b \x01(\x04R\x05bytes\"y\n" +
 	"\rFailedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +

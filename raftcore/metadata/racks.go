@@ -1,0 +1,107 @@
+package metadata
+
+import (
+	"slices"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// RackLayout describes which nodes are in which rack. Health checks, the controller and the
+// simulator all use it to judge the placement of a Raft group's voters, so they agree. Nodes
+// without a rack count as one rack.
+type RackLayout struct {
+	rackByNode map[raftcore.NodeID]string
+	racks      []string       // racks that have a node which is not draining, sorted
+	nodeCounts map[string]int // number of such nodes per rack
+	draining   []raftcore.NodeID
+}
+
+// NewRackLayout returns the layout of the given nodes.
+func NewRackLayout(nodes []*metav1.Node) RackLayout {
+	l := RackLayout{rackByNode: make(map[raftcore.NodeID]string, len(nodes)), nodeCounts: map[string]int{}}
+	for _, n := range nodes {
+		id := raftcore.NodeID(n.GetNodeId())
+		l.rackByNode[id] = n.GetRack()
+		if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
+			l.draining = append(l.draining, id)
+			continue
+		}
+		if l.nodeCounts[n.GetRack()]++; l.nodeCounts[n.GetRack()] == 1 {
+			l.racks = append(l.racks, n.GetRack())
+		}
+	}
+	slices.Sort(l.racks)
+	return l
+}
+
+// Rack returns the rack of node n.
+func (l RackLayout) Rack(n raftcore.NodeID) string { return l.rackByNode[n] }
+
+// Racks returns the sorted names of the racks that have a node which is not draining.
+func (l RackLayout) Racks() []string { return l.racks }
+
+// NodeCount returns the number of nodes in a rack that are not draining.
+func (l RackLayout) NodeCount(rack string) int { return l.nodeCounts[rack] }
+
+// Complete reports whether every node that is not draining has a rack.
+func (l RackLayout) Complete() bool { return len(l.racks) > 0 && l.nodeCounts[""] == 0 }
+
+// CountInRack returns how many of the nodes are in a rack.
+func (l RackLayout) CountInRack(nodes []raftcore.NodeID, rack string) (count int) {
+	for _, n := range nodes {
+		if l.rackByNode[n] == rack {
+			count++
+		}
+	}
+	return count
+}
+
+// CriticalRack returns the rack with the most voters, and reports whether the group would lose its
+// majority without that rack. Of several such racks it returns the one that comes first in voters.
+func (l RackLayout) CriticalRack(voters []raftcore.NodeID) (rack string, critical bool) {
+	most := 0
+	for _, n := range voters {
+		if count := l.CountInRack(voters, l.rackByNode[n]); count > most {
+			rack, most = l.rackByNode[n], count
+		}
+	}
+	return rack, most > 0 && 2*most >= len(voters)
+}
+
+// SpreadGain compares the spread over racks before and after the voter on node from is replaced by
+// one on node to. It is positive if the spread improves, 0 if it stays the same, and negative if it
+// gets worse.
+func (l RackLayout) SpreadGain(voters []raftcore.NodeID, from, to raftcore.NodeID) int {
+	if l.rackByNode[from] == l.rackByNode[to] {
+		return 0
+	}
+	return l.CountInRack(voters, l.rackByNode[from]) - l.CountInRack(voters, l.rackByNode[to]) - 1
+}
+
+// Repairable reports whether a group has a critical rack, and moving one voter out of that rack to
+// a node that is not draining would improve the spread. It is false unless the layout is complete.
+func (l RackLayout) Repairable(voters []raftcore.NodeID) bool {
+	rack, critical := l.CriticalRack(voters)
+	if !critical || !l.Complete() {
+		return false
+	}
+	most := l.CountInRack(voters, rack)
+	staying := slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool { return slices.Contains(l.draining, n) })
+	return slices.ContainsFunc(l.racks, func(other string) bool {
+		return l.CountInRack(voters, other) <= most-2 && l.CountInRack(staying, other) < l.nodeCounts[other]
+	})
+}
+
+// MetadataVotersMax returns how many voters the metadata group should have at most. That is three
+// if three voters can survive the loss of any rack but five cannot, as with racks a, a, a, b and c.
+func (l RackLayout) MetadataVotersMax() int {
+	usable := 0 // five voters survive the loss of a rack only with at most two in each
+	for _, rack := range l.racks {
+		usable += min(l.nodeCounts[rack], MetadataVotersMax/2)
+	}
+	if l.Complete() && len(l.racks) >= 3 && usable < MetadataVotersMax {
+		return 3
+	}
+	return MetadataVotersMax
+}

@@ -1,0 +1,53 @@
+package metadata
+
+import (
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// RebalancingEnabled reports whether the controller may start automatic replica moves. It is on in
+// a cluster that was created with FeatureRebalancing, and off in an upgraded one until an operator
+// turns it on.
+func RebalancingEnabled(s *State) bool { return s.clusterSettings.GetRebalancing() }
+
+func (m *placementCommandHandler) setRebalancing(enabled bool, b *store.Batch) raftcore.Outcome {
+	if RebalancingEnabled(m.state) == enabled {
+		return raftcore.Outcome{Verdict: raftcore.Duplicate}
+	}
+	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) { s.Rebalancing = enabled })
+	return raftcore.Outcome{}
+}
+
+// unpinPartitions unpins one or all partitions of a topic. The outcome's Value is the number of
+// partitions that were pinned, as an int.
+func (m *placementCommandHandler) unpinPartitions(c *metav1.UnpinPartitions, b *store.Batch) raftcore.Outcome {
+	t, ok := m.state.Topic(c.GetTopicId())
+	if !ok {
+		return refusedOutcome(fmt.Errorf("%w: ID %d", ErrUnknownTopic, c.GetTopicId()))
+	}
+	if count := len(t.GetPartitions()); int64(c.GetPartition()) >= int64(count) {
+		return refusedOutcome(invalidFieldErrorf("partition", "partition %d does not exist: the topic has %d partitions", c.GetPartition(), count))
+	}
+	changed, unpinned := shallowCopyTopic(t), 0
+	changed.Partitions = slices.Clone(t.GetPartitions())
+	for i, p := range t.GetPartitions() {
+		if !p.GetPinned() || c.Partition != nil && uint32(i) != c.GetPartition() {
+			continue
+		}
+		p = proto.CloneOf(p)
+		p.Pinned, changed.Partitions[i] = false, p
+		putProtoMessage(b, m.storeKeyForIDs(partitionKeySpace, p.GetGroupId()), p)
+		unpinned++
+	}
+	if unpinned == 0 {
+		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: 0}
+	}
+	m.state = withTopicReplaced(m.state, changed)
+	return raftcore.Outcome{Value: unpinned}
+}
