@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 )
 
 // This file holds the configuration and the findings of the Controller, which internal/controller
@@ -29,6 +30,9 @@ type ControllerConfig struct {
 	// replicas are moved to other nodes. A shorter time restores the replication factor sooner, but
 	// copies data for nodes that would have returned. 0 disables replacement.
 	ReplaceAfterTicks int
+	// RebalanceAfterTicks is how long the set of running nodes must be unchanged before automatic
+	// replica moves start. The default is five times MinuteTicks.
+	RebalanceAfterTicks int
 	// RaiseAfter is the delay before an upgrade is finalized automatically. The delay starts once
 	// all nodes run builds that support the new cluster version. The upgrade can be rolled back
 	// until it is finalized. 0 disables automatic finalization.
@@ -61,8 +65,13 @@ type Finding struct {
 	What, Why, Try string // the problem, its cause and a suggested fix
 }
 
-// FindingBoard holds the latest list of problems that the cluster controller cannot fix.
-type FindingBoard struct{ latestFindings atomic.Pointer[[]Finding] }
+// FindingBoard holds what the cluster controller publishes: the problems that it cannot fix, and
+// the status of rebalancing.
+type FindingBoard struct {
+	latestFindings atomic.Pointer[[]Finding]
+	// Rebalancing is nil unless this node's controller is active and has made a plan.
+	Rebalancing atomic.Pointer[rebalance.Status]
+}
 
 // Load returns the latest findings. There are none unless this node leads the metadata group.
 func (b *FindingBoard) Load() []Finding {

@@ -109,7 +109,10 @@ func (n *Node) actorDependencies() Parts {
 	return Parts{
 		KV: n.kv, Sender: transportSender{n.peerTransport}, Snapshots: transportSender{n.peerTransport}, Space: &n.diskSpace, MetadataKeep: n.cfg.metadataLogRetention, Clock: wallClock{}, Dispatcher: run, Partitions: partitions, Disk: disk,
 		OnFailure: n.onStoreFailure, Raise: n.raiseClusterVersion, Logger: n.cfg.Logger, Tracing: actors.Tracing{Tracer: n.tracer, Carrier: transportSender{n.peerTransport}, Seed: n.self.Cluster},
-		Controller: actors.ControllerConfig{ReplaceAfterTicks: n.durationToTicks(max(0, n.cfg.ReplaceAfter)), MinuteTicks: n.durationToTicks(time.Minute), RaiseAfter: autoUpgradeDelay},
+		Controller: actors.ControllerConfig{
+			ReplaceAfterTicks: n.durationToTicks(max(0, n.cfg.ReplaceAfter)), RebalanceAfterTicks: n.durationToTicks(n.cfg.RebalanceAfter),
+			MinuteTicks: n.durationToTicks(time.Minute), RaiseAfter: autoUpgradeDelay,
+		},
 		CacheBytes: n.memoryBudget.partitionEntryCacheBytes, Recent: n.entryCache, CommitBytesMax: n.memoryBudget.memtableBytes / commitsPerMemtable, RetentionTicks: n.cfg.retentionCheckTicks,
 		Adjust: func(c *dispatch.Config) {
 			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()

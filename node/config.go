@@ -39,6 +39,7 @@ const (
 	consumerSessionMin       = coordinator.SessionMillisMin * time.Millisecond
 	consumerSessionMax       = coordinator.SessionMillisMax * time.Millisecond
 	replaceAfterDefault      = 5 * time.Minute
+	rebalanceAfterDefault    = 5 * time.Minute
 	joinAddrsMax             = 16
 	electionTicks            = 10 // ticks, and thus heartbeats, per election timeout
 	bootstrapNodesMax        = 5  // every bootstrap node is a metadata group voter
@@ -79,6 +80,9 @@ type Config struct {
 	// replication factor sooner but copies more data unnecessarily during short outages. The
 	// default is 5 minutes. A negative value disables replacement.
 	ReplaceAfter time.Duration
+	// RebalanceAfter is how long no node must have joined, restarted, gone down or come back before
+	// the controller starts automatic replica moves. The default is 5 minutes.
+	RebalanceAfter time.Duration
 	// Rack is the name of the node's rack or availability zone, in UTF-8. The replicas of a
 	// partition are spread across racks. All nodes with an empty Rack count as one rack.
 	Rack string
@@ -369,6 +373,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.ReplaceAfter == 0 {
 		c.ReplaceAfter = replaceAfterDefault
+	}
+	if c.RebalanceAfter <= 0 {
+		c.RebalanceAfter = rebalanceAfterDefault
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -140,6 +140,9 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 	} else if cfg.ReplaceAfter == 0 {
 		cfg.ReplaceAfter = -1
 	}
+	if cfg.RebalanceAfter, err = cliutil.ParseDuration(settings.Text("rebalance-after")); err != nil || cfg.RebalanceAfter <= 0 {
+		bad("%s %q: want a positive duration such as 5m. To turn rebalancing off, run mrctl cluster rebalance --pause", settings.flagNameWithSource("rebalance-after"), settings.Text("rebalance-after"))
+	}
 	if cfg.ElectionTimeout, err = cliutil.ParseDuration(settings.Text("election-timeout")); err != nil {
 		bad("%s %q: want a duration such as 1s", settings.flagNameWithSource("election-timeout"), settings.Text("election-timeout"))
 	}

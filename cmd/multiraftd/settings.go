@@ -89,6 +89,10 @@ var allSettings = []settingDefinition{
 			"ID.\n\nIf most nodes of a cluster change address at the same time, list their new peer " +
 			"addresses in `join` so that the nodes can find each other. Client addresses do not work " +
 			"for this purpose."},
+	{name: "rebalance-after", defaultValue: "5m0s",
+		flagUsage: "how long the running nodes must be unchanged before replicas are moved automatically",
+		docsDescription: "The wait starts again when a node joins, restarts, goes down or comes back. It keeps a " +
+			"rolling restart or an unstable zone from moving data back and forth."},
 	{name: "replace-after", defaultValue: "5m0s",
 		flagUsage: "how long a node can be down before its replicas move to other nodes; 0 means never",
 		docsDescription: "With a shorter time, the cluster restores the replication factor sooner, but may copy " +

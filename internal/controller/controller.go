@@ -77,6 +77,7 @@ type controller struct {
 	// lastDiskFullPurgeTick is the tick at which deleted topics were last purged to free disk
 	// space, or 0.
 	lastDiskFullPurgeTick int
+	rebalancing           rebalanceState
 }
 
 type replicaKey struct {
@@ -127,6 +128,7 @@ func (v *proposalReplyForwarder) Proposed(r actors.ProposeResult) {
 // Props returns the Props with which the Router spawns the Controller.
 func Props(cfg actors.ControllerConfig, opts ...actor.PropsOption) *actor.Props {
 	cfg.MinuteTicks = cmp.Or(cfg.MinuteTicks, actors.TicksPerMinuteDefault)
+	cfg.RebalanceAfterTicks = cmp.Or(cfg.RebalanceAfterTicks, rebalanceAfterMinutesDefault*cfg.MinuteTicks)
 	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, actors.ElectionTicksDefault)
 	cfg.LedPerReportMax = cmp.Or(cfg.LedPerReportMax, groupsPerReportMax)
 	cfg.Plan = withDefaultLimits(cfg.Plan)
@@ -155,6 +157,9 @@ func (c *controller) onTick(ctx actor.Context, w *ClusterTick) {
 	if term := w.metadataLeaderTerm(); term != c.metadataLeaderTerm {
 		c.resetForTerm(term)
 	}
+	if c.metadataLeaderTerm != 0 {
+		c.trackNodeChanges()
+	}
 	if c.pendingProposals > 0 && c.nowTicks-c.firstPendingProposalTick > proposalExpiryElectionTimeouts*c.cfg.ElectionTicks {
 		c.pendingProposals = 0
 	}
@@ -181,7 +186,9 @@ func (c *controller) resetForTerm(term uint64) {
 	c.nodeReports, c.leaderReports = map[raftcore.NodeID]*nodeReport{}, map[raftcore.GroupID]*groupLeaderReport{}
 	c.failedReplicas, c.lastLeaderChangeTick, c.drainTransferStartTick = map[replicaKey]replicaFailure{}, map[raftcore.GroupID]int{}, map[raftcore.GroupID]int{}
 	c.corruptReplicas = map[replicaKey]replicaCorruption{}
+	c.rebalancing = rebalanceState{}
 	c.publishHealthFindings(nil)
+	c.publishRebalanceStatus(nil)
 }
 
 // pruneDeletedGroups drops the state of groups and replicas that are no longer in the metadata.
@@ -261,6 +268,7 @@ func (c *controller) nodeOfReplica(k replicaKey) raftcore.NodeID {
 // leadership transfer and version requests to the Router.
 func (c *controller) executePlan(ctx actor.Context, p *planningRound) {
 	c.publishHealthFindings(p.healthFindings)
+	c.publishRebalanceStatus(p.rebalanceStatus)
 	for _, command := range p.metadataCommands {
 		payload, err := proto.Marshal(command)
 		if err != nil { // Marshal fails only on invalid UTF-8, which these commands never contain

@@ -1,7 +1,7 @@
 // Package controller implements the cluster controller, the actor that decides where replicas and
 // leaders belong. It drains nodes, replaces dead and corrupt replicas, applies replication factors,
-// balances leaders, chooses the voters of the metadata group, creates the coordinator groups,
-// purges deleted topics and finalizes upgrades.
+// balances replicas (see package rebalance) and leaders, chooses the voters of the metadata group,
+// creates the coordinator groups, purges deleted topics and finalizes upgrades.
 //
 // The Router of every node spawns a controller with [Props], and sends it a [ClusterTick] on each
 // tick and a [NodeReportReceived] for each node report. Only the controller on the metadata leader

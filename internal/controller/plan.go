@@ -19,6 +19,7 @@ type planningRound struct {
 	corruptReplicaPlanner
 	leaderPlanner
 	topicPurgePlanner
+	rebalancePlanner
 
 	versionToFinalize raftcore.Version // cluster version to upgrade this node's store to, or 0
 }
@@ -27,6 +28,7 @@ type planningRound struct {
 type sharedPlannerState struct {
 	controller      *controller
 	clusterMetadata *metadata.State
+	racks           metadata.RackLayout
 	// Replicas per node after all moves in progress complete.
 	replicasPerNode map[raftcore.NodeID]int
 	// movesInProgress counts the Raft groups whose replicas are moving. Leaderless groups transfer
@@ -45,6 +47,7 @@ func (p *planningRound) shareStateWithPlanners() {
 	p.corruptReplicaPlanner.sharedPlannerState = b
 	p.leaderPlanner.sharedPlannerState = b
 	p.topicPurgePlanner.sharedPlannerState = b
+	p.rebalancePlanner.sharedPlannerState = b
 }
 
 // unmovableReplicas counts the replicas that must leave a node, but that no other node can take.
@@ -57,6 +60,7 @@ func newPlanningRound(c *controller) *planningRound {
 	p := new(planningRound)
 	p.shareStateWithPlanners()
 	p.controller, p.clusterMetadata, p.replicasPerNode, p.unmovableByNode = c, c.latestClusterTick.ClusterMetadata, map[raftcore.NodeID]int{}, map[raftcore.NodeID]*unmovableReplicas{}
+	p.racks = metadata.NewRackLayout(p.clusterMetadata.Nodes())
 	p.clusterMetadata.Groups(func(g metadata.Group) bool {
 		voters := g.Current
 		if g.Moving {
@@ -64,6 +68,9 @@ func newPlanningRound(c *controller) *planningRound {
 				p.movesInProgress++
 			}
 			voters = g.Open.Voters
+			if g.Open.Automatic() {
+				p.runningMoves = append(p.runningMoves, c.describeAutomaticMove(g))
+			}
 		}
 		for _, m := range voters {
 			p.replicasPerNode[m.Node]++
@@ -86,6 +93,7 @@ func (p *planningRound) runPlanners() {
 		}
 		return len(p.metadataCommands) < p.controller.cfg.Plan.Commands
 	})
+	p.planAutomaticMoves()
 	p.balanceLeaders()
 	p.collectHealthFindings()
 	p.planDeletedTopicPurges()
@@ -109,12 +117,14 @@ func (p *planningRound) confirmReplicaDeletions() {
 	}
 }
 
-func (s *sharedPlannerState) setTargetReplicas(g raftcore.GroupID, nodes []raftcore.NodeID, supersede bool) {
+// setTargetReplicas adds the command that moves a Raft group to the given nodes, and returns it.
+func (s *sharedPlannerState) setTargetReplicas(g raftcore.GroupID, nodes []raftcore.NodeID, supersede bool) *metav1.SetTarget {
 	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: supersede}
 	for _, n := range nodes {
 		t.Voters = append(t.Voters, uint64(n))
 	}
 	s.metadataCommands = append(s.metadataCommands, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
+	return t
 }
 
 // planMovingGroup handles a Raft group that is moving to a target replica set. It completes the
@@ -126,7 +136,7 @@ func (p *planningRound) planMovingGroup(g metadata.Group) {
 			GroupSettled: &metav1.GroupSettled{GroupId: uint64(g.ID), TargetId: g.Open.ID}}})
 		return
 	}
-	if p.replaceCorruptReplica(g, g.Open.Voters) {
+	if p.replaceCorruptReplica(g, g.Open.Voters) || p.cancelStalledAutomaticMove(g) {
 		return
 	}
 	if next, changed := p.replaceEvictedReplicas(g, g.Open.Voters); changed {

@@ -95,9 +95,9 @@ func (c *replicaCountPlanner) removalPriority(g metadata.Group, report *groupLea
 }
 
 // countNodesInSameRack counts the nodes that are in n's rack.
-func (c *replicaCountPlanner) countNodesInSameRack(nodes []raftcore.NodeID, n raftcore.NodeID) (shared int) {
+func (s *sharedPlannerState) countNodesInSameRack(nodes []raftcore.NodeID, n raftcore.NodeID) (shared int) {
 	for _, other := range nodes {
-		if c.rackOf(other) == c.rackOf(n) {
+		if s.rackOf(other) == s.rackOf(n) {
 			shared++
 		}
 	}

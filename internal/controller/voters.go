@@ -27,6 +27,9 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 	}
 	current := t.Nodes()
 	next := v.desiredVoters(current)
+	if sameSet(current, next) {
+		next = v.spreadVotersOverRacks(current)
+	}
 	if sameSet(current, next) || len(next) < len(current) && len(next) < 3 && v.nonVoterMayBeRestarting(current) {
 		return
 	}
@@ -43,7 +46,7 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 //   - A draining voter without a replacement stays until its replicas have moved, if fewer than
 //     three voters would remain. A stuck drain therefore does not reduce fault tolerance.
 //   - A voter that has been dead for too long is removed only if a non-voter can replace it.
-//   - The number of voters grows with the cluster, to an odd number of at most five.
+//   - The number of voters grows with the cluster, to an odd number of at most five (see votersMax).
 //
 // A voter that is only briefly unreachable stays, because it has the data. Two voters are kept
 // rather than one, which would hold the only copy.
@@ -51,12 +54,15 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 	keep := slices.DeleteFunc(slices.Clone(current), v.shouldRemoveVoter)
 	spare := v.eligibleNonVoters(current)
 	all := len(keep) + len(spare)
-	want := largestOddUpTo(all, metadata.MetadataVotersMax)
+	want := largestOddUpTo(all, v.votersMax(current))
 	if all < 3 {
 		want = min(all, len(current))
 	}
 	for len(keep) < want && len(spare) > 0 {
-		keep, spare = append(keep, spare[0]), spare[1:]
+		best := slices.MinFunc(spare, func(a, b raftcore.NodeID) int {
+			return cmp.Compare(v.countNodesInSameRack(keep, a), v.countNodesInSameRack(keep, b))
+		})
+		keep, spare = append(keep, best), withoutNode(spare, best)
 	}
 	least := len(current)
 	if slices.ContainsFunc(current, v.isDraining) {
@@ -73,12 +79,59 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 		}
 	}
 	if len(keep) > 3 {
-		keep = v.removeExcessVoters(keep, largestOddUpTo(len(keep), metadata.MetadataVotersMax))
+		keep = v.removeExcessVoters(keep, largestOddUpTo(len(keep), v.votersMax(current)))
 	}
 	if len(keep) == 0 {
 		return current
 	}
 	return keep
+}
+
+// votersMax returns the largest number of metadata voters. It is three if five voters could not
+// survive the loss of a rack, but three can. Reducing the voters is an automatic move, so it waits
+// like one.
+func (v *metadataVoterPlanner) votersMax(current []raftcore.NodeID) int {
+	if metadata.RebalancingEnabled(v.clusterMetadata) && (len(current) <= 3 || v.canMoveVoters(current)) {
+		return v.racks.MetadataVotersMax()
+	}
+	return metadata.MetadataVotersMax
+}
+
+// canMoveVoters reports whether automatic moves may start and all voters are up and caught up.
+func (v *metadataVoterPlanner) canMoveVoters(current []raftcore.NodeID) bool {
+	return v.automaticMovesAllowed() && !slices.ContainsFunc(current, func(n raftcore.NodeID) bool { return !v.isMetadataCaughtUp(n) })
+}
+
+func (v *metadataVoterPlanner) isMetadataCaughtUp(n raftcore.NodeID) bool {
+	report := v.controller.leaderReport(raftcore.MetadataGroup)
+	return report != nil && v.controller.isAlive(n) && !slices.Contains(report.GetLagging(), uint64(n))
+}
+
+// spreadVotersOverRacks returns the voters with one of them exchanged for a node in another rack, if
+// the metadata group depends on one rack. It keeps this node, which is the leader.
+func (v *metadataVoterPlanner) spreadVotersOverRacks(current []raftcore.NodeID) []raftcore.NodeID {
+	rack, exposed := v.racks.CriticalRack(current)
+	if !exposed || !v.racks.Complete() || !v.canMoveVoters(current) {
+		return current
+	}
+	for _, from := range slices.Backward(current) {
+		if v.rackOf(from) != rack || from == v.controller.cfg.Node {
+			continue
+		}
+		spare := slices.DeleteFunc(v.eligibleNonVoters(current), func(to raftcore.NodeID) bool {
+			return v.racks.SpreadGain(current, from, to) <= 0 || !v.isMetadataCaughtUp(to)
+		})
+		if len(spare) > 0 {
+			return append(withoutNode(current, from), slices.MaxFunc(spare, func(a, b raftcore.NodeID) int {
+				return cmp.Compare(v.racks.SpreadGain(current, from, a), v.racks.SpreadGain(current, from, b))
+			}))
+		}
+	}
+	return current
+}
+
+func withoutNode(nodes []raftcore.NodeID, n raftcore.NodeID) []raftcore.NodeID {
+	return slices.DeleteFunc(slices.Clone(nodes), func(other raftcore.NodeID) bool { return other == n })
 }
 
 // shouldRemoveVoter reports whether a voter is draining or has been dead for too long.
@@ -101,29 +154,19 @@ func (v *metadataVoterPlanner) nonVoterMayBeRestarting(current []raftcore.NodeID
 	})
 }
 
-// eligibleNonVoters returns the non-voters that could become metadata voters. Nodes in the racks
-// with the fewest voters come first.
+// eligibleNonVoters returns the non-voters that could become metadata voters, in ascending order.
 func (v *metadataVoterPlanner) eligibleNonVoters(current []raftcore.NodeID) (spare []raftcore.NodeID) {
-	racks := map[string]int{}
-	for _, n := range current {
-		if !v.shouldRemoveVoter(n) {
-			racks[v.rackOf(n)]++
-		}
-	}
 	for _, n := range v.clusterMetadata.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		if !slices.Contains(current, id) && v.controller.isAlive(id) && v.controller.recentNodeReport(id) != nil && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
 			spare = append(spare, id)
 		}
 	}
-	slices.SortStableFunc(spare, func(a, b raftcore.NodeID) int {
-		return cmp.Or(cmp.Compare(racks[v.rackOf(a)], racks[v.rackOf(b)]), cmp.Compare(a, b))
-	})
 	return spare
 }
 
-// removeExcessVoters reduces voters to want nodes. It removes unreachable nodes first, then the
-// nodes with the highest IDs. This node is removed last.
+// removeExcessVoters reduces voters to want nodes. It removes unreachable nodes first, then nodes in
+// the rack with the most voters, then the nodes with the highest IDs. This node is removed last.
 func (v *metadataVoterPlanner) removeExcessVoters(voters []raftcore.NodeID, want int) []raftcore.NodeID {
 	rank := func(n raftcore.NodeID) int {
 		switch {
@@ -134,8 +177,11 @@ func (v *metadataVoterPlanner) removeExcessVoters(voters []raftcore.NodeID, want
 		}
 		return 2
 	}
-	slices.SortFunc(voters, func(a, b raftcore.NodeID) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b)) })
-	voters = voters[:want]
+	for len(voters) > want {
+		voters = withoutNode(voters, slices.MaxFunc(voters, func(a, b raftcore.NodeID) int {
+			return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(v.countNodesInSameRack(voters, a), v.countNodesInSameRack(voters, b)), cmp.Compare(a, b))
+		}))
+	}
 	slices.Sort(voters)
 	return voters
 }

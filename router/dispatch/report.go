@@ -120,7 +120,7 @@ func newFailedReplicaReport(st *actors.Status) *raftv1.FailedReplica {
 
 func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 	g := &raftv1.LedGroup{
-		GroupId: uint64(st.Group), Term: st.Term, LeaderId: uint64(st.Replica), Waits: st.Waits.String(),
+		GroupId: uint64(st.Group), Term: st.Term, LeaderId: uint64(st.Replica), Waits: st.Waits.String(), Bytes: uint64(max(0, st.Bytes)),
 		ConfState: &raftv1.ConfState{Voters: replicaIDsToUint64(st.VoterIDs), Learners: replicaIDsToUint64(st.LearnerIDs), VotersOutgoing: replicaIDsToUint64(st.OutgoingIDs)},
 	}
 	if st.Told { // report the membership change only after a majority knows the new membership

@@ -50,10 +50,11 @@ var importRules = []importRule{
 	{packagePattern: "raftcore/compaction", allowedImports: "raftcore raftcore/store raftcore/partition raftcore/metadata raftcore/transaction proto/..."},
 	{packagePattern: "raftcore/acl", allowedImports: ""},
 	{packagePattern: "raftcore/metadata", allowedImports: "raftcore raftcore/acl raftcore/store proto/..."},
+	{packagePattern: "raftcore/rebalance", allowedImports: "raftcore raftcore/metadata proto/..."},
 	{packagePattern: "raftcore/coordinator", allowedImports: "raftcore raftcore/store raftcore/transaction proto/..."},
 	{packagePattern: "raftcore/recovery", allowedImports: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator proto/..."},
 	{packagePattern: "actors", allowedImports: "raftcore/... proto/...", allowedTestImports: "test/rot"},
-	{packagePattern: "internal/controller", allowedImports: "actors raftcore raftcore/metadata proto/...", allowedTestImports: "raftcore/store"},
+	{packagePattern: "internal/controller", allowedImports: "actors raftcore raftcore/metadata raftcore/rebalance proto/...", allowedTestImports: "raftcore/store"},
 	{packagePattern: "internal/cleaner", allowedImports: "actors raftcore raftcore/compaction raftcore/store", allowedTestImports: "raftcore/partition proto/..."},
 	{packagePattern: "internal/repairer", allowedImports: "actors raftcore raftcore/store proto/..."},
 	// The transport uses raftcore/measure only for metrics, and does not depend on Raft.
