@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/quote"
@@ -190,7 +192,7 @@ func (s *PlacementAdmin) TransferLeader(ctx context.Context, req *multiraftv1.Tr
 	}
 	return runAtLeader(ctx, s.routeFinder, g, connLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
-			to, err := s.transferLocalLeadership(ctx, h, raftcore.NodeID(req.GetNodeId()))
+			to, err := s.transferWhenEligible(ctx, h, raftcore.NodeID(req.GetNodeId()))
 			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, err
 		})
 }
@@ -206,6 +208,27 @@ type leaderTransferResult struct {
 // Transferred implements actors.TransferReply.
 func (t leaderTransferReply) Transferred(to raftcore.NodeID, err error) {
 	t <- leaderTransferResult{to, err}
+}
+
+// transferTargetWaitMax is how long a leadership transfer waits for its target to become eligible.
+const transferTargetWaitMax = 2 * time.Second
+
+// transferWhenEligible transfers leadership to node to. If that node is a voter but not eligible, it
+// waits briefly: a leader learns with a delay that a follower has restarted or caught up, and two
+// late heartbeats are enough to make a healthy node look unresponsive. Appends continue meanwhile.
+func (s *PlacementAdmin) transferWhenEligible(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (leader raftcore.NodeID, err error) {
+	wait := transferTargetWaitMax
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2) // leave time to return the reason
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	s.callTracker.PollUntil(waitCtx, func() bool {
+		leader, err = s.transferLocalLeadership(ctx, h, to)
+		st := h.Board.Load()
+		return !errors.Is(err, actors.ErrNoEligibleNewLeader) || st == nil || !slices.Contains(st.Voters, to)
+	})
+	return leader, err
 }
 
 func (s *PlacementAdmin) transferLocalLeadership(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (raftcore.NodeID, error) {

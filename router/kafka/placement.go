@@ -24,10 +24,7 @@ type placementHandler struct {
 	metadataLookup *metadataLookup
 }
 
-const (
-	concurrentChangesMax = 16 // topics or partitions that one request changes concurrently
-	transferRetryTimeout = time.Second
-)
+const concurrentChangesMax = 16 // topics or partitions that one request changes concurrently
 
 // Election types. An unclean election can lose records, and is never carried out.
 const (
@@ -131,28 +128,6 @@ func (h *placementHandler) electLeaders(ctx context.Context, req *kmsg.ElectLead
 	return resp
 }
 
-// transferLeader makes a node the leader of a partition. It retries for up to transferRetryTimeout,
-// because a newly elected leader does not yet know whether that node has caught up.
-func (h *placementHandler) transferLeader(ctx context.Context, topic string, n int32, to raftcore.NodeID) error {
-	timeout := time.NewTimer(transferRetryTimeout)
-	defer timeout.Stop()
-	ticker := time.NewTicker(leaderPollInterval)
-	defer ticker.Stop()
-	for {
-		err := h.broker.TransferLeader(ctx, topic, n, to)
-		if reason.FromError(err) != reason.NoSuccessor {
-			return err
-		}
-		select {
-		case <-ticker.C:
-		case <-timeout.C:
-			return err
-		case <-ctx.Done():
-			return err
-		}
-	}
-}
-
 func (h *placementHandler) electPreferredLeader(ctx context.Context, topic string, n int32, electionType int8) error {
 	p, err := h.metadataLookup.findPartition(topic, n)
 	if err != nil {
@@ -168,7 +143,7 @@ func (h *placementHandler) electPreferredLeader(ctx context.Context, topic strin
 	case !h.broker.Alive(to):
 		return &codedError{kerr.PreferredLeaderNotAvailable.Code, fmt.Sprintf("the preferred leader, node %d, is not available", to)}
 	}
-	err = h.transferLeader(ctx, topic, n, to)
+	err = h.broker.TransferLeader(ctx, topic, n, to)
 	if r := reason.FromError(err); r == reason.NoSuccessor || r == reason.NoLeader {
 		return &codedError{kerr.PreferredLeaderNotAvailable.Code, err.Error()}
 	}
