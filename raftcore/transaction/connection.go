@@ -27,7 +27,7 @@ type connectionHistory struct {
 
 type lastRequest struct {
 	Connection
-	rejectedID uint64 // the connection that was last told to repeat its request, or 0
+	rejectedID uint64 // the connection whose request was last rejected with a retriable error, or 0
 }
 
 // record notes that a request is executed.

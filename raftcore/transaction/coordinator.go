@@ -274,7 +274,7 @@ func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMes
 	c.cfg.Cluster.Respond(to, &coordinatorv1.TransactionMessage{FromGroup: uint64(c.cfg.Group), Message: &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: response}})
 }
 
-// abortIfOrphaned tells a participant to abort a transaction that would otherwise never end there.
+// abortIfOrphaned sends a participant an abort for a transaction that would otherwise never end.
 func (c *Coordinator) abortIfOrphaned(participant Address, begin *coordinatorv1.ParticipantCommand) {
 	t := c.state.byID[begin.GetId()]
 	includesParticipant := func(known *coordinatorv1.Transaction) bool {

@@ -33,7 +33,7 @@ type transfer struct {
 	evidence string // the first observation that showed the result
 }
 
-// ledger compares what the producers were told about their transactions with what read_committed
+// ledger compares the transaction results that the producers received with what read_committed
 // readers see. The first observation of a transfer's result determines it, and all later ones must
 // agree. It is safe for concurrent use.
 type ledger struct {
