@@ -350,7 +350,15 @@ func drawRandomUpdateCmd(t *rapid.T) []byte {
 	node, group := rapid.Uint64Range(0, 8), rapid.Uint64Range(1, 9)
 	nodes := rapid.SliceOfN(node, 0, 4)
 	some := rapid.Byte()
-	switch rapid.IntRange(0, 19).Draw(t, "change") {
+	switch rapid.IntRange(0, 23).Draw(t, "change") {
+	case 20:
+		return setRebalancingCmd(rapid.Bool().Draw(t, "enabled"))
+	case 21:
+		return unpinCmd(rapid.Uint64Range(0, 4).Draw(t, "topic"), rapid.Ptr(rapid.Uint32Range(0, 3), true).Draw(t, "partition"))
+	case 22:
+		return orderedReplicaMoveCmd(group.Draw(t, "group"), nodes.Draw(t, "voters")...)
+	case 23:
+		return automaticMoveCmd(group.Draw(t, "group"), nodes.Draw(t, "voters")...)
 	case 17:
 		return blockAutoCreateCmd(rapid.StringMatching("x?").Draw(t, "reason"), rapid.SliceOfN(rapid.StringMatching("[a-e]"), 0, 3).Draw(t, "names")...)
 	case 18:

@@ -1,0 +1,230 @@
+package controller
+
+import (
+	"slices"
+	"testing"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// testRebalanceAfterTicks is the default wait for stable nodes: five minutes of 100 ticks.
+const testRebalanceAfterTicks = 500
+
+// newRebalancingCluster returns a new cluster at version 8, which has rebalancing on.
+func newRebalancingCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testCluster {
+	r := newTestCluster(t, replaceAfterTicks, racks...)
+	r.clusterVersion = raftcore.Version8
+	r.applyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.Version8, "cluster"))
+	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}}})
+	r.nodeReportMutators[1] = func(rep *raftv1.NodeReport) {
+		rep.Led = append(rep.Led, &raftv1.LedGroup{GroupId: uint64(raftcore.MetadataGroup), Term: r.metadataTerm, LeaderId: 1})
+	}
+	r.tick(3 * testElectionTicks)
+	return r
+}
+
+func (r *testCluster) joinNodes(racks ...string) {
+	r.t.Helper()
+	for _, rack := range racks {
+		node := &metav1.Node{StoreId: string(rune('A' + len(r.metadataStateMachine.State().Nodes()))), Rack: rack, Rules: uint32(raftcore.Version8)}
+		if out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: node}}}); out.Verdict != raftcore.Accepted {
+			r.t.Fatal(out)
+		}
+	}
+}
+
+func (r *testCluster) setRebalancing(enabled bool) {
+	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}}})
+}
+
+func (r *testCluster) replicaCounts() []int {
+	counts := make([]int, len(r.metadataStateMachine.State().Nodes()))
+	r.metadataStateMachine.State().Groups(func(g metadata.Group) bool {
+		for _, n := range g.DesiredNodes() {
+			counts[n-1]++
+		}
+		return true
+	})
+	return counts
+}
+
+func (r *testCluster) wantReplicaCounts(want ...int) {
+	r.t.Helper()
+	if got := r.replicaCounts(); !slices.Equal(got, want) {
+		r.t.Fatalf("the nodes have %v replicas, want %v", got, want)
+	}
+}
+
+func (r *testCluster) rackLayout() metadata.RackLayout {
+	return metadata.NewRackLayout(r.metadataStateMachine.State().Nodes())
+}
+
+// newGrownCluster returns three nodes with 23 partitions and a leaderless coordinator, and three
+// empty nodes that have just joined.
+func newGrownCluster(t *testing.T) (*testCluster, []raftcore.GroupID) {
+	r := newRebalancingCluster(t, 0, "a", "b", "c")
+	groups := r.createTopic("t", 23, 3)
+	r.joinNodes("a", "b", "c")
+	return r, groups
+}
+
+func TestJoinedNodesGetReplicasAfterWait(t *testing.T) {
+	r, _ := newGrownCluster(t)
+	r.tick(testRebalanceAfterTicks - 10)
+	r.wantReplicaCounts(24, 24, 24, 0, 0, 0)
+	if s := r.healthFindings.Rebalancing.Load(); len(s.Planned) != 36 || s.WaitTicks == 0 {
+		t.Errorf("while waiting, the status is %+v", s)
+	}
+	r.tick(300)
+	r.wantReplicaCounts(12, 12, 12, 12, 12, 12)
+	if s := r.healthFindings.Rebalancing.Load(); r.countLoggedActions("settled") != 36 || s.CompletedMoves != 36 || len(s.Planned)+len(s.Running) > 0 {
+		t.Errorf("after %d moves, the status is %+v", r.countLoggedActions("settled"), s)
+	}
+}
+
+func TestNodeChangeRestartsWait(t *testing.T) {
+	for name, change := range map[string]func(*testCluster){ // the order does not matter
+		"new controller": func(r *testCluster) { r.metadataTerm++ },
+		"join":           func(r *testCluster) { r.joinNodes("a") },
+		"outage":         func(r *testCluster) { r.ticksSinceLastMessage[2] = downElectionTimeouts * testElectionTicks },
+		"restart": func(r *testCluster) {
+			r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+				Node: &metav1.Node{NodeId: 2, StoreId: "s1", StartNumber: 2, Rack: "b", Rules: uint32(raftcore.Version8)}}}})
+		},
+	} {
+		r, _ := newGrownCluster(t)
+		r.tick(testRebalanceAfterTicks - 10)
+		change(r)
+		r.tick(1)
+		clear(r.ticksSinceLastMessage)
+		r.tick(testRebalanceAfterTicks - 10)
+		if got := r.replicaCounts(); got[0] != 24 {
+			t.Errorf("%s: moves started early: %v", name, got)
+		}
+	}
+}
+
+func TestBriefSilenceOnlyDelaysMoves(t *testing.T) {
+	r, _ := newGrownCluster(t)
+	r.tick(testRebalanceAfterTicks - 30)
+	r.ticksSinceLastMessage[4] = 1
+	r.tick(60)
+	r.wantReplicaCounts(24, 24, 24, 0, 0, 0)
+	clear(r.ticksSinceLastMessage)
+	r.tick(300)
+	r.wantReplicaCounts(12, 12, 12, 12, 12, 12)
+}
+
+func TestPausedRebalancingPlansButDoesNotMove(t *testing.T) {
+	r, _ := newGrownCluster(t)
+	r.setRebalancing(false)
+	r.tick(testRebalanceAfterTicks + 50)
+	r.wantReplicaCounts(24, 24, 24, 0, 0, 0)
+	if s := r.healthFindings.Rebalancing.Load(); len(s.Planned) != 36 || r.countLoggedActions("Refused") > 0 {
+		t.Errorf("the status is %+v after %v", s, r.controllerActionLog)
+	}
+	r.setRebalancing(true)
+	r.tick(300)
+	r.wantReplicaCounts(12, 12, 12, 12, 12, 12)
+}
+
+func TestRebalancingSkipsPinnedAndLaggingGroups(t *testing.T) {
+	r, groups := newGrownCluster(t)
+	for _, g := range groups[:5] {
+		nodes := r.mustGetGroup(g).Current
+		r.moveReplicas(g, uint64(nodes[2].Node), uint64(nodes[1].Node), uint64(nodes[0].Node))
+	}
+	for _, g := range groups[5:10] {
+		r.groups[g].laggingReplicas = []uint64{2}
+	}
+	r.tick(testRebalanceAfterTicks + 300)
+	r.wantReplicaCounts(12, 12, 12, 12, 12, 12)
+	for _, g := range groups[:10] {
+		r.wantReplicasOn(g, 1, 2, 3)
+	}
+}
+
+func TestAutomaticMovesLeaveRoomAndAreCanceledWhenStalled(t *testing.T) {
+	r, _ := newGrownCluster(t)
+	r.tick(testRebalanceAfterTicks - 10)
+	r.blockReplicaMoves = true
+	r.tick(50)
+	if running := r.healthFindings.Rebalancing.Load().Running; len(running) != concurrentMovesMax-movesReservedForReplacement {
+		t.Fatalf("running moves: %+v", running)
+	}
+	r.wantReplicaCounts(22, 22, 22, 2, 2, 2)
+	r.ticksSinceLastMessage[6] = downElectionTimeouts * testElectionTicks
+	r.tick(20)
+	r.wantReplicaCounts(22, 22, 24, 2, 2, 0)
+	if completed := r.healthFindings.Rebalancing.Load().CompletedMoves; completed != 0 {
+		t.Errorf("%d canceled moves count as completed", completed)
+	}
+}
+
+func TestSpreadIsRestoredAfterRackOutage(t *testing.T) {
+	r := newRebalancingCluster(t, 200, "a", "b", "c", "a", "b", "c")
+	groups := r.createTopic("t", 24, 3)
+	countExposed := func() (count int) {
+		for _, g := range groups {
+			nodes, _ := r.replicaNodesOf(g)
+			if _, exposed := r.rackLayout().CriticalRack(nodes); exposed {
+				count++
+			}
+		}
+		return count
+	}
+	r.ticksSinceLastMessage[3], r.ticksSinceLastMessage[6] = 1, 1
+	for _, g := range r.groups { // the order does not matter
+		g.leader = g.members[slices.IndexFunc(g.members, func(m metadata.Member) bool { return m.Node%3 != 0 })].Node
+	}
+	r.tick(400)
+	if exposed := countExposed(); exposed != 24 {
+		t.Fatalf("%d partitions depend on one rack during the outage, want 24", exposed)
+	}
+	clear(r.ticksSinceLastMessage)
+	r.confirmReplicaDeletions()
+	r.tick(testRebalanceAfterTicks + 300)
+	if exposed := countExposed(); exposed != 0 {
+		t.Errorf("%d partitions still depend on one rack", exposed)
+	}
+}
+
+func TestMetadataVotersSurviveLossOfAnyRack(t *testing.T) {
+	for _, c := range []struct {
+		first, later []string
+		voters       int
+	}{
+		{[]string{"a", "b", "c"}, []string{"a", "a", "b", "c"}, 5},
+		{[]string{"a", "b", "c"}, []string{"a", "a"}, 3},
+		{[]string{"a", "a", "a"}, []string{"b", "c"}, 3},
+		{[]string{"a", "a", "a", "a", "b"}, []string{"c"}, 3},
+		{[]string{"a", "a", "a", "a", "a"}, []string{"b", "b", "c"}, 5},
+	} {
+		r := newRebalancingCluster(t, 0, c.first...)
+		r.joinNodes(c.later...)
+		r.tick(testRebalanceAfterTicks + 100)
+		if rack, exposed := r.rackLayout().CriticalRack(r.metadataVoters); exposed || len(r.metadataVoters) != c.voters {
+			t.Errorf("racks %v then %v: the voters are %v, most of them in rack %s", c.first, c.later, r.metadataVoters, rack)
+		}
+	}
+}
+
+func TestFullDiskShedsReplicasOnceWhileSpaceIsFreedLate(t *testing.T) {
+	r := newRebalancingCluster(t, 0, "", "", "")
+	r.createTopic("t", 12, 1)
+	for n, free := range map[raftcore.NodeID]uint64{1: 900, 2: 250, 3: 900} { // the order does not matter
+		r.nodeReportMutators[n] = func(rep *raftv1.NodeReport) {
+			rep.DiskBytes, rep.DiskFreeBytes = 1000, free
+			for _, g := range rep.GetLed() {
+				g.Bytes = 100
+			}
+		}
+	}
+	r.tick(testRebalanceAfterTicks + 300)
+	if got := r.replicaCounts(); got[1] != 4 || r.countLoggedActions("settled") != 1 {
+		t.Errorf("the nodes have %v replicas after %v", got, r.controllerActionLog)
+	}
+}

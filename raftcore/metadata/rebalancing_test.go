@@ -1,0 +1,133 @@
+package metadata
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+func setRebalancingCmd(enabled bool) []byte {
+	return encodeCommand(&metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}}})
+}
+
+func unpinCmd(topic uint64, partition *uint32) []byte {
+	return encodeCommand(&metav1.Command{Command: &metav1.Command_UnpinPartitions{UnpinPartitions: &metav1.UnpinPartitions{TopicId: topic, Partition: partition}}})
+}
+
+func automaticMoveCmd(group uint64, voters ...uint64) []byte {
+	return encodeCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{
+		GroupId: group, Voters: voters, Reason: metav1.MoveReason_MOVE_REASON_REPLICA_COUNT}}})
+}
+
+// newFixtureWithRebalancing returns five nodes and Raft group 2 on nodes 1 to 3, with rebalancing on.
+func newFixtureWithRebalancing(t *testing.T) *fixture {
+	w := newFixtureWithPartition(t)
+	w.entryClusterVersion = raftcore.Version8
+	w.mustApplyCommand(setRebalancingCmd(true))
+	return w
+}
+
+// wantPinned checks whether Raft group 2 is pinned, before and after a restart.
+func (w *fixture) wantPinned(want bool) {
+	w.t.Helper()
+	for range 2 {
+		if got := w.partitionRaftGroup().Pinned; got != want {
+			w.t.Fatalf("pinned is %v, want %v", got, want)
+		}
+		w.reopenStateMachine()
+	}
+}
+
+func TestRebalancingIsOnOnlyInNewClusters(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		before []byte
+		want   bool
+	}{
+		{"new", allocateProducerIDsCmd(1), true},
+		{"upgraded from version 7", raiseVersionCmd(raftcore.Version7, 1), false},
+		{"upgraded from version 2", createTopicCmd(1, "t", 1, 1), false},
+	} {
+		w := newFixtureWithNodes(t, "")
+		w.entryClusterVersion = raftcore.Version8
+		w.mustApplyCommand(c.before)
+		w.mustApplyCommand(raiseVersionCmd(raftcore.Version8, 1))
+		w.reopenStateMachine()
+		if got := RebalancingEnabled(w.machine.State()); got != c.want {
+			t.Errorf("%s: rebalancing is %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestClusterSettingsAreIndependent(t *testing.T) {
+	w := newFixtureWithRebalancing(t)
+	w.mustApplyCommand(setUndeletePeriodCmd(5))
+	if !RebalancingEnabled(w.machine.State()) {
+		t.Error("changing the undelete period turned rebalancing off")
+	}
+	w.mustApplyCommand(setRebalancingCmd(false))
+	if got := w.machine.State().KeepDeletedMillis(); got != 5 {
+		t.Errorf("the undelete period is %d ms, want 5", got)
+	}
+	if err := mustBeRejected(t, w.applyCommand(automaticMoveCmd(2, 1, 2, 4))); !errors.Is(err, ErrAutomaticMoveDisabled) {
+		t.Errorf("an automatic move while rebalancing is off: %v", err)
+	}
+}
+
+func TestOperatorMoveOverridesAutomaticMove(t *testing.T) {
+	for _, nodes := range [][]uint64{{1, 2, 5}, {1, 2, 4}} {
+		w := newFixtureWithRebalancing(t)
+		w.mustApplyCommand(automaticMoveCmd(2, 1, 2, 4))
+		w.wantPinned(false)
+		w.mustApplyCommand(orderedReplicaMoveCmd(2, nodes...))
+		w.wantPinned(true)
+		if open := w.partitionRaftGroup().Open; open.Automatic() || !slices.Contains(open.Nodes(), raftcore.NodeID(nodes[2])) {
+			t.Errorf("after a move to %v the target is %+v", nodes, open)
+		}
+		if err := mustBeRejected(t, w.applyCommand(orderedReplicaMoveCmd(2, 3, 4, 5))); !errors.Is(err, ErrMoveInProgress) {
+			t.Errorf("a second operator's move: %v", err)
+		}
+	}
+}
+
+func TestPinLifecycle(t *testing.T) {
+	w := newFixtureWithRebalancing(t)
+	settle := func() { w.mustApplyCommand(replicaMoveCompletedCmd(2, w.partitionRaftGroup().Open.ID)) }
+	w.mustApplyCommand(orderedReplicaMoveCmd(2, 1, 2, 4))
+	settle()
+	w.mustApplyCommand(replaceReplicaCmd(2, 1))
+	settle()
+	w.mustApplyCommand(softDeleteCmd(1, 1))
+	w.mustApplyCommand(undeleteCmd(1, ""))
+	w.wantPinned(true)
+	if err := mustBeRejected(t, w.applyCommand(automaticMoveCmd(2, 1, 2, 5))); !errors.Is(err, ErrAutomaticMoveDisabled) {
+		t.Errorf("an automatic move of a pinned partition: %v", err)
+	}
+
+	mustBeRejected(t, w.applyCommand(unpinCmd(1, new(uint32(1)))))
+	mustBeRejected(t, w.applyCommand(unpinCmd(9, nil)))
+	if count := w.mustApplyCommand(unpinCmd(1, nil)); count != 1 {
+		t.Errorf("unpinned %v partitions, want 1", count)
+	}
+	w.wantPinned(false)
+
+	w.mustApplyCommand(orderedReplicaMoveCmd(2, 1, 2, 5))
+	settle()
+	w.mustApplyCommand(moveReplicasCmd(2, 1, 2)) // the controller changes the operator's placement
+	w.wantPinned(false)
+}
+
+func TestMoveBeforeVersion8DoesNotPin(t *testing.T) {
+	w := newFixtureWithPartition(t)
+	w.entryClusterVersion = raftcore.Version7
+	w.mustApplyCommand(orderedReplicaMoveCmd(2, 1, 2, 4))
+	w.wantPinned(false)
+	for _, o := range w.applyCommands(setRebalancingCmd(true), unpinCmd(1, nil)) {
+		if o.Verdict != raftcore.Invalid {
+			t.Errorf("at cluster version 7, the verdict is %v", o.Verdict)
+		}
+	}
+}

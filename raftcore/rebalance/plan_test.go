@@ -1,0 +1,208 @@
+package rebalance
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func init() { testkit.SetRapidDefaultSeed() }
+
+// testCluster models a cluster whose disks hold only its replicas and otherBytes.
+type testCluster struct {
+	racks      metadata.RackLayout
+	nodes      []Node
+	groups     []Group
+	otherBytes map[raftcore.NodeID]uint64
+}
+
+// newTestCluster returns one node per letter of racks, numbered from 1. A hyphen means no rack.
+func newTestCluster(racks string, diskBytes uint64) *testCluster {
+	c := &testCluster{otherBytes: map[raftcore.NodeID]uint64{}}
+	var registered []*metav1.Node
+	for i, rack := range strings.Split(racks, "") {
+		registered = append(registered, &metav1.Node{NodeId: uint64(i + 1), Rack: strings.Trim(rack, "-")})
+		c.nodes = append(c.nodes, Node{ID: raftcore.NodeID(i + 1), DiskBytes: diskBytes})
+	}
+	c.racks = metadata.NewRackLayout(registered)
+	return c
+}
+
+func (c *testCluster) addGroups(count int, bytes uint64, nodes ...raftcore.NodeID) {
+	for range count {
+		c.groups = append(c.groups, Group{ID: raftcore.GroupID(len(c.groups)), Nodes: slices.Clone(nodes), Bytes: bytes})
+	}
+}
+
+// plan returns the next plan without applying it.
+func (c *testCluster) plan() []Move {
+	groups := slices.Clone(c.groups)
+	for i := range c.nodes {
+		c.nodes[i].UsedBytes = c.otherBytes[c.nodes[i].ID]
+	}
+	for i, g := range groups {
+		groups[i].Nodes = slices.Clone(g.Nodes)
+		for _, n := range g.Nodes {
+			if int(n) <= len(c.nodes) {
+				c.nodes[n-1].UsedBytes += g.Bytes
+			}
+		}
+	}
+	return Plan(c.racks, c.nodes, groups)
+}
+
+func (c *testCluster) apply(moves []Move) []Move {
+	for _, m := range moves {
+		nodes := c.groups[m.Group].Nodes
+		nodes[slices.Index(nodes, m.From)] = m.To
+	}
+	return moves
+}
+
+func countReplicas(groups []Group, nodes int) []int {
+	counts := make([]int, nodes)
+	for _, g := range groups {
+		for _, n := range g.Nodes {
+			counts[n-1]++
+		}
+	}
+	return counts
+}
+
+func TestGrowthMovesOnlyNecessaryReplicas(t *testing.T) {
+	for _, c := range []struct {
+		racks string
+		want  []int
+	}{
+		{"------", []int{150, 150, 150, 150, 150, 150}},
+		{"abcabc", []int{150, 150, 150, 150, 150, 150}},
+		{"abca", []int{150, 300, 300, 150}},
+		{"abcd", []int{225, 225, 225, 225}},
+	} {
+		cluster := newTestCluster(c.racks, 0)
+		cluster.addGroups(300, 0, 1, 2, 3)
+		moves := cluster.apply(cluster.plan())
+		necessary := 900 - c.want[0] - c.want[1] - c.want[2]
+		if got := countReplicas(cluster.groups, len(c.racks)); !slices.Equal(got, c.want) || len(moves) != necessary || len(cluster.plan()) > 0 {
+			t.Errorf("racks %s: %d moves gave %v, want %d moves and %v", c.racks, len(moves), got, necessary, c.want)
+		}
+		// Consecutive groups belong to one topic, whose load must reach the new nodes too.
+		for topic := range slices.Chunk(cluster.groups, 100) {
+			if got, even := countReplicas(topic, len(c.racks))[3], c.want[3]/3; got < even*3/4 || got > even*5/4 {
+				t.Errorf("racks %s: node 4 has %d replicas of one topic, want about %d", c.racks, got, even)
+			}
+		}
+	}
+}
+
+func TestRackMovesAlsoBalanceCounts(t *testing.T) {
+	c := newTestCluster("abcabc", 0)
+	c.addGroups(12, 0, 1, 2, 4)
+	c.addGroups(12, 0, 2, 4, 5)
+	moves := c.apply(c.plan())
+	for _, g := range c.groups {
+		if rack, critical := c.racks.CriticalRack(g.Nodes); critical {
+			t.Errorf("group on %v depends on rack %s", g.Nodes, rack)
+		}
+	}
+	if got := countReplicas(c.groups, 6); slices.Min(got) != 12 || len(moves) > 24+6 {
+		t.Errorf("%d moves gave %v, want 12 replicas on each node", len(moves), got)
+	}
+}
+
+func TestPlanSkipsWhatMustNotMove(t *testing.T) {
+	for name, change := range map[string]func(*testCluster){ // the order does not matter
+		"fixed groups":           func(c *testCluster) { c.groups[0].Fixed, c.groups[1].Fixed = true, true },
+		"replica on a down node": func(c *testCluster) { c.groups[0].Nodes[1], c.groups[1].Nodes[1] = 9, 9 },
+		"refusing node":          func(c *testCluster) { c.nodes[2].RefusesReplicas = true },
+		"nearly full disk":       func(c *testCluster) { c.otherBytes[3] = 90 },
+	} {
+		c := newTestCluster("aab", 100)
+		c.addGroups(2, 1, 1, 2)
+		if len(c.plan()) == 0 {
+			t.Fatal("the unchanged cluster needs no moves")
+		}
+		change(c)
+		if moves := slices.DeleteFunc(c.plan(), func(m Move) bool { return m.To != 3 }); len(moves) > 0 {
+			t.Errorf("%s: got %+v", name, moves)
+		}
+	}
+}
+
+func TestFullDiskShedsLargestReplica(t *testing.T) {
+	c := newTestCluster("--", 1000)
+	c.addGroups(1, 250, 1)
+	c.addGroups(5, 100, 1)
+	c.addGroups(6, 10, 2)
+	if got, want := c.plan()[0], (Move{0, 1, 2, 250, metav1.MoveReason_MOVE_REASON_DISK}); got != want {
+		t.Errorf("the first move is %+v, want %+v", got, want)
+	}
+	c.nodes[0].LeavingBytes = 100
+	if moves := c.plan(); len(moves) > 0 {
+		t.Errorf("space that is about to be freed was ignored: %+v", moves)
+	}
+}
+
+// Nodes that share a file system report the same usage, however high it is.
+func TestEquallyFullDisksStillBalanceCounts(t *testing.T) {
+	c := newTestCluster("--", 1e6)
+	c.addGroups(10, 1, 1)
+	c.otherBytes[1], c.otherBytes[2] = 8e5, 8e5
+	if moves := c.plan(); len(moves) != 5 {
+		t.Errorf("got %+v, want 5 moves", moves)
+	}
+}
+
+func drawCluster(t *rapid.T) *testCluster {
+	c := newTestCluster(rapid.StringMatching("[a-d]{2,7}|-{2,7}|[ab-]{2,7}").Draw(t, "racks"), 0)
+	var ids []raftcore.NodeID
+	for i, n := range c.nodes {
+		c.nodes[i].DiskBytes = rapid.Uint64Range(500, 2000).Draw(t, "disk")
+		c.otherBytes[n.ID] = c.nodes[i].DiskBytes * rapid.Uint64Range(0, 8).Draw(t, "other data") / 10
+		ids = append(ids, n.ID)
+	}
+	for range rapid.IntRange(1, 12).Draw(t, "topics") {
+		nodes := rapid.Permutation(ids).Draw(t, "nodes")[:rapid.IntRange(1, min(5, len(ids))).Draw(t, "replicas")]
+		c.addGroups(rapid.IntRange(1, 6).Draw(t, "partitions"), rapid.Uint64Range(0, 120).Draw(t, "bytes"), nodes...)
+	}
+	return c
+}
+
+// The controller plans again after any part of a plan. The moves must still come to an end.
+func TestMovesStopAndNeverWorsenSpread(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		c := drawCluster(t)
+		batch, total := rapid.IntRange(1, 20).Draw(t, "moves per plan"), 0
+		for moves := c.plan(); len(moves) > 0; moves = c.plan() {
+			for _, m := range moves[:min(batch, len(moves))] {
+				nodes := c.groups[m.Group].Nodes
+				fullest := func() int {
+					rack, _ := c.racks.CriticalRack(nodes)
+					return c.racks.CountInRack(nodes, rack)
+				}
+				before, duplicate := fullest(), slices.Contains(nodes, m.To)
+				if c.apply([]Move{m}); duplicate || fullest() > before {
+					t.Fatalf("move %+v gave %v", m, nodes)
+				}
+				if total++; total > 10*len(c.groups) {
+					t.Fatalf("%d moves for %d groups, and more are planned: %+v", total, len(c.groups), moves)
+				}
+			}
+		}
+	})
+}
+
+func BenchmarkPlanGrowthOf10000Partitions(b *testing.B) {
+	c := newTestCluster("abcabcabcabc", 1<<40)
+	c.addGroups(10_000, 1<<20, 1, 2, 3)
+	for b.Loop() {
+		c.plan()
+	}
+}
