@@ -277,6 +277,8 @@ const (
 	// The sender's replica leads the Raft group in term. Sent to all nodes when the replica becomes
 	// leader, and periodically afterward.
 	Control_KIND_LEADS Control_Kind = 62
+	// The receiving follower must not serve consumers.
+	Control_KIND_BEHIND Control_Kind = 63
 )
 
 // Enum value maps for Control_Kind.
