@@ -23,6 +23,7 @@
 //	readIndexQueue            serves linearizable reads with ReadIndex
 //	readWaiters               holds long polls that wait for the next record
 //	diskTracker               submits writes to the LogWriter and detects disk stalls
+//	followerLagTracker        decides whether a follower is in sync and may serve consumers
 //	campaigner                starts elections before the election timeout
 //	leaderTransfer            transfers leadership to another replica
 //	membershipChanger         changes the membership to match the cluster metadata

@@ -72,6 +72,9 @@ func (r *Replica) processPendingTicks() {
 // tickQuiesced handles the ticks that a quiesced (idle) leader receives every RetentionTicks. It
 // runs the retention and expiry checks, and wakes the Raft group if a check proposes a command.
 func (r *Replica) tickQuiesced(ticks int) {
+	if ticks >= r.cfg.RetentionTicks { // a follower on a silent node may have missed KIND_QUIESCE
+		r.followerLag.notifyLaggingVoters(r.appliedState.AppliedIndex)
+	}
 	if r.advanceExpiryTimers(ticks); len(r.proposer.queuedProposals) > 0 || r.transactions.hasPendingWork() {
 		r.quiescence.wake()
 	}

@@ -115,7 +115,7 @@ func wakesReplica(msg any) bool {
 	switch m := msg.(type) {
 	case *ConsumerGroupRequest:
 		return !m.isInternalOffsetPoll()
-	case mailboxDrained, ticksPending, loopIterationRequest, *InspectReplica, *WaitReadable, *CancelWaitReadable, *SetRetention, *LeaderQuiesced, *SuspectNode, *NodeReachable, actor.AutoReceiveMessage, actor.SystemMessage:
+	case mailboxDrained, ticksPending, loopIterationRequest, *InspectReplica, *WaitReadable, *CancelWaitReadable, *SetRetention, *LeaderQuiesced, *FollowerBehind, *SuspectNode, *NodeReachable, actor.AutoReceiveMessage, actor.SystemMessage:
 		return false
 	}
 	return true

@@ -67,8 +67,9 @@ type Watcher interface {
 }
 
 // Watch is a subscription to the next change of a replica that matters to a consumer: a write to
-// the state machine, a change of leadership, a failure or a stop. Unlike WaitReadable, it needs no
-// message to the replica, so a consumer can watch thousands of idle replicas cheaply.
+// the state machine, a change of leadership or of Status.InSync, a failure or a stop. Unlike
+// WaitReadable, it needs no message to the replica, so a consumer can watch thousands of idle
+// replicas cheaply.
 //
 // A watch ends with the first visible change. An abandoned watch therefore costs the replica one
 // notification. A Watch must be registered with at most one Board at a time.
@@ -182,7 +183,7 @@ func (l *watchList) markStopped() {
 // notifyIfLeadershipChanged ends all watches if the two statuses differ in whether, or in which
 // term, the replica can serve consumers.
 func (l *watchList) notifyIfLeadershipChanged(before, after *Status) {
-	if before != nil && before.Leader == after.Leader && before.Term == after.Term && before.AppliedTerm == after.AppliedTerm && before.Failure == after.Failure {
+	if before != nil && before.Leader == after.Leader && before.Term == after.Term && before.AppliedTerm == after.AppliedTerm && before.Failure == after.Failure && before.InSync == after.InSync {
 		return
 	}
 	l.mu.Lock()

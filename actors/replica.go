@@ -38,6 +38,7 @@ type Replica struct {
 	transactions      transactionLeader
 	unaryRPCs         unaryRPCQueue
 	quiescence        quiescence
+	followerLag       followerLagTracker
 	metrics           replicaMetrics
 	traces            traces
 
@@ -107,6 +108,9 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.campaigner.campaignAttemptsLeft, r.campaigner.ticksUntilCampaign, r.campaigner.exitedLeader = earlyCampaignAttemptsMax, 0, 0
 	case *LeaderQuiesced:
 		r.quiescence.quiesceRequest, r.quiescence.ticksSinceQuiesceRequest = m, 0
+		r.followerLag.onLeaderQuiesced(m)
+	case *FollowerBehind:
+		r.followerLag.onBehind(*m)
 	case *SuspectNode:
 		r.quiescence.onSuspectNode(m.Node, m.CampaignAfterTicks)
 	case *NodeReachable:
@@ -212,6 +216,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	r.transactions = transactionLeader{sharedState: m, proposer: &r.proposer, linearizableReads: &r.linearizableReads, groupCoordinator: &r.groupCoordinator}
 	r.unaryRPCs.sharedState = m
 	r.quiescence = quiescence{sharedState: m, campaigner: &r.campaigner, membershipChanger: &r.membershipChanger}
+	r.followerLag = followerLagTracker{sharedState: m, membershipChanger: &r.membershipChanger}
 	r.metrics.sharedState = m
 	r.traces.setDependencies(m, &r.membershipChanger)
 	return r
@@ -283,13 +288,14 @@ type replicaComponent interface {
 //   - campaigner is next. It ticks Raft, and the later components need the resulting leader.
 //   - leaderTransfer precedes membershipChanger. If the latter starts a transfer, these ticks
 //     then do not count against the transfer's timeout.
+//   - followerLagTracker follows membershipChanger, which updates the members' progress.
 //   - Retention, producer expiry, transactions and the group coordinator are last. Their commands
 //     are proposed in the same loop iteration. At shutdown, the group coordinator runs the
 //     callbacks of all commands.
-func (r *Replica) components() [16]replicaComponent {
+func (r *Replica) components() [17]replicaComponent {
 	return [...]replicaComponent{
 		&r.disk, &r.campaigner, &r.proposer, &r.leaderTransfer, &r.linearizableReads, &r.settingsChecker, &r.readWaiters,
-		&r.membershipChanger, &r.outgoingSnapshots, &r.snapshotReceiver, &r.unaryRPCs, &r.retention, &r.compaction, &r.producerExpiry, &r.transactions, &r.groupCoordinator,
+		&r.membershipChanger, &r.followerLag, &r.outgoingSnapshots, &r.snapshotReceiver, &r.unaryRPCs, &r.retention, &r.compaction, &r.producerExpiry, &r.transactions, &r.groupCoordinator,
 	}
 }
 

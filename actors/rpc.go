@@ -53,6 +53,7 @@ func (r *Replica) stepRaftMessage(from raftcore.NodeID, m *raftpb.Message) {
 		r.recordNonMemberPeer(raftcore.ReplicaID(m.GetFrom()), from)
 		r.metrics.recordReplicationLatency(m)
 		r.campaigner.onVoteRequest(m)
+		r.followerLag.onRaftMessage(m)
 		if r.traces.hasOpenTraces() {
 			r.traces.recordResponse(m)
 		}

@@ -72,6 +72,12 @@ type Status struct {
 	TransactionalIDs, OpenTransactions int
 	// OldestTransaction is the open transaction that holds back a partition's LastStable, or nil.
 	OldestTransaction *coordinatorv1.ParticipantState
+	// InSync is set on a voting follower that is in contact with the leader and is not known to lag.
+	// A follower clears it within four election timeouts of falling behind (follower_lag.go). It is
+	// reliable only at a cluster version with raftcore.FeatureFollowerFetch.
+	InSync bool
+
+	overdueCommit raftcore.Index // on a leader, the commit index of one to two election timeouts ago
 }
 
 // Board holds a replica's published Status. Any goroutine can read it, or watch it for changes.
@@ -112,6 +118,7 @@ func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeI
 	// Clear the corruption fields. Board.Mark sets them again once the replica is durably recorded
 	// as corrupt.
 	s.Leader, s.Failure, s.Damage, s.Repair = 0, reason, "", NoRepair
+	s.InSync = false
 	b.publish(&s)
 }
 
@@ -145,6 +152,10 @@ func (r *Replica) publishStatus() {
 	if r.leaderTransfer.hasPendingWork() {
 		s.Transfer = r.nodeOf(r.leaderTransfer.transferState.newLeader)
 	}
+	s.InSync = r.followerLag.isInSync(st) && !s.Stalled && s.Damage == ""
+	if r.leaderTerm != 0 {
+		s.overdueCommit = r.followerLag.overdueCommit
+	}
 	r.groupCoordinator.fillStatus(&s)
 	r.transactions.fillStatus(&s)
 	r.metrics.recordLeaderChange(last, &s)
@@ -176,6 +187,7 @@ func (s *Status) equal(o *Status) bool {
 		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled && s.Bytes == o.Bytes &&
 		s.Failure == o.Failure && s.Damage == o.Damage && s.Repair == o.Repair && s.Joint == o.Joint && s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits && s.WaitsFor == o.WaitsFor &&
 		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers && s.TransactionalIDs == o.TransactionalIDs && s.OpenTransactions == o.OpenTransactions &&
+		s.InSync == o.InSync && s.overdueCommit == o.overdueCommit &&
 		slices.Equal(s.VoterIDs, o.VoterIDs) && slices.Equal(s.LearnerIDs, o.LearnerIDs) &&
 		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress)
 }

@@ -72,6 +72,11 @@ func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c
 		if h, ok := r.replicasByGroup[raftcore.GroupID(c.GetGroupId())]; ok {
 			ctx.Send(h.PID, &actors.LeaderQuiesced{From: from, Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
 		}
+	case raftv1.Control_KIND_BEHIND:
+		h, ok := r.replicasByGroup[raftcore.GroupID(c.GetGroupId())]
+		if _, member := r.meta.Node(from); ok && member {
+			ctx.Send(h.PID, &actors.FollowerBehind{Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
+		}
 	case raftv1.Control_KIND_WAKE:
 		r.wakeReplica(ctx, from, raftcore.GroupID(c.GetGroupId()))
 	case raftv1.Control_KIND_ASK_METADATA:

@@ -41,6 +41,14 @@ type Hosted struct {
 	lastLeaderAnnouncement   leaderAnnouncement
 }
 
+// ServesFollowerReads reports whether the replica is a follower that is in sync, and may therefore
+// serve consumers without contacting the leader. v is this node's cluster version: before
+// FeatureFollowerFetch, a follower cannot detect that it lags. An actors.Watch reports changes.
+func (h *Hosted) ServesFollowerReads(v raftcore.Version) bool {
+	st := h.Board.Load()
+	return v.Has(raftcore.FeatureFollowerFetch) && st != nil && st.InSync && !h.Board.Stopped()
+}
+
 // localReplicaSet is an immutable set of this node's replicas. Successive routing tables share one
 // set until a replica is added or removed.
 type localReplicaSet struct {

@@ -1,0 +1,174 @@
+package actors
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// A follower may serve consumers without contacting the leader, but only while it is in sync
+// (Status.InSync). Otherwise its consumers would see an idle partition. A ReadIndex per fetch would
+// prove that the follower is current, but it would keep every idle Raft group awake.
+//
+// A follower detects a lost leader by itself: an awake follower counts the ticks since the leader's
+// last message, and a quiesced follower is woken by SuspectNode. It cannot detect that it lacks
+// entries, because a heartbeat's commit index is capped at what the follower has acknowledged. The
+// leader therefore sends KIND_BEHIND with its commit index, once per election timeout, to each
+// voter that lacks an entry that was committed an election timeout ago. The follower is out of sync
+// until it has applied that index. The message needs no response, so it also works if the leader
+// receives nothing from the follower. A Raft group without lag sends no extra messages.
+//
+// A quiesced follower can miss an election, if it is cut off from the new leader's node but not
+// from the old one's. A deposed leader therefore sends KIND_BEHIND with the new term.
+
+// deposedNoticesMax is how often a deposed leader announces the new term, in case a message is lost.
+const deposedNoticesMax = 3
+
+// unconfirmedElectionTimeouts is how long a follower that has regained contact waits for the
+// leader's commit index. If the follower lagged, it would receive KIND_BEHIND within that time.
+const unconfirmedElectionTimeouts = 2
+
+// FollowerBehind notifies a follower that the Raft group has reached Term. If Commit is not 0, the
+// leader of Term has committed its log up to Commit, and the follower is lagging.
+type FollowerBehind struct {
+	Term   uint64
+	Commit raftcore.Index
+}
+
+// followerLagTracker decides whether a follower is in sync. On a leader, it notifies the followers
+// that lag. It never has pending work, so it does not keep a Raft group awake.
+type followerLagTracker struct {
+	*sharedState
+	membershipChanger *membershipChanger
+
+	// A lag check runs once per election timeout. checkedCommit is the commit index at the latest
+	// check, and overdueCommit the one at the check before.
+	ticksSinceCheck              int
+	checkedCommit, overdueCommit raftcore.Index
+
+	ledTerm            uint64 // the latest term in which this replica was leader, or 0
+	deposedNoticesLeft int
+
+	contactTerm       uint64 // the term of the latest message from a leader
+	ticksSinceContact int
+	// unconfirmedTicksLeft is positive while a follower that has regained contact does not know the
+	// leader's commit index.
+	unconfirmedTicksLeft int
+	// The follower is out of sync until it has reached requiredTerm and applied requiredIndex.
+	requiredTerm  uint64
+	requiredIndex raftcore.Index
+}
+
+// onRaftMessage records contact with the leader. Raft must have accepted m.
+func (t *followerLagTracker) onRaftMessage(m *raftpb.Message) {
+	kind := m.GetType()
+	if kind != raftpb.MsgApp && kind != raftpb.MsgHeartbeat || m.GetTerm() < t.contactTerm {
+		return
+	}
+	if m.GetTerm() > t.contactTerm {
+		t.contactTerm = m.GetTerm()
+		t.loseContact()
+	}
+	t.ticksSinceContact = 0
+	if kind == raftpb.MsgApp && t.unconfirmedTicksLeft > 0 { // unlike a heartbeat's, its commit index is not capped
+		t.requiredIndex, t.unconfirmedTicksLeft = max(t.requiredIndex, raftcore.Index(m.GetCommit())), 0
+	}
+}
+
+func (t *followerLagTracker) loseContact() {
+	t.unconfirmedTicksLeft = unconfirmedElectionTimeouts * t.cfg.ElectionTicks
+}
+
+func (t *followerLagTracker) onBehind(m FollowerBehind) {
+	t.requiredTerm = max(t.requiredTerm, m.Term)
+	if m.Commit != 0 && m.Term == t.contactTerm {
+		t.requiredIndex, t.unconfirmedTicksLeft = m.Commit, 0
+	}
+}
+
+// onLeaderQuiesced handles the leader's last message before it becomes idle. The leader does not
+// wait for a follower on a silent node, so the follower may lack entries. A follower that has them
+// all stays in sync, although the final commit index may still be in flight.
+func (t *followerLagTracker) onLeaderQuiesced(m *LeaderQuiesced) {
+	if m.Term == t.contactTerm {
+		t.ticksSinceContact = 0
+	}
+	if st := t.raftCore.Status(); m.Term != st.Term || st.LastIndex < m.Commit || t.unconfirmedTicksLeft > 0 {
+		t.onBehind(FollowerBehind{m.Term, m.Commit})
+	}
+}
+
+// isInSync computes Status.InSync. It runs at the end of every loop iteration.
+func (t *followerLagTracker) isInSync(st raftcore.Status) bool {
+	if st.Role != raftcore.Follower || st.Leader == 0 || st.Term != t.contactTerm || t.ticksSinceContact >= t.cfg.ElectionTicks {
+		t.loseContact()
+		return false
+	}
+	return t.unconfirmedTicksLeft == 0 && st.Term >= t.requiredTerm && st.Applied >= t.requiredIndex && t.appliedState.AppliedTerm == st.Term &&
+		t.fatalErr == nil && !t.reloadingSnapshot && slices.Contains(t.appliedState.ConfState.GetVoters(), uint64(t.log.Replica()))
+}
+
+func (t *followerLagTracker) advanceTicks(ticks int) {
+	if t.leaderTerm != 0 {
+		t.ledTerm, t.deposedNoticesLeft = t.leaderTerm, deposedNoticesMax
+	} else if t.deposedNoticesLeft == deposedNoticesMax {
+		t.announceNewTerm()
+	}
+	t.ticksSinceContact += ticks
+	t.unconfirmedTicksLeft = max(0, t.unconfirmedTicksLeft-ticks)
+	if t.ticksSinceCheck += ticks; t.ticksSinceCheck < t.cfg.ElectionTicks {
+		return
+	}
+	st := t.raftCore.Status()
+	t.ticksSinceCheck, t.overdueCommit, t.checkedCommit = 0, t.checkedCommit, st.Commit
+	if t.leaderTerm != 0 {
+		t.notifyLaggingVoters(t.overdueCommit)
+		return
+	}
+	t.announceNewTerm()
+	if st.Applied < t.overdueCommit { // the follower has the entries, but is slow to apply them
+		t.requiredIndex = max(t.requiredIndex, st.Commit)
+	}
+}
+
+// notifyLaggingVoters sends KIND_BEHIND to the voters that have not acknowledged the given index.
+func (t *followerLagTracker) notifyLaggingVoters(index raftcore.Index) {
+	for _, p := range t.membershipChanger.memberProgress {
+		if p.Voter && p.Match < index {
+			t.sendBehind(p.Replica, FollowerBehind{t.leaderTerm, t.raftCore.Status().Commit})
+		}
+	}
+}
+
+// announceNewTerm sends the current term to the other voters, if this replica was recently deposed.
+func (t *followerLagTracker) announceNewTerm() {
+	if t.deposedNoticesLeft == 0 {
+		return
+	}
+	if term := t.raftCore.Status().Term; term > t.ledTerm {
+		t.deposedNoticesLeft--
+		for _, id := range t.appliedState.ConfState.GetVoters() {
+			t.sendBehind(raftcore.ReplicaID(id), FollowerBehind{Term: term})
+		}
+	}
+}
+
+func (t *followerLagTracker) sendBehind(to raftcore.ReplicaID, m FollowerBehind) {
+	if to != t.log.Replica() && t.cfg.Group != raftcore.MetadataGroup && t.cfg.Gate.Version().Has(raftcore.FeatureFollowerFetch) {
+		t.cfg.Sender.SendControl(t.nodeOf(to), &raftv1.Control{
+			Kind: raftv1.Control_KIND_BEHIND, GroupId: uint64(t.cfg.Group), ReplicaId: uint64(to), Term: m.Term, Commit: uint64(m.Commit)})
+	}
+}
+
+func (t *followerLagTracker) hasPendingWork() bool { return false }
+
+func (t *followerLagTracker) shutdown() {}
+
+// IsInSyncVoter reports whether, in the view of this leader, the member p is a voter that responds
+// and has every entry that was committed more than two election timeouts ago.
+func (s *Status) IsInSyncVoter(p raftcore.Progress) bool {
+	return p.Active && p.Match > 0 && p.Match >= s.overdueCommit && slices.Contains(s.VoterIDs, p.Replica)
+}
