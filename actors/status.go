@@ -76,6 +76,8 @@ type Status struct {
 	// A follower clears it within four election timeouts of falling behind (follower_lag.go). It is
 	// reliable only at a cluster version with raftcore.FeatureFollowerFetch.
 	InSync bool
+	// LastLeader is the latest value of Leader that was not 0.
+	LastLeader raftcore.NodeID
 
 	overdueCommit raftcore.Index // on a leader, the commit index of one to two election timeouts ago
 }
@@ -153,6 +155,9 @@ func (r *Replica) publishStatus() {
 		s.Transfer = r.nodeOf(r.leaderTransfer.transferState.newLeader)
 	}
 	s.InSync = r.followerLag.isInSync(st) && !s.Stalled && s.Damage == ""
+	if s.LastLeader = s.Leader; s.Leader == 0 && last != nil {
+		s.LastLeader = last.LastLeader
+	}
 	if r.leaderTerm != 0 {
 		s.overdueCommit = r.followerLag.overdueCommit
 	}

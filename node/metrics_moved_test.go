@@ -45,6 +45,7 @@ var metricsTestedElsewhere = map[string]string{
 	"transaction_requests_over_limit_total": "../raftcore/transaction/counters_test.go TestCountersAreExported",
 	"kafka_requests_total":                  "../router/kafka/metrics_test.go TestMetricsCountKafkaActivity",
 	"kafka_errors_total":                    "../router/kafka/metrics_test.go TestMetricsCountKafkaActivity",
+	"kafka_rack_fetched_bytes_total":        "../router/kafka/fetch_rack_test.go TestFetchFromFollower",
 	"kafka_rebalances_total":                "../router/kafka/metrics_test.go TestMetricsCountKafkaActivity",
 	"kafka_connections":                     "../router/kafka/metrics_test.go TestMetricsCountKafkaActivity",
 	"kafka_groups":                          "../router/kafka/metrics_test.go TestMetricsCountKafkaActivity",

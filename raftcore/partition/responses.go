@@ -53,6 +53,20 @@ func CheckFetchOffset(offset, logStart, high, confirmed raftcore.Offset) error {
 	return nil
 }
 
+// ErrFetchFromLeader means that a follower does not have a consumer's offset. The consumer must
+// repeat its fetch on the leader.
+var ErrFetchFromLeader = errors.New("partition: the offset is not in this follower's log; fetch from the leader")
+
+// CheckFollowerFetchOffset is like CheckFetchOffset for a follower that serves a consumer without
+// contacting the leader. logStart and high are the follower's stored bounds. The only error is
+// ErrFetchFromLeader, because a consumer must not reset its position based on a follower's bounds.
+func CheckFollowerFetchOffset(offset, logStart, high raftcore.Offset) error {
+	if offset < logStart || high < offset {
+		return ErrFetchFromLeader
+	}
+	return nil
+}
+
 // IsCompactedEnoughToRead reports whether a replica that is compacted up to localCleanEnd may serve
 // a read. leaderCleanEnd is the CleanEnd that the leader reported after the request arrived.
 //

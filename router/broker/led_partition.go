@@ -134,16 +134,21 @@ func (a *Appending) awaitReceipt(ctx context.Context) (*multiraftv1.Receipt, err
 // Read returns committed batches, starting with the batch that contains offset from. bytesMax is a
 // soft limit: at least one batch is returned if any is available.
 func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
+	c, err := l.readLocal(ctx, from, bytesMax)
+	if err != nil || len(c.Batches) > 0 || c.Next > from {
+		return c, toClientError(l.reader.backend, err)
+	}
+	return l.ReadBoundsOnly(ctx, from)
+}
+
+// readLocal reads from the local store. It returns no batches for an offset beyond the store's end.
+func (l *Led) readLocal(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
 	r, err := l.newCursor(ctx)
 	if err != nil {
 		return Records{}, err
 	}
 	r.nextOffset, r.chunkBytesMax, r.committedOnly, r.withMarkers = from, bytesMax, !l.Uncommitted, l.WithMarkers
-	c, err := r.readChunk()
-	if err != nil || len(c.Batches) > 0 || c.Next > from {
-		return c, toClientError(l.reader.backend, err)
-	}
-	return l.ReadBoundsOnly(ctx, from)
+	return r.readChunk()
 }
 
 // ReadBoundsOnly is like Read, but returns no batches.

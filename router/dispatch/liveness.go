@@ -87,6 +87,12 @@ func (l *Liveness) isUnresponsive(n raftcore.NodeID) bool {
 // will soon have new leaders.
 func (l *Liveness) MayBeDown(n raftcore.NodeID) bool { return l.Leaving(n) || l.isUnresponsive(n) }
 
+// IsStable reports whether node n is responsive, is not about to stop, and has not restarted or
+// been silent within the last election timeout.
+func (l *Liveness) IsStable(n raftcore.NodeID) bool {
+	return !l.MayBeDown(n) && !l.recentlyRecovered(n)
+}
+
 // recentlyRecovered reports whether node n restarted, or resumed sending messages, less than an
 // election timeout ago.
 func (l *Liveness) recentlyRecovered(n raftcore.NodeID) bool {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/redirect"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/stuckclient"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/transport/guard"
@@ -56,6 +57,7 @@ type conn struct {
 	stuckClientObserver           *stuckclient.Conn
 	clientLibrary                 clientLibrary
 	resends                       resendTracker
+	redirects                     redirect.Guard // used only by the responder
 	// produceThrottledUntil is the time until which no request is read, because the user has
 	// exceeded the produce quota. It is zero if the connection is not throttled.
 	produceThrottledUntil time.Time
@@ -86,7 +88,7 @@ type pendingRequest struct {
 func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 	_, encrypted := c.(*tls.Conn)
 	k := &conn{Conn: c, id: l.server.lastConnID.Add(1), peekedBytes: peeked, listener: l, authSession: authSession{server: l.server, usesTLS: encrypted, caller: callerFromConn(c)}}
-	k.pendingRequestsChanged.L = &k.mu
+	k.pendingRequestsChanged.L, k.redirects.Budget = &k.mu, &l.server.redirects
 	return k
 }
 
@@ -95,6 +97,7 @@ func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
 	c.requestBuffer, c.responseBuffer = c.listener.broker.Inflow(ctx), c.listener.broker.Outflow(ctx)
 	defer c.requestBuffer.Close()
 	defer c.responseBuffer.Close()
+	defer c.redirects.Close()
 	defer c.listener.server.logins.remove(&c.authSession)
 	c.authSession.callerCtx, c.authSession.closeConn = access.ContextWithCaller(ctx, c.authSession.caller), cancel
 	c.stuckClientObserver = c.listener.stuckClientWatcher.Watch(guard.ClientHost(ctx), c)

@@ -49,6 +49,8 @@ type Counters struct {
 
 	requestsByAPI [len(countedAPIs) + 1]atomic.Uint64 // indexed like countedAPIs; the last is "other"
 	errorsByCode  [errorCounterArrayLen]atomic.Uint64 // indexed by error code; 0 is "other"
+
+	fetchedBytesSameRack, fetchedBytesOtherRack atomic.Uint64
 }
 
 // Each calls f for every counter.
@@ -62,6 +64,9 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		f("kafka_errors_total", "code", strings.ToLower(e.Message), errors, c.errorsByCode[e.Code].Load())
 	}
 	f("kafka_errors_total", "code", "other", errors, c.errorsByCode[0].Load())
+	const fetched = "Bytes of records that this node sent to Kafka consumers that set client.rack, by whether the consumer is in the same rack as this node."
+	f("kafka_rack_fetched_bytes_total", "rack", "same", fetched, c.fetchedBytesSameRack.Load())
+	f("kafka_rack_fetched_bytes_total", "rack", "other", fetched, c.fetchedBytesOtherRack.Load())
 }
 
 func (c *Counters) countRequest(key kmsg.Key) {

@@ -27,7 +27,8 @@ const (
 	// error. It covers a leadership transfer, so that the response can name the new leader.
 	fetchElectionWaitMax = 100 * time.Millisecond
 	// fetchStoreWait is how long a Fetch may wait for acknowledged records to become readable, if its
-	// own maximum wait is shorter. That normally takes a single store write.
+	// own maximum wait is shorter. That normally takes a single store write. A follower waits as long
+	// for the records that precede the fetch offset.
 	fetchStoreWait = time.Second
 	// The size of a batch is known only after reading it. Once a Fetch has discarded this many
 	// bytes because they did not fit in the response, it reads no more partitions.
@@ -54,6 +55,7 @@ type activeFetch struct {
 	req                *kmsg.FetchRequest
 	fetcher            broker.Fetcher
 	session            *fetchsession.Session
+	location           consumerLocation
 	bytesMin, bytesMax int
 	startedAt          time.Time
 	deadline           time.Time
@@ -84,6 +86,7 @@ type fetchResult struct {
 	recordBytes                         int
 	divergence                          *broker.Divergence
 	errorCode                           int16
+	preferredReplica                    int32 // the node to which the consumer is redirected, or 0
 	// rejected means that the partition does not exist or the ACLs deny it. As in Kafka, that does
 	// not end the wait for the other partitions, because the client would retry in a tight loop.
 	rejected bool
@@ -114,6 +117,7 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 	f.bytesMax = f.broker.Quotas().AtOnce(ctx, access.Reads, min(max(0, int(f.req.MaxBytes)), fetchBytesMax))
 	f.bytesMin = min(int(f.req.MinBytes), int(f.req.MaxBytes), max(1, f.bytesMax))
 	f.fetcher.Host, f.fetcher.Conn = guard.ClientHost(ctx), f.conn.RemoteAddr().String()
+	f.location = f.locateConsumer()
 
 	caller, _ := access.CallerFromContext(ctx) // every Kafka connection has a caller
 	sessions := f.conn.listener.server.fetchSessions
@@ -133,6 +137,7 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 	}
 	f.rereadReleasedRecords(ctx)
 	f.shrinkResponseMemoryReservation(f.heldBytes)
+	f.conn.listener.server.Counters.countFetchedBytes(f.location, f.heldBytes)
 	return f.responseFromResults(ctx)
 }
 
@@ -292,6 +297,9 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 	replica := f.broker.WatchPartition(&p.Watch, p, topic, p.Index)
 	r.metadata, r.electing = topic.GetPartitions()[p.Index], replica.Electing
 	if err := checkFetchLeader(replica, p.CurrentLeaderEpoch, f.req.Version); err != nil {
+		if f.location == sameRack && replica.Led == nil {
+			return f.readFromFollower(ctx, r, err)
+		}
 		return err
 	}
 	replica.Led.Uncommitted, replica.Led.WithMarkers = f.req.IsolationLevel != isolationReadCommitted, true
@@ -301,6 +309,11 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 	}
 	if isLeaderEpochSet(p.LastFetchedEpoch) {
 		if err := f.checkLastFetchedEpoch(ctx, replica.Led, r); err != nil || r.divergence != nil {
+			return err
+		}
+	}
+	if f.location == otherRack {
+		if redirected, err := f.redirectToFollower(ctx, replica.Led, r); redirected || err != nil {
 			return err
 		}
 	}
@@ -381,16 +394,24 @@ func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led
 	return err
 }
 
+// partitionReader reads a partition's local replica. It is a *broker.Led or a *broker.Follower.
+type partitionReader interface {
+	Read(ctx context.Context, from raftcore.Offset, bytesMax int) (broker.Records, error)
+	ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (broker.Records, error)
+	MayHaveRecords(from raftcore.Offset) bool
+	ReadableEnd(lastStable, highWatermark raftcore.Offset) raftcore.Offset
+}
+
 // readRecords reads a partition within the byte limits. The first batch of a response is returned
 // even if it exceeds them. If a limit leaves records unread, the Fetch does not wait for MinBytes,
 // because whole batches may never add up to it.
-func (f *activeFetch) readRecords(ctx context.Context, led *broker.Led, r *fetchResult) error {
+func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, r *fetchResult) error {
 	from, spaceLeft := raftcore.Offset(r.partition.Offset), f.bytesMax-f.heldBytes
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
-	if full := f.quotaDebt > 0 || f.heldBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax); full || !led.MayHaveRecords(from) {
-		bounds, err := led.ReadBoundsOnly(ctx, from)
+	if full := f.quotaDebt > 0 || f.heldBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax); full || !replica.MayHaveRecords(from) {
+		bounds, err := replica.ReadBoundsOnly(ctx, from)
 		r.setBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
-		f.respondNow = f.respondNow || full && from < led.ReadableEnd(bounds.LastStable, bounds.HighWatermark)
+		f.respondNow = f.respondNow || full && from < replica.ReadableEnd(bounds.LastStable, bounds.HighWatermark)
 		return err
 	}
 	if f.conn.reservedResponseBytes == 0 {
@@ -398,7 +419,7 @@ func (f *activeFetch) readRecords(ctx context.Context, led *broker.Led, r *fetch
 			return err // the connection has closed
 		}
 	}
-	records, err := led.Read(ctx, from, limit)
+	records, err := replica.Read(ctx, from, limit)
 	if err != nil {
 		return err
 	}
@@ -411,7 +432,7 @@ func (f *activeFetch) readRecords(ctx context.Context, led *broker.Led, r *fetch
 		records.ReleaseIfMostlyUnused(records.Batches)
 		r.records, r.recordBytes = &records, size
 		f.heldBytes += size
-		f.respondNow = f.respondNow || records.Next < led.ReadableEnd(records.LastStable, records.HighWatermark)
+		f.respondNow = f.respondNow || records.Next < replica.ReadableEnd(records.LastStable, records.HighWatermark)
 	default:
 		records.Release()
 		f.discardedBytes += size

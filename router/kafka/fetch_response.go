@@ -78,7 +78,10 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 	firstOfTopic := 0
 	for i := range f.results {
 		r := &f.results[i]
-		outcome := fetchsession.Outcome{LogStart: r.logStart, LastStable: r.lastStable, HighWatermark: r.highWatermark, HasRecords: r.records != nil, Failed: r.errorCode != 0 || r.divergence != nil}
+		if f.location != rackIgnored {
+			f.redirectToLeader(r)
+		}
+		outcome := fetchsession.Outcome{LogStart: r.logStart, LastStable: r.lastStable, HighWatermark: r.highWatermark, HasRecords: r.records != nil, Failed: r.errorCode != 0 || r.divergence != nil || r.preferredReplica != 0}
 		if !f.session.RecordOutcome(r.partition, outcome) {
 			continue
 		}
@@ -97,6 +100,9 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 	p := kmsg.NewFetchResponseTopicPartition()
 	p.Partition, p.ErrorCode = r.partition.Index, r.errorCode
 	p.HighWatermark, p.LastStableOffset, p.LogStartOffset = r.highWatermark, r.lastStable, r.logStart
+	if r.preferredReplica != 0 {
+		p.PreferredReadReplica = r.preferredReplica
+	}
 	switch {
 	case r.divergence != nil:
 		p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = leaderEpoch(r.divergence.Term), int64(r.divergence.EndOffset)

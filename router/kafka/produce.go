@@ -23,6 +23,8 @@ type recordHandler struct {
 	broker         *broker.Direct
 	authorizer     *authorizer
 	metadataLookup *metadataLookup
+
+	replicaSelector broker.ReplicaSelector
 }
 
 // These constants bound the timeouts of Produce, ListOffsets and DeleteRecords requests. Kafka does

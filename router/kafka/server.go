@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/fetchsession"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/redirect"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/stuckclient"
 	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport/guard"
@@ -64,6 +65,7 @@ type Server struct {
 	goroutines sync.WaitGroup
 
 	fetchSessions *fetchsession.Cache
+	redirects     redirect.Budget
 	lastConnID    atomic.Uint64 // number of connections accepted on all listeners
 
 	mu                      sync.Mutex // guards lastDisconnectWarningAt and prevents new goroutines after Close
@@ -186,7 +188,7 @@ func newListener(s *Server, addrIndex int) *listener {
 		server:             s,
 		broker:             b,
 		stuckClientWatcher: stuckclient.NewWatcher(int32(b.Node()), cat.advertisedAddrs, s.Logger),
-		recordHandler:      recordHandler{broker: b, authorizer: auth, metadataLookup: cat},
+		recordHandler:      recordHandler{broker: b, authorizer: auth, metadataLookup: cat, replicaSelector: broker.NewReplicaSelector(b)},
 		groupHandler:       groupHandler{broker: b, authorizer: auth, metadataLookup: cat},
 		topicHandler:       topicHandler{broker: b, authorizer: auth, metadataLookup: cat, logger: s.Logger},
 		configHandler:      configHandler{broker: b, authorizer: auth, metadataLookup: cat, autoCreateTopics: s.AutoCreateTopics},

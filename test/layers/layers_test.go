@@ -87,6 +87,7 @@ var importRules = []importRule{
 	{packagePattern: "router/kafka/internal/fetchsession", allowedImports: "router/access router/broker"},
 	// The tests import client/backup to check that consumers resume after a restore.
 	{packagePattern: "router/kafka", allowedImports: "actors router/kafka/internal/... router/internal/audit internal/topicdefaults router/access router/outgoing router/broker router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", allowedTestImports: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"},
+	{packagePattern: "router/kafka/internal/redirect", allowedImports: ""},
 	{packagePattern: "router/kafka/internal/stuckclient", allowedImports: ""},
 	{packagePattern: "node/console", allowedImports: "internal/topicdefaults proto/... raftcore raftcore/compaction raftcore/metadata raftcore/acl router/access router/api router/settings", allowedTestImports: "node client transport/tlsfiles/issue test/testkit/nodes"},
 	{packagePattern: "node", allowedImports: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console node/internal/workers node/internal/hostcheck", allowedTestImports: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},

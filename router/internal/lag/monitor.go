@@ -98,13 +98,13 @@ func (mon *Monitor) MeasureConsumerGroups(ctx context.Context, groups []*multira
 	return all
 }
 
-// queriesForFollowers returns the lag queries to repeat on follower replicas, by node. A gRPC
-// consumer keeps reading from a replica that has lost leadership. The followers are therefore
-// queried for each lagging partition whose leader has seen no fetch from the assigned member.
+// queriesForFollowers returns the lag queries to repeat on follower replicas, by node. A consumer
+// may fetch from a follower, often after a first fetch from the leader. The followers are therefore
+// queried for each lagging partition whose leader has seen no recent fetch from the assigned member.
 func (mon *Monitor) queriesForFollowers(all []*Measurement) map[raftcore.NodeID][]*Measurement {
 	table, others := mon.localNode.Table(), map[raftcore.NodeID][]*Measurement{}
 	for _, st := range all {
-		if st.LeaderResponse == nil || st.LeaderResponse.GetNext() == st.LeaderResponse.GetEnd() || st.query.GetMemberId() == "" || st.SinceLastFetch >= 0 {
+		if st.LeaderResponse == nil || st.LeaderResponse.GetNext() == st.LeaderResponse.GetEnd() || st.query.GetMemberId() == "" || st.SinceLastFetch >= 0 && st.SinceLastFetch < mon.tracker.measurementInterval {
 			continue
 		}
 		leader := mon.localNode.Leader(st.RaftGroup).Node

@@ -222,7 +222,7 @@ func (s *Session) TakePending() []*Partition {
 type Outcome struct {
 	LogStart, LastStable, HighWatermark int64 // -1 after an error
 	HasRecords                          bool
-	Failed                              bool // the partition has an error or a diverging epoch
+	Failed                              bool // the partition has an error, a diverging epoch or a redirect
 }
 
 // RecordOutcome updates the session with a partition's result, and reports whether the response

@@ -1,0 +1,138 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+)
+
+// ReplicaSelector decides which replica serves a consumer that has named its rack (KIP-392). It
+// sends no messages, so it does not wake idle Raft groups.
+type ReplicaSelector struct{ direct *Direct }
+
+// NewReplicaSelector returns the ReplicaSelector for the clients of d.
+func NewReplicaSelector(d *Direct) ReplicaSelector { return ReplicaSelector{d} }
+
+// Enabled reports whether the cluster version allows followers to serve consumers.
+func (s ReplicaSelector) Enabled() bool {
+	return s.direct.deps.backend.Version().Has(raftcore.FeatureFollowerFetch)
+}
+
+// LocalRack returns this node's rack, or "" if it has none.
+func (s ReplicaSelector) LocalRack() string {
+	n, _ := s.direct.Table().Meta.Node(s.direct.deps.backend.Node()) // an unknown node is nil and has no rack
+	return n.GetRack()
+}
+
+// FollowersInRack returns the nodes in a rack to which the leader l may redirect a consumer. They
+// hold an in-sync voter, are not draining or stopping, and have been reachable for an election
+// timeout.
+func (s ReplicaSelector) FollowersInRack(l *Led, rack string) (nodes []*metav1.Node) {
+	st, meta, live := l.replica.Board.Load(), s.direct.Table().Meta, s.direct.deps.backend.Liveness()
+	for _, p := range st.Progress {
+		n, ok := meta.Node(p.Node)
+		if ok && n.GetRack() == rack && p.Node != st.Node && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && st.IsInSyncVoter(p) && live.IsStable(p.Node) {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+// OtherLeader returns the node that leads a partition, or 0 if it is unknown or is this node. With
+// orLastKnown, it falls back to the last leader that the local replica had.
+func (s ReplicaSelector) OtherLeader(p *metav1.Partition, orLastKnown bool) raftcore.NodeID {
+	backend, g := s.direct.deps.backend, raftcore.GroupID(p.GetGroupId())
+	leader := backend.Leader(g).Node
+	if h, hosted := backend.Table().Hosted(g); leader == 0 && orLastKnown && hosted {
+		if st := h.Board.Load(); st != nil {
+			leader = st.LastLeader
+		}
+	}
+	if leader == backend.Node() {
+		return 0
+	}
+	return leader
+}
+
+// Follower returns a handle for the replica that w watches, or nil unless that replica is an
+// in-sync follower. The watch reports when that changes. With uncommitted, reads end at the high
+// watermark and include aborted records. Reads always include the markers of transactions.
+func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, uncommitted bool) *Follower {
+	if w.replica == nil || !w.replica.ServesFollowerReads(s.direct.deps.backend.Version()) {
+		return nil
+	}
+	return &Follower{Led{
+		reader: s.direct.broker.Reader, replica: w.replica, partition: uint32(partitionNumber), Term: w.replica.Board.Load().Term, Uncommitted: uncommitted, WithMarkers: true,
+	}}
+}
+
+// Follower is a read-only handle for a partition that this node follows. It never reports an offset
+// as out of range, because only the leader knows the partition's current bounds. It returns
+// partition.ErrFetchFromLeader instead.
+type Follower struct {
+	local Led // used only for its methods that read the local store
+}
+
+// AwaitOffset waits until the follower has every record before offset from, or until the deadline.
+// A consumer that comes from the leader can be slightly ahead of the follower. The next read
+// reports an offset that is still missing.
+func (f *Follower) AwaitOffset(ctx context.Context, from raftcore.Offset, deadline time.Time) {
+	if from <= f.local.replica.Board.StoredBounds().HighWatermark || !time.Now().Before(deadline) {
+		return
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	r := readCursor{reader: f.local.reader, ctx: ctx, replica: f.local.replica}
+	_ = r.awaitReadable(from - 1) // the caller's next read fails if the offset is still missing
+}
+
+// Read is like Led.Read.
+func (f *Follower) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
+	c, err := f.local.readLocal(ctx, from, bytesMax)
+	if outside, ok := errors.AsType[*partition.OutOfRangeError](err); ok {
+		return Records{}, partition.CheckFollowerFetchOffset(from, outside.LogStart, outside.HighWatermark)
+	}
+	if err != nil || len(c.Batches) > 0 || c.Next > from {
+		return c, toClientError(f.local.reader.backend, err)
+	}
+	return f.ReadBoundsOnly(ctx, from)
+}
+
+// ReadBoundsOnly is like Read, but returns no batches.
+func (f *Follower) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records, error) {
+	b, err := f.local.Offsets(ctx)
+	if err == nil {
+		err = partition.CheckFollowerFetchOffset(from, b.LogStart, b.HighWatermark)
+	}
+	return Records{Chunk: partition.Chunk{Next: from, LastStable: b.LastStable, HighWatermark: b.HighWatermark, LogStart: b.LogStart}}, err
+}
+
+// CheckLastRecord returns an error unless the follower contains a consumer's last record, which
+// precedes offset from and has the given term. Only the leader reports a divergence.
+func (f *Follower) CheckLastRecord(ctx context.Context, term uint64, from raftcore.Offset) error {
+	r, err := f.local.newCursor(ctx)
+	if err != nil {
+		return err
+	}
+	if d, err := f.local.findDivergenceInStore(r, term, from); d == nil {
+		return toClientError(f.local.reader.backend, err)
+	}
+	return partition.ErrFetchFromLeader
+}
+
+// MayHaveRecords is like Led.MayHaveRecords.
+func (f *Follower) MayHaveRecords(from raftcore.Offset) bool { return f.local.MayHaveRecords(from) }
+
+// ReadableEnd is like Led.ReadableEnd.
+func (f *Follower) ReadableEnd(lastStable, highWatermark raftcore.Offset) raftcore.Offset {
+	return f.local.ReadableEnd(lastStable, highWatermark)
+}
+
+// FetchedInSession is like Led.FetchedInSession.
+func (f *Follower) FetchedInSession(fetcher Fetcher, session *SessionActivity, w *PartitionWatch, from raftcore.Offset) {
+	f.local.FetchedInSession(fetcher, session, w, from)
+}

@@ -1,0 +1,119 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/broker"
+)
+
+// A Fetch that names a rack may be served by a follower in that rack (KIP-392). The leader
+// redirects the consumer with the response field PreferredReadReplica.
+//
+// A node that cannot serve such a Fetch returns NOT_LEADER_OR_FOLLOWER, and also names the leader as
+// the preferred read replica. Both are needed. The Java client returns to the leader because of the
+// error. franz-go and librdkafka 2.0 only refresh their metadata, and stay with the follower if the
+// leader is unchanged, but they follow the preferred read replica even with an error.
+
+// consumerLocation is the location of a consumer, relative to this node.
+type consumerLocation uint8
+
+const (
+	// rackIgnored means that the request or this node has no rack, or that followers do not serve
+	// consumers at the current cluster version.
+	rackIgnored consumerLocation = iota
+	sameRack
+	otherRack
+)
+
+func (f *activeFetch) locateConsumer() consumerLocation {
+	if f.req.Rack == "" || !f.replicaSelector.Enabled() {
+		return rackIgnored
+	}
+	switch f.replicaSelector.LocalRack() {
+	case "":
+		return rackIgnored
+	case f.req.Rack:
+		return sameRack
+	}
+	return otherRack
+}
+
+// redirectToFollower makes r a redirect without records, if the consumer's rack has a suitable
+// follower. The leader validates the offset first, because a follower cannot.
+func (f *activeFetch) redirectToFollower(ctx context.Context, led *broker.Led, r *fetchResult) (redirected bool, err error) {
+	nodes := slices.DeleteFunc(f.replicaSelector.FollowersInRack(led, f.req.Rack), func(n *metav1.Node) bool {
+		_, hasAddress := f.metadataLookup.brokerForNode(n)
+		return !hasAddress
+	})
+	if len(nodes) == 0 {
+		return false, nil
+	}
+	bounds, err := led.ReadBoundsOnly(ctx, raftcore.Offset(r.partition.Offset))
+	group := r.metadata.GetGroupId()
+	if err != nil || !f.conn.redirects.AllowToFollower(group, r.partition.Offset, time.Now()) {
+		return false, err
+	}
+	r.setBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
+	r.preferredReplica, f.respondNow = int32(nodes[group%uint64(len(nodes))].GetNodeId()), true
+	return true, nil
+}
+
+// readFromFollower fills in r from a local replica that is not the leader. leaderErr is the result
+// of checkFetchLeader.
+func (f *activeFetch) readFromFollower(ctx context.Context, r *fetchResult, leaderErr error) error {
+	// After UNKNOWN_LEADER_EPOCH, the Java client would stay with this follower, which has missed an
+	// election.
+	if errors.Is(leaderErr, kerr.UnknownLeaderEpoch) {
+		return kerr.NotLeaderForPartition
+	}
+	p, from := r.partition, raftcore.Offset(r.partition.Offset)
+	follower := f.replicaSelector.Follower(&p.Watch, p.Index, f.req.IsolationLevel != isolationReadCommitted)
+	if follower == nil || !errors.Is(leaderErr, kerr.NotLeaderForPartition) {
+		return leaderErr
+	}
+	follower.FetchedInSession(f.fetcher, f.session.Activity(), &p.Watch, from)
+	follower.AwaitOffset(ctx, from, f.startedAt.Add(fetchStoreWait))
+	var err error
+	if isLeaderEpochSet(p.LastFetchedEpoch) {
+		err = follower.CheckLastRecord(ctx, uint64(p.LastFetchedEpoch), from)
+	}
+	if err == nil {
+		err = f.readRecords(ctx, follower, r)
+	}
+	if errors.Is(err, partition.ErrFetchFromLeader) {
+		return kerr.NotLeaderForPartition
+	}
+	return err
+}
+
+// redirectToLeader names the leader in r, if r has an error that the leader would not return. A
+// follower that is cut off names the last leader that it knew. If that node no longer leads, it
+// redirects the consumer again.
+func (f *activeFetch) redirectToLeader(r *fetchResult) {
+	if r.metadata == nil || r.errorCode != kerr.NotLeaderForPartition.Code && r.errorCode != kerr.KafkaStorageError.Code {
+		return
+	}
+	leader := f.replicaSelector.OtherLeader(r.metadata, f.location == sameRack)
+	node, _ := f.broker.Table().Meta.Node(leader) // an unknown node is nil and has no address
+	if b, ok := f.metadataLookup.brokerForNode(node); ok && f.conn.redirects.AllowToLeader(r.metadata.GetGroupId(), time.Now()) {
+		r.preferredReplica = b.NodeID
+	}
+}
+
+// countFetchedBytes counts the records of a response to a consumer with a rack.
+func (c *Counters) countFetchedBytes(location consumerLocation, bytes int) {
+	switch location {
+	case sameRack:
+		c.fetchedBytesSameRack.Add(uint64(bytes))
+	case otherRack:
+		c.fetchedBytesOtherRack.Add(uint64(bytes))
+	}
+}
