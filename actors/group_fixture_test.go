@@ -88,6 +88,9 @@ type testNode struct {
 	counters        Counters
 	raftCounters    raftcore.Counters
 	startCount      uint64
+	gate            Gate
+	// dropsIncoming, if set, selects the Raft messages that do not reach this node.
+	dropsIncoming func(*raftv1.Envelope) bool
 }
 
 const testVoterCount = 3
@@ -148,6 +151,7 @@ func (m *testNode) start() {
 		Gone:     func(n raftcore.NodeID) bool { return m.group.downNodes[n] },
 		Vouch:    func(r raftcore.ReplicaID, n raftcore.NodeID) bool { return uint64(r) == uint64(n) },
 		Campaign: m.id == 1 && m.startCount == 1, Keep: m.group.logLimits, CacheBytes: 1, GoesQuiet: m.group.quiescenceEnabled,
+		Gate:  &m.gate,
 		Board: m.publishedStatus, Ticks: m.ticks, Counters: &m.counters, Core: &m.raftCounters, Logger: slog.New(slog.DiscardHandler),
 	}, opts...))
 }
@@ -165,6 +169,9 @@ func (m *testNode) crash() {
 func (m *testNode) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	m.group.sentMessageCount++
 	if target := m.group.nodes[to]; target != nil && !m.group.isolatedNodes[m.id] && !m.group.isolatedNodes[to] {
+		if target.dropsIncoming != nil && target.dropsIncoming(env) {
+			return
+		}
 		env = proto.Clone(env).(*raftv1.Envelope)
 		if m.group.delayCommitUpdatesTo[to] && env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 {
 			m.group.delayedCommitUpdates = append(m.group.delayedCommitUpdates, func() { target.queueForReplica(&InboundMessages{From: m.id, Envelopes: []*raftv1.Envelope{env}}) })
@@ -182,6 +189,8 @@ func (m *testNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 	switch c.GetKind() { // convert control messages to actor messages, as the Router does
 	case raftv1.Control_KIND_QUIESCE:
 		m.group.nodes[to].queueForReplica(&LeaderQuiesced{From: m.id, Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
+	case raftv1.Control_KIND_BEHIND:
+		m.group.nodes[to].queueForReplica(&FollowerBehind{Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
 	case raftv1.Control_KIND_WAKE:
 		m.group.nodes[to].queueForReplica(&WakeReplica{})
 	}

@@ -1,0 +1,137 @@
+package actors
+
+import (
+	"testing"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+const staleTicksMax = 4 * ElectionTicksDefault
+
+// newFollowerFetchGroup returns a group with FeatureFollowerFetch whose followers are in sync.
+func newFollowerFetchGroup(t *testing.T, quiesces bool) *testRaftGroup {
+	t.Helper()
+	g := newGroupWithQuiescence(t, Keep{}, quiesces)
+	for _, m := range g.nodes { // order does not matter
+		m.gate.setVersion(raftcore.Version8)
+	}
+	g.propose("one")
+	g.tick(3)
+	g.wantInSync(false, true, true)
+	return g
+}
+
+func (g *testRaftGroup) wantInSync(want ...bool) {
+	g.t.Helper()
+	for i, w := range want {
+		if st := g.nodes[raftcore.NodeID(i+1)].status(); st.InSync != w {
+			g.t.Fatalf("node %d: InSync is %v: %+v", i+1, st.InSync, st)
+		}
+	}
+}
+
+func isAppend(e *raftv1.Envelope) bool { return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND }
+
+// A follower that receives heartbeats but lacks a single entry must refuse.
+func TestFollowerWithoutAppendsIsOutOfSync(t *testing.T) {
+	g := newFollowerFetchGroup(t, true)
+	g.nodes[3].dropsIncoming = isAppend
+	g.propose("two")
+	g.tick(staleTicksMax)
+	g.wantInSync(false, true, false)
+	if st := g.nodes[1].status(); !st.IsInSyncVoter(st.Progress[1]) || st.IsInSyncVoter(st.Progress[2]) {
+		t.Errorf("the leader's view: %+v", st)
+	}
+	g.nodes[3].dropsIncoming = nil
+	g.tick(3)
+	g.wantInSync(false, true, true)
+}
+
+func TestFollowerLagIsNotSentBeforeItsFeature(t *testing.T) {
+	g := newFollowerFetchGroup(t, true)
+	g.nodes[1].gate.setVersion(raftcore.Version7)
+	g.nodes[3].dropsIncoming = isAppend
+	g.propose("two")
+	g.tick(staleTicksMax)
+	g.wantInSync(false, true, true) // KIND_BEHIND would have cleared the flag
+}
+
+func TestFollowerWithoutLeaderIsOutOfSync(t *testing.T) {
+	g := newFollowerFetchGroup(t, false)
+	g.isolatedNodes[3] = true
+	g.tick(ElectionTicksDefault)
+	g.wantInSync(false, true, false)
+	g.tick(staleTicksMax)
+	if st := g.nodes[3].status(); st.Leader != 0 || st.LastLeader != 1 {
+		t.Errorf("the leader is %d and the last leader %d, want 0 and 1", st.Leader, st.LastLeader)
+	}
+}
+
+// A heartbeat does not show a restarted follower what it has missed.
+func TestRestartedFollowerWaitsForCommitIndex(t *testing.T) {
+	g := newFollowerFetchGroup(t, false)
+	g.nodes[3].dropsIncoming = isAppend
+	g.propose("two")
+	g.nodes[3].crash()
+	for range staleTicksMax {
+		g.tick(1)
+		g.wantInSync(false, true, false)
+	}
+}
+
+// The leader receives nothing from node 3, and quiesces without waiting for it.
+func TestQuiescedFollowerOnOneWayLinkIsOutOfSync(t *testing.T) {
+	for _, quiesceLost := range []bool{false, true} {
+		g := newFollowerFetchGroup(t, true)
+		g.tickUntil("all are quiesced", g.allQuiesced)
+		g.nodes[3].dropsIncoming = func(*raftv1.Envelope) bool { return true }
+		g.downNodes[3], g.dropControlMessagesTo[3] = true, true
+		g.propose("two")
+		g.tickUntil("the leader quiesces", func() bool { return g.nodes[1].status().Quiet })
+		g.wantInSync(false, true, true)
+		g.dropControlMessagesTo[3] = false
+		if quiesceLost {
+			g.tick(retentionCheckTicksDefault)
+		} else {
+			g.propose("three")
+			g.tick(1)
+		}
+		g.wantInSync(false, true, false)
+	}
+}
+
+// Node 3 is quiesced and receives no Raft messages, so it misses the election.
+func TestDeposedLeaderNotifiesQuiescedFollower(t *testing.T) {
+	g := newFollowerFetchGroup(t, true)
+	g.tickUntil("all are quiesced", g.allQuiesced)
+	g.nodes[3].dropsIncoming = func(*raftv1.Envelope) bool { return true }
+	g.nodes[1].queueForReplica(&TransferLeadership{ToNode: 2})
+	g.tickUntil("node 2 leads", func() bool { return g.nodes[2].status().Role == raftcore.Leader })
+	g.tick(1)
+	g.wantInSync(true, false, false)
+}
+
+type countingWatcher struct{ visibleChanges int }
+
+func (w *countingWatcher) ReplicaChanged(visible bool) {
+	if visible {
+		w.visibleChanges++
+	}
+}
+
+func TestIdleFollowerStaysInSyncWithoutMessages(t *testing.T) {
+	g := newFollowerFetchGroup(t, true)
+	g.tickUntil("all are quiesced", g.allQuiesced)
+	watcher, before, follower := &countingWatcher{}, g.sentMessageCount, g.nodes[3]
+	follower.publishedStatus.Watch(&Watch{Watcher: watcher})
+	g.tick(3 * retentionCheckTicksDefault)
+	if g.wantInSync(false, true, true); g.sentMessageCount != before || watcher.visibleChanges != 0 || !g.allQuiesced() {
+		t.Fatalf("%d messages and %d notifications while idle", g.sentMessageCount-before, watcher.visibleChanges)
+	}
+	follower.queueForReplica(&FollowerBehind{Term: follower.status().Term, Commit: follower.status().Commit + 1})
+	g.runUntilIdle()
+	if g.wantInSync(false, true, false); watcher.visibleChanges != 1 || !g.allQuiesced() {
+		t.Errorf("%d notifications of a waiting fetch, want 1; quiesced: %v", watcher.visibleChanges, g.allQuiesced())
+	}
+}

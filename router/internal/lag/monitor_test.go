@@ -1,0 +1,35 @@
+package lag
+
+import (
+	"testing"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+)
+
+// twoReplicas is node 1's view of a partition that it leads and node 2 follows.
+type twoReplicas struct {
+	LocalNode
+	Cluster
+}
+
+func (twoReplicas) Node() raftcore.NodeID                   { return 1 }
+func (twoReplicas) Table() *dispatch.Table                  { return nil }
+func (twoReplicas) Liveness() *dispatch.Liveness            { return nil }
+func (twoReplicas) Leader(raftcore.GroupID) dispatch.Leader { return dispatch.Leader{Node: 1} }
+func (twoReplicas) ReplicaNodes(*dispatch.Table, raftcore.GroupID) []raftcore.NodeID {
+	return []raftcore.NodeID{1, 2}
+}
+
+// A consumer that the leader has redirected leaves an old fetch on the leader.
+func TestFollowersAreQueriedAfterOldFetch(t *testing.T) {
+	mon := NewMonitor(NewTracker(0), twoReplicas{}, twoReplicas{}, nil)
+	for sinceLastFetch, want := range map[time.Duration]int{-1: 1, time.Second: 0, lagInterval: 1} { // order does not matter
+		m := &Measurement{query: &multiraftv1.LagQuestion{MemberId: "m"}, LeaderResponse: &multiraftv1.LagAnswer{End: new(int64(1))}, SinceLastFetch: sinceLastFetch}
+		if got := len(mon.queriesForFollowers([]*Measurement{m})[2]); got != want {
+			t.Errorf("%v since the leader's last fetch: %d queries for the follower, want %d", sinceLastFetch, got, want)
+		}
+	}
+}

@@ -1,0 +1,179 @@
+package kafka_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func rackOf(node int32) string { return fmt.Sprint("rack", node) }
+
+func startClusterWithRacks(t *testing.T) *cluster {
+	return startCluster(t, 3, func(cfg *node.Config) { cfg.Rack = rackOf(int32(cfg.ID)) })
+}
+
+// requestFromRack returns a Fetch of partition 0 from a consumer in the rack of the given node.
+func (f *fetchedTopic) requestFromRack(node int32, offset int64) *kmsg.FetchRequest {
+	req := f.request(fetchAt(0, offset))
+	req.Rack = rackOf(node)
+	return req
+}
+
+// describeRackFetch is like describeFetch, and adds the preferred read replica.
+func describeRackFetch(resp kmsg.Response) string {
+	r := resp.(*kmsg.FetchResponse)
+	if len(r.Topics) == 0 || r.Topics[0].Partitions[0].PreferredReadReplica == -1 {
+		return describeFetch(r)
+	}
+	return fmt.Sprint(describeFetch(r), " to ", r.Topics[0].Partitions[0].PreferredReadReplica)
+}
+
+// awaitResponses waits until observe returns want, in which LEADER and FOLLOWER stand for those
+// nodes. Any node may refuse a fetch around an election, so a single attempt proves nothing.
+func (f *fetchedTopic) awaitResponses(t *testing.T, want string, observe func(leader, follower int32) string) {
+	t.Helper()
+	testkit.Eventually(t, "the responses are "+want, func() error {
+		leader := f.metadata().Partitions[0].Leader
+		if leader < 1 {
+			return kerr.LeaderNotAvailable
+		}
+		follower := leader%3 + 1
+		if got := observe(leader, follower); got != strings.NewReplacer(" LEADER", fmt.Sprint(" ", leader), " FOLLOWER", fmt.Sprint(" ", follower)).Replace(want) {
+			return fmt.Errorf("got %q with the leader %d and the follower %d", got, leader, follower)
+		}
+		return nil
+	})
+}
+
+// fetchInOneSession sends req twice on one connection, the second time as an incremental request.
+func (f *fetchedTopic) fetchInOneSession(node int32, req *kmsg.FetchRequest) string {
+	conn := f.dial(f.Nodes[raftcore.NodeID(node)].KafkaAddrs()[0])
+	var all []string
+	for epoch := range int32(2) {
+		req.SessionEpoch = epoch
+		resp := req.ResponseKind().(*kmsg.FetchResponse)
+		must(f.t, resp.ReadFrom(conn.roundTrip(epoch, req)[5:])) // skip the response header
+		all, req.SessionID, req.Topics = append(all, describeRackFetch(resp)), resp.SessionID, nil
+	}
+	must(f.t, conn.Close())
+	return strings.Join(all, ", ")
+}
+
+func TestFetchFromFollower(t *testing.T) {
+	t.Parallel()
+	c := startClusterWithRacks(t)
+	f := c.createFetchedTopic(t, "t", 1)
+	must(t, c.kafkaClient().ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
+	const records, refused = "0:[0,1)+", "0:NOT_LEADER_FOR_PARTITION"
+	fetch := func(node, rack int32, offset int64) string {
+		return describeRackFetch(f.fetchFrom(node, f.requestFromRack(rack, offset)))
+	}
+	for _, tc := range []struct {
+		name, want string
+		observe    func(leader, follower int32) string
+	}{
+		{"the leader redirects only once", "0:[0,1) to FOLLOWER, " + records, func(l, r int32) string { return f.fetchInOneSession(l, f.requestFromRack(r, 0)) }},
+		{"the leader serves its own rack", records, func(l, _ int32) string { return fetch(l, l, 0) }},
+		{"the leader serves a rack without replicas", records, func(l, _ int32) string { return fetch(l, 9, 0) }},
+		{"the leader validates the offset", "0:OFFSET_OUT_OF_RANGE", func(l, r int32) string { return fetch(l, r, 2) }},
+		{"the follower serves its rack", records, func(_, r int32) string { return fetch(r, r, 0) }},
+		{"an idle partition leaves the responses", "0:[0,1), ", func(_, r int32) string { return f.fetchInOneSession(r, f.requestFromRack(r, 1)) }},
+		{"the follower refuses another rack", refused + " to LEADER", func(l, r int32) string { return fetch(r, l, 0) }},
+		{"the follower refuses without a rack", refused, func(_, r int32) string { return describeRackFetch(f.fetchFrom(r, f.request(fetchAt(0, 0)))) }},
+		{"an offset below the log start", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, -1) }},
+		{"an offset beyond the end", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, 2) }},
+		{"leader epochs", records + "0:FENCED_LEADER_EPOCH" + refused + " to LEADER", func(_, r int32) (got string) {
+			for _, epoch := range []int32{f.metadata().Partitions[0].LeaderEpoch, 1, 1000} {
+				req := f.requestFromRack(r, 0)
+				req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
+				got += describeRackFetch(f.fetchFrom(r, req))
+			}
+			return got
+		}},
+		{"a diverging epoch", records + refused + " to LEADER", func(_, r int32) string {
+			req := f.requestFromRack(r, 1)
+			req.Topics[0].Partitions[0].LastFetchedEpoch = 1000
+			return fetch(r, r, 0) + describeRackFetch(f.fetchFrom(r, req))
+		}},
+	} {
+		t.Run(tc.name, func(t *testing.T) { f.awaitResponses(t, tc.want, tc.observe) })
+	}
+	var bytes float64
+	for _, id := range c.IDs() {
+		bytes += c.metricSums(id)["kafka_rack_fetched_bytes_total"]
+	}
+	if bytes == 0 {
+		t.Error("no fetched bytes were counted")
+	}
+}
+
+func TestFetchFromFollowerReadCommitted(t *testing.T) {
+	testkit.SkipUnlessLong(t, "starts a cluster and its coordinators")
+	t.Parallel()
+	c := startClusterWithRacks(t)
+	f := c.createFetchedTopic(t, "t", 1)
+	producer := c.kafkaClient(kgo.TransactionalID("p"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	for _, value := range []string{"aborted", "committed", "open"} {
+		must(t, producer.BeginTransaction())
+		must(t, producer.ProduceSync(c.ctx, kgo.StringRecord(value)).FirstErr())
+		if value != "open" {
+			must(t, producer.EndTransaction(c.ctx, value == "committed"))
+		}
+	}
+	f.awaitResponses(t, "4/5 1:ABORT 2:committed 3:COMMIT", func(_, follower int32) string {
+		resp := f.fetchFrom(follower, readCommitted(f.requestFromRack(follower, 0)))
+		if resp.Topics[0].Partitions[0].ErrorCode != 0 {
+			return describeFetch(resp)
+		}
+		return describeBatches(t, resp)
+	})
+}
+
+// Each event must end the wait of a fetch on a follower. Otherwise reading the response times out.
+func TestFetchFromFollowerWakes(t *testing.T) {
+	testkit.SkipUnlessLong(t, "starts a cluster, and needs its leaders to stay")
+	t.Parallel()
+	c := startClusterWithRacks(t)
+	for _, tc := range []struct {
+		name  string
+		event func(f *fetchedTopic, leader, follower uint64) error
+		want  string
+	}{
+		{"append", func(f *fetchedTopic, _, _ uint64) error { f.appendBatch(0, 1); return nil }, "0:[0,1)+"},
+		{"move", func(f *fetchedTopic, leader, follower uint64) error {
+			_, err := c.goClient.MovePartition(c.ctx, f.name, 0, []uint64{leader, 6 - leader - follower})
+			return err
+		}, "0:NOT_LEADER_FOR_PARTITION"},
+		{"election", func(f *fetchedTopic, _, follower uint64) error {
+			_, err := c.goClient.TransferLeader(c.ctx, f.name, 0, follower)
+			return err
+		}, "0:FENCED_LEADER_EPOCH"},
+		{"deletion", func(f *fetchedTopic, _, _ uint64) error {
+			_, err := c.goClient.DeleteTopic(c.ctx, f.name)
+			return err
+		}, "0:"}, // the error depends on whether the metadata or the replica changes first
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			f := c.createFetchedTopic(t, tc.name, 1)
+			f.awaitResponses(t, "0:[0,0)", func(_, r int32) string { return describeRackFetch(f.fetchFrom(r, f.requestFromRack(r, 0))) })
+			p := f.metadata().Partitions[0]
+			follower := p.Leader%3 + 1
+			req := waiting(f.requestFromRack(follower, 0))
+			req.Topics[0].Partitions[0].CurrentLeaderEpoch = p.LeaderEpoch
+			response := f.startRequest(follower, req)
+			f.awaitWaitingReaders(follower, 0, 1)
+			must(t, tc.event(f, uint64(p.Leader), uint64(follower)))
+			if got := describeRackFetch(response()); !strings.HasPrefix(got, tc.want) {
+				t.Errorf("got %q, want %q", got, tc.want)
+			}
+		})
+	}
+}
