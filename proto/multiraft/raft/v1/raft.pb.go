@@ -277,7 +277,9 @@ const (
 	// The sender's replica leads the Raft group in term. Sent to all nodes when the replica becomes
 	// leader, and periodically afterward.
 	Control_KIND_LEADS Control_Kind = 62
-	// The receiving follower must not serve consumers.
+	// The receiving follower must not serve consumers until it has reached term and applied its log
+	// up to commit. A leader sends it to a lagging voter. A deposed leader sends it with the new
+	// term and a commit of 0. Used from cluster version 8.
 	Control_KIND_BEHIND Control_Kind = 63
 )
 
@@ -296,6 +298,7 @@ var (
 		60: "KIND_ASK_METADATA",
 		61: "KIND_METADATA",
 		62: "KIND_LEADS",
+		63: "KIND_BEHIND",
 	}
 	Control_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":    0,
@@ -310,6 +313,7 @@ var (
 		"KIND_ASK_METADATA":   60,
 		"KIND_METADATA":       61,
 		"KIND_LEADS":          62,
+		"KIND_BEHIND":         63,
 	}
 )
 
@@ -2404,9 +2408,9 @@ type Control struct {
 	GroupId uint64 `protobuf:"varint,2,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	// ID of the affected replica. 0 means any replica of the Raft group on that node.
 	ReplicaId uint64 `protobuf:"varint,3,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
-	// Raft term, for KIND_QUIESCE, KIND_TRANSFER and KIND_LEADS.
+	// Raft term, for KIND_QUIESCE, KIND_TRANSFER, KIND_LEADS and KIND_BEHIND.
 	Term uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
-	// Commit index, for KIND_QUIESCE and KIND_METADATA.
+	// Commit index, for KIND_QUIESCE, KIND_METADATA and KIND_BEHIND.
 	Commit uint64 `protobuf:"varint,5,opt,name=commit,proto3" json:"commit,omitempty"`
 	// The sender's clock in Unix milliseconds, for KIND_ALIVE and KIND_STOPPING. 0 if not reported.
 	TimeMs int64 `protobuf:"varint,6,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
@@ -2897,7 +2901,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
 	"\n" +
-	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\xe8\x03\n" +
+	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\xf9\x03\n" +
 	"\aControl\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.multiraft.raft.v1.Control.KindR\x04kind\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12\x1d\n" +
@@ -2907,7 +2911,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x06commit\x18\x05 \x01(\x04R\x06commit\x12\x17\n" +
 	"\atime_ms\x18\x06 \x01(\x03R\x06timeMs\x12\x1a\n" +
 	"\bquestion\x18< \x01(\x04R\bquestion\x12\x18\n" +
-	"\aanswers\x18= \x01(\bR\aanswers\"\xf2\x01\n" +
+	"\aanswers\x18= \x01(\bR\aanswers\"\x83\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12KIND_GROUP_UNKNOWN\x10\x01\x12\x17\n" +
@@ -2922,7 +2926,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x11KIND_ASK_METADATA\x10<\x12\x11\n" +
 	"\rKIND_METADATA\x10=\x12\x0e\n" +
 	"\n" +
-	"KIND_LEADS\x10>\"a\n" +
+	"KIND_LEADS\x10>\x12\x0f\n" +
+	"\vKIND_BEHIND\x10?\"a\n" +
 	"\fTraceContext\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12 \n" +
