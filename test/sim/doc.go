@@ -66,6 +66,8 @@
 //	topics.go            partitions start at the requested offsets
 //	record_check.go      acknowledged and served records are fsynced on a majority, and a valid
 //	                     offset is never out of range
+//	reader.go            a follower refuses consumers within four election timeouts of falling
+//	                     behind, and never reports an offset as out of range
 //	liveness.go          pending requests finish, and replicas converge byte for byte
 //	consumers.go         partition assignments and committed offsets of a consumer group, with
 //	                     client-side or server-side assignment (member_kip848.go)

@@ -2,6 +2,8 @@ package main
 
 import (
 	"errors"
+	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
@@ -61,6 +63,9 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 	ref := l.operationHistory.RecordRead(int64(r.sim.eventLoop.now), r.id, l.toHistoryOffset(from))
 	p, err := readRecords(v, l.group, from, r.sim.readOptions(1+r.sim.rnd.IntN(2000)))
 	var outside *partition.OutOfRangeError
+	if errors.As(err, &outside) && n.servesFollowerReads(l.group) && errors.Is(partition.CheckFollowerFetchOffset(from, outside.LogStart, outside.HighWatermark), partition.ErrOutOfRange) {
+		r.sim.failf("a follower reports an offset as out of range", "node %d, group %d: %v", n.id, l.group, outside)
+	}
 	switch {
 	case errors.As(err, &outside) && outside.Offset > outside.HighWatermark && !mustHaveData:
 		r.sim.recordChecker.checkOffsetNotRejected(n, l.group, outside)
@@ -234,4 +239,126 @@ func (r *tableReader) readChunk() error {
 		return nil
 	}
 	return err
+}
+
+// servesFollowerReads reports whether n would serve a consumer in its rack as a follower of g.
+func (n *node) servesFollowerReads(g raftcore.GroupID) bool {
+	if n.status(g) == nil {
+		return false
+	}
+	h, _ := n.routerCore.Table().Hosted(g)
+	return h.ServesFollowerReads(n.routerCore.Version())
+}
+
+// followerStalenessMax is how long a follower may serve consumers without a committed record.
+const followerStalenessMax = 4 * electionTimeout
+
+// followerReadCheck checks that followers serve consumers exactly when they should. It runs on a
+// healthy cluster that loses no messages, because lost messages can delay a follower's refusal.
+type followerReadCheck struct {
+	sim *simulation
+	rnd *rand.Rand
+	// highWatermarks holds each partition's highest high watermark at every awaitPollInterval.
+	highWatermarks map[raftcore.GroupID][]raftcore.Offset
+}
+
+// checkFollowerReads checks that all followers serve consumers. In a third of the seeds, it then
+// keeps one node from replicating while clients append, and checks that stale followers refuse.
+func (sc *standardScenario) checkFollowerReads() {
+	sim := sc.sim
+	c := &followerReadCheck{sim, rand.New(rand.NewPCG(sim.seed, 392)), map[raftcore.GroupID][]raftcore.Offset{}}
+	// A lowered limit on queued control messages drops some of them.
+	if c.awaitAllServing(); sim.violation != nil || c.rnd.IntN(3) > 0 || sim.limits.transportLimits.ControlMessagesMax > 0 {
+		return
+	}
+	const length = followerStalenessMax + 4*electionTimeout
+	c.stopReplication(sim.nodes[c.rnd.IntN(len(sim.nodes))], length)
+	// The appends may start after the Raft groups have quiesced, and may end before the fault does.
+	c.runFor(time.Duration(c.rnd.Int64N(int64(2 * electionTimeout))))
+	for _, p := range sim.workload.producers {
+		if slices.Contains(sim.activeRaftGroups(), p.partition.group) { // skip producers of deleted topics
+			p.stopped = false
+			p.produceLoop()
+		}
+	}
+	busy := time.Duration(c.rnd.Int64N(int64(3 * electionTimeout)))
+	c.runFor(busy)
+	for _, p := range sim.workload.producers {
+		p.stopped = true
+	}
+	c.runFor(length - 2*electionTimeout - busy)
+	sc.restoreAllNodes()
+	c.awaitAllServing()
+}
+
+// stopReplication injects one fault that can make n's followers fall behind.
+func (c *followerReadCheck) stopReplication(n *node, length time.Duration) {
+	sim := c.sim
+	if c.rnd.IntN(3) == 0 { // the followers then receive heartbeats but drop large appends
+		sim.diskFullInjector.fillOneDisk(n, actors.SpaceShort, length)
+		return
+	}
+	// Cut one direction, either to one node or to all.
+	inbound, only := c.rnd.IntN(2) == 0, c.rnd.IntN(2*len(sim.nodes))
+	for i, m := range sim.nodes {
+		from, to := n.id, m.id
+		if inbound {
+			from, to = to, from
+		}
+		if m != n && (only == i || only >= len(sim.nodes)) {
+			sim.recordFault(linkCutOneWay, "nothing goes from node %d to node %d for %v", from, to, length)
+			sim.network.blockLink(from, to, length)
+		}
+	}
+}
+
+func (c *followerReadCheck) partitionGroups() []raftcore.GroupID {
+	return slices.DeleteFunc(c.sim.activeRaftGroups(), func(g raftcore.GroupID) bool { return c.sim.recordChecker.partitionByGroup[g] == nil })
+}
+
+func (c *followerReadCheck) runFor(d time.Duration) {
+	c.sim.eventLoop.await(d, func() bool {
+		for _, g := range c.partitionGroups() {
+			c.checkStaleFollowersRefuse(g)
+		}
+		return false
+	})
+}
+
+func (c *followerReadCheck) checkStaleFollowersRefuse(g raftcore.GroupID) {
+	var highest, required raftcore.Offset
+	if i := len(c.highWatermarks[g]) - int(followerStalenessMax/awaitPollInterval); i >= 0 {
+		required = c.highWatermarks[g][i]
+	}
+	for _, n := range c.sim.nodes {
+		if n.status(g) == nil {
+			continue
+		}
+		h, _ := n.routerCore.Table().Hosted(g)
+		stored := h.Board.StoredBounds().HighWatermark
+		if highest = max(highest, stored); stored < required && n.servesFollowerReads(g) {
+			c.sim.failf("a stale follower serves consumers", "node %d, group %d: its high watermark is %d, but another replica had %d at least %v ago", n.id, g, stored, required, followerStalenessMax)
+		}
+	}
+	c.highWatermarks[g] = append(c.highWatermarks[g], highest)
+}
+
+// awaitAllServing waits until every voter that is not a leader serves consumers.
+func (c *followerReadCheck) awaitAllServing() {
+	sim := c.sim
+	var refusing *actors.Status
+	if !sim.eventLoop.await(progressTimeout, func() bool {
+		refusing = nil
+		for _, g := range c.partitionGroups() {
+			for _, n := range sim.nodes {
+				if s := n.status(g); s != nil && s.Role != raftcore.Leader && s.Damage == "" && slices.Contains(s.VoterIDs, s.Replica) &&
+					n.routerCore.Version().Has(raftcore.FeatureFollowerFetch) && !n.servesFollowerReads(g) {
+					refusing = s
+				}
+			}
+		}
+		return refusing == nil
+	}) {
+		sim.failf("liveness", "a follower of a healthy cluster refuses consumers: %+v", refusing)
+	}
 }

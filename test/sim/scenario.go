@@ -65,6 +65,7 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 	sim.joinAndDrainDriver.awaitDrained()
 	sc.checkLeaderBalancing()
 	sc.checkQuiescence()
+	sc.checkFollowerReads()
 	sc.pauseHealthyLeader()
 	if sim.violation == nil && !sim.eventLoop.await(convergeTimeout, func() bool {
 		return sim.livenessChecker.hasNoPendingWork() && sim.livenessChecker.describeUnconvergedReplica() == ""
