@@ -138,7 +138,7 @@ test-long: deps cc ## run all tests with the race detector and a new seed, after
 test-race: cc ## run the quick tests of the concurrent packages with the race detector; needs a C compiler
 	$(RACE) $(ARGS) ./node/... ./router/... ./actors ./internal/... ./transport/... ./client/... ./raftcore/store/...
 
-test-kafka: build kafka-clients ## run the test suites of Kafka clients against three processes (11 minutes; SHORT=1 for half; ARGS='-h')
+test-kafka: build kafka-clients ## run the test suites of Kafka clients against three processes (14 minutes; SHORT=1 for half; ARGS='-h')
 	@test/tools/need unshare=util-linux ip=iproute2 kcat=kcat javac=default-jdk-headless $(PYTHON)/kafka=python3-kafka \
 		$(PYTHON)/snappy=python3-snappy $(PYTHON)/lz4=python3-lz4 $(PYTHON)/zstandard=python3-zstandard
 	go build -o bin/kafka/suites ./test/kafka
@@ -163,13 +163,16 @@ bin/kafka/goclients: $(wildcard test/tools/kafka/goclients/*)
 bin/kafka/confluent-kafka-go.test: test/tools/kafka/confluent/go.mod test/tools/kafka/confluent/go.sum | cc
 	CGO_ENABLED=1 go -C $(<D) test -c -o $(CURDIR)/$@ github.com/confluentinc/confluent-kafka-go/v2/kafka
 
+bin/kafka/librdkafka-follow: test/tools/kafka/confluent/go.mod $(wildcard test/tools/kafka/confluent/follow/*) | cc
+	CGO_ENABLED=1 go -C $(<D) build -o $(CURDIR)/$@ ./follow
+
 bin/kafka/java bin/kafka/java3.9 bin/kafka/server: bin/kafka/%: test/tools/kafka/%/pom.xml
 	@test/tools/need mvn=maven java=default-jre-headless
 	@rm -rf $@
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@ && touch $@
 
 PYTHON := /usr/lib/python3/dist-packages
-kafka-clients: deps bin/kafka/franz-go.test bin/kafka/kafka-go.test bin/kafka/confluent-kafka-go.test bin/kafka/goclients bin/kafka/java bin/kafka/java3.9
+kafka-clients: deps bin/kafka/franz-go.test bin/kafka/kafka-go.test bin/kafka/confluent-kafka-go.test bin/kafka/librdkafka-follow bin/kafka/goclients bin/kafka/java bin/kafka/java3.9
 
 # What is tested here needs tools of Debian's; a test that lacks one fails.
 test-deploy: deps ## check deploy/ with the tools and types of systemd, Prometheus and Kubernetes

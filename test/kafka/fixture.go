@@ -53,6 +53,8 @@ type fixture struct {
 	cluster          *localcluster.Cluster
 	dir              string      // holds the logs and the suite's files
 	jwtSigner        jose.Signer // signs OAuth tokens; nil without authorization
+	// peerProxy and kafkaProxy are nil unless the suite uses racks. See startProxies.
+	peerProxy, kafkaProxy *proxy
 }
 
 func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*fixture, error) {
@@ -66,6 +68,9 @@ func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*f
 	}
 	cfg := localcluster.Config{Bin: o.binDir, Dir: r.dir, Nodes: nodeCount, NodeFlags: flags}
 	var err error
+	if s.useRacks {
+		addRacks(&cfg)
+	}
 	if s.requireAuth {
 		err = r.enableAuth(ctx, &cfg)
 	}
@@ -74,6 +79,11 @@ func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*f
 	}
 	if err != nil {
 		return nil, err
+	}
+	if s.useRacks {
+		if err := r.startProxies(); err != nil {
+			return nil, errors.Join(err, r.close())
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
@@ -91,8 +101,8 @@ func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*f
 
 // close kills the nodes and removes their data, but keeps their logs.
 func (r *fixture) close() error {
-	err := errors.Join(r.cluster.UnexpectedExitError(), r.cluster.Close())
-	for id := 1; id <= nodeCount; id++ {
+	err := errors.Join(r.cluster.UnexpectedExitError(), r.cluster.Close(), r.peerProxy.close(), r.kafkaProxy.close())
+	for id := 1; id <= joiningNode; id++ {
 		err = errors.Join(err, os.RemoveAll(r.cluster.DataDir(id)))
 	}
 	return err

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-var errUsage = errors.New("usage: goclients create|transact SEEDS TOPIC, or goclients CLIENT SEEDS TOPIC END START [START...]")
+var errUsage = errors.New("usage: goclients create|transact|count SEEDS TOPIC, goclients follow SEEDS TOPIC RACK, or goclients CLIENT SEEDS TOPIC END START [START...]")
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
@@ -23,6 +23,12 @@ func run(args []string) error {
 	}
 	if len(args) == 3 && args[0] == "transact" {
 		return transactWithSarama(strings.Split(args[1], ","), args[2])
+	}
+	if len(args) == 3 && args[0] == "count" {
+		return produceCounter(strings.Split(args[1], ","), args[2])
+	}
+	if len(args) == 4 && args[0] == "follow" {
+		return followInRack(strings.Split(args[1], ","), args[2], args[3])
 	}
 	if len(args) < 5 || readers[args[0]] == nil {
 		return errUsage

@@ -1,0 +1,254 @@
+package main
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/localcluster"
+)
+
+//go:embed FollowInRack.java
+var javaRackReader []byte
+
+// Nodes 1 and 2 are in racks a and b. The consumers share rack c with nodes 3 and 4.
+const (
+	nearestTopic = "nearest"
+	consumerRack = "c"
+	followerNode = 3
+	joiningNode  = 4
+
+	sameRackPercentMin = 99
+	// faultRecords is how many records must pass while a fault lasts. Producing them takes longer than
+	// the four election timeouts for which a stale follower may serve consumers.
+	faultRecords = 500
+)
+
+func addRacks(cfg *localcluster.Config) {
+	cfg.JoiningNodes = 1
+	for i, rack := range []string{"a", "b", consumerRack} {
+		cfg.NodeFlags[i+1] = append(cfg.NodeFlags[i+1], "--rack", rack)
+	}
+}
+
+// startProxies puts a proxy in front of followerNode's peer address, and one in front of
+// joiningNode's Kafka address.
+func (r *fixture) startProxies() (err error) {
+	if r.peerProxy, err = startProxy(r.cluster.PeerAddr(followerNode)); err != nil {
+		return err
+	}
+	r.cluster.SetAdvertisedPeerAddr(followerNode, r.peerProxy.addr())
+	addr := strings.Replace(kafkaAddr(joiningNode), "localhost", "127.0.0.1", 1)
+	if r.kafkaProxy, err = startProxy(addr); err != nil {
+		return err
+	}
+	r.cluster.SetNodeFlags(joiningNode, []string{"--rack", consumerRack, "--kafka-addr", addr, "--advertise-kafka", r.kafkaProxy.addr()})
+	return nil
+}
+
+// nearestReplicaSuite checks that consumers with client.rack fetch from their own rack, and that
+// they skip and repeat no record while the follower in that rack fails. It writes its measurements
+// to figures.txt.
+type nearestReplicaSuite struct{}
+
+// rackClient is a consumer program that prints "OFFSET KEY" for each record, from offset 0.
+type rackClient struct {
+	name    string
+	command []string
+	// needsFollower is set for librdkafka 2.0, which does not return to the leader when its connection
+	// to the follower fails. It is left out of the checks with such a fault.
+	needsFollower bool
+	process       *consumerProcess // set while the faults are injected
+}
+
+// nearestReplicaRun is the state that the checks of nearestReplicaSuite share.
+type nearestReplicaRun struct {
+	*fixture
+	producer *consumerProcess // prints the acknowledged records, in the same format as a rackClient
+	clients  []*rackClient
+	figures  strings.Builder
+}
+
+func (nearestReplicaSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
+	if r.shortMode {
+		return testOutcomes{"NearestReplica": skipped}, nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // stops the clients
+	goClients := filepath.Join(r.binDir, "kafka", "goclients")
+	n := &nearestReplicaRun{fixture: r, clients: []*rackClient{
+		{name: "Java", command: []string{"java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", "java", "*"), "FollowInRack.java", seedBrokers(), nearestTopic, consumerRack}},
+		{name: "librdkafka", command: []string{filepath.Join(r.binDir, "kafka", "librdkafka-follow"), seedBrokers(), nearestTopic, consumerRack}},
+		{name: "kcat", needsFollower: true, command: []string{"kcat", "-b", seedBrokers(), "-t", nearestTopic, "-p", "0", "-C", "-o", "0", "-u", "-q", "-X", "client.rack=" + consumerRack, "-X", "auto.offset.reset=error", "-f", `%o %k\n`}},
+		{name: "franz-go", command: []string{goClients, "follow", seedBrokers(), nearestTopic, consumerRack}},
+	}}
+	err := errors.Join(os.WriteFile(filepath.Join(r.dir, "FollowInRack.java"), javaRackReader, 0o644), r.createTopic(ctx, nearestTopic), n.moveTo(ctx, "1,2,3"), r.cluster.Start(joiningNode))
+	if err == nil {
+		n.producer, err = r.startConsumerProcess(ctx, "producer", goClients, "count", seedBrokers(), nearestTopic)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var checks clientCheckSuite
+	for _, c := range n.clients {
+		checks = append(checks, clientCheck{name: "FetchesFromOwnRack/" + c.name, run: func(ctx context.Context, _ *fixture) error { return n.checkOwnRack(ctx, c) }})
+	}
+	outcomes, err := append(checks, n.faultChecks(ctx)...).runTests(ctx, r, suite)
+	return outcomes, errors.Join(err, os.WriteFile(filepath.Join(r.dir, "figures.txt"), []byte(n.figures.String()), 0o644))
+}
+
+// faultChecks returns one check for each fault. They share consumers that run until suiteCtx ends,
+// and must run in order, because the last two need the replica on joiningNode.
+func (n *nearestReplicaRun) faultChecks(suiteCtx context.Context) (checks clientCheckSuite) {
+	type step = func(context.Context) error
+	add := func(name string, followerResponds bool, inject, heal step) {
+		checks = append(checks, clientCheck{name: "SkipsAndRepeatsNothing/" + name, run: func(ctx context.Context, _ *fixture) error {
+			n.clients = slices.DeleteFunc(n.clients, func(c *rackClient) bool { return c.needsFollower && !followerResponds })
+			if err := errors.Join(n.startClients(suiteCtx), n.awaitAllInOwnRack(ctx)); err != nil {
+				return err
+			}
+			return errors.Join(n.checkDuringFault(ctx, name, inject), heal(ctx), n.awaitAllInOwnRack(ctx))
+		}})
+	}
+	do := func(f func()) step { return func(context.Context) error { f(); return nil } }
+	transferTo := func(node string) step {
+		return func(ctx context.Context) error {
+			return n.mrctl(ctx, "partition", "transfer-leader", nearestTopic, "0", "--to", node)
+		}
+	}
+	moveToJoiningNode := func(ctx context.Context) error { return n.moveTo(ctx, "1,2,4") }
+	kill := func(context.Context) error { _, err := n.cluster.Kill(joiningNode); return err }
+	add("FollowerCutOff", true, do(n.peerProxy.block), do(n.peerProxy.unblock))
+	add("FollowerMadeLeader", true, transferTo("3"), transferTo("1"))
+	add("FollowerMoved", true, moveToJoiningNode, do(func() {}))
+	add("FollowerKilled", false, kill, func(context.Context) error { return n.cluster.Start(joiningNode) })
+	add("FollowerUnreachable", false, do(n.kafkaProxy.block), do(n.kafkaProxy.unblock))
+	return checks
+}
+
+func (n *nearestReplicaRun) mrctl(ctx context.Context, args ...string) error {
+	if out, err := n.cluster.MrctlCommand(ctx, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("mrctl %s: %w: %s", strings.Join(args, " "), err, out)
+	}
+	return nil
+}
+
+// moveTo places the partition on the given nodes. The first one becomes the leader.
+func (n *nearestReplicaRun) moveTo(ctx context.Context, nodes string) error {
+	return n.mrctl(ctx, "partition", "move", nearestTopic, "0", "--to", nodes)
+}
+
+func (n *nearestReplicaRun) startClients(ctx context.Context) (err error) {
+	for _, c := range n.clients {
+		if c.process == nil && err == nil {
+			c.process, err = n.startConsumerProcess(ctx, c.name, c.command[0], c.command[1:]...)
+		}
+	}
+	return err
+}
+
+// fetchedBytes returns the bytes that the given nodes have sent to consumers with a rack.
+func (n *nearestReplicaRun) fetchedBytes(ctx context.Context, nodes ...int) (float64, error) {
+	metrics, err := n.cluster.Metrics(ctx, nodes...)
+	return metrics["multiraft_kafka_rack_fetched_bytes_total"], err
+}
+
+// checkOwnRack runs one consumer alone, from its start until it has read faultRecords new records.
+func (n *nearestReplicaRun) checkOwnRack(ctx context.Context, c *rackClient) error {
+	sameBefore, errSame := n.fetchedBytes(ctx, followerNode)
+	otherBefore, errOther := n.fetchedBytes(ctx, 1, 2)
+	p, err := n.startConsumerProcess(ctx, c.name+"-alone", c.command[0], c.command[1:]...)
+	if err := errors.Join(errSame, errOther, err); err != nil {
+		return err
+	}
+	if _, err := awaitRecords(ctx, n.producer.lineCount()+faultRecords, p); err != nil {
+		return err
+	}
+	same, errSame := n.fetchedBytes(ctx, followerNode)
+	other, errOther := n.fetchedBytes(ctx, 1, 2)
+	same, other = same-sameBefore, other-otherBefore
+	percent := 100 * same / (same + other)
+	fmt.Fprintf(&n.figures, "%s: %.2f%% of %.0f bytes from its own rack\n", c.name, percent, same+other)
+	if same == 0 || percent < sameRackPercentMin {
+		err = fmt.Errorf("fetched %.0f bytes from its own rack and %.0f from other racks", same, other)
+	}
+	return errors.Join(errSame, errOther, err)
+}
+
+func (n *nearestReplicaRun) processes() (all []*consumerProcess) {
+	for _, c := range n.clients {
+		all = append(all, c.process)
+	}
+	return all
+}
+
+// checkDuringFault injects a fault, and checks that all consumers keep receiving records.
+func (n *nearestReplicaRun) checkDuringFault(ctx context.Context, name string, inject func(context.Context) error) error {
+	before, err := n.fetchedBytes(ctx, 1, 2)
+	injected := make(chan error, 1)
+	go func() { injected <- inject(ctx) }() // concurrently, so that pauses during a move are measured
+	pauses, errRead := awaitRecords(ctx, n.producer.lineCount()+faultRecords, n.processes()...)
+	err = errors.Join(err, errRead, <-injected)
+	after, errMetrics := n.fetchedBytes(ctx, 1, 2)
+	fmt.Fprintf(&n.figures, "%s: %.0f bytes from other racks; longest pause:", name, after-before)
+	for i, c := range n.clients {
+		fmt.Fprintf(&n.figures, " %s %.2f s", c.name, pauses[i].Seconds())
+	}
+	fmt.Fprintln(&n.figures)
+	// A new leader is in the consumers' rack, and after a move the leader may redirect them immediately.
+	if after == before && name != "FollowerMadeLeader" && name != "FollowerMoved" {
+		err = errors.Join(err, errors.New("the fault had no effect: no consumer fetched from the leader"))
+	}
+	return errors.Join(err, errMetrics)
+}
+
+// awaitAllInOwnRack waits until all consumers have read 100 new records without fetching from
+// another rack.
+func (n *nearestReplicaRun) awaitAllInOwnRack(ctx context.Context) error {
+	for {
+		before, errBefore := n.fetchedBytes(ctx, 1, 2)
+		_, errRead := awaitRecords(ctx, n.producer.lineCount()+100, n.processes()...)
+		after, errAfter := n.fetchedBytes(ctx, 1, 2)
+		if err := errors.Join(errBefore, errRead, errAfter); err != nil {
+			return fmt.Errorf("waiting until the consumers fetch from their own rack: %w", err)
+		}
+		if after == before {
+			return nil
+		}
+	}
+}
+
+// awaitRecords waits until each consumer has printed count records, and checks that it has printed
+// each record once and in order. It returns each consumer's longest time without a new record.
+func awaitRecords(ctx context.Context, count int, consumers ...*consumerProcess) (pauses []time.Duration, err error) {
+	pauses = make([]time.Duration, len(consumers))
+	counts, progressAt := make([]int, len(consumers)), slices.Repeat([]time.Time{time.Now()}, len(consumers))
+	if err = waitUntil(ctx, func() bool {
+		for i, c := range consumers {
+			pauses[i] = max(pauses[i], time.Since(progressAt[i]))
+			if now := c.lineCount(); now > counts[i] {
+				counts[i], progressAt[i] = now, time.Now()
+			}
+		}
+		return slices.Min(counts) >= count
+	}); err != nil {
+		err = fmt.Errorf("the consumers have read %v of %d records: %w", counts, count, err)
+	}
+	for _, c := range consumers {
+		lines := strings.Split(c.readStdout(), "\n")
+		for i, line := range lines[:len(lines)-1] { // the last line is incomplete
+			if line != fmt.Sprint(i, i) {
+				return pauses, fmt.Errorf("%s: record %d has the offset and key %q", c.stdoutFile, i, line)
+			}
+		}
+	}
+	return pauses, err
+}
+
+func (m *consumerProcess) lineCount() int { return strings.Count(m.readStdout(), "\n") }
