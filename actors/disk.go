@@ -39,8 +39,8 @@ func (d *diskTracker) submitStorageAppend(effects *raftcore.Effects, u *UnaryRPC
 	w.Sync = effects.MustSync
 	w.hardStateOnly = len(m.GetEntries()) == 0 && m.GetSnapshot() == nil
 	d.log.Append(w.Batch, m)
-	// Let the store treat a follower's entries as rarely read (cold), because clients read from the
-	// leader.
+	// Let the store treat a follower's entries as rarely read (cold), because most clients read from
+	// the leader.
 	if d.leaderTerm == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureColdValues) {
 		w.Batch.MarkCold()
 	}

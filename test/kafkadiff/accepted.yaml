@@ -213,7 +213,7 @@
     - {request: Produce, versions: 10+, field: "Topics[single*].Partitions[0].CurrentLeader.LeaderEpoch", kafka: current, multiraftd: "-1", when: a broker is down}
     - {request: Fetch, versions: 16+, field: "Topics[single*].Partitions[0].CurrentLeader.LeaderEpoch", kafka: current, multiraftd: "-1", when: a broker is down}
 
-- reason: Only the partition leader serves a fetch. Kafka's followers serve consumers too (KIP-392).
+- reason: A follower serves only consumers that name its rack. Kafka's followers serve all consumers (KIP-392).
   cases:
     - {request: Fetch, versions: 11+, field: "Topics[*].Partitions[*].ErrorCode", kafka: NONE, multiraftd: NOT_LEADER_FOR_PARTITION, when: "NotLeader:true"}
     - {request: Fetch, versions: 16+, field: "Brokers[*]", kafka: absent, multiraftd: present, when: "NotLeader:true", whole: true}
