@@ -1033,6 +1033,13 @@ type ReadRequest struct {
 	// partition is its high watermark. If false, the end is its last stable offset. A stream never
 	// includes transaction markers. Older builds ignore this field, and store no transactions.
 	Uncommitted bool `protobuf:"varint,14,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`
+	// Rack of the client, or empty. If set, the node may end the stream with ReadResponse.redirect, and
+	// a follower that is not up to date fails with NOT_LEADER or NO_LEADER instead of waiting for
+	// records. Ignored before cluster version 8, and by older builds.
+	Rack string `protobuf:"bytes,15,opt,name=rack,proto3" json:"rack,omitempty"`
+	// The node sends no redirect until the stream is this old, in milliseconds. Set it after the target
+	// of a redirect has failed.
+	RedirectAfterMs uint32 `protobuf:"varint,16,opt,name=redirect_after_ms,json=redirectAfterMs,proto3" json:"redirect_after_ms,omitempty"`
 	// ID of the consumer group member that is reading, or empty. The cluster uses the ID to determine
 	// whether the members of a lagging consumer group are fetching. Older builds ignore this field.
 	MemberId string `protobuf:"bytes,20,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
@@ -1185,6 +1192,20 @@ func (x *ReadRequest) GetUncommitted() bool {
 	return false
 }
 
+func (x *ReadRequest) GetRack() string {
+	if x != nil {
+		return x.Rack
+	}
+	return ""
+}
+
+func (x *ReadRequest) GetRedirectAfterMs() uint32 {
+	if x != nil {
+		return x.RedirectAfterMs
+	}
+	return 0
+}
+
 func (x *ReadRequest) GetMemberId() string {
 	if x != nil {
 		return x.MemberId
@@ -1251,6 +1272,9 @@ type ReadResponse struct {
 	FromOffset *int64 `protobuf:"varint,6,opt,name=from_offset,json=fromOffset,proto3,oneof" json:"from_offset,omitempty"`
 	// Absent if the partition was never compacted.
 	Compaction *CompactionProgress `protobuf:"bytes,7,opt,name=compaction,proto3" json:"compaction,omitempty"`
+	// Node on which the client should continue the read, at next_offset. Set only if the request set
+	// rack, and never in the first response. The response has no batches and ends the stream.
+	Redirect *NodeAddress `protobuf:"bytes,8,opt,name=redirect,proto3" json:"redirect,omitempty"`
 	// Number of the cluster's latest disaster recovery, or 0 if there has been none. Set only in the
 	// first response. Older builds omit this field.
 	Recovery      *uint64 `protobuf:"varint,21,opt,name=recovery,proto3,oneof" json:"recovery,omitempty"`
@@ -1333,6 +1357,13 @@ func (x *ReadResponse) GetFromOffset() int64 {
 func (x *ReadResponse) GetCompaction() *CompactionProgress {
 	if x != nil {
 		return x.Compaction
+	}
+	return nil
+}
+
+func (x *ReadResponse) GetRedirect() *NodeAddress {
+	if x != nil {
+		return x.Redirect
 	}
 	return nil
 }
@@ -1660,7 +1691,9 @@ type NodeAddress struct {
 	// Node ID.
 	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Client address, as host:port.
-	ClientAddr    string `protobuf:"bytes,2,opt,name=client_addr,json=clientAddr,proto3" json:"client_addr,omitempty"`
+	ClientAddr string `protobuf:"bytes,2,opt,name=client_addr,json=clientAddr,proto3" json:"client_addr,omitempty"`
+	// Rack of the node, or empty if not configured. Older builds omit this field.
+	Rack          string `protobuf:"bytes,3,opt,name=rack,proto3" json:"rack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1705,6 +1738,13 @@ func (x *NodeAddress) GetNodeId() uint64 {
 func (x *NodeAddress) GetClientAddr() string {
 	if x != nil {
 		return x.ClientAddr
+	}
+	return ""
+}
+
+func (x *NodeAddress) GetRack() string {
+	if x != nil {
+		return x.Rack
 	}
 	return ""
 }
@@ -1908,7 +1948,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x11AppendOnceRequest\x12,\n" +
 	"\x04item\x18\x01 \x01(\v2\x18.multiraft.v1.AppendItemR\x04item\"E\n" +
 	"\x12AppendOnceResponse\x12/\n" +
-	"\areceipt\x18\x01 \x01(\v2\x15.multiraft.v1.ReceiptR\areceipt\"\xd1\x04\n" +
+	"\areceipt\x18\x01 \x01(\v2\x15.multiraft.v1.ReceiptR\areceipt\"\x91\x05\n" +
 	"\vReadRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x18\n" +
@@ -1926,13 +1966,15 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"takes_gaps\x18\f \x01(\bR\ttakesGaps\x12 \n" +
 	"\fend_may_move\x18\r \x01(\bR\n" +
 	"endMayMove\x12 \n" +
-	"\vuncommitted\x18\x0e \x01(\bR\vuncommitted\x12\x1b\n" +
+	"\vuncommitted\x18\x0e \x01(\bR\vuncommitted\x12\x12\n" +
+	"\x04rack\x18\x0f \x01(\tR\x04rack\x12*\n" +
+	"\x11redirect_after_ms\x18\x10 \x01(\rR\x0fredirectAfterMs\x12\x1b\n" +
 	"\tmember_id\x18\x14 \x01(\tR\bmemberId\x12\x1f\n" +
 	"\brecovery\x18\x15 \x01(\x04H\x02R\brecovery\x88\x01\x01B\x06\n" +
 	"\x04fromB\f\n" +
 	"\n" +
 	"_to_offsetB\v\n" +
-	"\t_recovery\"\xd2\x02\n" +
+	"\t_recovery\"\x89\x03\n" +
 	"\fReadResponse\x12\x18\n" +
 	"\abatches\x18\x01 \x03(\fR\abatches\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x03R\n" +
@@ -1945,7 +1987,8 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"fromOffset\x88\x01\x01\x12@\n" +
 	"\n" +
 	"compaction\x18\a \x01(\v2 .multiraft.v1.CompactionProgressR\n" +
-	"compaction\x12\x1f\n" +
+	"compaction\x125\n" +
+	"\bredirect\x18\b \x01(\v2\x19.multiraft.v1.NodeAddressR\bredirect\x12\x1f\n" +
 	"\brecovery\x18\x15 \x01(\x04H\x01R\brecovery\x88\x01\x01B\x0e\n" +
 	"\f_from_offsetB\v\n" +
 	"\t_recovery\"j\n" +
@@ -1975,11 +2018,12 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\tclean_end\x18\t \x01(\x03R\bcleanEnd\x121\n" +
 	"\x12last_stable_offset\x18\n" +
 	" \x01(\x03H\x00R\x10lastStableOffset\x88\x01\x01B\x15\n" +
-	"\x13_last_stable_offset\"G\n" +
+	"\x13_last_stable_offset\"[\n" +
 	"\vNodeAddress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
-	"clientAddr\"\xa8\x03\n" +
+	"clientAddr\x12\x12\n" +
+	"\x04rack\x18\x03 \x01(\tR\x04rack\"\xa8\x03\n" +
 	"\x10DescribeResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12;\n" +
@@ -2060,24 +2104,25 @@ var file_multiraft_v1_log_proto_depIdxs = []int32{
 	7,  // 9: multiraft.v1.AppendOnceResponse.receipt:type_name -> multiraft.v1.Receipt
 	0,  // 10: multiraft.v1.ReadRequest.position:type_name -> multiraft.v1.Position
 	16, // 11: multiraft.v1.ReadResponse.compaction:type_name -> multiraft.v1.CompactionProgress
-	18, // 12: multiraft.v1.DescribeResponse.partitions:type_name -> multiraft.v1.PartitionInfo
-	19, // 13: multiraft.v1.DescribeResponse.nodes:type_name -> multiraft.v1.NodeAddress
-	22, // 14: multiraft.v1.DescribeResponse.settings:type_name -> multiraft.v1.TopicSetting
-	1,  // 15: multiraft.v1.LogService.InitProducer:input_type -> multiraft.v1.InitProducerRequest
-	10, // 16: multiraft.v1.LogService.Append:input_type -> multiraft.v1.AppendRequest
-	12, // 17: multiraft.v1.LogService.AppendOnce:input_type -> multiraft.v1.AppendOnceRequest
-	14, // 18: multiraft.v1.LogService.Read:input_type -> multiraft.v1.ReadRequest
-	17, // 19: multiraft.v1.LogService.Describe:input_type -> multiraft.v1.DescribeRequest
-	2,  // 20: multiraft.v1.LogService.InitProducer:output_type -> multiraft.v1.InitProducerResponse
-	11, // 21: multiraft.v1.LogService.Append:output_type -> multiraft.v1.AppendResponse
-	13, // 22: multiraft.v1.LogService.AppendOnce:output_type -> multiraft.v1.AppendOnceResponse
-	15, // 23: multiraft.v1.LogService.Read:output_type -> multiraft.v1.ReadResponse
-	20, // 24: multiraft.v1.LogService.Describe:output_type -> multiraft.v1.DescribeResponse
-	20, // [20:25] is the sub-list for method output_type
-	15, // [15:20] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	19, // 12: multiraft.v1.ReadResponse.redirect:type_name -> multiraft.v1.NodeAddress
+	18, // 13: multiraft.v1.DescribeResponse.partitions:type_name -> multiraft.v1.PartitionInfo
+	19, // 14: multiraft.v1.DescribeResponse.nodes:type_name -> multiraft.v1.NodeAddress
+	22, // 15: multiraft.v1.DescribeResponse.settings:type_name -> multiraft.v1.TopicSetting
+	1,  // 16: multiraft.v1.LogService.InitProducer:input_type -> multiraft.v1.InitProducerRequest
+	10, // 17: multiraft.v1.LogService.Append:input_type -> multiraft.v1.AppendRequest
+	12, // 18: multiraft.v1.LogService.AppendOnce:input_type -> multiraft.v1.AppendOnceRequest
+	14, // 19: multiraft.v1.LogService.Read:input_type -> multiraft.v1.ReadRequest
+	17, // 20: multiraft.v1.LogService.Describe:input_type -> multiraft.v1.DescribeRequest
+	2,  // 21: multiraft.v1.LogService.InitProducer:output_type -> multiraft.v1.InitProducerResponse
+	11, // 22: multiraft.v1.LogService.Append:output_type -> multiraft.v1.AppendResponse
+	13, // 23: multiraft.v1.LogService.AppendOnce:output_type -> multiraft.v1.AppendOnceResponse
+	15, // 24: multiraft.v1.LogService.Read:output_type -> multiraft.v1.ReadResponse
+	20, // 25: multiraft.v1.LogService.Describe:output_type -> multiraft.v1.DescribeResponse
+	21, // [21:26] is the sub-list for method output_type
+	16, // [16:21] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_log_proto_init() }
