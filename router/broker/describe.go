@@ -41,7 +41,7 @@ func (s *TopicAdmin) describeTopic(ctx context.Context, req *multiraftv1.Describ
 		RetentionMs: retention.GetRetentionMs(), RetentionBytes: retention.GetRetentionBytes(), Settings: toAPISettings(topic.GetConfig().GetSettings()), Compacting: topic.GetConfig().GetCompacting(),
 		TakesCompressed: s.validator.clusterSupportsCompression()}
 	for _, n := range m.Nodes() {
-		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr()})
+		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), Rack: n.GetRack()})
 	}
 	resp.Partitions = s.statusCollector.partitionInfos(ctx, topic, partitions)
 	if req.GetLinearizable() {

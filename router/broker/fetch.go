@@ -56,6 +56,10 @@ type readCursor struct {
 	endMayMove            bool   // endOffset follows the compaction horizon
 	wantsAppendTimes      bool   // the client asked for each batch's log append time
 	memberID              string // consumer group member ID, or "" if there is none
+	// clientRack is the rack of a gRPC client that accepts redirects, or "". The node sends no
+	// redirect before redirectNotBefore.
+	clientRack        string
+	redirectNotBefore time.Time
 	// Bytes charged to the read quota in advance: the size of the previous chunk.
 	prechargedQuotaBytes int
 	// highWatermarkAtStart is the high watermark when the read began. It distinguishes a lagging
@@ -181,6 +185,9 @@ func (r *readCursor) awaitReadable(o raftcore.Offset) error { return r.awaitOffs
 // awaitOffset is like awaitReadable. If stable is true, it also waits until the last stable offset
 // has passed o.
 func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
+	if err := r.checkInSync(); err != nil {
+		return err
+	}
 	id, reply := r.reader.lastWaitReadableID.Add(1), make(chan error, 1)
 	r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.WaitReadable{ID: id, Offset: o, Stable: stable, Reply: reply}})
 	began, lastLed := time.Now(), time.Now()
@@ -198,7 +205,7 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 			if st.Leader != 0 {
 				lastLed = now
 			}
-			if err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx), r.checkReplicaUsable(o, stable, st, now.Sub(began), now.Sub(lastLed))); err != nil {
+			if err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx), r.checkReplicaUsable(o, stable, st, now.Sub(began), now.Sub(lastLed)), r.checkInSync()); err != nil {
 				r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.CancelWaitReadable{ID: id}})
 				return err
 			}

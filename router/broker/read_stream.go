@@ -68,6 +68,7 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 	}
 	r := &readCursor{reader: s, ctx: ctx, replica: h, topic: topic, partition: req.GetPartition(), sink: out,
 		chunkBytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressed: req.GetTakesCompressed(), acceptsLogAppendTime: req.GetTakesLogAppendTime(), acceptsGaps: req.GetTakesGaps(), wantsAppendTimes: req.GetLogTimes(), memberID: req.GetMemberId(), committedOnly: !req.GetUncommitted()}
+	r.clientRack, r.redirectNotBefore = req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
 	first, err := r.resolveOffsetRange(req)
 	if err != nil {
 		return err
@@ -230,6 +231,9 @@ func (r *readCursor) streamChunks() error {
 	// exceeds chunkBytesMax.
 	reserved := int64(max(r.chunkBytesMax, r.reader.cfg.BatchBytesMax))
 	for r.endOffset < 0 || r.nextOffset < r.endOffset {
+		if resp := r.buildRedirect(); resp != nil {
+			return r.sink.Send(resp, nil, 0)
+		}
 		if err := r.awaitReadQuota(); err != nil {
 			return err
 		}
@@ -275,6 +279,60 @@ func (r *readCursor) streamChunks() error {
 	// Wait until the client has read the responses, because their buffer space is released when the
 	// call returns.
 	return r.sink.Flush()
+}
+
+// usesRack reports whether the read names a rack, and the cluster version supports that.
+func (r *readCursor) usesRack() bool {
+	return r.clientRack != "" && r.reader.backend.Version().Has(raftcore.FeatureFollowerFetch)
+}
+
+// buildRedirect returns the response that sends the client to a nearer replica, or nil if this node
+// continues the read. A relayed read is redirected even to this node, to remove the extra hop.
+func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
+	if !r.usesRack() || time.Now().Before(r.redirectNotBefore) {
+		return nil
+	}
+	b := r.reader.backend
+	n := nearestReplica(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node {
+		if n, ok := b.Table().Meta.Node(id); ok && (id == b.Node() || b.Liveness().Hears(id)) {
+			return n
+		}
+		return nil
+	})
+	if n.GetClientAddr() == "" || raftcore.NodeID(n.GetNodeId()) == b.Node() && OriginFromContext(r.ctx).ForwardedHops == 0 {
+		return nil
+	}
+	return &multiraftv1.ReadResponse{NextOffset: int64(r.nextOffset), EndOffset: int64(r.endOffset),
+		Redirect: &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), Rack: n.GetRack()}}
+}
+
+// nearestReplica returns the node that should serve a client in rack, or nil if there is no known
+// leader. st is the status of the replica on node self. liveNode returns nil for a node that is down.
+// A follower in another rack returns the leader, because only the leader knows which followers lag.
+func nearestReplica(self raftcore.NodeID, st *actors.Status, rack string, liveNode func(raftcore.NodeID) *metav1.Node) *metav1.Node {
+	if n := liveNode(self); n.GetRack() == rack {
+		return n
+	}
+	for _, p := range st.Progress { // empty on a follower
+		if n := liveNode(p.Node); n.GetRack() == rack && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && st.IsInSyncVoter(p) {
+			return n
+		}
+	}
+	return liveNode(st.Leader)
+}
+
+// checkInSync returns an error if a read that names a rack must not wait for records on this replica.
+// On a stale follower, the partition would look idle. The records that such a follower already has
+// are committed, so it still serves them, as it does without a rack.
+func (r *readCursor) checkInSync() error {
+	if !r.usesRack() {
+		return nil
+	}
+	b, st := r.reader.backend, r.replica.Board.Load()
+	if st.Leader == b.Node() || r.replica.ServesFollowerReads(b.Version()) {
+		return nil
+	}
+	return notLeaderError(st.Leader, st.Term, b.Table().Meta)
 }
 
 func (r *readCursor) fetchLeaderLogBounds() (logBounds, error) {

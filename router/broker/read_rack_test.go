@@ -1,0 +1,78 @@
+package broker
+
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+func TestNearestReplica(t *testing.T) {
+	t.Parallel()
+	nodes := map[raftcore.NodeID]*metav1.Node{ // node 6 is down
+		1: {NodeId: 1, Rack: "a"},
+		2: {NodeId: 2, Rack: "b"},
+		3: {NodeId: 3, Rack: "inactive"},
+		4: {NodeId: 4, Rack: "learner"},
+		5: {NodeId: 5, Rack: "draining", State: metav1.NodeState_NODE_STATE_DRAINING},
+		7: {NodeId: 7, Rack: "no replica"},
+	}
+	leader := actors.Status{Leader: 1, VoterIDs: []raftcore.ReplicaID{1, 2, 3, 5, 6}}
+	for id := range raftcore.NodeID(6) {
+		leader.Progress = append(leader.Progress, raftcore.Progress{Replica: raftcore.ReplicaID(id + 1), Node: id + 1, Match: 9, Active: id+1 != 3})
+	}
+	for _, tc := range []struct {
+		self raftcore.NodeID
+		st   actors.Status
+		rack string
+		want uint64
+	}{
+		{1, leader, "a", 1},
+		{1, leader, "b", 2},
+		{1, leader, "inactive", 1},
+		{1, leader, "learner", 1},
+		{1, leader, "draining", 1},
+		{1, leader, "no replica", 1},
+		{1, leader, "unknown", 1},
+		{2, actors.Status{Leader: 1}, "b", 2},
+		{2, actors.Status{Leader: 1}, "unknown", 1},
+		{2, actors.Status{Leader: 6}, "a", 0},
+		{2, actors.Status{}, "a", 0},
+	} {
+		got := nearestReplica(tc.self, &tc.st, tc.rack, func(id raftcore.NodeID) *metav1.Node { return nodes[id] })
+		if got.GetNodeId() != tc.want {
+			t.Errorf("node %d with leader %d, rack %q: node %d, want %d", tc.self, tc.st.Leader, tc.rack, got.GetNodeId(), tc.want)
+		}
+	}
+}
+
+type backendAtVersion struct {
+	Backend
+	version raftcore.Version
+}
+
+func (b backendAtVersion) Version() raftcore.Version { return b.version }
+
+// A replica that is not in sync refuses to wait only if the read names a rack and the cluster
+// version supports racks.
+func TestReadWithRackNeedsReplicaInSync(t *testing.T) {
+	t.Parallel()
+	reader := newBroker(t, Config{}).Reader
+	backend := reader.backend
+	replica := &dispatch.Hosted{Board: new(actors.Board)}
+	replica.Board.Fail(2, 1, 1, "broken")
+	cursor := func(rack string, v raftcore.Version) *readCursor {
+		reader.backend = backendAtVersion{backend, v}
+		return &readCursor{reader: reader, replica: replica, clientRack: rack}
+	}
+	wantReason(t, cursor("a", raftcore.VersionKnown).awaitReadable(0), reason.NoLeader)
+	if err := cursor("", raftcore.VersionKnown).checkInSync(); err != nil {
+		t.Errorf("without a rack: %v", err)
+	}
+	if r := cursor("a", raftcore.Version7); r.checkInSync() != nil || r.buildRedirect() != nil {
+		t.Error("cluster version 7 does not ignore the rack")
+	}
+}
