@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -21,12 +22,17 @@ type Client struct {
 	mu            sync.Mutex // guards rpcClient.connsByAddr and unaryAppender.topicCache
 	rpcClient     rpcClient
 	unaryAppender unaryAppender
+
+	rack              string // set by OpenInRack
+	unknownRackLogged atomic.Bool
+	prober            nodeProber // used only if rack is set
 }
 
 func newClient(cfg Config, addrs *addressBook, cluster *clusterBinding) *Client {
 	c := &Client{cfg: cfg, addressBook: addrs}
 	c.rpcClient = rpcClient{cfg: &c.cfg, addressBook: addrs, clusterBinding: cluster, mu: &c.mu, connsByAddr: make(map[string]*grpc.ClientConn)}
 	c.unaryAppender = unaryAppender{client: c, topicCache: make(map[string]*multiraftv1.DescribeResponse)}
+	c.prober = nodeProber{interval: probeInterval, timeout: probeTimeout, probes: make(map[*grpc.ClientConn]*nodeProbe)}
 	return c
 }
 

@@ -146,5 +146,7 @@ func (c *fetchedBatch) decodeRecords() ([]Record, error) {
 func (c *Client) newFetchClient() *Client {
 	cfg := c.cfg
 	cfg.DialOptions = append(append([]grpc.DialOption{}, cfg.DialOptions...), grpc.WithStaticStreamWindowSize(fetchWindowBytes))
-	return newClient(cfg, c.addressBook, c.rpcClient.clusterBinding)
+	fetchClient := newClient(cfg, c.addressBook, c.rpcClient.clusterBinding)
+	fetchClient.rack = c.rack
+	return fetchClient
 }

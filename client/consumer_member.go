@@ -99,6 +99,7 @@ func (m *groupMember) join(ctx context.Context) (interval time.Duration, err err
 		if err != nil {
 			return 0, err
 		}
+		m.client.warnIfRackUnknown(topic.GetNodes())
 		for _, p := range topic.GetPartitions() {
 			at := topicPartition{topic.GetTopicId(), p.GetPartition()}
 			m.partitionLeaders[at] = p.GetLeader()

@@ -38,6 +38,11 @@
 //	for record, err := range records.All(ctx) { ... }
 //	err = records.Close()
 //
+// # Reading from the nearest replica
+//
+// Readers and Consumers normally read from the partition leader. If the Client comes from
+// [OpenInRack], they prefer a replica in the given rack, which avoids traffic between zones.
+//
 // # Timeouts and retries
 //
 // A call retries until its context ends, even if every node is down, so a service can survive an

@@ -114,6 +114,7 @@ type Reader struct {
 	stream              grpc.ServerStreamingClient[multiraftv1.ReadResponse]
 	cancel              context.CancelFunc
 	addr                string
+	redirect            redirectState // used only if the Client has a rack
 	streamOpenedAt      time.Time
 	consecutiveFailures int       // consecutive failures without a response in between
 	failingSince        time.Time // time of the first of the consecutive failures
@@ -141,6 +142,7 @@ func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*
 		return nil, &Error{Op: "read", Code: codes.NotFound, Reason: UnknownPartition, Message: fmt.Sprintf("topic %s has only partitions 0 to %d; partition %d does not exist",
 			topic, len(desc.GetPartitions())-1, cfg.Partition)}
 	}
+	c.warnIfRackUnknown(desc.GetNodes())
 	return &Reader{client: c, cfg: cfg, topic: topic, topicID: desc.GetTopicId(), startPosition: cfg.From, endOffset: -1, disasterRecoveryNumber: cfg.Recovery,
 		leader: desc.GetPartitions()[cfg.Partition].GetLeader(), cancel: func() {}}, nil
 }

@@ -26,7 +26,11 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 	if err != nil {
 		return r.handleError(ctx, err)
 	}
-	r.consecutiveFailures = 0
+	if resp.Redirect != nil {
+		r.redirect.received = resp.Redirect
+		return nil
+	}
+	r.consecutiveFailures, r.redirect.inRow = 0, 0
 	r.undecodedBatches, r.logStart, r.highWatermark = resp.GetBatches(), resp.GetLogStart(), resp.GetHighWatermark()
 	if resp.FromOffset == nil {
 		return nil
@@ -54,11 +58,15 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 	if r.stream != nil && time.Since(r.streamOpenedAt) > streamOpenTimeout {
 		r.consecutiveFailures = 0 // the stream worked for a while, so reset the backoff
 	}
+	redirect := r.redirect.received
 	r.disconnect()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	e := errorFromStatus(fmt.Sprintf("read %s/%d", r.topic, r.cfg.Partition), err)
+	if r.handleRedirect(redirect, e, time.Now()) {
+		return nil
+	}
 	if e.Reason == OffsetOutOfRange && r.startPosition.kind == positionStart && r.startOffsetKnown && !r.hasReadRecords {
 		r.startOffsetKnown = false // retention deleted the first record; find the new start
 		return nil
@@ -111,7 +119,9 @@ func (r *Reader) skipToLogStart(logStart int64) bool {
 // openStream opens a Read stream at the next offset and receives its first response, which holds
 // the partition's offset range.
 func (r *Reader) openStream(ctx context.Context) error {
-	r.addr = r.client.addressBook.addrsToTry(r.leader, time.Now())[0]
+	if r.addr = r.redirect.target.GetClientAddr(); r.addr == "" {
+		r.addr = r.client.addressBook.addrsToTry(r.leader, time.Now())[0]
+	}
 	conn, err := r.client.rpcClient.getOrCreateConn(r.addr)
 	if err != nil {
 		r.terminalErr = err
@@ -131,6 +141,9 @@ func (r *Reader) openStream(ctx context.Context) error {
 	first, err := rpc.Recv()
 	if err != nil {
 		return r.handleError(ctx, err)
+	}
+	if r.client.rack != "" {
+		r.client.prober.watch(rpc.Context(), conn, cancel)
 	}
 	r.client.addressBook.markHealthy(r.addr)
 	r.client.rpcClient.logOutage("", time.Now())
@@ -166,6 +179,7 @@ func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error
 
 func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
 	req := &multiraftv1.ReadRequest{TopicId: r.topicID, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, TakesLogAppendTime: true, TakesGaps: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.memberID, Recovery: r.disasterRecoveryNumber, Uncommitted: r.cfg.Uncommitted}
+	req.Rack, req.RedirectAfterMs = r.client.rack, r.redirect.remainingDelayMillis(time.Now())
 	switch r.startPosition.kind {
 	case positionOffset:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.startPosition.value}
@@ -205,5 +219,5 @@ func (r *Reader) applyFirstResponse(first *multiraftv1.ReadResponse) {
 
 func (r *Reader) disconnect() {
 	r.cancel()
-	r.stream, r.undecodedBatches, r.coveredEnd = nil, nil, 0
+	r.stream, r.undecodedBatches, r.coveredEnd, r.redirect.received = nil, nil, 0, nil
 }

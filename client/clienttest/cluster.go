@@ -90,6 +90,7 @@ type topic struct {
 type node struct {
 	id                 uint64
 	addr               string
+	rack               string        // set by SetRack
 	server             *grpc.Server  // nil while the node is stopped
 	serverStopped      chan struct{} // closed when server has closed its listener
 	endPortReservation func()        // nil if the port is not reserved

@@ -209,7 +209,7 @@ func (s *logService) Describe(_ context.Context, req *multiraftv1.DescribeReques
 			Leader: p.leaderNodeID, Term: 1, Replicas: s.cluster.replicaNodeIDs(p), HighWatermark: p.nextOffset, LogStart: p.logStartOffset})
 	}
 	for _, n := range s.cluster.nodes {
-		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{NodeId: n.id, ClientAddr: n.addr})
+		resp.Nodes = append(resp.Nodes, s.cluster.nodeAddress(n))
 	}
 	return resp, nil
 }

@@ -3,6 +3,7 @@ package clienttest
 import (
 	"slices"
 	"strconv"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -23,6 +24,8 @@ type readStream struct {
 	sendCompressed        bool // send compressed batches without decompressing them
 	sendAppendTimes       bool // whether the client requested the time each batch was stored
 	endMayMove            bool // whether endOffset follows the compaction horizon
+	clientRack            string
+	redirectNotBefore     time.Time
 }
 
 func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreamingServer[multiraftv1.ReadResponse]) error {
@@ -46,7 +49,7 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreaming
 				return rpc.Context().Err()
 			}
 		}
-		if err := rpc.Send(resp); err != nil {
+		if err := rpc.Send(resp); err != nil || resp.Redirect != nil {
 			return err
 		}
 	}
@@ -70,6 +73,7 @@ func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *mult
 	}
 	r := &readStream{service: s, partition: p, partitionID: req.GetPartition(), endOffset: p.nextOffset, responseBytesMax: int(req.GetMaxBytes()), sendCompressed: req.GetTakesCompressed() && !s.cluster.emulateOlderRelease, sendAppendTimes: req.GetLogTimes()}
 	r.endMayMove = !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
+	r.clientRack, r.redirectNotBefore = req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
 	if r.responseBytesMax == 0 {
 		r.responseBytesMax = defaultReadResponseBytes
 	}
@@ -140,6 +144,9 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 	}
 	if r.nextOffset < r.partition.logStartOffset {
 		return nil, nil, toStatusError(r.outOfRangeError())
+	}
+	if target := r.service.cluster.redirectTarget(r.partition, r.service.nodeID, r.clientRack); target != nil && !time.Now().Before(r.redirectNotBefore) {
+		return &multiraftv1.ReadResponse{NextOffset: r.nextOffset, EndOffset: r.endOffset, Redirect: target}, nil, nil
 	}
 	if r.endMayMove {
 		r.endOffset = max(r.endOffset, r.partition.compaction.GetHorizon())

@@ -3,6 +3,7 @@ package clienttest
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 
@@ -17,6 +18,35 @@ func (c *Cluster) replicaNodeIDs(p *partition) []uint64 {
 		return p.replicaNodeIDs
 	}
 	return c.nodeIDs()
+}
+
+// SetRack puts a node in a rack. A read that names the rack is then redirected to that node, if the
+// node is running and has a replica of the partition.
+func (c *Cluster) SetRack(id uint64, rack string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.nodes[id-1].rack = rack
+}
+
+func (c *Cluster) nodeAddress(n *node) *multiraftv1.NodeAddress {
+	if c.emulateOlderRelease {
+		return &multiraftv1.NodeAddress{NodeId: n.id, ClientAddr: n.addr}
+	}
+	return &multiraftv1.NodeAddress{NodeId: n.id, ClientAddr: n.addr, Rack: n.rack}
+}
+
+// redirectTarget returns the replica of p to which node self redirects a client in rack, or nil if
+// self serves the read.
+func (c *Cluster) redirectTarget(p *partition, self uint64, rack string) *multiraftv1.NodeAddress {
+	if rack == "" || c.nodes[self-1].rack == rack || c.emulateOlderRelease {
+		return nil
+	}
+	for _, n := range c.nodes {
+		if n.rack == rack && n.server != nil && slices.Contains(c.replicaNodeIDs(p), n.id) {
+			return c.nodeAddress(n)
+		}
+	}
+	return nil
 }
 
 // setReplicationFactor immediately gives every partition of t that number of replicas.

@@ -1,0 +1,168 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node"
+	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
+)
+
+// rackCluster is a cluster with one node per rack, and a topic "t" with one partition.
+type rackCluster struct {
+	*nodes.Cluster
+	t        *testing.T
+	admin    *client.Client
+	producer *client.Producer
+}
+
+func rackOf(id raftcore.NodeID) string { return fmt.Sprint("rack-", id) }
+
+func startRackCluster(t *testing.T, size int, options ...nodes.Option) *rackCluster {
+	c := &rackCluster{t: t, Cluster: nodes.Start(t, size, append(options, func(cfg *node.Config) { cfg.Rack = rackOf(cfg.ID) })...)}
+	c.admin = c.Client(client.Config{})
+	_, _, err := c.admin.CreateTopic(testkit.Context(t), "t", 1, 3)
+	testkit.Must(t, err)
+	c.producer, err = c.admin.NewProducer(testkit.Context(t), "t", client.ProducerConfig{})
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, c.producer.Close(context.Background())) })
+	return c
+}
+
+// rackReader follows the partition from its start.
+type rackReader struct {
+	cluster *rackCluster
+	reader  *client.Reader
+	next    int64
+	source  string // gRPC target of the latest response with batches
+}
+
+type sourceTrackingStream struct {
+	grpc.ClientStream
+	target string
+	source *string
+}
+
+func (s sourceTrackingStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	if err == nil && len(m.(*v1.ReadResponse).GetBatches()) > 0 {
+		*s.source = s.target
+	}
+	return err
+}
+
+// newReader returns a reader in the rack of the given node.
+func (c *rackCluster) newReader(id raftcore.NodeID) *rackReader {
+	r := &rackReader{cluster: c}
+	track := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		s, err := open(ctx, desc, conn, method, opts...)
+		return sourceTrackingStream{s, conn.Target(), &r.source}, err
+	}
+	cl, err := client.OpenInRack(client.Config{Addrs: []string{c.Configs[1].ClientAddr}, DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(track)}}, rackOf(id))
+	testkit.Must(c.t, err)
+	c.t.Cleanup(func() { testkit.Must(c.t, cl.Close()) })
+	r.reader, err = cl.NewReader(testkit.Context(c.t), "t", client.ReadConfig{Follow: true})
+	testkit.Must(c.t, err)
+	return r
+}
+
+// appendAndRead appends a record, and checks that the reader returns every offset up to that record
+// exactly once. It reports whether the record came from the given node.
+func (r *rackReader) appendAndRead(id raftcore.NodeID) bool {
+	t := r.cluster.t
+	t.Helper()
+	ctx := testkit.Context(t)
+	ticket, err := r.cluster.producer.Append(ctx, 0, client.Record{Value: []byte("v")})
+	testkit.Must(t, err)
+	last, err := ticket.Wait(ctx)
+	testkit.Must(t, err)
+	for ; r.next <= last; r.next++ {
+		if rec, err := r.reader.Next(ctx); err != nil || rec.Offset != r.next {
+			t.Fatalf("offset %d, %v, want %d", rec.Offset, err, r.next)
+		}
+	}
+	return strings.HasSuffix(r.source, r.cluster.Configs[id].ClientAddr)
+}
+
+func (r *rackReader) awaitReadsFrom(id raftcore.NodeID) {
+	r.cluster.t.Helper()
+	testkit.Eventually(r.cluster.t, fmt.Sprint("records come from node ", id), func() bool { return r.appendAndRead(id) }, testkit.WaitTimeout(2*time.Minute))
+}
+
+// At least one of the two nodes is a follower, whichever node leads.
+func TestRackReadsFromRealFollower(t *testing.T) {
+	t.Parallel()
+	c := startRackCluster(t, 3)
+	c.newReader(2).awaitReadsFrom(2)
+	c.newReader(3).awaitReadsFrom(3)
+}
+
+// stallingKV blocks all commits while stall is locked.
+type stallingKV struct {
+	store.KV
+	stall *sync.RWMutex
+}
+
+func (kv stallingKV) Commit(b *store.Batch, sync bool) error {
+	kv.stall.RLock()
+	defer kv.stall.RUnlock()
+	return kv.KV.Commit(b, sync)
+}
+
+func TestRackReadSurvivesFollowerFaults(t *testing.T) {
+	testkit.SkipUnlessLong(t, "waits for the redirect delay after each fault")
+	t.Parallel()
+	const follower = 3
+	var stall sync.RWMutex
+	c := startRackCluster(t, 4, func(cfg *node.Config) {
+		if cfg.ID == follower {
+			cfg.KV = stallingKV{cfg.KV, &stall}
+		}
+	})
+	moveTo := func(ids ...uint64) {
+		move, err := c.admin.MovePartition(testkit.Context(t), "t", 0, ids)
+		testkit.Must(t, err)
+		testkit.Eventually(t, "the partition has moved", func() bool {
+			if !move.GetDone() {
+				move, err = c.admin.MoveProgress(testkit.Context(t), "t", 0, move.GetTargetId())
+				testkit.Must(t, err)
+			}
+			return move.GetDone()
+		})
+	}
+	moveTo(1, 2, follower)
+	r := c.newReader(follower)
+	for _, fault := range []struct {
+		name       string
+		start, end func()
+	}{
+		{"stalled disk", stall.Lock, stall.Unlock},
+		{"stopped", func() { c.Stop(follower) }, func() { c.Start(follower) }},
+		{"moved away", func() { moveTo(1, 2, 4) }, func() { moveTo(1, 2, follower) }},
+	} {
+		began := time.Now()
+		r.awaitReadsFrom(follower)
+		t.Logf("reached the follower after %v", time.Since(began))
+		fault.start()
+		func() {
+			defer fault.end()
+			began = time.Now()
+			if r.appendAndRead(follower) {
+				t.Errorf("%s: the record came from the follower's node", fault.name)
+			}
+			t.Logf("%s: read the next record after %v", fault.name, time.Since(began))
+		}()
+	}
+	r.awaitReadsFrom(follower)
+}

@@ -1,0 +1,286 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+
+	"github.com/multiraftd/multiraftd/client/clienttest"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+const rackTestRecords = 100
+
+// rackFixture is a cluster whose nodes 1, 2 and 3 are in the racks a, b and c. Node 1 leads the only
+// partition of topic "t", which holds rackTestRecords records.
+type rackFixture struct {
+	cluster *clienttest.Cluster
+	client  *Client
+	log     strings.Builder
+
+	mu       sync.Mutex
+	requests []*multiraftv1.ReadRequest
+	sources  []uint64 // the nodes that sent batches, in order and without consecutive duplicates
+	// breakAfter, if positive, breaks the streams from node 3 after that many responses with batches.
+	breakAfter int
+	// skipDelays removes redirect_after_ms from the requests, as if the delay had passed.
+	skipDelays bool
+}
+
+func newRackFixture(t *testing.T, rack string, options ...grpc.DialOption) *rackFixture {
+	t.Helper()
+	f := &rackFixture{}
+	f.cluster, _ = startClusterWithRecords(t, 3, rackTestRecords)
+	for i, name := range []string{"a", "b", "c"} {
+		f.cluster.SetRack(uint64(i+1), name)
+	}
+	c, err := OpenInRack(Config{Addrs: f.cluster.Addrs(), Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
+		DialOptions: append(options, grpc.WithChainStreamInterceptor(f.intercept))}, rack)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	f.client = c
+	return f
+}
+
+func (f *rackFixture) intercept(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	s, err := open(ctx, desc, conn, method, opts...)
+	if err != nil || method != multiraftv1.LogService_Read_FullMethodName {
+		return s, err
+	}
+	node := slices.IndexFunc(f.cluster.Addrs(), func(addr string) bool { return strings.HasSuffix(conn.Target(), addr) }) + 1
+	return &observedRead{ClientStream: s, fixture: f, node: uint64(node)}, nil
+}
+
+type observedRead struct {
+	grpc.ClientStream
+	fixture   *rackFixture
+	node      uint64
+	responses int // responses with batches
+}
+
+func (s *observedRead) SendMsg(m any) error {
+	f, req := s.fixture, m.(*multiraftv1.ReadRequest)
+	f.mu.Lock()
+	f.requests = append(f.requests, req)
+	if f.skipDelays {
+		req.RedirectAfterMs = 0
+	}
+	f.mu.Unlock()
+	return s.ClientStream.SendMsg(m)
+}
+
+func (s *observedRead) RecvMsg(m any) error {
+	if err := s.ClientStream.RecvMsg(m); err != nil || len(m.(*multiraftv1.ReadResponse).GetBatches()) == 0 {
+		return err
+	}
+	f := s.fixture
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if s.responses++; s.node == 3 && f.breakAfter > 0 && s.responses > f.breakAfter {
+		return status.Error(codes.Unavailable, "connection broken")
+	}
+	f.sources = slices.Compact(append(f.sources, s.node))
+	return nil
+}
+
+func (f *rackFixture) wantSources(t *testing.T, want ...uint64) {
+	t.Helper()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !slices.Equal(f.sources, want) {
+		t.Errorf("batches came from the nodes %v, want %v", f.sources, want)
+	}
+}
+
+func TestRackSelectsReplica(t *testing.T) {
+	for _, tt := range []struct {
+		name, rack  string
+		older       bool
+		wantSource  uint64
+		wantWarning string
+	}{
+		{name: "no rack", wantSource: 1},
+		{name: "leader's rack", rack: "a", wantSource: 1},
+		{name: "follower's rack", rack: "c", wantSource: 3},
+		{name: "unknown rack", rack: "x", wantSource: 1, wantWarning: `rack=x known="a b c"`},
+		{name: "older release", rack: "c", older: true, wantSource: 1, wantWarning: "older release"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			f := newRackFixture(t, tt.rack)
+			f.cluster.SetPlainOnly(tt.older)
+			wantReadRange(t, newTestReader(t, f.client, ReadConfig{}), 0, rackTestRecords)
+			wantReadRange(t, newTestReader(t, f.client, ReadConfig{From: Offset(17), To: Offset(42)}), 17, 42)
+			f.wantSources(t, tt.wantSource)
+			if log := f.log.String(); !strings.Contains(log, tt.wantWarning) || strings.Count(log, "\n") != min(len(tt.wantWarning), 1) {
+				t.Errorf("log %q, want the warning %q once", log, tt.wantWarning)
+			}
+		})
+	}
+}
+
+func TestRackMustBeUTF8(t *testing.T) {
+	if _, err := OpenInRack(Config{Addrs: []string{"127.0.0.1:1"}}, "\xff"); err == nil {
+		t.Error("an invalid rack is accepted")
+	}
+}
+
+func TestRackAppliesToConsumer(t *testing.T) {
+	f := newRackFixture(t, "c")
+	k, err := f.client.NewConsumer(testContext(t), "g", []string{"t"}, ConsumerConfig{ToEnd: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want := range int64(rackTestRecords) {
+		if rec, err := k.Next(testContext(t)); err != nil || rec.Offset != want {
+			t.Errorf("offset %d, %v, want %d", rec.Offset, err, want)
+		}
+	}
+	if _, err := k.Next(testContext(t)); !errors.Is(err, io.EOF) {
+		t.Errorf("after the end: %v", err)
+	}
+	if err := k.Close(); err != nil {
+		t.Error(err)
+	}
+	f.wantSources(t, 3)
+}
+
+// Even an error that would end a read from the leader only ends the use of the follower, and does
+// not count against RetryTimeout.
+func TestRackFallsBackOnAnyFollowerError(t *testing.T) {
+	for _, fault := range []clienttest.Fault{clienttest.NoLeader, clienttest.Behind, clienttest.Denied, clienttest.BreakBefore} {
+		f := newRackFixture(t, "c")
+		var injected atomic.Bool
+		f.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
+			if call.Node != 3 {
+				return clienttest.None
+			}
+			injected.Store(true)
+			return fault
+		})
+		wantReadRange(t, newTestReader(t, f.client, ReadConfig{RetryTimeout: time.Nanosecond}), 0, rackTestRecords)
+		f.wantSources(t, 1)
+		if !injected.Load() {
+			t.Errorf("fault %d was not injected", fault)
+		}
+	}
+}
+
+func TestRackResumesOnLeaderAtNextOffset(t *testing.T) {
+	f := newRackFixture(t, "c")
+	f.breakAfter = 1
+	wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecords)
+	if len(f.sources) < 2 || f.sources[0] != 3 || f.sources[1] != 1 {
+		t.Errorf("batches came from the nodes %v, want 3 and then 1", f.sources)
+	}
+}
+
+func TestRackReturnsToFollowerAfterDelay(t *testing.T) {
+	f := newRackFixture(t, "c")
+	f.breakAfter, f.skipDelays = 1, true
+	wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecords)
+	f.wantSources(t, 3)
+	if want := 2 * f.cluster.Batches("t", 0); len(f.requests) != want {
+		t.Errorf("%d read requests, want %d: one redirect and one read per batch", len(f.requests), want)
+	}
+}
+
+func TestRedirectDelayBacksOff(t *testing.T) {
+	var s redirectState
+	now, node := time.Unix(1000, 0), &multiraftv1.NodeAddress{NodeId: 3}
+	wantDelay := func(millis uint32) {
+		t.Helper()
+		if got := s.remainingDelayMillis(now); got != millis {
+			t.Errorf("delay %d ms, want %d", got, millis)
+		}
+		now = now.Add(time.Duration(millis+1) * time.Millisecond)
+	}
+	wantDelay(0)
+	for _, millis := range []uint32{5000, 10000, 20000, 40000, 60000, 60000} {
+		s.follow(node, now)
+		s.abandonTarget(now)
+		wantDelay(millis)
+	}
+	s.follow(node, now)
+	now = now.Add(redirectDelayMax)
+	s.abandonTarget(now)
+	wantDelay(5000)
+
+	for _, millis := range []uint32{0, 0, 10000} { // nodes that redirect to each other
+		s.follow(node, now)
+		wantDelay(millis)
+	}
+}
+
+// mutedConn discards the data that it receives while muted is set.
+type mutedConn struct {
+	net.Conn
+	muted *atomic.Bool
+}
+
+func (c mutedConn) Read(p []byte) (int, error) {
+	for {
+		if n, err := c.Conn.Read(p); err != nil || !c.muted.Load() {
+			return n, err
+		}
+	}
+}
+
+func TestRackLeavesUnresponsiveFollower(t *testing.T) {
+	var f *rackFixture
+	var muted, probeTimedOut atomic.Bool
+	dial := func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+		if err != nil || addr != f.cluster.Addrs()[2] {
+			return conn, err
+		}
+		return mutedConn{conn, &muted}, nil
+	}
+	// Only the checks of the muted node get a short timeout, so a slow machine fails no other check.
+	shortenProbe := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method != healthv1.Health_Check_FullMethodName || !strings.HasSuffix(conn.Target(), f.cluster.Addrs()[2]) {
+			return call(ctx, method, req, reply, conn, opts...)
+		}
+		if !muted.Load() {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+		defer cancel()
+		err := call(ctx, method, req, reply, conn, opts...)
+		probeTimedOut.Store(status.Code(err) == codes.DeadlineExceeded)
+		return err
+	}
+	f = newRackFixture(t, "c", grpc.WithContextDialer(dial), grpc.WithChainUnaryInterceptor(shortenProbe))
+	f.client.prober.interval, f.client.prober.timeout = 10*time.Millisecond, time.Hour
+	producer := newTestProducer(t, f.client, "t", ProducerConfig{})
+	r := newTestReader(t, f.client, ReadConfig{Follow: true})
+	wantReadRange(t, r, 0, rackTestRecords)
+
+	muted.Store(true)
+	appendNumberedRecords(t, producer, 0, 1)
+	if rec, err := r.Next(testContext(t)); err != nil || rec.Offset != rackTestRecords {
+		t.Fatalf("offset %d, %v, want %d", rec.Offset, err, rackTestRecords)
+	}
+	f.wantSources(t, 3, 1)
+	if !probeTimedOut.Load() {
+		t.Error("the Reader left the follower, but no health check timed out")
+	}
+}
