@@ -40,6 +40,9 @@ type Options struct {
 	Login         cliutil.LoginFlags
 	loginPassword string // set by LoginPassword
 
+	// Rack is the rack whose replicas the client prefers for reads. Only "mrctl read" sets it.
+	Rack string
+
 	Timeout      time.Duration
 	OutputFormat string
 
@@ -113,7 +116,7 @@ func (o *Options) OpenTracedClient(ctx context.Context, tracer client.Tracer) (*
 		return nil, err
 	}
 	cfg := client.Config{Addrs: addrs, TLS: tlsConfig, User: o.Login.User, Password: password, UnreachableTimeout: min(unreachableTimeout, o.Timeout/2), Logger: o.newClientLogger(), Tracer: tracer}
-	c, err := client.Open(cfg)
+	c, err := client.OpenInRack(cfg, o.Rack)
 	if err != nil {
 		return nil, UsageError(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strconv"
 	"sync"
 
@@ -25,6 +26,8 @@ const (
 	// recordsPerCancelCheck is the number of records that printPartition prints between two checks
 	// for cancellation.
 	recordsPerCancelCheck = 1024
+	// rackEnv is the default for --rack. multiraftd reads its own rack from the same variable.
+	rackEnv = "MULTIRAFT_RACK"
 )
 
 type readOptions struct {
@@ -37,6 +40,7 @@ type readOptions struct {
 	uncommitted              bool
 	printFormat              string
 	consumerGroup            string
+	preferredRack            string
 
 	readConfig  client.ReadConfig
 	writeRecord recordPrintFunc
@@ -64,7 +68,10 @@ record of an open transaction. --uncommitted prints both kinds of records.
 
 With --group, mrctl joins a consumer group, resumes from the committed offsets, and
 commits the offsets of the records that it prints. In a consumer group, --from applies
-only to partitions without a committed offset.`
+only to partitions without a committed offset.
+
+With --rack, mrctl reads each partition from an up-to-date replica in that rack, and from
+the leader while there is no such replica. It prints the same records either way.`
 
 // NewReadCommand returns the "mrctl read" command.
 func NewReadCommand(o *cli.Options) *cobra.Command {
@@ -79,6 +86,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 			"mrctl consume orders --from latest --follow",
 			"mrctl read orders --partition 2 --from 1200 --max 10",
 			"mrctl read orders --group billing --print offset,key,value",
+			"mrctl read orders --rack eu-1a --follow",
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -97,6 +105,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
 	f.BoolVar(&r.uncommitted, "uncommitted", false, "also print the records of open and aborted transactions, like Kafka's read_uncommitted")
 	f.StringVar(&r.consumerGroup, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")
+	f.StringVar(&r.preferredRack, "rack", os.Getenv(rackEnv), "prefer replicas in this `rack` or availability zone, like Kafka's client.rack (environment "+rackEnv+")")
 	f.StringVar(&r.printFormat, "print", "value", "record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
 	return cmd
 }
@@ -135,6 +144,7 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 }
 
 func (r *readOptions) run(cmd *cobra.Command) error {
+	r.Rack = r.preferredRack
 	c, err := r.OpenClient(cmd.Context())
 	if err != nil {
 		return err
