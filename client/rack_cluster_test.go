@@ -2,7 +2,12 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -105,7 +110,21 @@ func TestRackReadsFromRealFollower(t *testing.T) {
 	t.Parallel()
 	c := startRackCluster(t, 3)
 	c.newReader(2).awaitReadsFrom(2)
-	c.newReader(3).awaitReadsFrom(3)
+	r := c.newReader(3)
+	testkit.Eventually(t, "node 3 serves and counts records", func() bool { return r.appendAndRead(3) && c.hasCountedBytes(3, "same") })
+
+	c.newReader(9).appendAndRead(9) // no node is in this rack
+	if !slices.ContainsFunc(c.IDs(), func(id raftcore.NodeID) bool { return c.hasCountedBytes(id, "other") }) {
+		t.Error("no node has counted bytes for another rack")
+	}
+}
+
+func (c *rackCluster) hasCountedBytes(id raftcore.NodeID, rackLabel string) bool {
+	resp, err := http.Get("http://" + c.Nodes[id].HTTPAddr() + "/metrics")
+	testkit.Must(c.t, err)
+	metrics, err := io.ReadAll(resp.Body)
+	testkit.Must(c.t, errors.Join(err, resp.Body.Close()))
+	return regexp.MustCompile(`multiraft_log_rack_read_bytes_total\{rack="` + rackLabel + `"\} [1-9]`).Match(metrics)
 }
 
 // stallingKV blocks all commits while stall is locked.

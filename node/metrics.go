@@ -135,6 +135,7 @@ func (f *nodeMetrics) collectMetrics() []*metric {
 	for _, c := range f.counterSources() {
 		s.addCounterSource(c)
 	}
+	s.addCounterSource(f.grpcServices.RackCounters())
 	f.addGauges(s)
 	slices.SortFunc(s.metrics, func(a, b *metric) int { return cmp.Compare(a.name, b.name) })
 	return s.metrics

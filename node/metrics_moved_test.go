@@ -32,6 +32,7 @@ var metricsTestedElsewhere = map[string]string{
 	"tls_reloads_total":                     "../transport/tlsfiles/files_test.go TestReloadAcceptsOnlyValidFiles",
 	"tls_reload_failures_total":             "../transport/tlsfiles/files_test.go TestReloadAcceptsOnlyValidFiles",
 	"stderr_lines_lost_total":               "../cmd/multiraftd/stderr_linux_test.go TestStderrUnreadDoesNotBlockNode",
+	"log_rack_read_bytes_total":             "../client/rack_cluster_test.go TestRackReadsFromRealFollower",
 	"audit_lines_lost_total":                "http_access_test.go TestAuditLogCountsLostLines",
 	"router_replicas_damaged_total":         "corruption_test.go TestCorruptReplicaReplacedWithoutLoss",
 	"replica_entries_repaired_total":        "corruption_test.go TestRepairTwoCorruptReplicas",

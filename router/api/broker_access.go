@@ -33,6 +33,9 @@ func (s *Services) Direct(requestBytesMax int) *Direct {
 // Admitted returns the number and total size of the proposals in flight on this node.
 func (s *Services) Admitted() (items, bytes int64) { return s.broker.Admission.InFlight() }
 
+// RackCounters returns the counters of the reads that name a rack.
+func (s *Services) RackCounters() *broker.RackCounters { return &s.broker.Reader.RackCounters }
+
 // HeldBytes returns the total size of the responses that clients have not read yet.
 func (s *Services) HeldBytes() int64 { return s.broker.ResponseBuffer.Usage().ReservedBytes }
 

@@ -29,6 +29,31 @@ const replicaCatchUpTimeout = 5 * time.Second
 type Reader struct {
 	*sharedDeps
 	lastWaitReadableID atomic.Uint64
+	RackCounters       RackCounters
+}
+
+// RackCounters counts the bytes that gRPC clients with a rack have read from this node's replicas.
+type RackCounters struct{ sameRackBytes, otherRackBytes atomic.Uint64 }
+
+// Each calls f for every counter.
+func (c *RackCounters) Each(f func(name, label, value, help string, v uint64)) {
+	const help = "Bytes of record batches that gRPC clients with a rack read from this node's replicas, by whether the client is in the same rack as this node."
+	f("log_rack_read_bytes_total", "rack", "same", help, c.sameRackBytes.Load())
+	f("log_rack_read_bytes_total", "rack", "other", help, c.otherRackBytes.Load())
+}
+
+// countRackBytes adds batches to the RackCounters. As for Kafka clients, a node without a rack counts
+// nothing.
+func (r *readCursor) countRackBytes(batches [][]byte) {
+	if !r.usesRack() {
+		return
+	}
+	self, _ := r.reader.backend.Table().Meta.Node(r.reader.backend.Node()) // an unknown node is nil and has no rack
+	if rack := self.GetRack(); rack == r.clientRack {
+		r.reader.RackCounters.sameRackBytes.Add(uint64(TotalBatchBytes(batches)))
+	} else if rack != "" {
+		r.reader.RackCounters.otherRackBytes.Add(uint64(TotalBatchBytes(batches)))
+	}
 }
 
 // electionTimeoutsWithoutLeaderMax limits how long a read waits while its partition has no leader.

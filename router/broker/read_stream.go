@@ -272,6 +272,7 @@ func (r *readCursor) streamChunks() error {
 			resp.FromOffset = new(int64(r.nextOffset))
 		}
 		r.nextOffset = chunk.Next
+		r.countRackBytes(chunk.Batches)
 		if err := r.sink.Send(resp, &chunk.Memory, reserved); err != nil {
 			return err
 		}
