@@ -96,7 +96,7 @@ var importRules = []importRule{
 	{packagePattern: "node/tracing", allowedImports: "proto/..."},
 	{packagePattern: "node/httpapi", allowedImports: "proto/...", allowedTestImports: "node client raftcore test/testkit/nodes"},
 	// An example starts a node, which takes ID types from raftcore.
-	{packagePattern: "client", allowedImports: "proto/... transport/dial", allowedTestImports: "node raftcore client/clienttest test/testkit/nodes"},
+	{packagePattern: "client", allowedImports: "proto/... transport/dial", allowedTestImports: "node raftcore raftcore/store client/clienttest test/testkit/nodes"},
 	{packagePattern: "client/backup", allowedImports: "client proto/...", allowedTestImports: "client/clienttest"},
 	{packagePattern: "client/backup/bucket", allowedImports: "client/backup"},
 	{packagePattern: "client/clienttest", allowedImports: "proto/..."}, // a fake server for tests only
