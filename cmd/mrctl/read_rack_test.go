@@ -32,8 +32,7 @@ func TestReadPrefersReplicaInRack(t *testing.T) {
 		{},
 		{flags: "--rack c", wantInRack: true},
 		{flags: "--rack c --group g", wantInRack: true},
-		{env: "c", wantInRack: true},
-		{env: "c", flags: "--rack="},
+		{env: "c"}, // the variable configures a node on the same host, not mrctl
 		{flags: "--rack x", wantStderr: warning},
 		{flags: "--rack x --group h", wantStderr: warning},
 	} {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"sync"
 
@@ -26,8 +25,6 @@ const (
 	// recordsPerCancelCheck is the number of records that printPartition prints between two checks
 	// for cancellation.
 	recordsPerCancelCheck = 1024
-	// rackEnv is the default for --rack. multiraftd reads its own rack from the same variable.
-	rackEnv = "MULTIRAFT_RACK"
 )
 
 type readOptions struct {
@@ -105,7 +102,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
 	f.BoolVar(&r.uncommitted, "uncommitted", false, "also print the records of open and aborted transactions, like Kafka's read_uncommitted")
 	f.StringVar(&r.consumerGroup, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")
-	f.StringVar(&r.preferredRack, "rack", os.Getenv(rackEnv), "prefer replicas in this `rack` or availability zone, like Kafka's client.rack (environment "+rackEnv+")")
+	f.StringVar(&r.preferredRack, "rack", "", "prefer replicas in this `rack` or availability zone, like Kafka's client.rack")
 	f.StringVar(&r.printFormat, "print", "value", "record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
 	return cmd
 }
