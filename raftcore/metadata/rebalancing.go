@@ -24,6 +24,16 @@ func (m *placementCommandHandler) setRebalancing(enabled bool, b *store.Batch) r
 	return raftcore.Outcome{}
 }
 
+// pinInPlace pins a partition whose nodes are already those that an operator requested. It starts no
+// move.
+func (m *placementCommandHandler) pinInPlace(p *metav1.Partition, b *store.Batch) raftcore.Outcome {
+	next := proto.CloneOf(p)
+	// A partition is stored apart from its topic only if it has a move ID.
+	next.Pinned, next.TargetId, next.NextReplicaId = true, max(1, p.GetTargetId()), nextReplicaID(p)
+	m.putPartition(p, next, b)
+	return raftcore.Outcome{Value: &Target{ID: next.GetTargetId(), Voters: membersOf(desiredReplicas(next))}}
+}
+
 // unpinPartitions unpins one or all partitions of a topic. The outcome's Value is the number of
 // partitions that were pinned, as an int.
 func (m *placementCommandHandler) unpinPartitions(c *metav1.UnpinPartitions, b *store.Batch) raftcore.Outcome {

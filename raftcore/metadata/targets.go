@@ -43,6 +43,9 @@ func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, entryVer
 	overridesAutomatic := c.GetOrdered() && p.GetTarget().GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED
 	same := sameNodes(desiredReplicas(p), c.GetVoters())
 	if same && !overridesAutomatic && (!c.GetOrdered() || slices.EqualFunc(desiredReplicas(p), c.GetVoters(), func(r *metav1.Replica, n uint64) bool { return r.GetNodeId() == n })) {
+		if supportsRebalancing && c.GetOrdered() && !p.GetPinned() {
+			return m.pinInPlace(p, b)
+		}
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: &Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}}
 	}
 	if p.GetTarget() != nil && !c.GetSupersede() && !overridesAutomatic && !same {

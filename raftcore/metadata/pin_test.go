@@ -1,0 +1,27 @@
+package metadata
+
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// An operator's move to the current nodes pins a partition without moving it.
+func TestMoveToCurrentNodesPins(t *testing.T) {
+	w := newFixtureWithPartition(t)
+	if o := w.applyCommand(orderedReplicaMoveCmd(2, 1, 2, 3)); o.Verdict != raftcore.Duplicate || w.partitionRaftGroup().Pinned {
+		t.Fatalf("at an earlier cluster version: %+v", o)
+	}
+	w.entryClusterVersion = raftcore.VersionKnown
+	w.mustApplyCommand(orderedReplicaMoveCmd(2, 1, 2, 3))
+	w.reopenStateMachine()
+	if g := w.partitionRaftGroup(); !g.Pinned || g.Moving {
+		t.Fatalf("%+v", g)
+	}
+	if o := w.applyCommand(orderedReplicaMoveCmd(2, 1, 2, 3)); o.Verdict != raftcore.Duplicate {
+		t.Errorf("repeated: %+v", o)
+	}
+	if got := w.mustApplyCommand(orderedReplicaMoveCmd(2, 1, 2, 4)).(*Target); got.ID != 2 || got.Voters[2] != (Member{4, 4}) {
+		t.Errorf("the next move: %+v", got)
+	}
+}
