@@ -206,6 +206,63 @@ func (DiskSpace) EnumDescriptor() ([]byte, []int) {
 	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{2}
 }
 
+// AutomaticMoveReason is the purpose of an automatic replica move.
+type AutomaticMoveReason int32
+
+const (
+	// The reason is unknown.
+	AutomaticMoveReason_AUTOMATIC_MOVE_REASON_UNSPECIFIED AutomaticMoveReason = 0
+	// Too many of the partition's replicas are in one rack.
+	AutomaticMoveReason_AUTOMATIC_MOVE_REASON_RACK AutomaticMoveReason = 1
+	// The source node's disk is much fuller than the destination's.
+	AutomaticMoveReason_AUTOMATIC_MOVE_REASON_DISK AutomaticMoveReason = 2
+	// The source node has more replicas than the destination.
+	AutomaticMoveReason_AUTOMATIC_MOVE_REASON_REPLICA_COUNT AutomaticMoveReason = 3
+)
+
+// Enum value maps for AutomaticMoveReason.
+var (
+	AutomaticMoveReason_name = map[int32]string{
+		0: "AUTOMATIC_MOVE_REASON_UNSPECIFIED",
+		1: "AUTOMATIC_MOVE_REASON_RACK",
+		2: "AUTOMATIC_MOVE_REASON_DISK",
+		3: "AUTOMATIC_MOVE_REASON_REPLICA_COUNT",
+	}
+	AutomaticMoveReason_value = map[string]int32{
+		"AUTOMATIC_MOVE_REASON_UNSPECIFIED":   0,
+		"AUTOMATIC_MOVE_REASON_RACK":          1,
+		"AUTOMATIC_MOVE_REASON_DISK":          2,
+		"AUTOMATIC_MOVE_REASON_REPLICA_COUNT": 3,
+	}
+)
+
+func (x AutomaticMoveReason) Enum() *AutomaticMoveReason {
+	p := new(AutomaticMoveReason)
+	*p = x
+	return p
+}
+
+func (x AutomaticMoveReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (AutomaticMoveReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_multiraft_v1_admin_proto_enumTypes[3].Descriptor()
+}
+
+func (AutomaticMoveReason) Type() protoreflect.EnumType {
+	return &file_multiraft_v1_admin_proto_enumTypes[3]
+}
+
+func (x AutomaticMoveReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use AutomaticMoveReason.Descriptor instead.
+func (AutomaticMoveReason) EnumDescriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{3}
+}
+
 // GetTraceRequest selects a trace.
 type GetTraceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4597,11 +4654,14 @@ func (x *FinalizeUpgradeResponse) GetVersion() uint32 {
 	return 0
 }
 
-// CanStopRequest selects the node to check.
+// CanStopRequest selects the node or the rack to check. Exactly one field is required.
 type CanStopRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Node ID.
-	NodeId        uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Name of a rack whose nodes would all stop together. Older builds ignore this field, and fail
+	// with NOT_FOUND (UNKNOWN_NODE) because node_id is 0.
+	Rack          string `protobuf:"bytes,2,opt,name=rack,proto3" json:"rack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4641,6 +4701,13 @@ func (x *CanStopRequest) GetNodeId() uint64 {
 		return x.NodeId
 	}
 	return 0
+}
+
+func (x *CanStopRequest) GetRack() string {
+	if x != nil {
+		return x.Rack
+	}
+	return ""
 }
 
 // CanStopResponse reports whether the node can be stopped safely.
@@ -4805,7 +4872,12 @@ type MovePartitionResponse struct {
 	// IDs of the nodes whose new replicas are catching up.
 	Learners []uint64 `protobuf:"varint,4,rep,packed,name=learners,proto3" json:"learners,omitempty"`
 	// Description of what the move is waiting for. Empty if no obstacle is known.
-	Waits         string `protobuf:"bytes,5,opt,name=waits,proto3" json:"waits,omitempty"`
+	Waits string `protobuf:"bytes,5,opt,name=waits,proto3" json:"waits,omitempty"`
+	// True if automatic moves skip the partition. See UnpinPartitions.
+	Pinned bool `protobuf:"varint,6,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// Rack whose failure would stop the partition on the target nodes. Set only if other nodes would
+	// spread the partition better.
+	CriticalRack  string `protobuf:"bytes,7,opt,name=critical_rack,json=criticalRack,proto3" json:"critical_rack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4871,6 +4943,20 @@ func (x *MovePartitionResponse) GetLearners() []uint64 {
 func (x *MovePartitionResponse) GetWaits() string {
 	if x != nil {
 		return x.Waits
+	}
+	return ""
+}
+
+func (x *MovePartitionResponse) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
+}
+
+func (x *MovePartitionResponse) GetCriticalRack() string {
+	if x != nil {
+		return x.CriticalRack
 	}
 	return ""
 }
@@ -4981,6 +5067,558 @@ func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
 func (x *TransferLeaderResponse) GetLeader() uint64 {
 	if x != nil {
 		return x.Leader
+	}
+	return 0
+}
+
+// DescribeRebalancingRequest has no fields.
+type DescribeRebalancingRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeRebalancingRequest) Reset() {
+	*x = DescribeRebalancingRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeRebalancingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeRebalancingRequest) ProtoMessage() {}
+
+func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeRebalancingRequest.ProtoReflect.Descriptor instead.
+func (*DescribeRebalancingRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
+}
+
+// AutomaticMove moves one replica of a partition or consumer group coordinator to another node.
+type AutomaticMove struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic name. Coordinators belong to the topic __consumer_offsets.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// ID of the node that loses the replica.
+	FromNode uint64 `protobuf:"varint,3,opt,name=from_node,json=fromNode,proto3" json:"from_node,omitempty"`
+	// ID of the node that gains the replica.
+	ToNode uint64 `protobuf:"varint,4,opt,name=to_node,json=toNode,proto3" json:"to_node,omitempty"`
+	// Size of the replica's records in bytes, or 0 if unknown.
+	Bytes uint64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Purpose of the move.
+	Reason        AutomaticMoveReason `protobuf:"varint,6,opt,name=reason,proto3,enum=multiraft.v1.AutomaticMoveReason" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AutomaticMove) Reset() {
+	*x = AutomaticMove{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AutomaticMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AutomaticMove) ProtoMessage() {}
+
+func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AutomaticMove.ProtoReflect.Descriptor instead.
+func (*AutomaticMove) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *AutomaticMove) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *AutomaticMove) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *AutomaticMove) GetFromNode() uint64 {
+	if x != nil {
+		return x.FromNode
+	}
+	return 0
+}
+
+func (x *AutomaticMove) GetToNode() uint64 {
+	if x != nil {
+		return x.ToNode
+	}
+	return 0
+}
+
+func (x *AutomaticMove) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *AutomaticMove) GetReason() AutomaticMoveReason {
+	if x != nil {
+		return x.Reason
+	}
+	return AutomaticMoveReason_AUTOMATIC_MOVE_REASON_UNSPECIFIED
+}
+
+// AutomaticMoves is a list of moves with its totals.
+type AutomaticMoves struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first moves, at most 1000.
+	Moves []*AutomaticMove `protobuf:"bytes,1,rep,name=moves,proto3" json:"moves,omitempty"`
+	// Number of all moves, including those that are not listed.
+	Count uint32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	// Total size of all moves in bytes.
+	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AutomaticMoves) Reset() {
+	*x = AutomaticMoves{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AutomaticMoves) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AutomaticMoves) ProtoMessage() {}
+
+func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AutomaticMoves.ProtoReflect.Descriptor instead.
+func (*AutomaticMoves) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *AutomaticMoves) GetMoves() []*AutomaticMove {
+	if x != nil {
+		return x.Moves
+	}
+	return nil
+}
+
+func (x *AutomaticMoves) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *AutomaticMoves) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+// PinnedPartition is a partition whose nodes an operator has chosen.
+type PinnedPartition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition number.
+	Partition     uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinnedPartition) Reset() {
+	*x = PinnedPartition{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinnedPartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinnedPartition) ProtoMessage() {}
+
+func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinnedPartition.ProtoReflect.Descriptor instead.
+func (*PinnedPartition) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *PinnedPartition) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *PinnedPartition) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+// DescribeRebalancingResponse is the controller's plan of automatic moves, and its progress.
+type DescribeRebalancingResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if automatic moves may start. The controller makes a plan in either case.
+	Enabled bool `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	// False if the metadata leader is new and has not made a plan yet. Only enabled and the pinned
+	// partitions are then set.
+	HasPlan bool `protobuf:"varint,2,opt,name=has_plan,json=hasPlan,proto3" json:"has_plan,omitempty"`
+	// Time in milliseconds until moves may start, if no node joins, restarts or goes down.
+	WaitMs int64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// IDs of the nodes that have just become unreachable. No move starts until they are back or count
+	// as down.
+	WaitingForNodes []uint64 `protobuf:"varint,4,rep,packed,name=waiting_for_nodes,json=waitingForNodes,proto3" json:"waiting_for_nodes,omitempty"`
+	// Moves in progress.
+	Running *AutomaticMoves `protobuf:"bytes,5,opt,name=running,proto3" json:"running,omitempty"`
+	// Moves that have not started, in the order in which they will start.
+	Planned *AutomaticMoves `protobuf:"bytes,6,opt,name=planned,proto3" json:"planned,omitempty"`
+	// Totals of the moves that the current metadata leader has completed since the cluster was last
+	// balanced. The moves are not listed.
+	Completed *AutomaticMoves `protobuf:"bytes,7,opt,name=completed,proto3" json:"completed,omitempty"`
+	// The first pinned partitions, sorted by topic and partition. At most 1000.
+	Pinned []*PinnedPartition `protobuf:"bytes,8,rep,name=pinned,proto3" json:"pinned,omitempty"`
+	// Number of all pinned partitions.
+	PinnedCount   uint32 `protobuf:"varint,9,opt,name=pinned_count,json=pinnedCount,proto3" json:"pinned_count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeRebalancingResponse) Reset() {
+	*x = DescribeRebalancingResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeRebalancingResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeRebalancingResponse) ProtoMessage() {}
+
+func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeRebalancingResponse.ProtoReflect.Descriptor instead.
+func (*DescribeRebalancingResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *DescribeRebalancingResponse) GetEnabled() bool {
+	if x != nil {
+		return x.Enabled
+	}
+	return false
+}
+
+func (x *DescribeRebalancingResponse) GetHasPlan() bool {
+	if x != nil {
+		return x.HasPlan
+	}
+	return false
+}
+
+func (x *DescribeRebalancingResponse) GetWaitMs() int64 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *DescribeRebalancingResponse) GetWaitingForNodes() []uint64 {
+	if x != nil {
+		return x.WaitingForNodes
+	}
+	return nil
+}
+
+func (x *DescribeRebalancingResponse) GetRunning() *AutomaticMoves {
+	if x != nil {
+		return x.Running
+	}
+	return nil
+}
+
+func (x *DescribeRebalancingResponse) GetPlanned() *AutomaticMoves {
+	if x != nil {
+		return x.Planned
+	}
+	return nil
+}
+
+func (x *DescribeRebalancingResponse) GetCompleted() *AutomaticMoves {
+	if x != nil {
+		return x.Completed
+	}
+	return nil
+}
+
+func (x *DescribeRebalancingResponse) GetPinned() []*PinnedPartition {
+	if x != nil {
+		return x.Pinned
+	}
+	return nil
+}
+
+func (x *DescribeRebalancingResponse) GetPinnedCount() uint32 {
+	if x != nil {
+		return x.PinnedCount
+	}
+	return 0
+}
+
+// SetRebalancingRequest turns automatic replica moves on or off.
+type SetRebalancingRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True to allow automatic moves.
+	Enabled       bool `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRebalancingRequest) Reset() {
+	*x = SetRebalancingRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRebalancingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRebalancingRequest) ProtoMessage() {}
+
+func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRebalancingRequest.ProtoReflect.Descriptor instead.
+func (*SetRebalancingRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *SetRebalancingRequest) GetEnabled() bool {
+	if x != nil {
+		return x.Enabled
+	}
+	return false
+}
+
+// SetRebalancingResponse has no fields.
+type SetRebalancingResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRebalancingResponse) Reset() {
+	*x = SetRebalancingResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRebalancingResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRebalancingResponse) ProtoMessage() {}
+
+func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRebalancingResponse.ProtoReflect.Descriptor instead.
+func (*SetRebalancingResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
+}
+
+// UnpinPartitionsRequest selects the partitions to unpin.
+type UnpinPartitionsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition number. Absent means all partitions of the topic.
+	Partition     *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnpinPartitionsRequest) Reset() {
+	*x = UnpinPartitionsRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnpinPartitionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnpinPartitionsRequest) ProtoMessage() {}
+
+func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnpinPartitionsRequest.ProtoReflect.Descriptor instead.
+func (*UnpinPartitionsRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *UnpinPartitionsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *UnpinPartitionsRequest) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+// UnpinPartitionsResponse describes the result of UnpinPartitions.
+type UnpinPartitionsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of partitions that this call unpinned.
+	Unpinned      uint32 `protobuf:"varint,1,opt,name=unpinned,proto3" json:"unpinned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnpinPartitionsResponse) Reset() {
+	*x = UnpinPartitionsResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnpinPartitionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnpinPartitionsResponse) ProtoMessage() {}
+
+func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnpinPartitionsResponse.ProtoReflect.Descriptor instead.
+func (*UnpinPartitionsResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *UnpinPartitionsResponse) GetUnpinned() uint32 {
+	if x != nil {
+		return x.Unpinned
 	}
 	return 0
 }
@@ -5343,9 +5981,10 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x12RemoveNodeResponse\"\x18\n" +
 	"\x16FinalizeUpgradeRequest\"3\n" +
 	"\x17FinalizeUpgradeResponse\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\rR\aversion\")\n" +
+	"\aversion\x18\x01 \x01(\rR\aversion\"=\n" +
 	"\x0eCanStopRequest\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\"b\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
+	"\x04rack\x18\x02 \x01(\tR\x04rack\"b\n" +
 	"\x0fCanStopResponse\x12\x19\n" +
 	"\bcan_stop\x18\x01 \x01(\bR\acanStop\x124\n" +
 	"\areasons\x18\x02 \x03(\v2\x1a.multiraft.v1.HealthReasonR\areasons\"\xb3\x01\n" +
@@ -5355,19 +5994,56 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05nodes\x18\x03 \x03(\x04R\x05nodes\x12\x1b\n" +
 	"\ttarget_id\x18\x04 \x01(\x04R\btargetId\x12\x1c\n" +
 	"\tsupersede\x18\x05 \x01(\bR\tsupersede\x12\x16\n" +
-	"\x06cancel\x18\x06 \x01(\bR\x06cancel\"\x92\x01\n" +
+	"\x06cancel\x18\x06 \x01(\bR\x06cancel\"\xcf\x01\n" +
 	"\x15MovePartitionResponse\x12\x1b\n" +
 	"\ttarget_id\x18\x01 \x01(\x04R\btargetId\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06voters\x18\x03 \x03(\x04R\x06voters\x12\x1a\n" +
 	"\blearners\x18\x04 \x03(\x04R\blearners\x12\x14\n" +
-	"\x05waits\x18\x05 \x01(\tR\x05waits\"d\n" +
+	"\x05waits\x18\x05 \x01(\tR\x05waits\x12\x16\n" +
+	"\x06pinned\x18\x06 \x01(\bR\x06pinned\x12#\n" +
+	"\rcritical_rack\x18\a \x01(\tR\fcriticalRack\"d\n" +
 	"\x15TransferLeaderRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\"0\n" +
 	"\x16TransferLeaderResponse\x12\x16\n" +
-	"\x06leader\x18\x01 \x01(\x04R\x06leader*\xce\x01\n" +
+	"\x06leader\x18\x01 \x01(\x04R\x06leader\"\x1c\n" +
+	"\x1aDescribeRebalancingRequest\"\xca\x01\n" +
+	"\rAutomaticMove\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1b\n" +
+	"\tfrom_node\x18\x03 \x01(\x04R\bfromNode\x12\x17\n" +
+	"\ato_node\x18\x04 \x01(\x04R\x06toNode\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x129\n" +
+	"\x06reason\x18\x06 \x01(\x0e2!.multiraft.v1.AutomaticMoveReasonR\x06reason\"o\n" +
+	"\x0eAutomaticMoves\x121\n" +
+	"\x05moves\x18\x01 \x03(\v2\x1b.multiraft.v1.AutomaticMoveR\x05moves\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"E\n" +
+	"\x0fPinnedPartition\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\"\x9d\x03\n" +
+	"\x1bDescribeRebalancingResponse\x12\x18\n" +
+	"\aenabled\x18\x01 \x01(\bR\aenabled\x12\x19\n" +
+	"\bhas_plan\x18\x02 \x01(\bR\ahasPlan\x12\x17\n" +
+	"\await_ms\x18\x03 \x01(\x03R\x06waitMs\x12*\n" +
+	"\x11waiting_for_nodes\x18\x04 \x03(\x04R\x0fwaitingForNodes\x126\n" +
+	"\arunning\x18\x05 \x01(\v2\x1c.multiraft.v1.AutomaticMovesR\arunning\x126\n" +
+	"\aplanned\x18\x06 \x01(\v2\x1c.multiraft.v1.AutomaticMovesR\aplanned\x12:\n" +
+	"\tcompleted\x18\a \x01(\v2\x1c.multiraft.v1.AutomaticMovesR\tcompleted\x125\n" +
+	"\x06pinned\x18\b \x03(\v2\x1d.multiraft.v1.PinnedPartitionR\x06pinned\x12!\n" +
+	"\fpinned_count\x18\t \x01(\rR\vpinnedCount\"1\n" +
+	"\x15SetRebalancingRequest\x12\x18\n" +
+	"\aenabled\x18\x01 \x01(\bR\aenabled\"\x18\n" +
+	"\x16SetRebalancingResponse\"_\n" +
+	"\x16UnpinPartitionsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"5\n" +
+	"\x17UnpinPartitionsResponse\x12\x1a\n" +
+	"\bunpinned\x18\x01 \x01(\rR\bunpinned*\xce\x01\n" +
 	"\vReplicaRole\x12\x1c\n" +
 	"\x18REPLICA_ROLE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REPLICA_ROLE_FOLLOWER\x10\x01\x12\x1e\n" +
@@ -5385,7 +6061,12 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x16DISK_SPACE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11DISK_SPACE_ENOUGH\x10\x01\x12\x12\n" +
 	"\x0eDISK_SPACE_LOW\x10\x02\x12\x14\n" +
-	"\x10DISK_SPACE_SHORT\x10\x032\xd7\x10\n" +
+	"\x10DISK_SPACE_SHORT\x10\x03*\xa5\x01\n" +
+	"\x13AutomaticMoveReason\x12%\n" +
+	"!AUTOMATIC_MOVE_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
+	"\x1aAUTOMATIC_MOVE_REASON_RACK\x10\x01\x12\x1e\n" +
+	"\x1aAUTOMATIC_MOVE_REASON_DISK\x10\x02\x12'\n" +
+	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x032\x80\x13\n" +
 	"\fAdminService\x12R\n" +
 	"\vCreateTopic\x12 .multiraft.v1.CreateTopicRequest\x1a!.multiraft.v1.CreateTopicResponse\x12O\n" +
 	"\n" +
@@ -5413,7 +6094,10 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x0fFinalizeUpgrade\x12$.multiraft.v1.FinalizeUpgradeRequest\x1a%.multiraft.v1.FinalizeUpgradeResponse\x12F\n" +
 	"\aCanStop\x12\x1c.multiraft.v1.CanStopRequest\x1a\x1d.multiraft.v1.CanStopResponse\x12X\n" +
 	"\rMovePartition\x12\".multiraft.v1.MovePartitionRequest\x1a#.multiraft.v1.MovePartitionResponse\x12[\n" +
-	"\x0eTransferLeader\x12#.multiraft.v1.TransferLeaderRequest\x1a$.multiraft.v1.TransferLeaderResponse\x12I\n" +
+	"\x0eTransferLeader\x12#.multiraft.v1.TransferLeaderRequest\x1a$.multiraft.v1.TransferLeaderResponse\x12j\n" +
+	"\x13DescribeRebalancing\x12(.multiraft.v1.DescribeRebalancingRequest\x1a).multiraft.v1.DescribeRebalancingResponse\x12[\n" +
+	"\x0eSetRebalancing\x12#.multiraft.v1.SetRebalancingRequest\x1a$.multiraft.v1.SetRebalancingResponse\x12^\n" +
+	"\x0fUnpinPartitions\x12$.multiraft.v1.UnpinPartitionsRequest\x1a%.multiraft.v1.UnpinPartitionsResponse\x12I\n" +
 	"\bGetTrace\x12\x1d.multiraft.v1.GetTraceRequest\x1a\x1e.multiraft.v1.GetTraceResponseBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
 
 var (
@@ -5428,160 +6112,182 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 	return file_multiraft_v1_admin_proto_rawDescData
 }
 
-var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_multiraft_v1_admin_proto_goTypes = []any{
 	(ReplicaRole)(0),                     // 0: multiraft.v1.ReplicaRole
 	(MemberState)(0),                     // 1: multiraft.v1.MemberState
 	(DiskSpace)(0),                       // 2: multiraft.v1.DiskSpace
-	(*GetTraceRequest)(nil),              // 3: multiraft.v1.GetTraceRequest
-	(*TraceSpan)(nil),                    // 4: multiraft.v1.TraceSpan
-	(*TraceAttribute)(nil),               // 5: multiraft.v1.TraceAttribute
-	(*GetTraceResponse)(nil),             // 6: multiraft.v1.GetTraceResponse
-	(*CreateTopicRequest)(nil),           // 7: multiraft.v1.CreateTopicRequest
-	(*TopicSetting)(nil),                 // 8: multiraft.v1.TopicSetting
-	(*Retention)(nil),                    // 9: multiraft.v1.Retention
-	(*AlterTopicRequest)(nil),            // 10: multiraft.v1.AlterTopicRequest
-	(*AlterTopicResponse)(nil),           // 11: multiraft.v1.AlterTopicResponse
-	(*AddPartitionsRequest)(nil),         // 12: multiraft.v1.AddPartitionsRequest
-	(*AddPartitionsResponse)(nil),        // 13: multiraft.v1.AddPartitionsResponse
-	(*DeleteTopicRequest)(nil),           // 14: multiraft.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),          // 15: multiraft.v1.DeleteTopicResponse
-	(*UndeleteTopicRequest)(nil),         // 16: multiraft.v1.UndeleteTopicRequest
-	(*UndeleteTopicResponse)(nil),        // 17: multiraft.v1.UndeleteTopicResponse
-	(*ListDeletedTopicsRequest)(nil),     // 18: multiraft.v1.ListDeletedTopicsRequest
-	(*DeletedTopicSummary)(nil),          // 19: multiraft.v1.DeletedTopicSummary
-	(*ListDeletedTopicsResponse)(nil),    // 20: multiraft.v1.ListDeletedTopicsResponse
-	(*KeepDeletedTopicsRequest)(nil),     // 21: multiraft.v1.KeepDeletedTopicsRequest
-	(*KeepDeletedTopicsResponse)(nil),    // 22: multiraft.v1.KeepDeletedTopicsResponse
-	(*AutoCreateBlock)(nil),              // 23: multiraft.v1.AutoCreateBlock
-	(*ListAutoCreateBlocksRequest)(nil),  // 24: multiraft.v1.ListAutoCreateBlocksRequest
-	(*ListAutoCreateBlocksResponse)(nil), // 25: multiraft.v1.ListAutoCreateBlocksResponse
-	(*UnblockAutoCreateRequest)(nil),     // 26: multiraft.v1.UnblockAutoCreateRequest
-	(*UnblockAutoCreateResponse)(nil),    // 27: multiraft.v1.UnblockAutoCreateResponse
-	(*BlockAutoCreateRequest)(nil),       // 28: multiraft.v1.BlockAutoCreateRequest
-	(*BlockAutoCreateResponse)(nil),      // 29: multiraft.v1.BlockAutoCreateResponse
-	(*CreateTopicResponse)(nil),          // 30: multiraft.v1.CreateTopicResponse
-	(*ListTopicsRequest)(nil),            // 31: multiraft.v1.ListTopicsRequest
-	(*TopicSummary)(nil),                 // 32: multiraft.v1.TopicSummary
-	(*ListTopicsResponse)(nil),           // 33: multiraft.v1.ListTopicsResponse
-	(*ClusterStatusRequest)(nil),         // 34: multiraft.v1.ClusterStatusRequest
-	(*NodeInfo)(nil),                     // 35: multiraft.v1.NodeInfo
-	(*ClusterStatusResponse)(nil),        // 36: multiraft.v1.ClusterStatusResponse
-	(*ClusterHealthRequest)(nil),         // 37: multiraft.v1.ClusterHealthRequest
-	(*HealthReason)(nil),                 // 38: multiraft.v1.HealthReason
-	(*ClusterHealthResponse)(nil),        // 39: multiraft.v1.ClusterHealthResponse
-	(*DescribeGroupRequest)(nil),         // 40: multiraft.v1.DescribeGroupRequest
-	(*ReplicaStatus)(nil),                // 41: multiraft.v1.ReplicaStatus
-	(*OldestTransaction)(nil),            // 42: multiraft.v1.OldestTransaction
-	(*ReplicaDetail)(nil),                // 43: multiraft.v1.ReplicaDetail
-	(*MemberProgress)(nil),               // 44: multiraft.v1.MemberProgress
-	(*EntrySummary)(nil),                 // 45: multiraft.v1.EntrySummary
-	(*DescribeGroupResponse)(nil),        // 46: multiraft.v1.DescribeGroupResponse
-	(*LostRange)(nil),                    // 47: multiraft.v1.LostRange
-	(*NodeStatusRequest)(nil),            // 48: multiraft.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),           // 49: multiraft.v1.NodeStatusResponse
-	(*RegisterNodeRequest)(nil),          // 50: multiraft.v1.RegisterNodeRequest
-	(*RegisterNodeResponse)(nil),         // 51: multiraft.v1.RegisterNodeResponse
-	(*JoinNodeRequest)(nil),              // 52: multiraft.v1.JoinNodeRequest
-	(*JoinNodeResponse)(nil),             // 53: multiraft.v1.JoinNodeResponse
-	(*DrainNodeRequest)(nil),             // 54: multiraft.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),            // 55: multiraft.v1.DrainNodeResponse
-	(*RemoveNodeRequest)(nil),            // 56: multiraft.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),           // 57: multiraft.v1.RemoveNodeResponse
-	(*FinalizeUpgradeRequest)(nil),       // 58: multiraft.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),      // 59: multiraft.v1.FinalizeUpgradeResponse
-	(*CanStopRequest)(nil),               // 60: multiraft.v1.CanStopRequest
-	(*CanStopResponse)(nil),              // 61: multiraft.v1.CanStopResponse
-	(*MovePartitionRequest)(nil),         // 62: multiraft.v1.MovePartitionRequest
-	(*MovePartitionResponse)(nil),        // 63: multiraft.v1.MovePartitionResponse
-	(*TransferLeaderRequest)(nil),        // 64: multiraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),       // 65: multiraft.v1.TransferLeaderResponse
+	(AutomaticMoveReason)(0),             // 3: multiraft.v1.AutomaticMoveReason
+	(*GetTraceRequest)(nil),              // 4: multiraft.v1.GetTraceRequest
+	(*TraceSpan)(nil),                    // 5: multiraft.v1.TraceSpan
+	(*TraceAttribute)(nil),               // 6: multiraft.v1.TraceAttribute
+	(*GetTraceResponse)(nil),             // 7: multiraft.v1.GetTraceResponse
+	(*CreateTopicRequest)(nil),           // 8: multiraft.v1.CreateTopicRequest
+	(*TopicSetting)(nil),                 // 9: multiraft.v1.TopicSetting
+	(*Retention)(nil),                    // 10: multiraft.v1.Retention
+	(*AlterTopicRequest)(nil),            // 11: multiraft.v1.AlterTopicRequest
+	(*AlterTopicResponse)(nil),           // 12: multiraft.v1.AlterTopicResponse
+	(*AddPartitionsRequest)(nil),         // 13: multiraft.v1.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil),        // 14: multiraft.v1.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),           // 15: multiraft.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),          // 16: multiraft.v1.DeleteTopicResponse
+	(*UndeleteTopicRequest)(nil),         // 17: multiraft.v1.UndeleteTopicRequest
+	(*UndeleteTopicResponse)(nil),        // 18: multiraft.v1.UndeleteTopicResponse
+	(*ListDeletedTopicsRequest)(nil),     // 19: multiraft.v1.ListDeletedTopicsRequest
+	(*DeletedTopicSummary)(nil),          // 20: multiraft.v1.DeletedTopicSummary
+	(*ListDeletedTopicsResponse)(nil),    // 21: multiraft.v1.ListDeletedTopicsResponse
+	(*KeepDeletedTopicsRequest)(nil),     // 22: multiraft.v1.KeepDeletedTopicsRequest
+	(*KeepDeletedTopicsResponse)(nil),    // 23: multiraft.v1.KeepDeletedTopicsResponse
+	(*AutoCreateBlock)(nil),              // 24: multiraft.v1.AutoCreateBlock
+	(*ListAutoCreateBlocksRequest)(nil),  // 25: multiraft.v1.ListAutoCreateBlocksRequest
+	(*ListAutoCreateBlocksResponse)(nil), // 26: multiraft.v1.ListAutoCreateBlocksResponse
+	(*UnblockAutoCreateRequest)(nil),     // 27: multiraft.v1.UnblockAutoCreateRequest
+	(*UnblockAutoCreateResponse)(nil),    // 28: multiraft.v1.UnblockAutoCreateResponse
+	(*BlockAutoCreateRequest)(nil),       // 29: multiraft.v1.BlockAutoCreateRequest
+	(*BlockAutoCreateResponse)(nil),      // 30: multiraft.v1.BlockAutoCreateResponse
+	(*CreateTopicResponse)(nil),          // 31: multiraft.v1.CreateTopicResponse
+	(*ListTopicsRequest)(nil),            // 32: multiraft.v1.ListTopicsRequest
+	(*TopicSummary)(nil),                 // 33: multiraft.v1.TopicSummary
+	(*ListTopicsResponse)(nil),           // 34: multiraft.v1.ListTopicsResponse
+	(*ClusterStatusRequest)(nil),         // 35: multiraft.v1.ClusterStatusRequest
+	(*NodeInfo)(nil),                     // 36: multiraft.v1.NodeInfo
+	(*ClusterStatusResponse)(nil),        // 37: multiraft.v1.ClusterStatusResponse
+	(*ClusterHealthRequest)(nil),         // 38: multiraft.v1.ClusterHealthRequest
+	(*HealthReason)(nil),                 // 39: multiraft.v1.HealthReason
+	(*ClusterHealthResponse)(nil),        // 40: multiraft.v1.ClusterHealthResponse
+	(*DescribeGroupRequest)(nil),         // 41: multiraft.v1.DescribeGroupRequest
+	(*ReplicaStatus)(nil),                // 42: multiraft.v1.ReplicaStatus
+	(*OldestTransaction)(nil),            // 43: multiraft.v1.OldestTransaction
+	(*ReplicaDetail)(nil),                // 44: multiraft.v1.ReplicaDetail
+	(*MemberProgress)(nil),               // 45: multiraft.v1.MemberProgress
+	(*EntrySummary)(nil),                 // 46: multiraft.v1.EntrySummary
+	(*DescribeGroupResponse)(nil),        // 47: multiraft.v1.DescribeGroupResponse
+	(*LostRange)(nil),                    // 48: multiraft.v1.LostRange
+	(*NodeStatusRequest)(nil),            // 49: multiraft.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),           // 50: multiraft.v1.NodeStatusResponse
+	(*RegisterNodeRequest)(nil),          // 51: multiraft.v1.RegisterNodeRequest
+	(*RegisterNodeResponse)(nil),         // 52: multiraft.v1.RegisterNodeResponse
+	(*JoinNodeRequest)(nil),              // 53: multiraft.v1.JoinNodeRequest
+	(*JoinNodeResponse)(nil),             // 54: multiraft.v1.JoinNodeResponse
+	(*DrainNodeRequest)(nil),             // 55: multiraft.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),            // 56: multiraft.v1.DrainNodeResponse
+	(*RemoveNodeRequest)(nil),            // 57: multiraft.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),           // 58: multiraft.v1.RemoveNodeResponse
+	(*FinalizeUpgradeRequest)(nil),       // 59: multiraft.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),      // 60: multiraft.v1.FinalizeUpgradeResponse
+	(*CanStopRequest)(nil),               // 61: multiraft.v1.CanStopRequest
+	(*CanStopResponse)(nil),              // 62: multiraft.v1.CanStopResponse
+	(*MovePartitionRequest)(nil),         // 63: multiraft.v1.MovePartitionRequest
+	(*MovePartitionResponse)(nil),        // 64: multiraft.v1.MovePartitionResponse
+	(*TransferLeaderRequest)(nil),        // 65: multiraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),       // 66: multiraft.v1.TransferLeaderResponse
+	(*DescribeRebalancingRequest)(nil),   // 67: multiraft.v1.DescribeRebalancingRequest
+	(*AutomaticMove)(nil),                // 68: multiraft.v1.AutomaticMove
+	(*AutomaticMoves)(nil),               // 69: multiraft.v1.AutomaticMoves
+	(*PinnedPartition)(nil),              // 70: multiraft.v1.PinnedPartition
+	(*DescribeRebalancingResponse)(nil),  // 71: multiraft.v1.DescribeRebalancingResponse
+	(*SetRebalancingRequest)(nil),        // 72: multiraft.v1.SetRebalancingRequest
+	(*SetRebalancingResponse)(nil),       // 73: multiraft.v1.SetRebalancingResponse
+	(*UnpinPartitionsRequest)(nil),       // 74: multiraft.v1.UnpinPartitionsRequest
+	(*UnpinPartitionsResponse)(nil),      // 75: multiraft.v1.UnpinPartitionsResponse
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
-	5,  // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
-	4,  // 1: multiraft.v1.GetTraceResponse.spans:type_name -> multiraft.v1.TraceSpan
-	9,  // 2: multiraft.v1.CreateTopicRequest.retention:type_name -> multiraft.v1.Retention
-	8,  // 3: multiraft.v1.CreateTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
-	8,  // 4: multiraft.v1.AlterTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
-	9,  // 5: multiraft.v1.AlterTopicResponse.retention:type_name -> multiraft.v1.Retention
-	8,  // 6: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
-	19, // 7: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
-	23, // 8: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
-	23, // 9: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
-	9,  // 10: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
-	8,  // 11: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
-	32, // 12: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
-	35, // 13: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	38, // 14: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
-	38, // 15: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
+	6,  // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
+	5,  // 1: multiraft.v1.GetTraceResponse.spans:type_name -> multiraft.v1.TraceSpan
+	10, // 2: multiraft.v1.CreateTopicRequest.retention:type_name -> multiraft.v1.Retention
+	9,  // 3: multiraft.v1.CreateTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
+	9,  // 4: multiraft.v1.AlterTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
+	10, // 5: multiraft.v1.AlterTopicResponse.retention:type_name -> multiraft.v1.Retention
+	9,  // 6: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
+	20, // 7: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
+	24, // 8: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
+	24, // 9: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
+	10, // 10: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
+	9,  // 11: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
+	33, // 12: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
+	36, // 13: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	39, // 14: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
+	39, // 15: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
 	0,  // 16: multiraft.v1.ReplicaStatus.role:type_name -> multiraft.v1.ReplicaRole
-	43, // 17: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
-	42, // 18: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
-	44, // 19: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
-	45, // 20: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
+	44, // 17: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
+	43, // 18: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
+	45, // 19: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
+	46, // 20: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
 	1,  // 21: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
-	41, // 22: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	47, // 23: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
-	41, // 24: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	38, // 25: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
+	42, // 22: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	48, // 23: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
+	42, // 24: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	39, // 25: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
 	2,  // 26: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
-	38, // 27: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
-	35, // 28: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	38, // 29: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	7,  // 30: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	10, // 31: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	12, // 32: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	14, // 33: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	16, // 34: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	18, // 35: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	21, // 36: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	24, // 37: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	26, // 38: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	28, // 39: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	31, // 40: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	34, // 41: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	37, // 42: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	40, // 43: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	48, // 44: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	50, // 45: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	52, // 46: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	54, // 47: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	56, // 48: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	58, // 49: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	60, // 50: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	62, // 51: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	64, // 52: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	3,  // 53: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	30, // 54: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	11, // 55: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	13, // 56: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	15, // 57: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	17, // 58: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	20, // 59: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	22, // 60: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	25, // 61: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	27, // 62: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	29, // 63: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	33, // 64: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	36, // 65: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	39, // 66: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	46, // 67: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	49, // 68: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	51, // 69: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	53, // 70: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	55, // 71: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	57, // 72: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	59, // 73: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	61, // 74: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	63, // 75: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	65, // 76: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	6,  // 77: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	54, // [54:78] is the sub-list for method output_type
-	30, // [30:54] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	39, // 27: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
+	36, // 28: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	39, // 29: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	3,  // 30: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
+	68, // 31: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
+	69, // 32: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
+	69, // 33: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
+	69, // 34: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
+	70, // 35: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
+	8,  // 36: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	11, // 37: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	13, // 38: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	15, // 39: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	17, // 40: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	19, // 41: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	22, // 42: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	25, // 43: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	27, // 44: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	29, // 45: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	32, // 46: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	35, // 47: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	38, // 48: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	41, // 49: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	49, // 50: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	51, // 51: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	53, // 52: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	55, // 53: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	57, // 54: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	59, // 55: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	61, // 56: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	63, // 57: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	65, // 58: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	67, // 59: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	72, // 60: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	74, // 61: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	4,  // 62: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	31, // 63: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	12, // 64: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	14, // 65: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	16, // 66: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	18, // 67: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	21, // 68: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	23, // 69: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	26, // 70: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	28, // 71: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	30, // 72: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	34, // 73: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	37, // 74: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	40, // 75: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	47, // 76: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	50, // 77: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	52, // 78: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	54, // 79: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	56, // 80: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	58, // 81: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	60, // 82: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	62, // 83: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	64, // 84: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	66, // 85: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	71, // 86: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	73, // 87: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	75, // 88: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	7,  // 89: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	63, // [63:90] is the sub-list for method output_type
+	36, // [36:63] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }
@@ -5611,13 +6317,14 @@ func file_multiraft_v1_admin_proto_init() {
 		(*UndeleteTopicRequest_Name)(nil),
 		(*UndeleteTopicRequest_TopicId)(nil),
 	}
+	file_multiraft_v1_admin_proto_msgTypes[70].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   63,
+			NumEnums:      4,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

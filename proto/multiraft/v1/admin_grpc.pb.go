@@ -44,6 +44,9 @@ const (
 	AdminService_CanStop_FullMethodName              = "/multiraft.v1.AdminService/CanStop"
 	AdminService_MovePartition_FullMethodName        = "/multiraft.v1.AdminService/MovePartition"
 	AdminService_TransferLeader_FullMethodName       = "/multiraft.v1.AdminService/TransferLeader"
+	AdminService_DescribeRebalancing_FullMethodName  = "/multiraft.v1.AdminService/DescribeRebalancing"
+	AdminService_SetRebalancing_FullMethodName       = "/multiraft.v1.AdminService/SetRebalancing"
+	AdminService_UnpinPartitions_FullMethodName      = "/multiraft.v1.AdminService/UnpinPartitions"
 	AdminService_GetTrace_FullMethodName             = "/multiraft.v1.AdminService/GetTrace"
 )
 
@@ -150,14 +153,27 @@ type AdminServiceClient interface {
 	// that version. If some nodes run an older build than the others, the call fails with
 	// FAILED_PRECONDITION (UPGRADE_INCOMPLETE) and lists those nodes.
 	FinalizeUpgrade(ctx context.Context, in *FinalizeUpgradeRequest, opts ...grpc.CallOption) (*FinalizeUpgradeResponse, error)
-	// CanStop reports whether every Raft group would keep its quorum if a node stopped now.
+	// CanStop reports whether every Raft group would keep its quorum if a node, or all nodes of a
+	// rack, stopped now.
 	CanStop(ctx context.Context, in *CanStopRequest, opts ...grpc.CallOption) (*CanStopResponse, error)
 	// MovePartition starts or cancels moving a partition's replicas to other nodes. The call returns
-	// immediately. To check the progress, repeat the call with the returned target_id.
+	// immediately. To check the progress, repeat the call with the returned target_id. Since cluster
+	// version 8, the call replaces an automatic move and pins the partition.
 	MovePartition(ctx context.Context, in *MovePartitionRequest, opts ...grpc.CallOption) (*MovePartitionResponse, error)
 	// TransferLeader transfers a partition's leadership to another node, and returns once that node
 	// is the leader.
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest, opts ...grpc.CallOption) (*TransferLeaderResponse, error)
+	// DescribeRebalancing returns the automatic replica moves that are running and planned, and the
+	// pinned partitions. Before cluster version 8, the call fails with FAILED_PRECONDITION
+	// (UPGRADE_INCOMPLETE).
+	DescribeRebalancing(ctx context.Context, in *DescribeRebalancingRequest, opts ...grpc.CallOption) (*DescribeRebalancingResponse, error)
+	// SetRebalancing turns automatic replica moves on or off. Moves in progress continue. Before
+	// cluster version 8, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	SetRebalancing(ctx context.Context, in *SetRebalancingRequest, opts ...grpc.CallOption) (*SetRebalancingResponse, error)
+	// UnpinPartitions allows automatic moves of partitions that MovePartition has pinned. The call
+	// succeeds for a partition that is not pinned, so it is safe to retry. Before cluster version 8,
+	// the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	UnpinPartitions(ctx context.Context, in *UnpinPartitionsRequest, opts ...grpc.CallOption) (*UnpinPartitionsResponse, error)
 	// GetTrace returns the spans of a sampled trace that the receiving node still holds, which may be
 	// none. The node does not query other nodes. The call fails with INVALID_ARGUMENT if the trace ID
 	// is malformed.
@@ -402,6 +418,36 @@ func (c *adminServiceClient) TransferLeader(ctx context.Context, in *TransferLea
 	return out, nil
 }
 
+func (c *adminServiceClient) DescribeRebalancing(ctx context.Context, in *DescribeRebalancingRequest, opts ...grpc.CallOption) (*DescribeRebalancingResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeRebalancingResponse)
+	err := c.cc.Invoke(ctx, AdminService_DescribeRebalancing_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) SetRebalancing(ctx context.Context, in *SetRebalancingRequest, opts ...grpc.CallOption) (*SetRebalancingResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetRebalancingResponse)
+	err := c.cc.Invoke(ctx, AdminService_SetRebalancing_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) UnpinPartitions(ctx context.Context, in *UnpinPartitionsRequest, opts ...grpc.CallOption) (*UnpinPartitionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UnpinPartitionsResponse)
+	err := c.cc.Invoke(ctx, AdminService_UnpinPartitions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) GetTrace(ctx context.Context, in *GetTraceRequest, opts ...grpc.CallOption) (*GetTraceResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetTraceResponse)
@@ -515,14 +561,27 @@ type AdminServiceServer interface {
 	// that version. If some nodes run an older build than the others, the call fails with
 	// FAILED_PRECONDITION (UPGRADE_INCOMPLETE) and lists those nodes.
 	FinalizeUpgrade(context.Context, *FinalizeUpgradeRequest) (*FinalizeUpgradeResponse, error)
-	// CanStop reports whether every Raft group would keep its quorum if a node stopped now.
+	// CanStop reports whether every Raft group would keep its quorum if a node, or all nodes of a
+	// rack, stopped now.
 	CanStop(context.Context, *CanStopRequest) (*CanStopResponse, error)
 	// MovePartition starts or cancels moving a partition's replicas to other nodes. The call returns
-	// immediately. To check the progress, repeat the call with the returned target_id.
+	// immediately. To check the progress, repeat the call with the returned target_id. Since cluster
+	// version 8, the call replaces an automatic move and pins the partition.
 	MovePartition(context.Context, *MovePartitionRequest) (*MovePartitionResponse, error)
 	// TransferLeader transfers a partition's leadership to another node, and returns once that node
 	// is the leader.
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
+	// DescribeRebalancing returns the automatic replica moves that are running and planned, and the
+	// pinned partitions. Before cluster version 8, the call fails with FAILED_PRECONDITION
+	// (UPGRADE_INCOMPLETE).
+	DescribeRebalancing(context.Context, *DescribeRebalancingRequest) (*DescribeRebalancingResponse, error)
+	// SetRebalancing turns automatic replica moves on or off. Moves in progress continue. Before
+	// cluster version 8, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	SetRebalancing(context.Context, *SetRebalancingRequest) (*SetRebalancingResponse, error)
+	// UnpinPartitions allows automatic moves of partitions that MovePartition has pinned. The call
+	// succeeds for a partition that is not pinned, so it is safe to retry. Before cluster version 8,
+	// the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	UnpinPartitions(context.Context, *UnpinPartitionsRequest) (*UnpinPartitionsResponse, error)
 	// GetTrace returns the spans of a sampled trace that the receiving node still holds, which may be
 	// none. The node does not query other nodes. The call fails with INVALID_ARGUMENT if the trace ID
 	// is malformed.
@@ -605,6 +664,15 @@ func (UnimplementedAdminServiceServer) MovePartition(context.Context, *MoveParti
 }
 func (UnimplementedAdminServiceServer) TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransferLeader not implemented")
+}
+func (UnimplementedAdminServiceServer) DescribeRebalancing(context.Context, *DescribeRebalancingRequest) (*DescribeRebalancingResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeRebalancing not implemented")
+}
+func (UnimplementedAdminServiceServer) SetRebalancing(context.Context, *SetRebalancingRequest) (*SetRebalancingResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetRebalancing not implemented")
+}
+func (UnimplementedAdminServiceServer) UnpinPartitions(context.Context, *UnpinPartitionsRequest) (*UnpinPartitionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UnpinPartitions not implemented")
 }
 func (UnimplementedAdminServiceServer) GetTrace(context.Context, *GetTraceRequest) (*GetTraceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetTrace not implemented")
@@ -1044,6 +1112,60 @@ func _AdminService_TransferLeader_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_DescribeRebalancing_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeRebalancingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).DescribeRebalancing(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_DescribeRebalancing_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).DescribeRebalancing(ctx, req.(*DescribeRebalancingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_SetRebalancing_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetRebalancingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SetRebalancing(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SetRebalancing_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SetRebalancing(ctx, req.(*SetRebalancingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_UnpinPartitions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UnpinPartitionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).UnpinPartitions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_UnpinPartitions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).UnpinPartitions(ctx, req.(*UnpinPartitionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_GetTrace_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetTraceRequest)
 	if err := dec(in); err != nil {
@@ -1160,6 +1282,18 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferLeader",
 			Handler:    _AdminService_TransferLeader_Handler,
+		},
+		{
+			MethodName: "DescribeRebalancing",
+			Handler:    _AdminService_DescribeRebalancing_Handler,
+		},
+		{
+			MethodName: "SetRebalancing",
+			Handler:    _AdminService_SetRebalancing_Handler,
+		},
+		{
+			MethodName: "UnpinPartitions",
+			Handler:    _AdminService_UnpinPartitions_Handler,
 		},
 		{
 			MethodName: "GetTrace",

@@ -1581,8 +1581,10 @@ type PartitionInfo struct {
 	// First offset of the oldest open transaction, or the high watermark if there is none. Set only in
 	// a linearizable response. Older builds omit this field, and store no transactions.
 	LastStableOffset *int64 `protobuf:"varint,10,opt,name=last_stable_offset,json=lastStableOffset,proto3,oneof" json:"last_stable_offset,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// True if an operator chose the partition's nodes, so automatic moves skip it.
+	Pinned        bool `protobuf:"varint,11,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PartitionInfo) Reset() {
@@ -1683,6 +1685,13 @@ func (x *PartitionInfo) GetLastStableOffset() int64 {
 		return *x.LastStableOffset
 	}
 	return 0
+}
+
+func (x *PartitionInfo) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
 }
 
 // NodeAddress is the client address of a node.
@@ -2005,7 +2014,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"partitions\x18\x04 \x03(\rR\n" +
 	"partitions\x12%\n" +
 	"\x0erenew_settings\x18< \x01(\bR\rrenewSettingsB\a\n" +
-	"\x05topic\"\xd7\x02\n" +
+	"\x05topic\"\xef\x02\n" +
 	"\rPartitionInfo\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12\x16\n" +
@@ -2017,7 +2026,8 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\tlog_start\x18\b \x01(\x03R\blogStart\x12\x1b\n" +
 	"\tclean_end\x18\t \x01(\x03R\bcleanEnd\x121\n" +
 	"\x12last_stable_offset\x18\n" +
-	" \x01(\x03H\x00R\x10lastStableOffset\x88\x01\x01B\x15\n" +
+	" \x01(\x03H\x00R\x10lastStableOffset\x88\x01\x01\x12\x16\n" +
+	"\x06pinned\x18\v \x01(\bR\x06pinnedB\x15\n" +
 	"\x13_last_stable_offset\"[\n" +
 	"\vNodeAddress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
