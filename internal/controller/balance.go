@@ -211,13 +211,17 @@ func (l *leaderPlanner) otherLiveNodeAddr(n raftcore.NodeID) string {
 }
 
 // reportLaggingFollowers adds a health finding for each follower that has lagged for
-// lagWarningElectionTimeouts. It skips failed replicas and replicas on nodes that are down.
+// lagWarningElectionTimeouts. It skips failed replicas, replicas on nodes that are down, and the
+// learner of an automatic move, whose copy may take hours.
 func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 	if report == nil {
 		return
 	}
 	id := raftcore.GroupID(report.GetGroupId())
 	for _, r := range report.GetLagging() {
+		if g, _ := l.clusterMetadata.Group(id); g.Open.Automatic() && slices.Contains(report.GetConfState().GetLearners(), r) {
+			continue
+		}
 		n := l.controller.nodeOfReplica(replicaKey{id, raftcore.ReplicaID(r)})
 		if id == raftcore.MetadataGroup {
 			n = raftcore.NodeID(r)

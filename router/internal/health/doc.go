@@ -1,5 +1,5 @@
 // Package health turns the status responses of all nodes into the cluster's health report, its
-// status summary, and the reasons why a node cannot be stopped safely.
+// status summary, and the reasons why a node or rack cannot be stopped safely.
 //
 // The package does no I/O and needs no interface to the rest of the node. The broker collects the
 // responses and passes them to [NewClusterView], so each check is a function of plain data.

@@ -20,7 +20,7 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	} else {
 		notes = append(notes, few...)
 	}
-	for _, check := range []func() (reasons, notes []*multiraftv1.HealthReason){c.metadataVoterFindings, c.kafkaAddressFindings} {
+	for _, check := range []func() (reasons, notes []*multiraftv1.HealthReason){c.metadataVoterFindings, c.kafkaAddressFindings, newRackCheck(c).findings} {
 		moreReasons, moreNotes := check()
 		reasons, notes = append(reasons, moreReasons...), append(notes, moreNotes...)
 	}

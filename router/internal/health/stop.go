@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -12,45 +13,117 @@ import (
 // ReasonsNotToStopNode returns the reasons why node n cannot be stopped safely, one for each Raft
 // group that might lose its quorum.
 func (c *ClusterView) ReasonsNotToStopNode(n raftcore.NodeID) []*multiraftv1.HealthReason {
-	var needs FindingList
-	canDrain := sync.OnceValue(func() bool { return c.canDrain(n) })
-	for _, g := range c.raftGroups {
-		if !slices.Contains(g.assignedNodes, n) || g.isLearner(n) {
-			continue
+	advice := sync.OnceValue(func() string {
+		if c.canDrain(n) {
+			return fmt.Sprintf("move the node's replicas to other nodes: mrctl node drain %d", n)
 		}
-		switch left, needed := g.healthyVotersWithout(n); {
+		return fmt.Sprintf("add a node, because no existing node can take over this node's replicas: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s. Then run mrctl node drain %d", c.addrForJoinCommand(n), n)
+	})
+	return shutdownCheck{c, []raftcore.NodeID{n}, "node", fmt.Sprint(n), advice}.reasons()
+}
+
+// ReasonsNotToStopRack is like ReasonsNotToStopNode for stopping all nodes of a rack together.
+func (c *ClusterView) ReasonsNotToStopRack(rack string) []*multiraftv1.HealthReason {
+	var nodes []raftcore.NodeID
+	for _, n := range c.nodes {
+		if n.GetRack() == rack {
+			nodes = append(nodes, raftcore.NodeID(n.GetNodeId()))
+		}
+	}
+	advice := func() string {
+		return "spread the replicas over at least three racks, which requires a replication factor of at least 3. For the repair that is possible now, run mrctl cluster health"
+	}
+	return shutdownCheck{c, nodes, "rack", quote.Printable(rack), advice}.reasons()
+}
+
+// shutdownCheck finds the Raft groups that might lose their quorum if some nodes stopped together.
+type shutdownCheck struct {
+	view       *ClusterView
+	stopping   []raftcore.NodeID
+	kind, name string // what is stopped, for messages: "node" and its ID, or "rack" and its name
+	// placementAdvice returns the advice for a Raft group whose other voters are healthy but too few.
+	placementAdvice func() string
+}
+
+func (s shutdownCheck) stops(n raftcore.NodeID) bool { return slices.Contains(s.stopping, n) }
+
+func (s shutdownCheck) reasons() []*multiraftv1.HealthReason {
+	var needs FindingList
+	for i := range s.view.raftGroups {
+		g := &s.view.raftGroups[i]
+		voterSets, known := g.voterSets()
+		switch {
+		case !slices.ContainsFunc(slices.Concat(voterSets...), s.stops):
 		case g.leader == 0:
-			needs.Add(g.displayName+" has no leader", "the Raft group has no leader, so mrctl cannot check whether stopping the node is safe",
+			needs.Add(g.displayName+" has no leader", "the Raft group has no leader, so mrctl cannot check whether stopping the "+s.kind+" is safe",
 				"find out why there is no leader: mrctl cluster health")
-		case g.inJointConsensus:
+		case !known:
 			needs.Add(g.displayName+" has a membership change in progress",
 				"until the membership change completes, the Raft group needs a majority of both its old and its new voters", "wait a moment and check again")
-		case len(left) < needed:
-			needs.Add(fmt.Sprintf("%s would lose its quorum without node %d", g.displayName, n),
-				fmt.Sprintf("only nodes %v would remain running and caught up, but a quorum requires %d of %d voters", left, needed, len(g.voters)),
-				c.safeShutdownAdvice(&g, n, canDrain))
+		default:
+			for _, voters := range voterSets {
+				if left, needed := s.remainingVoters(g, voters), len(voters)/2+1; len(left) < needed {
+					needs.Add(fmt.Sprintf("%s would lose its quorum without %s %s", g.displayName, s.kind, s.name),
+						fmt.Sprintf("only nodes %v would remain running and caught up, but a quorum requires %d of %d voters", left, needed, len(voters)),
+						s.advice(g, voters))
+					break
+				}
+			}
 		}
 	}
 	return needs.findingsWithOmittedCount()
 }
 
-// safeShutdownAdvice returns how to make it safe to stop node n. It prefers restarting the other
-// voters, which moves no data. It suggests draining n only if other nodes can take all of n's
-// replicas.
-func (c *ClusterView) safeShutdownAdvice(g *raftGroupState, n raftcore.NodeID, canDrain func() bool) string {
-	others := func(nodes []raftcore.NodeID) []raftcore.NodeID {
-		return slices.DeleteFunc(slices.Clone(nodes), func(m raftcore.NodeID) bool { return m == n || !slices.Contains(g.voters, m) })
+// voterSets returns the sets of voters in each of which the Raft group needs a majority. If known is
+// false, the sets only show which nodes may be voters.
+//
+// The leader does not report the outgoing voters of a membership change. For an automatic move they
+// are taken from the metadata, because some move is nearly always in that stage while the cluster
+// rebalances.
+func (g *raftGroupState) voterSets() (sets [][]raftcore.NodeID, known bool) {
+	switch {
+	case len(g.voters) == 0:
+		return [][]raftcore.NodeID{g.assignedNodes}, false
+	case !g.inJointConsensus:
+		return [][]raftcore.NodeID{g.voters}, true
 	}
-	if down := others(g.nodesWithoutRunningReplica); len(down) > 0 {
+	known = g.placement.Open.Automatic() && slices.Equal(slices.Sorted(slices.Values(g.voters)), slices.Sorted(slices.Values(g.placement.Open.Nodes())))
+	return [][]raftcore.NodeID{g.voters, g.placedNodes()}, known
+}
+
+// remainingVoters returns the voters that would still be running and caught up.
+func (s shutdownCheck) remainingVoters(g *raftGroupState, voters []raftcore.NodeID) []raftcore.NodeID {
+	return slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool {
+		return s.stops(n) || s.isDown(g, n) || slices.Contains(g.laggingNodes, n)
+	})
+}
+
+// isDown reports whether the replica on node n is not running. Outgoing voters are never listed in
+// nodesWithoutRunningReplica, so it checks their nodes too.
+func (s shutdownCheck) isDown(g *raftGroupState, n raftcore.NodeID) bool {
+	return slices.Contains(g.nodesWithoutRunningReplica, n) || s.view.statusByNode[n] == nil || g.hasFailedReplicaOn(n)
+}
+
+// advice returns how to make the shutdown safe. It prefers restarting the other voters, which moves
+// no data.
+func (s shutdownCheck) advice(g *raftGroupState, voters []raftcore.NodeID) string {
+	var down, behind []raftcore.NodeID
+	for _, n := range voters {
+		switch {
+		case s.stops(n):
+		case s.isDown(g, n):
+			down = append(down, n)
+		case slices.Contains(g.laggingNodes, n):
+			behind = append(behind, n)
+		}
+	}
+	if len(down) > 0 {
 		return fmt.Sprintf("bring nodes %v back up first. For instructions, run mrctl cluster health", down)
 	}
-	if behind := others(g.laggingNodes); len(behind) > 0 {
+	if len(behind) > 0 {
 		return fmt.Sprintf("wait for nodes %v to catch up and for the cluster to be healthy. To check, run mrctl cluster health", behind)
 	}
-	if canDrain() {
-		return fmt.Sprintf("move the node's replicas to other nodes: mrctl node drain %d", n)
-	}
-	return fmt.Sprintf("add a node, because no existing node can take over this node's replicas: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s. Then run mrctl node drain %d", c.addrForJoinCommand(n), n)
+	return s.placementAdvice()
 }
 
 // canDrain reports whether other nodes can take over all of node n's replicas, and its vote in the
@@ -68,19 +141,4 @@ func (c *ClusterView) canDrain(n raftcore.NodeID) bool {
 		}
 	}
 	return true
-}
-
-func (g *raftGroupState) isLearner(n raftcore.NodeID) bool {
-	return len(g.voters) > 0 && !slices.Contains(g.voters, n)
-}
-
-// healthyVotersWithout returns the running, caught-up voters that would remain without node n, and
-// the quorum size.
-func (g *raftGroupState) healthyVotersWithout(n raftcore.NodeID) (remaining []raftcore.NodeID, quorumSize int) {
-	for _, v := range g.voters {
-		if v != n && !slices.Contains(g.nodesWithoutRunningReplica, v) && !slices.Contains(g.laggingNodes, v) {
-			remaining = append(remaining, v)
-		}
-	}
-	return remaining, len(g.voters)/2 + 1
 }

@@ -78,11 +78,12 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 	count := func(g raftGroupState) {
 		g.assignedNodes = in.ReplicaNodes(g.id)
 		g = mergeReplicaStatuses(g, byGroup[g.id])
-		g.decommissionedNodes = slices.DeleteFunc(slices.Clone(g.nodesWithoutRunningReplica), func(n raftcore.NodeID) bool { return !removed(n) })
 		if placed, ok := c.meta.Group(g.id); ok {
 			g.placement = placed
 			g.quorumLost = g.leader == 0 && hasLostQuorum(&placed, byGroup[g.id], removed)
+			g.ignoreLearnersOfAutomaticMove()
 		}
+		g.decommissionedNodes = slices.DeleteFunc(slices.Clone(g.nodesWithoutRunningReplica), func(n raftcore.NodeID) bool { return !removed(n) })
 		c.raftGroups = append(c.raftGroups, g)
 	}
 	count(raftGroupState{id: raftcore.MetadataGroup, displayName: "the metadata Raft group"})
@@ -135,6 +136,23 @@ func mergeReplicaStatuses(g raftGroupState, replicas []*multiraftv1.ReplicaStatu
 		}
 	}
 	return g
+}
+
+// ignoreLearnersOfAutomaticMove keeps a Raft group from counting as under-replicated while an
+// automatic move creates an additional replica. The metadata is read before the statuses, so a
+// learner without any move belongs to a move that has only just started.
+func (g *raftGroupState) ignoreLearnersOfAutomaticMove() {
+	if g.leader != 0 && (!g.placement.Moving || g.placement.Open.Automatic()) {
+		g.nodesWithoutRunningReplica = slices.DeleteFunc(g.nodesWithoutRunningReplica, func(n raftcore.NodeID) bool { return !slices.Contains(g.voters, n) })
+	}
+}
+
+// placedNodes returns the nodes of the voters that the metadata lists, before any move in progress.
+func (g *raftGroupState) placedNodes() (nodes []raftcore.NodeID) {
+	for _, m := range g.placement.Current {
+		nodes = append(nodes, m.Node)
+	}
+	return nodes
 }
 
 // hasLostQuorum reports whether a leaderless Raft group can never elect a leader again, because too

@@ -1,0 +1,195 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// racksNeeded is the number of racks that a Raft group needs to survive the loss of any one.
+const racksNeeded = 3
+
+// rackCheck finds the Raft groups that would stop if one rack failed.
+type rackCheck struct {
+	view               *ClusterView
+	layout             metadata.RackLayout
+	rebalancingEnabled bool
+}
+
+func newRackCheck(c *ClusterView) rackCheck {
+	return rackCheck{c, metadata.NewRackLayout(c.nodes), metadata.RebalancingEnabled(c.meta)}
+}
+
+// findings returns a problem for each rack on which Raft groups depend needlessly, and notes on the
+// racks themselves. It returns nothing for a cluster without racks.
+//
+// The problems are only notes while the cluster version cannot repair them, because a rolling
+// upgrade waits for a healthy cluster after each node.
+func (r rackCheck) findings() (problems, notes []*multiraftv1.HealthReason) {
+	if !slices.ContainsFunc(r.layout.Racks(), func(rack string) bool { return rack != "" }) {
+		return nil, nil
+	}
+	movable, pinned := r.dependentGroupsByRack()
+	var movableList, pinnedList FindingList
+	for _, rack := range slices.Sorted(maps.Keys(movable)) {
+		groups := movable[rack]
+		movableList.Add(fmt.Sprintf("%s would stop if rack %s fails; being moved: %d", groups, quote.Printable(rack), groups.moving),
+			groups.explanation(), r.repairAdvice())
+	}
+	for _, rack := range slices.Sorted(maps.Keys(pinned)) {
+		groups := pinned[rack]
+		pinnedList.Add(fmt.Sprintf("%s with pinned replicas would stop if rack %s fails", groups, quote.Printable(rack)),
+			groups.explanation()+". An operator chose these nodes, so the replicas are not moved automatically",
+			"move the replicas yourself, or allow automatic moves: "+quote.Command("mrctl partition unpin %s %s", groups.example.topic, groups.example.partition))
+	}
+	notes = append(pinnedList.findingsWithOmittedCount(), r.layoutNotes()...)
+	if !r.supportsRepair() {
+		return nil, append(movableList.findingsWithOmittedCount(), notes...)
+	}
+	return movableList.findingsWithOmittedCount(), notes
+}
+
+func (r rackCheck) supportsRepair() bool {
+	return max(r.view.meta.Version(), r.view.localClusterVersion).Has(raftcore.FeatureRebalancing)
+}
+
+// dependentGroupsByRack returns the Raft groups that depend on one rack although a better placement
+// exists.
+func (r rackCheck) dependentGroupsByRack() (movable, pinned map[string]dependentGroups) {
+	movable, pinned = map[string]dependentGroups{}, map[string]dependentGroups{}
+	for i := range r.view.raftGroups {
+		g := &r.view.raftGroups[i]
+		voters, hasTooManyVoters := g.placedNodes(), false
+		if g.id == raftcore.MetadataGroup {
+			voters = r.view.metadataVoters()
+			hasTooManyVoters = len(voters) > r.layout.MetadataVotersMax()
+		}
+		rack, critical := r.layout.CriticalRack(voters)
+		if !critical || !hasTooManyVoters && !r.layout.Repairable(voters) {
+			continue
+		}
+		byRack := movable
+		if g.placement.Pinned {
+			byRack = pinned
+		}
+		groups := byRack[rack]
+		groups.add(g, voters)
+		if g.placement.Moving && r.layout.CountInRack(g.placement.Open.Nodes(), rack) < r.layout.CountInRack(voters, rack) {
+			groups.moving++
+		}
+		byRack[rack] = groups
+	}
+	return movable, pinned
+}
+
+// repairAdvice returns the next step toward the automatic repair.
+func (r rackCheck) repairAdvice() string {
+	const resume = "mrctl cluster rebalance --resume"
+	if !r.supportsRepair() {
+		return fmt.Sprintf("automatic repair requires cluster version %d. Upgrade all nodes, run mrctl cluster finalize, and then run %s", raftcore.FeatureRebalancing.Version(), resume)
+	}
+	if !r.rebalancingEnabled {
+		return "rebalancing is off. To see the moves that it would make, run mrctl cluster rebalance. To start them, run " + resume
+	}
+	respondingByRack := map[string]int{}
+	for _, n := range r.view.eligibleNodesForReplica(nil) {
+		respondingByRack[r.layout.Rack(n)]++
+	}
+	for _, rack := range r.layout.Racks() {
+		if respondingByRack[rack] == 0 {
+			return fmt.Sprintf("start the nodes of rack %s. Replicas move there automatically once the nodes have been up for --rebalance-after", quote.Printable(rack))
+		}
+	}
+	return "wait while the replicas are moved. The moves start once no node has joined, restarted or gone down for --rebalance-after. To see the progress, run mrctl cluster rebalance"
+}
+
+// layoutNotes returns notes on racks that allow no safe or no even placement.
+func (r rackCheck) layoutNotes() []*multiraftv1.HealthReason {
+	var notes FindingList
+	racks := r.layout.Racks()
+	switch {
+	case !r.layout.Complete():
+		var unlabeled []raftcore.NodeID
+		for _, n := range r.view.nodes {
+			if n.GetRack() == "" && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
+				unlabeled = append(unlabeled, raftcore.NodeID(n.GetNodeId()))
+			}
+		}
+		notes.Add(fmt.Sprintf("nodes %v have no rack", unlabeled),
+			"other nodes have a rack. The spread of replicas over racks is neither checked nor repaired until every node has one",
+			"restart these nodes one at a time with --rack set")
+	case len(racks) < racksNeeded && len(r.view.nodes) >= racksNeeded:
+		notes.Add("the nodes are in fewer than three racks",
+			fmt.Sprintf("the racks are %q. However replicas are placed, each Raft group loses its majority with one of these racks", racks),
+			"to survive the loss of a rack, run nodes in at least three racks")
+	case len(racks) == racksNeeded:
+		most := max(r.layout.NodeCount(racks[0]), r.layout.NodeCount(racks[1]), r.layout.NodeCount(racks[2]))
+		for _, rack := range racks {
+			if count := r.layout.NodeCount(rack); 2*count <= most {
+				notes.Add(fmt.Sprintf("rack %s has far fewer nodes than another rack", quote.Printable(rack)),
+					fmt.Sprintf("its node count is %d, and that of the largest rack is %d. Each of three racks holds a replica of every partition with replication factor 3, so each node of this rack carries at least twice the load", count, most),
+					"add nodes to this rack, or give its nodes larger disks")
+			}
+		}
+	}
+	return notes.findingsWithOmittedCount()
+}
+
+// dependentGroups counts the Raft groups that depend on one rack.
+type dependentGroups struct {
+	partitions, coordinators int
+	includesMetadata         bool
+	moving                   int // groups that are moving a replica out of the rack
+	example                  *raftGroupState
+	exampleVoters            []raftcore.NodeID
+}
+
+func (d *dependentGroups) add(g *raftGroupState, voters []raftcore.NodeID) {
+	switch {
+	case g.id == raftcore.MetadataGroup:
+		d.includesMetadata = true
+	case g.topic == metadata.CoordinatorTopicName:
+		d.coordinators++
+	default:
+		d.partitions++
+	}
+	if d.example == nil {
+		d.example, d.exampleVoters = g, voters
+	}
+}
+
+// String returns a phrase such as "24 partitions and the metadata Raft group".
+func (d dependentGroups) String() string {
+	var parts []string
+	if d.partitions > 0 {
+		parts = append(parts, countWithNoun(d.partitions, "partition"))
+	}
+	if d.coordinators > 0 {
+		parts = append(parts, countWithNoun(d.coordinators, "consumer group coordinator"))
+	}
+	if d.includesMetadata {
+		parts = append(parts, "the metadata Raft group")
+	}
+	if last := len(parts) - 1; last > 0 {
+		return strings.Join(parts[:last], ", ") + " and " + parts[last]
+	}
+	return strings.Join(parts, "")
+}
+
+func (d dependentGroups) explanation() string {
+	return fmt.Sprintf("the voters outside this rack are not a majority. For example, %s has its voters on nodes %v", d.example.displayName, d.exampleVoters)
+}
+
+func countWithNoun(count int, noun string) string {
+	if count == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", count, noun)
+}
