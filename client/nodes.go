@@ -2,9 +2,11 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -44,8 +46,24 @@ func (c *Client) CanStop(ctx context.Context, node uint64) (*multiraftv1.CanStop
 	})
 }
 
+// CanStopRack is like [Client.CanStop] for stopping all nodes of a rack together.
+func (c *Client) CanStopRack(ctx context.Context, rack string) (*multiraftv1.CanStopResponse, error) {
+	if rack == "" {
+		return nil, errors.New("check whether a rack can stop: the rack name is empty")
+	}
+	resp, err := callAdmin(ctx, c, fmt.Sprintf("check whether rack %q can stop", rack), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
+		return a.CanStop(ctx, &multiraftv1.CanStopRequest{Rack: rack})
+	})
+	// An older build ignores the rack and looks for node 0.
+	if e := (*Error)(nil); errors.As(err, &e) && e.Code == codes.NotFound {
+		return nil, fmt.Errorf("%w: the node runs a build that is too old to check a rack; upgrade the nodes first", err)
+	}
+	return resp, err
+}
+
 // MovePartition starts reassigning a partition to the given nodes. The first node is the preferred
-// leader. MovePartition does not wait for the move; poll it with [Client.MoveProgress].
+// leader. MovePartition does not wait for the move; poll it with [Client.MoveProgress]. The move
+// replaces an automatic move, and pins the partition until [Client.UnpinPartition] is called.
 func (c *Client) MovePartition(ctx context.Context, topic string, partition uint32, nodes []uint64) (*multiraftv1.MovePartitionResponse, error) {
 	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
 }
@@ -76,4 +94,50 @@ func (c *Client) TransferLeader(ctx context.Context, topic string, partition uin
 		return a.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: node})
 	})
 	return resp.GetLeader(), err
+}
+
+// DescribeRebalancing returns the automatic replica moves that are running and planned, and the
+// pinned partitions. Like the other rebalancing calls, it requires cluster version 8.
+func (c *Client) DescribeRebalancing(ctx context.Context) (*multiraftv1.DescribeRebalancingResponse, error) {
+	var resp *multiraftv1.DescribeRebalancingResponse
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "describe rebalancing", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeRebalancing(ctx, &multiraftv1.DescribeRebalancingRequest{})
+		return err
+	}})
+	return resp, explainMissingRebalancing(err)
+}
+
+// SetRebalancing turns automatic replica moves on or off. Moves in progress continue.
+func (c *Client) SetRebalancing(ctx context.Context, enabled bool) error {
+	_, err := callAdmin(ctx, c, "turn rebalancing on or off", func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.SetRebalancingResponse, error) {
+		return a.SetRebalancing(ctx, &multiraftv1.SetRebalancingRequest{Enabled: enabled})
+	})
+	return explainMissingRebalancing(err)
+}
+
+// UnpinPartition allows automatic moves of a partition that [Client.MovePartition] has pinned. It
+// returns 1 if the partition was pinned, and 0 if not.
+func (c *Client) UnpinPartition(ctx context.Context, topic string, partition uint32) (unpinned uint32, err error) {
+	return c.unpinPartitions(ctx, &multiraftv1.UnpinPartitionsRequest{Topic: topic, Partition: &partition})
+}
+
+// UnpinTopic is like [Client.UnpinPartition] for all partitions of a topic. It returns the number of
+// partitions that were pinned.
+func (c *Client) UnpinTopic(ctx context.Context, topic string) (unpinned uint32, err error) {
+	return c.unpinPartitions(ctx, &multiraftv1.UnpinPartitionsRequest{Topic: topic})
+}
+
+func (c *Client) unpinPartitions(ctx context.Context, req *multiraftv1.UnpinPartitionsRequest) (uint32, error) {
+	resp, err := callAdmin(ctx, c, "unpin partitions of "+req.GetTopic(), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.UnpinPartitionsResponse, error) {
+		return a.UnpinPartitions(ctx, req)
+	})
+	return resp.GetUnpinned(), explainMissingRebalancing(err)
+}
+
+// explainMissingRebalancing adds advice to the error of a node that lacks the rebalancing RPCs.
+func explainMissingRebalancing(err error) error {
+	if e := (*Error)(nil); errors.As(err, &e) && e.Code == codes.Unimplemented && !e.isNonClientAddress() {
+		return fmt.Errorf("%w: the node runs a build without automatic rebalancing; upgrade all nodes, then run mrctl cluster finalize", err)
+	}
+	return err
 }

@@ -3,11 +3,14 @@ package node
 import (
 	"cmp"
 	"runtime"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -41,6 +44,10 @@ type scrapeSnapshot struct {
 
 	transactionalIDs, openTransactions int
 	oldestTransactionAge               time.Duration // over the partitions that this node leads
+
+	racks               metadata.RackLayout
+	rackDependentGroups int
+	rebalancing         rebalance.Status // zero unless this node leads the metadata group
 }
 
 // scrapedReplica is the state of one local replica during a scrape.
@@ -56,6 +63,10 @@ func (f *nodeMetrics) takeScrapeSnapshot() *scrapeSnapshot {
 		return s
 	}
 	s.routingTable, s.liveness = f.core.Table(), f.core.Liveness()
+	s.racks = metadata.NewRackLayout(s.routingTable.Meta.Nodes())
+	if status := f.core.RebalanceStatus(); status != nil {
+		s.rebalancing = *status
+	}
 	for _, g := range s.routingTable.Groups() {
 		h, _ := s.routingTable.Hosted(g)
 		s.replicas = append(s.replicas, scrapedReplica{g, h.Board.Load(), h.Board.Waiting()})
@@ -86,8 +97,11 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 		if t := st.OldestTransaction; t != nil {
 			s.oldestTransactionAge = max(s.oldestTransactionAge, time.Since(time.UnixMilli(t.GetTimeMs())))
 		}
-		if st.UnderReplicated() {
+		if st.UnderReplicated() && !lagsOnlyByAutomaticMove(st, s.routingTable.Meta) {
 			s.underReplicatedGroups++
+		}
+		if s.racks.Repairable(st.Voters) {
+			s.rackDependentGroups++
 		}
 	}
 	if st.Quiet {
@@ -96,6 +110,27 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 	s.consumerGroups, s.consumerGroupMembers = s.consumerGroups+st.ConsumerGroups, s.consumerGroupMembers+st.Consumers
 	s.transactionalIDs, s.openTransactions = s.transactionalIDs+st.TransactionalIDs, s.openTransactions+st.OpenTransactions
 	s.maxApplyLag = max(s.maxApplyLag, st.Commit-st.Applied)
+}
+
+// lagsOnlyByAutomaticMove reports whether a leader's voters are all caught up during an automatic
+// move. The move's learner is an additional replica, so its lag is not under-replication.
+func lagsOnlyByAutomaticMove(st *actors.Status, meta *metadata.State) bool {
+	g, _ := meta.Group(st.Group)
+	return g.Open.Automatic() && !slices.ContainsFunc(st.Progress, func(p raftcore.Progress) bool { return p.Voter && !p.CaughtUp(st.Commit) })
+}
+
+// rebalanceGauge builds a gauge with one series for the planned moves and one for the running ones.
+func rebalanceGauge(weight func(rebalance.Move) float64) func(*scrapeSnapshot, emitSeriesFunc) {
+	total := func(moves []rebalance.Move) (sum float64) {
+		for _, m := range moves {
+			sum += weight(m)
+		}
+		return sum
+	}
+	return func(s *scrapeSnapshot, f emitSeriesFunc) {
+		f(total(s.rebalancing.Planned), "planned")
+		f(total(s.rebalancing.Running), "running")
+	}
 }
 
 // addGauges adds all gauges to set. A gauge that has no value yet is added without points.
@@ -176,7 +211,10 @@ var gaugeDefinitions = []gaugeDefinition{
 	{"replicas_failed", "Replicas on this node that have failed and stopped.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.failedReplicas) })},
 	{"replicas_damaged", "Replicas on this node that have corrupt data and are not yet repaired or replaced.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.corruptReplicas) })},
 	{"replicas_quiet", "Quiesced replicas on this node. A Raft group quiesces (stops ticks and heartbeats) when it is idle and no follower lags.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.quiescedReplicas) })},
-	{"groups_under_replicated", "Raft groups led by this node in which a replica is unreachable or is missing committed entries.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.underReplicatedGroups) })},
+	{"groups_under_replicated", "Raft groups led by this node in which a replica is unreachable or is missing committed entries. The new replica of an automatic move does not count.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.underReplicatedGroups) })},
+	{"groups_rack_dependent", "Raft groups led by this node that would stop if one rack failed, although moving a replica would spread them better.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.rackDependentGroups) })},
+	{"rebalance_moves", "Automatic replica moves that are planned or running. Only the metadata leader reports more than 0.", []string{"state"}, rebalanceGauge(func(rebalance.Move) float64 { return 1 })},
+	{"rebalance_bytes", "Size of the replicas whose automatic moves are planned or running. Only the metadata leader reports more than 0.", []string{"state"}, rebalanceGauge(func(m rebalance.Move) float64 { return float64(m.Bytes) })},
 	{"groups_without_series", "Raft groups on this node that have no multiraft_group_* metrics. A node exports those metrics for at most 256 Raft groups.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
 		return float64(max(0, len(s.replicas)-s.nodeMetrics.raftGroupSeriesLimit()))
 	})},

@@ -61,6 +61,18 @@ func (s *adminService) TransferLeader(ctx context.Context, req *multiraftv1.Tran
 	return callBroker(ctx, req, s.broker.PlacementAdmin.TransferLeader)
 }
 
+func (s *adminService) DescribeRebalancing(ctx context.Context, req *multiraftv1.DescribeRebalancingRequest) (*multiraftv1.DescribeRebalancingResponse, error) {
+	return callBroker(ctx, req, s.broker.PlacementAdmin.DescribeRebalancing)
+}
+
+func (s *adminService) SetRebalancing(ctx context.Context, req *multiraftv1.SetRebalancingRequest) (*multiraftv1.SetRebalancingResponse, error) {
+	return callBroker(ctx, req, s.broker.PlacementAdmin.SetRebalancing)
+}
+
+func (s *adminService) UnpinPartitions(ctx context.Context, req *multiraftv1.UnpinPartitionsRequest) (*multiraftv1.UnpinPartitionsResponse, error) {
+	return callBroker(ctx, req, s.broker.PlacementAdmin.UnpinPartitions)
+}
+
 func (s *adminService) RegisterNode(ctx context.Context, req *multiraftv1.RegisterNodeRequest) (*multiraftv1.RegisterNodeResponse, error) {
 	return callBroker(ctx, req, s.broker.NodeAdmin.RegisterNode)
 }

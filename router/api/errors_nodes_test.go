@@ -134,3 +134,43 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 	r.addMetadataErrorCases("AdminService.AddPartitions", extend, metadata.ErrUnknownTopic, metadata.ErrNotEnoughNodes, &metadata.InvalidError{Field: "partitions"})
 	r.addCase("AdminService.AlterTopic", reason.NotEnoughNodes, alter(2))
 }
+
+func (r *rpcErrorFixture) setRebalancing() error {
+	_, err := r.adminClient.SetRebalancing(r.ctx, &multiraftv1.SetRebalancingRequest{})
+	return err
+}
+
+func (r *rpcErrorFixture) unpin(topic string, partition uint32) func() error {
+	return func() error {
+		_, err := r.adminClient.UnpinPartitions(r.ctx, &multiraftv1.UnpinPartitionsRequest{Topic: topic, Partition: &partition})
+		return err
+	}
+}
+
+func (r *rpcErrorFixture) addRebalancingCasesBeforeUpgrade() {
+	r.addCase("AdminService.SetRebalancing", reason.UpgradeIncomplete, r.setRebalancing)
+	r.addCase("AdminService.UnpinPartitions", reason.UpgradeIncomplete, r.unpin("t", 0))
+	r.addCase("AdminService.DescribeRebalancing", reason.UpgradeIncomplete, func() error {
+		_, err := r.adminClient.DescribeRebalancing(r.ctx, &multiraftv1.DescribeRebalancingRequest{})
+		return err
+	})
+}
+
+// addRebalancingCases must follow the cases that raise the cluster version to 8.
+func (r *rpcErrorFixture) addRebalancingCases() {
+	r.addReplicaErrorCases("AdminService.SetRebalancing", r.setRebalancing)
+	r.addReplicaErrorCases("AdminService.UnpinPartitions", r.unpin("t", 0))
+	r.addCase("AdminService.UnpinPartitions", reason.UnknownTopic, r.unpin("missing", 0))
+	r.addCase("AdminService.UnpinPartitions", reason.UnknownPartition, r.unpin("t", 9))
+	for _, req := range []*multiraftv1.CanStopRequest{{Rack: "missing"}, {Rack: "a", NodeId: 1}} {
+		r.addCase("AdminService.CanStop", reason.InvalidArgument, func() error {
+			_, err := r.adminClient.CanStop(r.ctx, req)
+			return err
+		})
+	}
+	s := r.closedServices
+	end := func(_ any, err error) error { return err }
+	r.addCase("AdminService.DescribeRebalancing", reason.Stopping, func() error { return end(s.DescribeRebalancing(r.ctx, nil)) })
+	r.addCase("AdminService.SetRebalancing", reason.Stopping, func() error { return end(s.SetRebalancing(r.ctx, nil)) })
+	r.addCase("AdminService.UnpinPartitions", reason.Stopping, func() error { return end(s.UnpinPartitions(r.ctx, nil)) })
+}

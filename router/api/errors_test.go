@@ -409,6 +409,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 	r.addQuotaCases()
 	r.addUndeleteCases()
 	r.addAutoCreateBlockCases()
+	r.addRebalancingCases()
 	r.addTransactionAdminCases()
 	r.addTimestampCases()
 	r.addOffsetGapCases()

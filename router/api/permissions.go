@@ -116,6 +116,10 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	multiraftv1.AdminService_MovePartition_FullMethodName:   {authorizeRequest: requireClusterPermission(acl.Alter)},
 	multiraftv1.AdminService_TransferLeader_FullMethodName:  {authorizeRequest: requireClusterPermission(acl.Alter)},
 
+	multiraftv1.AdminService_DescribeRebalancing_FullMethodName: {authorizeRequest: authorizeDescribeAll},
+	multiraftv1.AdminService_SetRebalancing_FullMethodName:      {authorizeRequest: requireClusterPermission(acl.Alter)},
+	multiraftv1.AdminService_UnpinPartitions_FullMethodName:     {authorizeRequest: requireClusterPermission(acl.Alter)},
+
 	// The broker filters these responses, because it must do so before it limits a list's length.
 	multiraftv1.TransactionAdminService_ListTransactions_FullMethodName: {authorizeRequest: allowAnyCaller},
 	multiraftv1.TransactionAdminService_DescribeTransaction_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeTransactionRequest) error {

@@ -273,4 +273,5 @@ func (r *rpcErrorFixture) addTopicChangeCases() {
 	r.addCase("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: 99}}))
 	r.addUndeleteCasesBeforeUpgrade()
 	r.addAutoCreateBlockCasesBeforeUpgrade()
+	r.addRebalancingCasesBeforeUpgrade()
 }

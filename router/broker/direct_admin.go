@@ -156,14 +156,24 @@ type Partition struct {
 // Partition describes a partition from local state, without querying other nodes.
 func (d *Direct) Partition(p *metav1.Partition) Partition {
 	g := metadata.RaftGroupOfPartition(p)
-	v := Partition{Leader: d.deps.backend.Leader(g.ID), Moving: g.Moving}
+	return describePlacement(g, d.deps.backend.Leader(g.ID))
+}
+
+// describePlacement does not show an automatic move as a move. Otherwise kafka-reassign-partitions
+// would refuse to start while the cluster rebalances, and monitoring tools would count the partition
+// as under-replicated. The replicas are the old ones until the move ends or the new replica leads.
+func describePlacement(g metadata.Group, leader dispatch.Leader) Partition {
+	v := Partition{Leader: leader, Moving: g.Moving && !g.Open.Automatic()}
 	for _, m := range g.Current {
 		v.Replicas = append(v.Replicas, m.Node)
 	}
-	if !g.Moving {
+	target := g.Open.Nodes()
+	if !v.Moving {
+		if slices.Contains(target, leader.Node) && !slices.Contains(v.Replicas, leader.Node) {
+			v.Replicas = target
+		}
 		return v
 	}
-	target := g.Open.Nodes()
 	for _, n := range target {
 		if !slices.Contains(v.Replicas, n) {
 			v.Adding = append(v.Adding, n)

@@ -32,7 +32,7 @@ func (s *statusCollector) localPartitionInfos(topic *metav1.Topic, partitions []
 	t := s.backend.Table()
 	for i, p := range partitions {
 		placed := topic.GetPartitions()[p]
-		infos[i] = &multiraftv1.PartitionInfo{Partition: p, GroupId: placed.GetGroupId(), HighWatermark: -1, LogStart: -1}
+		infos[i] = &multiraftv1.PartitionInfo{Partition: p, GroupId: placed.GetGroupId(), HighWatermark: -1, LogStart: -1, Pinned: placed.GetPinned()}
 		group := metadata.RaftGroupOfPartition(placed)
 		for _, m := range group.Current {
 			infos[i].Replicas = append(infos[i].Replicas, uint64(m.Node))

@@ -7,6 +7,10 @@ import (
 	"fmt"
 	"slices"
 	"time"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/quote"
@@ -14,6 +18,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -142,8 +147,12 @@ func (s *PlacementAdmin) lookupPartitionRaftGroup(topic string, partition uint32
 
 func (s *PlacementAdmin) moveProgress(ctx context.Context, g raftcore.GroupID, moveID uint64) *multiraftv1.MovePartitionResponse {
 	resp := &multiraftv1.MovePartitionResponse{TargetId: moveID}
-	group, _ := s.backend.Table().Meta.Group(g)
-	resp.Done = !group.Moving
+	meta := s.backend.Table().Meta
+	group, _ := meta.Group(g)
+	resp.Done, resp.Pinned = !group.Moving, group.Pinned
+	if racks := metadata.NewRackLayout(meta.Nodes()); racks.Repairable(group.DesiredNodes()) {
+		resp.CriticalRack, _ = racks.CriticalRack(group.DesiredNodes())
+	}
 	for _, m := range group.Current {
 		resp.Voters = append(resp.Voters, uint64(m.Node))
 	}
@@ -246,4 +255,141 @@ func (s *PlacementAdmin) transferLocalLeadership(ctx context.Context, h *dispatc
 	case <-s.callTracker.DrainEndedCtx.Done():
 		return 0, actors.ErrOutcomeUnknown
 	}
+}
+
+const featureNameRebalancing = "automatic rebalancing"
+
+// rebalancingListMax limits each list of moves or partitions in a DescribeRebalancing response.
+const rebalancingListMax = 1000
+
+// rebalanceStatusSource is implemented by dispatch.Core. It is separate from Backend, which is a
+// released interface and cannot get new methods.
+type rebalanceStatusSource interface{ RebalanceStatus() *rebalance.Status }
+
+var _ rebalanceStatusSource = (*dispatch.Core)(nil)
+
+// DescribeRebalancing returns the controller's plan of automatic moves. If the metadata leader is
+// unreachable, the response has no plan.
+func (s *PlacementAdmin) DescribeRebalancing(ctx context.Context, req *multiraftv1.DescribeRebalancingRequest) (*multiraftv1.DescribeRebalancingResponse, error) {
+	if err := s.callTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.callTracker.EndCall()
+	if resp, ok, err := forwardStatusQueryToLeader[multiraftv1.DescribeRebalancingResponse](ctx, s.routeFinder, req); ok || err != nil {
+		return resp, toClientError(s.backend, err)
+	}
+	if !s.backend.Version().Has(raftcore.FeatureRebalancing) {
+		return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
+	}
+	meta := s.backend.Table().Meta
+	resp := &multiraftv1.DescribeRebalancingResponse{Enabled: metadata.RebalancingEnabled(meta)}
+	for _, t := range meta.Topics() {
+		for i, p := range t.GetPartitions() {
+			if !p.GetPinned() {
+				continue
+			}
+			if resp.PinnedCount++; len(resp.Pinned) < rebalancingListMax {
+				resp.Pinned = append(resp.Pinned, &multiraftv1.PinnedPartition{Topic: t.GetName(), Partition: uint32(i)})
+			}
+		}
+	}
+	var status *rebalance.Status
+	if source, ok := s.backend.(rebalanceStatusSource); ok {
+		status = source.RebalanceStatus()
+	}
+	if status == nil {
+		return resp, nil
+	}
+	wait := time.Duration(status.WaitTicks) * (s.cfg.ElectionTimeout / actors.ElectionTicksDefault)
+	resp.HasPlan, resp.WaitMs, resp.WaitingForNodes = true, wait.Milliseconds(), nodeIDsToUint64(status.WaitingFor)
+	resp.Running, resp.Planned = automaticMovesToAPI(meta, status.Running), automaticMovesToAPI(meta, status.Planned)
+	resp.Completed = &multiraftv1.AutomaticMoves{Count: uint32(status.CompletedMoves), Bytes: status.CompletedBytes}
+	return resp, nil
+}
+
+var moveReasonToAPI = map[metav1.MoveReason]multiraftv1.AutomaticMoveReason{
+	metav1.MoveReason_MOVE_REASON_RACK:          multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_RACK,
+	metav1.MoveReason_MOVE_REASON_DISK:          multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_DISK,
+	metav1.MoveReason_MOVE_REASON_REPLICA_COUNT: multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_REPLICA_COUNT,
+}
+
+func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraftv1.AutomaticMoves {
+	list := new(multiraftv1.AutomaticMoves)
+	for _, m := range moves {
+		topic, partition, ok := meta.Partition(m.Group)
+		if !ok {
+			continue // the topic was deleted after the plan was made
+		}
+		list.Count, list.Bytes = list.Count+1, list.Bytes+m.Bytes
+		if len(list.Moves) < rebalancingListMax {
+			list.Moves = append(list.Moves, &multiraftv1.AutomaticMove{Topic: topic.GetName(), Partition: partition,
+				FromNode: uint64(m.From), ToNode: uint64(m.To), Bytes: m.Bytes, Reason: moveReasonToAPI[m.Reason]})
+		}
+	}
+	return list
+}
+
+// changeRebalancing runs change on the metadata leader, if the cluster supports rebalancing. It
+// checks the nodes' builds first, so that the request cannot reach a leader that lacks the RPC.
+func changeRebalancing[T any](ctx context.Context, s *PlacementAdmin, req proto.Message, change func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+	if err := s.callTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.callTracker.EndCall()
+	ctx, cancel := WithDefaultTimeout(ctx)
+	defer cancel()
+	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureRebalancing) {
+		return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
+	}
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req, func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
+		if !s.backend.Version().Has(raftcore.FeatureRebalancing) {
+			return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
+		}
+		return change(ctx, h)
+	})
+}
+
+// SetRebalancing turns automatic replica moves on or off.
+func (s *PlacementAdmin) SetRebalancing(ctx context.Context, req *multiraftv1.SetRebalancingRequest) (*multiraftv1.SetRebalancingResponse, error) {
+	return changeRebalancing(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
+		// A new cluster turns rebalancing on when it records its version, which must not undo this call.
+		if err := (&TopicAdmin{s.sharedDeps}).raiseClusterVersion(ctx, h); err != nil {
+			return nil, err
+		}
+		c := &metav1.SetRebalancing{Enabled: req.GetEnabled()}
+		if _, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: c}}); err != nil {
+			return nil, err
+		}
+		awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool { return metadata.RebalancingEnabled(meta) == c.GetEnabled() })
+		return &multiraftv1.SetRebalancingResponse{}, nil
+	})
+}
+
+// UnpinPartitions allows automatic moves of one partition, or of all partitions of a topic.
+func (s *PlacementAdmin) UnpinPartitions(ctx context.Context, req *multiraftv1.UnpinPartitionsRequest) (*multiraftv1.UnpinPartitionsResponse, error) {
+	return changeRebalancing(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnpinPartitionsResponse, error) {
+		g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
+		if err != nil {
+			return nil, err
+		}
+		topic, _, _ := s.backend.Table().Meta.Partition(g) // if it was just deleted, the command is rejected
+		c := &metav1.UnpinPartitions{TopicId: topic.GetTopicId(), Partition: req.Partition}
+		o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_UnpinPartitions{UnpinPartitions: c}})
+		if err != nil {
+			return nil, err
+		}
+		unpinned, ok := o.Value.(int)
+		if !ok {
+			return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for UnpinPartitions", o.Value)
+		}
+		awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
+			if c.Partition != nil {
+				group, _ := meta.Group(g)
+				return !group.Pinned
+			}
+			t, _ := meta.Topic(c.GetTopicId())
+			return !slices.ContainsFunc(t.GetPartitions(), (*metav1.Partition).GetPinned)
+		})
+		return &multiraftv1.UnpinPartitionsResponse{Unpinned: uint32(unpinned)}, nil
+	})
 }

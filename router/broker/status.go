@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -99,7 +100,7 @@ func (s *StatusReporter) ClusterHealth(ctx context.Context, req *multiraftv1.Clu
 	return s.statusCollector.collectClusterView(ctx).HealthReport(s.cfg.AccessGate.On()), nil
 }
 
-// CanStop reports whether every Raft group would keep its quorum if a node stopped.
+// CanStop reports whether every Raft group would keep its quorum if a node or a rack stopped.
 func (s *StatusReporter) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (*multiraftv1.CanStopResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
@@ -107,10 +108,20 @@ func (s *StatusReporter) CanStop(ctx context.Context, req *multiraftv1.CanStopRe
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+	if req.GetRack() != "" && req.GetNodeId() != 0 {
+		return nil, reason.InvalidField("rack", "the request must set only one of the fields node_id and rack")
+	}
 	if resp, ok, err := forwardStatusQueryToLeader[multiraftv1.CanStopResponse](ctx, s.routeFinder, req); ok || err != nil {
 		return resp, toClientError(s.backend, err)
 	}
 	n, meta := raftcore.NodeID(req.GetNodeId()), s.backend.Table().Meta
+	if rack := req.GetRack(); rack != "" {
+		if !slices.ContainsFunc(meta.Nodes(), func(n *metav1.Node) bool { return n.GetRack() == rack }) {
+			return nil, reason.InvalidField("rack", "no node is in rack %.80q; to list the racks, run mrctl node list", rack)
+		}
+		reasons := s.statusCollector.collectClusterView(ctx).ReasonsNotToStopRack(rack)
+		return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons}, nil
+	}
 	if _, known := meta.Node(n); !known {
 		if _, removed := meta.Removed(n); removed {
 			return nil, reason.Errorf(reason.NodeRemoved, "node %d was removed", n)

@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -82,6 +83,10 @@ func (c *Core) Version() raftcore.Version { return c.cfg.Replica.Gate.Version() 
 // Findings returns the replica placement problems that the Controller cannot resolve. Only the
 // metadata leader's Controller reports any.
 func (c *Core) Findings() []actors.Finding { return c.cfg.Tables.Findings.Load() }
+
+// RebalanceStatus returns the Controller's plan of automatic replica moves. It is nil unless this
+// node leads the metadata group and has made a plan.
+func (c *Core) RebalanceStatus() *rebalance.Status { return c.cfg.Tables.Findings.Rebalancing.Load() }
 
 // View returns a read view of the store, for reading records.
 func (c *Core) View() (store.View, error) { return c.cfg.Replica.Log.View() }

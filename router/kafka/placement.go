@@ -226,8 +226,8 @@ func (h *placementHandler) parseReplicas(replicas []int32) (nodes []uint64, err 
 	return nodes, nil
 }
 
-// listReassignments lists all partition moves in progress, including those that were not started
-// through the Kafka API.
+// listReassignments lists the partition moves in progress, including those that were not started
+// through the Kafka API. It omits automatic rebalancing moves, which any reassignment overrides.
 func (h *placementHandler) listReassignments(ctx context.Context, req *kmsg.ListPartitionReassignmentsRequest) kmsg.Response {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
 	if err := h.authorizer.authorizeCluster(ctx, req); err != nil {

@@ -53,7 +53,7 @@ func newFixture(t *testing.T, from release) *fixture {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), Nodes: 5, NodeFlags: map[int][]string{}})
+	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), Nodes: 5, JoiningNodes: 1, NodeFlags: map[int][]string{}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,6 +27,8 @@ const (
 	MovePartition     = "move-partition"
 	CancelMove        = "cancel-move"
 	TransferLeader    = "transfer-leader"
+	SetRebalancing    = "set-rebalancing"
+	UnpinPartitions   = "unpin-partitions"
 	RegisterNode      = "register-node"
 	JoinNode          = "join-node"
 	DrainNode         = "drain-node"

@@ -109,6 +109,13 @@ func placementAction(req any) Action {
 			return New(TransferLeader, Partition(Topic(r.GetTopic()), r.GetPartition()))
 		}
 		return New(TransferLeader, Partition(Topic(r.GetTopic()), r.GetPartition())).With("node", r.GetNodeId())
+	case *multiraftv1.SetRebalancingRequest:
+		return New(SetRebalancing, Cluster).With("enabled", r.GetEnabled())
+	case *multiraftv1.UnpinPartitionsRequest:
+		if r.Partition == nil {
+			return New(UnpinPartitions, Topic(r.GetTopic()))
+		}
+		return New(UnpinPartitions, Partition(Topic(r.GetTopic()), r.GetPartition()))
 	case *multiraftv1.RegisterNodeRequest:
 		return New(RegisterNode, node(r.GetNodeId())).With("client_addr", r.GetClientAddr()).With("peer_addr", r.GetPeerAddr())
 	case *multiraftv1.JoinNodeRequest:

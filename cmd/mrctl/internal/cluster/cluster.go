@@ -25,7 +25,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newStatusCommand(o), newHealthCommand(o), newFinalizeUpgradeCommand(o), newAuthorizationCommand(o), newAuthenticationCommand(o), newUndeletePeriodCommand(o))
+	cmd.AddCommand(newStatusCommand(o), newHealthCommand(o), newRebalanceCommand(o), newFinalizeUpgradeCommand(o), newAuthorizationCommand(o), newAuthenticationCommand(o), newUndeletePeriodCommand(o))
 	return cmd
 }
 

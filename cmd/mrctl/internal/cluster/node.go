@@ -167,30 +167,39 @@ If the node is permanently lost and cannot be drained, use --force.`,
 }
 
 type nodeCanStopResult struct {
-	Node            uint64                `json:"node"`
+	Node            uint64                `json:"node,omitempty"`
+	Rack            string                `json:"rack,omitempty"`
 	CanStop         bool                  `json:"can_stop"`
 	BlockingReasons []output.HealthReason `json:"reasons"`
 }
 
 func newNodeCanStopCommand(o *cli.Options) *cobra.Command {
-	return &cobra.Command{
-		Use:   "can-stop ID",
-		Short: "Check whether a node can be stopped safely; exit with code 10 if not",
-		Long: `Check whether every Raft group would stay available if the node stopped now. If a Raft
-group would become unavailable, print the reasons and exit with code 10.`,
-		Example: cli.FormatExamples("mrctl node can-stop 2"),
-		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseNodeID(args[0])
-			if err != nil {
-				return err
-			}
-			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
-				resp, err := c.CanStop(ctx, id)
-				if err != nil {
+	var rack string
+	cmd := &cobra.Command{
+		Use:   "can-stop [ID | --rack NAME]",
+		Short: "Check whether a node or rack can be stopped safely; exit with code 10 if not",
+		Long: `Check whether every Raft group would stay available if the node, or all nodes of the
+rack, stopped now. If a Raft group would become unavailable, print the reasons and exit
+with code 10.`,
+		Example: cli.FormatExamples(
+			"mrctl node can-stop 2",
+			"mrctl node can-stop --rack eu-1a",
+		),
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			v := nodeCanStopResult{Rack: rack}
+			switch {
+			case len(args) == 1 && !cmd.Flags().Changed("rack"):
+				if v.Node, err = parseNodeID(args[0]); err != nil {
 					return err
 				}
-				v := nodeCanStopResult{id, resp.GetCanStop(), output.ConvertHealthReasons(resp.GetReasons())}
+			case len(args) > 0 || rack == "":
+				return cli.UsageError(fmt.Errorf("%s needs ID or --rack NAME, and checks only one node or rack", cmd.CommandPath()))
+			}
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+				if err := v.check(ctx, c); err != nil {
+					return err
+				}
 				if err := o.PrintJSONOrText(cmd.OutOrStdout(), v, v.writeText); err != nil {
 					return err
 				}
@@ -201,6 +210,20 @@ group would become unavailable, print the reasons and exit with code 10.`,
 			})
 		},
 	}
+	cmd.Flags().StringVar(&rack, "rack", "", "check all nodes of the rack with this `name` instead of one node")
+	return cmd
+}
+
+// check fills in the result for v.Rack, or for v.Node if there is no rack.
+func (v *nodeCanStopResult) check(ctx context.Context, c *client.Client) (err error) {
+	var resp *multiraftv1.CanStopResponse
+	if v.Rack != "" {
+		resp, err = c.CanStopRack(ctx, v.Rack)
+	} else {
+		resp, err = c.CanStop(ctx, v.Node)
+	}
+	v.CanStop, v.BlockingReasons = resp.GetCanStop(), output.ConvertHealthReasons(resp.GetReasons())
+	return err
 }
 
 func (v *nodeCanStopResult) writeText(w io.Writer) {

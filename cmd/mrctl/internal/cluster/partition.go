@@ -31,7 +31,7 @@ func NewPartitionCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newMoveCommand(o), newTransferLeaderCommand(o))
+	cmd.AddCommand(newMoveCommand(o), newUnpinCommand(o), newTransferLeaderCommand(o))
 	return cmd
 }
 
@@ -62,6 +62,13 @@ type partitionMoveResult struct {
 	Done      bool     `json:"done"`
 	Voters    []uint64 `json:"voters"`
 	Learners  []uint64 `json:"learners"`
+	Pinned    bool     `json:"pinned"`
+	// CriticalRack is the rack whose failure would stop the partition on the chosen nodes.
+	CriticalRack string `json:"critical_rack,omitempty"`
+}
+
+func newPartitionMoveResult(topic string, partition uint32, r *multiraftv1.MovePartitionResponse) partitionMoveResult {
+	return partitionMoveResult{topic, partition, r.GetTargetId(), r.GetDone(), output.EmptyIfNil(r.GetVoters()), output.EmptyIfNil(r.GetLearners()), r.GetPinned(), r.GetCriticalRack()}
 }
 
 func newMoveCommand(o *cli.Options) *cobra.Command {
@@ -77,7 +84,10 @@ transfer leadership to the first node in the list.
 the topic's replication factor, you must also pass --fewer-copies.
 
 --cancel cancels a move in progress, even if the move is stuck, and waits until the
-partition is back on its original nodes.`,
+partition is back on its original nodes.
+
+The command replaces an automatic move and pins the partition: rebalancing skips it
+until you run "mrctl partition unpin".`,
 		Example: cli.FormatExamples(
 			"mrctl partition move orders 0 --to 2,3,4",
 			"mrctl partition move orders 0 --cancel",
@@ -137,10 +147,17 @@ func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, partition uint
 	if !resp.GetDone() {
 		status = "GOING BACK"
 	}
-	return printMoveResult(o, cmd, partitionMoveResult{topic, partition, resp.GetTargetId(), resp.GetDone(), output.EmptyIfNil(resp.GetVoters()), output.EmptyIfNil(resp.GetLearners())}, status)
+	return printMoveResult(o, cmd, newPartitionMoveResult(topic, partition, resp), status)
 }
 
 func printMoveResult(o *cli.Options, cmd *cobra.Command, m partitionMoveResult, status string) error {
+	if m.CriticalRack != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: warning: on these nodes, the partition stops if rack %s fails\n", m.Topic, m.Partition, quote.Printable(m.CriticalRack))
+	}
+	if m.Pinned {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: the partition is pinned, so rebalancing skips it; to unpin it, run: %s\n", m.Topic, m.Partition,
+			quote.Command("mrctl partition unpin %s %s", m.Topic, m.Partition))
+	}
 	return o.PrintJSONOrText(cmd.OutOrStdout(), m, func(w io.Writer) {
 		fmt.Fprintf(w, "TOPIC\tPARTITION\tSTATUS\tREPLICAS\n%s\t%d\t%s\t%s\n", m.Topic, m.Partition, status, output.FormatList(m.Voters))
 	})
@@ -195,7 +212,7 @@ func movePartition(o *cli.Options, cmd *cobra.Command, topic string, partition u
 	if resp.GetDone() {
 		transferLeaderAfterMove(o, cmd, topic, partition, nodes[0])
 	}
-	m := partitionMoveResult{topic, partition, resp.GetTargetId(), resp.GetDone(), output.EmptyIfNil(resp.GetVoters()), output.EmptyIfNil(resp.GetLearners())}
+	m := newPartitionMoveResult(topic, partition, resp)
 	status := "MOVED"
 	if !m.Done {
 		status = "MOVING"

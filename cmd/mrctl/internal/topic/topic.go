@@ -115,6 +115,8 @@ type partitionDescription struct {
 	LogStartOffset int64    `json:"log_start"`
 	// LastStableOffset is set only while an open transaction holds it below the high watermark.
 	LastStableOffset *int64 `json:"last_stable_offset,omitempty"`
+	// Pinned is true if an operator chose the partition's nodes, so rebalancing skips it.
+	Pinned bool `json:"pinned,omitempty"`
 }
 
 func newDescribeCommand(o *cli.Options) *cobra.Command {
@@ -169,7 +171,7 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 	for _, p := range desc.GetPartitions() {
 		t.Partitions = append(t.Partitions, partitionDescription{Partition: p.GetPartition(), RaftGroupID: p.GetGroupId(),
 			Leader: p.GetLeader(), Term: p.GetTerm(), Replicas: output.EmptyIfNil(p.GetReplicas()), Learners: output.EmptyIfNil(p.GetLearners()),
-			HighWatermark: p.GetHighWatermark(), LogStartOffset: p.GetLogStart()})
+			HighWatermark: p.GetHighWatermark(), LogStartOffset: p.GetLogStart(), Pinned: p.GetPinned()})
 		if p.LastStableOffset != nil && p.GetLastStableOffset() < p.GetHighWatermark() {
 			t.Partitions[len(t.Partitions)-1].LastStableOffset = p.LastStableOffset
 		}
@@ -182,6 +184,15 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 func (t *Description) writeText(w io.Writer) {
 	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID, len(t.Partitions), flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
 	topicSettings(t.TopicConfigs).writeText(w, t.Compacting)
+	var pinned []uint32
+	for _, p := range t.Partitions {
+		if p.Pinned {
+			pinned = append(pinned, p.Partition)
+		}
+	}
+	if len(pinned) > 0 {
+		fmt.Fprintf(w, "PINNED-PARTITIONS\t%s\n", output.FormatList(pinned))
+	}
 	fmt.Fprintln(w)
 	fmt.Fprintln(w, "PARTITION\tLEADER\tEPOCH\tREPLICAS\tLOG-START-OFFSET\tHIGH-WATERMARK\tLEARNERS\tGROUP")
 	for _, p := range t.Partitions {

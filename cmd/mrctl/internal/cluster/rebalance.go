@@ -1,0 +1,219 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// rebalanceTextRowsMax limits each list of moves or partitions in the text output.
+const rebalanceTextRowsMax = 20
+
+func newRebalanceCommand(o *cli.Options) *cobra.Command {
+	var pause, resume bool
+	cmd := &cobra.Command{
+		Use:   "rebalance [--pause | --resume]",
+		Short: "Show, pause or resume the automatic moves that balance replicas",
+		Long: `Show the plan and the progress of automatic rebalancing, which spreads replicas over
+racks, moves them off full disks, and evens out the number of replicas per node.
+
+Rebalancing is on in a new cluster. In a cluster that was upgraded from an earlier
+release, it is off until you pass --resume. The plan is shown in either case.
+
+The text output lists the first 20 planned moves, and the JSON output the first 1000.`,
+		Example: cli.FormatExamples(
+			"mrctl cluster rebalance",
+			"mrctl cluster rebalance --pause",
+			"mrctl cluster rebalance --resume",
+		),
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if pause && resume {
+				return cli.UsageError(errors.New("--pause cannot be used with --resume"))
+			}
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+				if pause || resume {
+					if err := c.SetRebalancing(ctx, resume); err != nil {
+						return err
+					}
+				}
+				resp, err := c.DescribeRebalancing(ctx)
+				if err != nil {
+					return err
+				}
+				s := newRebalanceStatus(resp)
+				if pause || resume {
+					s.Enabled = resume // a node that cannot reach the metadata leader may have the old value
+				}
+				return o.PrintJSONOrText(cmd.OutOrStdout(), s, s.writeText)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&pause, "pause", false, "turn rebalancing off; the moves in progress finish")
+	cmd.Flags().BoolVar(&resume, "resume", false, "turn rebalancing on")
+	return cmd
+}
+
+type rebalanceStatus struct {
+	Enabled         bool              `json:"enabled"`
+	HasPlan         bool              `json:"has_plan"`
+	WaitMs          int64             `json:"wait_ms"`
+	WaitingForNodes []uint64          `json:"waiting_for_nodes"`
+	Running         automaticMoves    `json:"running"`
+	Planned         automaticMoves    `json:"planned"`
+	Completed       moveTotals        `json:"completed"`
+	Pinned          []pinnedPartition `json:"pinned"`
+	PinnedCount     uint32            `json:"pinned_count"`
+}
+
+type moveTotals struct {
+	Count uint32 `json:"count"`
+	Bytes uint64 `json:"bytes"`
+}
+
+func (t moveTotals) String() string { return fmt.Sprintf("%d (%s)", t.Count, formatMegabytes(t.Bytes)) }
+
+func formatMegabytes(bytes uint64) string { return fmt.Sprintf("%.1f MB", float64(bytes)/1e6) }
+
+type automaticMoves struct {
+	moveTotals
+	Moves []automaticMove `json:"moves"`
+}
+
+type automaticMove struct {
+	Topic     string `json:"topic"`
+	Partition uint32 `json:"partition"`
+	From      uint64 `json:"from"`
+	To        uint64 `json:"to"`
+	Bytes     uint64 `json:"bytes"`
+	Reason    string `json:"reason"`
+}
+
+type pinnedPartition struct {
+	Topic     string `json:"topic"`
+	Partition uint32 `json:"partition"`
+}
+
+func newRebalanceStatus(r *multiraftv1.DescribeRebalancingResponse) *rebalanceStatus {
+	s := &rebalanceStatus{Enabled: r.GetEnabled(), HasPlan: r.GetHasPlan(), WaitMs: r.GetWaitMs(), WaitingForNodes: output.EmptyIfNil(r.GetWaitingForNodes()),
+		Running: newAutomaticMoves(r.GetRunning()), Planned: newAutomaticMoves(r.GetPlanned()), Completed: newAutomaticMoves(r.GetCompleted()).moveTotals,
+		Pinned: []pinnedPartition{}, PinnedCount: r.GetPinnedCount()}
+	for _, p := range r.GetPinned() {
+		s.Pinned = append(s.Pinned, pinnedPartition{p.GetTopic(), p.GetPartition()})
+	}
+	return s
+}
+
+func newAutomaticMoves(list *multiraftv1.AutomaticMoves) automaticMoves {
+	all := automaticMoves{moveTotals{list.GetCount(), list.GetBytes()}, []automaticMove{}}
+	for _, m := range list.GetMoves() {
+		all.Moves = append(all.Moves, automaticMove{m.GetTopic(), m.GetPartition(), m.GetFromNode(), m.GetToNode(), m.GetBytes(), output.EnumName(m.GetReason(), "AUTOMATIC_MOVE_REASON_")})
+	}
+	return all
+}
+
+// describeState returns what rebalancing is doing or waiting for.
+func (s *rebalanceStatus) describeState() string {
+	switch {
+	case !s.HasPlan:
+		return "no plan yet, because the metadata leader is new or unreachable"
+	case s.Planned.Count == 0 && s.Running.Count == 0:
+		return "nothing to move"
+	case s.Planned.Count == 0:
+		return "moving replicas"
+	case !s.Enabled:
+		return "paused; to start the planned moves, run mrctl cluster rebalance --resume"
+	case len(s.WaitingForNodes) > 0:
+		return fmt.Sprintf("waiting for nodes %v, which are unreachable or stopping", s.WaitingForNodes)
+	case s.WaitMs > 0:
+		wait := (time.Duration(s.WaitMs)*time.Millisecond + time.Second - 1).Truncate(time.Second)
+		return fmt.Sprintf("moves start in %v, unless a node joins, restarts or goes down", wait)
+	}
+	return "moving replicas"
+}
+
+func (s *rebalanceStatus) writeText(w io.Writer) {
+	onOrOff := "off"
+	if s.Enabled {
+		onOrOff = "on"
+	}
+	fmt.Fprintf(w, "Rebalancing:\t%s\nState:\t%s\n", onOrOff, s.describeState())
+	if s.HasPlan {
+		fmt.Fprintf(w, "Completed moves:\t%v\nRunning moves:\t%v\nPlanned moves:\t%v\n", s.Completed, s.Running.moveTotals, s.Planned.moveTotals)
+	}
+	if s.PinnedCount > 0 {
+		var names []string
+		for _, p := range s.Pinned[:min(len(s.Pinned), rebalanceTextRowsMax)] {
+			names = append(names, fmt.Sprintf("%s/%d", p.Topic, p.Partition))
+		}
+		if more := int(s.PinnedCount) - len(names); more > 0 {
+			names = append(names, fmt.Sprintf("and %d more", more))
+		}
+		fmt.Fprintf(w, "Pinned partitions:\t%s\n", strings.Join(names, " "))
+	}
+	if s.Running.Count+s.Planned.Count > 0 {
+		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tFROM\tTO\tSIZE\tREASON\tSTATE")
+		s.Running.writeRows(w, "running")
+		s.Planned.writeRows(w, "planned")
+	}
+}
+
+func (a automaticMoves) writeRows(w io.Writer, state string) {
+	listed := a.Moves[:min(len(a.Moves), rebalanceTextRowsMax)]
+	for _, m := range listed {
+		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%s\n", m.Topic, m.Partition, m.From, m.To, formatMegabytes(m.Bytes), m.Reason, state)
+	}
+	if more := int(a.Count) - len(listed); more > 0 {
+		fmt.Fprintf(w, "and %d more %s\n", more, state)
+	}
+}
+
+func newUnpinCommand(o *cli.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "unpin TOPIC [PARTITION]",
+		Short: "Let rebalancing move partitions that were moved manually",
+		Long: `Let rebalancing move a partition again, or all partitions of a topic. A partition is
+pinned after "mrctl partition move" or a Kafka partition reassignment.`,
+		Example: cli.FormatExamples(
+			"mrctl partition unpin orders 0",
+			"mrctl partition unpin orders",
+		),
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if len(args) > 2 {
+				return cli.UsageError(fmt.Errorf("unexpected argument %q: %s takes only TOPIC and PARTITION", args[2], cmd.CommandPath()))
+			}
+			var partition uint32
+			if len(args) == 2 {
+				if partition, err = parsePartition(args[1]); err != nil {
+					return err
+				}
+			}
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
+				v := struct {
+					Topic    string `json:"topic"`
+					Unpinned uint32 `json:"unpinned"`
+				}{Topic: args[0]}
+				if len(args) == 2 {
+					v.Unpinned, err = c.UnpinPartition(ctx, v.Topic, partition)
+				} else {
+					v.Unpinned, err = c.UnpinTopic(ctx, v.Topic)
+				}
+				if err != nil {
+					return err
+				}
+				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "TOPIC\tUNPINNED-PARTITIONS\n%s\t%d\n", v.Topic, v.Unpinned) })
+			})
+		},
+	}
+}

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
+)
+
+// rackFixture runs mrctl against real nodes.
+type rackFixture struct {
+	*nodes.Cluster
+	t *testing.T
+}
+
+// run returns mrctl's exit code and all of its output, with each run of white space as one space.
+func (f rackFixture) run(args string) (int, string) {
+	var out bytes.Buffer
+	code := run(f.t.Context(), append([]string{"--addr", f.Configs[1].ClientAddr}, strings.Fields(args)...), strings.NewReader("record\n"), &out, &out)
+	return code, strings.Join(strings.Fields(out.String()), " ")
+}
+
+// want runs a command once, and checks its exit code and a regular expression for its output.
+func (f rackFixture) want(args string, wantCode int, pattern string) {
+	f.t.Helper()
+	if code, out := f.run(args); code != wantCode || !regexp.MustCompile(pattern).MatchString(out) {
+		f.t.Fatalf("mrctl %s: exit code %d, want %d and %q in: %s", args, code, wantCode, pattern, out)
+	}
+}
+
+// await is like want for a query whose result follows a change with a delay.
+func (f rackFixture) await(args string, wantCode int, pattern string) {
+	f.t.Helper()
+	testkit.Eventually(f.t, fmt.Sprintf("mrctl %s exits with %d and prints %q", args, wantCode, pattern), func() bool {
+		code, out := f.run(args)
+		return code == wantCode && regexp.MustCompile(pattern).MatchString(out)
+	})
+}
+
+// awaitMetric waits until any node reports more than 0 for a series.
+func (f rackFixture) awaitMetric(series string) {
+	f.t.Helper()
+	positive := regexp.MustCompile(`(?m)^multiraft_` + regexp.QuoteMeta(series) + ` [1-9]`)
+	httpClient := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	testkit.Eventually(f.t, series+" is positive", func() bool {
+		for _, id := range f.IDs() {
+			resp, err := httpClient.Get("http://" + f.Configs[id].HTTPAddr + "/metrics")
+			testkit.Must(f.t, err)
+			text, err := io.ReadAll(resp.Body)
+			testkit.Must(f.t, err)
+			testkit.Must(f.t, resp.Body.Close())
+			if positive.Match(text) {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// A partition is created on racks a, a and b, and a node in rack c joins. No automatic move starts,
+// because the wait for stable nodes outlasts the test. test/upgrade lets the moves run.
+func TestRebalanceCommands(t *testing.T) {
+	t.Parallel()
+	inRack := func(cfg *node.Config) { cfg.Rack, cfg.RebalanceAfter = "caab"[cfg.ID:cfg.ID+1], time.Hour } // a joining node has ID 0
+	f := rackFixture{nodes.Start(t, 3, inRack), t}
+	f.await("cluster health", cli.ExitOK, "fewer than three racks")
+	f.want("topic create t --partitions 1 --replicas 3", cli.ExitOK, "")
+	f.want("append t", cli.ExitOK, "")
+	f.AddNode(inRack)
+
+	f.await("cluster health", cli.ExitCheckFailed, "1 partition.* would stop if rack a fails.* wait while the replicas are moved")
+	f.await("cluster rebalance", cli.ExitOK, `Rebalancing: on State: moves start in .* t 0 [12] 4 0.0 MB rack planned`)
+	f.awaitMetric("groups_rack_dependent")
+	f.awaitMetric(`rebalance_moves{state="planned"}`)
+	f.awaitMetric(`rebalance_bytes{state="planned"}`)
+	f.await("node can-stop --rack a", cli.ExitCheckFailed, `partition 0\) would lose its quorum without rack a`)
+	f.await("node can-stop --rack b -o json", cli.ExitOK, `^{"rack":"b","can_stop":true,"reasons":\[\]}$`)
+	f.want("node can-stop --rack d", cli.ExitUsage, `no node is in rack "d"`)
+
+	f.want("cluster rebalance --pause", cli.ExitOK, "Rebalancing: off")
+	f.await("cluster health", cli.ExitCheckFailed, "rebalancing is off")
+	f.want("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "")
+	f.await("topic describe t", cli.ExitOK, "PINNED-PARTITIONS .?0")
+	f.await("cluster rebalance -o json", cli.ExitOK, `"enabled":false.*"pinned":\[{"topic":"t","partition":0}\],"pinned_count":1`)
+	f.await("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "the partition stops if rack a fails .* mrctl partition unpin t 0")
+	f.want("partition unpin t", cli.ExitOK, "")
+	f.await("cluster rebalance -o json", cli.ExitOK, `"pinned_count":0`)
+}
+
+func TestRebalanceUsageErrors(t *testing.T) {
+	c := startCluster(t, 1)
+	for _, args := range []string{"cluster rebalance --pause --resume", "node can-stop", "node can-stop 1 2", "node can-stop 1 --rack a", "node can-stop --rack=",
+		"partition unpin", "partition unpin t x", "partition unpin t 0 1"} {
+		if r := c.run(nil, strings.Fields(args)...); r.exitCode != cli.ExitUsage {
+			t.Errorf("mrctl %s: %+v", args, r)
+		}
+	}
+}

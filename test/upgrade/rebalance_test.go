@@ -1,0 +1,86 @@
+package upgrade
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+type rebalanceStatus struct {
+	Enabled          bool
+	HasPlan          bool `json:"has_plan"`
+	WaitMs           int  `json:"wait_ms"`
+	Running, Planned struct{ Count int }
+}
+
+func (r *fixture) rebalanceStatus() (s rebalanceStatus) {
+	r.t.Helper()
+	r.must(json.Unmarshal([]byte(r.runMrctl("", "cluster", "rebalance", "-o", "json")), &s))
+	return s
+}
+
+// partitionReplicasOn returns how many replicas a node has, without its replica of the metadata.
+func (r *fixture) partitionReplicasOn(id int) int {
+	r.t.Helper()
+	var nodes []struct{ Replicas int }
+	r.must(json.Unmarshal([]byte(r.runMrctl("", "node", "list", "-o", "json")), &nodes))
+	return nodes[id-1].Replicas - 1
+}
+
+func (r *fixture) wantMrctlError(text string, args ...string) {
+	r.t.Helper()
+	if out, err := r.MrctlCommand(r.ctx, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), text) {
+		r.t.Errorf("mrctl %v: %v, want %q in: %s", args, err, text, out)
+	}
+}
+
+// An upgraded cluster moves no data by itself until an operator turns rebalancing on.
+func TestRebalancingRequiresOptIn(t *testing.T) { forEachRelease(t, testRebalancingRequiresOptIn) }
+
+func testRebalancingRequiresOptIn(t *testing.T, r *fixture) {
+	for range 3 {
+		r.writeNewTopic()
+	}
+	r.wantMrctlError("too old to check a rack", "node", "can-stop", "--rack", "a")
+	r.wantMrctlError("upgrade all nodes", "cluster", "rebalance")
+	for id := 1; id <= 5; id++ {
+		_, err := r.Stop(id)
+		r.must(err)
+		r.SetBuild(id, "")
+		r.SetNodeFlags(id, []string{"--rebalance-after", "1s", "--kafka-addr", r.kafkaAddrs[id]})
+		r.must(r.Start(id))
+		r.must(r.Healthy(r.ctx))
+	}
+	r.wantMrctlError("mrctl cluster finalize", "cluster", "rebalance", "--resume")
+	r.runMrctl("", "cluster", "finalize")
+
+	const joined = 6
+	r.SetNodeFlags(joined, []string{"--rebalance-after", "1s", "--kafka-addr", testkit.ReserveAddr(t)})
+	r.must(r.Start(joined))
+	var s rebalanceStatus
+	testkit.Eventually(t, "the new node is registered, and only the opt-in holds back the plan", func() bool {
+		if !strings.Contains(r.runMrctl("", "node", "list"), r.ClientAddr(joined)) {
+			return false
+		}
+		s = r.rebalanceStatus()
+		return s.Planned.Count > 1 && s.WaitMs == 0
+	})
+	r.must(r.Healthy(r.ctx))
+	if replicas := r.partitionReplicasOn(joined); s.Enabled || s.Running.Count > 0 || replicas > 0 {
+		t.Fatalf("before opting in: %+v, and %d replicas on the new node", s, replicas)
+	}
+
+	t.Log(r.runMrctl("", "cluster", "rebalance", "--resume"))
+	testkit.Eventually(t, "the new node has its share of the 27 replicas, and the moves have ended", func() bool {
+		s = r.rebalanceStatus()
+		return s.HasPlan && s.Planned.Count+s.Running.Count == 0 && r.partitionReplicasOn(joined) >= 4
+	})
+	t.Log(r.runMrctl("", "cluster", "rebalance"))
+	r.must(r.Healthy(r.ctx))
+	for i := range r.topicCount {
+		r.verifyTopicRecords(fmt.Sprint("t", i))
+	}
+}
