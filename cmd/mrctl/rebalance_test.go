@@ -84,7 +84,7 @@ func TestRebalanceCommands(t *testing.T) {
 	f.awaitMetric(`rebalance_bytes{state="planned"}`)
 	f.await("node can-stop --rack a", cli.ExitCheckFailed, `partition 0\) would lose its quorum without rack a`)
 	f.await("node can-stop --rack b -o json", cli.ExitOK, `^{"rack":"b","can_stop":true,"reasons":\[\]}$`)
-	f.want("node can-stop --rack d", cli.ExitUsage, `no node is in rack "d"`)
+	f.want("node can-stop --rack d", cli.ExitFailed, `no node is in rack "d"`)
 
 	f.want("cluster rebalance --pause", cli.ExitOK, "Rebalancing: off")
 	f.await("cluster health", cli.ExitCheckFailed, "rebalancing is off")
