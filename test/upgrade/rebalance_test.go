@@ -56,6 +56,10 @@ func testRebalancingRequiresOptIn(t *testing.T, r *fixture) {
 	}
 	r.wantMrctlError("mrctl cluster finalize", "cluster", "rebalance", "--resume")
 	r.runMrctl("", "cluster", "finalize")
+	// Version 2 has no coordinators. They must exist before the node joins, or it would get some.
+	testkit.Eventually(t, "there are 9 partitions, 16 coordinators and the metadata group", func() bool {
+		return strings.Contains(r.runMrctl("", "cluster", "status", "-o", "json"), `"groups":26,`)
+	})
 
 	const joined = 6
 	r.SetNodeFlags(joined, []string{"--rebalance-after", "1s", "--kafka-addr", testkit.ReserveAddr(t)})
@@ -73,12 +77,11 @@ func testRebalancingRequiresOptIn(t *testing.T, r *fixture) {
 		t.Fatalf("before opting in: %+v, and %d replicas on the new node", s, replicas)
 	}
 
-	t.Log(r.runMrctl("", "cluster", "rebalance", "--resume"))
-	testkit.Eventually(t, "the new node has its share of the 27 replicas, and the moves have ended", func() bool {
+	r.runMrctl("", "cluster", "rebalance", "--resume")
+	testkit.Eventually(t, "the new node has its share of the 75 replicas, and the moves have ended", func() bool {
 		s = r.rebalanceStatus()
-		return s.HasPlan && s.Planned.Count+s.Running.Count == 0 && r.partitionReplicasOn(joined) >= 4
+		return s.HasPlan && s.Planned.Count+s.Running.Count == 0 && r.partitionReplicasOn(joined) >= 12
 	})
-	t.Log(r.runMrctl("", "cluster", "rebalance"))
 	r.must(r.Healthy(r.ctx))
 	for i := range r.topicCount {
 		r.verifyTopicRecords(fmt.Sprint("t", i))
