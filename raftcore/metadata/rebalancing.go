@@ -16,11 +16,17 @@ import (
 // turns it on.
 func RebalancingEnabled(s *State) bool { return s.clusterSettings.GetRebalancing() }
 
+// RebalancingEverEnabled reports whether rebalancing is on or has been paused. It is false in an
+// upgraded cluster that has not opted in.
+func RebalancingEverEnabled(s *State) bool {
+	return s.clusterSettings != nil && s.clusterSettings.Rebalancing != nil
+}
+
 func (m *placementCommandHandler) setRebalancing(enabled bool, b *store.Batch) raftcore.Outcome {
 	if RebalancingEnabled(m.state) == enabled {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
-	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) { s.Rebalancing = enabled })
+	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) { s.Rebalancing = &enabled })
 	return raftcore.Outcome{}
 }
 

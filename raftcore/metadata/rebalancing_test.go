@@ -59,6 +59,10 @@ func TestRebalancingIsOnOnlyInNewClusters(t *testing.T) {
 		if got := RebalancingEnabled(w.machine.State()); got != c.want {
 			t.Errorf("%s: rebalancing is %v, want %v", c.name, got, c.want)
 		}
+		w.applyCommand(setRebalancingCmd(false))
+		if got := RebalancingEverEnabled(w.machine.State()); got != c.want {
+			t.Errorf("%s: after a pause, RebalancingEverEnabled is %v, want %v", c.name, got, c.want)
+		}
 	}
 }
 

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 

@@ -21,17 +21,18 @@ type rackCheck struct {
 	view               *ClusterView
 	layout             metadata.RackLayout
 	rebalancingEnabled bool
+	optedIn            bool // rebalancing is on or paused
 }
 
 func newRackCheck(c *ClusterView) rackCheck {
-	return rackCheck{c, metadata.NewRackLayout(c.nodes), metadata.RebalancingEnabled(c.meta)}
+	return rackCheck{c, metadata.NewRackLayout(c.nodes), metadata.RebalancingEnabled(c.meta), metadata.RebalancingEverEnabled(c.meta)}
 }
 
 // findings returns a problem for each rack on which Raft groups depend needlessly, and notes on the
 // racks themselves. It returns nothing for a cluster without racks.
 //
-// The problems are only notes while the cluster version cannot repair them, because a rolling
-// upgrade waits for a healthy cluster after each node.
+// In an upgraded cluster, the problems are only notes until an operator turns rebalancing on. An
+// upgrade must not block the scripts that wait for a healthy cluster.
 func (r rackCheck) findings() (problems, notes []*multiraftv1.HealthReason) {
 	if !slices.ContainsFunc(r.layout.Racks(), func(rack string) bool { return rack != "" }) {
 		return nil, nil
@@ -50,7 +51,7 @@ func (r rackCheck) findings() (problems, notes []*multiraftv1.HealthReason) {
 			"move the replicas yourself, or allow automatic moves: "+quote.Command("mrctl partition unpin %s %s", groups.example.topic, groups.example.partition))
 	}
 	notes = append(pinnedList.findingsWithOmittedCount(), r.layoutNotes()...)
-	if !r.supportsRepair() {
+	if !r.optedIn {
 		return nil, append(movableList.findingsWithOmittedCount(), notes...)
 	}
 	return movableList.findingsWithOmittedCount(), notes

@@ -54,7 +54,6 @@ func TestRackFindings(t *testing.T) {
 	mixed.raftGroups[3].topic = metadata.CoordinatorTopicName
 	mixed.raftGroups[4].placement.Pinned = true
 	upgrading := newViewWithRacks("abcabc", spread, twoInA)
-	upgrading.localClusterVersion--
 	for _, tt := range []struct {
 		name            string
 		view            *ClusterView
@@ -65,13 +64,15 @@ func TestRackFindings(t *testing.T) {
 		{"spread, or only one replica", newViewWithRacks("abcabc", spread, spread, nodeIDs{1}), "", ""},
 		{"every kind of group", mixed, "2 partitions, 1 consumer group coordinator and the metadata Raft group would stop if rack a fails; being moved: 1",
 			"1 partition with pinned replicas would stop if rack b fails"},
-		{"before finalization", upgrading, "", "1 partition would stop if rack a fails; being moved: 0"},
+		{"not opted in", upgrading, "", "1 partition would stop if rack a fails; being moved: 0"},
 		{"five voters are too many", newViewWithRacks("aaabc", nodeIDs{1, 2, 3, 4, 5}), "the metadata Raft group would stop if rack a fails; being moved: 0",
 			"rack b has far fewer nodes than another rack | rack c has far fewer nodes than another rack"},
 		{"two racks", newViewWithRacks("abab", spread, spread), "", "the nodes are in fewer than three racks"},
 		{"a node without a rack", newViewWithRacks("abca-", spread, twoInA), "", "nodes [5] have no rack"},
 	} {
-		problems, notes := newRackCheck(tt.view).findings()
+		check := newRackCheck(tt.view)
+		check.optedIn = tt.view != upgrading
+		problems, notes := check.findings()
 		if joinSummaries(problems) != tt.problems || joinSummaries(notes) != tt.notes {
 			t.Errorf("%s: problems %q, notes %q", tt.name, joinSummaries(problems), joinSummaries(notes))
 		}

@@ -818,8 +818,8 @@ type ClusterSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// See AlterCluster.keep_deleted_ms. Absent if the setting was never changed.
 	KeepDeletedMs *int64 `protobuf:"varint,1,opt,name=keep_deleted_ms,json=keepDeletedMs,proto3,oneof" json:"keep_deleted_ms,omitempty"`
-	// See SetRebalancing.enabled. Since version 8.
-	Rebalancing   bool `protobuf:"varint,2,opt,name=rebalancing,proto3" json:"rebalancing,omitempty"`
+	// See SetRebalancing.enabled. Absent if rebalancing has never been on. Since version 8.
+	Rebalancing   *bool `protobuf:"varint,2,opt,name=rebalancing,proto3,oneof" json:"rebalancing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -862,8 +862,8 @@ func (x *ClusterSettings) GetKeepDeletedMs() int64 {
 }
 
 func (x *ClusterSettings) GetRebalancing() bool {
-	if x != nil {
-		return x.Rebalancing
+	if x != nil && x.Rebalancing != nil {
+		return *x.Rebalancing
 	}
 	return false
 }
@@ -4066,11 +4066,12 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x03all\x18\x02 \x01(\bR\x03all\"O\n" +
 	"\fAlterCluster\x12+\n" +
 	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01B\x12\n" +
-	"\x10_keep_deleted_ms\"t\n" +
+	"\x10_keep_deleted_ms\"\x89\x01\n" +
 	"\x0fClusterSettings\x12+\n" +
-	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01\x12 \n" +
-	"\vrebalancing\x18\x02 \x01(\bR\vrebalancingB\x12\n" +
-	"\x10_keep_deleted_ms\"\x9c\x01\n" +
+	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01\x12%\n" +
+	"\vrebalancing\x18\x02 \x01(\bH\x01R\vrebalancing\x88\x01\x01B\x12\n" +
+	"\x10_keep_deleted_msB\x0e\n" +
+	"\f_rebalancing\"\x9c\x01\n" +
 	"\fDeletedTopic\x12.\n" +
 	"\x05topic\x18\x01 \x01(\v2\x18.multiraft.meta.v1.TopicR\x05topic\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12!\n" +
