@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -49,7 +50,12 @@ type bootstrapper struct {
 	// the new state.
 	onStateSaved func(store.Node)
 	log          *slog.Logger
+	// mayJoin makes run return errClusterExists instead of a *DataError if the store is EMPTY and
+	// a peer is FORMED.
+	mayJoin bool
 }
+
+var errClusterExists = errors.New("the cluster already exists")
 
 // probeInterval is the pause between two rounds of Probe calls to the other nodes. probeTimeout
 // bounds one call.
@@ -85,15 +91,29 @@ func (f *bootstrapper) run(ctx context.Context) error {
 // the bootstrap cannot advance yet, waitReason explains why.
 func (f *bootstrapper) probePeersAndAdvance(ctx context.Context) (waitReason string, err error) {
 	responses := map[raftcore.NodeID]*raftv1.ProbeResponse{}
+	mayJoin := f.mayJoin && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY
 	for _, id := range sortedIDs(f.peerAddrs) {
 		resp, err := f.probeNode(ctx, id)
-		if err != nil {
-			return fmt.Sprintf("node %d at %s is unreachable: %s", id, f.peerAddrs[id], dial.ShortErrorCause(err)), nil
+		switch {
+		case err != nil:
+			waitReason = fmt.Sprintf("node %d at %s is unreachable: %s", id, f.peerAddrs[id], dial.ShortErrorCause(err))
+		case mayJoin && resp.GetState() == raftv1.StoreState_STORE_STATE_FORMED:
+			return "", errClusterExists
+		case mayJoin && resp.GetNodeId() == 0:
+			waitReason = fmt.Sprintf("the node at %s is joining an existing cluster", f.peerAddrs[id])
+		default:
+			if err := f.checkProbeResponse(id, resp); err != nil {
+				return "", err
+			}
 		}
-		if err := f.checkProbeResponse(id, resp); err != nil {
-			return "", err
+		// One member is enough for a join, so a node that may join probes the remaining peers too.
+		if waitReason != "" && !mayJoin {
+			break
 		}
 		responses[id] = resp
+	}
+	if waitReason != "" {
+		return waitReason, nil
 	}
 	if f.self.State == raftv1.StoreState_STORE_STATE_FOUNDING {
 		return f.completeBootstrap(responses)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
@@ -276,4 +277,43 @@ func (c cancelOnLogWriter) Write(line []byte) (int, error) {
 		c.cancel()
 	}
 	return len(line), nil
+}
+
+// A wiped node finds the cluster through any one member, and waits if it reaches none.
+func TestBootstrapOrJoinFindsExistingCluster(t *testing.T) {
+	f := newBootstrapFixture(t)
+	f.runToCompletion()
+	f.wipeStore(1)
+	f.nodes[1].mayJoin = true
+	f.isDown[2], f.isDown[3] = true, true
+	if waitReason, err := f.runProbeRound(1); waitReason == "" || err != nil {
+		t.Errorf("without a reachable member: %q, %v", waitReason, err)
+	}
+	f.isDown[2], f.nodes[2].self = false, store.Node{State: raftv1.StoreState_STORE_STATE_EMPTY}
+	if waitReason, err := f.runProbeRound(1); waitReason == "" || err != nil {
+		t.Errorf("beside a joining node: %q, %v", waitReason, err)
+	}
+	f.isDown[2], f.isDown[3] = true, false
+	if _, err := f.runProbeRound(1); !errors.Is(err, errClusterExists) || f.clusterIDsGenerated != 1 {
+		t.Errorf("with a reachable member: %v, %d cluster IDs", err, f.clusterIDsGenerated)
+	}
+}
+
+func TestBootstrapOrJoinResolvesIdentity(t *testing.T) {
+	cfg := Config{BootstrapOrJoin: true, Bootstrap: map[raftcore.NodeID]string{1: "a:1", 2: "b:1"}, AdvertisePeer: "b:1"}
+	if self, err := resolveIdentity(store.Node{}, false, cfg); err != nil || self.NodeID != 2 || self.Bootstrap != "1=a:1,2=b:1" {
+		t.Errorf("listed node: %+v, %v", self, err)
+	}
+	if self, err := resolveIdentity(store.Node{NodeID: 7, Bootstrap: "7=c:1"}, true, cfg); err != nil || self.NodeID != 7 {
+		t.Errorf("member: %+v, %v", self, err)
+	}
+	cfg.AdvertisePeer = "c:1"
+	if self, err := resolveIdentity(store.Node{}, false, cfg); err != nil || self.NodeID != 0 || self.Bootstrap != "" {
+		t.Errorf("unlisted node: %+v, %v", self, err)
+	}
+	for _, invalid := range []Config{{BootstrapOrJoin: true}, {BootstrapOrJoin: true, ID: 1, Bootstrap: cfg.Bootstrap}} {
+		if err := invalid.Validate(); err == nil || !strings.Contains(err.Error(), "--bootstrap-or-join requires") {
+			t.Errorf("ID %d, list %v: %v", invalid.ID, invalid.Bootstrap, err)
+		}
+	}
 }

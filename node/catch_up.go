@@ -1,9 +1,11 @@
 package node
 
 import (
+	"context"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/node/internal/rollout"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -72,4 +74,35 @@ func catchUpStageOf(st *actors.Status) int {
 		return 2
 	}
 	return 1
+}
+
+// caughtUpProbeError returns the result of /readyz/caught-up: the node is ready, and its voters have
+// caught up since it started.
+func (p *httpHandlers) caughtUpProbeError(ctx context.Context) error {
+	if err := p.registration.readinessProbeError(); err != nil {
+		return err
+	}
+	// Finish the check even if the prober gives up, so that the next probe benefits from it.
+	return p.catchUp.Check(context.WithoutCancel(ctx), p.rolloutCluster())
+}
+
+// stallElectionTimeoutsMax is how many election timeouts a stopping node waits for a silent peer
+// before it concludes that the peer has stopped too.
+const stallElectionTimeoutsMax = 10
+
+// rolloutCluster returns the input for the checks of a rolling restart. Call it only after the
+// actors have started.
+func (h *sharedNodeState) rolloutCluster() *rollout.Cluster {
+	t, live := h.core.Table(), h.core.Liveness()
+	c := &rollout.Cluster{Self: h.ID(), Groups: t.Groups(), Alive: []raftcore.NodeID{h.ID()}, Status: h.grpcServices.NodeStatus}
+	c.IsGone = func(n raftcore.NodeID) bool {
+		silentTicks, isKnown := live.Silence(n)
+		return live.Leaving(n) || !isKnown || silentTicks >= stallElectionTimeoutsMax*electionTicks
+	}
+	for _, n := range t.Meta.Nodes() {
+		if id := raftcore.NodeID(n.GetNodeId()); id != c.Self && live.Alive(id) {
+			c.Alive = append(c.Alive, id)
+		}
+	}
+	return c
 }

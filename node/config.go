@@ -70,6 +70,11 @@ type Config struct {
 	// data directory requires either Bootstrap or Join. Once the directory has data, Bootstrap must
 	// be empty or equal to the set that the cluster was bootstrapped with.
 	Bootstrap map[raftcore.NodeID]string
+	// BootstrapOrJoin lets all nodes of a cluster share one Bootstrap list, and requires ID to be 0.
+	// A node with an empty data directory takes part in the bootstrap if the list has its peer
+	// address and no listed node is a cluster member yet. Otherwise it joins through the listed
+	// nodes. A node that is already a member ignores the list.
+	BootstrapOrJoin bool
 	// Join lists peer or client addresses of members of an existing cluster. A node with an empty
 	// data directory joins that cluster, which assigns the node ID. A node that already has data
 	// uses Join only while it knows no metadata leader: it probes the peer addresses to find nodes
@@ -292,6 +297,9 @@ func (c *Config) validateAddrs(reportProblem func(string, ...any)) {
 }
 
 func (c *Config) validateBootstrap(reportProblem func(string, ...any)) {
+	if c.BootstrapOrJoin && (len(c.Bootstrap) == 0 || c.ID != 0) {
+		reportProblem("--bootstrap-or-join requires --bootstrap and cannot be combined with --node-id: the node finds its ID by its peer address")
+	}
 	if len(c.Bootstrap) == 0 {
 		return
 	}
@@ -311,6 +319,7 @@ func (c *Config) validateBootstrap(reportProblem func(string, ...any)) {
 	}
 	own, ok := c.Bootstrap[c.ID]
 	switch {
+	case c.BootstrapOrJoin:
 	case c.ID == 0:
 		reportProblem("--node-id is missing: set it to this node's ID in --bootstrap")
 	case !ok:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/node/internal/rollout"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -68,6 +69,38 @@ func (n *Node) Handover(ctx context.Context) error {
 		}
 	}
 }
+
+// WaitUntilSafeToStop waits while stopping this node would cost a Raft group its quorum because
+// another voter is down, stopping or lagging. It does not wait for Raft groups with fewer than three
+// voters, or while the whole cluster is stopping. If ctx is done first, the error has the reason.
+//
+// Call [Node.Handover] first, which announces to the other nodes that this node is stopping. Call it
+// again afterward, because the node may have won elections in the meantime.
+func (n *Node) WaitUntilSafeToStop(ctx context.Context) error {
+	if !n.actorsStarted.Load() {
+		return nil
+	}
+	for round := 0; ; round++ {
+		// The status queries have their own timeout. Canceling them would hide the reason.
+		reason := rollout.CheckStop(context.WithoutCancel(ctx), n.rolloutCluster())
+		if reason == nil {
+			return nil
+		}
+		if round%stopChecksPerLogLine == 0 {
+			n.cfg.Logger.Info("delaying the shutdown", "node", n.ID(), "waiting", reason)
+		}
+		select {
+		case <-ctx.Done():
+			return errors.Join(reason, ctx.Err())
+		case <-n.done:
+			return n.Err()
+		case <-time.After(n.cfg.ElectionTimeout):
+		}
+	}
+}
+
+// stopChecksPerLogLine is the number of checks between two log lines of WaitUntilSafeToStop.
+const stopChecksPerLogLine = 10
 
 // groupsWithTransferableLeadership returns the Raft groups that this node leads and that have
 // another voter that is alive and not shutting down.

@@ -28,6 +28,9 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		writeHealthProbeResult(w, p.registration.readinessProbeError())
 	})
+	mux.HandleFunc("GET /readyz/caught-up", func(w http.ResponseWriter, r *http.Request) {
+		writeHealthProbeResult(w, p.caughtUpProbeError(r.Context()))
+	})
 	serveMetrics := func(w http.ResponseWriter, r *http.Request) {
 		if !p.storeOpened.Load() {
 			writeHealthProbeResult(w, errStoreOpening)

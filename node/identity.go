@@ -134,6 +134,12 @@ func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 // resolveIdentity checks the stored identity self against cfg. If the store has no identity
 // (isStored is false), it returns a new one.
 func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, error) {
+	if cfg.BootstrapOrJoin {
+		if isStored {
+			return self, nil
+		}
+		cfg = cfg.withRoleFromPeerAddr()
+	}
 	if self.NodeID == 0 && cfg.ID != 0 && len(cfg.Join) > 0 {
 		return store.Node{}, &UsageError{[]string{fmt.Sprintf("--node-id %d cannot be combined with --join: the cluster assigns the ID of a joining node, so remove --node-id", cfg.ID)}}
 	}
@@ -159,6 +165,32 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 			"If the addresses of most nodes have changed, omit --bootstrap and list their new peer addresses in --join", self.Bootstrap, set)}
 	}
 	return self, nil
+}
+
+// withRoleFromPeerAddr resolves BootstrapOrJoin for an empty data directory. It returns the
+// configuration of an initial node if Bootstrap has the node's peer address, and otherwise that of
+// a joining node.
+func (c Config) withRoleFromPeerAddr() Config {
+	for _, id := range sortedIDs(c.Bootstrap) {
+		if c.Bootstrap[id] == c.advertisedPeerAddr() {
+			c.ID = id
+			return c
+		}
+	}
+	c.Join, c.Bootstrap = c.joinAddrs(), nil
+	return c
+}
+
+// joinAddrs returns the addresses through which the node joins a cluster.
+func (c *Config) joinAddrs() []string {
+	if !c.BootstrapOrJoin {
+		return c.Join
+	}
+	var addrs []string
+	for _, id := range sortedIDs(c.Bootstrap) {
+		addrs = append(addrs, c.Bootstrap[id])
+	}
+	return addrs
 }
 
 // NextStart records a new start of the node and returns the updated identity. It increments the

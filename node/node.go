@@ -18,6 +18,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/node/httpapi"
+	"github.com/multiraftd/multiraftd/node/internal/rollout"
 	"github.com/multiraftd/multiraftd/node/internal/workers"
 	"github.com/multiraftd/multiraftd/node/tracing"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
@@ -98,6 +99,7 @@ type sharedNodeState struct {
 	grpcServices     *api.Services
 	httpAPIOnce      sync.Once
 	httpAPI          *httpapi.Handler
+	catchUp          rollout.CatchUp
 	meterProvider    *sdkmetric.MeterProvider
 	ready            chan struct{}
 	failOnce         sync.Once
@@ -319,14 +321,24 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 	delete(peers, o.advertisedIdentity.NodeID)
 	f := bootstrapper{
 		self: o.advertisedIdentity, kv: o.kv, peerAddrs: peers, probe: o.probePeer, newClusterID: uuid.NewString,
-		lockOutOlderBuilds: o.registration.raiseClusterVersion, onStateSaved: o.setIdentity, log: o.cfg.Logger,
+		lockOutOlderBuilds: o.registration.raiseClusterVersion, onStateSaved: o.setIdentity, log: o.cfg.Logger, mayJoin: o.cfg.BootstrapOrJoin,
 	}
-	return f.run, nil
+	return func(ctx context.Context) error {
+		if err := f.run(ctx); !errors.Is(err, errClusterExists) {
+			return err
+		}
+		// The listed node ID may belong to a node that has lost its data, so it is not reused.
+		o.cfg.Logger.Warn("the cluster already exists, so this node joins it with a new ID. If the node has lost its data directory, remove its old ID with mrctl node remove --force")
+		self := o.identity()
+		self.NodeID, self.Bootstrap = 0, ""
+		o.setIdentity(self)
+		return o.newJoinStep()(ctx)
+	}, nil
 }
 
 func (o *clusterSetup) newJoinStep() func(context.Context) error {
 	j := joiner{
-		self: o.advertisedIdentity, kv: o.kv, memberAddrs: o.cfg.Join, usesTLS: o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(), probe: o.probePeer, callJoinNode: o.callJoinNode, onIdentitySaved: o.setIdentity, log: o.cfg.Logger,
+		self: o.advertisedIdentity, kv: o.kv, memberAddrs: o.cfg.joinAddrs(), usesTLS: o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(), probe: o.probePeer, callJoinNode: o.callJoinNode, onIdentitySaved: o.setIdentity, log: o.cfg.Logger,
 		joinRequest: &multiraftv1.JoinNodeRequest{StoreId: o.advertisedIdentity.StoreID, ClientAddr: o.cfg.AdvertiseClient, PeerAddr: o.cfg.AdvertisePeer, Rack: o.cfg.Rack, Rules: uint32(raftcore.VersionKnown)},
 	}
 	return j.run

@@ -44,6 +44,8 @@ func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
 		text   string
 	}{
 		"/livez": {http.StatusOK, "ok"}, "/readyz": {http.StatusServiceUnavailable, "is still opening its store"},
+		"/readyz/caught-up": {http.StatusServiceUnavailable, "is still opening its store"},
+
 		"/metrics": {http.StatusServiceUnavailable, "is still opening its store"}, "/debug/groups": {http.StatusServiceUnavailable, "cannot show Raft groups: the node is still starting"},
 	} {
 		resp, err := http.Get("http://" + cfg.HTTPAddr + path)

@@ -156,11 +156,14 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 	if _, err = settings.keepRunningOnStorageFailure(); err != nil {
 		bad("%v", err)
 	}
+	if _, err = settings.shutdownWait(); err != nil {
+		bad("%v", err)
+	}
 	create := false
 	for _, b := range []struct {
 		key string
 		to  *bool
-	}{{"insecure", &cfg.Insecure}, {"tls-optional", &cfg.TLSOptional}, {"metrics-open", &cfg.MetricsOpen}, {"http-open", &cfg.HTTPOpen}, {"kafka-auto-create", &create}} {
+	}{{"insecure", &cfg.Insecure}, {"tls-optional", &cfg.TLSOptional}, {"metrics-open", &cfg.MetricsOpen}, {"http-open", &cfg.HTTPOpen}, {"kafka-auto-create", &create}, {"bootstrap-or-join", &cfg.BootstrapOrJoin}} {
 		if *b.to, err = strconv.ParseBool(settings.Text(b.key)); err != nil {
 			bad("%s %q: want true or false", settings.flagNameWithSource(b.key), settings.Text(b.key))
 		}

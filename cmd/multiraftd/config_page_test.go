@@ -61,10 +61,10 @@ Run 'config check' as the user that runs the node, because the result depends on
 // configDocSections lists the sections of docs/configuration.md in order, with the settings in
 // each section.
 var configDocSections = []struct{ title, settings string }{
-	{"Node and cluster membership", "config data-dir node-id bootstrap join rack"},
+	{"Node and cluster membership", "config data-dir node-id bootstrap bootstrap-or-join join rack"},
 	{"Listeners", "client-addr advertise-client peer-addr advertise-peer http-addr"},
 	{"Kafka protocol", "kafka-addr advertise-kafka kafka-auto-create"},
-	{"Replication and failover", "election-timeout replace-after rebalance-after snapshot-rate on-storage-failure"},
+	{"Replication and failover", "election-timeout replace-after rebalance-after snapshot-rate shutdown-wait on-storage-failure"},
 	{"Resource limits", "memory record-bytes-max client-connections-max compaction-rate"},
 	{"Logging and tracing", "log-level log-format otlp-endpoint trace-ratio"},
 	{"TLS", "client-tls-cert client-tls-key client-tls-ca peer-tls-cert peer-tls-key peer-tls-ca tls-optional insecure"},

@@ -33,8 +33,8 @@ var allSettings = []settingDefinition{
 			"honor fsync."},
 	{name: "node-id", defaultValue: "0",
 		flagUsage: "ID `number` of this node, as listed in --bootstrap",
-		docsDescription: "This setting is required when `bootstrap` is set. If `node-id` is 0, the node uses the " +
-			"ID stored in its data directory, or the ID that the cluster assigns when the node joins."},
+		docsDescription: "This setting is required when `bootstrap` is set without `bootstrap-or-join`. If `node-id` " +
+			"is 0, the node uses the ID stored in its data directory, or the ID that the cluster assigns when the node joins."},
 	{name: "client-addr",
 		flagUsage:       "listen address (host:port) for mrctl, the Go client and other gRPC clients",
 		docsDescription: "This setting is required. If the port is 0, the operating system selects a free port."},
@@ -48,7 +48,7 @@ var allSettings = []settingDefinition{
 			"console](console.md) at `/`, the [HTTP API](http.md), `/livez`, `/readyz`, `/metrics` " +
 			"and `/debug`. If `client-tls-cert` is set, the HTTP address accepts both TLS and " +
 			"plaintext.\n\nWhen [authorization](acls.md) is enabled, ACLs apply to every path except " +
-			"`/livez` and `/readyz`. When authorization is disabled, any host that can reach the " +
+			"`/livez`, `/readyz` and `/readyz/caught-up`. When authorization is disabled, any host that can reach the " +
 			"address can read metrics, Go pprof profiles and topic names."},
 	{name: "advertise-client",
 		flagUsage: "address that gRPC clients use to reach this node, if it differs from --client-addr",
@@ -82,6 +82,13 @@ var allSettings = []settingDefinition{
 		docsDescription: "List at most 5 nodes, and use the same list on every listed node. A node with an empty " +
 			"data directory needs either `bootstrap` or `join`. After the first start of the node, " +
 			"you can keep or remove `bootstrap`."},
+	{name: "bootstrap-or-join", defaultValue: "false", isBool: true,
+		flagUsage: "choose between bootstrapping and joining automatically, so that all nodes can share one --bootstrap list",
+		docsDescription: "Set `bootstrap` and leave `node-id` unset. A node with an empty data directory takes part " +
+			"in the bootstrap if the list has its advertised peer address and no listed node is a " +
+			"cluster member yet. Otherwise the node joins the cluster through the listed nodes, and " +
+			"gets a new ID. A node that is already a member ignores the list. A new cluster is created " +
+			"only if all listed nodes are running with empty data directories."},
 	{name: "join", isList: true,
 		flagUsage: "join an existing cluster through these nodes: peer or client addresses (host:port,...)",
 		docsDescription: "List at most 16 addresses. `join` cannot be combined with `bootstrap`. Do not set " +
@@ -150,6 +157,13 @@ var allSettings = []settingDefinition{
 			"supervisor that always restarts an exited process, such as Kubernetes. With `stay`, the " +
 			"node stops serving but its process keeps running. `/livez` then returns `ok` and " +
 			"`/readyz` returns the storage error."},
+	{name: "shutdown-wait", defaultValue: "0s",
+		flagUsage: "how long a stopping node keeps running while a Raft group needs it for a quorum",
+		docsDescription: "After SIGTERM, the node transfers its leaderships. It then keeps serving for up to this " +
+			"time while another replica of one of its Raft groups is down, stopping or lagging, and " +
+			"the group would lose its quorum without this node. The node does not wait for groups with " +
+			"fewer than three voters, or when the whole cluster stops. Give the supervisor a stop " +
+			"timeout that is 30 seconds longer."},
 	{name: "log-level", defaultValue: "info",
 		flagUsage:       "log level: debug, info, warn or error",
 		docsDescription: "The node writes its log to standard error."},

@@ -11,6 +11,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/spf13/cobra"
 
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/node/tracing"
 )
@@ -49,11 +50,12 @@ func startCommand() *cobra.Command {
 		}
 		cfg.LogLinesLost, cfg.MemoryBytes = droppedLinesCounter(cmd.ErrOrStderr()), applyMemoryLimit(cfg.MemoryBytes, memlimit.FromCgroup, logger)
 		tracing.LogErrors(logger)
-		err = runNode(cmd.Context(), cfg, logger)
+		// Errors in the settings can be ignored, because loadConfig has validated them.
+		settings, _, _ := collectSettings(cmd.Flags())
+		shutdownWait, _ := settings.shutdownWait()
+		err = runNode(cmd.Context(), cfg, shutdownWait, logger)
 		var failure *node.StorageError
-		// Errors from collectSettings can be ignored, because loadConfig has validated the
-		// settings.
-		if settings, _, _ := collectSettings(cmd.Flags()); errors.As(err, &failure) {
+		if errors.As(err, &failure) {
 			if stays, _ := settings.keepRunningOnStorageFailure(); stays {
 				idleAfterStorageFailure(cmd.Context(), cfg.HTTPAddr, failure, logger)
 			}
@@ -64,7 +66,7 @@ func startCommand() *cobra.Command {
 }
 
 // runNode runs one node until ctx is done or the node fails.
-func runNode(ctx context.Context, cfg node.Config, logger *slog.Logger) error {
+func runNode(ctx context.Context, cfg node.Config, shutdownWait time.Duration, logger *slog.Logger) error {
 	begin, notifier := time.Now(), newSystemdNotifier(logger)
 	notifier.notifyStarting()
 	n, err := node.Start(ctx, cfg)
@@ -81,8 +83,30 @@ func runNode(ctx context.Context, cfg node.Config, logger *slog.Logger) error {
 	if n.Err() == nil {
 		transferLeaderships(n, logger)
 	}
+	if n.Err() == nil && shutdownWait > 0 {
+		waitUntilSafeToStop(n, shutdownWait, logger)
+		transferLeaderships(n, logger)
+	}
 	logger.Info("stopping", "node", n.ID())
 	return errors.Join(n.Err(), n.Close())
+}
+
+// shutdownWait returns the value of --shutdown-wait.
+func (e mergedSettings) shutdownWait() (time.Duration, error) {
+	wait, err := cliutil.ParseDuration(e.Text("shutdown-wait"))
+	if err != nil || wait < 0 {
+		return 0, fmt.Errorf("%s %q: want a duration such as 5m, or 0 for no wait", e.flagNameWithSource("shutdown-wait"), e.Text("shutdown-wait"))
+	}
+	return wait, nil
+}
+
+// waitUntilSafeToStop waits up to limit until no Raft group needs the node for its quorum.
+func waitUntilSafeToStop(n *node.Node, limit time.Duration, logger *slog.Logger) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	if err := n.WaitUntilSafeToStop(ctx); err != nil {
+		logger.Warn("stopping although Raft groups may lose their quorum (--shutdown-wait)", "node", n.ID(), "err", err)
+	}
 }
 
 // leadershipTransferTimeout limits how long a stopping node waits for its leaderships to be

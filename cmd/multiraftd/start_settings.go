@@ -96,7 +96,7 @@ var replacementPlaceholders = map[string]string{
 // replacementCommand is like restartCommand, but for a new node that joins through joinAddr. The
 // command cannot use the configuration file, because that file describes the existing node.
 func (s *startSettings) replacementCommand(joinAddr string) (command string, envVars []string) {
-	command, envVars = s.completeCommand([]string{"multiraftd", "start", "--data-dir", "NEW_DIR"}, []string{"data-dir", "config", "node-id", "bootstrap", "join"}, replacementPlaceholders)
+	command, envVars = s.completeCommand([]string{"multiraftd", "start", "--data-dir", "NEW_DIR"}, []string{"data-dir", "config", "node-id", "bootstrap", "bootstrap-or-join", "join"}, replacementPlaceholders)
 	return command + " --join " + quote.Word(joinAddr), envVars
 }
 

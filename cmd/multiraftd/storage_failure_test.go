@@ -33,3 +33,14 @@ func TestStorageFailureIsLiveButNotReady(t *testing.T) {
 	cancel()
 	must(t, <-ended)
 }
+
+func TestShutdownWaitSetting(t *testing.T) {
+	for text, isValid := range map[string]bool{"0": true, "300s": true, "-1s": false, "soon": false} {
+		settings := defaultSettings()
+		settings["shutdown-wait"] = settingValue{text, sourceDefault}
+		_, _, problems := buildConfig(settings, io.Discard)
+		if strings.Contains(strings.Join(problems, "; "), "--shutdown-wait") == isValid {
+			t.Errorf("%s: %v", text, problems)
+		}
+	}
+}

@@ -1,0 +1,181 @@
+package rollout
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+const (
+	partition = raftcore.MetadataGroup + 1
+	leader    = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
+	follower  = multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER
+)
+
+// fixture is a cluster of four nodes, as seen by node 1. Node 4 is the only metadata voter. The
+// partition has replicas on nodes 1 to 3, which are in sync at index 100, and node 2 leads it.
+type fixture struct {
+	replicas              map[raftcore.NodeID]*multiraftv1.ReplicaStatus
+	down, silent, leaving []raftcore.NodeID // a silent node runs, but does not respond to node 1
+	onQuery               func()
+}
+
+func newFixture() *fixture {
+	f := &fixture{replicas: map[raftcore.NodeID]*multiraftv1.ReplicaStatus{}}
+	for _, n := range []raftcore.NodeID{1, 2, 3} {
+		f.replicas[n] = &multiraftv1.ReplicaStatus{GroupId: uint64(partition), Role: follower, Term: 5, LastIndex: 100, Applied: 100, Voters: []uint64{1, 2, 3}}
+	}
+	f.replicas[2].Role = leader
+	return f
+}
+
+func (f *fixture) setVoters(voters ...uint64) {
+	for _, n := range []raftcore.NodeID{1, 2, 3} {
+		f.replicas[n].Voters = voters
+	}
+}
+
+func (f *fixture) cluster() *Cluster {
+	alive := slices.DeleteFunc([]raftcore.NodeID{1, 2, 3, 4}, func(n raftcore.NodeID) bool { return slices.Contains(f.down, n) })
+	return &Cluster{
+		Self: 1, Groups: []raftcore.GroupID{raftcore.MetadataGroup, partition}, Alive: alive,
+		IsGone: func(n raftcore.NodeID) bool { return slices.Contains(f.leaving, n) || slices.Contains(f.down, n) },
+		Status: func(_ context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
+			n := raftcore.NodeID(req.GetNodeId())
+			if n == 1 && f.onQuery != nil {
+				f.onQuery()
+			}
+			if slices.Contains(f.silent, n) {
+				return nil, errors.New("timeout")
+			}
+			resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(n)}
+			for _, peer := range alive {
+				resp.Hears = append(resp.Hears, uint64(peer))
+			}
+			if n == 4 {
+				resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{GroupId: uint64(raftcore.MetadataGroup), Role: leader, Voters: []uint64{4}})
+			} else if slices.Contains(req.GetGroupIds(), uint64(partition)) {
+				resp.Replicas = append(resp.Replicas, f.replicas[n])
+			}
+			return resp, nil
+		},
+	}
+}
+
+type scenario struct {
+	name     string
+	change   func(*fixture)
+	wantWait bool
+}
+
+func runScenarios(t *testing.T, check func(*Cluster) error, scenarios []scenario) {
+	for _, s := range scenarios {
+		f := newFixture()
+		s.change(f)
+		if err := check(f.cluster()); (err != nil) != s.wantWait {
+			t.Errorf("%s: got %v, want waiting = %t", s.name, err, s.wantWait)
+		}
+	}
+}
+
+func TestCatchUpScenarios(t *testing.T) {
+	runScenarios(t, func(c *Cluster) error { return new(CatchUp).Check(t.Context(), c) }, []scenario{
+		{"in sync", func(*fixture) {}, false},
+		{"one entry behind", func(f *fixture) { f.replicas[1].Applied = 99 }, true},
+		{"reported as lagging", func(f *fixture) { f.replicas[2].Lagging = []uint64{1} }, true},
+		{"another replica lags", func(f *fixture) { f.replicas[2].Lagging = []uint64{3} }, false},
+		{"failed", func(f *fixture) { f.replicas[1].Failure = "corrupt" }, true},
+		{"election", func(f *fixture) { f.replicas[2].Role = follower }, true},
+		{"peers not reached yet", func(f *fixture) { f.silent = []raftcore.NodeID{2, 3} }, true},
+		{"metadata leader not reached yet", func(f *fixture) { f.down = []raftcore.NodeID{2, 3, 4} }, true},
+		{"quorum is down", func(f *fixture) { f.down = []raftcore.NodeID{2, 3} }, false},
+		{"quorum has failed", func(f *fixture) { f.replicas[2].Failure, f.replicas[3].Failure = "corrupt", "corrupt" }, false},
+		{"only replica has failed", func(f *fixture) {
+			f.setVoters(1)
+			f.down, f.replicas[1].Failure = []raftcore.NodeID{2, 3}, "corrupt"
+		}, false},
+		{"only replica leads", func(f *fixture) {
+			f.setVoters(1)
+			f.down, f.replicas[1].Role = []raftcore.NodeID{2, 3}, leader
+		}, false},
+		{"deposed leader", func(f *fixture) { f.replicas[1].Role, f.replicas[2].Term, f.replicas[2].LastIndex = leader, 6, 101 }, true},
+		{"learner", func(f *fixture) {
+			f.setVoters(2, 3)
+			f.replicas[1].Applied, f.replicas[2].Learners = 0, []uint64{1}
+		}, false},
+		{"removed while down", func(f *fixture) { f.replicas[1].Applied, f.replicas[2].Voters = 0, []uint64{2, 3, 4} }, false},
+		{"outgoing voter", func(f *fixture) { f.replicas[2].Joint, f.replicas[2].Voters = true, []uint64{2, 3, 4} }, true},
+	})
+}
+
+// Under load, a follower is always a few entries behind the leader.
+func TestCatchUpCompletesUnderLoad(t *testing.T) {
+	f, u := newFixture(), new(CatchUp)
+	f.replicas[1].Applied = 90
+	if u.Check(t.Context(), f.cluster()) == nil {
+		t.Fatal("the check passed at index 90 of 100")
+	}
+	f.replicas[1].Applied, f.replicas[2].LastIndex = 190, 200
+	if err := u.Check(t.Context(), f.cluster()); err != nil {
+		t.Fatal(err)
+	}
+	f.replicas[2].Lagging, f.onQuery = []uint64{1}, func() { t.Error("a completed check queried the cluster") }
+	if err := u.Check(t.Context(), f.cluster()); err != nil {
+		t.Errorf("later lag failed the check: %v", err)
+	}
+}
+
+func TestCatchUpAfterLeaderDiscardsEntries(t *testing.T) {
+	f, u := newFixture(), new(CatchUp)
+	f.replicas[2].LastIndex = 150
+	if u.Check(t.Context(), f.cluster()) == nil {
+		t.Fatal("the check passed at index 100 of 150")
+	}
+	f.replicas[3].Role, f.replicas[3].Term = leader, 6
+	if err := u.Check(t.Context(), f.cluster()); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestCatchUpRunsOneCheckAtATime(t *testing.T) {
+	f, u := newFixture(), new(CatchUp)
+	var concurrent error
+	f.onQuery = func() { concurrent = u.Check(t.Context(), f.cluster()) }
+	if err := u.Check(t.Context(), f.cluster()); err != nil || !errors.Is(concurrent, errCheckInProgress) {
+		t.Errorf("first check: %v; concurrent check: %v", err, concurrent)
+	}
+}
+
+func TestCheckStopScenarios(t *testing.T) {
+	runScenarios(t, func(c *Cluster) error { return CheckStop(t.Context(), c) }, []scenario{
+		{"in sync", func(*fixture) {}, false},
+		{"voter is down", func(f *fixture) { f.down = []raftcore.NodeID{3} }, true},
+		{"voter does not respond", func(f *fixture) { f.silent = []raftcore.NodeID{3} }, true},
+		{"voter is stopping", func(f *fixture) { f.leaving = []raftcore.NodeID{3} }, true},
+		{"voter lags", func(f *fixture) { f.replicas[2].Lagging = []uint64{3} }, true},
+		{"voter has failed", func(f *fixture) { f.replicas[3].Failure = "corrupt" }, true},
+		{"unrelated node is down", func(f *fixture) { f.down = []raftcore.NodeID{4} }, false},
+		{"whole cluster stops", func(f *fixture) { f.down, f.leaving = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, false},
+		{"last other voter stalls", func(f *fixture) { f.down, f.silent = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, true},
+		{"one replica", func(f *fixture) { f.setVoters(1) }, false},
+		{"two replicas", func(f *fixture) { f.setVoters(1, 2) }, false},
+		{"local replica has failed", func(f *fixture) { f.down, f.replicas[1].Failure = []raftcore.NodeID{3}, "corrupt" }, false},
+		{"removed replica", func(f *fixture) { f.down, f.replicas[2].Voters = []raftcore.NodeID{3}, []uint64{2, 3, 4} }, false},
+	})
+}
+
+func TestQuerySplitsLongGroupLists(t *testing.T) {
+	var sizes []int
+	c := &Cluster{Self: 1, Alive: []raftcore.NodeID{1}, Status: func(_ context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
+		sizes = append(sizes, len(req.GetGroupIds()))
+		return &multiraftv1.NodeStatusResponse{NodeId: 1, Replicas: []*multiraftv1.ReplicaStatus{{GroupId: uint64(len(sizes))}}}, nil
+	}}
+	s := c.queryStatuses(t.Context(), make([]raftcore.GroupID, groupsPerQueryMax+1))
+	if !slices.Equal(sizes, []int{groupsPerQueryMax, 1}) || len(s.running) != 2 {
+		t.Errorf("request sizes %v, %d replicas", sizes, len(s.running))
+	}
+}
