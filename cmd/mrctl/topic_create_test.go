@@ -96,3 +96,23 @@ func TestTopicCreateWithoutStatusPermission(t *testing.T) {
 		t.Errorf("with --replicas: %+v", r)
 	}
 }
+
+func TestCreateIfNotExists(t *testing.T) {
+	t.Parallel()
+	g := startAuthFixture(t)
+	first, second := g.writeFile("first", "first password"), g.writeFile("second", "second password")
+	g.runAsRoot("topic", "create", "t", "--partitions=1", "--if-not-exists")
+	g.runAsRoot("user", "create", "app", "--new-password-file", first, "--read=t", "--if-not-exists")
+	if got := collapseSpaces(g.runAsRoot("topic", "create", "t", "--partitions=2", "--if-not-exists")); got != "TOPIC STATUS t EXISTS" {
+		t.Errorf("existing topic: %q", got)
+	}
+	if got := collapseSpaces(g.runAsRoot("user", "create", "app", "--new-password-file", second, "--if-not-exists")); got != "USER STATUS app exists" {
+		t.Errorf("existing user: %q", got)
+	}
+	if got := parsePartitionsAndReplicas(t, g.runAs("app", first, "", "topic", "list", "-o", "json").stdout); !strings.HasPrefix(got["t"], "1") {
+		t.Errorf("partitions x replicas: %v", got)
+	}
+	if r := g.runAs("app", first, "", "topic", "create", "other", "--if-not-exists"); r.exitCode != cli.ExitAccessDenied {
+		t.Errorf("--if-not-exists hid another error: %+v", r)
+	}
+}

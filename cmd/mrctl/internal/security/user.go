@@ -2,6 +2,7 @@ package security
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -34,6 +35,7 @@ type userChangeResult struct {
 	Name          string   `json:"name"`
 	ACLs          []string `json:"rules,omitempty"`    // the ACLs created with the user
 	Password      string   `json:"password,omitempty"` // set only if mrctl generated the password
+	Existed       bool     `json:"existed,omitempty"`  // --if-not-exists found the user
 	statusMessage string
 }
 
@@ -54,9 +56,10 @@ func (u *userChangeResult) print(o *cli.Options, cmd *cobra.Command) error {
 
 func newUserCreateCommand(o *cli.Options) *cobra.Command {
 	password := passwordSource{options: o}
+	var ifNotExists bool
 	patterns := map[string]*[]string{"read": {}, "write": {}, "group": {}}
 	cmd := &cobra.Command{
-		Use:   "create NAME [--read PATTERN] [--write PATTERN] [--group PATTERN] [--generate]",
+		Use:   "create NAME [--read PATTERN] [--write PATTERN] [--group PATTERN] [--generate] [--if-not-exists]",
 		Short: "Create a user and grant access to topics and consumer groups",
 		Long: `Create a user, and optionally grant access to topics and consumer groups.
 
@@ -75,16 +78,19 @@ password.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rules := append(newAllowACLs(args[0], "read", "topic", *patterns["read"]), newAllowACLs(args[0], "write", "topic", *patterns["write"])...)
 			rules = append(rules, newAllowACLs(args[0], "read", "group", *patterns["group"])...)
-			return createUser(o, cmd, args[0], &password, rules)
+			return createUser(o, cmd, args[0], &password, rules, ifNotExists)
 		},
 	}
 	cmd.Flags().StringArrayVar(patterns["read"], "read", nil, "allow the user to consume from topics that match this `pattern`")
 	cmd.Flags().StringArrayVar(patterns["write"], "write", nil, "allow the user to produce to topics that match this `pattern`")
 	cmd.Flags().StringArrayVar(patterns["group"], "group", nil, "allow the user to join consumer groups that match this `pattern`")
 	cmd.Flags().BoolVar(&password.certificate, "certificate", false, "create a user that authenticates with a client certificate for NAME instead of a password (see mrctl cert client)")
+	cmd.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed without changing the password or ACLs if the user already exists")
 	password.bind(cmd)
 	cmd.MarkFlagsMutuallyExclusive("certificate", newPasswordFileFlagName)
 	cmd.MarkFlagsMutuallyExclusive("certificate", "generate")
+	// A script would save the status table as the generated password.
+	cmd.MarkFlagsMutuallyExclusive("if-not-exists", "generate")
 	return cmd
 }
 
@@ -95,7 +101,7 @@ func newAllowACLs(user, operation, resourceKind string, patterns []string) (acls
 	return acls
 }
 
-func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwordSource, acls []*multiraftv1.AccessRule) error {
+func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwordSource, acls []*multiraftv1.AccessRule, ifNotExists bool) error {
 	if err := o.Validate(); err != nil {
 		return err
 	}
@@ -111,7 +117,9 @@ func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwor
 		user.Password = password
 	}
 	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
-		if err := c.CreateUser(ctx, name, password, acls...); err != nil {
+		if err := c.CreateUser(ctx, name, password, acls...); ifNotExists && errors.Is(err, client.UserExists) {
+			user = &userChangeResult{Name: name, Existed: true, statusMessage: "exists"}
+		} else if err != nil {
 			return err
 		}
 		return user.print(o, cmd)

@@ -16,10 +16,11 @@ import (
 
 func newCreateCommand(o *cli.Options) *cobra.Command {
 	var partitions, replicas uint32
+	var ifNotExists bool
 	var retention retentionFlags
 	var configs settingsFlags
 	cmd := &cobra.Command{
-		Use:   "create NAME [--partitions N] [--replicas N] [--retention DURATION] [--retention-bytes SIZE] [--config NAME=VALUE]...",
+		Use:   "create NAME [--partitions N] [--replicas N] [--retention DURATION] [--retention-bytes SIZE] [--config NAME=VALUE]... [--if-not-exists]",
 		Short: "Create a topic",
 		Long: `Create a topic and wait until every partition has a leader.
 
@@ -56,6 +57,9 @@ of each key, and rejects records without a key.`,
 				} else {
 					replicas, err = createWithDefaultReplicas(ctx, c, create)
 				}
+				if ifNotExists && errors.Is(err, client.TopicExists) {
+					return printExistingTopic(o, cmd, args[0])
+				}
 				if err != nil {
 					return err
 				}
@@ -68,6 +72,7 @@ of each key, and rejects records without a key.`,
 	}
 	cmd.Flags().Uint32Var(&partitions, "partitions", topicdefaults.PartitionCount, "number of partitions")
 	cli.BindReplicasFlag(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)", topicdefaults.ReplicationFactor))
+	cmd.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed without changing the topic if it already exists")
 	retention.bind(cmd)
 	configs.bind(cmd)
 	return cmd
@@ -137,4 +142,12 @@ func printCreatedTopic(o *cli.Options, cmd *cobra.Command, name string, id uint6
 		err = errors.New("the topic was created, but at least one partition has no leader yet; see mrctl cluster health")
 	}
 	return err
+}
+
+func printExistingTopic(o *cli.Options, cmd *cobra.Command, name string) error {
+	v := struct {
+		Name    string `json:"name"`
+		Existed bool   `json:"existed"`
+	}{name, true}
+	return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "TOPIC\tSTATUS\n%s\tEXISTS\n", name) })
 }
