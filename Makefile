@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen demo bench compare compare-kafka compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and what is shipped are built alike, so that what they share is compiled once: static, which the race detector
@@ -22,6 +22,7 @@ comma := ,
 ROUNDS ?= 20
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false' -ldflags=-s
 STATICCHECK := go tool -modfile=test/tools/go.mod staticcheck
+export HELM ?= $(CURDIR)/bin/helm/bin/helm
 BUF := go tool -modfile=../test/tools/buf/go.mod buf
 
 ##@ Everyday
@@ -90,6 +91,9 @@ gen: deps ## regenerate the protobuf code, the wire format image and the generat
 	cd proto && $(BUF) generate
 	cd proto && $(BUF) build --exclude-source-info -o image.binpb
 	go test ./node ./cmd/multiraftd ./router/kafka ./test/kafkadiff -run '^TestThePageOn' -update
+
+gen-kubernetes: $(HELM) ## regenerate deploy/kubernetes from the Helm chart
+	cd test/tools/manifests && go test -count 1 -run '^TestManifestsMatchChart$$' . -update
 
 jaeger: deps bin/jaeger ## run Jaeger on loopback: OTLP on port 4317, query API on 16686 (the first build takes minutes)
 	@echo "multiraftd start ... --otlp-endpoint http://127.0.0.1:4317; then mrctl trace ID --jaeger http://127.0.0.1:16686"
@@ -175,11 +179,16 @@ PYTHON := /usr/lib/python3/dist-packages
 kafka-clients: deps bin/kafka/franz-go.test bin/kafka/kafka-go.test bin/kafka/confluent-kafka-go.test bin/kafka/librdkafka-follow bin/kafka/goclients bin/kafka/java bin/kafka/java3.9
 
 # What is tested here needs tools of Debian's; a test that lacks one fails.
-test-deploy: deps ## check deploy/ with the tools and types of systemd, Prometheus and Kubernetes
-	@test/tools/need systemd-analyze=systemd strace=strace prometheus=prometheus promtool=prometheus curl=curl \
+test-deploy: deps $(HELM) ## check deploy/ with the tools and types of systemd, Prometheus, Helm and Kubernetes
+	@test/tools/need systemd-analyze=systemd strace=strace prometheus=prometheus promtool=prometheus curl=curl kcat=kcat \
 		protoc=protobuf-compiler grpc_python_plugin=protobuf-compiler-grpc /usr/lib/python3/dist-packages/grpc=python3-grpcio /usr/lib/python3/dist-packages/google/protobuf=python3-protobuf
 	TEST_DEPLOY=1 go test -count 1 $(ARGS) ./test/systemd ./test/prometheus ./test/manifests ./test/protocol
 	cd test/tools/manifests && go vet ./... && go test -count 1 $(ARGS) ./...
+
+# Debian has no Helm, and building it takes minutes.
+$(HELM):
+	@command -v micromamba >/dev/null || { echo "missing: micromamba, to fetch Helm with (https://mamba.readthedocs.io); or set HELM to the absolute path of Helm 4" >&2; exit 1; }
+	micromamba create -q -y -p $(CURDIR)/bin/helm --override-channels -c conda-forge kubernetes-helm=4.2.0
 
 test-jaeger: build deps bin/jaeger ## check the traces of three processes in a real Jaeger
 	JAEGER_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m -v ./test/jaeger $(ARGS)

@@ -22,7 +22,7 @@ USER 65532:65532
 VOLUME ["/data"]
 # `docker run multiraftd dev` needs a temporary directory, and only /data is writable.
 ENV TMPDIR=/data
-# Client, peer and HTTP ports.
-EXPOSE 7070 7080 7090
+# Client, peer, HTTP and Kafka ports.
+EXPOSE 7070 7080 7090 9092
 ENTRYPOINT ["/multiraftd"]
 CMD ["help"]

@@ -2,6 +2,7 @@
 #   docker compose up --build --detach
 #   docker compose run --rm mrctl topic create hello --partitions 3 --replicas 3
 #   seq 1 10 | docker compose run --rm --no-TTY mrctl append hello
+# Kafka clients connect to 127.0.0.1:9092 from the host, and to node1:9092 from a container.
 # Grafana is at http://127.0.0.1:3000, Prometheus on port 9090 and Jaeger on port 16686. `docker
 # compose down --volumes` stops the cluster and deletes its data.
 # All three nodes share one disk. In production, run each node on its own machine and allow only
@@ -26,6 +27,8 @@ x-settings: &settings
   MULTIRAFT_CLIENT_ADDR: ":7070"
   MULTIRAFT_PEER_ADDR: ":7080"
   MULTIRAFT_HTTP_ADDR: ":7090"
+  # Containers and the host reach a node at different addresses, so each has its own Kafka listener.
+  MULTIRAFT_KAFKA_ADDR: ":9092,:19092"
   MULTIRAFT_BOOTSTRAP: 1=node1:7080,2=node2:7080,3=node3:7080
   # Without TLS, peers are not authenticated. The peer port is not published, so it is reachable
   # only on the Compose network.
@@ -38,22 +41,37 @@ x-settings: &settings
 services:
   node1:
     <<: *node
-    command: [start, --node-id=1, "--advertise-client=node1:7070", "--advertise-peer=node1:7080"]
+    command:
+      - start
+      - --node-id=1
+      - --advertise-client=node1:7070
+      - --advertise-peer=node1:7080
+      - --advertise-kafka=node1:9092,127.0.0.1:9092
     environment: *settings
     volumes: ["node1:/data"]
-    ports: ["127.0.0.1:7071:7070", "127.0.0.1:7091:7090"]
+    ports: ["127.0.0.1:7071:7070", "127.0.0.1:7091:7090", "127.0.0.1:9092:19092"]
   node2:
     <<: *node
-    command: [start, --node-id=2, "--advertise-client=node2:7070", "--advertise-peer=node2:7080"]
+    command:
+      - start
+      - --node-id=2
+      - --advertise-client=node2:7070
+      - --advertise-peer=node2:7080
+      - --advertise-kafka=node2:9092,127.0.0.1:9093
     environment: *settings
     volumes: ["node2:/data"]
-    ports: ["127.0.0.1:7072:7070", "127.0.0.1:7092:7090"]
+    ports: ["127.0.0.1:7072:7070", "127.0.0.1:7092:7090", "127.0.0.1:9093:19092"]
   node3:
     <<: *node
-    command: [start, --node-id=3, "--advertise-client=node3:7070", "--advertise-peer=node3:7080"]
+    command:
+      - start
+      - --node-id=3
+      - --advertise-client=node3:7070
+      - --advertise-peer=node3:7080
+      - --advertise-kafka=node3:9092,127.0.0.1:9094
     environment: *settings
     volumes: ["node3:/data"]
-    ports: ["127.0.0.1:7073:7070", "127.0.0.1:7093:7090"]
+    ports: ["127.0.0.1:7073:7070", "127.0.0.1:7093:7090", "127.0.0.1:9094:19092"]
 
   mrctl:
     image: multiraftd

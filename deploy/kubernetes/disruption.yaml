@@ -1,11 +1,11 @@
-# Allows one pod to be evicted at a time. A ready pod can still have replicas that are catching up,
-# so run `mrctl node can-stop ID` before you drain a machine manually.
+# Generated from deploy/helm/multiraftd by `make gen-kubernetes`.
+# Allows one pod to be evicted at a time. A restarted pod counts as available once it has caught up.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: multiraftd
-  labels: {app.kubernetes.io/name: multiraftd}
+  name: "multiraftd"
+  labels: {app.kubernetes.io/name: "multiraftd"}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app.kubernetes.io/name: multiraftd}
+    matchLabels: {app.kubernetes.io/name: "multiraftd"}

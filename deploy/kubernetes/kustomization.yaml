@@ -4,4 +4,4 @@
 #   kubectl apply --namespace NAMESPACE -k .
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [config.yaml, services.yaml, founders.yaml, joiners.yaml, disruption.yaml, network.yaml]
+resources: [config.yaml, services.yaml, nodes.yaml, disruption.yaml, network.yaml]

@@ -1,7 +1,8 @@
-// Package manifests runs the container command lines from deploy/docker and deploy/kubernetes as
-// processes on loopback. The tests bootstrap a cluster, scale it as docs/kubernetes.md describes,
-// and replace a node that has lost its volume. test/tools/manifests validates the files themselves.
+// Package manifests runs the container command lines of deploy/docker and of the Helm chart as
+// processes on loopback, and uses kcat to produce and consume through them. The tests install,
+// scale and upgrade clusters as docs/kubernetes.md describes. test/tools/manifests validates the
+// files themselves.
 //
-// The package has only tests. They replace host names and ports with loopback addresses, and the
-// data directory and configuration file with temporary paths. Everything else runs as written.
+// The package has only tests. They take the place of Kubernetes: they replace addresses with
+// loopback addresses and volumes with temporary directories, and run everything else as written.
 package manifests

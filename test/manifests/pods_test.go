@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -25,11 +26,19 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// container is a node's container as a manifest specifies it.
+// container is a container as a manifest specifies it.
 type container struct {
-	args              []string
-	env               map[string]string
-	configFileContent string // contents of the --config file, if any
+	program string
+	args    []string
+	env     map[string]string
+	mounts  []mount
+}
+
+// mount is a volume at a path in a container.
+type mount struct {
+	path   string
+	volume string            // name of a directory that outlives the container
+	files  map[string]string // contents of a ConfigMap or Secret
 }
 
 // localPods runs containers as local processes.
@@ -39,13 +48,13 @@ type localPods struct {
 	dir      string
 	podNames []string // pod names; in the manifests, all pods use the same ports
 	basePort int
-	// addrReplacer maps the manifests' host:port pairs to loopback addresses.
-	addrReplacer *strings.Replacer
+	// localAddrs maps the manifests' host:port pairs to loopback addresses.
+	localAddrs   map[string]string
 	processByPod map[string]*exec.Cmd
 }
 
 // containerPorts lists the container ports. Each pod gets consecutive loopback ports in this order.
-var containerPorts = []string{"7070", "7080", "7090"}
+var containerPorts = []string{"7070", "7080", "7090", "9092", "9094", "19092"}
 
 // binDir is the directory with the built binaries, or empty until they are built.
 var binDir string
@@ -69,36 +78,44 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// newPods allocates loopback ports for the named pods. hostNames returns the DNS names of a pod.
-// Each of serviceAddrs is mapped to the first pod's client port.
-func newPods(t *testing.T, names []string, hostNames func(name string) []string, serviceAddrs ...string) *localPods {
+// newPods allocates loopback ports for the named pods. Each pod is reachable under its name followed
+// by each of domains.
+func newPods(t *testing.T, names []string, domains ...string) *localPods {
+	t.Helper()
+	base, err := localcluster.FreePorts(len(names) * len(containerPorts))
+	must(t, err)
+	p := &localPods{t: t, binDir: binDir, dir: t.TempDir(), podNames: names, basePort: base, localAddrs: map[string]string{}, processByPod: map[string]*exec.Cmd{}}
+	for _, name := range names {
+		for _, domain := range domains {
+			for _, port := range containerPorts {
+				p.localAddrs[name+domain+":"+port] = p.addr(name, port)
+			}
+		}
+	}
+	t.Cleanup(func() {
+		for _, name := range names {
+			if p.processByPod[name] != nil {
+				p.kill(name)
+			}
+			if _, err := os.Stat(p.logPath(name)); err == nil && t.Failed() {
+				t.Logf("%s:\n%s", name, p.readLog(name))
+			}
+		}
+	})
+	return p
+}
+
+// beginDeployTest skips the test outside "make test-deploy", and otherwise returns its context.
+func beginDeployTest(t *testing.T) context.Context {
 	t.Helper()
 	if os.Getenv("TEST_DEPLOY") == "" {
 		t.Skip("make test-deploy runs this")
 	}
+	t.Parallel()
 	must(t, buildBinaries())
-	base, err := localcluster.FreePorts(len(names) * len(containerPorts))
-	must(t, err)
-	p := &localPods{t: t, binDir: binDir, dir: t.TempDir(), podNames: names, basePort: base, processByPod: map[string]*exec.Cmd{}}
-	var pairs []string
-	for _, name := range names {
-		for _, host := range hostNames(name) {
-			for _, port := range containerPorts {
-				pairs = append(pairs, host+":"+port, p.addr(name, port))
-			}
-		}
-	}
-	for _, s := range serviceAddrs {
-		pairs = append(pairs, s, p.addr(names[0], "7070"))
-	}
-	p.addrReplacer = strings.NewReplacer(pairs...)
-	t.Cleanup(func() {
-		for _, cmd := range p.processByPod {
-			must(t, cmd.Process.Kill())
-			_ = cmd.Wait() // Wait only returns "signal: killed".
-		}
-	})
-	return p
+	ctx, cancel := context.WithTimeout(t.Context(), runTimeout)
+	t.Cleanup(cancel)
+	return ctx
 }
 
 func (p *localPods) addr(name, port string) string {
@@ -113,38 +130,59 @@ func (p *localPods) addr(name, port string) string {
 	return ""
 }
 
-// wildcardAddr matches a listen address without a host, such as ":7070".
-var wildcardAddr = regexp.MustCompile(`(^|")(:\d+)("|$)`)
+// addrPattern matches host:port, and a listen address without a host, such as ":7070".
+var addrPattern = regexp.MustCompile(`[-.a-z0-9]*:\d{4,5}\b`)
 
-// substituteLocalAddrs replaces the container's addresses and data directory in s with local ones.
+// substituteLocalAddrs replaces every address in s with a loopback address. An unknown address
+// fails the test, so no process contacts another host.
 func (p *localPods) substituteLocalAddrs(name, s string) string {
-	s = p.addrReplacer.Replace(s)
-	s = wildcardAddr.ReplaceAllStringFunc(s, func(m string) string {
-		parts := wildcardAddr.FindStringSubmatch(m)
-		return parts[1] + p.addr(name, parts[2][1:]) + parts[3]
+	return addrPattern.ReplaceAllStringFunc(s, func(addr string) string {
+		if port, ok := strings.CutPrefix(addr, ":"); ok {
+			return p.addr(name, port)
+		}
+		if p.localAddrs[addr] == "" {
+			p.t.Fatalf("%s: no pod has the address %s", name, addr)
+		}
+		return p.localAddrs[addr]
 	})
-	return regexp.MustCompile(`(^|data-dir: )/data\b`).ReplaceAllString(s, "${1}"+p.dataDir(name))
 }
 
-func (p *localPods) dataDir(name string) string { return filepath.Join(p.dir, name) }
+func (p *localPods) volumeDir(volume string) string { return filepath.Join(p.dir, volume) }
 
 func (p *localPods) logPath(name string) string { return filepath.Join(p.dir, name+".log") }
 
+// command creates the volumes of a container in the named pod, and returns its command.
+func (p *localPods) command(ctx context.Context, name string, c container) *exec.Cmd {
+	p.t.Helper()
+	localize := func(s string) string {
+		s = p.substituteLocalAddrs(name, s)
+		for _, m := range c.mounts {
+			s = regexp.MustCompile(`(^|[= ])`+m.path+`\b`).ReplaceAllString(s, "${1}"+p.volumeDir(m.volume))
+		}
+		return s
+	}
+	for _, m := range c.mounts {
+		must(p.t, os.MkdirAll(p.volumeDir(m.volume), 0o700))
+		for file, text := range m.files {
+			if filepath.Ext(file) == ".yaml" {
+				text = localize(text)
+			}
+			must(p.t, os.WriteFile(filepath.Join(p.volumeDir(m.volume), file), []byte(text), 0o600))
+		}
+	}
+	cmd := exec.CommandContext(ctx, filepath.Join(p.binDir, c.program))
+	for _, arg := range c.args {
+		cmd.Args = append(cmd.Args, localize(arg))
+	}
+	for k, v := range c.env {
+		cmd.Env = append(cmd.Env, k+"="+localize(v))
+	}
+	return cmd
+}
+
 func (p *localPods) start(name string, c container) {
 	p.t.Helper()
-	args := make([]string, len(c.args))
-	for i, arg := range c.args {
-		if strings.HasPrefix(arg, "--config=") {
-			file := filepath.Join(p.dir, name+".yaml")
-			must(p.t, os.WriteFile(file, []byte(p.substituteLocalAddrs(name, c.configFileContent)), 0o644))
-			arg = "--config=" + file
-		}
-		args[i] = p.substituteLocalAddrs(name, arg)
-	}
-	cmd := exec.Command(filepath.Join(p.binDir, "multiraftd"), args...)
-	for k, v := range c.env {
-		cmd.Env = append(cmd.Env, k+"="+p.substituteLocalAddrs(name, v))
-	}
+	cmd := p.command(context.Background(), name, c)
 	out, err := os.OpenFile(p.logPath(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	must(p.t, err)
 	defer out.Close() // The child process has its own file descriptor for the log.
@@ -153,21 +191,55 @@ func (p *localPods) start(name string, c container) {
 	p.processByPod[name] = cmd
 }
 
-// stop sends a pod SIGTERM, as a container runtime does, and requires a clean exit.
-func (p *localPods) stop(name string) {
+// terminate sends a pod SIGTERM, as a container runtime does.
+func (p *localPods) terminate(name string) {
+	p.t.Helper()
+	must(p.t, p.processByPod[name].Process.Signal(syscall.SIGTERM))
+}
+
+// waitForExit requires a clean exit, before --shutdown-wait has expired.
+func (p *localPods) waitForExit(name string) {
 	p.t.Helper()
 	cmd := p.processByPod[name]
 	delete(p.processByPod, name)
-	must(p.t, cmd.Process.Signal(syscall.SIGTERM))
-	if err := cmd.Wait(); err != nil {
-		p.t.Errorf("%s: %v\n%s", name, err, p.readLog(name))
+	if err := cmd.Wait(); err != nil || strings.Contains(p.readLog(name), "(--shutdown-wait)") {
+		p.t.Fatalf("%s did not stop safely: %v", name, err)
 	}
+}
+
+// stop terminates pods at the same time and waits for them.
+func (p *localPods) stop(names ...string) {
+	p.t.Helper()
+	for _, name := range names {
+		p.terminate(name)
+	}
+	for _, name := range names {
+		p.waitForExit(name)
+	}
+}
+
+func (p *localPods) kill(name string) {
+	p.t.Helper()
+	must(p.t, p.processByPod[name].Process.Kill())
+	_ = p.processByPod[name].Wait() // Wait only returns "signal: killed".
+	delete(p.processByPod, name)
 }
 
 func (p *localPods) readLog(name string) string {
 	text, err := os.ReadFile(p.logPath(name))
 	must(p.t, err)
 	return string(text)
+}
+
+// output runs cmd and returns its standard output.
+func output(cmd *exec.Cmd, stdin string) (string, error) {
+	var stderr bytes.Buffer
+	cmd.Stderr, cmd.Stdin = &stderr, strings.NewReader(stdin)
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("%v: %w: %s%s", cmd.Args, err, out, stderr.String())
+	}
+	return string(out), err
 }
 
 // runMrctl runs mrctl against the running pods.
@@ -178,40 +250,19 @@ func (p *localPods) runMrctl(ctx context.Context, args ...string) (string, error
 			addrs = append(addrs, p.addr(name, "7070"))
 		}
 	}
-	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, filepath.Join(p.binDir, "mrctl"), append([]string{"--addr", strings.Join(addrs, ",")}, args...)...)
-	cmd.Stderr, cmd.Stdin = &stderr, strings.NewReader("one\ntwo\n")
-	out, err := cmd.Output()
-	if err != nil {
-		err = fmt.Errorf("mrctl %v: %w: %s%s", args, err, out, stderr.String())
-	}
-	return string(out), err
+	return output(exec.CommandContext(ctx, filepath.Join(p.binDir, "mrctl"), append([]string{"--addr", strings.Join(addrs, ",")}, args...)...), "")
 }
 
 func (p *localPods) mustRunMrctl(ctx context.Context, args ...string) string {
 	p.t.Helper()
 	out, err := p.runMrctl(ctx, args...)
-	if err != nil {
-		for name := range p.processByPod {
-			p.t.Logf("%s:\n%s", name, p.readLog(name))
-		}
-		p.t.Fatal(err)
-	}
+	must(p.t, err)
 	return out
 }
 
-// waitUntil waits until check succeeds. A failure shows the logs of all pods.
 func (p *localPods) waitUntil(what string, check func() error) {
 	p.t.Helper()
-	testkit.Eventually(p.t, what, func() error {
-		err := check()
-		if err != nil {
-			for name := range p.processByPod {
-				err = fmt.Errorf("%w\n%s:\n%s", err, name, p.readLog(name))
-			}
-		}
-		return err
-	}, testkit.WaitTimeout(runTimeout))
+	testkit.Eventually(p.t, what, check, testkit.WaitTimeout(runTimeout))
 }
 
 func (p *localPods) waitHealthy(ctx context.Context) {
@@ -222,18 +273,65 @@ func (p *localPods) waitHealthy(ctx context.Context) {
 	})
 }
 
-// nodeID returns the ID of the pod's node, or 0 if it is not a cluster member.
-func (p *localPods) nodeID(ctx context.Context, name string) uint64 {
+// waitForNodeID waits until the pod's address belongs to the node with the given ID.
+func (p *localPods) waitForNodeID(ctx context.Context, name string, id int) {
 	p.t.Helper()
-	var nodes []struct {
-		ID   uint64
+	type member struct {
+		ID   int
 		Addr string `json:"client_addr"`
 	}
-	must(p.t, json.Unmarshal([]byte(p.mustRunMrctl(ctx, "node", "list", "-o", "json")), &nodes))
-	for _, n := range nodes {
-		if n.Addr == p.addr(name, "7070") {
-			return n.ID
+	p.waitUntil(fmt.Sprintf("%s is node %d", name, id), func() error {
+		var members []member
+		must(p.t, json.Unmarshal([]byte(p.mustRunMrctl(ctx, "node", "list", "-o", "json")), &members))
+		if !slices.Contains(members, member{id, p.addr(name, "7070")}) {
+			return fmt.Errorf("the members are %v", members)
 		}
+		return nil
+	})
+}
+
+// kafkaClient runs kcat against one Kafka listener. It uses partition 0 of the topic "hello". With
+// -E, kcat continues when a broker is down, as other Kafka clients do.
+type kafkaClient struct {
+	pods  *localPods
+	port  string
+	flags []string
+}
+
+func (k kafkaClient) run(ctx context.Context, pod, stdin string, args ...string) (string, error) {
+	return output(exec.CommandContext(ctx, "kcat", slices.Concat([]string{"-b", k.pods.addr(pod, k.port)}, k.flags, args)...), stdin)
+}
+
+// waitForTopic waits until every running pod lists the topic, and advertises this listener of every
+// running pod.
+func (k kafkaClient) waitForTopic(ctx context.Context) {
+	k.pods.t.Helper()
+	want := []string{`topic "hello"`}
+	for pod := range k.pods.processByPod {
+		want = append(want, " at "+k.pods.addr(pod, k.port))
 	}
-	return 0
+	for pod := range k.pods.processByPod {
+		k.pods.waitUntil(pod+" serves the topic and all brokers", func() error {
+			out, err := k.run(ctx, pod, "", "-L")
+			if err == nil && slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(out, s) }) {
+				return fmt.Errorf("want %q in %s", want, out)
+			}
+			return err
+		})
+	}
+}
+
+func (k kafkaClient) produce(ctx context.Context, lines string) {
+	k.pods.t.Helper()
+	_, err := k.run(ctx, k.pods.podNames[0], lines, "-P", "-E", "-t", "hello", "-p", "0", "-X", "enable.idempotence=true")
+	must(k.pods.t, err)
+}
+
+func (k kafkaClient) wantRecords(ctx context.Context, lines string) {
+	k.pods.t.Helper()
+	got, err := k.run(ctx, k.pods.podNames[0], "", "-C", "-E", "-t", "hello", "-p", "0", "-o", "beginning", "-e")
+	must(k.pods.t, err)
+	if got != lines {
+		k.pods.t.Errorf("consumed %q, want %q", got, lines)
+	}
 }

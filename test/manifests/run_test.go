@@ -1,12 +1,13 @@
 package manifests
 
 import (
-	"bytes"
 	"context"
+	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,163 +18,198 @@ import (
 // runTimeout only catches hangs; it is not a performance limit.
 const runTimeout = 3 * time.Minute
 
-func TestComposeFormsCluster(t *testing.T) {
+func TestComposeServesHostAndContainers(t *testing.T) {
+	ctx := beginDeployTest(t)
 	var file struct {
 		Services map[string]struct {
-			Command     []string
-			Environment map[string]string
+			Command, Ports []string
+			Environment    map[string]string
 		}
 	}
 	text, err := os.ReadFile("../../deploy/docker/compose.yaml")
 	must(t, err)
 	must(t, yaml.Unmarshal(text, &file))
 	names := []string{"node1", "node2", "node3"}
-	p := newPods(t, names, func(name string) []string { return []string{name} })
-	ctx, cancel := context.WithTimeout(t.Context(), runTimeout)
-	defer cancel()
+	p := newPods(t, names, "")
 	for _, name := range names {
 		s := file.Services[name]
-		p.start(name, container{args: s.Command, env: s.Environment})
+		for _, published := range s.Ports {
+			i := strings.LastIndex(published, ":")
+			p.localAddrs[published[:i]] = p.addr(name, published[i+1:])
+		}
+		delete(s.Environment, "OTEL_EXPORTER_OTLP_ENDPOINT") // Jaeger is not running
+		p.start(name, container{program: "/multiraftd", args: s.Command, env: s.Environment, mounts: []mount{{path: "/data", volume: name}}})
 	}
 	p.waitHealthy(ctx)
 	p.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions", "3", "--replicas", "3")
-	p.mustRunMrctl(ctx, "append", "hello", "--partition", "1")
-	if got := p.mustRunMrctl(ctx, "read", "hello", "--from", "start", "--to", "end"); got != "one\ntwo\n" {
-		t.Errorf("read %q", got)
+	host, neighbor := kafkaClient{pods: p, port: "19092"}, kafkaClient{pods: p, port: "9092"}
+	host.waitForTopic(ctx)
+	neighbor.waitForTopic(ctx)
+	host.produce(ctx, "from the host\n")
+	neighbor.produce(ctx, "from a container\n")
+	host.wantRecords(ctx, "from the host\nfrom a container\n")
+	neighbor.wantRecords(ctx, "from the host\nfrom a container\n")
+	p.stop(names...)
+}
+
+func TestChartGrowsFromOneNode(t *testing.T) {
+	ctx := beginDeployTest(t)
+	r := newRelease(t, 3)
+	kafka := kafkaClient{pods: r.localPods, port: "9092"}
+	r.render(ctx, "--values=testdata/one-node.yaml")
+	r.startMissingPods(ctx)
+	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)
+	kafka.waitForTopic(ctx)
+	kafka.produce(ctx, "one\n")
+
+	r.render(ctx, "--values=testdata/one-node.yaml", "--set=nodes=3")
+	r.startMissingPods(ctx)
+	r.update(ctx, 1)
+	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)
+	kafka.waitForTopic(ctx)
+	kafka.produce(ctx, "two\n")
+	kafka.wantRecords(ctx, "one\ntwo\n")
+	r.stop(r.podNames...)
+}
+
+func TestChartScalingAndVolumeLoss(t *testing.T) {
+	ctx := beginDeployTest(t)
+	r := newRelease(t, 4)
+	kafka := kafkaClient{pods: r.localPods, port: "9092"}
+	r.render(ctx)
+	// Create the cluster with fixed node IDs, as the manifests with two StatefulSets did.
+	for i := 1; i <= 3; i++ {
+		c := r.node(i)
+		c.args[slices.Index(c.args, "--bootstrap-or-join")] = fmt.Sprint("--node-id=", i)
+		r.start(podName(i), c)
 	}
-	for i, name := range names {
-		if id := p.nodeID(ctx, name); id != uint64(i+1) {
-			t.Errorf("%s is node %d", name, id)
+	r.startMissingPods(ctx)
+	r.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions", "3", "--replicas", "3")
+	kafka.waitForTopic(ctx)
+	kafka.produce(ctx, "one\n")
+	r.update(ctx, 3)
+	r.waitForNodeID(ctx, podName(3), 3)
+
+	r.render(ctx, "--set=nodes=4")
+	r.startMissingPods(ctx)
+	r.waitForNodeID(ctx, podName(4), 4)
+	r.mustRunMrctl(ctx, "node", "drain", "4", "--timeout", "2m")
+	r.render(ctx)
+	r.stop(podName(4))
+	r.mustRunMrctl(ctx, "node", "remove", "4")
+	r.waitHealthy(ctx)
+
+	// The pod that generated the cluster ID loses its volume. It must join under a new ID.
+	r.stop(podName(1))
+	must(t, os.RemoveAll(r.volumeDir("data-"+podName(1))))
+	r.startMissingPods(ctx)
+	r.waitForNodeID(ctx, podName(1), 5)
+	r.mustRunMrctl(ctx, "node", "remove", "1", "--force")
+	r.waitHealthy(ctx)
+	kafka.waitForTopic(ctx)
+	kafka.wantRecords(ctx, "one\n")
+}
+
+// replicaStatus holds fields of /debug/groups.
+type replicaStatus struct {
+	GroupID    uint64 `json:"group_id,string"`
+	FirstIndex uint64 `json:"first_index,string"`
+	LastIndex  uint64 `json:"last_index,string"`
+	Applied    uint64 `json:"applied,string"`
+}
+
+// replica returns the status of a pod's replica of a Raft group, or the zero value if it has none.
+func (r *release) replica(ctx context.Context, ordinal int, group uint64) replicaStatus {
+	r.t.Helper()
+	text, err := r.get(ctx, ordinal, "/debug/groups?format=json")
+	must(r.t, err)
+	var status struct{ Replicas []replicaStatus }
+	must(r.t, json.Unmarshal([]byte(text), &status))
+	if i := slices.IndexFunc(status.Replicas, func(s replicaStatus) bool { return s.GroupID == group }); i >= 0 {
+		return status.Replicas[i]
+	}
+	return replicaStatus{}
+}
+
+// stopAndOutrunPod3 stops pod 3, and then writes so much to a new topic that the pod needs a
+// snapshot of several megabytes. It returns the topic's Raft group.
+func (r *release) stopAndOutrunPod3(ctx context.Context) (group uint64) {
+	r.t.Helper()
+	r.mustRunMrctl(ctx, "topic", "create", "bulk", "--partitions=1", "--replicas=3", "--retention-bytes=8MiB")
+	var topic struct {
+		Partitions []struct {
+			Group uint64 `json:"group"`
 		}
 	}
-	for _, name := range names {
-		p.stop(name)
+	must(r.t, json.Unmarshal([]byte(r.mustRunMrctl(ctx, "topic", "describe", "bulk", "-o", "json")), &topic))
+	group = topic.Partitions[0].Group
+	r.stop(podName(3))
+	missedAfter := max(r.replica(ctx, 1, group).LastIndex, r.replica(ctx, 2, group).LastIndex)
+	var lines strings.Builder
+	for lines.Len() < 24<<20 {
+		lines.WriteString(strings.Repeat(rand.Text(), 1000) + "\n")
 	}
-}
-
-// manifest holds the fields of a StatefulSet or ConfigMap that the tests need.
-type manifest struct {
-	Kind     string
-	Metadata struct{ Name string }
-	Spec     struct {
-		Replicas int
-		Ordinals struct{ Start int }
-		Template struct {
-			Spec struct {
-				Containers []struct {
-					Args []string
-					Env  []struct {
-						Name, Value string
-						ValueFrom   struct {
-							FieldRef struct {
-								FieldPath string `yaml:"fieldPath"`
-							} `yaml:"fieldRef"`
-						} `yaml:"valueFrom"`
-					}
-				}
-			}
-		}
-	}
-	Data map[string]string // ConfigMap only
-}
-
-func loadManifest(t *testing.T, file string) (s manifest) {
-	t.Helper()
-	text, err := os.ReadFile("../../deploy/kubernetes/" + file)
-	must(t, err)
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	must(t, d.Decode(&s))
-	if err := d.Decode(&manifest{}); !errors.Is(err, io.EOF) {
-		t.Fatalf("%s has more than one object", file)
-	}
-	return s
-}
-
-// podForOrdinal returns the name and container of one pod of the StatefulSet, as the kubelet would
-// start it.
-func (s *manifest) podForOrdinal(t *testing.T, config string, ordinal int) (name string, c container) {
-	t.Helper()
-	name = fmt.Sprintf("%s-%d", s.Metadata.Name, ordinal)
-	fields := map[string]string{"metadata.name": name, "metadata.namespace": "logs", "metadata.labels['apps.kubernetes.io/pod-index']": fmt.Sprint(ordinal)}
-	in := s.Spec.Template.Spec.Containers[0]
-	c = container{env: map[string]string{}, configFileContent: config}
-	var expand []string
-	for _, e := range in.Env {
-		value := e.Value
-		if path := e.ValueFrom.FieldRef.FieldPath; path != "" {
-			v, ok := fields[path]
-			if !ok {
-				t.Fatalf("%s: field %s", name, path)
-			}
-			value = v
-		}
-		c.env[e.Name] = value
-		expand = append(expand, "$("+e.Name+")", value)
-	}
-	for _, arg := range in.Args {
-		c.args = append(c.args, strings.NewReplacer(expand...).Replace(arg))
-	}
-	return name, c
-}
-
-func TestKubernetesScalingAndVolumeLoss(t *testing.T) {
-	founders, joiners, settings := loadManifest(t, "founders.yaml"), loadManifest(t, "joiners.yaml"), loadManifest(t, "config.yaml")
-	config := settings.Data["multiraftd.yaml"]
-	names := []string{"multiraftd-1", "multiraftd-2", "multiraftd-3", "multiraftd-more-0"}
-	p := newPods(t, names, func(name string) []string {
-		return []string{name + ".multiraftd-peers.logs.svc", name + ".multiraftd-peers"}
-	}, "multiraftd:7070")
-	ctx, cancel := context.WithTimeout(t.Context(), runTimeout)
-	defer cancel()
-	for i := range founders.Spec.Replicas {
-		p.start(founders.podForOrdinal(t, config, founders.Spec.Ordinals.Start+i))
-	}
-	p.waitHealthy(ctx)
-	p.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions", "3", "--replicas", "3")
-	p.mustRunMrctl(ctx, "append", "hello", "--partition", "1")
-
-	// Scale up and down by one node, as docs/kubernetes.md describes.
-	p.start(joiners.podForOrdinal(t, config, 0))
-	p.waitUntil("the node has joined", func() error {
-		if p.nodeID(ctx, "multiraftd-more-0") == 0 {
-			return errors.New("it is not in the list")
+	_, err := kafkaClient{pods: r.localPods, port: "9092"}.run(ctx, podName(1), lines.String(), "-P", "-E", "-t", "bulk")
+	must(r.t, err)
+	r.waitUntil("retention has truncated the Raft log", func() error {
+		if first := min(r.replica(ctx, 1, group).FirstIndex, r.replica(ctx, 2, group).FirstIndex); first <= missedAfter+2 {
+			return fmt.Errorf("the log of Raft group %d starts at index %d", group, first)
 		}
 		return nil
 	})
-	id := fmt.Sprint(p.nodeID(ctx, "multiraftd-more-0"))
-	p.mustRunMrctl(ctx, "node", "drain", id, "--timeout", "2m")
-	p.stop("multiraftd-more-0")
-	p.mustRunMrctl(ctx, "node", "remove", id)
-	p.waitHealthy(ctx)
+	return group
+}
 
-	// One of the initial nodes loses its volume. Restarted with its usual command line, it must
-	// refuse to bootstrap a second cluster. With a joining node's command line, it must join under
-	// a new ID.
-	p.stop("multiraftd-2")
-	must(t, os.RemoveAll(p.dataDir("multiraftd-2")))
-	name, asFounder := founders.podForOrdinal(t, config, 2)
-	p.start(name, asFounder)
-	if err := p.processByPod[name].Wait(); p.processByPod[name].ProcessState.ExitCode() != 3 {
-		t.Fatalf("a wiped founder ends with %v:\n%s", err, p.readLog(name))
-	}
-	delete(p.processByPod, name)
-	p.mustRunMrctl(ctx, "node", "remove", "2", "--force")
-	_, asJoiner := joiners.podForOrdinal(t, config, 0)
-	for i := range asJoiner.args {
-		asJoiner.args[i] = strings.ReplaceAll(asJoiner.args[i], "multiraftd-more-0", name)
-	}
-	p.start(name, asJoiner)
-	p.waitUntil("the founder is back under another id", func() error {
-		if id := p.nodeID(ctx, name); id <= 3 {
-			return fmt.Errorf("it is node %d", id)
+func TestChartRolloutWaitsForCatchUp(t *testing.T) {
+	ctx := beginDeployTest(t)
+	r := newRelease(t, 3)
+	kafka := kafkaClient{pods: r.localPods, port: "9092"}
+	r.render(ctx)
+	r.startMissingPods(ctx)
+	r.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions=1", "--replicas=3")
+	kafka.waitForTopic(ctx)
+	group := r.stopAndOutrunPod3(ctx)
+
+	// At this rate, the snapshot takes hours. The node is ready, but the rollout must not continue.
+	slow := r.node(3)
+	slow.env["MULTIRAFT_SNAPSHOT_RATE"] = "1KiB"
+	r.start(podName(3), slow)
+	r.waitForHTTP(ctx, 3, "/readyz")
+	r.waitUntil("the readiness probe reports the lagging replica", func() error {
+		body, err := r.get(ctx, 3, r.readinessPath())
+		if err == nil {
+			t.Fatal("the readiness probe passed before the node had caught up")
+		}
+		if strings.HasPrefix(body, "1 of ") && strings.HasSuffix(body, fmt.Sprintf("Raft group %d\n", group)) {
+			return nil
+		}
+		return err
+	})
+
+	// Kubernetes deletes the next pod anyway, as after a second upgrade. That pod must keep serving.
+	r.terminate(podName(2))
+	r.waitUntil("pod 2 delays its shutdown", func() error {
+		if !strings.Contains(r.readLog(podName(2)), "delaying the shutdown") {
+			return errors.New("the log has no such line")
 		}
 		return nil
 	})
-	p.waitHealthy(ctx)
-	if got := p.mustRunMrctl(ctx, "read", "hello", "--from", "start", "--to", "end"); got != "one\ntwo\n" {
-		t.Errorf("read %q", got)
+	r.kill(podName(3))
+	kafka.produce(ctx, "while pod 2 is terminating\n")
+
+	applied := r.replica(ctx, 1, group).Applied
+	r.start(podName(3), r.node(3))
+	r.waitForHTTP(ctx, 3, r.readinessPath())
+	if got := r.replica(ctx, 3, group).Applied; got < applied {
+		t.Errorf("the readiness probe passed at index %d of %d", got, applied)
 	}
-	for _, name := range []string{"multiraftd-1", "multiraftd-2", "multiraftd-3"} {
-		p.stop(name)
-	}
+	r.waitForExit(podName(2))
+	r.startMissingPods(ctx)
+	r.update(ctx, 1)
+
+	// Neither the shutdown nor the probe may deadlock when all pods restart.
+	r.stop(r.podNames...)
+	r.startMissingPods(ctx)
+	kafka.waitForTopic(ctx)
+	kafka.wantRecords(ctx, "while pod 2 is terminating\n")
 }

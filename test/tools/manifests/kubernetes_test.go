@@ -6,20 +6,27 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	monitoringv1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/apimachinery/pkg/util/validation"
 	k8syaml "k8s.io/apimachinery/pkg/util/yaml"
+	"sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
 )
 
@@ -39,13 +46,19 @@ type manifestObjects struct {
 	configMaps        []*corev1.ConfigMap
 	disruptionBudgets []*policyv1.PodDisruptionBudget
 	networkPolicies   []*networkingv1.NetworkPolicy
+	jobs              []*batchv1.Job
+	cronJobs          []*batchv1.CronJob
+	serviceMonitors   []*monitoringv1.ServiceMonitor
 }
 
 // decodeObject decodes one object into c. It rejects unknown and duplicate fields.
 func (c *manifestObjects) decodeObject(doc []byte) error {
-	var kind metav1.TypeMeta
+	var kind metav1.PartialObjectMetadata
 	if err := yaml.Unmarshal(doc, &kind); err != nil {
 		return err
+	}
+	if problems := validation.IsDNS1035Label(kind.Name); len(problems) > 0 {
+		return fmt.Errorf("%s %q: %v", kind.Kind, kind.Name, problems)
 	}
 	switch kind.APIVersion + " " + kind.Kind {
 	case "apps/v1 StatefulSet":
@@ -58,14 +71,42 @@ func (c *manifestObjects) decodeObject(doc []byte) error {
 		return decodeAndAppend(doc, &c.disruptionBudgets)
 	case "networking.k8s.io/v1 NetworkPolicy":
 		return decodeAndAppend(doc, &c.networkPolicies)
+	case "batch/v1 Job":
+		return decodeAndAppend(doc, &c.jobs)
+	case "batch/v1 CronJob":
+		return decodeAndAppend(doc, &c.cronJobs)
+	case "monitoring.coreos.com/v1 ServiceMonitor":
+		return decodeAndAppend(doc, &c.serviceMonitors)
 	}
-	return fmt.Errorf("no type for %+v", kind)
+	return fmt.Errorf("no type for %+v", kind.TypeMeta)
 }
 
+// decodeAndAppend decodes as the API server does: field names are case-sensitive, and a number or
+// boolean is not converted to a string.
 func decodeAndAppend[T any](doc []byte, all *[]*T) error {
 	v := new(T)
 	*all = append(*all, v)
-	return yaml.UnmarshalStrict(doc, v)
+	text, err := yaml.YAMLToJSONStrict(doc)
+	if err != nil {
+		return err
+	}
+	strictErrs, err := json.UnmarshalStrict(text, v)
+	return errors.Join(append(strictErrs, err)...)
+}
+
+// decodeDocuments decodes a stream of YAML documents into c.
+func (c *manifestObjects) decodeDocuments(t *testing.T, text []byte) {
+	t.Helper()
+	for docs := k8syaml.NewYAMLReader(bufio.NewReader(bytes.NewReader(text))); ; {
+		doc, err := docs.Read()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		must(t, err)
+		if err := c.decodeObject(doc); err != nil {
+			t.Fatalf("%v in:\n%s", err, doc)
+		}
+	}
 }
 
 func loadManifests(t *testing.T) *manifestObjects {
@@ -87,28 +128,37 @@ func loadManifests(t *testing.T) *manifestObjects {
 	for _, file := range list.Resources {
 		text, err := os.ReadFile(filepath.Join(kubernetesDir, file))
 		must(t, err)
-		docs := k8syaml.NewYAMLReader(bufio.NewReader(bytes.NewReader(text)))
-		for {
-			doc, err := docs.Read()
-			if errors.Is(err, io.EOF) {
-				break
-			}
-			must(t, err)
-			if err := c.decodeObject(doc); err != nil {
-				t.Fatalf("%s: %v", file, err)
-			}
-		}
+		c.decodeDocuments(t, text)
 	}
-	if len(c.statefulSets) != 2 || len(c.services) != 2 || len(c.configMaps) != 1 || len(c.disruptionBudgets) != 1 || len(c.networkPolicies) != 1 {
+	if len(c.statefulSets) != 1 || len(c.services) != 2 || len(c.configMaps) != 1 || len(c.disruptionBudgets) != 1 || len(c.networkPolicies) != 1 {
 		t.Fatalf("%+v", c)
 	}
 	return c
 }
 
 func TestManifestsMatchKubernetesSchema(t *testing.T) {
-	loadManifests(t)
-	if err := new(manifestObjects).decodeObject([]byte("apiVersion: v1\nkind: Service\nspec: {selektor: {a: b}}\n")); err == nil {
-		t.Error("a misspelt field is taken")
+	loadManifests(t).check(t)
+	for _, spec := range []string{"{selektor: {a: b}}", "{Selector: {a: b}}", "{selector: {a: 1}}"} {
+		if err := new(manifestObjects).decodeObject([]byte("apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: " + spec)); err == nil {
+			t.Errorf("the invalid spec %s was accepted", spec)
+		}
+	}
+}
+
+// Kubernetes rejects a change to these fields, so they must stay as in the first release.
+func TestManifestsKeepImmutableFields(t *testing.T) {
+	set := loadManifests(t).statefulSets[0]
+	want := appsv1.StatefulSetSpec{}
+	must(t, yaml.UnmarshalStrict([]byte(`
+serviceName: multiraftd-peers
+podManagementPolicy: Parallel
+selector: {matchLabels: {app.kubernetes.io/name: multiraftd, app.kubernetes.io/component: founder}}
+volumeClaimTemplates:
+  - {metadata: {name: data}, spec: {accessModes: [ReadWriteOncePod], resources: {requests: {storage: 50Gi}}}}
+`), &want))
+	got := appsv1.StatefulSetSpec{ServiceName: set.Spec.ServiceName, PodManagementPolicy: set.Spec.PodManagementPolicy, Selector: set.Spec.Selector, VolumeClaimTemplates: set.Spec.VolumeClaimTemplates}
+	if set.Name != "multiraftd" || set.Spec.Ordinals.Start != 1 || !reflect.DeepEqual(got, want) {
+		t.Errorf("StatefulSet %s, first ordinal %d: %+v", set.Name, set.Spec.Ordinals.Start, got)
 	}
 }
 
@@ -127,37 +177,76 @@ func parseSelector(t *testing.T, s *metav1.LabelSelector) labels.Selector {
 	return sel
 }
 
-func TestManifestReferencesResolve(t *testing.T) {
-	c := loadManifests(t)
-	for _, set := range c.statefulSets {
-		wantSelectsPods(t, parseSelector(t, set.Spec.Selector), set)
-		wantSelectsPods(t, parseSelector(t, c.disruptionBudgets[0].Spec.Selector), set)
-		wantSelectsPods(t, parseSelector(t, &c.networkPolicies[0].Spec.PodSelector), set)
-		i := slices.IndexFunc(c.services, func(s *corev1.Service) bool { return s.Name == set.Spec.ServiceName })
-		if i < 0 || c.services[i].Spec.ClusterIP != corev1.ClusterIPNone || !c.services[i].Spec.PublishNotReadyAddresses {
-			t.Errorf("%s: service %s is not headless, or hides nodes that are not ready yet", set.Name, set.Spec.ServiceName)
-		}
-		pod := set.Spec.Template.Spec
-		container := pod.Containers[0]
-		ports := map[string]bool{}
-		for _, p := range container.Ports {
-			ports[p.Name] = true
-		}
-		for _, s := range c.services {
-			wantSelectsPods(t, labels.SelectorFromSet(s.Spec.Selector), set)
-			for _, p := range s.Spec.Ports {
-				wantNamedPort(t, ports, p.TargetPort)
-			}
-		}
-		for _, rule := range c.networkPolicies[0].Spec.Ingress {
-			for _, p := range rule.Ports {
-				wantNamedPort(t, ports, *p.Port)
-			}
-		}
-		wantNamedPort(t, ports, container.LivenessProbe.HTTPGet.Port)
-		wantNamedPort(t, ports, container.ReadinessProbe.HTTPGet.Port)
-		wantVolumes(t, c, set)
+// check verifies that the objects' references resolve, and that a rollout is safe.
+func (c *manifestObjects) check(t *testing.T) {
+	t.Helper()
+	// Several StatefulSets would roll independently.
+	if len(c.statefulSets) != 1 {
+		t.Fatalf("%d StatefulSets", len(c.statefulSets))
 	}
+	set := c.statefulSets[0]
+	wantSelectsPods(t, parseSelector(t, set.Spec.Selector), set)
+	wantSelectsPods(t, parseSelector(t, c.disruptionBudgets[0].Spec.Selector), set)
+	c.checkNetwork(t, set)
+	c.checkConfigFiles(t, set)
+	c.checkShutdown(t, set)
+	checkPod(t, set.Spec.Template.Spec, "data")
+	jobPods := []corev1.PodTemplateSpec{}
+	for _, job := range c.jobs {
+		jobPods = append(jobPods, job.Spec.Template)
+	}
+	for _, job := range c.cronJobs {
+		jobPods = append(jobPods, job.Spec.JobTemplate.Spec.Template)
+	}
+	for _, pod := range jobPods {
+		checkPod(t, pod.Spec)
+		if parseSelector(t, c.disruptionBudgets[0].Spec.Selector).Matches(labels.Set(pod.Labels)) {
+			t.Errorf("a Job's pod has the labels of a node: %v", pod.Labels)
+		}
+	}
+}
+
+func (c *manifestObjects) checkNetwork(t *testing.T, set *appsv1.StatefulSet) {
+	t.Helper()
+	i := slices.IndexFunc(c.services, func(s *corev1.Service) bool { return s.Name == set.Spec.ServiceName })
+	if i < 0 || c.services[i].Spec.ClusterIP != corev1.ClusterIPNone || !c.services[i].Spec.PublishNotReadyAddresses {
+		t.Fatalf("Service %s is not headless, or hides nodes that are not ready yet", set.Spec.ServiceName)
+	}
+	container := set.Spec.Template.Spec.Containers[0]
+	ports := map[string]bool{}
+	for _, p := range container.Ports {
+		ports[p.Name] = true
+	}
+	for _, s := range c.services {
+		selector := maps.Clone(s.Spec.Selector)
+		if pod, ok := selector[appsv1.StatefulSetPodNameLabel]; ok && s.Name != pod+"-external" {
+			t.Errorf("Service %s selects pod %s", s.Name, pod)
+		}
+		delete(selector, appsv1.StatefulSetPodNameLabel)
+		wantSelectsPods(t, labels.SelectorFromSet(selector), set)
+		for _, p := range s.Spec.Ports {
+			wantNamedPort(t, ports, p.TargetPort)
+		}
+		for _, m := range c.serviceMonitors {
+			if parseSelector(t, &m.Spec.Selector).Matches(labels.Set(s.Labels)) != (s == c.services[i]) {
+				t.Errorf("Service %s: the ServiceMonitor must select exactly the headless Service", s.Name)
+			}
+		}
+	}
+	for _, policy := range c.networkPolicies {
+		wantSelectsPods(t, parseSelector(t, &policy.Spec.PodSelector), set)
+		allowed := map[string]bool{}
+		for _, rule := range policy.Spec.Ingress {
+			for _, p := range rule.Ports {
+				allowed[p.Port.StrVal] = true
+			}
+		}
+		if !maps.Equal(allowed, ports) {
+			t.Errorf("the NetworkPolicy allows %v, but the ports are %v", allowed, ports)
+		}
+	}
+	wantNamedPort(t, ports, container.LivenessProbe.HTTPGet.Port)
+	wantNamedPort(t, ports, container.ReadinessProbe.HTTPGet.Port)
 }
 
 func wantNamedPort(t *testing.T, ports map[string]bool, p intstr.IntOrString) {
@@ -167,51 +256,58 @@ func wantNamedPort(t *testing.T, ports map[string]bool, p intstr.IntOrString) {
 	}
 }
 
-// wantVolumes checks that every mounted volume exists, and that the configuration file and data
-// directory are on mounted volumes.
-func wantVolumes(t *testing.T, c *manifestObjects, set *appsv1.StatefulSet) {
-	t.Helper()
-	volumeExists := map[string]bool{}
-	for _, claim := range set.Spec.VolumeClaimTemplates {
-		volumeExists[claim.Name] = true
-	}
-	for _, v := range set.Spec.Template.Spec.Volumes {
-		volumeExists[v.Name] = v.ConfigMap != nil && v.ConfigMap.Name == c.configMaps[0].Name
-	}
-	mounted := map[string]bool{}
-	for _, m := range set.Spec.Template.Spec.Containers[0].VolumeMounts {
-		if !volumeExists[m.Name] {
-			t.Errorf("%s: no volume %s", set.Name, m.Name)
-		}
-		mounted[m.MountPath] = true
-	}
+// flagValue returns the value of one of the nodes' flags.
+func flagValue(set *appsv1.StatefulSet, flag string) string {
 	for _, arg := range set.Spec.Template.Spec.Containers[0].Args {
-		if file, ok := strings.CutPrefix(arg, "--config="); ok && (!mounted[filepath.Dir(file)] || c.configMaps[0].Data[filepath.Base(file)] == "") {
-			t.Errorf("%s: %s is not in a volume", set.Name, file)
+		if value, ok := strings.CutPrefix(arg, flag+"="); ok {
+			return value
 		}
 	}
-	if !mounted["/data"] || !strings.Contains(c.configMaps[0].Data["multiraftd.yaml"], "data-dir: /data\n") {
-		t.Errorf("%s: the data directory is not on a volume", set.Name)
+	return ""
+}
+
+// checkConfigFiles verifies that the ConfigMap has a configuration file for every pod.
+func (c *manifestObjects) checkConfigFiles(t *testing.T, set *appsv1.StatefulSet) {
+	t.Helper()
+	for i := range *set.Spec.Replicas {
+		file := strings.ReplaceAll(filepath.Base(flagValue(set, "--config")), "$(POD_NAME)", fmt.Sprint(set.Name, "-", i+1))
+		var settings map[string]any
+		must(t, yaml.UnmarshalStrict([]byte(c.configMaps[0].Data[file]), &settings))
+		if settings["data-dir"] != "/data" {
+			t.Errorf("%s has the settings %v", file, settings)
+		}
 	}
 }
 
-func TestPodSecurityAndShutdownSettings(t *testing.T) {
-	for _, set := range loadManifests(t).statefulSets {
-		pod := set.Spec.Template.Spec
-		own := pod.Containers[0].SecurityContext
-		if !*pod.SecurityContext.RunAsNonRoot || *own.AllowPrivilegeEscalation || !*own.ReadOnlyRootFilesystem || !slices.Equal(own.Capabilities.Drop, []corev1.Capability{"ALL"}) || *pod.AutomountServiceAccountToken {
-			t.Errorf("%s: %+v %+v", set.Name, pod.SecurityContext, own)
-		}
-		// The grace period must be twice the time of the preStop hook plus 10 s for leadership
-		// transfers (docs/deploy.md). The second half is for the shutdown.
-		if grace, hook := *pod.TerminationGracePeriodSeconds, pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds; grace < 2*(10+hook) {
-			t.Errorf("%s: %d s are too few", set.Name, grace)
-		}
-		if r := set.Spec.PersistentVolumeClaimRetentionPolicy; r.WhenDeleted != appsv1.RetainPersistentVolumeClaimRetentionPolicyType || r.WhenScaled != appsv1.RetainPersistentVolumeClaimRetentionPolicyType {
-			t.Errorf("%s: a volume that is deleted with its pod takes what it acknowledged along", set.Name)
-		}
+func (c *manifestObjects) checkShutdown(t *testing.T, set *appsv1.StatefulSet) {
+	t.Helper()
+	pod := set.Spec.Template.Spec
+	wait, err := time.ParseDuration(flagValue(set, "--shutdown-wait"))
+	must(t, err)
+	// docs/configuration.md asks for 30 seconds beyond --shutdown-wait.
+	if grace := *pod.TerminationGracePeriodSeconds; grace < pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds+int64(wait.Seconds())+30 {
+		t.Errorf("a grace period of %d s is too short", grace)
 	}
-	if u := loadManifests(t).disruptionBudgets[0].Spec.MaxUnavailable; u.IntValue() != 1 {
-		t.Errorf("%v nodes may be away at once", u)
+	if r := set.Spec.PersistentVolumeClaimRetentionPolicy; r.WhenDeleted != appsv1.RetainPersistentVolumeClaimRetentionPolicyType || r.WhenScaled != appsv1.RetainPersistentVolumeClaimRetentionPolicyType {
+		t.Errorf("volumes are deleted with their pods: %+v", r)
+	}
+	if u := c.disruptionBudgets[0].Spec.MaxUnavailable; u.IntValue() != 1 {
+		t.Errorf("%v nodes may be evicted at the same time", u)
+	}
+}
+
+// checkPod verifies a pod's security settings, and that its mounts name its volumes or claims.
+func checkPod(t *testing.T, pod corev1.PodSpec, claims ...string) {
+	t.Helper()
+	for _, container := range slices.Concat(pod.InitContainers, pod.Containers) {
+		own := container.SecurityContext
+		if !*pod.SecurityContext.RunAsNonRoot || *own.AllowPrivilegeEscalation || !*own.ReadOnlyRootFilesystem || !slices.Equal(own.Capabilities.Drop, []corev1.Capability{"ALL"}) || *pod.AutomountServiceAccountToken {
+			t.Errorf("%s: %+v %+v", container.Name, pod.SecurityContext, own)
+		}
+		for _, m := range container.VolumeMounts {
+			if !slices.Contains(claims, m.Name) && !slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name }) {
+				t.Errorf("%s: no volume %s", container.Name, m.Name)
+			}
+		}
 	}
 }

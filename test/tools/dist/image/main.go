@@ -95,7 +95,7 @@ func (i imageBuilder) runConfig(img v1.Image, platform *v1.Platform) *v1.ConfigF
 		User: userAndGroup, Entrypoint: []string{"/multiraftd"}, Cmd: []string{"help"},
 		Env:          []string{"TMPDIR=/data"},
 		Volumes:      map[string]struct{}{"/data": {}},
-		ExposedPorts: map[string]struct{}{"7070/tcp": {}, "7080/tcp": {}, "7090/tcp": {}},
+		ExposedPorts: map[string]struct{}{"7070/tcp": {}, "7080/tcp": {}, "7090/tcp": {}, "9092/tcp": {}},
 		Labels:       map[string]string{"org.opencontainers.image.title": "multiraftd", "org.opencontainers.image.version": i.version, "org.opencontainers.image.licenses": "Apache-2.0"},
 	}
 	return file

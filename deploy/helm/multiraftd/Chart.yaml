@@ -1,0 +1,6 @@
+apiVersion: v2
+name: multiraftd
+description: A Kafka-compatible streaming log that fsyncs every record on a majority of replicas
+type: application
+version: 0.1.0
+kubeVersion: ">=1.32.0-0"

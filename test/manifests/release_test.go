@@ -1,0 +1,233 @@
+package manifests
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// object holds the fields of a Kubernetes object that the tests need.
+type object struct {
+	Kind string
+	Spec struct {
+		Replicas    int
+		Template    podTemplate
+		JobTemplate struct {
+			Spec struct{ Template podTemplate }
+		} `yaml:"jobTemplate"`
+	}
+	Data map[string]string
+}
+
+type podTemplate struct {
+	Spec struct {
+		InitContainers []containerSpec `yaml:"initContainers"`
+		Containers     []containerSpec
+		Volumes        []volumeSpec
+	}
+}
+
+type containerSpec struct {
+	Command, Args []string
+	Env           []struct {
+		Name, Value string
+		ValueFrom   struct {
+			FieldRef struct {
+				FieldPath string `yaml:"fieldPath"`
+			} `yaml:"fieldRef"`
+		} `yaml:"valueFrom"`
+	}
+	VolumeMounts []struct {
+		Name      string
+		MountPath string `yaml:"mountPath"`
+	} `yaml:"volumeMounts"`
+	ReadinessProbe struct {
+		HTTPGet struct{ Path string } `yaml:"httpGet"`
+	} `yaml:"readinessProbe"`
+}
+
+type volumeSpec struct {
+	Name      string
+	ConfigMap *struct{} `yaml:"configMap"`
+	Secret    struct {
+		SecretName string `yaml:"secretName"`
+		Items      []struct{ Key, Path string }
+	}
+}
+
+// release runs the Helm release "multiraftd" in the namespace "logs" as local processes.
+type release struct {
+	*localPods
+	objectByKind map[string]object
+	secrets      map[string]map[string]string // files of each Secret
+}
+
+func podName(ordinal int) string { return fmt.Sprint("multiraftd-", ordinal) }
+
+// newRelease allocates ports for podsMax pods. The client Service leads to the first pod.
+func newRelease(t *testing.T, podsMax int) *release {
+	t.Helper()
+	var names []string
+	for i := range podsMax {
+		names = append(names, podName(i+1))
+	}
+	p := newPods(t, names, ".multiraftd-peers.logs.svc", ".multiraftd-peers")
+	p.localAddrs["multiraftd:7070"], p.localAddrs["127.0.0.1:7070"] = p.addr(names[0], "7070"), p.addr(names[0], "7070")
+	return &release{localPods: p, secrets: map[string]map[string]string{}}
+}
+
+// render renders the chart with the given flags. Running pods keep their command lines.
+func (r *release) render(ctx context.Context, flags ...string) {
+	r.t.Helper()
+	args := append([]string{"template", "multiraftd", "../../deploy/helm/multiraftd", "--namespace=logs", "--kube-version=1.32.0"}, flags...)
+	text, err := output(exec.CommandContext(ctx, cmp.Or(os.Getenv("HELM"), "helm"), args...), "")
+	must(r.t, err)
+	r.objectByKind = map[string]object{}
+	for d := yaml.NewDecoder(strings.NewReader(text)); ; {
+		var o object
+		if err = d.Decode(&o); errors.Is(err, io.EOF) {
+			return
+		}
+		must(r.t, err)
+		r.objectByKind[o.Kind] = o
+	}
+}
+
+// resolve returns a container of the named pod as the kubelet would start it.
+func (r *release) resolve(pod, zone string, template podTemplate, spec containerSpec) container {
+	r.t.Helper()
+	fields := map[string]string{"metadata.name": pod, "metadata.namespace": "logs", "metadata.labels['topology.kubernetes.io/zone']": zone}
+	c := container{program: "/multiraftd", env: map[string]string{}}
+	if len(spec.Command) > 0 {
+		c.program = spec.Command[0]
+	}
+	expansions := []string{"$$", "$"}
+	for _, e := range spec.Env {
+		value := strings.NewReplacer(expansions...).Replace(e.Value)
+		if path := e.ValueFrom.FieldRef.FieldPath; path != "" {
+			var ok bool
+			if value, ok = fields[path]; !ok {
+				r.t.Fatalf("%s: unknown field %s", pod, path)
+			}
+		}
+		c.env[e.Name], expansions = value, append(expansions, "$("+e.Name+")", value)
+	}
+	for _, arg := range spec.Args {
+		c.args = append(c.args, strings.NewReplacer(expansions...).Replace(arg))
+	}
+	files := map[string]map[string]string{}
+	for _, v := range template.Spec.Volumes {
+		files[v.Name] = r.volumeFiles(v)
+	}
+	for _, m := range spec.VolumeMounts {
+		c.mounts = append(c.mounts, mount{path: m.MountPath, volume: m.Name + "-" + pod, files: files[m.Name]})
+	}
+	return c
+}
+
+func (r *release) volumeFiles(v volumeSpec) map[string]string {
+	if v.ConfigMap != nil {
+		return r.objectByKind["ConfigMap"].Data
+	}
+	files := maps.Clone(r.secrets[v.Secret.SecretName])
+	if len(v.Secret.Items) > 0 {
+		clear(files)
+		for _, item := range v.Secret.Items {
+			files[item.Path] = r.secrets[v.Secret.SecretName][item.Key]
+		}
+	}
+	return files
+}
+
+// node returns the container of a pod of the StatefulSet. The pods rotate through three zones.
+func (r *release) node(ordinal int) container {
+	template := r.objectByKind["StatefulSet"].Spec.Template
+	return r.resolve(podName(ordinal), fmt.Sprint("zone-", ordinal%3), template, template.Spec.Containers[0])
+}
+
+// startMissingPods starts the StatefulSet's pods that are not running, and waits until all are ready.
+func (r *release) startMissingPods(ctx context.Context) {
+	r.t.Helper()
+	replicas := r.objectByKind["StatefulSet"].Spec.Replicas
+	for i := 1; i <= replicas; i++ {
+		if r.processByPod[podName(i)] == nil {
+			r.start(podName(i), r.node(i))
+		}
+	}
+	for i := 1; i <= replicas; i++ {
+		r.waitForHTTP(ctx, i, r.readinessPath())
+	}
+}
+
+// update restarts a pod with the current command line and waits until it is ready, as a rolling
+// update does.
+func (r *release) update(ctx context.Context, ordinal int) {
+	r.t.Helper()
+	r.stop(podName(ordinal))
+	r.start(podName(ordinal), r.node(ordinal))
+	r.waitForHTTP(ctx, ordinal, r.readinessPath())
+}
+
+// runJob runs the containers of a Job in order, and returns the output of the last. Like
+// Kubernetes, it restarts a container that fails.
+func (r *release) runJob(ctx context.Context, template podTemplate) (out string) {
+	r.t.Helper()
+	for _, spec := range append(template.Spec.InitContainers, template.Spec.Containers...) {
+		r.waitUntil(fmt.Sprint("mrctl ", spec.Args), func() (err error) {
+			out, err = output(r.command(ctx, "job", r.resolve("job", "", template, spec)), "")
+			return err
+		})
+	}
+	return out
+}
+
+// exec runs mrctl in the first pod, as "kubectl exec" does.
+func (r *release) exec(ctx context.Context, args ...string) (string, error) {
+	c := r.node(1)
+	c.program, c.args = "/mrctl", args
+	// The node has already created the volumes, and may be reading them.
+	for i := range c.mounts {
+		c.mounts[i].files = nil
+	}
+	return output(r.command(ctx, podName(1), c), "")
+}
+
+func (r *release) readinessPath() string {
+	return r.objectByKind["StatefulSet"].Spec.Template.Spec.Containers[0].ReadinessProbe.HTTPGet.Path
+}
+
+// get returns the response of a pod's HTTP port. A status other than 200 is an error.
+func (r *release) get(ctx context.Context, ordinal int, path string) (string, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.addr(podName(ordinal), "7090")+path, nil)
+	must(r.t, err)
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return "", err
+	}
+	body, err := io.ReadAll(resp.Body)
+	if err = errors.Join(err, resp.Body.Close()); err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s", resp.Status, body)
+	}
+	return string(body), err
+}
+
+func (r *release) waitForHTTP(ctx context.Context, ordinal int, path string) {
+	r.t.Helper()
+	r.waitUntil(podName(ordinal)+" passes "+path, func() error {
+		if strings.Contains("\n"+r.readLog(podName(ordinal)), "\nmultiraftd: ") {
+			r.t.Fatalf("%s exited with an error", podName(ordinal))
+		}
+		_, err := r.get(ctx, ordinal, path)
+		return err
+	})
+}

@@ -1,0 +1,106 @@
+package manifests
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// newTLSSecret returns the files of the Secret that docs/kubernetes.md describes: one certificate
+// for all pods. The certificate is issued for loopback instead of the pods' names.
+func newTLSSecret(t *testing.T) map[string]string {
+	t.Helper()
+	encode := func(kind string, der []byte, err error) string {
+		must(t, err)
+		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
+	}
+	caKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	must(t, err)
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	must(t, err)
+	from, until := time.Now().Add(-time.Hour), time.Now().AddDate(1, 0, 0)
+	ca := &x509.Certificate{Subject: pkix.Name{CommonName: "CA"}, NotBefore: from, NotAfter: until, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
+	leaf := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "multiraftd"}, NotBefore: from, NotAfter: until, DNSNames: []string{"multiraftd"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+	}
+	for id := 1; id <= 10; id++ {
+		leaf.URIs = append(leaf.URIs, &url.URL{Scheme: "multiraftd", Host: "node", Path: fmt.Sprint("/", id)})
+	}
+	caDER, caErr := x509.CreateCertificate(rand.Reader, ca, ca, caKey.Public(), caKey)
+	leafDER, leafErr := x509.CreateCertificate(rand.Reader, leaf, ca, key.Public(), caKey)
+	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(key)
+	return map[string]string{"ca.crt": encode("CERTIFICATE", caDER, caErr), "tls.crt": encode("CERTIFICATE", leafDER, leafErr), "tls.key": encode("PRIVATE KEY", keyDER, keyErr)}
+}
+
+func (r *release) tlsFile(name string) string {
+	return filepath.Join(r.volumeDir("tls-"+podName(1)), name)
+}
+
+func TestChartWithTLSUsersAndBackup(t *testing.T) {
+	ctx := beginDeployTest(t)
+	r := newRelease(t, 6)
+	r.secrets["node-tls"] = newTLSSecret(t)
+	r.secrets["admin-password"] = map[string]string{"password": "the admin's password\n"}
+	r.secrets["shop-password"] = map[string]string{"password": "the shop's password"}
+	r.render(ctx, "--values=testdata/secure.yaml")
+	r.startMissingPods(ctx)
+	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)
+	r.runJob(ctx, r.objectByKind["Job"].Spec.Template) // a later upgrade repeats the commands
+	kafka := kafkaClient{pods: r.localPods, port: "9092", flags: []string{
+		"-X", "security.protocol=SASL_SSL", "-X", "ssl.ca.location=" + r.tlsFile("ca.crt"),
+		"-X", "sasl.mechanism=SCRAM-SHA-256", "-X", "sasl.username=shop", "-X", "sasl.password=the shop's password",
+	}}
+	kafka.waitForTopic(ctx)
+	kafka.produce(ctx, "one\ntwo\n")
+	r.update(ctx, 6)
+	kafka.wantRecords(ctx, "one\ntwo\n")
+
+	for _, check := range []struct{ command, want string }{
+		{"node list", "zone-2"}, {"acl list", `a $(MULTIRAFT_USER) "b": #c`},
+	} {
+		r.waitUntil("mrctl "+check.command+" has the expected output", func() error {
+			out, err := r.exec(ctx, strings.Fields(check.command)...)
+			if err == nil && !strings.Contains(out, check.want) {
+				return fmt.Errorf("want %q in %s", check.want, out)
+			}
+			return err
+		})
+	}
+	r.waitForHTTP(ctx, 1, "/metrics")
+	if out := r.runJob(ctx, r.objectByKind["CronJob"].Spec.JobTemplate.Spec.Template); !strings.Contains(out, "hello") {
+		t.Errorf("the backup printed %q", out)
+	}
+}
+
+func TestChartExternalAccess(t *testing.T) {
+	ctx := beginDeployTest(t)
+	r := newRelease(t, 3)
+	r.secrets["node-tls"] = newTLSSecret(t)
+	for i := 1; i <= 3; i++ {
+		r.localAddrs[fmt.Sprintf("kafka-%d.example.com:9094", i)] = r.addr(podName(i), "9094")
+	}
+	r.render(ctx, "--values=testdata/external.yaml")
+	r.startMissingPods(ctx)
+	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)
+	flags := []string{
+		"-X", "security.protocol=SSL", "-X", "ssl.ca.location=" + r.tlsFile("ca.crt"),
+		"-X", "ssl.certificate.location=" + r.tlsFile("tls.crt"), "-X", "ssl.key.location=" + r.tlsFile("tls.key"),
+	}
+	outside, inside := kafkaClient{r.localPods, "9094", flags}, kafkaClient{r.localPods, "9092", flags}
+	outside.waitForTopic(ctx)
+	inside.waitForTopic(ctx)
+	outside.produce(ctx, "outside\n")
+	inside.produce(ctx, "inside\n")
+	outside.wantRecords(ctx, "outside\ninside\n")
+}

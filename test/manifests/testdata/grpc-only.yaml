@@ -1,0 +1,2 @@
+kafka: {enabled: false}
+networkPolicy: {enabled: false}

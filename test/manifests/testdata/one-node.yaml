@@ -1,0 +1,4 @@
+nodes: 1
+onePodPerMachine: false
+topics:
+  - {name: hello, partitions: 2, retention: 7d, config: {max.message.bytes: 2000000}}

@@ -1,0 +1,12 @@
+nodes: 6
+zones: {required: true}
+tls: {existingSecret: node-tls}
+auth:
+  enabled: true
+  admin: {existingSecret: admin-password}
+  users:
+    - {name: shop, existingSecret: shop-password, read: [hello], write: [hello], groups: ["a $(MULTIRAFT_USER) \"b\": #c"]}
+topics:
+  - {name: hello, partitions: 6}
+backup: {enabled: true, existingClaim: backups}
+serviceMonitor: {enabled: true, labels: {release: prometheus}}
