@@ -80,9 +80,10 @@ func (n *Node) WaitUntilSafeToStop(ctx context.Context) error {
 	if !n.actorsStarted.Load() {
 		return nil
 	}
+	var stop rollout.Stop
 	for round := 0; ; round++ {
 		// The status queries have their own timeout. Canceling them would hide the reason.
-		reason := rollout.CheckStop(context.WithoutCancel(ctx), n.rolloutCluster())
+		reason := stop.Check(context.WithoutCancel(ctx), n.rolloutCluster())
 		if reason == nil {
 			return nil
 		}

@@ -189,7 +189,11 @@ func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 	// Kubernetes deletes the next pod anyway, as after a second upgrade. That pod must keep serving.
 	r.terminate(podName(2))
 	r.waitUntil("pod 2 delays its shutdown", func() error {
-		if !strings.Contains(r.readLog(podName(2)), "delaying the shutdown") {
+		log := r.readLog(podName(2))
+		if strings.Contains(log, `"msg":"stopping"`) {
+			t.Fatal("pod 2 stopped while pod 3 was lagging")
+		}
+		if !strings.Contains(log, "delaying the shutdown") {
 			return errors.New("the log has no such line")
 		}
 		return nil

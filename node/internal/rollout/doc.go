@@ -1,5 +1,5 @@
 // Package rollout decides when a rolling restart may proceed. [CatchUp] reports whether a node that
-// has started has caught up, and [CheckStop] whether a node can stop without costing a Raft group
+// has started has caught up, and [Stop] whether a node can stop without costing a Raft group
 // its quorum.
 //
 // Both compare the replica statuses of all reachable nodes, because a follower cannot tell how far

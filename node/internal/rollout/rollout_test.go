@@ -27,7 +27,7 @@ type fixture struct {
 func newFixture() *fixture {
 	f := &fixture{replicas: map[raftcore.NodeID]*multiraftv1.ReplicaStatus{}}
 	for _, n := range []raftcore.NodeID{1, 2, 3} {
-		f.replicas[n] = &multiraftv1.ReplicaStatus{GroupId: uint64(partition), Role: follower, Term: 5, LastIndex: 100, Applied: 100, Voters: []uint64{1, 2, 3}}
+		f.replicas[n] = &multiraftv1.ReplicaStatus{GroupId: uint64(partition), Role: follower, Term: 5, LastIndex: 100, Commit: 100, Applied: 100, Voters: []uint64{1, 2, 3}}
 	}
 	f.replicas[2].Role = leader
 	return f
@@ -150,13 +150,14 @@ func TestCatchUpRunsOneCheckAtATime(t *testing.T) {
 	}
 }
 
-func TestCheckStopScenarios(t *testing.T) {
-	runScenarios(t, func(c *Cluster) error { return CheckStop(t.Context(), c) }, []scenario{
+func TestStopScenarios(t *testing.T) {
+	runScenarios(t, func(c *Cluster) error { return new(Stop).Check(t.Context(), c) }, []scenario{
 		{"in sync", func(*fixture) {}, false},
 		{"voter is down", func(f *fixture) { f.down = []raftcore.NodeID{3} }, true},
 		{"voter does not respond", func(f *fixture) { f.silent = []raftcore.NodeID{3} }, true},
 		{"voter is stopping", func(f *fixture) { f.leaving = []raftcore.NodeID{3} }, true},
 		{"voter lags", func(f *fixture) { f.replicas[2].Lagging = []uint64{3} }, true},
+		{"voter lags too little for the leader to report it", func(f *fixture) { f.replicas[3].LastIndex = 75 }, true},
 		{"voter has failed", func(f *fixture) { f.replicas[3].Failure = "corrupt" }, true},
 		{"unrelated node is down", func(f *fixture) { f.down = []raftcore.NodeID{4} }, false},
 		{"whole cluster stops", func(f *fixture) { f.down, f.leaving = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, false},
@@ -166,6 +167,20 @@ func TestCheckStopScenarios(t *testing.T) {
 		{"local replica has failed", func(f *fixture) { f.down, f.replicas[1].Failure = []raftcore.NodeID{3}, "corrupt" }, false},
 		{"removed replica", func(f *fixture) { f.down, f.replicas[2].Voters = []raftcore.NodeID{3}, []uint64{2, 3, 4} }, false},
 	})
+}
+
+// Under load, a voter is in sync if it trails the leader by less than the time between two checks.
+func TestStopCompletesUnderLoad(t *testing.T) {
+	f, p := newFixture(), new(Stop)
+	for _, step := range []struct {
+		commit, followerIndex uint64
+		wantWait              bool
+	}{{100, 90, true}, {200, 95, true}, {300, 150, true}, {400, 390, false}} {
+		f.replicas[2].Commit, f.replicas[2].LastIndex, f.replicas[3].LastIndex = step.commit, step.commit, step.followerIndex
+		if err := p.Check(t.Context(), f.cluster()); (err != nil) != step.wantWait {
+			t.Errorf("%+v: %v", step, err)
+		}
+	}
 }
 
 func TestQuerySplitsLongGroupLists(t *testing.T) {
