@@ -22,7 +22,7 @@ comma := ,
 ROUNDS ?= 20
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false' -ldflags=-s
 STATICCHECK := go tool -modfile=test/tools/go.mod staticcheck
-export HELM ?= $(CURDIR)/bin/helm/bin/helm
+export HELM := $(CURDIR)/bin/helm/bin/helm
 BUF := go tool -modfile=../test/tools/buf/go.mod buf
 
 ##@ Everyday
@@ -185,10 +185,14 @@ test-deploy: deps $(HELM) ## check deploy/ with the tools and types of systemd, 
 	TEST_DEPLOY=1 go test -count 1 $(ARGS) ./test/systemd ./test/prometheus ./test/manifests ./test/protocol
 	cd test/tools/manifests && go vet ./... && go test -count 1 $(ARGS) ./...
 
-# Debian has no Helm, and building it takes minutes.
+# Debian has no Helm. micromamba fetches it in seconds, and building it takes minutes.
+HELM_VERSION := 4.2.0
 $(HELM):
-	@command -v micromamba >/dev/null || { echo "missing: micromamba, to fetch Helm with (https://mamba.readthedocs.io); or set HELM to the absolute path of Helm 4" >&2; exit 1; }
-	micromamba create -q -y -p $(CURDIR)/bin/helm --override-channels -c conda-forge kubernetes-helm=4.2.0
+	if command -v micromamba >/dev/null; then \
+		micromamba create -q -y -p $(CURDIR)/bin/helm --override-channels -c conda-forge kubernetes-helm=$(HELM_VERSION); \
+	else \
+		GOBIN=$(@D) go install $(UNOPTIMIZED) helm.sh/helm/v4/cmd/helm@v$(HELM_VERSION); \
+	fi
 
 test-jaeger: build deps bin/jaeger ## check the traces of three processes in a real Jaeger
 	JAEGER_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m -v ./test/jaeger $(ARGS)
