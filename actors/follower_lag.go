@@ -102,7 +102,12 @@ func (t *followerLagTracker) onLeaderQuiesced(m *LeaderQuiesced) {
 }
 
 // isInSync computes Status.InSync. It runs at the end of every loop iteration.
-func (t *followerLagTracker) isInSync(st raftcore.Status) bool {
+func (t *followerLagTracker) isInSync(st raftcore.Status, quiesced bool) bool {
+	// A follower quiesces only with the leader's whole log. It then receives no heartbeats and counts
+	// no ticks, so a loss of contact that was recorded earlier would never expire.
+	if quiesced {
+		t.ticksSinceContact, t.unconfirmedTicksLeft = 0, 0
+	}
 	if st.Role != raftcore.Follower || st.Leader == 0 || st.Term != t.contactTerm || t.ticksSinceContact >= t.cfg.ElectionTicks {
 		t.loseContact()
 		return false

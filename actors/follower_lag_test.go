@@ -135,3 +135,24 @@ func TestIdleFollowerStaysInSyncWithoutMessages(t *testing.T) {
 		t.Errorf("%d notifications of a waiting fetch, want 1; quiesced: %v", watcher.visibleChanges, g.allQuiesced())
 	}
 }
+
+// Node 3 stalls for almost an election timeout while it applies the last entry, and then quiesces.
+func TestFollowerIsInSyncAfterLateQuiescing(t *testing.T) {
+	g := newFollowerFetchGroup(t, true)
+	g.tickUntil("all are quiesced", g.allQuiesced)
+	g.delayCommitUpdatesTo[3] = true
+	g.propose("two")
+	g.tickUntil("the leader quiesces", func() bool { return g.nodes[1].status().Quiet })
+	g.delayCommitUpdatesTo[3] = false
+	for _, deliver := range g.delayedCommitUpdates {
+		deliver()
+	}
+	g.nodes[3].ticks.addTick()
+	g.dispatcher.runOne() // node 3 submits the write of the last entry
+	for range ElectionTicksDefault - 1 {
+		g.nodes[3].ticks.addTick()
+	}
+	g.runUntilIdle()
+	g.tickUntil("all are quiesced", g.allQuiesced)
+	g.wantInSync(false, true, true)
+}

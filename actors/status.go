@@ -154,7 +154,7 @@ func (r *Replica) publishStatus() {
 	if r.leaderTransfer.hasPendingWork() {
 		s.Transfer = r.nodeOf(r.leaderTransfer.transferState.newLeader)
 	}
-	s.InSync = r.followerLag.isInSync(st) && !s.Stalled && s.Damage == ""
+	s.InSync = r.followerLag.isInSync(st, r.quiescence.quiesced) && !s.Stalled && s.Damage == ""
 	if s.LastLeader = s.Leader; s.Leader == 0 && last != nil {
 		s.LastLeader = last.LastLeader
 	}
