@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -31,15 +32,30 @@ func (s ReplicaSelector) LocalRack() string {
 // FollowersInRack returns the nodes in a rack to which the leader l may redirect a consumer. They
 // hold an in-sync voter, are not draining or stopping, and have been reachable for an election
 // timeout.
-func (s ReplicaSelector) FollowersInRack(l *Led, rack string) (nodes []*metav1.Node) {
-	st, meta, live := l.replica.Board.Load(), s.direct.Table().Meta, s.direct.deps.backend.Liveness()
+func (s ReplicaSelector) FollowersInRack(l *Led, rack string) []*metav1.Node {
+	b := s.direct.deps.backend
+	return followersInRack(l.replica.Board.Load(), rack, func(id raftcore.NodeID) *metav1.Node { return stableNode(b, id) })
+}
+
+// followersInRack returns the redirect targets in a rack for both Kafka and gRPC clients. It returns
+// none unless st is a leader's status. lookUp returns nil for a node that must not be a target.
+func followersInRack(st *actors.Status, rack string, lookUp func(raftcore.NodeID) *metav1.Node) (nodes []*metav1.Node) {
 	for _, p := range st.Progress {
-		n, ok := meta.Node(p.Node)
-		if ok && n.GetRack() == rack && p.Node != st.Node && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && st.IsInSyncVoter(p) && live.IsStable(p.Node) {
+		n := lookUp(p.Node)
+		if n != nil && n.GetRack() == rack && p.Node != st.Node && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && st.IsInSyncVoter(p) {
 			nodes = append(nodes, n)
 		}
 	}
 	return nodes
+}
+
+// stableNode returns a node's metadata. It returns nil if the node is unknown, or is another node
+// that is stopping or was recently unreachable.
+func stableNode(b Backend, id raftcore.NodeID) *metav1.Node {
+	if n, ok := b.Table().Meta.Node(id); ok && (id == b.Node() || b.Liveness().IsStable(id)) {
+		return n
+	}
+	return nil
 }
 
 // OtherLeader returns the node that leads a partition, or 0 if it is unknown or is this node. With

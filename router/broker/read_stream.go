@@ -294,12 +294,7 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 		return nil
 	}
 	b := r.reader.backend
-	n := nearestReplica(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node {
-		if n, ok := b.Table().Meta.Node(id); ok && (id == b.Node() || b.Liveness().Hears(id)) {
-			return n
-		}
-		return nil
-	})
+	n := nearestReplica(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node { return stableNode(b, id) })
 	if n.GetClientAddr() == "" || raftcore.NodeID(n.GetNodeId()) == b.Node() && OriginFromContext(r.ctx).ForwardedHops == 0 {
 		return nil
 	}
@@ -307,17 +302,15 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 		Redirect: &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), Rack: n.GetRack()}}
 }
 
-// nearestReplica returns the node that should serve a client in rack, or nil if there is no known
-// leader. st is the status of the replica on node self. liveNode returns nil for a node that is down.
+// nearestReplica returns the node that should serve a client in rack, or nil if there is no usable
+// leader. st is the status of the replica on node self. liveNode returns nil for an unstable node.
 // A follower in another rack returns the leader, because only the leader knows which followers lag.
 func nearestReplica(self raftcore.NodeID, st *actors.Status, rack string, liveNode func(raftcore.NodeID) *metav1.Node) *metav1.Node {
 	if n := liveNode(self); n.GetRack() == rack {
 		return n
 	}
-	for _, p := range st.Progress { // empty on a follower
-		if n := liveNode(p.Node); n.GetRack() == rack && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && st.IsInSyncVoter(p) {
-			return n
-		}
+	if followers := followersInRack(st, rack, liveNode); len(followers) > 0 {
+		return followers[0]
 	}
 	return liveNode(st.Leader)
 }

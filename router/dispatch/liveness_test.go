@@ -243,3 +243,12 @@ func TestLeaderTransferFromUnknownNodeIgnored(t *testing.T) {
 		t.Fatalf("asked for %+v, want what node 2 wants; node 3 is no member", got)
 	}
 }
+
+func TestLivenessIsStable(t *testing.T) {
+	l := &Liveness{stoppingNodes: []raftcore.NodeID{2}, unresponsiveNodes: []raftcore.NodeID{3}, recentlyRecoveredNodes: []raftcore.NodeID{4}}
+	for n := raftcore.NodeID(1); n <= 4; n++ {
+		if got := l.IsStable(n); got != (n == 1) {
+			t.Errorf("node %d: IsStable is %t", n, got)
+		}
+	}
+}
