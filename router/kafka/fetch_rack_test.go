@@ -5,10 +5,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -130,6 +132,27 @@ func TestFetchFromFollowerReadCommitted(t *testing.T) {
 	}
 	f.awaitResponses(t, "4/5 1:ABORT 2:committed 3:COMMIT", func(_, follower int32) string {
 		resp := f.fetchFrom(follower, readCommitted(f.requestFromRack(follower, 0)))
+		if resp.Topics[0].Partitions[0].ErrorCode != 0 {
+			return describeFetch(resp)
+		}
+		return describeBatches(t, resp)
+	})
+}
+
+func TestFetchFromFollowerInCompactionGap(t *testing.T) {
+	testkit.SkipUnlessLong(t, "waits for a compaction")
+	t.Parallel()
+	c := startClusterWithRacks(t)
+	_, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), client.NewTopic{Name: "t", Partitions: 1, Replicas: 3, Settings: map[string]string{"cleanup.policy": "compact", "segment.ms": "1"}})
+	must(t, err)
+	producer := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	for _, key := range []string{"a", "x", "x", "x", "b"} {
+		must(t, producer.ProduceSync(c.ctx, kgo.KeyStringRecord(key, key)).FirstErr())
+	}
+	f := &fetchedTopic{cluster: c, name: "t"}
+	f.id = f.metadata().TopicID
+	f.awaitResponses(t, "5/5 3:x 4:b", func(_, follower int32) string {
+		resp := f.fetchFrom(follower, f.requestFromRack(follower, 1))
 		if resp.Topics[0].Partitions[0].ErrorCode != 0 {
 			return describeFetch(resp)
 		}
