@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
@@ -58,6 +59,7 @@ func newRackFixture(t *testing.T, rack string, options ...grpc.DialOption) *rack
 		}
 	})
 	f.client = c
+	c.prober.timeout = time.Hour // a stalled machine must not end a stream
 	return f
 }
 
@@ -184,6 +186,43 @@ func TestRackFallsBackOnAnyFollowerError(t *testing.T) {
 	}
 }
 
+// refusingStream fails after its first response, like a read with a rack on a replica that is not
+// in sync.
+type refusingStream struct {
+	grpc.ClientStream
+	err    error
+	opened bool
+}
+
+func (s *refusingStream) RecvMsg(m any) error {
+	if s.opened {
+		return s.err
+	}
+	s.opened = true
+	return s.ClientStream.RecvMsg(m)
+}
+
+// As without a rack, RetryTimeout does not expire while a replica accepts the read.
+func TestRackReaderWaitsForLeader(t *testing.T) {
+	for _, reason := range []Reason{NoLeader, NotLeader} {
+		refusal, err := status.New(codes.Unavailable, "not in sync").WithDetails(&errdetails.ErrorInfo{Reason: string(reason), Domain: errorDomain})
+		if err != nil {
+			t.Fatal(err)
+		}
+		refusalsLeft := 2
+		refuse := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+			s, err := open(ctx, desc, conn, method, opts...)
+			if err != nil || refusalsLeft == 0 {
+				return s, err
+			}
+			refusalsLeft--
+			return &refusingStream{ClientStream: s, err: refusal.Err()}, nil
+		}
+		f := newRackFixture(t, "a", grpc.WithChainStreamInterceptor(refuse))
+		wantReadRange(t, newTestReader(t, f.client, ReadConfig{Follow: true, RetryTimeout: time.Nanosecond}), 0, rackTestRecords)
+	}
+}
+
 func TestRackResumesOnLeaderAtNextOffset(t *testing.T) {
 	f := newRackFixture(t, "c")
 	f.breakAfter = 1
@@ -269,7 +308,7 @@ func TestRackLeavesUnresponsiveFollower(t *testing.T) {
 		return err
 	}
 	f = newRackFixture(t, "c", grpc.WithContextDialer(dial), grpc.WithChainUnaryInterceptor(shortenProbe))
-	f.client.prober.interval, f.client.prober.timeout = 10*time.Millisecond, time.Hour
+	f.client.prober.interval = 10 * time.Millisecond
 	producer := newTestProducer(t, f.client, "t", ProducerConfig{})
 	r := newTestReader(t, f.client, ReadConfig{Follow: true})
 	wantReadRange(t, r, 0, rackTestRecords)

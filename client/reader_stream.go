@@ -55,7 +55,8 @@ func (r *Reader) endMayMove() bool {
 // handleError closes the stream after err. It returns nil, usually after a backoff, if the read
 // should be retried.
 func (r *Reader) handleError(ctx context.Context, err error) error {
-	if r.stream != nil && time.Since(r.streamOpenedAt) > streamOpenTimeout {
+	wasOpen := r.stream != nil
+	if wasOpen && time.Since(r.streamOpenedAt) > streamOpenTimeout {
 		r.consecutiveFailures = 0 // the stream worked for a while, so reset the backoff
 	}
 	redirect := r.redirect.received
@@ -81,7 +82,10 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		return r.terminalErr
 	}
 	now := time.Now()
-	if r.consecutiveFailures == 0 {
+	// Without a rack, a replica that has no leader keeps the stream open for long enough to restart
+	// RetryTimeout. With a rack, the replica ends the stream immediately, so restart it here.
+	refusedToWait := wasOpen && r.client.rack != "" && (e.Reason == NoLeader || e.Reason == NotLeader)
+	if r.consecutiveFailures == 0 || refusedToWait {
 		r.failingSince = now
 	}
 	if r.cfg.RetryTimeout > 0 && now.Sub(r.failingSince) >= r.cfg.RetryTimeout {
