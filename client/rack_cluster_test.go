@@ -48,6 +48,7 @@ func startRackCluster(t *testing.T, size int, options ...nodes.Option) *rackClus
 // rackReader follows the partition from its start.
 type rackReader struct {
 	cluster *rackCluster
+	client  *client.Client
 	reader  *client.Reader
 	next    int64
 	source  string // gRPC target of the latest response with batches
@@ -77,9 +78,20 @@ func (c *rackCluster) newReader(id raftcore.NodeID) *rackReader {
 	cl, err := client.OpenInRack(client.Config{Addrs: []string{c.Configs[1].ClientAddr}, DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(track)}}, rackOf(id))
 	testkit.Must(c.t, err)
 	c.t.Cleanup(func() { testkit.Must(c.t, cl.Close()) })
-	r.reader, err = cl.NewReader(testkit.Context(c.t), "t", client.ReadConfig{Follow: true})
-	testkit.Must(c.t, err)
+	r.client = cl
+	r.reopen()
 	return r
+}
+
+// reopen continues at the next offset with a new Reader, which has no redirect delay.
+func (r *rackReader) reopen() {
+	t := r.cluster.t
+	if r.reader != nil {
+		testkit.Must(t, r.reader.Close())
+	}
+	var err error
+	r.reader, err = r.client.NewReader(testkit.Context(t), "t", client.ReadConfig{From: client.Offset(r.next), Follow: true})
+	testkit.Must(t, err)
 }
 
 // appendAndRead appends a record, and checks that the reader returns every offset up to that record
@@ -105,18 +117,25 @@ func (r *rackReader) awaitReadsFrom(id raftcore.NodeID) {
 	testkit.Eventually(r.cluster.t, fmt.Sprint("records come from node ", id), func() bool { return r.appendAndRead(id) }, testkit.WaitTimeout(2*time.Minute))
 }
 
-// At least one of the two nodes is a follower, whichever node leads.
+// At least one of the two nodes is a follower, whichever node leads. Each attempt uses a new Reader,
+// because every election or stall doubles a Reader's redirect delay, up to a minute.
 func TestRackReadsFromRealFollower(t *testing.T) {
 	t.Parallel()
 	c := startRackCluster(t, 3)
-	c.newReader(2).awaitReadsFrom(2)
-	r := c.newReader(3)
-	testkit.Eventually(t, "node 3 serves and counts records", func() bool { return r.appendAndRead(3) && c.hasCountedBytes(3, "same") })
-
-	c.newReader(9).appendAndRead(9) // no node is in this rack
-	if !slices.ContainsFunc(c.IDs(), func(id raftcore.NodeID) bool { return c.hasCountedBytes(id, "other") }) {
-		t.Error("no node has counted bytes for another rack")
+	for _, id := range []raftcore.NodeID{2, 3} {
+		r := c.newReader(id)
+		testkit.Eventually(t, fmt.Sprint("node ", id, " serves and counts records"), func() bool {
+			r.reopen()
+			return r.appendAndRead(id) && c.hasCountedBytes(id, "same")
+		})
 	}
+
+	// No node is in this rack. A node counts nothing until it has applied its own rack.
+	r := c.newReader(9)
+	testkit.Eventually(t, "a node counts bytes for another rack", func() bool {
+		r.appendAndRead(9)
+		return slices.ContainsFunc(c.IDs(), func(id raftcore.NodeID) bool { return c.hasCountedBytes(id, "other") })
+	})
 }
 
 func (c *rackCluster) hasCountedBytes(id raftcore.NodeID, rackLabel string) bool {
