@@ -18,7 +18,8 @@ func TestReadPrefersReplicaInRack(t *testing.T) {
 	c.mustRun(in, "append", "t", "--partition", "0")
 	var readInRack atomic.Bool
 	c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-		if call.Read && call.Node == 3 {
+		// A read of the empty partition 1 can arrive after mrctl has exited, during the next case.
+		if call.Read && call.Node == 3 && call.Partition == 0 {
 			readInRack.Store(true)
 		}
 		return clienttest.None
