@@ -89,9 +89,9 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 
 // votersMax returns the largest number of metadata voters. It is three if five voters could not
 // survive the loss of a rack, but three can. Reducing the voters is an automatic move, so it waits
-// like one.
+// like one. Staying at three does not depend on the rebalancing switch, so a pause adds no voters.
 func (v *metadataVoterPlanner) votersMax(current []raftcore.NodeID) int {
-	if metadata.RebalancingEnabled(v.clusterMetadata) && (len(current) <= 3 || v.canMoveVoters(current)) {
+	if v.clusterMetadata.Version().Has(raftcore.FeatureRebalancing) && (len(current) <= 3 || v.canMoveVoters(current)) {
 		return v.racks.MetadataVotersMax()
 	}
 	return metadata.MetadataVotersMax
