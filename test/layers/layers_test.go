@@ -129,6 +129,8 @@ var importRules = []importRule{
 	// The model of compaction must not share code with the cleaner (raftcore/compaction).
 	{packagePattern: "test/sim/compacted", allowedImports: "proto/... raftcore raftcore/partition raftcore/store"},
 	{packagePattern: "test/sim/transactional", allowedImports: "actors proto/... raftcore raftcore/coordinator raftcore/partition raftcore/transaction"},
+	// The checks of automatic moves must not share code with the planner (raftcore/rebalance).
+	{packagePattern: "test/sim/rebalancing", allowedImports: "proto/... raftcore raftcore/metadata"},
 	// Test/v2 holds the state machines of an older build, which the simulator runs.
 	{packagePattern: "test/v2/partition", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "test/v2/metadata", allowedImports: "raftcore raftcore/store proto/..."},

@@ -174,7 +174,7 @@ func (cr *corruptionInjector) applyCorruption(n *node, leader *actors.Status, c 
 // If a membership change is possible, the entry must be intact on all other nodes. The change could
 // otherwise remove the only intact copy before the corruption is detected.
 func (cr *corruptionInjector) isIntactOnOtherVoter(n *node, leader *actors.Status, i raftcore.Index) (kept bool) {
-	stable := cr.sim.reassigner.rnd == nil && !leader.Joint && len(leader.Learners) == 0
+	stable := cr.sim.reassigner.rnd == nil && cr.sim.rebalanceDriver.checker == nil && !leader.Joint && len(leader.Learners) == 0
 	for _, other := range cr.sim.nodes {
 		if other == n {
 			continue

@@ -362,7 +362,7 @@ func (rc *recoveredCluster) startNode(old *node) *recoveredNode {
 	n.routerCore = nodes.Assemble(self, nodes.Parts{
 		KV: n.kv, Sender: n, Snapshots: n, Clock: n, Space: &n.diskSpace, Logger: discardLogger, Dispatcher: n,
 		OnFailure:     func(err error) { rc.sim.failf("a node fails after a recovery", "node %d: %v", n.id, err) },
-		Controller:    actors.ControllerConfig{MinuteTicks: rc.sim.joinAndDrainDriver.ticksPerMinute, Coordinators: -1},
+		Controller:    actors.ControllerConfig{RebalanceAfterTicks: rc.sim.rebalanceDriver.waitTicks, MinuteTicks: rc.sim.joinAndDrainDriver.ticksPerMinute, Coordinators: -1},
 		Adjust:        func(c *dispatch.Config) { c.Partitions = rc.sim.singleBatchProducers.limits },
 		ActorCounters: &rc.sim.actorMetrics, CoreCounters: &raftcore.Counters{}, RouterCounters: &dispatch.Counters{},
 	})

@@ -35,7 +35,8 @@
 //     the simulations add a topic with keyed records, which is compacted.
 //  2. Fault phase: faults are injected while clients work and topic settings change.
 //  3. Quorum heal: faults stop, but one node may stay absent. All pending requests must finish.
-//  4. Full heal: all nodes run, all replicas must converge, and compaction must finish.
+//  4. Full heal: all nodes run, all replicas must converge, and compaction and rebalancing must
+//     finish.
 //  5. Final checks: the replicas and the clients' histories are compared with the log.
 //
 // An incarnation is one run of a node's process, from a start to a crash. Callbacks capture the
@@ -46,8 +47,8 @@
 // The simulation type (simulation.go) holds the nodes, the trace and one field for each component:
 // the event loop, the network, the clients, the fault injectors and the invariant checkers. A
 // component keeps its own state and a pointer to the simulation. A scenario (scenario.go,
-// overload.go, disaster.go, transactions.go) drives a simulation through its phases. Package sweep
-// runs many seeds in worker processes.
+// overload.go, disaster.go, transactions.go, rebalancing.go) drives a simulation through its
+// phases. Package sweep runs many seeds in worker processes.
 //
 // # Invariants
 //
@@ -77,6 +78,8 @@
 //	                     lost disks if they return
 //	transactions.go      transactions are atomic, reads see only committed records, each input of
 //	transactional/       a pipeline has exactly one output, and no transaction stays open
+//	rebalancing.go       automatic moves are safe, wait for stable nodes, skip pinned partitions,
+//	rebalancing/         balance the cluster and stop; a balanced cluster survives a rack's loss
 //	history/             the clients' responses are consistent with the final log
 //
 // # Mutations

@@ -5,6 +5,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/sim/rebalancing"
 	"github.com/multiraftd/multiraftd/test/sim/transactional"
 	"github.com/multiraftd/multiraftd/transport"
 )
@@ -93,7 +94,8 @@ const (
 	tableRead
 	transactionMessageDelayed
 	firstTransactionEvent // one kind for each transactional.Event starts here
-	numFaultKinds         = firstTransactionEvent + faultKind(transactional.EventCount)
+	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventCount)
+	numFaultKinds         = firstRebalancingEvent + faultKind(rebalancing.EventCount)
 )
 
 var faultNames = [numFaultKinds]string{
@@ -120,6 +122,9 @@ var faultNames = [numFaultKinds]string{
 	"transaction messages delayed",
 	"transactions committed", "transactions aborted", "transactions aborted by a timeout or an operator", "zombie producers fenced", "producer IDs that ran out of epochs",
 	"requests rejected on an old connection", "aborted records omitted from reads", "compacted records omitted from transactional reads",
+	"automatic moves to another rack", "automatic moves to even out replica counts", "metadata voters spread over racks", "automatic moves off a full disk",
+	"automatic moves during faults", "automatic moves overridden by an operator", "pauses of rebalancing", "commands that unpinned partitions",
+	"racks lost", "racks lost beyond the replacement delay", "rack labels changed", "rack losses that all Raft groups survived",
 }
 
 func (k faultKind) String() string { return faultNames[k] }

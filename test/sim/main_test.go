@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/sim/planted"
+	"github.com/multiraftd/multiraftd/test/sim/rebalancing"
 	"github.com/multiraftd/multiraftd/test/sim/sweep"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -92,11 +93,31 @@ func TestSeedsExerciseCompaction(t *testing.T) {
 func TestSeedsExerciseTransactions(t *testing.T) {
 	const seedsMax = 30
 	var missing []faultKind
-	for k := transactionMessageDelayed; k < numFaultKinds; k++ {
+	for k := transactionMessageDelayed; k < firstRebalancingEvent; k++ {
 		missing = append(missing, k)
 	}
 	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
 		r := runTransactionScenario(seed, nil)
+		if r.Violation != "" {
+			t.Fatalf("seed %d: %s", seed, r.Violation)
+		}
+		missing = slices.DeleteFunc(missing, func(k faultKind) bool { return r.FaultCounts[k] > 0 })
+	}
+	if len(missing) > 0 {
+		t.Errorf("events that did not occur in %d seeds: %q", seedsMax, missing)
+	}
+}
+
+// The checks of rebalancing pass trivially if no replica moves, so the first seeds must reach each
+// kind of move and each interference. The quick run requires only the frequent events.
+func TestSeedsExerciseRebalancing(t *testing.T) {
+	const seedsMax = 60
+	var missing []faultKind
+	for e := range testkit.QuickOrLong(rebalancing.VotersSpread+1, rebalancing.EventCount) {
+		missing = append(missing, firstRebalancingEvent+faultKind(e))
+	}
+	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
+		r := runRackScenario(seed, nil)
 		if r.Violation != "" {
 			t.Fatalf("seed %d: %s", seed, r.Violation)
 		}

@@ -206,6 +206,7 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 			applied := m.apply(at, data)
 			sim.compaction.onEntryApplied(n, s.Group, applied)
 			sim.transactions.onEntryApplied(s.Group, applied)
+			sim.rebalanceDriver.onEntryApplied(m, applied)
 			sim.aclChecker.onEntryApplied(s.Group, data)
 		}
 	}

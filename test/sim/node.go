@@ -184,7 +184,7 @@ func (n *node) start() {
 	n.runsOldBuild = n.sim.upgrade.shouldStartOldBuild()
 	n.sim.logf("node %d starts, for the %d. time; with old state machines: %v", n.id, self.Start, n.runsOldBuild)
 	n.routerCore = nodes.Assemble(self, nodes.Parts{
-		KV: n.disk, Sender: invariantCheckingSender{n, n.incarnation}, Snapshots: invariantCheckingSender{n, n.incarnation}, Clock: &n.clock, Space: &n.diskSpace, Logger: discardLogger,
+		KV: n.disk, Sender: invariantCheckingSender{n, n.incarnation}, Snapshots: invariantCheckingSender{n, n.incarnation}, Clock: &n.clock, Space: &n.diskSpace, Logger: n.sim.rebalanceDriver.newLogger(n),
 		Dispatcher: mailboxDispatcher{n, n.incarnation}, Partitions: n.disk.dispatcher, Disk: diskDispatcher{n, n.incarnation},
 		OnFailure:      n.fatalErrorHandler(n.incarnation),
 		Controller:     n.sim.joinAndDrainDriver.controllerConfig(),
@@ -239,7 +239,7 @@ func (n *node) registerInMetadata(incarnation int) {
 	rec, ok := n.routerCore.Table().Meta.Node(raftcore.NodeID(n.id))
 	if !ok || rec.GetStartNumber() < n.storedIdentity.Start {
 		n.sim.proposeMetadata(n, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{EarlierBootIds: n.storedIdentity.EarlierBootIDs, Node: &metav1.Node{
-			NodeId: n.id, StoreId: storeID(n.id), StartNumber: n.storedIdentity.Start, BootId: n.storedIdentity.BootID, Rack: fmt.Sprintf("rack-%d", n.id%3),
+			NodeId: n.id, StoreId: storeID(n.id), StartNumber: n.storedIdentity.Start, BootId: n.storedIdentity.BootID, Rack: n.sim.rebalanceDriver.rackOf(n.id),
 			ClientAddr: fmt.Sprintf("node-%d:1", n.id), PeerAddr: fmt.Sprintf("node-%d:2", n.id), Rules: n.maxSupportedVersion(),
 		}}}}, nil)
 	}

@@ -45,7 +45,7 @@ func newJoinAndDrainDriver(sim *simulation) joinAndDrainDriver {
 
 func (lc *joinAndDrainDriver) controllerConfig() actors.ControllerConfig {
 	// Disable automatic creation of group coordinators: consumerGroup.start creates one itself.
-	return actors.ControllerConfig{ReplaceAfterTicks: lc.replaceDeadNodeTicks, MinuteTicks: lc.ticksPerMinute, Coordinators: -1}
+	return actors.ControllerConfig{ReplaceAfterTicks: lc.replaceDeadNodeTicks, RebalanceAfterTicks: lc.sim.rebalanceDriver.waitTicks, MinuteTicks: lc.ticksPerMinute, Coordinators: -1}
 }
 
 // scheduleJoinsAndDrain schedules the joins and the drain at random times in the fault phase.
@@ -72,7 +72,7 @@ func (lc *joinAndDrainDriver) joinNewNode() {
 			return
 		}
 		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{
-			StoreId: storeID, Rack: fmt.Sprintf("rack-%d", id%3), ClientAddr: fmt.Sprintf("node-%d:1", id), PeerAddr: fmt.Sprintf("node-%d:2", id), Rules: uint32(raftcore.VersionKnown),
+			StoreId: storeID, Rack: sim.rebalanceDriver.rackOf(id), ClientAddr: fmt.Sprintf("node-%d:1", id), PeerAddr: fmt.Sprintf("node-%d:2", id), Rules: uint32(raftcore.VersionKnown),
 		}}}}, func(res actors.ProposeResult) {
 			if n, ok := res.Outcome.Value.(*metav1.Node); ok && res.Err == nil {
 				lc.onJoined(storeID, n.GetNodeId())

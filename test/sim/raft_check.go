@@ -69,6 +69,7 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 	sim.membershipChecker.checkDeletedReplicas(n, t.Deleted)
 	sim.topicAdmin.checkTopicsInMetadata(n)
 	sim.joinAndDrainDriver.checkReplicaPlacement(n)
+	sim.rebalanceDriver.observeTick(n)
 	sim.aclChecker.checkNodeACLs(n)
 	sim.compaction.maybeDisturbPass(n)
 }

@@ -19,7 +19,8 @@ const (
 	convergeTimeout = 60 * electionTimeout
 )
 
-// runSeed runs the standard scenario and, for some seeds, the disaster and transaction scenarios.
+// runSeed runs the standard scenario and, for some seeds, the disaster, transaction and rack
+// scenarios.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
@@ -27,6 +28,9 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	}
 	if r.Violation == "" && seedRunsTransactionScenario(seed) {
 		mergeResult(&r, runTransactionScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsRackScenario(seed) {
+		mergeResult(&r, runRackScenario(seed, logLine))
 	}
 	return r
 }
@@ -63,6 +67,7 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 	sim.compaction.awaitCompacted()
 	sc.checkSnapshotLeftoversRemoved()
 	sim.joinAndDrainDriver.awaitDrained()
+	sim.rebalanceDriver.awaitBalanced(0, noDisks)
 	sc.checkLeaderBalancing()
 	sc.checkQuiescence()
 	sc.checkFollowerReads()
@@ -103,6 +108,7 @@ func (sc *standardScenario) bootstrap() {
 		sim.failf("liveness", "the topic does not come up")
 		return
 	}
+	sim.rebalanceDriver.addEmptyNode()
 	for i := range sim.config.producers + sim.config.nonIdempotentProducers {
 		p := &producer{sim: sim, clientID: i + 1, partition: topic.partitions[i%len(topic.partitions)]}
 		sim.workload.producers = append(sim.workload.producers, p)
@@ -153,6 +159,7 @@ func (sc *standardScenario) runFaultPhase() {
 	if sim.violation != nil {
 		return
 	}
+	sim.rebalanceDriver.startOperator()
 	sim.faultInjector.start()
 	sim.joinAndDrainDriver.scheduleJoinsAndDrain()
 	sim.topicAdmin.alterRetentionLoop()

@@ -53,6 +53,7 @@ type simulation struct {
 	topicUndeleter       topicUndeleter
 	reassigner           partitionReassigner
 	joinAndDrainDriver   joinAndDrainDriver
+	rebalanceDriver      rebalanceDriver
 	upgrade              rollingUpgrade
 	compaction           compactionDriver
 	consumerGroup        *consumerGroup       // nil if there is no consumer group
@@ -122,6 +123,7 @@ func newSimulation(seed uint64, logLine func(string)) *simulation {
 	sim.corruptionInjector = newCorruptionInjector(sim, seed)
 	sim.topicUndeleter = newTopicUndeleter(sim, seed)
 	sim.compaction = newCompactionDriver(sim, seed)
+	sim.rebalanceDriver.maybeEnable()
 	sim.startNodes()
 	return sim
 }
@@ -139,6 +141,7 @@ func newSimulationWithoutNodes(seed uint64, logLine func(string)) *simulation {
 	sim.topicUndeleter, sim.reassigner = topicUndeleter{sim: sim}, partitionReassigner{sim: sim}
 	sim.joinAndDrainDriver, sim.upgrade = joinAndDrainDriver{sim: sim}, rollingUpgrade{sim: sim}
 	sim.compaction = compactionDriver{sim: sim}
+	sim.rebalanceDriver = rebalanceDriver{sim: sim, waitTicks: int(forever / tickInterval)}
 
 	sim.faultInjector, sim.leaderFaultInjector, sim.diskFullInjector = faultInjector{sim: sim}, leaderFaultInjector{sim: sim}, diskFullInjector{sim: sim}
 	sim.partialLeaveJointFault, sim.delayedLeaveJointFault = partialLeaveJointFault{sim: sim}, delayedLeaveJointFault{sim: sim}

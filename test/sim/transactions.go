@@ -86,6 +86,7 @@ func newTransactionScenario(seed uint64, logLine func(string)) *transactionScena
 		sim.topicUndeleter = topicUndeleter{sim: sim, rnd: rnd, letsGracePeriodExpire: kind == 1}
 	}
 	sim.compaction.packBytes, sim.compaction.keyMapBytes = 100+rnd.IntN(300), rnd.IntN(2)*rnd.IntN(200)
+	sim.rebalanceDriver.maybeEnable()
 	sim.startNodes()
 	return sc
 }
@@ -143,6 +144,7 @@ func (sc *transactionScenario) createTopics() {
 
 func (sc *transactionScenario) injectFaults() {
 	sim := sc.sim
+	sim.rebalanceDriver.startOperator()
 	sim.faultInjector.start()
 	sc.workload = transactional.StartWorkload(sc.model, sc.rnd)
 	sc.readLoop()

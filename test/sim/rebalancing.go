@@ -1,0 +1,442 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/test/sim/compacted"
+	"github.com/multiraftd/multiraftd/test/sim/rebalancing"
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
+)
+
+// rebalanceDriver connects package rebalancing to a simulation. It implements rebalancing.Cluster.
+type rebalanceDriver struct {
+	sim      *simulation
+	checker  *rebalancing.Checker // nil if no automatic move ever starts
+	operator rebalancing.Operator
+	// waitTicks is how long the nodes must be stable before an automatic move starts.
+	waitTicks      int
+	racks          []string // rack of each node, by ID - 1; nil means three racks in rotation
+	lastTickByNode map[uint64]int
+	lastMoveAt     time.Duration // when a controller last proposed an automatic move
+}
+
+// seedsWithoutRebalancing lists the regression seeds that are older than rebalancing and that
+// seedHasRebalancing would otherwise select. Automatic moves would change their events.
+var seedsWithoutRebalancing = []uint64{
+	6, 177, 2333, 2360, 4254, 4608, 22509, 31105, 57470, 1000351, 1002480, 5000191, 8001764, 90016727, 370009587, 500007753, 500007902, 700003795, 800010910,
+	1797829590, 4026123404, 6000000081, 6000000376, 6000000996, 6000005488, 7000004780, 7000013697, 7000019217, 9500000096, 468238226002,
+}
+
+// seedHasRebalancing selects half of the seeds.
+func seedHasRebalancing(seed uint64) bool {
+	return rand.New(rand.NewPCG(seed, 70)).IntN(2) == 0 && !slices.Contains(seedsWithoutRebalancing, seed)
+}
+
+// maybeEnable allows automatic moves in the selected seeds. The wait is short, so that moves start
+// between the faults.
+func (d *rebalanceDriver) maybeEnable() {
+	if seedHasRebalancing(d.sim.seed) {
+		d.enable(electionTimeout)
+	}
+}
+
+// enable allows automatic moves after a random wait of at most waitMax.
+func (d *rebalanceDriver) enable(waitMax time.Duration) {
+	d.operator = rebalancing.Operator{Cluster: d, Rand: rand.New(rand.NewPCG(d.sim.seed, 71))}
+	d.waitTicks, d.lastTickByNode = 1+d.operator.Rand.IntN(int(waitMax/tickInterval)), map[uint64]int{}
+	d.checker = rebalancing.NewChecker(d, d.waitTicks)
+}
+
+func (d *rebalanceDriver) rackOf(node uint64) string {
+	if d.racks == nil {
+		return fmt.Sprintf("rack-%d", node%3)
+	}
+	return d.racks[node-1]
+}
+
+// addEmptyNode joins a node before the fault phase, so that the controller has moves to make during
+// it. The first topic is older than the cluster version, so rebalancing is off until startOperator.
+func (d *rebalanceDriver) addEmptyNode() {
+	sim, lc := d.sim, &d.sim.joinAndDrainDriver
+	if d.checker == nil || sim.upgrade.initialVersion != raftcore.VersionKnown {
+		return
+	}
+	laterJoins := max(0, lc.nodesToJoin-1)
+	lc.nodesToJoin = 1
+	lc.joinNewNode()
+	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
+		return lc.nodesToJoin == 0 && sim.upgrade.versionRaised() && sim.livenessChecker.allNodesRegistered()
+	}) {
+		sim.failf("liveness", "a new node does not join")
+	}
+	lc.nodesToJoin = laterJoins
+}
+
+// startOperator must be called immediately before the fault phase. It turns rebalancing on and, if
+// the cluster is not balanced, lets the first move start, because many fault phases never leave the
+// nodes stable for long enough. The operator then interferes until the faults stop.
+func (d *rebalanceDriver) startOperator() {
+	if d.checker == nil {
+		return
+	}
+	if d.sim.upgrade.versionRaised() && d.checker.DescribeImbalance(d.Metadata(), noDisks()) != "" {
+		d.operator.SetRebalancing(true)
+		d.sim.eventLoop.await(2*electionTimeout, func() bool { return d.checker.RunningMoves() > 0 })
+	}
+	for range d.checker.RunningMoves() {
+		d.Count(rebalancing.MoveDuringFaults, "")
+	}
+	d.operator.Start()
+}
+
+// newLogger returns a logger for node n that passes its controller's proposals to the checker.
+func (d *rebalanceDriver) newLogger(n *node) *slog.Logger {
+	if d.checker == nil {
+		return discardLogger
+	}
+	incarnation := n.incarnation
+	return slog.New(rebalancing.ProposalHandler(func(c *metav1.Command) {
+		if t := c.GetSetTarget(); t != nil && n.stillRunning(incarnation) && d.checker.CheckProposal(raftcore.NodeID(n.id), t) {
+			d.lastMoveAt = d.sim.eventLoop.now
+			d.operator.MaybeInterfere(t)
+		}
+	}))
+}
+
+// observeTick passes the metadata leader's view to the checker, if its router has just processed a
+// tick.
+func (d *rebalanceDriver) observeTick(n *node) {
+	live := n.routerCore.Liveness()
+	if d.checker == nil || live.Tick() == d.lastTickByNode[n.id] {
+		return
+	}
+	d.lastTickByNode[n.id] = live.Tick()
+	s := n.status(raftcore.MetadataGroup)
+	if s == nil || s.Role != raftcore.Leader {
+		return
+	}
+	d.checker.ObserveTick(raftcore.NodeID(n.id), rebalancing.View{
+		Tick: live.Tick(), Term: s.Term, Metadata: n.routerCore.Table().Meta, AfterPause: n.healthySince == d.sim.eventLoop.now,
+		SilentTicks: func(peer raftcore.NodeID) int {
+			ticks, _ := live.Silence(peer) // 0 for the node itself
+			return ticks
+		},
+	})
+}
+
+// onEntryApplied passes an entry to the checker when the first replica has applied it.
+func (d *rebalanceDriver) onEntryApplied(reference *referenceStateMachine, a *compacted.AppliedEntry) {
+	if m, ok := reference.stateMachine.(*metadata.StateMachine); ok && a != nil && d.checker != nil {
+		d.checker.Apply(&a.Entry, a.Outcomes, m.State())
+	}
+}
+
+// awaitBalanced turns rebalancing on, and waits until the cluster is balanced and no automatic move
+// has started for the duration idle. All nodes must be running.
+func (d *rebalanceDriver) awaitBalanced(idle time.Duration, measureDisks func() rebalancing.Disks) {
+	sim := d.sim
+	if d.checker == nil {
+		return
+	}
+	for began := sim.eventLoop.now; sim.violation == nil; sim.eventLoop.runUntil(sim.eventLoop.now + electionTimeout/2) {
+		obstacle := d.describeObstacle(measureDisks())
+		if obstacle == "" && sim.eventLoop.now-d.lastMoveAt < idle {
+			obstacle = "automatic moves do not stop"
+		}
+		if obstacle == "" && sim.eventLoop.now-began >= idle {
+			return
+		}
+		if sim.eventLoop.now-began >= reassignTimeout {
+			sim.failf("liveness", "not balanced %v after all faults healed, and %v after the last automatic move: %s", reassignTimeout, sim.eventLoop.now-d.lastMoveAt, obstacle)
+		}
+		if meta := d.Metadata(); meta != nil && !metadata.RebalancingEnabled(meta) {
+			d.operator.SetRebalancing(true)
+		}
+	}
+}
+
+// describeObstacle describes a move that is missing or unfinished, or returns "".
+func (d *rebalanceDriver) describeObstacle(disks rebalancing.Disks) string {
+	lc, l := &d.sim.livenessChecker, d.sim.leaderOf(raftcore.MetadataGroup)
+	if l == nil {
+		return lc.describeLeaderless(raftcore.MetadataGroup)
+	}
+	meta, s := l.routerCore.Table().Meta, l.status(raftcore.MetadataGroup)
+	if target, _ := meta.Target(raftcore.MetadataGroup); s.Joint || !slices.Equal(slices.Sorted(slices.Values(target.Nodes())), s.Voters) {
+		return fmt.Sprintf("the metadata voters are changing from %v to %v", s.Voters, target.Nodes())
+	}
+	if imbalance := d.checker.DescribeImbalance(meta, disks); imbalance != "" {
+		return imbalance
+	}
+	return cmp.Or(lc.describePendingReassignment(), lc.describePendingWork(), lc.describeUnconvergedReplica())
+}
+
+func noDisks() rebalancing.Disks { return rebalancing.Disks{} }
+
+func (d *rebalanceDriver) After(delay time.Duration, f func()) {
+	d.sim.eventLoop.scheduleAfter(delay, f)
+}
+func (d *rebalanceDriver) Propose(c *metav1.Command) { d.sim.proposeMetadata(nil, c, nil) }
+func (d *rebalanceDriver) InjectsFaults() bool       { return d.sim.faultInjector.enabled }
+
+func (d *rebalanceDriver) Metadata() *metadata.State {
+	if l := d.sim.leaderOf(raftcore.MetadataGroup); l != nil {
+		return l.routerCore.Table().Meta
+	}
+	return nil
+}
+
+func (d *rebalanceDriver) Count(e rebalancing.Event, format string, args ...any) {
+	d.sim.recordFault(firstRebalancingEvent+faultKind(e), format, args...)
+}
+
+func (d *rebalanceDriver) Failf(invariant, format string, args ...any) {
+	d.sim.failf(invariant, format, args...)
+}
+
+// rackScenario grows a cluster to five to seven nodes while racks fail and change their labels. It
+// then checks that the cluster balances itself, survives the loss of a rack, and balances itself
+// again. It has more partitions than the standard scenario, and far fewer writes.
+type rackScenario struct {
+	standardScenario
+	driver *rebalanceDriver
+	rnd    *rand.Rand
+	// otherBytes is the space on each node's disk that other files take, by node ID - 1. It is nil if
+	// the nodes report no disk sizes.
+	otherBytes []uint64
+}
+
+// rackLayouts lists the rack of each node, in the order in which the nodes start.
+var rackLayouts = []string{"abcabc", "abcabc", "aabbcc", "abcaabc", "abcab", "aaabc", "abcaa", "aaaabc", "ababab", "abcdab"}
+
+// simulatedDiskBytes is so small that a replica takes a few percent of a disk.
+const simulatedDiskBytes = 40_000
+
+// seedRunsRackScenario selects a sixth of the seeds.
+func seedRunsRackScenario(seed uint64) bool { return rand.New(rand.NewPCG(seed, 72)).IntN(6) == 0 }
+
+func runRackScenario(seed uint64, logLine func(string)) sweep.Result {
+	sc := newRackScenario(seed, logLine)
+	sim := sc.sim
+	for _, phase := range []func(){sc.createTopics, sc.injectFaults, sc.restoreAllNodes, sc.checkRackLossSurvived, sc.restoreAllNodes, sc.checkMovesStop} {
+		if sim.violation == nil {
+			phase()
+		}
+	}
+	sim.network.collectFaultCounts()
+	r := sweep.Result{Seed: seed, TraceHash: sim.traceHash, SimulatedTime: sim.eventLoop.now, AckedRecords: sim.workload.ackedRecords, FaultCounts: sim.faultCounts[:]}
+	if sim.violation != nil {
+		r.Violation = "racks: " + sim.violation.String()
+	}
+	return r
+}
+
+func newRackScenario(seed uint64, logLine func(string)) *rackScenario {
+	sim, rnd := newSimulationWithoutNodes(seed, logLine), rand.New(rand.NewPCG(seed, 73))
+	sc := &rackScenario{standardScenario: standardScenario{sim: sim}, driver: &sim.rebalanceDriver, rnd: rnd}
+	sim.config, sim.limits, sim.upgrade.initialVersion = randomConfig(sim.rnd), randomLimits(seed), raftcore.VersionKnown
+	sim.config.faultPhaseDuration, sim.config.faultIntervalMax = 2*sim.config.faultPhaseDuration, 3*sim.config.faultIntervalMax
+	sim.wrongClockFault.rnd, sim.joinAndDrainDriver = rnd, newJoinAndDrainDriver(sim)
+	if rnd.IntN(2) == 0 {
+		sim.joinAndDrainDriver.replaceDeadNodeTicks = 20 + rnd.IntN(30)
+	}
+	hasDisks := rnd.IntN(3) == 0
+	for _, rack := range rackLayouts[rnd.IntN(len(rackLayouts))] {
+		sc.driver.racks = append(sc.driver.racks, string(rack))
+		if hasDisks {
+			sc.otherBytes = append(sc.otherBytes, []uint64{0, 10, 45, 65, 80}[rnd.IntN(5)]*simulatedDiskBytes/100)
+		}
+	}
+	sim.joinAndDrainDriver.nodesToJoin = len(sc.driver.racks) - sim.config.nodes
+	sc.driver.enable(4 * electionTimeout)
+	sim.logf("racks %q; other files on the disks %v; automatic moves wait for %d ticks", sc.driver.racks, sc.otherBytes, sc.driver.waitTicks)
+	sim.startNodes()
+	return sc
+}
+
+func (sc *rackScenario) createTopics() {
+	sim := sc.sim
+	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
+		meta := sc.driver.Metadata()
+		return meta != nil && meta.Version() == raftcore.VersionKnown && sim.livenessChecker.allNodesRegistered()
+	}) {
+		sim.failf("liveness", "the cluster does not come up")
+		return
+	}
+	if !metadata.RebalancingEnabled(sc.driver.Metadata()) {
+		sim.failf("rebalancing is off in a new cluster", "version %d", raftcore.VersionKnown)
+	}
+	sim.topicAdmin.createTopicWithConfig("first", 3+sc.rnd.IntN(4), 3, nil, nil)
+	sim.topicAdmin.createTopicWithConfig("second", 1, 1+sc.rnd.IntN(sim.config.replicationFactor), nil, nil)
+	if !sim.eventLoop.await(bootstrapTimeout, sim.livenessChecker.hasNoPendingWork) {
+		sim.failf("liveness", "the topics do not come up: %s", sim.livenessChecker.describePendingWork())
+		return
+	}
+	for _, topic := range sim.topicAdmin.trackedTopics {
+		for _, l := range topic.partitions {
+			id := len(sim.workload.producers) + 1
+			sim.workload.producers = append(sim.workload.producers, &producer{sim: sim, clientID: id, producerID: int64(id), partition: l, stopped: true})
+		}
+	}
+	sc.publishDiskSpaceLoop()
+}
+
+// measureDisks returns the space that the nodes use now.
+func (sc *rackScenario) measureDisks() rebalancing.Disks {
+	if sc.otherBytes == nil {
+		return noDisks()
+	}
+	disks := rebalancing.Disks{SizeBytes: simulatedDiskBytes, UsedBytes: map[raftcore.NodeID]uint64{}, GroupBytes: map[raftcore.GroupID]uint64{}}
+	for _, n := range sc.sim.nodes {
+		used := sc.otherBytes[n.id-1]
+		for _, g := range sc.sim.activeRaftGroups()[1:] {
+			if s := n.status(g); s != nil {
+				used, disks.GroupBytes[g] = used+uint64(s.Bytes), uint64(s.Bytes)
+			}
+		}
+		disks.UsedBytes[raftcore.NodeID(n.id)] = min(used, simulatedDiskBytes)
+	}
+	return disks
+}
+
+// publishDiskSpaceLoop acts as the nodes' disk monitors. Disks never reject writes because of it.
+func (sc *rackScenario) publishDiskSpaceLoop() {
+	if sc.otherBytes == nil {
+		return
+	}
+	disks := sc.measureDisks()
+	for _, n := range sc.sim.nodes {
+		if n.up {
+			n.diskSpace.SetBytes(simulatedDiskBytes-disks.UsedBytes[raftcore.NodeID(n.id)], simulatedDiskBytes)
+		}
+	}
+	sc.sim.eventLoop.scheduleAfter(electionTimeout/2, sc.publishDiskSpaceLoop)
+}
+
+// produceLoop appends to random partitions during the fault phase. It prefers the first ones, so
+// that the partitions differ in size.
+func (sc *rackScenario) produceLoop() {
+	sim := sc.sim
+	if !sim.faultInjector.enabled {
+		return
+	}
+	if p := sim.workload.producers[sc.rnd.IntN(1+sc.rnd.IntN(len(sim.workload.producers)))]; p.belowInFlightLimit() {
+		p.addBatch()
+	}
+	sim.eventLoop.scheduleAfter(sim.randomDuration(0, 300*time.Millisecond), sc.produceLoop)
+}
+
+func (sc *rackScenario) injectFaults() {
+	sim, length := sc.sim, sc.sim.config.faultPhaseDuration
+	sc.driver.startOperator()
+	sim.faultInjector.start()
+	sim.joinAndDrainDriver.scheduleJoinsAndDrain()
+	sc.produceLoop()
+	for range sc.rnd.IntN(3) {
+		sim.eventLoop.scheduleAfter(sim.randomDuration(0, length/2), sc.relabelNode)
+	}
+	end, outageStart := sim.eventLoop.now+length, sim.eventLoop.now+sim.randomDuration(0, length)
+	sim.eventLoop.runUntil(outageStart)
+	if sc.rnd.IntN(3) > 0 {
+		outage := sim.randomDuration(0, end-outageStart+1)
+		lost := sc.loseRack(outage)
+		sim.eventLoop.runUntil(outageStart + outage)
+		for _, n := range lost {
+			n.restartDisabled = false
+			n.start()
+		}
+	}
+	sim.eventLoop.runUntil(end)
+	sc.stopFaultsAndAwaitProgress()
+}
+
+// relabelNode restarts a node in another rack, or without a rack.
+func (sc *rackScenario) relabelNode() {
+	n := sc.sim.randomNodeIfUp()
+	if n == nil {
+		return
+	}
+	n.crash()
+	sc.driver.racks[n.id-1] = []string{"a", "a", "b", "b", "c", "c", "d", ""}[sc.rnd.IntN(8)]
+	sc.driver.Count(rebalancing.RackRelabeled, "node %d restarts in rack %q", n.id, sc.driver.rackOf(n.id))
+	n.restartLater(electionTimeout)
+}
+
+// loseRack disconnects a random rack for the given time, or cuts its power until the caller starts
+// its nodes. It returns the rack's nodes.
+func (sc *rackScenario) loseRack(length time.Duration) (lost []*node) {
+	sim := sc.sim
+	rack, losesPower := sc.driver.rackOf(1+sc.rnd.Uint64N(uint64(len(sim.nodes)))), sc.rnd.IntN(2) == 0
+	sc.driver.Count(rebalancing.RackLost, "rack %q is lost for %v; loses power: %v", rack, length, losesPower)
+	for _, n := range sim.nodes {
+		if sc.driver.rackOf(n.id) != rack {
+			continue
+		}
+		if lost = append(lost, n); losesPower {
+			if n.restartDisabled = true; n.up {
+				n.crash()
+			}
+			continue
+		}
+		for _, m := range sim.nodes {
+			if sc.driver.rackOf(m.id) != rack {
+				sim.network.blockLink(n.id, m.id, length)
+				sim.network.blockLink(m.id, n.id, length)
+			}
+		}
+	}
+	return lost
+}
+
+// checkRackLossSurvived waits until the cluster is balanced, and takes a rack away. Each partition
+// that has a majority in the other racks must acknowledge a write.
+func (sc *rackScenario) checkRackLossSurvived() {
+	sim := sc.sim
+	if sc.driver.awaitBalanced(0, sc.measureDisks); sim.violation != nil {
+		return
+	}
+	began, meta, lost := sim.eventLoop.now, sc.driver.Metadata(), sc.loseRack(forever)
+	keepsMajority := func(voters []raftcore.NodeID) bool {
+		return len(slices.DeleteFunc(slices.Clone(voters), func(id raftcore.NodeID) bool { return slices.Contains(lost, sim.node(id)) })) > len(voters)/2
+	}
+	var producers []*producer
+	for _, p := range sim.workload.producers {
+		if g, _ := meta.Group(p.partition.group); keepsMajority(g.DesiredNodes()) {
+			producers = append(producers, p)
+			p.addBatch()
+		}
+	}
+	waits := func(p *producer) bool { return len(p.unackedBatches) > 0 }
+	if !sim.eventLoop.await(progressTimeout, func() bool { return !slices.ContainsFunc(producers, waits) }) && sim.violation == nil {
+		sim.failf("liveness", "group %d acknowledges no write for %v after the loss of nodes %v", producers[slices.IndexFunc(producers, waits)].partition.group, progressTimeout, lost)
+	}
+	voters, _ := meta.Target(raftcore.MetadataGroup)
+	if !keepsMajority(voters.Nodes()) {
+		return
+	}
+	if len(producers) == len(sim.workload.producers) {
+		sc.driver.Count(rebalancing.RackLossSurvived, "")
+	}
+	// Stay away until replicas are replaced. Sometimes stay until the other racks rebalance too.
+	if ticks := sim.joinAndDrainDriver.replaceDeadNodeTicks; ticks > 0 {
+		sc.driver.Count(rebalancing.RackLostUntilReplaced, "")
+		sim.eventLoop.runUntil(began + time.Duration(ticks)*tickInterval + sim.randomDuration(3*electionTimeout, 12*electionTimeout))
+	}
+}
+
+// checkMovesStop waits until the cluster is balanced, and has started no move for longer than a
+// controller needs to wait and to plan again. It then checks the logs.
+func (sc *rackScenario) checkMovesStop() {
+	const replanInterval = 6 * electionTimeout
+	if sc.driver.awaitBalanced(time.Duration(sc.driver.waitTicks)*tickInterval+replanInterval, sc.measureDisks); sc.sim.violation == nil {
+		sc.sim.recordChecker.checkFinalLogs()
+	}
+}

@@ -1,0 +1,157 @@
+package rebalancing
+
+import (
+	"slices"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// A node that has been silent for unreachableTicks delays all automatic moves. From downTicks on, it
+// counts as down, and the other nodes are balanced without it. An election timeout is ten ticks.
+const (
+	unreachableTicks = 15
+	downTicks        = 100
+)
+
+// Checker checks that automatic moves are safe and start only when they may.
+type Checker struct {
+	cluster   Cluster
+	waitTicks int
+
+	controllers map[raftcore.NodeID]*controllerHistory
+
+	// These fields are derived from the committed commands.
+	enabled             bool
+	hasRaftGroups       bool // a topic or the coordinators have been created
+	pinned              map[raftcore.GroupID]bool
+	movingAutomatically map[raftcore.GroupID]bool
+}
+
+// NewChecker returns a Checker for controllers that must wait for waitTicks after the nodes have
+// changed.
+func NewChecker(cluster Cluster, waitTicks int) *Checker {
+	return &Checker{
+		cluster: cluster, waitTicks: waitTicks, controllers: map[raftcore.NodeID]*controllerHistory{},
+		pinned: map[raftcore.GroupID]bool{}, movingAutomatically: map[raftcore.GroupID]bool{},
+	}
+}
+
+// View is the input of the metadata leader's controller at one tick.
+type View struct {
+	Tick     int // counted from the node's start
+	Term     uint64
+	Metadata *metadata.State
+	// SilentTicks returns the ticks since the last message from a node, or 0 for the leader itself.
+	SilentTicks func(raftcore.NodeID) int
+	// AfterPause is true if the node has just resumed. Its controller may then act on earlier ticks.
+	AfterPause bool
+}
+
+// controllerHistory holds a node's latest View, and when the nodes in it last changed.
+type controllerHistory struct {
+	View
+	nodes      []nodeState
+	changeTick int
+}
+
+// nodeState holds the properties of a node that must be stable before an automatic move.
+type nodeState struct {
+	id, startNumber  uint64
+	rack             string
+	isDraining, down bool
+}
+
+// ObserveTick records the View of a node that leads the metadata group.
+func (c *Checker) ObserveTick(leader raftcore.NodeID, v View) {
+	h := c.controllers[leader]
+	if h == nil || h.Term != v.Term {
+		h = &controllerHistory{View: View{Tick: v.Tick - 1}}
+		if c.controllers[leader] = h; v.AfterPause {
+			h.Tick = 0 // the term may have started at any of the queued ticks
+		}
+	}
+	var nodes []nodeState
+	for _, n := range v.Metadata.Nodes() {
+		isDraining, down := n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, v.SilentTicks(raftcore.NodeID(n.GetNodeId())) >= downTicks
+		nodes = append(nodes, nodeState{n.GetNodeId(), n.GetStartNumber(), n.GetRack(), isDraining, down})
+	}
+	if !slices.Equal(nodes, h.nodes) {
+		h.nodes, h.changeTick = nodes, h.Tick+1
+	}
+	h.View = v
+}
+
+// CheckProposal checks a replica set that a node's controller has just proposed. It reports whether
+// the proposal is an automatic move.
+func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (automatic bool) {
+	automatic = t.GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED
+	h := c.controllers[leader]
+	if h == nil || h.AfterPause {
+		return automatic
+	}
+	var next []raftcore.NodeID
+	for _, n := range t.GetVoters() {
+		next = append(next, raftcore.NodeID(n))
+	}
+	id := raftcore.GroupID(t.GetGroupId())
+	if id == raftcore.MetadataGroup {
+		return c.checkMetadataVoters(h, next)
+	}
+	if automatic {
+		g, _ := h.Metadata.Group(id)
+		if g.Moving || len(next) != len(g.Current) || len(subtract(next, g.DesiredNodes())) != 1 {
+			c.cluster.Failf("an automatic move does not replace exactly one replica", "group %d: from %v to %v; already moving: %v", id, g.DesiredNodes(), next, g.Moving)
+		}
+		c.checkMove(h, id, g.DesiredNodes(), next)
+	}
+	return automatic
+}
+
+// checkMetadataVoters checks a change of the metadata voters, and reports whether it is automatic.
+// The command has no reason, so a change counts as automatic if it removes a healthy voter from an
+// odd number of healthy voters.
+func (c *Checker) checkMetadataVoters(h *controllerHistory, next []raftcore.NodeID) (automatic bool) {
+	target, recorded := h.Metadata.Target(raftcore.MetadataGroup)
+	l, current := newLayout(h.Metadata), target.Nodes()
+	if !recorded || len(current)%2 == 0 || !l.allActive(current) || slices.ContainsFunc(current, h.isUnreachable) {
+		return false
+	}
+	if len(subtract(current, next)) > 0 {
+		c.cluster.Count(VotersSpread, "the metadata voters are to change from %v to %v", current, next)
+		c.checkMove(h, raftcore.MetadataGroup, current, next)
+		return true
+	}
+	if h.Metadata.Version().Has(raftcore.FeatureRebalancing) && l.allLabeled && !l.isExposed(current) && !l.hasSafeVoters(len(next), nil, l.activeNodes) {
+		c.cluster.Failf("more voters make the metadata group depend on one rack", "from %v to %v; the racks are %v", current, next, l.rackByNode)
+	}
+	return false
+}
+
+func (h *controllerHistory) isUnreachable(n raftcore.NodeID) bool {
+	return h.SilentTicks(n) >= unreachableTicks
+}
+
+// checkMove checks the conditions that every automatic move must meet.
+func (c *Checker) checkMove(h *controllerHistory, g raftcore.GroupID, current, next []raftcore.NodeID) {
+	fail := func(invariant, format string, args ...any) {
+		c.cluster.Failf(invariant, "group %d, from %v to %v: "+format, append([]any{g, current, next}, args...)...)
+	}
+	if !metadata.RebalancingEnabled(h.Metadata) {
+		fail("an automatic move starts while rebalancing is off", "term %d", h.Term)
+	}
+	if stableTicks := h.Tick - h.changeTick; stableTicks < c.waitTicks {
+		fail("an automatic move starts too early", "the nodes have been stable for %d of %d ticks", stableTicks, c.waitTicks)
+	}
+	for _, n := range h.nodes {
+		if id := raftcore.NodeID(n.id); h.isUnreachable(id) && (!n.down || slices.Contains(next, id)) {
+			fail("an automatic move starts while a node is unreachable", "node %d has been silent for %d ticks", id, h.SilentTicks(id))
+		}
+	}
+	l := newLayout(h.Metadata)
+	fullestBefore, pairsBefore := l.measureSpread(current)
+	if fullest, pairs := l.measureSpread(next); fullest > fullestBefore || pairs > pairsBefore {
+		fail("an automatic move makes the spread over racks worse", "the racks are %v", l.rackByNode)
+	}
+}

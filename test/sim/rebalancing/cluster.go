@@ -1,0 +1,43 @@
+package rebalancing
+
+import (
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// Cluster is the simulation in which the Checker and the Operator run.
+type Cluster interface {
+	// After schedules f. It never calls f directly.
+	After(d time.Duration, f func())
+	// Metadata returns the metadata leader's state, or nil if there is no leader.
+	Metadata() *metadata.State
+	// Propose sends a command to the metadata leader. The command may be lost.
+	Propose(*metav1.Command)
+	InjectsFaults() bool
+	// Count counts an event and, unless format is empty, logs it.
+	Count(e Event, format string, args ...any)
+	// Failf reports a broken invariant.
+	Failf(invariant, format string, args ...any)
+}
+
+// Event is an occurrence that the simulator counts, to show that the checks are not vacuous.
+type Event int
+
+// The events. Those up to VotersSpread occur in many simulations.
+const (
+	RackMove Event = iota
+	CountMove
+	VotersSpread
+	DiskMove
+	MoveDuringFaults
+	MoveOverridden
+	Paused
+	Unpinned
+	RackLost
+	RackLostUntilReplaced
+	RackRelabeled
+	RackLossSurvived
+	EventCount
+)

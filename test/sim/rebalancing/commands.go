@@ -1,0 +1,124 @@
+package rebalancing
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// Apply checks the commands of a committed entry of the metadata group, and updates the pins and the
+// rebalancing switch. meta is the state after the entry.
+func (c *Checker) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome, meta *metadata.State) {
+	for i, payload := range e.Payloads {
+		command := new(metav1.Command)
+		if err := proto.Unmarshal(payload, command); err != nil {
+			c.cluster.Failf("a metadata command cannot be decoded", "%v", err)
+		}
+		if outcomes[i].Verdict == raftcore.Accepted {
+			c.applyAccepted(command, e.Version, meta)
+			continue
+		}
+		var inProgress *metadata.MoveInProgressError
+		err, _ := outcomes[i].Value.(error)
+		if t := command.GetSetTarget(); t.GetOrdered() && errors.As(err, &inProgress) && c.movingAutomatically[raftcore.GroupID(t.GetGroupId())] {
+			c.cluster.Failf("an automatic move blocks an operator's move", "%v", err)
+		}
+	}
+}
+
+func (c *Checker) applyAccepted(command *metav1.Command, version raftcore.Version, meta *metadata.State) {
+	switch command := command.GetCommand().(type) {
+	case *metav1.Command_CreateTopic, *metav1.Command_CreateCoordinators:
+		c.hasRaftGroups = true
+	case *metav1.Command_RaiseVersion:
+		c.enabled = c.enabled || !c.hasRaftGroups // only a new cluster starts with rebalancing on
+	case *metav1.Command_SetTarget:
+		if version.Has(raftcore.FeatureRebalancing) {
+			c.applyMove(command.SetTarget)
+		}
+	case *metav1.Command_GroupSettled:
+		delete(c.movingAutomatically, raftcore.GroupID(command.GroupSettled.GetGroupId()))
+	case *metav1.Command_ReplaceReplica:
+		delete(c.movingAutomatically, raftcore.GroupID(command.ReplaceReplica.GetGroupId()))
+	case *metav1.Command_SetRebalancing:
+		if c.enabled = command.SetRebalancing.GetEnabled(); !c.enabled {
+			c.cluster.Count(Paused, "rebalancing is paused")
+		}
+	case *metav1.Command_UnpinPartitions:
+		unpin := command.UnpinPartitions
+		c.cluster.Count(Unpinned, "partitions of topic %d are unpinned", unpin.GetTopicId())
+		topic, _ := meta.Topic(unpin.GetTopicId())
+		for i, p := range topic.GetPartitions() {
+			if unpin.Partition == nil || unpin.GetPartition() == uint32(i) {
+				delete(c.pinned, raftcore.GroupID(p.GetGroupId()))
+			}
+		}
+	}
+}
+
+var eventByReason = map[metav1.MoveReason]Event{
+	metav1.MoveReason_MOVE_REASON_RACK: RackMove, metav1.MoveReason_MOVE_REASON_DISK: DiskMove, metav1.MoveReason_MOVE_REASON_REPLICA_COUNT: CountMove,
+}
+
+func (c *Checker) applyMove(t *metav1.SetTarget) {
+	g := raftcore.GroupID(t.GetGroupId())
+	event, automatic := eventByReason[t.GetReason()]
+	switch {
+	case automatic && c.pinned[g]:
+		c.cluster.Failf("an automatic move changes a pinned partition", "group %d, to %v", g, t.GetVoters())
+	case automatic && !c.enabled:
+		c.cluster.Failf("an automatic move starts while rebalancing is off", "group %d, to %v", g, t.GetVoters())
+	case automatic:
+		if c.cluster.Count(event, "group %d moves to nodes %v: %v", g, t.GetVoters(), t.GetReason()); c.cluster.InjectsFaults() {
+			c.cluster.Count(MoveDuringFaults, "")
+		}
+	case t.GetOrdered() && c.movingAutomatically[g]:
+		c.cluster.Count(MoveOverridden, "an operator redirects the automatic move of group %d to nodes %v", g, t.GetVoters())
+	}
+	c.pinned[g] = t.GetOrdered()
+	if delete(c.movingAutomatically, g); automatic {
+		c.movingAutomatically[g] = true
+	}
+}
+
+// RunningMoves returns the number of automatic moves that have started and not ended.
+func (c *Checker) RunningMoves() int { return len(c.movingAutomatically) }
+
+// ProposalHandler is a log handler that calls itself with each command that a controller proposes.
+// The log shows a proposal at the moment of the decision, so the product needs no hook.
+type ProposalHandler func(*metav1.Command)
+
+// Enabled implements slog.Handler.
+func (h ProposalHandler) Enabled(_ context.Context, l slog.Level) bool { return l == slog.LevelInfo }
+
+// WithAttrs implements slog.Handler.
+func (h ProposalHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
+
+// WithGroup implements slog.Handler.
+func (h ProposalHandler) WithGroup(string) slog.Handler { return h }
+
+// Handle implements slog.Handler.
+func (h ProposalHandler) Handle(_ context.Context, r slog.Record) error {
+	if !strings.HasPrefix(r.Message, "controller is proposing") {
+		return nil
+	}
+	r.Attrs(func(a slog.Attr) bool {
+		if a.Key == "command" {
+			command := new(metav1.Command)
+			if err := prototext.Unmarshal([]byte(a.Value.String()), command); err != nil {
+				panic("mrsim: cannot parse the command that the controller logged: " + err.Error())
+			}
+			h(command)
+		}
+		return true
+	})
+	return nil
+}

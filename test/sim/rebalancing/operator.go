@@ -1,0 +1,73 @@
+package rebalancing
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// Operator pauses and resumes rebalancing, unpins partitions and overrides automatic moves while
+// the cluster injects faults.
+type Operator struct {
+	Cluster Cluster
+	Rand    *rand.Rand
+}
+
+func (o Operator) afterUpTo(d time.Duration, f func(*metadata.State)) {
+	o.Cluster.After(time.Duration(o.Rand.Int64N(int64(d))), func() {
+		if o.Cluster.InjectsFaults() {
+			f(o.Cluster.Metadata())
+		}
+	})
+}
+
+// Start makes the operator act at random intervals until the faults stop. The operator turns
+// rebalancing on whenever it is off.
+func (o Operator) Start() {
+	o.afterUpTo(2*time.Second, func(meta *metadata.State) {
+		switch {
+		case meta == nil || !meta.Version().Has(raftcore.FeatureRebalancing):
+		case !metadata.RebalancingEnabled(meta):
+			o.SetRebalancing(true)
+		case o.Rand.IntN(6) == 0:
+			o.SetRebalancing(false)
+		case len(meta.Topics()) > 0:
+			topic := meta.Topics()[o.Rand.IntN(len(meta.Topics()))]
+			unpin := &metav1.UnpinPartitions{TopicId: topic.GetTopicId()}
+			if o.Rand.IntN(2) == 0 {
+				unpin.Partition = proto.Uint32(uint32(o.Rand.IntN(len(topic.GetPartitions()))))
+			}
+			o.Cluster.Propose(&metav1.Command{Command: &metav1.Command_UnpinPartitions{UnpinPartitions: unpin}})
+		}
+		o.Start()
+	})
+}
+
+// SetRebalancing proposes to turn rebalancing on or off.
+func (o Operator) SetRebalancing(enabled bool) {
+	o.Cluster.Propose(&metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}}})
+}
+
+// MaybeInterfere sometimes reacts to a proposed automatic move. It pauses rebalancing, or moves the
+// group to random nodes without the supersede flag.
+func (o Operator) MaybeInterfere(automatic *metav1.SetTarget) {
+	if raftcore.GroupID(automatic.GetGroupId()) == raftcore.MetadataGroup || o.Rand.IntN(5) > 0 {
+		return
+	}
+	o.afterUpTo(time.Second, func(meta *metadata.State) {
+		if meta == nil || len(meta.Nodes()) < len(automatic.GetVoters()) || o.Rand.IntN(4) == 0 {
+			o.SetRebalancing(false)
+			return
+		}
+		t := &metav1.SetTarget{GroupId: automatic.GetGroupId(), Ordered: true}
+		for _, i := range o.Rand.Perm(len(meta.Nodes()))[:len(automatic.GetVoters())] {
+			t.Voters = append(t.Voters, meta.Nodes()[i].GetNodeId())
+		}
+		o.Cluster.Propose(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
+	})
+}

@@ -1,0 +1,150 @@
+package rebalancing
+
+import (
+	"fmt"
+	"slices"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// layout holds the racks of a cluster's nodes.
+type layout struct {
+	rackByNode  map[raftcore.NodeID]string
+	activeNodes []raftcore.NodeID // nodes that are not draining
+	allLabeled  bool              // every active node has a rack
+}
+
+func newLayout(meta *metadata.State) layout {
+	l := layout{rackByNode: map[raftcore.NodeID]string{}, allLabeled: true}
+	for _, n := range meta.Nodes() {
+		id := raftcore.NodeID(n.GetNodeId())
+		l.rackByNode[id] = n.GetRack()
+		if n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
+			l.activeNodes, l.allLabeled = append(l.activeNodes, id), l.allLabeled && n.GetRack() != ""
+		}
+	}
+	return l
+}
+
+// measureSpread returns the number of nodes in the fullest rack, and the number of ordered pairs of
+// nodes that share a rack. Fewer pairs are a better spread.
+func (l layout) measureSpread(nodes []raftcore.NodeID) (fullest, pairs int) {
+	for _, a := range nodes {
+		count := 0
+		for _, b := range nodes {
+			if l.rackByNode[a] == l.rackByNode[b] {
+				count++
+			}
+		}
+		fullest, pairs = max(fullest, count), pairs+count-1
+	}
+	return fullest, pairs
+}
+
+// isExposed reports whether the loss of one rack leaves the voters without a majority.
+func (l layout) isExposed(voters []raftcore.NodeID) bool {
+	fullest, _ := l.measureSpread(voters)
+	return len(voters)-fullest <= len(voters)/2
+}
+
+// hasSafeVoters reports whether adding candidates to chosen can give count voters that are not
+// exposed.
+func (l layout) hasSafeVoters(count int, chosen, candidates []raftcore.NodeID) bool {
+	if len(chosen) == count {
+		return !l.isExposed(chosen)
+	}
+	return len(candidates) > 0 &&
+		(l.hasSafeVoters(count, append(chosen, candidates[0]), candidates[1:]) || l.hasSafeVoters(count, chosen, candidates[1:]))
+}
+
+func (l layout) allActive(nodes []raftcore.NodeID) bool {
+	return len(subtract(nodes, l.activeNodes)) == 0
+}
+
+// subtract returns the nodes of a that are not in b.
+func subtract(a, b []raftcore.NodeID) []raftcore.NodeID {
+	return slices.DeleteFunc(slices.Clone(a), func(n raftcore.NodeID) bool { return slices.Contains(b, n) })
+}
+
+// candidateMove replaces the replica on node from with one on node to.
+type candidateMove struct {
+	from, to    raftcore.NodeID
+	repairsRack bool // the group is exposed, and the move improves its spread
+}
+
+// candidateMoves returns all moves of one replica that do not make the spread over racks worse.
+func (l layout) candidateMoves(nodes []raftcore.NodeID) (moves []candidateMove) {
+	_, pairsBefore := l.measureSpread(nodes)
+	for i, from := range nodes {
+		for _, to := range subtract(l.activeNodes, nodes) {
+			after := slices.Clone(nodes)
+			after[i] = to
+			if _, pairs := l.measureSpread(after); pairs <= pairsBefore {
+				moves = append(moves, candidateMove{from, to, pairs < pairsBefore && l.allLabeled && l.isExposed(nodes)})
+			}
+		}
+	}
+	return moves
+}
+
+// Disks describes disks of equal size. The zero value means that the nodes report no disk sizes.
+type Disks struct {
+	SizeBytes  uint64
+	UsedBytes  map[raftcore.NodeID]uint64
+	GroupBytes map[raftcore.GroupID]uint64 // size of one replica
+}
+
+// Disk usages, as fractions of the size, at which a move is required. They are the documented
+// thresholds with a margin, because the controller's figures can be slightly out of date.
+const (
+	fullUsageMin            = 0.72
+	usageGapMin             = 0.22
+	countMoveTargetUsageMax = 0.58
+	rackMoveTargetUsageMax  = 0.88
+)
+
+// usages returns the fractions in use of a move's source and destination, and the fraction that the
+// replica takes.
+func (d Disks) usages(g raftcore.GroupID, m candidateMove) (from, to, replica float64) {
+	size := float64(max(1, d.SizeBytes))
+	return float64(d.UsedBytes[m.from]) / size, float64(d.UsedBytes[m.to]) / size, float64(d.GroupBytes[g]) / size
+}
+
+// DescribeImbalance describes a single move that would improve a cluster in which all nodes run. It
+// returns "" if there is none.
+func (c *Checker) DescribeImbalance(meta *metadata.State, disks Disks) (description string) {
+	l, replicaCounts := newLayout(meta), map[raftcore.NodeID]int{}
+	var movable []metadata.Group
+	meta.Groups(func(g metadata.Group) bool {
+		for _, n := range g.DesiredNodes() {
+			replicaCounts[n]++
+		}
+		if !c.pinned[g.ID] && l.allActive(g.DesiredNodes()) {
+			movable = append(movable, g)
+		}
+		return true
+	})
+	for _, g := range movable {
+		for _, m := range l.candidateMoves(g.DesiredNodes()) {
+			switch from, to, replica := disks.usages(g.ID, m); {
+			case m.repairsRack && to+replica <= rackMoveTargetUsageMax:
+				description = "it depends on one rack"
+			case replicaCounts[m.from]-replicaCounts[m.to] >= 2 && to+replica <= countMoveTargetUsageMax:
+				description = fmt.Sprintf("the replica counts are %v", replicaCounts)
+			case replica > 0 && from >= fullUsageMin && from-to >= max(usageGapMin, 3*replica):
+				description = fmt.Sprintf("the disks are %.2f and %.2f full", from, to)
+			default:
+				continue
+			}
+			return fmt.Sprintf("group %d on nodes %v should move from node %d to node %d: %s; the racks are %v", g.ID, g.DesiredNodes(), m.from, m.to, description, l.rackByNode)
+		}
+	}
+	target, _ := meta.Target(raftcore.MetadataGroup)
+	if voters := target.Nodes(); l.allLabeled && l.isExposed(voters) && (l.hasSafeVoters(3, nil, l.activeNodes) ||
+		slices.ContainsFunc(l.candidateMoves(voters), func(m candidateMove) bool { return m.repairsRack })) {
+		return fmt.Sprintf("the metadata voters %v depend on one rack; the racks are %v", voters, l.rackByNode)
+	}
+	return ""
+}
