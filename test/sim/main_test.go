@@ -128,6 +128,14 @@ func TestSeedsExerciseRebalancing(t *testing.T) {
 	}
 }
 
+// In this seed, a pause of rebalancing once added metadata voters, so that three of five were in
+// one rack.
+func TestRebalancingPauseKeepsVoters(t *testing.T) {
+	if r := runRackScenario(111, nil); r.Violation != "" {
+		t.Error(r.Violation)
+	}
+}
+
 // In this seed, a compaction pass once looped forever while it mapped the keys of a partition that
 // has transactions.
 func TestCompactionEndsWithTransactions(t *testing.T) {

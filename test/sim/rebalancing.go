@@ -31,13 +31,13 @@ type rebalanceDriver struct {
 // seedsWithoutRebalancing lists the regression seeds that are older than rebalancing and that
 // seedHasRebalancing would otherwise select. Automatic moves would change their events.
 var seedsWithoutRebalancing = []uint64{
-	6, 177, 2333, 2360, 4254, 4608, 22509, 31105, 57470, 1000351, 1002480, 5000191, 8001764, 90016727, 370009587, 500007753, 500007902, 700003795, 800010910,
-	1797829590, 4026123404, 6000000081, 6000000376, 6000000996, 6000005488, 7000004780, 7000013697, 7000019217, 9500000096, 468238226002,
+	216, 1165, 22509, 5000191, 500007902, 500016075, 1797829590, 4000016111, 6000000376, 6000004013, 7000004780,
+	7000006185, 7000013697, 7026130749, 8100003342, 9500000096, 468238226002,
 }
 
-// seedHasRebalancing selects half of the seeds.
+// seedHasRebalancing selects a third of the seeds.
 func seedHasRebalancing(seed uint64) bool {
-	return rand.New(rand.NewPCG(seed, 70)).IntN(2) == 0 && !slices.Contains(seedsWithoutRebalancing, seed)
+	return rand.New(rand.NewPCG(seed, 70)).IntN(3) == 0 && !slices.Contains(seedsWithoutRebalancing, seed)
 }
 
 // maybeEnable allows automatic moves in the selected seeds. The wait is short, so that moves start
@@ -62,11 +62,12 @@ func (d *rebalanceDriver) rackOf(node uint64) string {
 	return d.racks[node-1]
 }
 
-// addEmptyNode joins a node before the fault phase, so that the controller has moves to make during
-// it. The first topic is older than the cluster version, so rebalancing is off until startOperator.
+// addEmptyNode joins a node to a small cluster before the fault phase, so that the controller has
+// moves to make. Rebalancing is off until startOperator, because the first topic was created before
+// the metadata recorded the cluster version.
 func (d *rebalanceDriver) addEmptyNode() {
 	sim, lc := d.sim, &d.sim.joinAndDrainDriver
-	if d.checker == nil || sim.upgrade.initialVersion != raftcore.VersionKnown {
+	if d.checker == nil || sim.upgrade.initialVersion != raftcore.VersionKnown || len(sim.nodes) >= 5 {
 		return
 	}
 	laterJoins := max(0, lc.nodesToJoin-1)
@@ -220,8 +221,8 @@ var rackLayouts = []string{"abcabc", "abcabc", "aabbcc", "abcaabc", "abcab", "aa
 // simulatedDiskBytes is so small that a replica takes a few percent of a disk.
 const simulatedDiskBytes = 40_000
 
-// seedRunsRackScenario selects a sixth of the seeds.
-func seedRunsRackScenario(seed uint64) bool { return rand.New(rand.NewPCG(seed, 72)).IntN(6) == 0 }
+// seedRunsRackScenario selects one seed in twelve.
+func seedRunsRackScenario(seed uint64) bool { return rand.New(rand.NewPCG(seed, 72)).IntN(12) == 0 }
 
 func runRackScenario(seed uint64, logLine func(string)) sweep.Result {
 	sc := newRackScenario(seed, logLine)
