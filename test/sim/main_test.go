@@ -128,6 +128,14 @@ func TestSeedsExerciseRebalancing(t *testing.T) {
 	}
 }
 
+func TestRackScenarioIsDeterministic(t *testing.T) {
+	testkit.SkipUnlessLong(t, "runs a simulation twice")
+	seed := testkit.Seed()
+	if first, second := runRackScenario(seed, nil), runRackScenario(seed, nil); first.TraceHash != second.TraceHash {
+		t.Errorf("seed %d has the traces %x and %x", seed, first.TraceHash, second.TraceHash)
+	}
+}
+
 // In this seed, a pause of rebalancing once added metadata voters, so that three of five were in
 // one rack.
 func TestRebalancingPauseKeepsVoters(t *testing.T) {

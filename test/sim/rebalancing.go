@@ -31,13 +31,13 @@ type rebalanceDriver struct {
 // seedsWithoutRebalancing lists the regression seeds that are older than rebalancing and that
 // seedHasRebalancing would otherwise select. Automatic moves would change their events.
 var seedsWithoutRebalancing = []uint64{
-	216, 1165, 22509, 5000191, 500007902, 500016075, 1797829590, 4000016111, 6000000376, 6000004013, 7000004780,
-	7000006185, 7000013697, 7026130749, 8100003342, 9500000096, 468238226002,
+	177, 216, 2360, 4254, 4608, 21870, 31305, 52137, 57470, 1004822, 8001764, 500007902, 800010910, 6000000081, 6000000996,
+	6000005488, 7000006185, 8100003342, 468238226002,
 }
 
 // seedHasRebalancing selects a third of the seeds.
 func seedHasRebalancing(seed uint64) bool {
-	return rand.New(rand.NewPCG(seed, 70)).IntN(3) == 0 && !slices.Contains(seedsWithoutRebalancing, seed)
+	return rand.New(rand.NewPCG(seed, 84)).IntN(3) == 0 && !slices.Contains(seedsWithoutRebalancing, seed)
 }
 
 // maybeEnable allows automatic moves in the selected seeds. The wait is short, so that moves start
@@ -222,7 +222,7 @@ var rackLayouts = []string{"abcabc", "abcabc", "aabbcc", "abcaabc", "abcab", "aa
 const simulatedDiskBytes = 40_000
 
 // seedRunsRackScenario selects one seed in twelve.
-func seedRunsRackScenario(seed uint64) bool { return rand.New(rand.NewPCG(seed, 72)).IntN(12) == 0 }
+func seedRunsRackScenario(seed uint64) bool { return rand.New(rand.NewPCG(seed, 85)).IntN(12) == 0 }
 
 func runRackScenario(seed uint64, logLine func(string)) sweep.Result {
 	sc := newRackScenario(seed, logLine)
