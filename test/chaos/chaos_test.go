@@ -50,7 +50,7 @@ func TestSelectScenariosRejectsUnknown(t *testing.T) {
 }
 
 func TestOptionsRejectInvalidValues(t *testing.T) {
-	good := options{partitions: 1, rollingRestartsPerSignal: 1, nodeKillRounds: 1, faults: 1, raftGroupCount: 1, idleMeasurementDuration: 1, floodDuration: 1, floodKinds: floodKinds}
+	good := options{partitions: 1, rollingRestartsPerSignal: 1, nodeKillRounds: 1, faults: 1, raftGroupCount: 1, growPartitions: 1, idleMeasurementDuration: 1, floodDuration: 1, floodKinds: floodKinds}
 	if err := good.validate(); err != nil {
 		t.Fatal(err)
 	}
@@ -127,5 +127,27 @@ func TestStallsAttributedToRestartPhase(t *testing.T) {
 func TestMedianOfEvenCount(t *testing.T) {
 	if m := medianMillis([]time.Duration{4 * time.Millisecond, 100 * time.Millisecond, 2 * time.Millisecond, time.Millisecond}); m != 3 {
 		t.Errorf("got %v", m)
+	}
+}
+
+func TestIsEvenAllowsTenPercent(t *testing.T) {
+	for _, c := range []struct {
+		counts []int
+		want   bool
+	}{{[]int{90, 100, 110}, true}, {[]int{89, 105, 106}, false}, {[]int{94, 95, 111}, false}, {[]int{2, 3, 3}, true}, {[]int{2, 3, 4}, false}, {[]int{0, 0}, false}} {
+		if got := isEven(c.counts); got != c.want {
+			t.Errorf("isEven(%v) = %t", c.counts, got)
+		}
+	}
+}
+
+func TestLatencyCountsRecordsDueInPeriod(t *testing.T) {
+	var p pacedProducer
+	at := func(second int) time.Time { return time.Unix(int64(second), 0) }
+	for i := range 300 {
+		p.samples = append(p.samples, latencySample{at(i), time.Duration(i) * time.Millisecond})
+	}
+	if got, want := p.formatLatency(at(1), at(201)), "p50 100.0 ms, p99 198.0 ms, max 200 ms"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -10,6 +10,12 @@
 //     mrbench has just measured. Two nodes join, every partition moves, and two of the original
 //     nodes are drained, stopped and removed. Then a node is killed permanently, and the controller
 //     replaces it.
+//   - grow: Three nodes with 300 partitions (-grow-partitions) grow to six under a fixed-rate Kafka
+//     load, with no command but the joins. Replica and leader counts must end within 10% of even,
+//     after at most 1.1 times the necessary moves, and the moves must then stop.
+//   - zones: Six nodes run in three racks. Rack c stays down until its replicas are replaced, and
+//     returns. Once every Raft group is spread over the racks again, each rack is killed in turn.
+//     No partition's writes may stall for more than 3 s.
 //   - snapshot: A follower stays down until the log that it needs is truncated, and catches up
 //     through InstallSnapshot. A proxy between it and its peers first leaves the stream alone, then
 //     cuts it at random points, then flips bits in it.
@@ -51,7 +57,7 @@
 // for all. Where a few records are enough, mrctl appends and reads them.
 //
 // The command uses only the binaries' command lines and imports no product code. Its Kafka clients
-// are franz-go. It sets no thresholds on measurements, because all processes share the CPUs and the
-// disk of one machine. Results go to stdout and progress to stderr. Data and logs are kept after a
-// failure or with -keep.
+// are franz-go. It sets no thresholds on timings, except in the zones scenario, because all
+// processes share the CPUs and the disk of one machine. Results go to stdout and progress to
+// stderr. Data and logs are kept after a failure or with -keep.
 package main

@@ -15,7 +15,7 @@ import (
 )
 
 // scenarioTimeMax limits one scenario, so that a hang becomes a failure. It grows in proportion if
-// -faults exceeds faultsDefault.
+// -faults or -grow-partitions exceeds its default.
 const scenarioTimeMax = 6 * time.Minute
 
 const faultsDefault = 200
@@ -28,6 +28,8 @@ type scenario struct {
 
 var scenarios = []scenario{
 	{"life", "3 -> 5 -> 3 nodes and a replacement, under half of the peak", runResizeScenario},
+	{"grow", "3 -> 6 nodes under load; replicas and leaders are balanced automatically", runGrowScenario},
+	{"zones", "6 nodes in 3 racks; one rack is replaced and returns, then each rack is killed in turn", runZonesScenario},
 	{"snapshot", "a follower that was down too long catches up by snapshot, also with a cut stream and flipped bits", runSnapshotScenario},
 	{"controller", "joins, moves, a drain, a replacement and a snapshot, the controller's node killed in the middle of each", runControllerKillScenario},
 	{"remedies", "each problem that cluster health detects is caused, reported and fixed with the suggested remedy", runSuggestedFixScenario},
@@ -59,6 +61,8 @@ type options struct {
 	nodeKillRounds           int           // number of kill rounds in the Kafka client scenarios
 	faults                   int           // number of kills and pauses in the transactions scenario
 	raftGroupCount           int           // number of Raft groups in the groups and recover scenarios
+	growPartitions           int           // number of partitions in the grow scenario
+	growWithRacks            bool          // whether the nodes of the grow scenario have racks
 	idleMeasurementDuration  time.Duration // how long idle CPU use is measured
 	floodDuration            time.Duration // how long each kind of flood lasts
 	floodNiceLevel           int           // nice value of the flood process
@@ -81,6 +85,8 @@ func main() {
 	flag.IntVar(&o.nodeKillRounds, "rounds", 10, "how often the node is killed that coordinates a consumer group")
 	flag.IntVar(&o.faults, "faults", faultsDefault, "number of kills and pauses in the transactions scenario")
 	flag.IntVar(&o.raftGroupCount, "groups", 1000, "how many groups, where many are made")
+	flag.IntVar(&o.growPartitions, "grow-partitions", growPartitionsDefault, "number of partitions in the grow scenario")
+	flag.BoolVar(&o.growWithRacks, "grow-racks", true, "put the nodes of the grow scenario in three racks")
 	flag.DurationVar(&o.idleMeasurementDuration, "idle", time.Minute, "how long to measure what many groups cost while nothing happens")
 	flag.DurationVar(&o.floodDuration, "flooding", 5*time.Second, "how long each kind of flood lasts")
 	flag.IntVar(&o.floodNiceLevel, "flood-nice", 19, "priority of floods: at 19 they get the processors that others leave, at 0 they take them from others")
@@ -107,7 +113,7 @@ func main() {
 }
 
 func (o *options) validate() error {
-	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.faults < 1 || o.raftGroupCount < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 {
+	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.faults < 1 || o.raftGroupCount < 1 || o.growPartitions < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 {
 		return errors.New("numbers and times must be above 0")
 	}
 	for _, kind := range o.floodKinds {
@@ -170,7 +176,8 @@ func runScenario(ctx context.Context, o options, s scenario, dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return fmt.Errorf("creating a temporary directory: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, scenarioTimeMax/faultsDefault*time.Duration(max(o.faults, faultsDefault)))
+	scale := max(1, float64(o.faults)/faultsDefault, float64(o.growPartitions)/growPartitionsDefault)
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(scale*float64(scenarioTimeMax)))
 	defer cancel()
 	began := time.Now()
 	logProgress("== %s: %s", s.name, s.description)

@@ -1,0 +1,168 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	growPartitionsDefault   = 300
+	growRate                = 1000 // records per second
+	growRecordsPerPartition = 256  // written before the load starts
+	growWarmup              = 3 * time.Second
+	growBaseline            = 15 * time.Second // how long latency is measured before the joins
+	growPollInterval        = 2 * time.Second
+	// growQuietPeriod is how long nothing may move before the cluster counts as settled. The
+	// controller makes several new plans in this time.
+	growQuietPeriod = 4 * rebalanceAfter
+	// growTolerancePercent applies to each node's counts and to the number of moved replicas.
+	growTolerancePercent = 10
+)
+
+// placementCounts describes the replicas of partitions and coordinators, according to the nodes'
+// metrics.
+type placementCounts struct {
+	replicas, leaders []int // by node; leaders include the leader of the metadata group
+	// created counts every replica that has existed on a node, even if only briefly.
+	created   int
+	transfers int // leadership transfers
+}
+
+// growth records how a cluster changed after three nodes had joined it.
+type growth struct {
+	before, after                        placementCounts
+	joinedAt, lastMoveAt, lastTransferAt time.Time
+	healthChecks, failedHealthChecks     int
+}
+
+// runGrowScenario joins three nodes to a cluster of three under load, and waits until the cluster
+// has balanced itself.
+func runGrowScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
+	c, addrs, err := st.newSixNodeCluster(st.growWithRacks)
+	if err != nil {
+		return "", err
+	}
+	defer c.close(&err)
+	if err := c.start(ctx); err != nil {
+		return "", err
+	}
+	if _, err := c.runMrctl(ctx, "topic", "create", "grow", "--partitions", fmt.Sprint(st.growPartitions), "--replicas", "3"); err != nil {
+		return "", err
+	}
+	p, err := newPacedProducer(addrs[:3], "grow", st.growPartitions)
+	if err != nil {
+		return "", err
+	}
+	defer p.client.Close()
+	if err := p.fill(ctx, growRecordsPerPartition); err != nil {
+		return "", err
+	}
+	var g growth
+	if err := p.sendDuring(ctx, growRate, func() error { return g.run(ctx, c) }); err != nil {
+		return "", err
+	}
+	if err := errors.Join(p.verify(ctx), c.waitHealthy(ctx)); err != nil {
+		return "", err
+	}
+	settledAt := g.lastChangeAt()
+	return fmt.Sprintf("3 -> 6 nodes (racks: %t), %d partitions, %d records/s of %d B: %d replicas moved (%d necessary) in %s, leaders even after %s (%d transfers), no move in the next %s; "+
+		"replicas per node %v, leaders %v; produce latency before: %s; during: %s; after: %s; %d of %d health checks failed; %d records verified, 0 missing, duplicated, changed or reordered",
+		st.growWithRacks, st.growPartitions, growRate, pacedRecordBytes, g.moved(), g.necessaryMoves(), formatSeconds(g.lastMoveAt.Sub(g.joinedAt)), formatSeconds(settledAt.Sub(g.joinedAt)),
+		g.after.transfers-g.before.transfers, formatSeconds(growQuietPeriod), g.after.replicas, g.after.leaders,
+		p.formatLatency(g.joinedAt.Add(-growBaseline), g.joinedAt), p.formatLatency(g.joinedAt, settledAt), p.formatLatency(settledAt, time.Now()),
+		g.failedHealthChecks, g.healthChecks, p.sent), nil
+}
+
+// run lets the load run on three nodes, joins three more, and waits until the cluster has settled.
+func (g *growth) run(ctx context.Context, c *cluster) (err error) {
+	if err := sleepWithContext(ctx, growWarmup+growBaseline); err != nil {
+		return err
+	}
+	if g.before, err = c.countPlacement(ctx, 3); err != nil {
+		return err
+	}
+	g.after, g.joinedAt = g.before, time.Now()
+	if err := c.joinThreeNodes(ctx); err != nil {
+		return err
+	}
+	for len(g.after.replicas) < 6 || !isEven(g.after.replicas) || !isEven(g.after.leaders) || time.Since(g.lastChangeAt()) < growQuietPeriod {
+		if err := g.poll(ctx, c); err != nil {
+			return fmt.Errorf("waiting for even counts (replicas %v, leaders %v): %w", g.after.replicas, g.after.leaders, err)
+		}
+		if 100*g.moved() > (100+growTolerancePercent)*g.necessaryMoves() {
+			return fmt.Errorf("%d replicas were moved, but only %d moves are necessary; replicas per node: %v", g.moved(), g.necessaryMoves(), g.after.replicas)
+		}
+	}
+	return nil
+}
+
+// poll waits for growPollInterval, and then records the placement and the cluster's health.
+func (g *growth) poll(ctx context.Context, c *cluster) error {
+	if err := sleepWithContext(ctx, growPollInterval); err != nil {
+		return err
+	}
+	now, err := c.countPlacement(ctx, 6)
+	if err != nil {
+		return errors.Join(err, c.UnexpectedExitError())
+	}
+	if now.created != g.after.created || !slices.Equal(now.replicas, g.after.replicas) {
+		g.lastMoveAt = time.Now()
+	}
+	if now.transfers != g.after.transfers {
+		g.lastTransferAt = time.Now()
+	}
+	g.after = now
+	if g.healthChecks++; g.healthChecks%5 == 0 {
+		logProgress("%d replicas moved; replicas %v, leaders %v", g.moved(), now.replicas, now.leaders)
+	}
+	h, err := c.queryHealth(ctx)
+	if err == nil && !h.Healthy {
+		g.failedHealthChecks++
+		logProgress("health: %s: %s", h.Reasons[0].What, h.Reasons[0].Why)
+	}
+	return err
+}
+
+func (g *growth) lastChangeAt() time.Time {
+	return slices.MaxFunc([]time.Time{g.lastMoveAt, g.lastTransferAt}, time.Time.Compare)
+}
+
+func (g *growth) moved() int { return g.after.created - g.before.created }
+
+// necessaryMoves returns the number of replicas that the three new nodes need for an equal share.
+func (g *growth) necessaryMoves() int { return sumOf(g.before.replicas) / 2 }
+
+// countPlacement reads the metrics of nodes 1 to n, none of which may have restarted.
+func (c *cluster) countPlacement(ctx context.Context, n int) (p placementCounts, err error) {
+	for id := 1; id <= n; id++ {
+		m, err := c.Metrics(ctx, id)
+		if err != nil {
+			return p, err
+		}
+		replicas := int(m["multiraft_replicas"]) - 1 // every node has a replica of the metadata group
+		p.replicas, p.leaders = append(p.replicas, replicas), append(p.leaders, int(m["multiraft_replicas_leading"]))
+		p.created += replicas + int(m["multiraft_router_replicas_deleted_total"])
+		p.transfers += int(m["multiraft_replica_transfers_total"])
+	}
+	return p, nil
+}
+
+// isEven reports whether every count is within growTolerancePercent of the average, or differs from
+// it by less than one.
+func isEven(counts []int) bool {
+	total, n := sumOf(counts), len(counts)
+	return total > 0 && !slices.ContainsFunc(counts, func(count int) bool {
+		deviation := max(count*n-total, total-count*n) // n times the distance from the average
+		return deviation >= n && 100*deviation > growTolerancePercent*total
+	})
+}
+
+func sumOf(counts []int) (sum int) {
+	for _, count := range counts {
+		sum += count
+	}
+	return sum
+}

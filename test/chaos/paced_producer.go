@@ -1,0 +1,146 @@
+package main
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+const pacedRecordBytes = 1024
+
+// pacedProducer is an idempotent Kafka producer that sends numbered records at a fixed rate. Record
+// n goes to partition n modulo the number of partitions. Latency counts from the time at which a
+// record was due, so a stall also counts against the records that it delays.
+type pacedProducer struct {
+	client     *kgo.Client
+	topic      string
+	partitions int
+	sent       int
+	padding    []byte
+
+	mu       sync.Mutex
+	samples  []latencySample
+	firstErr error
+}
+
+type latencySample struct {
+	dueAt   time.Time
+	latency time.Duration
+}
+
+func newPacedProducer(addrs []string, topic string, partitions int) (*pacedProducer, error) {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
+	if err != nil {
+		return nil, fmt.Errorf("creating a Kafka client: %w", err)
+	}
+	p := &pacedProducer{client: cl, topic: topic, partitions: partitions}
+	for range pacedRecordBytes/8 - 1 {
+		p.padding = binary.BigEndian.AppendUint64(p.padding, rand.Uint64())
+	}
+	return p, nil
+}
+
+func (p *pacedProducer) value(n int) []byte {
+	return append(binary.BigEndian.AppendUint64(nil, uint64(n)), p.padding...)
+}
+
+func (p *pacedProducer) send(ctx context.Context, dueAt time.Time) {
+	p.client.Produce(ctx, &kgo.Record{Partition: int32(p.sent % p.partitions), Value: p.value(p.sent)}, func(_ *kgo.Record, err error) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.samples = append(p.samples, latencySample{dueAt, time.Since(dueAt)})
+		if p.firstErr == nil {
+			p.firstErr = err
+		}
+	})
+	p.sent++
+}
+
+// fill sends the given number of records to each partition, as fast as possible.
+func (p *pacedProducer) fill(ctx context.Context, recordsPerPartition int) error {
+	for range recordsPerPartition * p.partitions {
+		p.send(ctx, time.Now())
+	}
+	return p.flush(ctx)
+}
+
+// sendDuring sends perSecond records per second while f runs, and waits for their acknowledgments.
+func (p *pacedProducer) sendDuring(ctx context.Context, perSecond int, f func() error) error {
+	running, stop := context.WithCancel(ctx)
+	var sender sync.WaitGroup
+	sender.Go(func() {
+		for dueAt := time.Now(); running.Err() == nil && sleepWithContext(running, time.Until(dueAt)) == nil; dueAt = dueAt.Add(time.Second / time.Duration(perSecond)) {
+			p.send(ctx, dueAt)
+		}
+	})
+	err := f()
+	stop()
+	sender.Wait()
+	if err != nil {
+		return err
+	}
+	return p.flush(ctx)
+}
+
+// flush waits for all results, and fails unless every record was acknowledged.
+func (p *pacedProducer) flush(ctx context.Context) error {
+	if err := p.client.Flush(ctx); err != nil {
+		return fmt.Errorf("waiting for acknowledgments: %w", err)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.firstErr != nil {
+		return fmt.Errorf("producing: %w", p.firstErr)
+	}
+	return nil
+}
+
+// verify reads the topic, and checks that it has each record exactly once and in order. It first
+// sends one more record to each partition, so that a duplicate cannot hide at a partition's end.
+func (p *pacedProducer) verify(ctx context.Context) error {
+	if err := p.fill(ctx, 1); err != nil {
+		return err
+	}
+	p.client.AddConsumeTopics(p.topic)
+	nextOffsets := make([]int, p.partitions)
+	for read := 0; read < p.sent; {
+		fetches := p.client.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			return fmt.Errorf("read %d of %d acknowledged records: %w", read, p.sent, err)
+		}
+		for r := range fetches.RecordsAll() {
+			offset := nextOffsets[r.Partition]
+			if want := offset*p.partitions + int(r.Partition); r.Offset != int64(offset) || !slices.Equal(r.Value, p.value(want)) {
+				return fmt.Errorf("partition %d has %.8x at offset %d, want record %#x at offset %d", r.Partition, r.Value, r.Offset, want, offset)
+			}
+			nextOffsets[r.Partition]++
+			read++
+		}
+	}
+	return nil
+}
+
+// formatLatency returns the latency quantiles of the records that were due in a period.
+func (p *pacedProducer) formatLatency(from, to time.Time) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var latencies []time.Duration
+	for _, s := range p.samples {
+		if !s.dueAt.Before(from) && s.dueAt.Before(to) {
+			latencies = append(latencies, s.latency)
+		}
+	}
+	if len(latencies) == 0 {
+		return "no records"
+	}
+	slices.Sort(latencies)
+	millis := func(percent int) float64 { return latencies[(len(latencies)*percent-1)/100].Seconds() * 1000 }
+	return fmt.Sprintf("p50 %.1f ms, p99 %.1f ms, max %.0f ms", millis(50), millis(99), millis(100))
+}

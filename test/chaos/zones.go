@@ -1,0 +1,237 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/localcluster"
+)
+
+const (
+	zonesRate         = 2000 // records per second
+	zonesReplaceAfter = 10 * time.Second
+	rebalanceAfter    = 5 * time.Second
+	// writeStallMax is the longest time for which the loss of a rack may stop a partition's writes.
+	writeStallMax = 3 * time.Second
+	// rackDowntime exceeds writeStallMax, so writes must resume without the lost rack.
+	rackDowntime = writeStallMax + time.Second
+)
+
+var rackNames = []string{"a", "b", "c"}
+
+// rackOf returns the rack of a node: a for nodes 1 and 4, b for 2 and 5, and c for 3 and 6.
+func rackOf(node int) string { return rackNames[(node-1)%len(rackNames)] }
+
+func nodesInRack(rack string) []int {
+	first := slices.Index(rackNames, rack) + 1
+	return []int{first, first + len(rackNames)}
+}
+
+// newSixNodeCluster returns an unstarted cluster of three bootstrap nodes and three nodes that may
+// join, and the Kafka addresses of all six.
+func (st *scenarioEnv) newSixNodeCluster(withRacks bool, commonFlags ...string) (c *cluster, kafkaAddrs []string, err error) {
+	port, err := localcluster.FreePorts(6)
+	if err != nil {
+		return nil, nil, err
+	}
+	flags := map[int][]string{}
+	for id := 1; id <= 6; id++ {
+		kafkaAddrs = append(kafkaAddrs, fmt.Sprintf("127.0.0.1:%d", port+id-1))
+		flags[id] = []string{"--kafka-addr", kafkaAddrs[id-1]}
+		if withRacks {
+			flags[id] = append(flags[id], "--rack", rackOf(id))
+		}
+	}
+	l, err := localcluster.New(localcluster.Config{Bin: st.binDir, Dir: st.dir, Nodes: 3, JoiningNodes: 3, NodeFlags: flags,
+		Flags: append(commonFlags, "--rebalance-after", rebalanceAfter.String())})
+	if err != nil {
+		return nil, nil, err
+	}
+	return &cluster{l, st.dir}, kafkaAddrs, nil
+}
+
+func (c *cluster) joinThreeNodes(ctx context.Context) error {
+	for id := 4; id <= 6; id++ {
+		if err := c.joinNode(ctx, id, 1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// zonedCluster is a cluster of six nodes in three racks.
+type zonedCluster struct {
+	*cluster
+	// groupCount is the number of Raft groups. Their IDs are 1 to groupCount, because no topic is
+	// ever deleted.
+	groupCount int
+}
+
+// runZonesScenario keeps rack c down until its replicas are replaced, and waits until the
+// controller has spread them over all racks again. It then kills each rack in turn.
+func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
+	nodes, _, err := st.newSixNodeCluster(true, "--replace-after", zonesReplaceAfter.String())
+	if err != nil {
+		return "", err
+	}
+	c := &zonedCluster{cluster: nodes}
+	defer c.close(&err)
+	if err := c.start(ctx); err != nil {
+		return "", err
+	}
+	if err := c.joinThreeNodes(ctx); err != nil {
+		return "", err
+	}
+	if err := c.waitHealthy(ctx); err != nil {
+		return "", err
+	}
+	l, err := c.startLoad(ctx, "zones", st.partitions, "--size", "16", "--rate", fmt.Sprint(zonesRate), "--window", fmt.Sprint(rollingWindow))
+	if err != nil {
+		return "", err
+	}
+	s, err := c.status(ctx)
+	if err != nil {
+		return "", err
+	}
+	if c.groupCount = s.Groups; c.groupCount < st.partitions+2 {
+		return "", fmt.Errorf("the cluster has %d Raft groups, too few for %d partitions, the coordinators and the metadata", s.Groups, st.partitions)
+	}
+	steps, err := c.runRackFailures(ctx)
+	if err != nil {
+		return "", err
+	}
+	r, err := l.stopAndVerify()
+	if err != nil {
+		return "", err
+	}
+	worst := r.Stops.Partitions[0]
+	result = fmt.Sprintf("6 nodes in 3 racks, %d Raft groups, %d records/s: %s; %d records verified, 0 missing, duplicated, changed or reordered; longest stall of a partition %.0f ms",
+		c.groupCount, zonesRate, formatSteps(steps, r.Stops.Listed), r.Verify.Acknowledged, worst.Millis)
+	if worst.duration() > writeStallMax {
+		return "", fmt.Errorf("writes to partition %d stalled for more than %v at %s: %s", worst.Partition, writeStallMax, worst.At.Format(time.TimeOnly), result)
+	}
+	return result, nil
+}
+
+// runRackFailures runs the scenario's steps. Each step but the long outage ends with a healthy
+// cluster that can lose any rack.
+func (c *zonedCluster) runRackFailures(ctx context.Context) (steps []timedStep, err error) {
+	if err := c.waitSpreadAndHealthy(ctx); err != nil {
+		return nil, err
+	}
+	for _, s := range []struct {
+		description string
+		run         func(ctx context.Context, rack string) error
+		rack        string
+	}{
+		{"killed and replaced", c.killRackUntilReplaced, "c"},
+		{"restarted and refilled", c.restartRack, "c"},
+		{"killed and restarted", c.killAndRestartRack, "a"},
+		{"killed and restarted", c.killAndRestartRack, "b"},
+		{"killed and restarted", c.killAndRestartRack, "c"},
+	} {
+		step := timedStep{description: fmt.Sprintf("rack %s %s", s.rack, s.description), startedAt: time.Now()}
+		if err := s.run(ctx, s.rack); err != nil {
+			return nil, fmt.Errorf("%s: %w", step.description, err)
+		}
+		step.endedAt = time.Now()
+		steps = append(steps, step)
+		logProgress("%s", step.description)
+	}
+	return steps, nil
+}
+
+// killRackUntilReplaced kills a rack and waits until no partition or coordinator has a voter in it.
+// Each of them then has a majority in one of the other two racks. The metadata group keeps its dead
+// voter, because all four remaining nodes already vote.
+func (c *zonedCluster) killRackUntilReplaced(ctx context.Context, rack string) error {
+	if err := c.killRack(ctx, rack); err != nil {
+		return err
+	}
+	return c.waitForVoters(ctx, 2, "has three voters outside rack "+rack, func(votersByRack map[string]int, voters int) bool {
+		return voters == 3 && votersByRack[rack] == 0
+	})
+}
+
+func (c *zonedCluster) killAndRestartRack(ctx context.Context, rack string) error {
+	if err := c.killRack(ctx, rack); err != nil {
+		return err
+	}
+	if err := sleepWithContext(ctx, rackDowntime); err != nil {
+		return err
+	}
+	return c.restartRack(ctx, rack)
+}
+
+func (c *zonedCluster) killRack(ctx context.Context, rack string) error {
+	nodes := nodesInRack(rack)
+	return errors.Join(c.killNode(ctx, nodes[0]), c.killNode(ctx, nodes[1]))
+}
+
+func (c *zonedCluster) restartRack(ctx context.Context, rack string) error {
+	nodes := nodesInRack(rack)
+	if err := errors.Join(c.Start(nodes[0]), c.Start(nodes[1])); err != nil {
+		return err
+	}
+	return c.waitSpreadAndHealthy(ctx)
+}
+
+// waitSpreadAndHealthy waits until every Raft group keeps a majority without any one rack, and the
+// cluster is healthy. It checks the placement itself instead of relying on the health report.
+func (c *zonedCluster) waitSpreadAndHealthy(ctx context.Context) error {
+	err := c.waitForVoters(ctx, 1, "can lose any rack", func(votersByRack map[string]int, voters int) bool {
+		return !slices.ContainsFunc(rackNames, func(rack string) bool { return 2*votersByRack[rack] >= voters })
+	})
+	if err != nil {
+		return err
+	}
+	return c.waitHealthy(ctx)
+}
+
+// waitForVoters waits until the voters of every Raft group from firstGroup on meet a condition in a
+// single pass. Group 1 is the metadata group.
+func (c *zonedCluster) waitForVoters(ctx context.Context, firstGroup int, condition string, isMet func(votersByRack map[string]int, voters int) bool) error {
+	var group int
+	var voters []int
+	err := waitUntil(ctx, "every Raft group "+condition, func() (_ bool, err error) {
+		for group = firstGroup; group <= c.groupCount; group++ {
+			if voters, err = c.votersOf(ctx, group); err != nil {
+				return false, err
+			}
+			votersByRack := map[string]int{}
+			for _, n := range voters {
+				votersByRack[rackOf(n)]++
+			}
+			if !isMet(votersByRack, len(voters)) {
+				// A pass runs mrctl once per group, so a pause leaves the CPUs to the cluster.
+				return false, errors.Join(c.UnexpectedExitError(), sleepWithContext(ctx, time.Second))
+			}
+		}
+		return true, nil
+	})
+	if err != nil {
+		return fmt.Errorf("waiting until Raft group %d %s (its voters are %v): %w", group, condition, voters, err)
+	}
+	return nil
+}
+
+// votersOf returns the nodes that vote in a Raft group according to its leader, or nil if no leader
+// has responded.
+func (c *cluster) votersOf(ctx context.Context, group int) ([]int, error) {
+	var g struct {
+		Replicas []struct {
+			Role   string
+			Voters []int
+		}
+	}
+	err := c.runMrctlJSON(ctx, &g, "group", "describe", fmt.Sprint(group))
+	for _, r := range g.Replicas {
+		if r.Role == "leader" {
+			return r.Voters, nil
+		}
+	}
+	return nil, err
+}
