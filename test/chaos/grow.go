@@ -10,8 +10,8 @@ import (
 
 const (
 	growPartitionsDefault   = 300
-	growRate                = 1000 // records per second
-	growRecordsPerPartition = 256  // written before the load starts
+	growRate                = 500 // records per second
+	growRecordsPerPartition = 256 // written before the load starts
 	growWarmup              = 3 * time.Second
 	growBaseline            = 15 * time.Second // how long latency is measured before the joins
 	growPollInterval        = 2 * time.Second

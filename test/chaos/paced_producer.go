@@ -12,7 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const pacedRecordBytes = 1024
+const (
+	pacedRecordBytes = 1024
+	pacedLinger      = 5 * time.Millisecond // the default of the Java client
+)
 
 // pacedProducer is an idempotent Kafka producer that sends numbered records at a fixed rate. Record
 // n goes to partition n modulo the number of partitions. Latency counts from the time at which a
@@ -36,7 +39,7 @@ type latencySample struct {
 
 func newPacedProducer(addrs []string, topic string, partitions int) (*pacedProducer, error) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(pacedLinger))
 	if err != nil {
 		return nil, fmt.Errorf("creating a Kafka client: %w", err)
 	}
