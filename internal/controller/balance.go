@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/actors"
@@ -18,13 +19,25 @@ type leaderPlanner struct {
 	*sharedPlannerState
 
 	healthFindings []actors.Finding
+	groupsLedBy    map[raftcore.NodeID][]raftcore.GroupID // sorted by ID
+	// leavingReplicas holds the replicas that automatic moves will remove. It is empty unless such
+	// moves are running.
+	leavingReplicas map[groupOnNode]bool
+	// leadersPerNodeMax is the number of leaders from which on a node gets no more.
+	leadersPerNodeMax int
+}
+
+type groupOnNode struct {
+	group raftcore.GroupID
+	node  raftcore.NodeID
 }
 
 // balanceLeaders moves leaderships from the busiest node to nodes that lead at least two fewer Raft
 // groups.
 //
 //   - It runs only when the controller has been active for a minute, all live nodes have sent a
-//     status report, and no replicas are moving.
+//     status report, and no replicas are moving. Automatic moves are an exception, because they can
+//     take hours (see limitTransfersDuringAutomaticMoves).
 //   - It moves a group's leader at most once a minute.
 //   - It counts transfers requested in the last minute as done, so that stale reports cannot make
 //     it move too many leaders.
@@ -33,7 +46,8 @@ type leaderPlanner struct {
 //   - It moves leaders off nodes without a Kafka address, unless no node has one.
 func (l *leaderPlanner) balanceLeaders() {
 	c := l.controller
-	if l.movesInProgress > 0 || len(l.metadataCommands) > 0 || len(l.leaderTransfers) > 0 || c.nowTicks-c.termStartTick < c.cfg.MinuteTicks {
+	automaticMoves := len(c.rebalancing.running)
+	if l.movesInProgress > automaticMoves || automaticMoves == 0 && len(l.metadataCommands) > 0 || len(l.leaderTransfers) > 0 || c.nowTicks-c.termStartTick < c.cfg.MinuteTicks {
 		return
 	}
 	leaders := map[raftcore.NodeID]int{}
@@ -51,9 +65,11 @@ func (l *leaderPlanner) balanceLeaders() {
 		}
 	}
 	excluded := l.excludeNonKafkaNodes(leaders)
+	l.groupsLedBy, l.leadersPerNodeMax = map[raftcore.NodeID][]raftcore.GroupID{}, math.MaxInt
 	for _, g := range slices.Sorted(maps.Keys(c.leaderReports)) {
 		if report := c.leaderReport(g); report != nil {
 			node := report.leaderNode
+			l.groupsLedBy[node] = append(l.groupsLedBy[node], g)
 			if report.leaderTransferTarget != 0 && c.nowTicks-c.lastLeaderChangeTick[g] < c.cfg.MinuteTicks {
 				node = report.leaderTransferTarget
 			}
@@ -62,10 +78,27 @@ func (l *leaderPlanner) balanceLeaders() {
 			}
 		}
 	}
+	if automaticMoves > 0 {
+		l.limitTransfersDuringAutomaticMoves(len(leaders))
+	}
 	for range c.cfg.Plan.Balance {
 		if !l.moveLeaderToKafkaNode(excluded, leaders) && !l.rebalanceOneLeader(leaders) {
 			return
 		}
+	}
+}
+
+// limitTransfersDuringAutomaticMoves rules out the transfers that would have to be undone: those to
+// a replica that is about to be removed, and those to a node that already has its final share.
+func (l *leaderPlanner) limitTransfersDuringAutomaticMoves(eligibleNodes int) {
+	c := l.controller
+	l.leadersPerNodeMax = len(c.leaderReports) / max(1, eligibleNodes)
+	l.leavingReplicas = map[groupOnNode]bool{}
+	for _, m := range c.rebalancing.planned {
+		l.leavingReplicas[groupOnNode{m.Group, m.From}] = true
+	}
+	for _, m := range c.rebalancing.running { // The order does not matter for a set.
+		l.leavingReplicas[groupOnNode{m.Group, m.From}] = true
 	}
 }
 
@@ -131,7 +164,7 @@ func (l *leaderPlanner) rebalanceOneLeader(leaders map[raftcore.NodeID]int) bool
 			if leaders[from]-leaders[to] < 2 {
 				break
 			}
-			if l.requestLeaderMove(from, to) {
+			if leaders[to] < l.leadersPerNodeMax && l.requestLeaderMove(from, to) {
 				leaders[from]--
 				leaders[to]++
 				return true
@@ -146,14 +179,14 @@ func (l *leaderPlanner) rebalanceOneLeader(leaders map[raftcore.NodeID]int) bool
 // replica) is on node to.
 func (l *leaderPlanner) findLeaderTransferCandidate(from, to raftcore.NodeID) (found *groupLeaderReport, replica raftcore.ReplicaID) {
 	c := l.controller
-	for _, id := range slices.Sorted(maps.Keys(c.leaderReports)) {
+	for _, id := range l.groupsLedBy[from] {
 		report := c.leaderReport(id)
 		last, moved := c.lastLeaderChangeTick[id]
-		if report == nil || report.leaderNode != from || id == raftcore.MetadataGroup || moved && c.nowTicks-last < c.cfg.MinuteTicks || len(report.GetConfState().GetVotersOutgoing()) > 0 {
+		if id == raftcore.MetadataGroup || moved && c.nowTicks-last < c.cfg.MinuteTicks || len(report.GetConfState().GetVotersOutgoing()) > 0 {
 			continue
 		}
 		g, ok := l.clusterMetadata.Group(id)
-		if !ok || g.Moving {
+		if !ok || g.Moving || l.leavingReplicas[groupOnNode{id, to}] {
 			continue
 		}
 		i := slices.IndexFunc(g.Current, func(m metadata.Member) bool { return m.Node == to })

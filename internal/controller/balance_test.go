@@ -1,0 +1,50 @@
+package controller
+
+import (
+	"fmt"
+	"testing"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// Copying replicas to a new node can take hours. A node that restarts in that time must get its
+// share of the leaders back, but only an automatic move lets leader balancing continue.
+func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	r.clusterVersion = raftcore.VersionKnown
+	r.applyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.VersionKnown, "c"))
+	groups := r.createTopic("t", 48, 3)
+	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
+		NodeId: 4, StoreId: "s4", StartNumber: 1, Rules: uint32(raftcore.VersionKnown), ClientAddr: "node4:1"}}}})
+	r.blockReplicaMoves = true
+	r.tick(600)
+	if r.countLoggedActions("target") < 2 {
+		t.Fatalf("no automatic move has started: %v", r.controllerActionLog)
+	}
+	takeLeadersFromNode3 := func() {
+		for i, id := range groups {
+			r.groups[id].leader, r.groups[id].term = raftcore.NodeID(1+i%2), r.groups[id].term+1
+		}
+		r.controllerActionLog = nil
+		r.tick(300)
+	}
+
+	takeLeadersFromNode3()
+	// Node 3 gets the average of four nodes, and leaves the rest for node 4.
+	if got := r.countLoggedActions("transfer"); got != len(groups)/4 {
+		t.Errorf("got %d transfers, want %d: %v", got, len(groups)/4, r.controllerActionLog)
+	}
+	for _, m := range r.healthFindings.Rebalancing.Load().Planned {
+		if m.From == 3 && r.countLoggedActions(fmt.Sprintf("transfer %d ", m.Group)) > 0 {
+			t.Errorf("node 3 became the leader of group %d, which is about to leave it", m.Group)
+		}
+	}
+
+	r.moveReplicas(groups[0], 4, 2, 1)
+	takeLeadersFromNode3()
+	if r.countLoggedActions("transfer") > 0 {
+		t.Errorf("leaders were moved during an operator's move: %v", r.controllerActionLog)
+	}
+}
