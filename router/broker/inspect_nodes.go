@@ -19,6 +19,9 @@ import (
 const (
 	StatusTimeout        = 2 * time.Second // how long to wait for the nodes' responses
 	concurrentQueriesMax = 16
+	// leaderRecheckDelay gives a leadership transfer time to finish before its Raft group is
+	// reported as leaderless.
+	leaderRecheckDelay = 100 * time.Millisecond
 )
 
 // queryRaftGroupStatus queries nodes for the status of the given Raft groups, or of all groups if
@@ -107,7 +110,8 @@ func (s *statusCollector) retryUnresponsiveViaRelay(ctx context.Context, respons
 	}
 }
 
-// collectClusterView asks every node for its status, directly or through another node.
+// collectClusterView asks every node for its status, directly or through another node. It asks
+// again about Raft groups that may be in the middle of a leadership transfer.
 func (s *statusCollector) collectClusterView(ctx context.Context) *health.ClusterView {
 	t, self, version := s.backend.Table(), s.backend.Node(), s.backend.Version()
 	all, alive := []raftcore.NodeID{self}, []raftcore.NodeID{self}
@@ -126,10 +130,23 @@ func (s *statusCollector) collectClusterView(ctx context.Context) *health.Cluste
 		return s.queryNodeStatus(ctx, n, everything)
 	})
 	s.retryUnresponsiveViaRelay(ctx, responses, all, everything)
-	return health.NewClusterView(health.ClusterViewInput{
+	in := health.ClusterViewInput{
 		LocalNode: self, Meta: t.Meta, ClusterVersion: version, Nodes: all, StatusByNode: responses, NowMillis: time.Now().UnixMilli(),
 		ReplicaNodes: func(g raftcore.GroupID) []raftcore.NodeID { return s.routeFinder.replicaNodes(t, g) },
-	})
+	}
+	view := health.NewClusterView(in)
+	groups := view.GroupsToRecheck()
+	if len(groups) == 0 {
+		return view
+	}
+	select {
+	case <-ctx.Done():
+		return view
+	case <-time.After(leaderRecheckDelay):
+	}
+	responded := slices.DeleteFunc(slices.Clone(all), func(n raftcore.NodeID) bool { return responses[n] == nil })
+	in.UpdateReplicas(groups, s.queryRaftGroupStatus(ctx, responded, groups))
+	return health.NewClusterView(in)
 }
 
 // Quorum describes a Raft group as its leader sees it.
