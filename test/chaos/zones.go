@@ -65,8 +65,8 @@ func (c *cluster) joinThreeNodes(ctx context.Context) error {
 // zonedCluster is a cluster of six nodes in three racks.
 type zonedCluster struct {
 	*cluster
-	// groupCount is the number of Raft groups. Their IDs are 1 to groupCount, because no topic is
-	// ever deleted.
+	// groupCount is the number of Raft groups. Their IDs are 1 to groupCount, because the only
+	// topic is created last.
 	groupCount int
 }
 
@@ -92,12 +92,12 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	if err != nil {
 		return "", err
 	}
-	s, err := c.status(ctx)
+	parts, err := c.describeTopic(ctx, "zones")
 	if err != nil {
 		return "", err
 	}
-	if c.groupCount = s.Groups; c.groupCount < st.partitions+2 {
-		return "", fmt.Errorf("the cluster has %d Raft groups, too few for %d partitions, the coordinators and the metadata", s.Groups, st.partitions)
+	if c.groupCount = int(parts[len(parts)-1].Group); c.groupCount <= 1+st.partitions {
+		return "", errors.New("the coordinators' Raft groups were not created before the topic")
 	}
 	steps, err := c.runRackFailures(ctx)
 	if err != nil {
