@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/localcluster"
@@ -85,7 +86,7 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	if err := c.joinThreeNodes(ctx); err != nil {
 		return "", err
 	}
-	if err := c.waitHealthy(ctx); err != nil {
+	if err := errors.Join(c.waitForCoordinators(ctx), c.waitHealthy(ctx)); err != nil {
 		return "", err
 	}
 	l, err := c.startLoad(ctx, "zones", st.partitions, "--size", "16", "--rate", fmt.Sprint(zonesRate), "--window", fmt.Sprint(rollingWindow))
@@ -96,9 +97,7 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	if err != nil {
 		return "", err
 	}
-	if c.groupCount = int(parts[len(parts)-1].Group); c.groupCount <= 1+st.partitions {
-		return "", errors.New("the coordinators' Raft groups were not created before the topic")
-	}
+	c.groupCount = int(parts[len(parts)-1].Group)
 	steps, err := c.runRackFailures(ctx)
 	if err != nil {
 		return "", err
@@ -114,6 +113,17 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 		return "", fmt.Errorf("writes to partition %d stalled for more than %v at %s: %s", worst.Partition, writeStallMax, worst.At.Format(time.TimeOnly), result)
 	}
 	return result, nil
+}
+
+// waitForCoordinators waits until a cluster without topics has created its coordinators.
+func (c *zonedCluster) waitForCoordinators(ctx context.Context) error {
+	return waitUntil(ctx, "the coordinators exist", func() (bool, error) {
+		voters, err := c.votersOf(ctx, 2)
+		if err != nil && strings.Contains(err.Error(), "UNKNOWN_GROUP") {
+			return false, nil
+		}
+		return len(voters) > 0, err
+	})
 }
 
 // runRackFailures runs the scenario's steps. Each step but the long outage ends with a healthy
