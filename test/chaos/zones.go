@@ -108,11 +108,25 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	}
 	worst := r.Stops.Partitions[0]
 	result = fmt.Sprintf("6 nodes in 3 racks, %d Raft groups, %d records/s: %s; %d records verified, 0 missing, duplicated, changed or reordered; longest stall of a partition %.0f ms",
-		c.groupCount, zonesRate, formatSteps(steps, r.Stops.Listed), r.Verify.Acknowledged, worst.Millis)
+		c.groupCount, zonesRate, formatStepsWithStall(steps, worst), r.Verify.Acknowledged, worst.Millis)
 	if worst.duration() > writeStallMax {
 		return "", fmt.Errorf("writes to partition %d stalled for more than %v at %s: %s", worst.Partition, writeStallMax, worst.At.Format(time.TimeOnly), result)
 	}
 	return result, nil
+}
+
+// formatStepsWithStall lists the steps' durations, and marks the step in which a stall began. It
+// does not give a stall for each step, because mrbench's list of stalls fills up in a long run.
+func formatStepsWithStall(steps []timedStep, longest appendStall) string {
+	var all []string
+	for _, s := range steps {
+		text := s.description + " in " + formatSeconds(s.endedAt.Sub(s.startedAt))
+		if !longest.At.Before(s.startedAt) && longest.At.Before(s.endedAt) {
+			text += " (with the longest stall)"
+		}
+		all = append(all, text)
+	}
+	return strings.Join(all, ", ")
 }
 
 // waitForCoordinators waits until a cluster without topics has created its coordinators.
