@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 
 	"github.com/multiraftd/multiraftd/raftcore/measure"
+	"github.com/multiraftd/multiraftd/router/broker"
 )
 
 // counterSource enumerates a package's counters. It may also implement histogramSource.
@@ -135,7 +136,11 @@ func (f *nodeMetrics) collectMetrics() []*metric {
 	for _, c := range f.counterSources() {
 		s.addCounterSource(c)
 	}
-	s.addCounterSource(f.grpcServices.RackCounters())
+	rackCounters := new(broker.RackCounters)
+	if f.actorsStarted.Load() {
+		rackCounters = f.grpcServices.RackCounters()
+	}
+	s.addCounterSource(rackCounters)
 	f.addGauges(s)
 	slices.SortFunc(s.metrics, func(a, b *metric) int { return cmp.Compare(a.name, b.name) })
 	return s.metrics
