@@ -135,17 +135,7 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 		}
 	}
 	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka = settings.commaSeparatedValues("join"), settings.commaSeparatedValues("kafka-addr"), settings.commaSeparatedValues("advertise-kafka")
-	if cfg.ReplaceAfter, err = cliutil.ParseDuration(settings.Text("replace-after")); err != nil || cfg.ReplaceAfter < 0 {
-		bad("%s %q: want a duration such as 5m, or 0 for never", settings.flagNameWithSource("replace-after"), settings.Text("replace-after"))
-	} else if cfg.ReplaceAfter == 0 {
-		cfg.ReplaceAfter = -1
-	}
-	if cfg.RebalanceAfter, err = cliutil.ParseDuration(settings.Text("rebalance-after")); err != nil || cfg.RebalanceAfter <= 0 {
-		bad("%s %q: want a positive duration such as 5m. To turn rebalancing off, run mrctl cluster rebalance --pause", settings.flagNameWithSource("rebalance-after"), settings.Text("rebalance-after"))
-	}
-	if cfg.ElectionTimeout, err = cliutil.ParseDuration(settings.Text("election-timeout")); err != nil {
-		bad("%s %q: want a duration such as 1s", settings.flagNameWithSource("election-timeout"), settings.Text("election-timeout"))
-	}
+	settings.applyDurationSettings(&cfg, bad)
 	settings.applySizeSettings(&cfg, bad)
 	if cfg.ClientConnectionsMax, err = strconv.Atoi(settings.Text("client-connections-max")); err != nil {
 		bad("%s %q: want a number", settings.flagNameWithSource("client-connections-max"), settings.Text("client-connections-max"))
@@ -186,6 +176,22 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 		}
 	}
 	return cfg, logger, problems
+}
+
+// applyDurationSettings sets the durations in cfg, and calls bad for each invalid one.
+func (e mergedSettings) applyDurationSettings(cfg *node.Config, bad func(string, ...any)) {
+	var err error
+	if cfg.ReplaceAfter, err = cliutil.ParseDuration(e.Text("replace-after")); err != nil || cfg.ReplaceAfter < 0 {
+		bad("%s %q: want a duration such as 5m, or 0 for never", e.flagNameWithSource("replace-after"), e.Text("replace-after"))
+	} else if cfg.ReplaceAfter == 0 {
+		cfg.ReplaceAfter = -1
+	}
+	if cfg.RebalanceAfter, err = cliutil.ParseDuration(e.Text("rebalance-after")); err != nil || cfg.RebalanceAfter <= 0 {
+		bad("%s %q: want a positive duration such as 5m. To turn rebalancing off, run mrctl cluster rebalance --pause", e.flagNameWithSource("rebalance-after"), e.Text("rebalance-after"))
+	}
+	if cfg.ElectionTimeout, err = cliutil.ParseDuration(e.Text("election-timeout")); err != nil {
+		bad("%s %q: want a duration such as 1s", e.flagNameWithSource("election-timeout"), e.Text("election-timeout"))
+	}
 }
 
 // applySizeSettings sets the record size limit and the rate limits in cfg. It calls bad for each
