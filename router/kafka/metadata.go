@@ -76,21 +76,27 @@ func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.Metad
 
 // awaitLeaders waits until all partitions of the topics have a leader, for at most leaderWaitMax.
 func (h *metadataHandler) awaitLeaders(ctx context.Context, topics []*metav1.Topic) {
-	timeout := time.NewTimer(leaderWaitMax)
-	defer timeout.Stop()
-	ticker := time.NewTicker(leaderPollInterval)
-	defer ticker.Stop()
+	deadline := time.Now().Add(leaderWaitMax)
 	for _, t := range topics {
 		for _, p := range t.GetPartitions() {
-			for h.broker.Partition(p).Node == 0 {
-				select {
-				case <-ticker.C:
-				case <-timeout.C:
-					return
-				case <-ctx.Done():
-					return
-				}
+			if awaitLeader(ctx, h.broker, p, deadline).Node == 0 {
+				return
 			}
+		}
+	}
+}
+
+// awaitLeader describes a partition once it has a leader, or at the deadline if it still has none.
+func awaitLeader(ctx context.Context, b *broker.Direct, p *metav1.Partition, deadline time.Time) broker.Partition {
+	for {
+		partition := b.Partition(p)
+		if partition.Node != 0 || !time.Now().Before(deadline) {
+			return partition
+		}
+		select {
+		case <-time.After(leaderPollInterval):
+		case <-ctx.Done():
+			return partition
 		}
 	}
 }

@@ -99,6 +99,7 @@ type pendingProduceBatch struct {
 func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) buildResponseFunc {
 	req := r.(*kmsg.ProduceRequest)
 	acks, timeout, sendsHints := req.Acks, produceTimeout(req), req.Version >= produceHintMinVersion
+	hintDeadline := time.Now().Add(leaderWaitMax)
 	admitCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	// The closure must not refer to req, which would keep its record batches in memory.
@@ -114,7 +115,7 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 			for _, b := range pending.batches {
 				p := b.awaitResult(ctx, &messages)
 				if r := reason.FromError(b.err); sendsHints && (r == reason.NotLeader || r == reason.NoLeader) {
-					h.addProduceLeaderHint(resp, &p, pending.topic)
+					h.addProduceLeaderHint(ctx, resp, &p, pending.topic, hintDeadline)
 				}
 				t.Partitions, failed = append(t.Partitions, p), failed || p.ErrorCode != 0
 			}
@@ -276,12 +277,15 @@ func (b *pendingProduceBatch) unknownProducerCode() int16 {
 
 // addProduceLeaderHint names the partition's leader and its address in the response, so that the
 // client can retry without a Metadata request (KIP-951). It does nothing if no leader with a Kafka
-// address is known.
-func (h *recordHandler) addProduceLeaderHint(resp *kmsg.ProduceResponse, p *kmsg.ProduceResponseTopicPartition, t *metav1.Topic) {
+// address is known by the deadline.
+//
+// The wait covers a leadership transfer, in which the old leader briefly knows no leader. Without a
+// hint, franz-go can pause the partition for 5 seconds, its minimum time between Metadata requests.
+func (h *recordHandler) addProduceLeaderHint(ctx context.Context, resp *kmsg.ProduceResponse, p *kmsg.ProduceResponseTopicPartition, t *metav1.Topic, deadline time.Time) {
 	if p.Partition < 0 || int(p.Partition) >= len(t.GetPartitions()) {
 		return
 	}
-	leader := h.broker.Partition(t.GetPartitions()[p.Partition]).Leader
+	leader := awaitLeader(ctx, h.broker, t.GetPartitions()[p.Partition], deadline).Leader
 	node, known := h.broker.Table().Meta.Node(leader.Node)
 	addr, advertised := h.metadataLookup.brokerForNode(node)
 	if !known || !advertised {
