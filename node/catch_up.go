@@ -7,6 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/node/internal/rollout"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
@@ -94,7 +95,7 @@ const stallElectionTimeoutsMax = 10
 // actors have started.
 func (h *sharedNodeState) rolloutCluster() *rollout.Cluster {
 	t, live := h.core.Table(), h.core.Liveness()
-	c := &rollout.Cluster{Self: h.ID(), Groups: t.Groups(), Alive: []raftcore.NodeID{h.ID()}, Status: h.grpcServices.NodeStatus}
+	c := &rollout.Cluster{Self: h.ID(), Groups: assignedGroups(t, h.ID()), Alive: []raftcore.NodeID{h.ID()}, Status: h.grpcServices.NodeStatus}
 	c.IsGone = func(n raftcore.NodeID) bool {
 		silentTicks, isKnown := live.Silence(n)
 		return live.Leaving(n) || !isKnown || silentTicks >= stallElectionTimeoutsMax*electionTicks
@@ -105,4 +106,17 @@ func (h *sharedNodeState) rolloutCluster() *rollout.Cluster {
 		}
 	}
 	return c
+}
+
+// assignedGroups returns the Raft groups that have a replica on this node. It includes replicas that
+// the metadata assigns to the node, but that the node has not started yet.
+func assignedGroups(t *dispatch.Table, self raftcore.NodeID) []raftcore.GroupID {
+	groups := slices.Clone(t.Groups())
+	t.Meta.Groups(func(g metadata.Group) bool {
+		if _, started := t.Hosted(g.ID); !started && slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node == self }) {
+			groups = append(groups, g.ID)
+		}
+		return true
+	})
+	return groups
 }

@@ -1,0 +1,34 @@
+package node
+
+import (
+	"slices"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+)
+
+// A node learns of a topic that was created while it was down before it starts the topic's replicas.
+func TestAssignedGroupsIncludesReplicasNotYetStarted(t *testing.T) {
+	view, err := store.NewMem().View()
+	must(t, err)
+	machine, err := metadata.Open(view, store.StateMachineKeyPrefix(raftcore.MetadataGroup, 1))
+	must(t, err)
+	for _, c := range []*metav1.Command{
+		{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1}}}},
+		{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{Name: "t", Partitions: 2, Replicas: 1, RequestId: []byte("0123456789abcdef")}}},
+	} {
+		payload, err := proto.Marshal(c)
+		must(t, err)
+		machine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Payloads: [][]byte{payload}}, new(store.Batch))
+	}
+	table := &dispatch.Table{Meta: machine.State()}
+	if own, other := assignedGroups(table, 1), assignedGroups(table, 2); !slices.Equal(own, []raftcore.GroupID{2, 3}) || len(other) > 0 {
+		t.Errorf("node 1 has Raft groups %v and node 2 has %v, want [2 3] and none", own, other)
+	}
+}
