@@ -73,6 +73,12 @@ func (s *PlacementAdmin) moveAsLeader(ctx context.Context, h *dispatch.Hosted, r
 		if !s.awaitMoveApplied(ctx, g, id) {
 			return &multiraftv1.MovePartitionResponse{TargetId: id}, nil
 		}
+		if s.backend.Version().Has(raftcore.FeatureRebalancing) { // pinning a partition in place keeps its move ID
+			awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
+				group, exists := meta.Group(g)
+				return !exists || group.Pinned
+			})
+		}
 	}
 	return s.moveProgress(ctx, g, id), nil
 }

@@ -108,7 +108,7 @@ func (r rackCheck) repairAdvice() string {
 			return fmt.Sprintf("start the nodes of rack %s. Replicas move there automatically once the nodes have been up for --rebalance-after", quote.Printable(rack))
 		}
 	}
-	return "wait while the replicas are moved. The moves start once no node has joined, restarted or gone down for --rebalance-after. To see the progress, run mrctl cluster rebalance"
+	return "wait while the replicas are moved. The moves start once no node has joined, restarted or gone down for --rebalance-after. To see the progress, run mrctl cluster rebalance. If no move is planned, check that the disks in the other racks stay below 90% with the replicas"
 }
 
 // layoutNotes returns notes on racks that allow no safe or no even placement.
