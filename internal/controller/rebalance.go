@@ -173,7 +173,7 @@ func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
 		}
 		original = append(original, m.Node)
 	}
-	r.setTargetReplicas(g.ID, original, true)
+	r.setTargetReplicas(g.ID, original, true).ExpectedTargetId = g.Open.ID // an operator may have overridden the move
 	return true
 }
 

@@ -212,6 +212,16 @@ func TestMetadataVotersSurviveLossOfAnyRack(t *testing.T) {
 	}
 }
 
+// Three voters in one rack are no better than five, unless the controller may spread them.
+func TestVotersInOneRackGrowWhileRebalancingIsOff(t *testing.T) {
+	r := newRebalancingCluster(t, 0, "a", "a", "a")
+	r.setRebalancing(false)
+	r.joinNodes("b", "c")
+	if r.tick(50); len(r.metadataVoters) != 5 {
+		t.Errorf("the voters are %v, want all five nodes", r.metadataVoters)
+	}
+}
+
 func TestFullDiskShedsReplicasOnceWhileSpaceIsFreedLate(t *testing.T) {
 	r := newRebalancingCluster(t, 0, "", "", "")
 	r.createTopic("t", 12, 1)

@@ -89,9 +89,12 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 
 // votersMax returns the largest number of metadata voters. It is three if five voters could not
 // survive the loss of a rack, but three can. Reducing the voters is an automatic move, so it waits
-// like one. Staying at three does not depend on the rebalancing switch, so a pause adds no voters.
+// like one. While rebalancing is off, the voters stay at three only if they are already spread,
+// because nothing would spread them.
 func (v *metadataVoterPlanner) votersMax(current []raftcore.NodeID) int {
-	if v.clusterMetadata.Version().Has(raftcore.FeatureRebalancing) && (len(current) <= 3 || v.canMoveVoters(current)) {
+	_, exposed := v.racks.CriticalRack(current)
+	staysAtThree := len(current) <= 3 && (!exposed || metadata.RebalancingEnabled(v.clusterMetadata))
+	if v.clusterMetadata.Version().Has(raftcore.FeatureRebalancing) && (staysAtThree || v.canMoveVoters(current)) {
 		return v.racks.MetadataVotersMax()
 	}
 	return metadata.MetadataVotersMax

@@ -97,6 +97,16 @@ func TestOperatorMoveOverridesAutomaticMove(t *testing.T) {
 	}
 }
 
+func TestLateCancelDoesNotUndoOperatorMove(t *testing.T) {
+	w := newFixtureWithRebalancing(t)
+	w.mustApplyCommand(automaticMoveCmd(2, 1, 2, 4))
+	cancel := encodeCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{
+		GroupId: 2, Voters: []uint64{1, 2, 3}, Supersede: true, ExpectedTargetId: w.partitionRaftGroup().Open.ID}}})
+	w.mustApplyCommand(orderedReplicaMoveCmd(2, 1, 2, 5))
+	mustBeRejected(t, w.applyCommand(cancel))
+	w.wantPinned(true)
+}
+
 func TestPinLifecycle(t *testing.T) {
 	w := newFixtureWithRebalancing(t)
 	settle := func() { w.mustApplyCommand(replicaMoveCompletedCmd(2, w.partitionRaftGroup().Open.ID)) }

@@ -40,6 +40,9 @@ func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, entryVer
 	if supportsRebalancing && c.GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED && (p.GetPinned() || !RebalancingEnabled(m.state)) {
 		return refusedOutcome(fmt.Errorf("%w: Raft group %d", ErrAutomaticMoveDisabled, c.GetGroupId()))
 	}
+	if expected := c.GetExpectedTargetId(); supportsRebalancing && expected != 0 && expected != p.GetTargetId() {
+		return refusedOutcome(invalidFieldErrorf("expected_target_id", "the Raft group's latest move has ID %d, not %d", p.GetTargetId(), expected))
+	}
 	overridesAutomatic := c.GetOrdered() && p.GetTarget().GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED
 	same := sameNodes(desiredReplicas(p), c.GetVoters())
 	if same && !overridesAutomatic && (!c.GetOrdered() || slices.EqualFunc(desiredReplicas(p), c.GetVoters(), func(r *metav1.Replica, n uint64) bool { return r.GetNodeId() == n })) {

@@ -2836,9 +2836,12 @@ type SetTarget struct {
 	Ordered bool `protobuf:"varint,4,opt,name=ordered,proto3" json:"ordered,omitempty"`
 	// Set if this is an automatic move. It is rejected if the partition is pinned or rebalancing is
 	// off. Since version 8.
-	Reason        MoveReason `protobuf:"varint,5,opt,name=reason,proto3,enum=multiraft.meta.v1.MoveReason" json:"reason,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Reason MoveReason `protobuf:"varint,5,opt,name=reason,proto3,enum=multiraft.meta.v1.MoveReason" json:"reason,omitempty"`
+	// If not 0, the command is rejected unless this is the ID of the Raft group's latest target. Since
+	// version 8.
+	ExpectedTargetId uint64 `protobuf:"varint,6,opt,name=expected_target_id,json=expectedTargetId,proto3" json:"expected_target_id,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SetTarget) Reset() {
@@ -2904,6 +2907,13 @@ func (x *SetTarget) GetReason() MoveReason {
 		return x.Reason
 	}
 	return MoveReason_MOVE_REASON_UNSPECIFIED
+}
+
+func (x *SetTarget) GetExpectedTargetId() uint64 {
+	if x != nil {
+		return x.ExpectedTargetId
+	}
+	return 0
 }
 
 // GroupSettled records that a Raft group has reached a target membership. The command orders the
@@ -4230,13 +4240,14 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"RemoveNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x16\n" +
-	"\x06forget\x18\x03 \x01(\bR\x06forget\"\xad\x01\n" +
+	"\x06forget\x18\x03 \x01(\bR\x06forget\"\xdb\x01\n" +
 	"\tSetTarget\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x16\n" +
 	"\x06voters\x18\x02 \x03(\x04R\x06voters\x12\x1c\n" +
 	"\tsupersede\x18\x03 \x01(\bR\tsupersede\x12\x18\n" +
 	"\aordered\x18\x04 \x01(\bR\aordered\x125\n" +
-	"\x06reason\x18\x05 \x01(\x0e2\x1d.multiraft.meta.v1.MoveReasonR\x06reason\"F\n" +
+	"\x06reason\x18\x05 \x01(\x0e2\x1d.multiraft.meta.v1.MoveReasonR\x06reason\x12,\n" +
+	"\x12expected_target_id\x18\x06 \x01(\x04R\x10expectedTargetId\"F\n" +
 	"\fGroupSettled\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1b\n" +
 	"\ttarget_id\x18\x02 \x01(\x04R\btargetId\"`\n" +
