@@ -179,7 +179,7 @@ func checkRetentionApplies(c *metav1.TopicConfig, millis, bytes int64) error {
 func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.Topic) error {
 	// Reset the forwarding hop count, because the requests to the leaders originate on this node.
 	own := WithOrigin(ctx, RequestOrigin{})
-	ctx, cancel := context.WithTimeout(own, min(reloadTimeoutMax, reloadWaitElectionTimeouts*s.cfg.ElectionTimeout))
+	ctx, cancel := context.WithTimeout(own, reloadTimeout)
 	defer cancel()
 	left, err := selectPartitions(topic, nil)
 	if err != nil {
@@ -195,13 +195,10 @@ func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.
 		topic.GetName(), formatPartitionList(left)))
 }
 
-// These constants limit how long AlterTopic waits for partition leaders to reload their settings.
-// The wait is long enough for an election. It is shorter than a client's request timeout, so that
-// the client receives the error.
-const (
-	reloadWaitElectionTimeouts = 3
-	reloadTimeoutMax           = 3 * time.Second
-)
+// reloadTimeout limits how long AlterTopic waits for partition leaders to reload their settings. It
+// allows for an election with the default election timeout, and for a busy leader with a shorter
+// one. It is shorter than a client's request timeout, so that the client receives the error.
+const reloadTimeout = 3 * time.Second
 
 // requestSettingsReload asks each partition leader once to reload the topic's settings, and returns
 // the partitions that did not confirm.
