@@ -22,7 +22,8 @@ import (
 // bring the key back.
 func TestChangelogKeepsKeyDeletedAfterOutage(t *testing.T) {
 	t.Parallel()
-	c := newProxiedCluster(t, nil)
+	// Only a leader keeps Raft entries for a lagging member, so an election would force a snapshot.
+	c := newProxiedCluster(t, func(c *proxiedCluster) { c.configureNode = withStableLeaders })
 	byLog, bySnapshot := newChangelog(t, c, "by-log", 3), newChangelog(t, c, "by-snapshot", 3)
 	forBoth := func(f func(*changelog)) { f(byLog); f(bySnapshot) }
 	forBoth(func(l *changelog) { l.put("deleted=1", "kept=1", "changed=1") })
@@ -74,7 +75,12 @@ func (l *changelog) awaitFirstPackTruncated(id raftcore.NodeID) {
 // The subtests share a cluster, and each has its own topic.
 func TestChangelog(t *testing.T) {
 	t.Parallel()
-	c := newProxiedCluster(t, func(c *proxiedCluster) { c.configureNode = func(cfg *Config) { cfg.KV = rot.Wrap(cfg.KV) } })
+	c := newProxiedCluster(t, func(c *proxiedCluster) {
+		c.configureNode = func(cfg *Config) {
+			withStableLeaders(cfg)
+			cfg.KV = rot.Wrap(cfg.KV)
+		}
+	})
 	for name, test := range map[string]func(*testing.T, *proxiedCluster){ // the order does not matter
 		"new replica": testChangelogNewReplica, "corrupt pack": testChangelogRepair, "undelete and recreate": testChangelogUndelete,
 		"largest batch": testChangelogLargestBatch, "idle": testChangelogQuiesces, "policy delete": testChangelogPolicyChange,
@@ -192,11 +198,14 @@ func testChangelogPolicyChange(t *testing.T, c *proxiedCluster) {
 	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: l.name},
 		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("delete")}}})
 	must(t, errors.Join(err, conn.Close()))
-	leader := l.leader()
-	before := l.replica(leader).CompactionState
+	// A compaction command that was proposed before the change still completes. It precedes this
+	// append in the Raft log.
+	l.put("b=1")
+	testkit.Eventually(t, "node 1 has stored the append", func() bool { return l.replica(1).endOffset == l.endOffset })
+	before := l.replica(1).CompactionState
 	l.put("a=5", "a=6")
 	awaitTwoPasses(t, c, "to-delete-control")
-	if after := l.replica(leader).CompactionState; after != before {
+	if after := l.replica(1).CompactionState; after != before {
 		t.Errorf("compaction continued after the change: %+v became %+v", before, after)
 	}
 }

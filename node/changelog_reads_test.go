@@ -108,10 +108,15 @@ func testChangelogConsumer(t *testing.T, c *proxiedCluster) {
 	if must(t, k.Close()); !errors.Is(err, io.EOF) || formatChanges(got) != l.survivors() {
 		t.Errorf("consumed %s, %v; want %s", formatChanges(got), err, l.survivors())
 	}
-	position := func() *multiraftv1.ConsumerPosition {
-		group, err := c.client.DescribeConsumerGroup(c.ctx, "g")
-		must(t, err)
-		return group.GetPositions()[0]
+	position := func() (p *multiraftv1.ConsumerPosition) {
+		// The lag is absent while the coordinator's node cannot reach the partition's leader.
+		testkit.Eventually(t, "the lag is measured", func() bool {
+			group, err := c.client.DescribeConsumerGroup(c.ctx, "g")
+			must(t, err)
+			p = group.GetPositions()[0]
+			return p.Lag != nil
+		})
+		return p
 	}
 	p := position()
 	if p.GetCommitted() != 4 || p.GetLag() != 0 {

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -32,6 +33,10 @@ type changelog struct {
 	latestByKey map[string]client.Record
 	endOffset   int64
 }
+
+// withStableLeaders sets an election timeout that outlasts a stall of a busy machine. Leaders still
+// check for compaction about once a second.
+func withStableLeaders(cfg *Config) { cfg.ElectionTimeout, cfg.retentionCheckTicks = 3*time.Second, 3 }
 
 func newChangelog(t *testing.T, c *proxiedCluster, name string, replicas uint32) *changelog {
 	t.Helper()
@@ -103,6 +108,7 @@ func formatChanges(records []client.Record) string {
 type storedReplica struct {
 	partition.CompactionState
 	records       string
+	endOffset     int64
 	keyGeneration uint64 // changes when the replica installs a snapshot
 	firstPack     raftcore.Index
 }
@@ -125,6 +131,7 @@ func (l *changelog) loadReplica(id raftcore.NodeID) (s storedReplica, err error)
 		all, err = append(all, records...), errors.Join(err, decodeErr)
 	}
 	s.CompactionState, s.records, s.firstPack = chunk.Compaction, formatChanges(all), pack.RaftIndex
+	s.endOffset = int64(chunk.HighWatermark)
 	return s, errors.Join(err, packErr)
 }
 
