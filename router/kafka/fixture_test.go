@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
@@ -31,6 +32,10 @@ func startCluster(t testing.TB, size int, options ...nodes.Option) *cluster {
 	c := nodes.Start(t, size, options...)
 	return &cluster{Cluster: c, t: t, ctx: testkit.Context(t), goClient: c.Client(client.Config{})}
 }
+
+// withStableLeaders sets an election timeout that outlasts a stall of a busy machine. It is for
+// tests that send requests to a leader that they have looked up earlier.
+func withStableLeaders(cfg *node.Config) { cfg.ElectionTimeout = 3 * time.Second }
 
 func (c *cluster) createTopic(name string, partitions int) {
 	c.t.Helper()

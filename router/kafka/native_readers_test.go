@@ -369,7 +369,12 @@ func testBackupOfTransactions(p *transactionalTopic) {
 	for name, o := range runs { // the order does not matter
 		must(p.t, p.goClient.DeleteConsumerGroup(p.ctx, p.name))
 		p.wantRead(p.restore(name, o), client.ReadConfig{Uncommitted: true}, 8, append(slices.Clone(initialRecords), "7:second")...)
-		if at := p.position(); at.GetCommitted() != 8 || at.GetEnd() != 8 {
+		var at *multiraftv1.ConsumerPosition
+		testkit.Eventually(p.t, "the coordinator's node has reached the new partition's leader", func() bool {
+			at = p.position()
+			return at != nil && at.End != nil
+		})
+		if at.GetCommitted() != 8 || at.GetEnd() != 8 {
 			p.t.Errorf("%s: the restored position is %v, want the end of the partition", name, at)
 		}
 	}

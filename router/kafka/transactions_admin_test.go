@@ -58,8 +58,9 @@ func abortMarkerRequest(topic string, producerID int64, epoch int16, partitions 
 func TestTransactionAdmin(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	audited := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir)), insecure.NewCredentials()), dir)
+	audited := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir), withStableLeaders), insecure.NewCredentials()), dir)
 	c := audited.cluster
+	c.awaitCoordinators()
 	c.createTopic("t", 2)
 	leader, admin := int(audited.awaitTopic("t")), c.kafkaClient()
 	// The transaction's coordinator must be on another node than the leader of partition 0.

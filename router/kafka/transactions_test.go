@@ -262,7 +262,7 @@ func testTxnFetchSession(p *txnProducer) {
 // producer's connection, so version 1 of the protocol must repeat EndTxn.
 func TestTransactionSurvivesCoordinator(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3)
+	c := startCluster(t, 3, withStableLeaders)
 	f := c.createFetchedTopic(t, "t", 1)
 	c.awaitCoordinators()
 	c.awaitVoters(2+16, 3)

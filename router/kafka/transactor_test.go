@@ -234,12 +234,28 @@ func testTransactorTimeout(f *transactorFixture) {
 	f.wantCommitted(f.newTransactor(f.goClient, client.TransactorConfig{}))
 }
 
+// awaitTopicReplaced waits until the topic's name resolves to another ID than deletedID on every
+// node. A node whose metadata lags would still describe the deleted topic, or append to it.
+func (f *transactorFixture) awaitTopicReplaced(deletedID uint64) {
+	f.t.Helper()
+	for _, id := range f.IDs() {
+		conn, err := grpc.NewClient(f.Configs[id].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		must(f.t, err)
+		f.t.Cleanup(func() { must(f.t, conn.Close()) })
+		testkit.Eventually(f.t, "the node describes the new topic", func() bool {
+			d, err := v1.NewLogServiceClient(conn).Describe(f.ctx, &v1.DescribeRequest{Topic: &v1.DescribeRequest_Name{Name: f.name}})
+			return err == nil && d.GetTopicId() != deletedID
+		})
+	}
+}
+
 func testTransactorRecreatedTopic(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{})
 	err := f.run(t, "old topic", func(tx *client.Tx) error {
-		_, err := f.goClient.DeleteTopicNow(f.ctx, f.name)
+		deletedID, err := f.goClient.DeleteTopicNow(f.ctx, f.name)
 		must(f.t, err)
 		f.createTopic(f.name, 2)
+		f.awaitTopicReplaced(deletedID)
 		_, err = tx.Append(f.ctx, f.name, 0, client.Record{Value: []byte("old transaction")})
 		return err
 	})
