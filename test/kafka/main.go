@@ -95,6 +95,9 @@ func runAll(ctx context.Context, o options, out io.Writer) error {
 	var table strings.Builder
 	found := false
 	for _, s := range o.suites {
+		if s.skipWhenShort && o.shortMode {
+			continue
+		}
 		begun := time.Now()
 		v, err := s.run(ctx, o)
 		if ctx.Err() != nil {

@@ -76,9 +76,6 @@ type nearestReplicaRun struct {
 }
 
 func (nearestReplicaSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
-	if r.shortMode {
-		return testOutcomes{"NearestReplica": skipped}, nil
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // stops the clients
 	goClients := filepath.Join(r.binDir, "kafka", "goclients")

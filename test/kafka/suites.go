@@ -13,8 +13,10 @@ type suite struct {
 	// requireAuth enables authorization, and TLS in addition to plaintext.
 	requireAuth bool
 	// useRacks gives each node a rack, and allows a fourth node to join.
-	useRacks   bool
-	testRunner interface {
+	useRacks bool
+	// skipWhenShort leaves the whole suite out under -short.
+	skipWhenShort bool
+	testRunner    interface {
 		runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error)
 	}
 }
@@ -56,6 +58,6 @@ var suites = []suite{
 	}},
 	{name: "compaction", description: "six clients read a compacted topic from offsets that have no record", timeout: 4 * time.Minute, testRunner: compactionSuite{}},
 	{name: "transactions", description: "Java 3.9 and 4.4, sarama and librdkafka run transactions while the nodes restart", timeout: 4 * time.Minute, testRunner: transactionSuite{}},
-	{name: "nearest-replica", description: "Java, librdkafka 2.0 and 2.14, and franz-go fetch from a follower that fails", timeout: 6 * time.Minute, useRacks: true, testRunner: nearestReplicaSuite{}},
+	{name: "nearest-replica", description: "Java, librdkafka 2.0 and 2.14, and franz-go fetch from a follower that fails", timeout: 6 * time.Minute, useRacks: true, skipWhenShort: true, testRunner: nearestReplicaSuite{}},
 	{name: "java", description: "Apache Kafka's own tools, 4.4.0", timeout: 6 * time.Minute, testRunner: javaChecks()},
 }
