@@ -121,12 +121,16 @@ func hasMajority(conf *raftv1.ConfState, ids []uint64) bool {
 	return majority(conf.GetVoters()) && (len(conf.GetVotersOutgoing()) == 0 || majority(conf.GetVotersOutgoing()))
 }
 
-// moveLeadershipToHealthyVoter asks a corrupt leader to transfer leadership, at most once per
-// election timeout. Successive requests rotate through the healthy voters, because a voter cannot
-// take over if it still needs an entry that is corrupt on the leader.
+// transferRetryElectionTimeouts is the time between two requests to a corrupt leader. A failing
+// transfer takes up to 1.5 election timeouts, and the leader rejects other requests meanwhile.
+const transferRetryElectionTimeouts = 2
+
+// moveLeadershipToHealthyVoter asks a corrupt leader to transfer leadership. Successive requests
+// rotate through the healthy voters, because a voter cannot take over if it still needs an entry
+// that is corrupt on the leader.
 func (h *corruptReplicaPlanner) moveLeadershipToHealthyVoter(report *groupLeaderReport, healthy []uint64) {
 	last, moved := h.controller.lastLeaderChangeTick[raftcore.GroupID(report.GetGroupId())]
-	if len(healthy) > 0 && (!moved || h.controller.nowTicks-last >= h.controller.cfg.ElectionTicks) {
+	if len(healthy) > 0 && (!moved || h.controller.nowTicks-last >= transferRetryElectionTimeouts*h.controller.cfg.ElectionTicks) {
 		h.requestLeaderTransfer(report, raftcore.ReplicaID(healthy[report.transfersDueToCorruption%len(healthy)]))
 		report.transfersDueToCorruption++
 	}

@@ -140,3 +140,17 @@ func TestCorruptLeaderTransfersLeadership(t *testing.T) {
 		t.Errorf("node %d leads, the target is %+v", r.groups[2].leader, g.Open)
 	}
 }
+
+// A leader rejects a request while its previous transfer is running. If every other request were
+// rejected, the leader would never try the second of two voters.
+func TestCorruptLeaderGetsTimeToAbandonTransfer(t *testing.T) {
+	r := newClusterWithCorruptReplica(t, raftcore.Version4)
+	r.blockReplicaMoves, r.ignoreLeaderTransfers = true, true
+	r.tick(30)
+	r.reportCorruptReplica(1, false)
+	const ticks, longestTransferTicks = 90, testElectionTicks * 3 / 2
+	r.tick(ticks)
+	if requests := r.countLoggedActions("transfer 2 from 1"); requests < 2 || requests >= ticks/longestTransferTicks {
+		t.Errorf("%d requests in %d ticks", requests, ticks)
+	}
+}
