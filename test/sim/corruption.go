@@ -58,6 +58,10 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	if l == nil || !l.routerCore.Table().Meta.Version().Has(raftcore.FeatureReplaceCorrupt) || len(l.status(g).Voters) < 3 {
 		return
 	}
+	// Completing or canceling a move must not leave the group with only the corrupt replica.
+	if placed, _ := l.routerCore.Table().Meta.Group(g); len(placed.Current) < 3 || len(placed.DesiredNodes()) < 3 {
+		return
+	}
 	s := l.status(g)
 	// unavailableVoter is the one voter that may become unable to run; 0 means none.
 	unavailableVoter := raftcore.NodeID(0)
