@@ -212,6 +212,7 @@ var regressionSeeds = map[uint64]string{
 	57470:        "mrsim: a consumer that had rejoined did not acknowledge its assignment until it was evicted",
 	80052:        "mrsim: the only replica that a canceled move kept was corrupted",
 	80888:        "controller: a corrupt leader was asked to transfer to a healthy voter only while a hopeless transfer was still running",
+	86908:        "mrsim: an orphaned transaction in a permanently deleted topic was expected to end as decided",
 	1000351:      "mrsim: the time for which a leader with a stalled disk was paused counted against it",
 	1002480:      "mrsim: a leader that had not learned of a topic's deletion counted a deleted replica as missing",
 	1004822:      "raftcore: a group that lost its leader at the end of a membership change could not elect another",

@@ -75,13 +75,19 @@ func (p *Partition) applyCommand(encoded []byte, isMarker bool) error {
 	if err := proto.Unmarshal(encoded, c); err != nil {
 		return err
 	}
-	if p.model.checkEndIsDecided(c); !isMarker {
+	// The coordinator forgets a transaction without ending it in a permanently deleted topic. A replica
+	// that still runs then aborts the transaction as orphaned, whatever its result was.
+	showsResult := !p.IsDeleted || !c.GetOrphaned()
+	if showsResult {
+		p.model.checkEndIsDecided(c)
+	}
+	if !isMarker {
 		return nil
 	}
 	evidence := fmt.Sprintf("the marker at offset %d of group %d", len(p.log), p.group)
 	p.open = slices.DeleteFunc(p.open, func(r openRecord) bool {
 		isEnded := r.producerID == c.GetProducer().GetId()
-		if isEnded {
+		if isEnded && showsResult {
 			p.model.recordResult(r.transaction, resultOf(c.GetResult()), evidence)
 		}
 		return isEnded
