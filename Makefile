@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and what is shipped are built alike, so that what they share is compiled once: static, which the race detector
@@ -328,6 +328,10 @@ compare-transactions: build bin/kafka/server ## compare transactions with Apache
 	@test/tools/need java=default-jre-headless
 	@go build -o bin/transactionbench ./test/transactionbench
 	@exec bin/transactionbench $(ARGS)
+
+soak: build ## check that memory, disk use and p99 stay flat under a mixed Kafka workload (30 minutes; ARGS='-h')
+	@go build -o bin/soak ./test/soak
+	@exec bin/soak $(ARGS)
 
 test-compare: build compare-nats compare-kafka-programs ## test the comparison tools, with one short run against NATS and Apache Kafka
 	cd test/tools/peers && go vet ./... && go test -count=1 ./...

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"math"
+	"sync"
+	"time"
+)
+
+const (
+	// Bucket i holds latencies of up to bucketGrowth^i microseconds. The last one ends after an hour.
+	bucketGrowth = 1.01
+	bucketCount  = 2220
+)
+
+// histogram counts latencies in buckets of exponentially growing width.
+type histogram [bucketCount]int64
+
+func (h *histogram) add(other *histogram) {
+	for i, n := range other {
+		h[i] += n
+	}
+}
+
+func (h *histogram) count() (total int64) {
+	for _, n := range h {
+		total += n
+	}
+	return total
+}
+
+// quantileMillis overstates the quantile by at most 1%. It returns infinity for an empty histogram,
+// so that a window without any acknowledgment counts as slow.
+func (h *histogram) quantileMillis(q float64) float64 {
+	remaining := max(1, int64(math.Ceil(q*float64(h.count()))))
+	for i, n := range h {
+		if remaining -= n; remaining <= 0 {
+			return math.Pow(bucketGrowth, float64(i)) / 1000
+		}
+	}
+	return math.Inf(1)
+}
+
+// latencyRecorder collects the latencies of the current window. It is safe for concurrent use.
+type latencyRecorder struct {
+	mu     sync.Mutex
+	window histogram
+}
+
+func (r *latencyRecorder) record(latency time.Duration) {
+	bucket := int(math.Ceil(math.Log(float64(max(1, latency.Microseconds()))) / math.Log(bucketGrowth)))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.window[min(bucket, bucketCount-1)]++
+}
+
+// takeWindow returns the latencies since the previous call.
+func (r *latencyRecorder) takeWindow() *histogram {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	window := r.window
+	r.window = histogram{}
+	return &window
+}

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+)
+
+const (
+	recordsPerSecondMin = 100
+	recordsPerSecondMax = 10_000_000
+	// steadySamplesMin gives each third of the steady phase three samples.
+	steadySamplesMin = 9
+	// retainedBytesMax keeps the three nodes well below diskBytesMax at any rate.
+	retainedBytesMax = 2 << 30
+	// retentionFillsPerWarmup is how many times the warm-up writes the data that retention keeps.
+	retentionFillsPerWarmup = 5
+
+	peakWarmup        = 5 * time.Second
+	peakDuration      = 15 * time.Second
+	peakRetainedBytes = 512 << 20
+)
+
+// options holds the command's flags.
+type options struct {
+	binDir, csvFile, profileDir string
+	duration, warmup            time.Duration
+	rate                        int // records per second; 0 selects half the peak
+}
+
+func parseFlags(args []string) (*options, error) {
+	o := new(options)
+	f := flag.NewFlagSet("soak", flag.ExitOnError)
+	f.StringVar(&o.binDir, "bin", "bin", "directory of multiraftd and mrctl")
+	f.StringVar(&o.csvFile, "csv", "bin/soak.csv", "file for the samples")
+	f.StringVar(&o.profileDir, "profile", "", "directory for heap profiles of the nodes, which are taken after the warm-up and at the end")
+	f.DurationVar(&o.duration, "duration", 30*time.Minute, "length of the run, including the warm-up")
+	f.DurationVar(&o.warmup, "warmup", 5*time.Minute, "initial part of the run that the summary ignores")
+	f.IntVar(&o.rate, "rate", 0, "records per second of all producers together (default: half the measured peak)")
+	if err := f.Parse(args); err != nil {
+		return nil, err
+	}
+	switch {
+	case f.NArg() > 0:
+		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
+	case o.warmup < samplePeriod:
+		return nil, fmt.Errorf("-warmup must be at least %v", samplePeriod)
+	case o.duration < o.warmup || o.duration-o.warmup < steadySamplesMin*samplePeriod:
+		return nil, fmt.Errorf("-duration must exceed -warmup (%v) by at least %v", o.warmup, steadySamplesMin*samplePeriod)
+	case o.rate != 0 && (o.rate < recordsPerSecondMin || o.rate > recordsPerSecondMax):
+		return nil, fmt.Errorf("-rate must be between %d and %d", recordsPerSecondMin, recordsPerSecondMax)
+	}
+	return o, nil
+}
+
+func main() {
+	log.SetFlags(log.Ltime)
+	o, err := parseFlags(os.Args[1:])
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	err = run(ctx, o)
+	stop()
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context, o *options) (err error) {
+	csvFile, err := os.Create(o.csvFile)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, csvFile.Close()) }()
+	if o.profileDir != "" {
+		if err := os.MkdirAll(o.profileDir, 0o755); err != nil {
+			return err
+		}
+	}
+	rate := float64(o.rate)
+	if rate == 0 {
+		peak, err := measurePeak(ctx, o.binDir)
+		if err != nil {
+			return fmt.Errorf("measuring the peak: %w", err)
+		}
+		fmt.Printf("The peak is %.0f records/s.\n", peak)
+		rate = peak / 2
+	}
+	fillTime := o.warmup / retentionFillsPerWarmup
+	config := workloadConfig{name: "soak", binDir: o.binDir, duration: o.duration, rate: rate,
+		retainedBytes: min(rate*valueBytes*fillTime.Seconds(), retainedBytesMax), compactionLag: fillTime}
+	fmt.Printf("Running for %v at %.0f records/s, with a warm-up of %v. Retention keeps %.0f MiB.\n\n", o.duration, rate, o.warmup, config.retainedBytes/mebibyte)
+
+	var steady []sample
+	err = runWorkload(ctx, config, func(ctx context.Context, w *workload) (err error) {
+		steady, err = monitor(ctx, o, w, csvFile)
+		return err
+	})
+	if len(steady) == 0 {
+		return err
+	}
+	// The summary is printed even if the final verification has failed.
+	text, summaryErr := summarize(steady, rate)
+	fmt.Print("\n", text)
+	if err == nil {
+		fmt.Println("The consumers read every committed record once and in order, and no aborted record. Every key has its last value.")
+	}
+	return errors.Join(err, summaryErr)
+}
+
+// measurePeak returns the workload's highest rate in records per second. It uses its own cluster,
+// because memory that the nodes allocate at the peak could hide later growth.
+func measurePeak(ctx context.Context, binDir string) (rate float64, err error) {
+	config := workloadConfig{name: "peak", binDir: binDir, duration: peakWarmup + peakDuration,
+		retainedBytes: peakRetainedBytes, compactionLag: time.Minute}
+	err = runWorkload(ctx, config, func(ctx context.Context, w *workload) error {
+		if err := kafkabench.Sleep(ctx, peakWarmup); err != nil {
+			return err
+		}
+		start, before := time.Now(), w.acknowledged()
+		if err := kafkabench.Sleep(ctx, peakDuration); err != nil {
+			return err
+		}
+		rate = float64(w.acknowledged()-before) / time.Since(start).Seconds()
+		if rate < 2*recordsPerSecondMin {
+			return fmt.Errorf("the cluster acknowledged only %.0f records/s", rate)
+		}
+		return nil
+	})
+	return rate, err
+}

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+)
+
+const (
+	// linger and recordsPerPartitionRun imitate the Java producer's defaults: it waits for 5 ms, and
+	// moves to another partition after 16 KiB.
+	linger                 = 5 * time.Millisecond
+	recordsPerPartitionRun = 16
+
+	pacingInterval       = time.Millisecond
+	transactionWriteTime = 100 * time.Millisecond
+	transactionsPerAbort = 10
+)
+
+// producer writes an equal part of one topic's records.
+type producer struct {
+	workload *workload
+	topic    *topic
+	client   *kgo.Client
+	index    int // among the topic's producers
+
+	sent          int64
+	nextSequences []uint64 // by partition; aborted records do not advance them
+}
+
+func (w *workload) createProducers(ctx context.Context) error {
+	for _, t := range []*topic{&w.events, &w.state, &w.orders} {
+		for i := range t.producers {
+			opts := []kgo.Opt{kgo.DefaultProduceTopic(t.name), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(linger),
+				kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.StopProducerOnDataLossDetected()}
+			if t == &w.orders {
+				opts = append(opts, kgo.TransactionalID(fmt.Sprint("soak-", i)))
+			}
+			client, err := w.connect(opts...)
+			if err != nil {
+				return err
+			}
+			err = kafkabench.Retry(ctx, func() error {
+				_, _, err := client.ProducerID(ctx)
+				return err
+			})
+			if err != nil {
+				return fmt.Errorf("starting a producer for topic %s: %w", t.name, err)
+			}
+			w.producers = append(w.producers, &producer{workload: w, topic: t, client: client, index: i, nextSequences: make([]uint64, t.partitions)})
+		}
+	}
+	return nil
+}
+
+// run produces until the workload stops, and returns with no record or transaction in progress.
+func (p *producer) run(ctx context.Context) error {
+	if p.topic != &p.workload.orders {
+		return p.produceFor(ctx, p.workload.duration+overtimeMax, false)
+	}
+	for n := 1; !p.workload.stopping.Load(); n++ {
+		if err := p.runTransaction(ctx, n%transactionsPerAbort == 0); err != nil {
+			return fmt.Errorf("transaction %d of producer %d: %w", n, p.index, err)
+		}
+	}
+	return nil
+}
+
+func (p *producer) runTransaction(ctx context.Context, abort bool) error {
+	if err := p.client.BeginTransaction(); err != nil {
+		return err
+	}
+	sentBefore := p.sent
+	// The records are flushed before an abort too, so that the servers have records to hide.
+	if err := p.produceFor(ctx, transactionWriteTime, abort); err != nil {
+		return err
+	}
+	if !abort {
+		return p.client.EndTransaction(ctx, kgo.TryCommit)
+	}
+	p.topic.aborted.Add(p.sent - sentBefore)
+	return p.client.EndTransaction(ctx, kgo.TryAbort)
+}
+
+// produceFor sends the records that are due for the given time, or until the workload stops. It
+// then waits for their acknowledgments.
+func (p *producer) produceFor(ctx context.Context, d time.Duration, aborted bool) error {
+	share := p.topic.share / float64(p.topic.producers)
+	for end := time.Now().Add(d); time.Now().Before(end) && !p.workload.stopping.Load(); {
+		for due := int64(p.workload.recordsDue() * share); p.sent < due && ctx.Err() == nil; p.sent++ {
+			p.send(ctx, p.nextRecord(aborted), float64(p.sent+1)/share)
+		}
+		if err := kafkabench.Sleep(ctx, pacingInterval); err != nil {
+			return err
+		}
+	}
+	return p.client.Flush(ctx)
+}
+
+func (p *producer) nextRecord(aborted bool) *kgo.Record {
+	if p.topic == &p.workload.state {
+		return p.workload.keys.nextRecord(p.topic.partitions)
+	}
+	partition := p.sent / recordsPerPartitionRun % int64(p.topic.partitions)
+	value := payload{producer: uint8(p.index), aborted: aborted, sequence: p.nextSequences[partition]}.encode()
+	if !aborted {
+		p.nextSequences[partition]++
+	}
+	return &kgo.Record{Partition: int32(partition), Value: value}
+}
+
+// send produces a record, which is due when workload.recordsDue reaches dueAt. Its latency runs
+// from that time, so it includes any time for which this producer was blocked.
+func (p *producer) send(ctx context.Context, record *kgo.Record, dueAt float64) {
+	w := p.workload
+	p.client.Produce(ctx, record, func(r *kgo.Record, err error) {
+		if err != nil {
+			w.fail(fmt.Errorf("producing to partition %d of topic %s: %w", r.Partition, p.topic.name, err))
+			return
+		}
+		p.topic.acknowledged.Add(1)
+		if w.rate > 0 {
+			w.latencies.record(time.Since(w.start) - time.Duration(dueAt/w.rate*float64(time.Second)))
+		}
+	})
+}

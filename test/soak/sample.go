@@ -1,0 +1,191 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+
+	"github.com/multiraftd/multiraftd/test/trial"
+)
+
+const (
+	mebibyte = 1 << 20
+	// diskBytesMax ends the run before the three nodes together can fill the disk.
+	diskBytesMax = 20e9
+)
+
+// column identifies one value of a sample.
+type column int
+
+const (
+	elapsedSeconds column = iota
+	// These columns describe the window since the previous sample.
+	recordsPerSecond
+	p50Millis
+	p99Millis
+	// These columns hold the highest value of any node.
+	memoryMiB
+	diskMiB
+	goroutines
+	openFiles
+	// These columns hold the lag of the two consumers, in records.
+	groupLag
+	readCommittedLag
+	// These columns are totals of all nodes since their start.
+	acknowledgedRecords
+	cpuSeconds
+	electionsWon
+	compactionPasses
+	compactionFailures
+	compactedRecords
+	eventsDeleted
+	ordersDeleted
+	transactionsCommitted
+	transactionsAborted
+	offsetCommits
+	columnCount
+)
+
+var csvHeader = [columnCount]string{
+	elapsedSeconds: "seconds", recordsPerSecond: "records_per_second", p50Millis: "p50_ms", p99Millis: "p99_ms",
+	memoryMiB: "memory_mib", diskMiB: "disk_mib", goroutines: "goroutines", openFiles: "open_files",
+	groupLag: "group_lag_records", readCommittedLag: "read_committed_lag_records",
+	acknowledgedRecords: "acknowledged_records", cpuSeconds: "cpu_seconds", electionsWon: "elections_won",
+	compactionPasses: "compaction_passes", compactionFailures: "compaction_failures", compactedRecords: "compacted_records",
+	eventsDeleted: "events_deleted", ordersDeleted: "orders_deleted",
+	transactionsCommitted: "transactions_committed", transactionsAborted: "transactions_aborted", offsetCommits: "offset_commits",
+}
+
+// metricColumns lists the columns that come from the nodes' metrics.
+var metricColumns = []struct {
+	column     column
+	metric     string
+	labelValue string // selects a series if the metric has a label
+	isGauge    bool
+}{
+	{goroutines, "go_goroutines", "", true},
+	{openFiles, "process_open_fds", "", true},
+	{electionsWon, "multiraft_replica_leader_starts_total", "", false},
+	{compactionPasses, "multiraft_compaction_passes_total", "", false},
+	{compactionFailures, "multiraft_compaction_failures_total", "", false},
+	{compactedRecords, "multiraft_compaction_removed_records_total", "", false},
+	{transactionsCommitted, "multiraft_transactions_ended_total", "committed", false},
+	{transactionsAborted, "multiraft_transactions_ended_total", "aborted", false},
+	{offsetCommits, "multiraft_kafka_requests_total", "offset_commit", false},
+}
+
+// sample is the state of the cluster and the clients at one moment.
+type sample [columnCount]float64
+
+// rateSince returns the increase of a total per second.
+func (s sample) rateSince(earlier sample, c column) float64 {
+	return (s[c] - earlier[c]) / (s[elapsedSeconds] - earlier[elapsedSeconds])
+}
+
+// takeSample returns a sample, and the latencies since the previous sample.
+func (w *workload) takeSample(ctx context.Context, previous sample) (s sample, window *histogram, err error) {
+	window = w.latencies.takeWindow()
+	s[elapsedSeconds], s[acknowledgedRecords] = time.Since(w.start).Seconds(), float64(w.acknowledged())
+	s[recordsPerSecond] = s.rateSince(previous, acknowledgedRecords)
+	s[p50Millis], s[p99Millis] = window.quantileMillis(0.5), window.quantileMillis(0.99)
+	s[groupLag], s[readCommittedLag] = float64(w.events.lag()), float64(w.orders.lag())
+	var totalDiskBytes float64
+	for i, pid := range w.cluster.PIDs {
+		usage, usageErr := trial.ReadResourceUsage([]int{pid})
+		diskBytes, diskErr := allocatedBytes(w.cluster.DataDirs[i])
+		metrics, metricsErr := w.httpGet(ctx, i+1, "/metrics")
+		if err = errors.Join(usageErr, diskErr, metricsErr); err == nil {
+			err = s.addMetrics(metrics)
+		}
+		if err != nil {
+			return s, nil, fmt.Errorf("sampling node %d: %w", i+1, err)
+		}
+		s[memoryMiB], s[diskMiB] = max(s[memoryMiB], usage.MemoryBytes/mebibyte), max(s[diskMiB], diskBytes/mebibyte)
+		s[cpuSeconds] += usage.CPUTime.Seconds()
+		totalDiskBytes += diskBytes
+	}
+	if totalDiskBytes > diskBytesMax {
+		return s, nil, fmt.Errorf("the nodes use %.1f GB of disk, more than the limit of %.0f GB", totalDiskBytes/1e9, diskBytesMax/1e9)
+	}
+	if s[eventsDeleted], err = w.deletedOffsets(ctx, &w.events); err != nil {
+		return s, nil, err
+	}
+	s[ordersDeleted], err = w.deletedOffsets(ctx, &w.orders)
+	return s, window, err
+}
+
+// addMetrics adds the response of one node's /metrics to the sample.
+func (s *sample) addMetrics(text []byte) error {
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(bytes.NewReader(text))
+	if err != nil {
+		return err
+	}
+	for _, c := range metricColumns {
+		if families[c.metric] == nil {
+			return fmt.Errorf("the metric %s is missing", c.metric)
+		}
+		for _, series := range families[c.metric].GetMetric() {
+			selected := c.labelValue == ""
+			for _, label := range series.GetLabel() {
+				selected = selected || label.GetValue() == c.labelValue
+			}
+			if c.isGauge {
+				s[c.column] = max(s[c.column], series.GetGauge().GetValue())
+			} else if selected {
+				s[c.column] += series.GetCounter().GetValue()
+			}
+		}
+	}
+	return nil
+}
+
+// deletedOffsets returns the sum of a topic's log start offsets, which only retention advances.
+func (w *workload) deletedOffsets(ctx context.Context, t *topic) (sum float64, err error) {
+	offsets, err := w.listOffsets(ctx, t, logStartOffset)
+	for _, offset := range offsets {
+		sum += float64(offset)
+	}
+	return sum, err
+}
+
+// allocatedBytes returns the disk space of a data directory. It omits the reserve file, which holds
+// no data.
+func allocatedBytes(dir string) (total float64, err error) {
+	err = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil // The node has deleted the file during the walk.
+		}
+		if err == nil && info.Name() != "reserve" {
+			total += float64(info.Sys().(*syscall.Stat_t).Blocks) * 512
+		}
+		return err
+	})
+	return total, err
+}
+
+func (w *workload) httpGet(ctx context.Context, node int, path string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+w.cluster.Nodes.HTTPAddr(node)+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close() // A Close error does not matter after a read.
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("GET %s: HTTP status %s", path, resp.Status)
+	}
+	return io.ReadAll(resp.Body)
+}

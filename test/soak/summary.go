@@ -1,0 +1,119 @@
+package main
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+	"github.com/multiraftd/multiraftd/test/trial"
+)
+
+// achievedRateShareMin is the share of the target rate that the cluster must acknowledge.
+const achievedRateShareMin = 0.98
+
+// flatnessRules limit the ratio of the last third of the steady phase to its first third. A limit
+// of 0 means that the ratio is only reported: a single slow fsync can decide such a maximum.
+var flatnessRules = []struct {
+	name                            string
+	column                          column
+	medianRatioMax, maximumRatioMax float64
+}{
+	{"Memory, MiB", memoryMiB, 1.10, 1.25},
+	{"Disk, MiB", diskMiB, 1.10, 1.25},
+	{"Produce p99 per window, ms", p99Millis, 1.33, 0},
+	{"Goroutines", goroutines, 1.25, 0},
+	{"Open files", openFiles, 1.25, 0},
+}
+
+// requiredActivities are the totals that must increase in both the first and the last third.
+var requiredActivities = []struct {
+	name   string
+	column column
+}{
+	{"Compaction passes", compactionPasses},
+	{"Records removed by compaction", compactedRecords},
+	{"Offsets deleted by retention, topic events", eventsDeleted},
+	{"Offsets deleted by retention, topic orders", ordersDeleted},
+	{"Transactions committed", transactionsCommitted},
+	{"Transactions aborted", transactionsAborted},
+	{"Offset commits", offsetCommits},
+}
+
+// summary compares the first and the last third of the steady phase.
+type summary struct {
+	first, last []sample
+	unmet       []string // names of the rows that fail the run
+}
+
+// summarize returns the Markdown tables for at least steadySamplesMin samples of the steady phase,
+// and an error that names the rows that are not met.
+func summarize(steady []sample, targetRate float64) (string, error) {
+	third := len(steady) / 3
+	s := summary{first: steady[:third], last: steady[len(steady)-third:]}
+	text := s.flatnessTable() + s.activityTable(targetRate)
+	if len(s.unmet) > 0 {
+		return text, fmt.Errorf("requirements not met: %s", strings.Join(s.unmet, "; "))
+	}
+	return text, nil
+}
+
+// recordResult notes an unmet row, and returns the text for the row's last cell.
+func (s *summary) recordResult(name string, met bool) string {
+	if !met {
+		s.unmet = append(s.unmet, name)
+	}
+	return kafkabench.YesOrNo(met)
+}
+
+func (s *summary) flatnessTable() string {
+	var table kafkabench.Table
+	format := kafkabench.FormatNumber
+	for _, rule := range flatnessRules {
+		firstMedian, firstMaximum := medianAndMaximum(s.first, rule.column)
+		lastMedian, lastMaximum := medianAndMaximum(s.last, rule.column)
+		medianRatio, maximumRatio := lastMedian/firstMedian, lastMaximum/firstMaximum
+		flat := medianRatio <= rule.medianRatioMax && !math.IsInf(firstMedian, 1)
+		maximumLimit := "none"
+		if rule.maximumRatioMax > 0 {
+			flat, maximumLimit = flat && maximumRatio <= rule.maximumRatioMax, format(rule.maximumRatioMax)
+		}
+		table.Add(rule.name, format(firstMedian)+" / "+format(firstMaximum), format(lastMedian)+" / "+format(lastMaximum),
+			fmt.Sprintf("%.2f / %.2f", medianRatio, maximumRatio), format(rule.medianRatioMax)+" / "+maximumLimit, s.recordResult(rule.name, flat))
+	}
+	return table.Markdown("Median / maximum after the warm-up. A measurement is flat if its ratios are within the limits.",
+		"Measurement", "First third", "Last third", "Ratio", "Limit", "Flat")
+}
+
+func (s *summary) activityTable(targetRate float64) string {
+	var table kafkabench.Table
+	addRow := func(name string, first, last float64, requirement string, met bool) {
+		table.Add(name, fmt.Sprintf("%.0f", first), fmt.Sprintf("%.0f", last), requirement, s.recordResult(name, met))
+	}
+	rate := func(samples []sample) float64 {
+		return increase(samples, acknowledgedRecords) / increase(samples, elapsedSeconds)
+	}
+	rateMin := achievedRateShareMin * targetRate
+	addRow("Records/s", rate(s.first), rate(s.last), fmt.Sprintf("At least %.0f", rateMin), min(rate(s.first), rate(s.last)) >= rateMin)
+	for _, a := range requiredActivities {
+		first, last := increase(s.first, a.column), increase(s.last, a.column)
+		addRow(a.name, first, last, "More than 0", min(first, last) > 0)
+	}
+	addRow("Failed compaction passes", increase(s.first, compactionFailures), increase(s.last, compactionFailures),
+		"None in the whole run", s.last[len(s.last)-1][compactionFailures] == 0)
+	return table.Markdown("Activity after the warm-up.", "Measurement", "First third", "Last third", "Requirement", "Met")
+}
+
+func medianAndMaximum(samples []sample, c column) (median, maximum float64) {
+	var values []float64
+	for _, s := range samples {
+		values = append(values, s[c])
+	}
+	return trial.Median(values), slices.Max(values)
+}
+
+// increase returns the change of a total from the first to the last of the samples.
+func increase(samples []sample, c column) float64 {
+	return samples[len(samples)-1][c] - samples[0][c]
+}

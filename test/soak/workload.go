@@ -1,0 +1,173 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+)
+
+const (
+	compactedKeys = 30_000
+	// headBytes is the newest part of a compacted partition, which compaction skips. It is below the
+	// default, so that passes start within seconds.
+	headBytes = 4 << 20
+	// peakInFlightRecordsMax limits how far the producers run ahead of the slowest topic while the
+	// peak is measured.
+	peakInFlightRecordsMax = 40_000
+	// overtimeMax limits the time for the setup and the final verification together.
+	overtimeMax = 3 * time.Minute
+)
+
+// topic is one part of the workload.
+type topic struct {
+	name       string
+	partitions int
+	producers  int
+	share      float64 // of all records
+
+	// These fields count records.
+	acknowledged, aborted, consumed atomic.Int64
+}
+
+// lag returns the number of records that are acknowledged, but neither aborted nor consumed.
+func (t *topic) lag() int64 {
+	return max(0, t.acknowledged.Load()-t.aborted.Load()-t.consumed.Load())
+}
+
+// workloadConfig describes one run of the workload.
+type workloadConfig struct {
+	name, binDir  string
+	duration      time.Duration
+	rate          float64       // records per second; 0 runs as fast as the cluster allows
+	retainedBytes float64       // retention keeps each topic's share of this size
+	compactionLag time.Duration // max.compaction.lag.ms
+}
+
+// workload is a cluster together with its topics and clients.
+type workload struct {
+	workloadConfig
+	cluster *kafkabench.Cluster
+	admin   *kgo.Client
+	clients []*kgo.Client
+
+	events, state, orders  topic
+	producers              []*producer
+	group, committedReader *consumer
+	keys                   *keyWriter
+
+	start     time.Time
+	stopping  atomic.Bool // tells the producers to finish
+	latencies latencyRecorder
+	fail      context.CancelCauseFunc // ends the run with the first error that it receives
+}
+
+// runWorkload starts a cluster and runs the workload until observe returns. It then verifies the
+// records and deletes the cluster.
+func runWorkload(ctx context.Context, config workloadConfig, observe func(context.Context, *workload) error) (err error) {
+	w := &workload{workloadConfig: config, keys: newKeyWriter(compactedKeys),
+		events: topic{name: "events", partitions: 48, producers: 1, share: 0.7},
+		state:  topic{name: "state", partitions: 6, producers: 1, share: 0.1},
+		orders: topic{name: "orders", partitions: 12, producers: 2, share: 0.2}}
+	if w.cluster, err = kafkabench.Start(ctx, kafkabench.Config{Name: config.name, BinDir: config.binDir}); err != nil {
+		return err
+	}
+	defer func() {
+		for _, client := range w.clients {
+			client.Close()
+		}
+		err = errors.Join(err, w.cluster.Close())
+	}()
+	ctx, cancel := context.WithTimeoutCause(ctx, config.duration+overtimeMax, fmt.Errorf("the run exceeded its duration by %v", overtimeMax))
+	defer cancel()
+	ctx, w.fail = context.WithCancelCause(ctx)
+	defer w.fail(nil)
+	if err := w.createTopics(ctx); err != nil {
+		return err
+	}
+	if err := w.createConsumers(ctx); err != nil {
+		return err
+	}
+	if err := w.createProducers(ctx); err != nil {
+		return err
+	}
+	return w.run(ctx, observe)
+}
+
+func (w *workload) run(ctx context.Context, observe func(context.Context, *workload) error) error {
+	failOnError := func(err error) {
+		if err != nil {
+			w.fail(err)
+		}
+	}
+	var producers, consumers sync.WaitGroup
+	consumerCtx, stopConsumers := context.WithCancel(ctx)
+	for _, c := range []*consumer{w.group, w.committedReader} {
+		consumers.Go(func() { failOnError(c.run(consumerCtx)) })
+	}
+	w.start = time.Now()
+	for _, p := range w.producers {
+		producers.Go(func() { failOnError(p.run(ctx)) })
+	}
+	failOnError(observe(ctx, w))
+	w.stopping.Store(true)
+	producers.Wait()
+	failOnError(w.awaitConsumers(ctx))
+	stopConsumers()
+	consumers.Wait()
+	if ctx.Err() == nil {
+		failOnError(w.verifyFinalState(ctx))
+	}
+	return context.Cause(ctx)
+}
+
+// connect returns a client that is closed at the end of the run.
+func (w *workload) connect(opts ...kgo.Opt) (*kgo.Client, error) {
+	// By default, franz-go waits for up to 5 s before it looks up a new leader.
+	client, err := w.cluster.Connect(append(opts, kgo.MetadataMinAge(100*time.Millisecond))...)
+	if err == nil {
+		w.clients = append(w.clients, client)
+	}
+	return client, err
+}
+
+func (w *workload) createTopics(ctx context.Context) (err error) {
+	if w.admin, err = w.connect(); err != nil {
+		return err
+	}
+	for _, t := range []*topic{&w.events, &w.state, &w.orders} {
+		settings := []string{fmt.Sprintf("retention.bytes=%.0f", w.retainedBytes*t.share/float64(t.partitions))}
+		if t == &w.state {
+			settings = []string{"cleanup.policy=compact", fmt.Sprint("segment.bytes=", headBytes),
+				fmt.Sprint("max.compaction.lag.ms=", w.compactionLag.Milliseconds())}
+		}
+		if _, err := kafkabench.CreateTopic(ctx, w.admin, t.name, t.partitions, settings...); err != nil {
+			return fmt.Errorf("creating topic %s: %w", t.name, err)
+		}
+	}
+	return w.cluster.WaitHealthy(ctx)
+}
+
+// acknowledged returns the number of acknowledged records of all topics.
+func (w *workload) acknowledged() int64 {
+	return w.events.acknowledged.Load() + w.state.acknowledged.Load() + w.orders.acknowledged.Load()
+}
+
+// recordsDue returns how many records all producers together should have sent by now. Without a
+// fixed rate, it follows the slowest topic, so that the peak has the same mix as a fixed rate, and
+// is a rate that the consumers can sustain.
+func (w *workload) recordsDue() float64 {
+	if w.rate > 0 {
+		return time.Since(w.start).Seconds() * w.rate
+	}
+	return peakInFlightRecordsMax + min(
+		float64(w.events.consumed.Load())/w.events.share,
+		float64(w.state.acknowledged.Load())/w.state.share,
+		float64(w.orders.consumed.Load()+w.orders.aborted.Load())/w.orders.share)
+}
