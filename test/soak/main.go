@@ -17,8 +17,11 @@ import (
 const (
 	recordsPerSecondMin = 100
 	recordsPerSecondMax = 10_000_000
-	// steadySamplesMin gives each third of the steady phase three samples.
-	steadySamplesMin = 9
+	// steadySamplesMin makes each third of the steady phase longer than the 10 s between two
+	// deletions by retention.
+	steadySamplesMin = 12
+	// warmupMin makes retention keep enough records for a consumer that lags by a few seconds.
+	warmupMin = 30 * time.Second
 	// retainedBytesMax keeps the three nodes well below diskBytesMax at any rate.
 	retainedBytesMax = 2 << 30
 	// retentionFillsPerWarmup is how many times the warm-up writes the data that retention keeps.
@@ -51,8 +54,8 @@ func parseFlags(args []string) (*options, error) {
 	switch {
 	case f.NArg() > 0:
 		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
-	case o.warmup < samplePeriod:
-		return nil, fmt.Errorf("-warmup must be at least %v", samplePeriod)
+	case o.warmup < warmupMin:
+		return nil, fmt.Errorf("-warmup must be at least %v", warmupMin)
 	case o.duration < o.warmup || o.duration-o.warmup < steadySamplesMin*samplePeriod:
 		return nil, fmt.Errorf("-duration must exceed -warmup (%v) by at least %v", o.warmup, steadySamplesMin*samplePeriod)
 	case o.rate != 0 && (o.rate < recordsPerSecondMin || o.rate > recordsPerSecondMax):

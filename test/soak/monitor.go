@@ -25,9 +25,9 @@ func monitor(ctx context.Context, o *options, w *workload, csv io.Writer) (stead
 	if _, err := fmt.Fprintln(csv, strings.Join(csvHeader[:], ",")); err != nil {
 		return nil, err
 	}
-	fmt.Println("minute  records/s  p50 ms  p99 ms  memory MiB  disk MiB  goroutines  open files  group lag  read_committed lag  server cores")
+	fmt.Println("minute  records/s  p50 ms  p99 ms  txn p99 ms  memory MiB  disk MiB  goroutines  open files  group lag  read_committed lag  server cores")
 	var previous, lastPrinted sample
-	var sincePrinted histogram
+	var sincePrinted windowLatencies
 	warmupSamples, samples := int(o.warmup/samplePeriod), int(o.duration/samplePeriod)
 	for n := 1; n <= samples; n++ {
 		if err := kafkabench.Sleep(ctx, time.Until(w.start.Add(time.Duration(n)*samplePeriod))); err != nil {
@@ -41,10 +41,11 @@ func monitor(ctx context.Context, o *options, w *workload, csv io.Writer) (stead
 			return nil, err
 		}
 		previous = s
-		sincePrinted.add(window)
+		sincePrinted.idempotent.add(&window.idempotent)
+		sincePrinted.transactional.add(&window.transactional)
 		if n%samplesPerLine == 0 || n == samples {
 			printProgress(s, lastPrinted, &sincePrinted)
-			lastPrinted, sincePrinted = s, histogram{}
+			lastPrinted, sincePrinted = s, windowLatencies{}
 		}
 		if n > warmupSamples {
 			steady = append(steady, s)
@@ -66,9 +67,10 @@ func (s sample) csvRow() string {
 }
 
 // printProgress prints the rates and latencies since an earlier sample, and the other values of s.
-func printProgress(s, earlier sample, latencies *histogram) {
-	fmt.Printf("%6.1f  %9.0f  %6.1f  %6.1f  %10.0f  %8.0f  %10.0f  %10.0f  %9.0f  %18.0f  %12.2f\n",
-		s[elapsedSeconds]/60, s.rateSince(earlier, acknowledgedRecords), latencies.quantileMillis(0.5), latencies.quantileMillis(0.99),
+func printProgress(s, earlier sample, latencies *windowLatencies) {
+	fmt.Printf("%6.1f  %9.0f  %6.1f  %6.1f  %10.1f  %10.0f  %8.0f  %10.0f  %10.0f  %9.0f  %18.0f  %12.2f\n",
+		s[elapsedSeconds]/60, s.rateSince(earlier, acknowledgedRecords),
+		latencies.idempotent.quantileMillis(0.5), latencies.idempotent.quantileMillis(0.99), latencies.transactional.quantileMillis(0.99),
 		s[memoryMiB], s[diskMiB], s[goroutines], s[openFiles], s[groupLag], s[readCommittedLag], s.rateSince(earlier, cpuSeconds))
 }
 

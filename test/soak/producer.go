@@ -116,7 +116,10 @@ func (p *producer) nextRecord(aborted bool) *kgo.Record {
 // send produces a record, which is due when workload.recordsDue reaches dueAt. Its latency runs
 // from that time, so it includes any time for which this producer was blocked.
 func (p *producer) send(ctx context.Context, record *kgo.Record, dueAt float64) {
-	w := p.workload
+	w, latencies := p.workload, &p.workload.latencies
+	if p.topic == &w.orders {
+		latencies = &w.transactionalLatencies
+	}
 	p.client.Produce(ctx, record, func(r *kgo.Record, err error) {
 		if err != nil {
 			w.fail(fmt.Errorf("producing to partition %d of topic %s: %w", r.Partition, p.topic.name, err))
@@ -124,7 +127,7 @@ func (p *producer) send(ctx context.Context, record *kgo.Record, dueAt float64) 
 		}
 		p.topic.acknowledged.Add(1)
 		if w.rate > 0 {
-			w.latencies.record(time.Since(w.start) - time.Duration(dueAt/w.rate*float64(time.Second)))
+			latencies.record(time.Since(w.start) - time.Duration(dueAt/w.rate*float64(time.Second)))
 		}
 	})
 }

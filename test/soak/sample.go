@@ -33,6 +33,7 @@ const (
 	recordsPerSecond
 	p50Millis
 	p99Millis
+	transactionalP99Millis
 	// These columns hold the highest value of any node.
 	memoryMiB
 	diskMiB
@@ -58,7 +59,8 @@ const (
 
 var csvHeader = [columnCount]string{
 	elapsedSeconds: "seconds", recordsPerSecond: "records_per_second", p50Millis: "p50_ms", p99Millis: "p99_ms",
-	memoryMiB: "memory_mib", diskMiB: "disk_mib", goroutines: "goroutines", openFiles: "open_files",
+	transactionalP99Millis: "transactional_p99_ms",
+	memoryMiB:              "memory_mib", diskMiB: "disk_mib", goroutines: "goroutines", openFiles: "open_files",
 	groupLag: "group_lag_records", readCommittedLag: "read_committed_lag_records",
 	acknowledgedRecords: "acknowledged_records", cpuSeconds: "cpu_seconds", electionsWon: "elections_won",
 	compactionPasses: "compaction_passes", compactionFailures: "compaction_failures", compactedRecords: "compacted_records",
@@ -92,12 +94,16 @@ func (s sample) rateSince(earlier sample, c column) float64 {
 	return (s[c] - earlier[c]) / (s[elapsedSeconds] - earlier[elapsedSeconds])
 }
 
+// windowLatencies holds the produce latencies of one period.
+type windowLatencies struct{ idempotent, transactional histogram }
+
 // takeSample returns a sample, and the latencies since the previous sample.
-func (w *workload) takeSample(ctx context.Context, previous sample) (s sample, window *histogram, err error) {
-	window = w.latencies.takeWindow()
+func (w *workload) takeSample(ctx context.Context, previous sample) (s sample, window *windowLatencies, err error) {
+	window = &windowLatencies{*w.latencies.takeWindow(), *w.transactionalLatencies.takeWindow()}
 	s[elapsedSeconds], s[acknowledgedRecords] = time.Since(w.start).Seconds(), float64(w.acknowledged())
 	s[recordsPerSecond] = s.rateSince(previous, acknowledgedRecords)
-	s[p50Millis], s[p99Millis] = window.quantileMillis(0.5), window.quantileMillis(0.99)
+	s[p50Millis], s[p99Millis] = window.idempotent.quantileMillis(0.5), window.idempotent.quantileMillis(0.99)
+	s[transactionalP99Millis] = window.transactional.quantileMillis(0.99)
 	s[groupLag], s[readCommittedLag] = float64(w.events.lag()), float64(w.orders.lag())
 	var totalDiskBytes float64
 	for i, pid := range w.cluster.PIDs {

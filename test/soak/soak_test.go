@@ -126,9 +126,9 @@ multiraft_transactions_ended_total{result="aborted_by_operator"} 5
 	}
 }
 
-// steadySamples returns samples of a flat run at 1,000 records/s.
+// steadySamples returns three samples for each third of a flat run at 1,000 records/s.
 func steadySamples() []sample {
-	samples := make([]sample, steadySamplesMin)
+	samples := make([]sample, 9)
 	for i := range samples {
 		s := &samples[i]
 		s[elapsedSeconds], s[acknowledgedRecords] = float64(5*i), float64(5000*i)
@@ -179,7 +179,7 @@ func TestSummaryAppliesRules(t *testing.T) {
 
 func TestFlagsRejectUnusableRuns(t *testing.T) {
 	t.Parallel()
-	for _, c := range [][2]string{{"", ""}, {"-duration 50s -warmup 5s", ""}, {"-duration 5m", "-duration"},
+	for _, c := range [][2]string{{"", ""}, {"-duration 90s -warmup 30s", ""}, {"-duration 5m", "-duration"},
 		{"-warmup 0s", "-warmup"}, {"-rate -1", "-rate"}, {"extra", "unexpected"}} {
 		_, err := parseFlags(strings.Fields(c[0]))
 		checkError(t, c[0], err, c[1])

@@ -23,6 +23,7 @@ var flatnessRules = []struct {
 	{"Memory, MiB", memoryMiB, 1.10, 1.25},
 	{"Disk, MiB", diskMiB, 1.10, 1.25},
 	{"Produce p99 per window, ms", p99Millis, 1.33, 0},
+	{"Transactional produce p99 per window, ms", transactionalP99Millis, 1.33, 0},
 	{"Goroutines", goroutines, 1.25, 0},
 	{"Open files", openFiles, 1.25, 0},
 }
@@ -47,8 +48,8 @@ type summary struct {
 	unmet       []string // names of the rows that fail the run
 }
 
-// summarize returns the Markdown tables for at least steadySamplesMin samples of the steady phase,
-// and an error that names the rows that are not met.
+// summarize returns the Markdown tables for the samples of the steady phase, and an error that
+// names the rows that are not met. Each third needs at least two samples.
 func summarize(steady []sample, targetRate float64) (string, error) {
 	third := len(steady) / 3
 	s := summary{first: steady[:third], last: steady[len(steady)-third:]}

@@ -62,10 +62,13 @@ type workload struct {
 	group, committedReader *consumer
 	keys                   *keyWriter
 
-	start     time.Time
-	stopping  atomic.Bool // tells the producers to finish
-	latencies latencyRecorder
-	fail      context.CancelCauseFunc // ends the run with the first error that it receives
+	start    time.Time
+	stopping atomic.Bool             // tells the producers to finish
+	fail     context.CancelCauseFunc // ends the run with the first error that it receives
+
+	// Transactional records have their own recorder, because they also wait for the previous
+	// transaction to end, and would otherwise decide the p99.
+	latencies, transactionalLatencies latencyRecorder
 }
 
 // runWorkload starts a cluster and runs the workload until observe returns. It then verifies the
