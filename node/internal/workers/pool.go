@@ -25,6 +25,8 @@ type Pool struct {
 	olderTasks       []func() // oldest queued functions; olderTasksIndex is the next to run
 	olderTasksIndex  int
 	watchingForStall bool
+	// stallCount is the number of times that a worker was added because of a stall.
+	stallCount uint64
 }
 
 const (
@@ -51,8 +53,7 @@ func (c *Pool) Schedule(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.activeWorkers < c.workerLimit {
-		c.activeWorkers++
-		c.goroutineCache.Schedule(func() { c.runWorker(f) })
+		c.startWorker(f)
 		return
 	}
 	c.newerTasks = append(c.newerTasks, f)
@@ -65,8 +66,16 @@ func (c *Pool) Schedule(f func()) {
 // Throughput implements actor.Dispatcher. A replica yields after this many messages.
 func (c *Pool) Throughput() int { return MessagesPerYield }
 
-func (c *Pool) runWorker(f func()) {
-	for began := time.Since(processStart); f != nil; f = c.dequeueOrRetireWorker() {
+// startWorker runs f on a new worker. The caller must hold c.mu.
+func (c *Pool) startWorker(f func()) {
+	c.activeWorkers++
+	stallCount := c.stallCount
+	c.goroutineCache.Schedule(func() { c.runWorker(f, stallCount) })
+}
+
+// runWorker runs f and then queued functions. stallCount is c.stallCount at the time f was dequeued.
+func (c *Pool) runWorker(f func(), stallCount uint64) {
+	for began := time.Since(processStart); f != nil; f, stallCount = c.dequeueOrRetireWorker(stallCount) {
 		f()
 		if now := time.Since(processStart); now-began > timeSliceNanos {
 			runtime.Gosched()
@@ -77,14 +86,20 @@ func (c *Pool) runWorker(f func()) {
 
 // dequeueOrRetireWorker returns the next queued function. If the queue is empty, it removes the
 // calling worker from the pool and returns nil.
-func (c *Pool) dequeueOrRetireWorker() func() {
+//
+// A worker that was replaced during a stall retires too. A node that gets too little CPU time looks
+// stalled again and again, and its queue is never empty. It would otherwise collect hundreds of
+// workers, which starve the log writer.
+func (c *Pool) dequeueOrRetireWorker(stallCountAtLastDequeue uint64) (f func(), stallCount uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := c.dequeue()
+	if replaced := stallCountAtLastDequeue != c.stallCount && c.activeWorkers > c.workerLimit; !replaced {
+		f = c.dequeue()
+	}
 	if f == nil {
 		c.activeWorkers--
 	}
-	return f
+	return f, c.stallCount
 }
 
 // dequeue removes and returns the next queued function, or nil. The caller must hold c.mu.
@@ -113,8 +128,8 @@ func (c *Pool) addWorkerIfStalled() {
 		c.mu.Lock()
 		if c.dequeuedCount == last && c.activeWorkers < workersMax {
 			if f := c.dequeue(); f != nil {
-				c.activeWorkers++
-				c.goroutineCache.Schedule(func() { c.runWorker(f) })
+				c.stallCount++
+				c.startWorker(f)
 			}
 		}
 		last = c.dequeuedCount

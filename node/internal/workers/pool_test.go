@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -71,4 +72,39 @@ func TestPoolGrowsWhenAllWorkersBlock(t *testing.T) {
 	<-ran // the job runs although all initial workers are blocked
 	close(disk)
 	back.Wait()
+}
+
+// The queue never becomes empty in this test, as on an overloaded node.
+func TestPoolShrinksAfterStallWhileBusy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &Pool{goroutineCache: newTestCache(t), workerLimit: 2, stallTimeout: time.Second}
+		activeWorkers := func() int {
+			synctest.Wait()
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			return c.activeWorkers
+		}
+		disk, laterJobs := make(chan struct{}), make(chan struct{})
+		var blocked sync.WaitGroup
+		for range 6 {
+			blocked.Add(1)
+			c.Schedule(func() { blocked.Done(); <-disk })
+		}
+		for range 10 {
+			c.Schedule(func() { <-laterJobs })
+		}
+		blocked.Wait()
+		if n := activeWorkers(); n != 6 {
+			t.Errorf("%d workers during the stall, want 6", n)
+		}
+		close(disk)
+		if n := activeWorkers(); n != c.workerLimit {
+			t.Errorf("%d workers after the stall, want %d", n, c.workerLimit)
+		}
+		close(laterJobs)
+		if n := activeWorkers(); n != 0 {
+			t.Errorf("%d workers without work", n)
+		}
+		<-time.After(2 * c.stallTimeout) // fake time, in which addWorkerIfStalled ends
+	})
 }
