@@ -28,11 +28,14 @@ type campaigner struct {
 
 // advanceTicks ticks Raft, which may start an election, and then starts a scheduled campaign if one
 // is due.
+//
+// Only one tick counts per loop iteration. If the replica had to wait for a CPU, its peers' messages
+// are probably late too. Election timeouts therefore grow with the node's scheduling delay, and an
+// overloaded node sends fewer heartbeats and starts its elections more slowly.
 func (c *campaigner) advanceTicks(ticks int) {
-	if !c.isEarlyCampaignPending() && !c.isDiskBacklogged() {
-		for range ticks {
-			c.raftCore.Tick()
-		}
+	ticks = min(ticks, 1)
+	if ticks > 0 && !c.isEarlyCampaignPending() && !c.isDiskBacklogged() {
+		c.raftCore.Tick()
 	}
 	if c.campaignAttemptsLeft > 0 {
 		c.campaignIfDue(ticks)

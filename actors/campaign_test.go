@@ -108,3 +108,23 @@ func TestElectionSucceedsIfFirstCandidateLags(t *testing.T) {
 		}
 	}
 }
+
+// A follower that always runs five ticks late needs as many loop iterations to time out as one that
+// runs on time.
+func TestLateTicksStretchElectionTimeout(t *testing.T) {
+	r := newFollowerFixture(t, nil)
+	for iteration := 1; iteration <= 2*ElectionTicksDefault; iteration++ {
+		for range 5 {
+			r.ticks.addTick()
+		}
+		r.queueForReplica(ticksPending{})
+		if countMessagesOfType(r.runUntilIdle(), preVoteMsgType) == 0 {
+			continue
+		}
+		if iteration < ElectionTicksDefault {
+			t.Errorf("campaigned after %d loop iterations, want at least %d", iteration, ElectionTicksDefault)
+		}
+		return
+	}
+	t.Error("the follower did not campaign")
+}

@@ -68,9 +68,10 @@
 // # Overload
 //
 // A node can fall behind, for example with thousands of concurrent elections on shared CPUs. Late
-// work must not create more work, or the node would never catch up. Therefore (disk.go, backlog.go,
-// logwriter.go):
+// work must not create more work, or the node would never catch up. Therefore (campaign.go, disk.go,
+// backlog.go, logwriter.go):
 //
+//   - Raft's clock advances by at most one tick per loop iteration.
 //   - A replica does not campaign while log writes lag by more than an election timeout.
 //   - Responses that need no write bypass the LogWriter's queue.
 //   - The LogWriter commits all queued writes in one batch, votes first.

@@ -42,8 +42,8 @@ func (r *Replica) runLoopIteration() {
 }
 
 // processPendingTicks passes the pending ticks to the replica's components. It passes at most
-// ElectionTicks-1, because more could trigger CheckQuorum twice in a row and make a healthy leader
-// step down.
+// ElectionTicks-1, so that a single delay cannot expire a whole timeout. Raft itself receives only
+// one of them (see campaigner.advanceTicks).
 func (r *Replica) processPendingTicks() {
 	n := r.cfg.Ticks.takePendingTicks()
 	if r.quiescence.quiesced {
