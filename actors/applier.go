@@ -162,7 +162,7 @@ func (a *applier) reloadFromSnapshot() {
 	a.membersChanged = true
 	clear(a.nonMemberPeers)
 	b := a.bounds()
-	a.cfg.Board.watches.resetBounds(b)
+	a.cfg.Board.watches.resetBounds(b, a.cfg.Incarnation)
 	a.readWaiters.setReadable(b)
 	a.cfg.Logger.Debug("reloaded the state machine from the installed snapshot", appendTraceID(a.traces.snapshotInstallSpan, "group", a.cfg.Group, "applied", a.appliedState.AppliedIndex, "end", b.HighWatermark)...)
 	a.traces.snapshotInstallSpan.End()

@@ -88,12 +88,19 @@ type StoredBounds struct {
 	Current bool
 }
 
+// StoreVersion identifies one state of a replica's stored records, among all replicas of the node.
+type StoreVersion struct {
+	incarnation uint64 // see ReplicaConfig.Incarnation
+	changeCount uint64
+}
+
 // watchList holds a replica's watches, and the part of the watched state that is not in Status.
 type watchList struct {
 	mu             sync.Mutex
 	first          *Watch
 	length         int
 	bounds         StoredBounds
+	version        StoreVersion
 	writesInFlight int // state machine writes that have not completed
 	stopped        bool
 }
@@ -133,6 +140,15 @@ func (b *Board) StoredBounds() StoredBounds {
 	return bounds
 }
 
+// StoreVersion returns the version of the replica's stored records. ok is false if the version is
+// unknown, because a write is in flight or the replica is not running.
+func (b *Board) StoreVersion() (v StoreVersion, ok bool) {
+	l := &b.watches
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.version, l.version.changeCount > 0 && l.writesInFlight == 0 && !l.stopped
+}
+
 // Stopped reports whether the replica has stopped. Its last Status is then out of date.
 func (b *Board) Stopped() bool {
 	b.watches.mu.Lock()
@@ -151,6 +167,7 @@ func (l *watchList) beginWrite() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.writesInFlight++
+	l.version.changeCount++
 	for w := l.first; w != nil; w = w.next {
 		w.Watcher.ReplicaChanged(false)
 	}
@@ -166,10 +183,10 @@ func (l *watchList) endWrite(b StoredBounds) {
 }
 
 // resetBounds records the bounds of a state machine that was loaded from the store.
-func (l *watchList) resetBounds(b StoredBounds) {
+func (l *watchList) resetBounds(b StoredBounds, incarnation uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.bounds = b
+	l.bounds, l.version = b, StoreVersion{incarnation, l.version.changeCount + 1}
 	l.notifyAndRemoveAll()
 }
 

@@ -62,3 +62,36 @@ func TestWatchReportsLossOfLeadership(t *testing.T) {
 		}
 	}
 }
+
+func TestStoreVersionChangesWithEveryWrite(t *testing.T) {
+	var b Board
+	if _, ok := b.StoreVersion(); ok {
+		t.Error("a replica that has not started has a version")
+	}
+	seen := map[StoreVersion]bool{}
+	requireNewVersion := func(b *Board, after string) {
+		t.Helper()
+		v, ok := b.StoreVersion()
+		if !ok || seen[v] {
+			t.Errorf("after %s: version %v, known %v; want a new version", after, v, ok)
+		}
+		seen[v] = true
+	}
+	b.watches.resetBounds(StoredBounds{}, 1)
+	requireNewVersion(&b, "the start")
+	b.watches.beginWrite()
+	if _, ok := b.StoreVersion(); ok {
+		t.Error("the version is known during a write")
+	}
+	b.watches.endWrite(StoredBounds{})
+	requireNewVersion(&b, "a write that leaves the bounds unchanged")
+	b.watches.resetBounds(StoredBounds{}, 1)
+	requireNewVersion(&b, "a snapshot")
+	b.watches.markStopped()
+	if _, ok := b.StoreVersion(); ok {
+		t.Error("a stopped replica has a version")
+	}
+	var restarted Board
+	restarted.watches.resetBounds(StoredBounds{}, 2)
+	requireNewVersion(&restarted, "a restart of the actor")
+}

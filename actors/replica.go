@@ -182,7 +182,7 @@ func (r *Replica) start(ctx actor.Context) {
 		r.campaigner.campaignAttemptsLeft = earlyCampaignAttemptsMax
 	}
 	r.readWaiters.readable = r.bounds()
-	r.cfg.Board.watches.resetBounds(r.bounds())
+	r.cfg.Board.watches.resetBounds(r.bounds(), r.cfg.Incarnation)
 	r.disk.leaderTransferThresholdTicks = r.cfg.ElectionTicks
 	r.metrics.role, r.metrics.term = raftcore.Follower, r.raftCore.Status().Term
 	// Spread the groups' retention checks over different ticks.

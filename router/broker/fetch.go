@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/tailcache"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -30,6 +31,7 @@ type Reader struct {
 	*sharedDeps
 	lastWaitReadableID atomic.Uint64
 	RackCounters       RackCounters
+	tailCache          tailcache.Cache
 }
 
 // RackCounters counts the bytes that gRPC clients with a rack have read from this node's replicas.
@@ -104,14 +106,7 @@ type Records struct {
 // reached the local replica yet.
 func (r *readCursor) readChunk() (c Records, err error) {
 	began := time.Now()
-	err = r.withStoreView(func(v store.View, prefix []byte, generation uint64) (err error) {
-		source := partition.EntriesIn(c.Memory.View(v), r.replica.Group, generation)
-		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{
-			MaxBytes: r.reader.cfg.Quotas.AtOnce(r.ctx, access.Reads, r.chunkBytesMax), BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes,
-			CommittedOnly: r.committedOnly, WithMarkers: r.withMarkers,
-		})
-		return err
-	})
+	c, err = r.readFromCacheOrStore(r.reader.cfg.Quotas.AtOnce(r.ctx, access.Reads, r.chunkBytesMax))
 	var out *partition.OutOfRangeError
 	if errors.As(err, &out) && out.Offset > out.HighWatermark {
 		return Records{}, nil
@@ -133,6 +128,29 @@ func (r *readCursor) readChunk() (c Records, err error) {
 		r.reader.cfg.Counters.Read.Observe(time.Since(began).Nanoseconds())
 	}
 	return c, nil
+}
+
+func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
+	version, cacheable := r.replica.Board.StoreVersion()
+	key := tailcache.Key{Group: r.replica.Group, Version: version, CommittedOnly: r.committedOnly, WithMarkers: r.withMarkers, WithAppendTimes: r.wantsAppendTimes}
+	if cacheable {
+		if chunk, ok := r.reader.tailCache.Get(key, r.nextOffset, bytesMax); ok {
+			return Records{Chunk: chunk}, nil
+		}
+	}
+	var c Records
+	err := r.withStoreView(func(v store.View, prefix []byte, generation uint64) (err error) {
+		source := partition.EntriesIn(c.Memory.View(v), r.replica.Group, generation)
+		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{
+			MaxBytes: bytesMax, BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes, CommittedOnly: r.committedOnly, WithMarkers: r.withMarkers,
+		})
+		return err
+	})
+	// If a write has begun since the version was taken, no later read uses this key.
+	if cacheable && err == nil {
+		r.reader.tailCache.Put(key, r.nextOffset, c.Chunk)
+	}
+	return c, err
 }
 
 // trimToEndOffset drops the batches that start at or after r.endOffset.

@@ -82,6 +82,7 @@ var importRules = []importRule{
 	{packagePattern: "router/internal/flow", allowedImports: "router/access router/dispatch router/reason actors transport/guard"},
 	{packagePattern: "router/internal/health", allowedImports: "raftcore raftcore/acl raftcore/metadata proto/..."},
 	{packagePattern: "router/internal/lag", allowedImports: "router/internal/health router/dispatch actors raftcore/... proto/..."},
+	{packagePattern: "router/internal/tailcache", allowedImports: "actors raftcore raftcore/partition proto/recordbatch"},
 	{packagePattern: "router/broker", allowedImports: "router/internal/... router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard"},
 	{packagePattern: "router/api", allowedImports: "router/broker router/internal/audit router/internal/flow router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", allowedTestImports: "transport transport/guard/guardtest transport/tlsfiles/issue"},
 	{packagePattern: "router/kafka/internal/fetchsession", allowedImports: "router/access router/broker"},

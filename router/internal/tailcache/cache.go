@@ -1,0 +1,113 @@
+package tailcache
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+)
+
+// These limits bound a Cache at 16 MiB of records. Each Raft group always uses the same slot, and
+// replaces whatever another group has left there.
+const (
+	slotCount    = 512
+	slotBytesMax = 32 << 10
+)
+
+// Key holds everything, except the offset and the byte limit, that determines the result of a read.
+type Key struct {
+	Group   raftcore.GroupID
+	Version actors.StoreVersion
+	// These fields have the same meaning as in partition.ReadOptions.
+	CommittedOnly, WithMarkers, WithAppendTimes bool
+}
+
+// Cache holds the latest reads at the ends of a node's partitions. The zero value is an empty cache.
+// It is safe for concurrent use.
+type Cache struct{ slots [slotCount]slot }
+
+type slot struct {
+	mu   sync.Mutex
+	key  Key
+	read *cachedRead // nil until the second read with this key
+}
+
+// cachedRead is the result of a read that reached the end of the partition. It is immutable.
+type cachedRead struct {
+	from       raftcore.Offset
+	chunk      partition.Chunk
+	endOffsets []raftcore.Offset // the offset after each batch
+}
+
+// Get returns the result of a read from the given offset, if it is cached and has at most bytesMax
+// bytes. The caller owns the batches.
+func (c *Cache) Get(key Key, from raftcore.Offset, bytesMax int) (partition.Chunk, bool) {
+	s := &c.slots[key.Group%slotCount]
+	s.mu.Lock()
+	read, matches := s.read, s.key == key
+	s.mu.Unlock()
+	if !matches || read == nil || from < read.from {
+		return partition.Chunk{}, false
+	}
+	first, _ := slices.BinarySearch(read.endOffsets, from+1)
+	chunk := read.chunk
+	if chunk.Batches = chunk.Batches[first:]; len(chunk.Batches) == 0 || totalBytes(chunk.Batches) > bytesMax {
+		return partition.Chunk{}, false
+	}
+	chunk.Batches = cloneBatches(chunk.Batches)
+	return chunk, true
+}
+
+// Put offers the result of a read from the given offset. The cache keeps a copy if the result is small
+// and reaches the end of the partition. It ignores the first result for each key, so that a partition
+// with one consumer pays for no copy.
+func (c *Cache) Put(key Key, from raftcore.Offset, chunk partition.Chunk) {
+	end := chunk.HighWatermark
+	if key.CommittedOnly {
+		end = chunk.LastStable
+	}
+	if chunk.Next != end || len(chunk.Batches) == 0 || totalBytes(chunk.Batches) > slotBytesMax {
+		return
+	}
+	s := &c.slots[key.Group%slotCount]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.key != key {
+		s.key, s.read = key, nil
+	} else if s.read == nil || from < s.read.from {
+		s.read = newCachedRead(from, chunk)
+	}
+}
+
+// newCachedRead copies a chunk. It returns nil if a batch has an invalid header.
+func newCachedRead(from raftcore.Offset, chunk partition.Chunk) *cachedRead {
+	read := &cachedRead{from: from, chunk: chunk, endOffsets: make([]raftcore.Offset, len(chunk.Batches))}
+	for i, b := range chunk.Batches {
+		info, err := recordbatch.ParseStoredHeader(b)
+		if err != nil {
+			return nil
+		}
+		read.endOffsets[i] = raftcore.Offset(info.EndOffset())
+	}
+	read.chunk.Batches = cloneBatches(chunk.Batches)
+	return read
+}
+
+// cloneBatches copies batches into one new buffer.
+func cloneBatches(batches [][]byte) [][]byte {
+	clones, buffer := make([][]byte, len(batches)), slices.Concat(batches...)
+	for i, b := range batches {
+		clones[i], buffer = buffer[:len(b):len(b)], buffer[len(b):]
+	}
+	return clones
+}
+
+func totalBytes(batches [][]byte) (n int) {
+	for _, b := range batches {
+		n += len(b)
+	}
+	return n
+}
