@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"crypto/tls"
@@ -29,6 +30,9 @@ import (
 const (
 	requestPrefixBytes = 8 // the start of a request: size, API key and version
 	correlationIDBytes = 4 // the correlation ID follows the prefix
+	// readBufferBytes lets one system call read a small request, such as an incremental Fetch. Every
+	// connection has such a buffer.
+	readBufferBytes = 512
 	// decodedSizeFactor is the memory reserved for a decoded request, as a multiple of its encoded
 	// size. It does not apply to Produce requests, which consist mostly of records.
 	decodedSizeFactor = 32
@@ -49,7 +53,8 @@ const (
 type conn struct {
 	net.Conn
 	id                            uint64 // position among the node's connections, from 1
-	peekedBytes                   []byte // bytes consumed while detecting TLS; they are read first
+	reader                        *bufio.Reader
+	remoteAddr                    string
 	listener                      *listener
 	requestBuffer, responseBuffer broker.Share
 	authSession                   authSession
@@ -85,9 +90,11 @@ type pendingRequest struct {
 	reservedBytes      int // memory reserved for the request in conn.requestBuffer
 }
 
+// newConn returns the conn for c. peeked holds the bytes that were read from c to detect TLS.
 func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 	_, encrypted := c.(*tls.Conn)
-	k := &conn{Conn: c, id: l.server.lastConnID.Add(1), peekedBytes: peeked, listener: l, authSession: authSession{server: l.server, usesTLS: encrypted, caller: callerFromConn(c)}}
+	k := &conn{Conn: c, id: l.server.lastConnID.Add(1), remoteAddr: c.RemoteAddr().String(), listener: l, authSession: authSession{server: l.server, usesTLS: encrypted, caller: callerFromConn(c)}}
+	k.reader = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(peeked), c), readBufferBytes)
 	k.pendingRequestsChanged.L, k.redirects.Budget = &k.mu, &l.server.redirects
 	return k
 }
@@ -277,13 +284,12 @@ func (c *conn) readSizeAndAPIKey(b []byte) error {
 
 // readWithTimeout fills b within the timeout and returns the number of bytes read.
 func (c *conn) readWithTimeout(b []byte, timeout time.Duration) (int, error) {
-	if err := c.SetReadDeadline(time.Now().Add(timeout)); err != nil {
-		return 0, err
+	if c.reader.Buffered() < len(b) {
+		if err := c.SetReadDeadline(time.Now().Add(timeout)); err != nil {
+			return 0, err
+		}
 	}
-	n := copy(b, c.peekedBytes)
-	c.peekedBytes = c.peekedBytes[n:]
-	more, err := io.ReadFull(c.Conn, b[n:])
-	return n + more, err
+	return io.ReadFull(c.reader, b)
 }
 
 // startRequest decodes a request and runs the first phase of its handler.

@@ -116,7 +116,7 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 	f.deadline = f.startedAt.Add(min(fetchWaitMax, time.Duration(f.req.MaxWaitMillis)*time.Millisecond))
 	f.bytesMax = f.broker.Quotas().AtOnce(ctx, access.Reads, min(max(0, int(f.req.MaxBytes)), fetchBytesMax))
 	f.bytesMin = min(int(f.req.MinBytes), int(f.req.MaxBytes), max(1, f.bytesMax))
-	f.fetcher.Host, f.fetcher.Conn = guard.ClientHost(ctx), f.conn.RemoteAddr().String()
+	f.fetcher.Host, f.fetcher.Conn = guard.ClientHost(ctx), f.conn.remoteAddr
 	f.location = f.locateConsumer()
 
 	caller, _ := access.CallerFromContext(ctx) // every Kafka connection has a caller

@@ -65,22 +65,38 @@ func (p *fetchPosition) syncWithSession() {
 func (f *fetchTracker) recordFetch(fetcher Fetcher, session *SessionActivity, from raftcore.Offset, now time.Time) fetchPosition {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if i := slices.IndexFunc(f.positions, func(pos fetchPosition) bool { return pos.fetcher == fetcher }); i >= 0 {
+	for i := range f.positions {
 		pos := &f.positions[i]
+		if pos.fetcher.Conn != fetcher.Conn || pos.fetcher != fetcher { // Conn is the most likely to differ
+			continue
+		}
 		if from < pos.latestFetchOffset { // the consumer has seeked backward
 			pos.initialFetchOffset = from
 		}
 		pos.latestFetchOffset, pos.fetchedAt, pos.session = from, now, session
 		return *pos
 	}
-	f.expireStalePositions(now)
-	if len(f.positions) == fetchersMax {
-		oldest := slices.MinFunc(f.positions, func(a, b fetchPosition) int { return a.fetchedAt.Compare(b.fetchedAt) })
-		f.positions = slices.DeleteFunc(f.positions, func(pos fetchPosition) bool { return pos.fetcher == oldest.fetcher })
-	}
 	pos := fetchPosition{fetcher, from, from, now, session}
+	if len(f.positions) == fetchersMax {
+		*f.leastRecentPosition() = pos
+		return pos
+	}
+	f.expireStalePositions(now)
 	f.positions = append(f.positions, pos)
 	return pos
+}
+
+// leastRecentPosition returns the position whose last fetch is the oldest. With more than
+// fetchersMax consumers, it runs for nearly every fetch.
+func (f *fetchTracker) leastRecentPosition() *fetchPosition {
+	oldest := &f.positions[0]
+	for i := range f.positions {
+		pos := &f.positions[i]
+		if pos.syncWithSession(); pos.fetchedAt.Before(oldest.fetchedAt) {
+			oldest = pos
+		}
+	}
+	return oldest
 }
 
 // leaveSession stops counting the session's future requests as fetches from this replica.
