@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-fsync compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and what is shipped are built alike, so that what they share is compiled once: static, which the race detector
@@ -302,19 +302,18 @@ compare-others: compare-nats
 	go -C test/tools/peers/etcdserver build -o ../../../../bin/peers/etcd go.etcd.io/etcd/server/v3
 	go -C test/tools/peers build -o ../../../bin/peers/ ./etcdload ./dragonboatload
 
-compare-kafka: compare-kafka-programs ## compare with Apache Kafka over the Kafka protocol (30 minutes; SHORT=1 for 2; ARGS='-h')
+compare-kafka: build bin/kafka/server ## compare with Apache Kafka, with its own tools and under stress (35 minutes; SHORT=1 for 2; ARGS='-h')
+	@test/tools/need java=default-jre-headless
+	@go build -o bin/kafkacomparison ./test/kafkacomparison
+	@exec bin/kafkacomparison $(if $(SHORT),-short) $(ARGS)
+
+compare-kafka-fsync: compare-kafka-programs ## compare large batches with Apache Kafka, with and without fsync (30 minutes; SHORT=1 for 2; ARGS='-h')
 	@exec bin/compare -systems multiraftd-kafka,kafka-flush,kafka-default -duration 20s \
 		$(if $(SHORT),-workloads kafka-100B -rounds 1 -duration 2s -warmup 2s,-workloads kafka-100B$(comma)kafka-1KiB$(comma)kafka-one) $(ARGS)
 
-compare-kafka-programs: build deps bin/peers/kafka
+compare-kafka-programs: build deps bin/kafka/server
 	go -C test/tools/peers build -o ../../../bin/peers/ ./kafkaload ./kafkarestarts
 	@go build -o bin/compare ./test/peers
-
-# Apache Kafka's server, from Maven Central, and the load program for its protocol.
-bin/peers/kafka: test/tools/peers/kafkaserver/pom.xml
-	@test/tools/need mvn=maven java=default-jre-headless
-	@rm -rf $@
-	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@ && touch $@
 
 compare-restarts: compare-kafka-programs ## restart 50 consumers of a group in turn, here and on Apache Kafka (20 minutes; ARGS='-restarts 10 -rounds 1')
 	@exec bin/compare -restarts 50 -rounds 3 $(ARGS)

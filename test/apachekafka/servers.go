@@ -16,9 +16,20 @@ import (
 
 const clusterID = "bXVsdGlyYWZ0ZC1jb21wYQ"
 
-// defaultJVMOptions holds the options that Kafka's start scripts use.
-var defaultJVMOptions = []string{"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
+// commonJVMOptions holds the options that Kafka's scripts use for both servers and tools.
+var commonJVMOptions = []string{"-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
 	"-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true"}
+
+// defaultJVMOptions holds the options that Kafka's start scripts use.
+var defaultJVMOptions = slices.Concat([]string{"-Xmx1G", "-Xms1G"}, commonJVMOptions)
+
+// ToolCommand returns the command for a class in org.apache.kafka.tools, with the JVM options of
+// Kafka's perf-test scripts. The tool logs only warnings and errors, and prints decimal points in
+// every locale. lib is the directory of the JAR files.
+func ToolCommand(ctx context.Context, lib, class string, args ...string) *exec.Cmd {
+	options := []string{"-cp", filepath.Join(lib, "*"), "-Xmx512M", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Duser.language=en", "-Duser.country=US"}
+	return exec.CommandContext(ctx, "java", slices.Concat(options, commonJVMOptions, []string{"org.apache.kafka.tools." + class}, args)...)
+}
 
 // Servers describes a Kafka cluster. The fields from Lib to Controllers are required.
 type Servers struct {
@@ -30,6 +41,10 @@ type Servers struct {
 	Settings    []string // additional properties, as name=value
 	SASLBrokers []string // address of each server's second broker listener, SASL_PLAINTEXT
 	JVMOptions  []string // replaces the options of Kafka's start scripts
+
+	// TLS changes the broker listeners to SSL and SASL_SSL, and so also encrypts replication.
+	// Settings must then name the key store and the trust store.
+	TLS bool
 }
 
 // Format writes each server's properties file, and formats its data directory with Kafka's
@@ -77,9 +92,13 @@ func (s *Servers) propertiesFileContent(i int) string {
 	for j, addr := range s.Controllers {
 		voters[j] = fmt.Sprintf("%d@%s", j+1, addr)
 	}
-	brokerListeners := "PLAINTEXT://" + s.Brokers[i]
+	protocol, settings := "PLAINTEXT", s.Settings
+	if s.TLS {
+		protocol, settings = "SSL", slices.Concat([]string{"security.inter.broker.protocol=SSL"}, settings)
+	}
+	brokerListeners := protocol + "://" + s.Brokers[i]
 	if s.SASLBrokers != nil {
-		brokerListeners += ",SASL_PLAINTEXT://" + s.SASLBrokers[i]
+		brokerListeners += ",SASL_" + protocol + "://" + s.SASLBrokers[i]
 	}
 	return strings.Join(append([]string{
 		"process.roles=broker,controller",
@@ -88,7 +107,7 @@ func (s *Servers) propertiesFileContent(i int) string {
 		fmt.Sprintf("listeners=%s,CONTROLLER://%s", brokerListeners, s.Controllers[i]),
 		"advertised.listeners=" + brokerListeners,
 		"controller.listener.names=CONTROLLER",
-		"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT",
+		fmt.Sprintf("listener.security.protocol.map=CONTROLLER:PLAINTEXT,%[1]s:%[1]s,SASL_%[1]s:SASL_%[1]s", protocol),
 		"log.dirs=" + filepath.Join(s.Data, fmt.Sprintf("kafka%d", i+1)),
-	}, s.Settings...), "\n") + "\n"
+	}, settings...), "\n") + "\n"
 }

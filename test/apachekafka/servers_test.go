@@ -25,6 +25,16 @@ func TestPropertiesListSASLListener(t *testing.T) {
 	}
 }
 
+func TestPropertiesListTLSListeners(t *testing.T) {
+	s := &Servers{Brokers: []string{"c1"}, Controllers: []string{"p1"}, SASLBrokers: []string{"s1"}, TLS: true}
+	got := s.propertiesFileContent(0)
+	for _, line := range []string{"\nlisteners=SSL://c1,SASL_SSL://s1,CONTROLLER://p1\n", ",SSL:SSL,SASL_SSL:SASL_SSL\n", "inter.broker.protocol=SSL\n"} {
+		if !strings.Contains(got, line) {
+			t.Errorf("%s is not in\n%s", line, got)
+		}
+	}
+}
+
 func TestJVMOptionsReplaceDefaults(t *testing.T) {
 	s := &Servers{Lib: "/lib", JVMOptions: []string{"-Xmx256m"}}
 	if got, want := strings.Join(s.javaArgs("Main", "arg"), " "), "-cp /lib/* -Xmx256m Main arg"; got != want {

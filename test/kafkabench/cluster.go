@@ -2,6 +2,7 @@ package kafkabench
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -29,6 +31,9 @@ type Config struct {
 
 	Binary string   // replaces the multiraftd in BinDir
 	Flags  []string // for multiraftd start
+
+	// TLS encrypts the traffic of clients and of replication, and enables SCRAM-SHA-256.
+	TLS bool
 }
 
 // Cluster is the running servers of one system. Their broker IDs start at 1.
@@ -39,6 +44,11 @@ type Cluster struct {
 	DataDirs []string
 	Nodes    *localcluster.Cluster // nil for Apache Kafka
 
+	// These fields are set only with Config.TLS.
+	SASLBrokers []string // addresses that accept SASL_SSL
+	CAFile      string   // PEM file with the CA of the servers' certificates
+
+	tlsConfig    *tls.Config // for clients; nil without Config.TLS
 	dir          string
 	kafkaServers []*localcluster.Process // an element is nil after Kill
 }
@@ -49,7 +59,7 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	port, err := localcluster.FreePorts(2 * ServerCount)
+	port, err := localcluster.FreePorts(3 * ServerCount)
 	if err != nil {
 		return nil, err
 	}
@@ -58,15 +68,26 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 		return nil, err
 	}
 	c.Logf("starting in %s", c.dir)
-	if config.ApacheKafka {
-		err = c.startKafka(ctx, config, loopbackAddrs(port+ServerCount))
-	} else {
-		err = c.startMultiraftd(ctx, config)
-	}
-	if err != nil {
+	if err := c.start(ctx, config, port); err != nil {
 		return nil, errors.Join(fmt.Errorf("starting %s: %w", c.Name, err), c.Close())
 	}
 	return c, nil
+}
+
+func (c *Cluster) start(ctx context.Context, config Config, firstPort int) error {
+	if config.TLS {
+		if err := c.createCertificates(ctx, config.BinDir); err != nil {
+			return err
+		}
+		c.SASLBrokers = c.Brokers
+		if config.ApacheKafka { // Kafka needs a separate listener for SASL.
+			c.SASLBrokers = loopbackAddrs(firstPort + 2*ServerCount)
+		}
+	}
+	if config.ApacheKafka {
+		return c.startKafka(ctx, config, loopbackAddrs(firstPort+ServerCount))
+	}
+	return c.startMultiraftd(ctx, config)
 }
 
 func loopbackAddrs(firstPort int) (addrs []string) {
@@ -81,7 +102,11 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 	for i, addr := range c.Brokers {
 		nodeFlags[i+1] = []string{"--kafka-addr", addr}
 	}
-	if c.Nodes, err = localcluster.New(localcluster.Config{Bin: config.BinDir, Dir: c.dir, Flags: config.Flags, NodeFlags: nodeFlags}); err != nil {
+	nodes := localcluster.Config{Bin: config.BinDir, Dir: c.dir, Flags: config.Flags, NodeFlags: nodeFlags}
+	if config.TLS {
+		c.addTLSFlags(&nodes)
+	}
+	if c.Nodes, err = localcluster.New(nodes); err != nil {
 		return err
 	}
 	for id := 1; id <= ServerCount; id++ {
@@ -101,9 +126,19 @@ func (c *Cluster) WaitHealthy(ctx context.Context) error {
 	return c.Nodes.Healthy(ctx)
 }
 
+// KafkaJARDir returns the directory of Apache Kafka's JAR files.
+func KafkaJARDir(binDir string) string { return filepath.Join(binDir, "kafka", "server") }
+
 func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []string) error {
-	servers := apachekafka.Servers{Lib: filepath.Join(config.BinDir, "kafka", "server"), Dir: c.dir, Data: c.dir,
-		Brokers: c.Brokers, Controllers: controllers, Settings: config.KafkaSettings}
+	servers := apachekafka.Servers{Lib: KafkaJARDir(config.BinDir), Dir: c.dir, Data: c.dir,
+		Brokers: c.Brokers, Controllers: controllers, SASLBrokers: c.SASLBrokers, TLS: config.TLS, Settings: config.KafkaSettings}
+	if config.TLS {
+		tlsSettings, err := c.writeKafkaKeyStore()
+		if err != nil {
+			return err
+		}
+		servers.Settings = slices.Concat(tlsSettings, servers.Settings)
+	}
 	if err := servers.Format(ctx); err != nil {
 		return err
 	}
@@ -153,7 +188,11 @@ func (c *Cluster) Close() (err error) {
 
 // Connect returns a client of the cluster.
 func (c *Cluster) Connect(opts ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.Brokers...)}, opts...)...)
+	base := []kgo.Opt{kgo.SeedBrokers(c.Brokers...)}
+	if c.tlsConfig != nil {
+		base = append(base, kgo.DialTLSConfig(c.tlsConfig))
+	}
+	return kgo.NewClient(append(base, opts...)...)
 }
 
 // Logf logs a progress message with the system's name.

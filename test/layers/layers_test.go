@@ -149,6 +149,7 @@ var importRules = []importRule{
 	{packagePattern: "test/kafkadiff", allowedImports: "test/apachekafka test/localcluster"},
 	{packagePattern: "test/peers", allowedImports: "test/apachekafka test/localcluster test/trial"},
 	{packagePattern: "test/kafkabench", allowedImports: "test/apachekafka test/localcluster test/trial"},
+	{packagePattern: "test/kafkacomparison", allowedImports: "test/apachekafka test/kafkabench test/trial"},
 	{packagePattern: "test/compactionbench", allowedImports: "test/kafkabench test/trial"},
 	{packagePattern: "test/transactionbench", allowedImports: "test/kafkabench test/trial"},
 	{packagePattern: "test/soak", allowedImports: "test/kafkabench test/trial"},
@@ -188,7 +189,7 @@ var dependencyRules = []dependencyRule{
 	{restrictedImports: "go.opentelemetry.io/otel/...", allowedImporters: "node/...", appliesToTests: true,
 		reason: "other packages use a narrow tracer interface, which the simulator omits"},
 	// The listed packages under test/ use franz-go as a third-party client.
-	{restrictedImports: "github.com/twmb/franz-go/...", allowedImporters: "router/kafka/... proto/consumerprotocol test/apps/harness test/chaos test/compactionbench test/idle test/kafkabench test/kafkadiff test/soak test/transactionbench",
+	{restrictedImports: "github.com/twmb/franz-go/...", allowedImporters: "router/kafka/... proto/consumerprotocol test/apps/harness test/chaos test/compactionbench test/idle test/kafkabench test/kafkacomparison test/kafkadiff test/soak test/transactionbench",
 		reason: "the rest must not know Kafka's requests and codes"},
 	{restrictedImports: "github.com/minio/minio-go/v7/...", allowedImporters: "client/backup/bucket",
 		reason: "programs that back up to directories must not link the S3 client"},

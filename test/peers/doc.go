@@ -7,8 +7,8 @@
 //
 //	bin/compare -rounds 1 -duration 2s -workloads 16B -systems multiraftd,nats-always
 //
-// `make compare-kafka` compares multiraftd with Apache Kafka over the Kafka protocol, using the
-// same client for both. Its table also shows the servers' CPU and memory use, and the read
+// `make compare-kafka-fsync` compares multiraftd with Apache Kafka over the Kafka protocol, using
+// the same client for both. Its table also shows the servers' CPU and memory use, and the read
 // throughput.
 //
 // `make compare` builds what it needs. The other systems are separate modules under

@@ -70,7 +70,7 @@ var systems = []benchmarkedSystem{
 		notes: "Default log store. A library: three NodeHosts and the clients in one process, who propose at the leader without a connection; the state machine does nothing. Both are in its favour."},
 }
 
-// kafkaSystems lists the systems that `make compare-kafka` compares, all through the same client.
+// kafkaSystems lists the systems that `make compare-kafka-fsync` compares, with one client.
 var kafkaSystems = []benchmarkedSystem{
 	{name: "multiraftd-kafka", fsyncGuarantee: fsyncMajority, run: newKafkaBenchmark(withMultiraftdServers), requiredBinaries: []string{kafkaLoadProgram},
 		notes: "Default settings and --kafka-addr. All three through franz-go with its default limits: idempotent, acks=all, no compression, a linger of 10 ms; none with one record in flight."},

@@ -152,8 +152,8 @@ func printNotes(w io.Writer, systems []benchmarkedSystem, versions map[string]st
 // modulesInVersionReport lists the modules whose versions are printed.
 var modulesInVersionReport = []string{"github.com/nats-io/nats-server/v2", "github.com/nats-io/nats.go", "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/client/v3", "github.com/lni/dragonboat/v3", "github.com/twmb/franz-go"}
 
-// kafkaJarDir is the subdirectory of thirdPartyBinSubdir with Apache Kafka's JAR files.
-const kafkaJarDir = "kafka"
+// kafkaJarDir is the directory of Apache Kafka's JAR files, relative to thirdPartyBinSubdir.
+const kafkaJarDir = "../kafka/server"
 
 // readKafkaVersion returns the name of the Kafka server's JAR file, which includes its version.
 func readKafkaVersion(dir string) (string, error) {
@@ -175,7 +175,7 @@ func readVersions(dir string, systems []benchmarkedSystem) (map[string]string, e
 		for _, program := range s.requiredBinaries {
 			of, err := programVersions(dir, program)
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w; make compare builds it, make compare-kafka Apache Kafka", s.name, err)
+				return nil, fmt.Errorf("%s: %w; make compare builds it, make compare-kafka-fsync Apache Kafka", s.name, err)
 			}
 			list = append(list, of...)
 		}

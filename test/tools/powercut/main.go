@@ -51,7 +51,7 @@ func run(ctx context.Context, args []string) error {
 
 func parseFlags(args []string) (o options, err error) {
 	f := flag.NewFlagSet("powercut", flag.ContinueOnError)
-	f.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd and mrctl, and with Apache Kafka in peers/kafka")
+	f.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd and mrctl, and with Apache Kafka in kafka/server")
 	f.IntVar(&o.rounds, "rounds", 20, "how often the power of each system is cut, earlier runs included")
 	f.StringVar(&o.resultsPath, "results", "bin/powercut.jsonl", "results file for all power cuts: a run resumes where the previous one ended; remove the file to start over")
 	f.DurationVar(&o.loadDurationMax, "load", 10*time.Second, "the longest load before a cut; the shortest is half of it")

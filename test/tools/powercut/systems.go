@@ -72,7 +72,7 @@ type kafkaCluster struct {
 
 func kafkaClusterFactory(settings ...string) func(context.Context, clusterLayout) (cluster, error) {
 	return func(ctx context.Context, layout clusterLayout) (cluster, error) {
-		k := &kafkaCluster{Servers: apachekafka.Servers{Lib: filepath.Join(layout.binDir, "peers", "kafka"), Dir: layout.workDir, Data: layout.dataDir,
+		k := &kafkaCluster{Servers: apachekafka.Servers{Lib: filepath.Join(layout.binDir, "kafka", "server"), Dir: layout.workDir, Data: layout.dataDir,
 			Brokers: layout.clientAddrs, Controllers: layout.peerAddrs, Settings: settings}}
 		return k, k.Format(ctx)
 	}

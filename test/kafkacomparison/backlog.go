@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	backlogRecords     = 800_000
+	backlogProduceRate = 5000 // records/s
+
+	// uncachedFractionMin is the part of the backlog that the servers must read from the disk.
+	uncachedFractionMin = 0.9
+)
+
+func prepareColdBacklog(ctx context.Context, r *runner) ([]step, error) {
+	backlog, live := topic{name: "backlog", partitions: defaultPartitions}, topic{name: "live", partitions: defaultPartitions}
+	clusters, err := r.sharedClusters(ctx, backlog, live)
+	if err != nil {
+		return nil, err
+	}
+	producers := kibLoad(live)
+	producers.rate = backlogProduceRate
+	measure := func(ctx context.Context, c *cluster, _ scale) (metrics, error) {
+		return drainColdBacklog(ctx, c, backlog, producers)
+	}
+	return []step{{clusters: clusters, measure: measure}}, fill(ctx, clusters, backlog, r.scale.count(backlogRecords))
+}
+
+// drainColdBacklog reads a whole topic from the disk, while the producers write to another topic.
+func drainColdBacklog(ctx context.Context, c *cluster, backlog topic, producers load) (metrics, error) {
+	start, startErr := c.listOffsets(ctx, earliestOffset, backlog)
+	end, endErr := c.listOffsets(ctx, latestOffset, backlog)
+	evictErr := c.evictFromPageCache()
+	readBefore, readErr := c.diskBytesRead()
+	if err := errors.Join(startErr, endErr, evictErr, readErr); err != nil {
+		return nil, err
+	}
+	var elapsed time.Duration
+	result, err := producers.runWhile(ctx, c, func() error {
+		began := time.Now()
+		consumer, err := c.newConsumer(start)
+		if err != nil {
+			return err
+		}
+		defer consumer.Close()
+		err = consume(ctx, consumer, end.sum())
+		elapsed = time.Since(began)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	readAfter, err := c.diskBytesRead()
+	if err != nil {
+		return nil, err
+	}
+	backlogMB, readMB := float64(end.sum())*kib/1e6, float64(readAfter-readBefore)/1e6
+	if readMB < uncachedFractionMin*backlogMB {
+		return nil, fmt.Errorf("the servers read only %.0f of %.0f MB from the disk, so the backlog was cached; set TMPDIR to a directory on a disk", readMB, backlogMB)
+	}
+	m := result.metrics()
+	return metrics{mbPerSecond: backlogMB / elapsed.Seconds(), diskReadMB: readMB, latencyP50: m[latencyP50], latencyP99: m[latencyP99]}, nil
+}
+
+// evictFromPageCache drops only the servers' data files from the page cache.
+func (c *cluster) evictFromPageCache() error {
+	syscall.Sync() // The kernel does not evict dirty pages.
+	return c.forEachDataFile(func(path string) error {
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		return errors.Join(os.NewSyscallError("fadvise", unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)), f.Close())
+	})
+}
+
+// diskBytesRead returns the bytes that the servers have read from storage devices.
+func (c *cluster) diskBytesRead() (total uint64, err error) {
+	for _, pid := range c.PIDs {
+		process, err := procfs.NewProc(pid)
+		if err != nil {
+			return 0, err
+		}
+		counters, err := process.IO()
+		if err != nil {
+			return 0, err
+		}
+		total += counters.ReadBytes
+	}
+	return total, nil
+}

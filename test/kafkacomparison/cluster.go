@@ -1,0 +1,154 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+)
+
+// multiraftdWarmupDivisor shortens the warm-up of multiraftd, which compiles nothing at run time.
+const multiraftdWarmupDivisor = 20
+
+var (
+	// kafkaSettings holds the changes to the defaults of every Kafka cluster. The second one frees
+	// the disk space of deleted data after a second instead of a minute.
+	kafkaSettings = []string{"min.insync.replicas=2", "log.segment.delete.delay.ms=1000"}
+
+	// sharedKafkaSettings lets retention run during a measurement. By default, Kafka checks the
+	// retention limits every 5 minutes.
+	sharedKafkaSettings = []string{"log.retention.check.interval.ms=5000"}
+)
+
+// cluster is the running servers of one system.
+type cluster struct {
+	*kafkabench.Cluster
+	admin  *kgo.Client
+	topics []string // created and not yet deleted
+}
+
+// sharedClusters returns the long-lived cluster of each system, with the given topics. It starts
+// the clusters on the first call.
+func (r *runner) sharedClusters(ctx context.Context, topics ...topic) ([]*cluster, error) {
+	if r.shared == nil {
+		if _, err := r.startClusters(ctx, &r.shared, kafkabench.Config{KafkaSettings: sharedKafkaSettings}); err != nil {
+			return nil, err
+		}
+	}
+	return r.shared, forEach(r.shared, func(c *cluster) error { return c.createTopics(ctx, topics...) })
+}
+
+// startClusters starts and warms up a cluster of each system. It appends the clusters to owner even
+// after a failure, so that they get closed.
+func (r *runner) startClusters(ctx context.Context, owner *[]*cluster, config kafkabench.Config) (started []*cluster, err error) {
+	config.BinDir, config.Binary, config.KafkaSettings = r.binDir, r.binary, slices.Concat(kafkaSettings, config.KafkaSettings)
+	for _, system := range []string{multiraftd, kafka} {
+		if !slices.Contains(r.systems, system) {
+			continue
+		}
+		config.Name, config.ApacheKafka = system, system == kafka
+		c := new(cluster)
+		if c.Cluster, err = kafkabench.Start(ctx, config); err != nil {
+			return nil, err
+		}
+		*owner, started = append(*owner, c), append(started, c)
+		if err := c.initialize(ctx, r.warmup); err != nil {
+			return nil, fmt.Errorf("%s: warming up: %w", c.Name, err)
+		}
+	}
+	return started, deleteTopics(ctx, started)
+}
+
+func (c *cluster) initialize(ctx context.Context, warmup time.Duration) (err error) {
+	if c.admin, err = c.Connect(kgo.MetadataMinAge(100 * time.Millisecond)); err != nil {
+		return err
+	}
+	if c.Nodes != nil {
+		warmup /= multiraftdWarmupDivisor
+		// Without this setting, a deleted topic stays on disk for a day.
+		if output, err := c.Nodes.MrctlCommand(ctx, "cluster", "keep-deleted", "0").CombinedOutput(); err != nil {
+			return fmt.Errorf("making topic deletion permanent: %w: %s", err, output)
+		}
+	}
+	return c.warmUp(ctx, warmup)
+}
+
+// warmUp produces and consumes records, first in single-record requests and then in full batches.
+// The JVM compiles a method once it has been called often enough, so the number of requests matters
+// more than their size.
+func (c *cluster) warmUp(ctx context.Context, duration time.Duration) error {
+	warm := topic{name: "warm-up", partitions: defaultPartitions}
+	if err := c.createTopics(ctx, warm); err != nil || duration == 0 {
+		return err
+	}
+	c.Logf("warming up for %v", duration)
+	for _, buffered := range []int{1, 512} {
+		l := load{topics: []topic{warm}, producers: 4, recordBytes: 100, bufferedRecords: buffered, noLinger: true}
+		start, err := c.listOffsets(ctx, latestOffset, warm)
+		if err != nil {
+			return err
+		}
+		consumer, err := c.newConsumer(start)
+		if err != nil {
+			return err
+		}
+		_, err = l.runWhile(ctx, c, func() error {
+			for end := time.Now().Add(duration / 2); time.Now().Before(end); {
+				if err := consumer.PollFetches(ctx).Err(); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		consumer.Close()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// forEach calls f for one cluster after another, and stops at the first error.
+func forEach(clusters []*cluster, f func(*cluster) error) error {
+	for _, c := range clusters {
+		if err := f(c); err != nil {
+			return fmt.Errorf("%s: %w", c.Name, err)
+		}
+	}
+	return nil
+}
+
+// closeClusters stops the clusters, deletes their data and empties the list.
+func closeClusters(clusters *[]*cluster) (err error) {
+	for _, c := range *clusters {
+		if c.admin != nil {
+			c.admin.Close()
+		}
+		err = errors.Join(err, c.Close())
+	}
+	*clusters = nil
+	return err
+}
+
+// inParallel calls f(0) to f(n-1) concurrently. The first error cancels the context of the other
+// calls, and is returned.
+func inParallel(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var wg sync.WaitGroup
+	for i := range n {
+		wg.Go(func() {
+			if err := f(ctx, i); err != nil {
+				cancel(err)
+			}
+		})
+	}
+	wg.Wait()
+	return context.Cause(ctx)
+}

@@ -1,0 +1,262 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+)
+
+const (
+	// These are the defaults of the Java producer's batch.size and linger.ms.
+	batchBytesMax = 16 * kib
+	linger        = 5 * time.Millisecond
+
+	// A batch has a header, and a record has lengths and deltas besides its value.
+	batchHeaderBytes    = 70
+	recordOverheadBytes = 11
+
+	keyBytes = 8
+
+	// primedPartitionsMax limits the partitions per topic to which a producer writes before a load.
+	primedPartitionsMax = 12
+)
+
+// randomBytes is the source of all keys and values. It cannot be compressed.
+var randomBytes = sync.OnceValue(func() []byte {
+	b := make([]byte, 4<<20)
+	for i := range b {
+		b[i] = byte(rand.Uint32())
+	}
+	return b
+})
+
+func randomSlice(length int) []byte {
+	all := randomBytes()
+	start := rand.IntN(len(all) - length)
+	return all[start : start+length]
+}
+
+// load describes franz-go producers that are set up like the Java producer: idempotent, with
+// acks=all, no compression, and its batch size and linger time.
+type load struct {
+	topics          []topic
+	producers       int
+	recordBytes     int
+	bufferedRecords int // limit per producer
+
+	// With randomKeys, the key's hash selects the partition. Otherwise a producer sends one batch's
+	// worth of records to a partition, and then takes the next partition in turn.
+	randomKeys bool
+	noLinger   bool
+	rate       float64 // records/s of all producers together; 0 means as fast as possible
+	records    int     // limit for all producers together; 0 means no limit
+}
+
+// loadResult describes a finished load.
+type loadResult struct {
+	records   int
+	elapsed   time.Duration // from the start until the last acknowledgment
+	serverCPU time.Duration
+	latencies []time.Duration // from the intended send times, sorted; only for a load with a rate
+}
+
+func (r loadResult) metrics() metrics {
+	m := metrics{recordsPerSecond: float64(r.records) / r.elapsed.Seconds(), serverCPUPerRecord: microsPerRecord(r.serverCPU, r.records)}
+	if n := len(r.latencies); n > 0 {
+		m[latencyP50], m[latencyP99] = r.latencies[n/2].Seconds()*1e3, r.latencies[n*99/100].Seconds()*1e3
+	}
+	return m
+}
+
+// measureFor returns a step's measure function that runs the load for a duration.
+func (l load) measureFor(d time.Duration) func(context.Context, *cluster, scale) (metrics, error) {
+	return func(ctx context.Context, c *cluster, s scale) (metrics, error) {
+		result, err := l.runWhile(ctx, c, func() error { return kafkabench.Sleep(ctx, s.duration(d)) })
+		return result.metrics(), err
+	}
+}
+
+// runWhile produces until wait returns, or up to l.records if wait is nil. It fails unless every
+// record is acknowledged and stored exactly once.
+func (l load) runWhile(ctx context.Context, c *cluster, wait func() error) (result loadResult, err error) {
+	run := newLoadRun(l)
+	defer run.close()
+	err = c.verifyAppends(ctx, l.topics, func() (int, error) {
+		primed, err := run.connect(ctx, c)
+		if err != nil {
+			return 0, err
+		}
+		cpu, err := measureCPU(c.PIDs, func() (err error) {
+			result, err = run.produce(ctx, wait)
+			return err
+		})
+		result.serverCPU = cpu
+		return primed + result.records, err
+	})
+	return result, err
+}
+
+// loadRun is one execution of a load.
+type loadRun struct {
+	load
+	clients    []*kgo.Client
+	partitions []topicPartition
+
+	start     time.Time
+	stopAfter atomic.Int64 // time since start, in nanoseconds, after which no record is due
+	nextBatch atomic.Int64 // selects the partition of the next batch
+
+	mu        sync.Mutex
+	acked     int
+	latencies []time.Duration
+	err       error // the first error of a record
+}
+
+func newLoadRun(l load) *loadRun {
+	r := &loadRun{load: l}
+	for _, t := range l.topics {
+		for p := range t.partitions {
+			r.partitions = append(r.partitions, topicPartition{t.name, int32(p)})
+		}
+	}
+	r.stopAfter.Store(math.MaxInt64)
+	r.nextBatch.Store(rand.Int64N(int64(len(r.partitions))))
+	return r
+}
+
+func (r *loadRun) close() {
+	for _, client := range r.clients {
+		client.Close()
+	}
+}
+
+// connect creates the producers. Each writes a few records, so that it has its connections, its
+// metadata and its producer ID before the measurement. connect returns the number of these records.
+func (r *loadRun) connect(ctx context.Context, c *cluster) (records int, err error) {
+	opts := []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(batchBytesMax), kgo.ProducerLinger(linger),
+		kgo.MaxBufferedRecords(r.bufferedRecords), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProduceRequestTimeout(kafkabench.RequestTimeoutMillis * time.Millisecond)}
+	if r.randomKeys {
+		opts = append(opts, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
+	}
+	if r.noLinger {
+		opts = append(opts, kgo.ProducerLinger(0))
+	}
+	for range r.producers {
+		client, err := c.Connect(opts...)
+		if err != nil {
+			return 0, err
+		}
+		r.clients = append(r.clients, client)
+	}
+	primed := slices.DeleteFunc(slices.Clone(r.partitions), func(p topicPartition) bool { return p.partition >= primedPartitionsMax })
+	return r.producers * len(primed), inParallel(ctx, r.producers, func(ctx context.Context, i int) error {
+		var batch []*kgo.Record
+		for _, p := range primed {
+			batch = append(batch, r.newRecord(p))
+		}
+		return r.clients[i].ProduceSync(ctx, batch...).FirstErr()
+	})
+}
+
+func (r *loadRun) newRecord(p topicPartition) *kgo.Record {
+	record := &kgo.Record{Topic: p.topic, Partition: p.partition, Value: randomSlice(r.recordBytes)}
+	if r.randomKeys {
+		record.Key = randomSlice(keyBytes)
+	}
+	return record
+}
+
+func (r *loadRun) produce(ctx context.Context, wait func() error) (loadResult, error) {
+	var wg sync.WaitGroup
+	var waitErr error
+	r.start = time.Now()
+	if wait != nil {
+		wg.Go(func() {
+			waitErr = wait()
+			r.stopAfter.Store(int64(time.Since(r.start)))
+		})
+	}
+	err := inParallel(ctx, r.producers, r.runProducer)
+	wg.Wait()
+	elapsed := time.Since(r.start)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := cmp.Or(waitErr, r.err, err); err != nil {
+		return loadResult{}, err
+	}
+	if r.acked == 0 {
+		return loadResult{}, errors.New("the load ended before its first record; raise -scale")
+	}
+	slices.Sort(r.latencies)
+	return loadResult{records: r.acked, elapsed: elapsed, latencies: r.latencies}, nil
+}
+
+// runProducer sends every record whose number, modulo the producer count, is index. At a fixed
+// rate, it sends all records that were due before the load stopped, however late it is.
+func (r *loadRun) runProducer(ctx context.Context, index int) error {
+	client, promise := r.clients[index], func(_ *kgo.Record, err error) { r.recordResult(0, err) }
+	recordsPerBatch := (batchBytesMax - batchHeaderBytes) / (r.recordBytes + recordOverheadBytes)
+	var partition topicPartition
+	for sent := 0; ctx.Err() == nil; sent++ {
+		number, due := sent*r.producers+index, time.Since(r.start)
+		if r.rate > 0 {
+			due = time.Duration(float64(number) / r.rate * float64(time.Second))
+			promise = func(_ *kgo.Record, err error) { r.recordResult(due, err) }
+			time.Sleep(due - time.Since(r.start))
+		}
+		if int64(due) > r.stopAfter.Load() || r.records > 0 && number >= r.records {
+			break
+		}
+		if sent%recordsPerBatch == 0 {
+			partition = r.partitions[r.nextBatch.Add(1)%int64(len(r.partitions))]
+		}
+		client.Produce(ctx, r.newRecord(partition), promise)
+	}
+	return client.Flush(ctx)
+}
+
+// recordResult counts an acknowledgment. due is the record's intended send time since the start.
+func (r *loadRun) recordResult(due time.Duration, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err != nil {
+		if r.err == nil {
+			r.err = fmt.Errorf("producing: %w", err)
+			r.stopAfter.Store(-1)
+		}
+		return
+	}
+	r.acked++
+	if r.rate > 0 {
+		r.latencies = append(r.latencies, time.Since(r.start)-due)
+	}
+}
+
+// kibLoad returns the load of most cases: four producers of 1 KiB records, which together buffer
+// about as much as one Java producer does by default.
+func kibLoad(t topic) load {
+	return load{topics: []topic{t}, producers: 4, recordBytes: kib, bufferedRecords: 8192}
+}
+
+// fill writes about the given number of 1 KiB records to a topic on every cluster.
+func fill(ctx context.Context, clusters []*cluster, t topic, records int) error {
+	l := kibLoad(t)
+	l.records = records
+	return forEach(clusters, func(c *cluster) error {
+		c.Logf("writing %d records to topic %s", records, t.name)
+		_, err := l.runWhile(ctx, c, nil)
+		return err
+	})
+}

@@ -1,0 +1,170 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+	"github.com/multiraftd/multiraftd/test/trial"
+)
+
+const (
+	loadDuration = 5 * time.Second
+
+	peakRounds   = 3
+	peakDuration = 3 * time.Second
+
+	// retentionDuration covers at least one retention check of either system.
+	retentionDuration     = 10 * time.Second
+	retentionPartitions   = 12
+	retentionSegmentBytes = 16 << 20
+	segmentBytesMin       = 1 << 20 // Kafka rejects smaller segments
+	retentionPollInterval = 500 * time.Millisecond
+
+	stepFewPartitions  = "50"
+	stepManyPartitions = "5000"
+	partitionsTopics   = 5 // a multiraftd topic has at most 1,000 partitions
+)
+
+// percentsOfPeak lists the fixed rates at which produce latency is measured.
+var percentsOfPeak = []int{10, 50, 80}
+
+func prepareRandomKeys(ctx context.Context, r *runner) ([]step, error) {
+	t := topic{name: "keys", partitions: defaultPartitions}
+	clusters, err := r.sharedClusters(ctx, t)
+	l := load{topics: []topic{t}, producers: 50, recordBytes: kib, bufferedRecords: 640, randomKeys: true}
+	return []step{{clusters: clusters, measure: l.measureFor(loadDuration)}}, err
+}
+
+func fixedRateStepName(percent int) string { return fmt.Sprintf("%dpct", percent) }
+
+func fixedRateRows() (rows []row) {
+	for _, percent := range percentsOfPeak {
+		label, name := fmt.Sprintf("Produce latency at %d%% of peak", percent), fixedRateStepName(percent)
+		rows = append(rows, row{label: label + ": p50", unit: "ms", metric: metricKey(name, latencyP50)},
+			row{label: label + ": p99", unit: "ms", metric: metricKey(name, latencyP99)})
+	}
+	return rows
+}
+
+// prepareFixedRates gives both systems the same rates, which it derives from the lower peak.
+func prepareFixedRates(ctx context.Context, r *runner) (steps []step, err error) {
+	t := topic{name: "latency", partitions: defaultPartitions}
+	clusters, err := r.sharedClusters(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	l, peak, source := kibLoad(t), r.peakRate, "set with -peak"
+	if peak == 0 {
+		if peak, source, err = r.measureLowestPeak(ctx, clusters, l); err != nil {
+			return nil, err
+		}
+	}
+	r.current.Note = fmt.Sprintf("Both systems get the same fixed rates, which are percentages of %.0f records/s (%s).", peak, source)
+	for _, percent := range percentsOfPeak {
+		l.rate = peak * float64(percent) / 100
+		steps = append(steps, step{name: fixedRateStepName(percent), clusters: clusters, measure: l.measureFor(4 * time.Second)})
+	}
+	return steps, nil
+}
+
+// measureLowestPeak returns the lowest of the systems' median throughputs, and text that lists them.
+func (r *runner) measureLowestPeak(ctx context.Context, clusters []*cluster, l load) (lowest float64, source string, err error) {
+	runs := pairStepsWithClusters([]step{{name: "peak", clusters: clusters, measure: l.measureFor(peakDuration)}})
+	peaks := make([][]float64, len(runs))
+	err = trial.RunInRotatingOrder(peakRounds, len(runs), func(round, i int) error {
+		m, err := r.measure(ctx, runs[i], fmt.Sprint("round ", round+1), r.scale)
+		peaks[i] = append(peaks[i], m[recordsPerSecond])
+		return err
+	})
+	lowest, source = math.Inf(1), "the lowest measured peak"
+	for i, run := range runs {
+		peak := trial.Median(peaks[i])
+		lowest, source = min(lowest, peak), source+fmt.Sprintf("; %s %.0f", run.cluster.Name, peak)
+	}
+	return lowest, source, err
+}
+
+// prepareRetention fills a topic beyond its size limit.
+func prepareRetention(ctx context.Context, r *runner) ([]step, error) {
+	segmentBytes := max(segmentBytesMin, r.scale.count(retentionSegmentBytes))
+	t := topic{name: "retention", partitions: retentionPartitions,
+		settings: []string{fmt.Sprint("segment.bytes=", segmentBytes), fmt.Sprint("retention.bytes=", 2*segmentBytes)}}
+	clusters, err := r.sharedClusters(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	measure := func(ctx context.Context, c *cluster, s scale) (metrics, error) {
+		return measureAtRetentionLimit(ctx, c, t, s.duration(retentionDuration))
+	}
+	return []step{{clusters: clusters, measure: measure}}, fill(ctx, clusters, t, 2*segmentBytes*t.partitions/kib)
+}
+
+// measureAtRetentionLimit produces for the duration, and then until the log start offset of every
+// partition has moved.
+func measureAtRetentionLimit(ctx context.Context, c *cluster, t topic, duration time.Duration) (metrics, error) {
+	before, err := c.listOffsets(ctx, earliestOffset, t)
+	if err != nil {
+		return nil, err
+	}
+	var after offsets
+	result, err := kibLoad(t).runWhile(ctx, c, func() (err error) {
+		for wait, end := duration, time.Now().Add(duration+3*retentionDuration); time.Now().Before(end); wait = retentionPollInterval {
+			if err := kafkabench.Sleep(ctx, wait); err != nil {
+				return err
+			}
+			if after, err = c.listOffsets(ctx, earliestOffset, t); err != nil || countUnchanged(before, after) == 0 {
+				return err
+			}
+		}
+		return fmt.Errorf("retention deleted no records in %d of %d partitions", countUnchanged(before, after), t.partitions)
+	})
+	m := result.metrics()
+	m[deletedRecords] = float64(after.sum() - before.sum())
+	return m, err
+}
+
+func countUnchanged(before, after offsets) (partitions int) {
+	for p, offset := range before { // The order does not affect a count.
+		if after[p] == offset {
+			partitions++
+		}
+	}
+	return partitions
+}
+
+// prepareManyPartitions puts the 5,000 partitions on separate clusters, because even idle
+// partitions would slow down the measurement of 50.
+func prepareManyPartitions(ctx context.Context, r *runner) ([]step, error) {
+	few, many := partitionsLoad(10), partitionsLoad(1000)
+	small, err := r.sharedClusters(ctx, few.topics...)
+	if err != nil {
+		return nil, err
+	}
+	large, err := r.startClusters(ctx, &r.private, kafkabench.Config{})
+	if err != nil {
+		return nil, err
+	}
+	// The first write to a partition costs more than later ones, so every partition gets a batch.
+	firstWrites := many
+	firstWrites.records = partitionsTopics * 1000 * batchBytesMax / many.recordBytes
+	err = forEach(large, func(c *cluster) error {
+		c.Logf("creating 5,000 partitions")
+		if err := c.createTopics(ctx, many.topics...); err != nil {
+			return err
+		}
+		_, err := firstWrites.runWhile(ctx, c, nil)
+		return err
+	})
+	return []step{{stepFewPartitions, small, few.measureFor(loadDuration)}, {stepManyPartitions, large, many.measureFor(loadDuration)}}, err
+}
+
+func partitionsLoad(partitionsPerTopic int) load {
+	l := load{producers: 4, recordBytes: 100, bufferedRecords: 16_384}
+	for i := range partitionsTopics {
+		l.topics = append(l.topics, topic{name: fmt.Sprint("partitions-", i), partitions: partitionsPerTopic})
+	}
+	return l
+}

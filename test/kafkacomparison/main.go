@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+)
+
+const (
+	multiraftd = "multiraftd"
+	kafka      = "kafka"
+
+	scaleMax = 10
+)
+
+// shortRunFlags holds the flags that -short stands for.
+var shortRunFlags = []string{"-rounds=1", "-scale=0.1", "-warmup=4s", "-cases=produce-1KiB,consume,e2e,tail,keys,latency"}
+
+// options holds the command's flags.
+type options struct {
+	binDir, binary, profileDir string
+	resultsFile, chartFile     string
+	systems, cases             []string
+	reportFiles                []string // set only with -report
+
+	rounds   int
+	scale    scale
+	warmup   time.Duration
+	peakRate float64 // records/s; 0 means that the case latency measures it
+}
+
+func parseFlags(args []string) (*options, error) {
+	o := new(options)
+	f := flag.NewFlagSet("kafkacomparison", flag.ExitOnError)
+	systems := f.String("systems", multiraftd+","+kafka, "systems to measure")
+	cases := f.String("cases", strings.Join(caseNames(), ","), "cases to run")
+	short := f.Bool("short", false, "run a quick check; sets "+strings.Join(shortRunFlags, " ")+" unless these flags are given")
+	report := f.Bool("report", false, "measure nothing, and report the results files that follow the flags; a later file replaces the cases of earlier ones")
+	f.StringVar(&o.binDir, "bin", "bin", "directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server")
+	f.StringVar(&o.binary, "multiraftd", "", "multiraftd binary to measure instead of the one in -bin")
+	f.StringVar(&o.profileDir, "profile", "", "directory for CPU profiles of the multiraftd nodes, which are taken in additional runs")
+	f.StringVar(&o.resultsFile, "out", "bin/kafka-comparison-"+time.Now().Format("20060102-150405")+".json", "results file, which is rewritten after every case")
+	f.StringVar(&o.chartFile, "chart", "bin/kafka-comparison.svg", "chart file, which is written if both systems have results")
+	f.IntVar(&o.rounds, "rounds", 5, "rounds per case")
+	f.Float64Var((*float64)(&o.scale), "scale", 1, "factor for the record counts and durations of all measurements")
+	f.DurationVar(&o.warmup, "warmup", time.Minute, "warm-up of a new Kafka cluster; multiraftd gets a twentieth of it")
+	f.Float64Var(&o.peakRate, "peak", 0, "peak rate of the case latency, in records/s (default: the lowest peak of the measured systems)")
+	if err := f.Parse(args); err != nil {
+		return nil, err
+	}
+	if *short {
+		if err := f.Parse(slices.Concat(shortRunFlags, args)); err != nil {
+			return nil, err
+		}
+	}
+	o.systems, o.cases, o.reportFiles = strings.Split(*systems, ","), strings.Split(*cases, ","), f.Args()
+	switch {
+	case *report && f.NArg() == 0:
+		return nil, errors.New("-report requires at least one results file")
+	case !*report && f.NArg() > 0:
+		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
+	case o.rounds < 1 || o.warmup < 0 || !(o.peakRate >= 0):
+		return nil, errors.New("-rounds must be positive, and -warmup and -peak must not be negative")
+	case !(o.scale > 0 && o.scale <= scaleMax):
+		return nil, fmt.Errorf("-scale must be above 0 and at most %d", scaleMax)
+	}
+	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, kafka), kafkabench.CheckChoices("-cases", o.cases, caseNames()...))
+}
+
+func main() {
+	log.SetFlags(log.Ltime)
+	o, err := parseFlags(os.Args[1:])
+	if err != nil {
+		log.Fatal(err)
+	}
+	var all results
+	if len(o.reportFiles) > 0 {
+		all, err = readResults(o.reportFiles)
+	} else {
+		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+		all, err = runCases(ctx, o)
+		stop()
+	}
+	// A run takes many minutes, so the finished cases are reported even after a failure.
+	fmt.Print(all.markdown())
+	if chart := all.chart(); chart != "" {
+		log.Printf("writing the chart to %s", o.chartFile)
+		err = errors.Join(err, os.WriteFile(o.chartFile, []byte(chart), 0o644))
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+}

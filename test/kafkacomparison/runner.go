@@ -1,0 +1,210 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+	"github.com/multiraftd/multiraftd/test/trial"
+)
+
+const (
+	// operationTimeout limits a measurement or the preparation of a case, at scale 1.
+	operationTimeout = 10 * time.Minute
+
+	// The servers are idle when together they use at most idleCoresMax during idleInterval.
+	idleInterval = 250 * time.Millisecond
+	idleCoresMax = 0.3
+	idleWaitMax  = 2 * time.Second
+
+	// warmupRoundScale is the size of each case's unrecorded first round, relative to the others.
+	warmupRoundScale = 0.5
+)
+
+// runner runs cases one after another, and owns their clusters.
+type runner struct {
+	*options
+	shared  []*cluster // one per system; these stay running, and so warm, from case to case
+	private []*cluster // these are closed at the end of the current case
+	current *caseResult
+}
+
+// runCases runs the selected cases, and rewrites the results file after each.
+func runCases(ctx context.Context, o *options) (all results, err error) {
+	if err := all.write(o.resultsFile); err != nil {
+		return all, err
+	}
+	log.Printf("writing the results to %s", o.resultsFile)
+	r := &runner{options: o}
+	for _, c := range allCases {
+		if !slices.Contains(o.cases, c.name) || ctx.Err() != nil {
+			continue
+		}
+		start := time.Now()
+		r.current = &caseResult{Name: c.name, Started: start.UTC().Truncate(time.Second), Scale: float64(o.scale)}
+		caseErr := withDiskLimit(ctx, func(ctx context.Context) error { return r.runCase(ctx, c) })
+		if caseErr = errors.Join(caseErr, closeClusters(&r.private)); caseErr != nil {
+			// The next case gets new clusters, because the failure may have left these unusable.
+			caseErr = errors.Join(caseErr, closeClusters(&r.shared))
+			r.current.Error = caseErr.Error()
+			log.Printf("case %s FAILED: %v", c.name, caseErr)
+			err = errors.Join(err, fmt.Errorf("case %s failed: %w", c.name, caseErr))
+		}
+		log.Printf("case %s took %.0f s", c.name, time.Since(start).Seconds())
+		all.add(*r.current)
+		err = errors.Join(err, all.write(o.resultsFile))
+	}
+	return all, errors.Join(err, context.Cause(ctx), closeClusters(&r.shared))
+}
+
+func (r *runner) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, max(r.scale, 1).duration(operationTimeout)+2*r.warmup)
+}
+
+func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
+	prepareCtx, cancel := r.withTimeout(ctx)
+	defer cancel()
+	if err := deleteTopics(prepareCtx, r.shared); err != nil {
+		return fmt.Errorf("deleting the previous case's topics: %w", err)
+	}
+	steps, err := c.prepare(prepareCtx, r)
+	if err != nil {
+		return err
+	}
+	runs := pairStepsWithClusters(steps)
+	for _, run := range runs {
+		if _, err := r.measure(ctx, run, "warm-up", r.scale*warmupRoundScale); err != nil {
+			return err
+		}
+	}
+	for round := 1; round <= r.rounds; round++ {
+		for _, run := range runs {
+			m, err := r.measure(ctx, run, fmt.Sprint("round ", round), r.scale)
+			if err != nil {
+				return err
+			}
+			r.current.record(run.cluster.Name, run.step.name, m)
+		}
+		slices.Reverse(runs) // A drift in the machine's speed then affects both systems alike.
+	}
+	for _, run := range runs {
+		if r.profileDir != "" && run.cluster.Nodes != nil {
+			if err := r.profile(ctx, run); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// stepRun is a step on one cluster.
+type stepRun struct {
+	step         step
+	cluster      *cluster
+	lastDuration time.Duration
+}
+
+func pairStepsWithClusters(steps []step) (runs []*stepRun) {
+	for _, s := range steps {
+		for _, c := range s.clusters {
+			runs = append(runs, &stepRun{step: s, cluster: c})
+		}
+	}
+	return runs
+}
+
+// measure takes one measurement on a quiet machine, and logs its results.
+func (r *runner) measure(ctx context.Context, run *stepRun, round string, s scale) (metrics, error) {
+	ctx, cancel := r.withTimeout(ctx)
+	defer cancel()
+	if err := r.settle(ctx); err != nil {
+		return nil, err
+	}
+	var m metrics
+	start := time.Now()
+	othersCPU, err := measureCPU(r.pidsExcept(run.cluster), func() (err error) {
+		m, err = run.step.measure(ctx, run.cluster, s)
+		return err
+	})
+	name := r.runName(run) + ", " + round
+	if err != nil {
+		return nil, fmt.Errorf("%s: %s: %w", run.cluster.Name, name, err)
+	}
+	run.lastDuration = time.Since(start)
+	m[otherClustersCPU] = othersCPU.Seconds() / run.lastDuration.Seconds()
+	run.cluster.Logf("%s: %s", name, m)
+	return m, nil
+}
+
+func (r *runner) runName(run *stepRun) string {
+	if run.step.name == "" {
+		return r.current.Name
+	}
+	return r.current.Name + "-" + run.step.name
+}
+
+// settle keeps a measurement from paying for the unsynced writes and background work of the
+// previous one. It gives up waiting after idleWaitMax, because a cluster with thousands of
+// partitions may never be idle. The metric otherClustersCPU shows the remaining load.
+func (r *runner) settle(ctx context.Context) error {
+	syscall.Sync()
+	for range idleWaitMax / idleInterval {
+		used, err := measureCPU(r.pidsExcept(nil), func() error { return kafkabench.Sleep(ctx, idleInterval) })
+		if err != nil || used.Seconds() <= idleCoresMax*idleInterval.Seconds() {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *runner) pidsExcept(excluded *cluster) (pids []int) {
+	for _, c := range slices.Concat(r.shared, r.private) {
+		if c != excluded {
+			pids = append(pids, c.PIDs...)
+		}
+	}
+	return pids
+}
+
+// profile repeats a measurement while it profiles all nodes, and discards its results.
+func (r *runner) profile(ctx context.Context, run *stepRun) error {
+	seconds := max(1, int(run.lastDuration.Seconds()))
+	profiled := *run
+	profiled.step.measure = func(ctx context.Context, c *cluster, s scale) (metrics, error) {
+		var wg sync.WaitGroup
+		errs := make([]error, kafkabench.ServerCount)
+		for i := range errs {
+			file := filepath.Join(r.profileDir, fmt.Sprintf("%s-node%d.pprof", r.runName(run), i+1))
+			wg.Go(func() { errs[i] = c.SaveCPUProfile(ctx, i+1, seconds, file) })
+		}
+		m, err := run.step.measure(ctx, c, s)
+		wg.Wait()
+		return m, errors.Join(err, errors.Join(errs...))
+	}
+	_, err := r.measure(ctx, &profiled, "profiled", r.scale)
+	return err
+}
+
+// measureCPU returns the CPU time that the processes use while f runs.
+func measureCPU(pids []int, f func() error) (time.Duration, error) {
+	before, err := trial.ReadResourceUsage(pids)
+	if err != nil {
+		return 0, err
+	}
+	if err := f(); err != nil {
+		return 0, err
+	}
+	after, err := trial.ReadResourceUsage(pids)
+	return after.CPUTime - before.CPUTime, err
+}
+
+func microsPerRecord(cpu time.Duration, records int) float64 {
+	return float64(cpu.Microseconds()) / float64(records)
+}

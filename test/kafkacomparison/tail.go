@@ -1,0 +1,79 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/kafkabench"
+)
+
+const (
+	tailConsumers      = 100
+	tailPartitions     = 12
+	tailBusyPartitions = 3
+	tailRecords        = 120
+
+	// tailInterval is long enough for all consumers to fetch each record separately. At a rate that
+	// saturates the CPUs, the CPU time per record would only reflect the rate.
+	tailInterval = 50 * time.Millisecond
+
+	// fetchWaitMax is the default of the Java consumer's fetch.max.wait.ms.
+	fetchWaitMax = 500 * time.Millisecond
+)
+
+func prepareTail(ctx context.Context, r *runner) ([]step, error) {
+	t := topic{name: "tail", partitions: tailPartitions}
+	clusters, err := r.sharedClusters(ctx, t)
+	measure := func(ctx context.Context, c *cluster, s scale) (metrics, error) {
+		return measureTail(ctx, c, t, s.count(tailRecords))
+	}
+	return []step{{clusters: clusters, measure: measure}}, err
+}
+
+func measureTail(ctx context.Context, c *cluster, t topic, records int) (metrics, error) {
+	end, err := c.listOffsets(ctx, latestOffset, t)
+	if err != nil {
+		return nil, err
+	}
+	producer, err := c.Connect(kgo.ProducerLinger(0), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic(t.name))
+	if err != nil {
+		return nil, err
+	}
+	defer producer.Close()
+	consumers := make([]*kgo.Client, tailConsumers)
+	for i := range consumers {
+		if consumers[i], err = c.newConsumer(end, kgo.FetchMaxWait(fetchWaitMax)); err != nil {
+			return nil, err
+		}
+		defer consumers[i].Close()
+	}
+	// Once every consumer has a record of every partition, all connections and fetch sessions exist.
+	if err := deliverToAll(ctx, producer, consumers, t.partitions, t.partitions); err != nil {
+		return nil, err
+	}
+	start := time.Now()
+	cpu, err := measureCPU(c.PIDs, func() error { return deliverToAll(ctx, producer, consumers, records, tailBusyPartitions) })
+	return metrics{serverCPUPerRecord: microsPerRecord(cpu, records), recordsPerSecond: float64(records) / time.Since(start).Seconds()}, err
+}
+
+// deliverToAll produces records to the first partitions in turn, one per tailInterval. It returns
+// when every consumer has received all of them.
+func deliverToAll(ctx context.Context, producer *kgo.Client, consumers []*kgo.Client, records, partitions int) error {
+	start := time.Now()
+	return inParallel(ctx, len(consumers)+1, func(ctx context.Context, i int) error {
+		if i < len(consumers) {
+			return consume(ctx, consumers[i], records)
+		}
+		for n := range records {
+			if err := producer.ProduceSync(ctx, &kgo.Record{Partition: int32(n % partitions), Value: randomSlice(100)}).FirstErr(); err != nil {
+				return err
+			}
+			if err := kafkabench.Sleep(ctx, time.Duration(n+1)*tailInterval-time.Since(start)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

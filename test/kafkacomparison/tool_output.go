@@ -1,0 +1,87 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// fetchMiBPerSecond is consumer-perf-test's fetch.MB.sec, which counts in units of 2^20 bytes.
+const fetchMiBPerSecond = "fetch_mib_per_s"
+
+// numberPattern limits the digits, so that every match is a finite float64.
+const numberPattern = `(\d{1,15}(?:\.\d{1,15})?)`
+
+// compileSummary compiles a pattern for whole lines, in which # captures a number.
+func compileSummary(pattern string) *regexp.Regexp {
+	return regexp.MustCompile(`(?m)^` + strings.ReplaceAll(pattern, "#", numberPattern) + `$`)
+}
+
+var (
+	// Progress lines start like this summary, but have no percentiles.
+	producerSummary = compileSummary(`# records sent, # records/sec .*, # ms 50th, .*, # ms 99th, .*`)
+
+	// The header is part of the pattern, so that a change of the columns is noticed.
+	consumerSummary = compileSummary(`start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, ` +
+		`rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec\n(?:WARNING: .*\n)?(?:[^,\n]+, ){4}#, (?:[^,\n]+, ){3}#, [^,\n]+`)
+
+	latencySummary = compileSummary(`Avg latency: # ms\nPercentiles: 50th = #, 99th = #, 99\.9th = \d+`)
+
+	// loggedError matches a log message of level ERROR, or the start of an uncaught or printed
+	// exception. producer-perf-test prints the exception of a failed record and exits with code 0.
+	loggedError = regexp.MustCompile(`(?m)^(?:\[.*\] ERROR |Exception in thread |org\.apache\.kafka\.common\.errors\.).*$`)
+)
+
+func findLoggedError(stderr string) string { return loggedError.FindString(stderr) }
+
+// findNumbers returns the numbers in the first match of a summary.
+func findNumbers(summary *regexp.Regexp, output string) (numbers []float64, err error) {
+	match := summary.FindStringSubmatch(output)
+	if match == nil {
+		return nil, errors.New("the tool's output has no summary")
+	}
+	for _, text := range match[1:] {
+		number, err := strconv.ParseFloat(text, 64)
+		if err != nil {
+			return nil, err
+		}
+		numbers = append(numbers, number)
+	}
+	return numbers, nil
+}
+
+// parseProducerOutput parses the output of producer-perf-test, which must have sent all records.
+func parseProducerOutput(output string, records int) (metrics, error) {
+	n, err := findNumbers(producerSummary, output)
+	if err != nil {
+		return nil, err
+	}
+	if n[0] != float64(records) {
+		return nil, fmt.Errorf("the tool sent %.0f of %d records", n[0], records)
+	}
+	return metrics{recordsPerSecond: n[1], latencyP50: n[2], latencyP99: n[3]}, nil
+}
+
+// parseConsumerOutput parses the output of consumer-perf-test, which must have read all records.
+func parseConsumerOutput(output string, records int) (metrics, error) {
+	n, err := findNumbers(consumerSummary, output)
+	if err != nil {
+		return nil, err
+	}
+	if n[0] != float64(records) {
+		return nil, fmt.Errorf("the tool consumed %.0f of %d records", n[0], records)
+	}
+	return metrics{fetchMiBPerSecond: n[1]}, nil
+}
+
+// parseLatencyOutput parses the output of e2e-latency, which prints no record count. The tool
+// rounds its percentiles down to whole milliseconds, so they can be 0.
+func parseLatencyOutput(output string, _ int) (metrics, error) {
+	n, err := findNumbers(latencySummary, output)
+	if err != nil {
+		return nil, err
+	}
+	return metrics{latencyMean: n[0], latencyP50: n[1], latencyP99: n[2]}, nil
+}
