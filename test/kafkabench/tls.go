@@ -45,6 +45,9 @@ func (c *Cluster) createCertificates(ctx context.Context, binDir string) error {
 
 func (c *Cluster) addTLSFlags(nodes *localcluster.Config) {
 	nodes.MrctlFlags = []string{"--tls-ca", c.CAFile}
+	// --client-tls-ca would make client certificates mandatory. Without that flag, a node verifies
+	// the other nodes' client addresses with the system's CAs, which this variable replaces.
+	nodes.Env = []string{"SSL_CERT_FILE=" + c.CAFile}
 	for id := 1; id <= ServerCount; id++ {
 		cert, key := c.certificateFiles(id)
 		nodes.NodeFlags[id] = append(nodes.NodeFlags[id], "--client-tls-cert", cert, "--client-tls-key", key,
