@@ -4,7 +4,7 @@
 // as an SVG chart. `make compare-kafka` builds and runs it, and docs/benchmark-methods.md describes
 // the method.
 //
-//	bin/kafkacomparison -cases consume -systems multiraftd -rounds 1 -scale 0.3 -profile /tmp/pprof
+//	bin/kafkacomparison -cases consume -systems multiraftd -rounds 1 -scale 0.3 -profile pprof
 //	bin/kafkacomparison -report -chart docs/kafka-comparison.svg first.json second.json
 //
 // A case fails if a client reports an error or a record is missing. The other cases still run, and

@@ -250,7 +250,7 @@ func kibLoad(t topic) load {
 	return load{topics: []topic{t}, producers: 4, recordBytes: kib, bufferedRecords: 8192}
 }
 
-// fill writes about the given number of 1 KiB records to a topic on every cluster.
+// fill writes at least the given number of 1 KiB records to a topic on every cluster.
 func fill(ctx context.Context, clusters []*cluster, t topic, records int) error {
 	l := kibLoad(t)
 	l.records = records

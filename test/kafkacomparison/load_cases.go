@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	loadDuration = 5 * time.Second
+	loadDuration      = 5 * time.Second
+	fixedRateDuration = 4 * time.Second
 
 	peakRounds   = 3
 	peakDuration = 3 * time.Second
@@ -65,12 +66,12 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []step, err error)
 	r.current.Note = fmt.Sprintf("Both systems get the same fixed rates, which are percentages of %.0f records/s (%s).", peak, source)
 	for _, percent := range percentsOfPeak {
 		l.rate = peak * float64(percent) / 100
-		steps = append(steps, step{name: fixedRateStepName(percent), clusters: clusters, measure: l.measureFor(4 * time.Second)})
+		steps = append(steps, step{name: fixedRateStepName(percent), clusters: clusters, measure: l.measureFor(fixedRateDuration)})
 	}
 	return steps, nil
 }
 
-// measureLowestPeak returns the lowest of the systems' median throughputs, and text that lists them.
+// measureLowestPeak returns the lowest median throughput, and a text with those of all systems.
 func (r *runner) measureLowestPeak(ctx context.Context, clusters []*cluster, l load) (lowest float64, source string, err error) {
 	runs := pairStepsWithClusters([]step{{name: "peak", clusters: clusters, measure: l.measureFor(peakDuration)}})
 	peaks := make([][]float64, len(runs))
@@ -155,6 +156,7 @@ func prepareManyPartitions(ctx context.Context, r *runner) ([]step, error) {
 		if err := c.createTopics(ctx, many.topics...); err != nil {
 			return err
 		}
+		c.Logf("writing a batch to every partition")
 		_, err := firstWrites.runWhile(ctx, c, nil)
 		return err
 	})

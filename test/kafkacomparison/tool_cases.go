@@ -38,7 +38,7 @@ type toolRun struct {
 	clientCPU, serverCPU time.Duration
 }
 
-// runTool runs a class of Kafka's tools against a cluster, through its SASL listeners if it has any.
+// runTool runs one of Kafka's tools against a cluster, through its SASL listeners if it has any.
 func (r *runner) runTool(ctx context.Context, c *cluster, class string, t topic, records int, args ...string) (run toolRun, err error) {
 	brokers := c.Brokers
 	if c.SASLBrokers != nil {

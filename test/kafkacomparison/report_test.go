@@ -1,0 +1,114 @@
+package main
+
+import (
+	"encoding/xml"
+	"math"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// newCaseResult returns a result with one metric, and one round per value.
+func newCaseResult(name, metric string, ours, theirs []float64) caseResult {
+	c := caseResult{Name: name, Scale: 1}
+	for _, value := range ours {
+		c.record(multiraftd, "", metrics{metric: value})
+	}
+	for _, value := range theirs {
+		c.record(kafka, "", metrics{metric: value})
+	}
+	return c
+}
+
+func TestReportRows(t *testing.T) {
+	t.Parallel()
+	partitions := caseResult{Name: "partitions"}
+	for range 2 {
+		partitions.record(multiraftd, stepFewPartitions, metrics{recordsPerSecond: 1000})
+		partitions.record(multiraftd, stepManyPartitions, metrics{recordsPerSecond: 800})
+		partitions.record(kafka, stepFewPartitions, metrics{recordsPerSecond: 500})
+		partitions.record(kafka, stepManyPartitions, metrics{recordsPerSecond: 100})
+	}
+	failed := newCaseResult("keys", recordsPerSecond, []float64{9}, []float64{3})
+	failed.Error = "a broker exited\nits log"
+	all := results{Cases: []caseResult{
+		partitions, failed,
+		newCaseResult("produce-1KiB", recordsPerSecond, []float64{30000, 60000}, []float64{10000, 20000}),
+		newCaseResult("consume", fetchMiBPerSecond, []float64{100, 100}, []float64{50, 200}),
+		newCaseResult("e2e", latencyP50, []float64{1}, []float64{0}),
+		newCaseResult("tail", serverCPUPerRecord, []float64{1500}, nil),
+	}}
+	got := all.markdown()
+	for _, want := range []string{
+		"1 KiB (records/s) | 45,000 | 15,000 | 3.00 (3.00 to 3.00) | at least 2.5 | met |",
+		"| at least 1.2 | missed, but the interval includes the goal |",
+		"p50 (whole ms) | 1 | 0 | 3.00 | at most 1 | missed |",
+		"(µs per record) | 1,500 |  |  | at most 0.33 |  |",
+		"relative to 50 | 0.80 (0.80 to 0.80) | 0.20 (0.20 to 0.20) | 4.00 (4.00 to 4.00) | multiraftd at least 0.9 | missed |",
+		"random keys (records/s) |  |  |  |  | failed |",
+		`The case keys failed: "a broker exited"`,
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is not in\n%s", want, got)
+		}
+	}
+}
+
+func TestResultsLaterFileReplacesCase(t *testing.T) {
+	t.Parallel()
+	files := []string{filepath.Join(t.TempDir(), "first.json"), filepath.Join(t.TempDir(), "second.json")}
+	for i, r := range []results{
+		{Cases: []caseResult{newCaseResult("keys", recordsPerSecond, []float64{1}, []float64{1}), newCaseResult("tls", recordsPerSecond, []float64{2}, []float64{1})}},
+		{Cases: []caseResult{newCaseResult("keys", recordsPerSecond, []float64{4}, []float64{1})}},
+	} {
+		if err := r.write(files[i]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	merged, err := readResults(files)
+	if bars := merged.bars(); err != nil || len(bars) != 2 || math.Round(bars[0].ratio) != 4 || math.Round(bars[1].ratio) != 2 {
+		t.Errorf("got %+v and error %v, want the ratios 4 and 2", bars, err)
+	}
+}
+
+// A lower CPU time is better, so its bar points right. A lower throughput is a lost row.
+func TestChartOrientsRatios(t *testing.T) {
+	t.Parallel()
+	all := results{Cases: []caseResult{
+		newCaseResult("tail", serverCPUPerRecord, []float64{10, 10}, []float64{39, 41}),
+		newCaseResult("keys", recordsPerSecond, []float64{1}, []float64{2}),
+	}}
+	if b := all.bars()[0]; math.Round(b.ratio) != 4 || math.Round(b.goal) != 3 || b.low >= b.ratio || b.high <= b.ratio {
+		t.Errorf("got %+v, want a ratio of 4 within its interval and a goal of 3", b)
+	}
+	var image struct {
+		Rects []struct {
+			X     float64 `xml:"x,attr"`
+			Color string  `xml:"fill,attr"`
+		} `xml:"rect"`
+	}
+	if err := xml.Unmarshal([]byte(all.chart()), &image); err != nil {
+		t.Fatal(err)
+	}
+	one, drawn := newLogAxis(all.bars()).x(1), image.Rects[len(image.Rects)-2:]
+	if won, lost := drawn[0], drawn[1]; won.Color != colorWon || math.Abs(won.X-one) > 0.1 || lost.Color != colorLost || lost.X > one-10 {
+		t.Errorf("got the bars %+v, with the ratio 1 at x=%v", drawn, one)
+	}
+}
+
+func TestFlagsOverrideShortRun(t *testing.T) {
+	t.Parallel()
+	o, err := parseFlags([]string{"-rounds", "3", "-short"})
+	if err != nil || o.rounds != 3 || o.scale != 0.1 {
+		t.Errorf("got %+v and error %v, want 3 rounds at scale 0.1", o, err)
+	}
+}
+
+func TestFlagsRejectInvalidValues(t *testing.T) {
+	t.Parallel()
+	for _, args := range []string{"-report", "file.json", "-rounds 0", "-scale 0", "-scale NaN", "-peak -1", "-cases none", "-systems nats"} {
+		if _, err := parseFlags(strings.Fields(args)); err == nil {
+			t.Errorf("%q is accepted", args)
+		}
+	}
+}
