@@ -110,12 +110,13 @@ func (q *quiescence) quiesce(notifyAfterTicks int32) {
 }
 
 // wakesReplica reports whether msg wakes a quiesced (idle) replica. Ticks, status queries and
-// requests that wait for new records do not.
+// requests that wait for new records do not. Neither does a report of lost appends: a broken connection
+// reports thousands of groups, and the Router wakes their leaders in batches.
 func wakesReplica(msg any) bool {
 	switch m := msg.(type) {
 	case *ConsumerGroupRequest:
 		return !m.isInternalOffsetPoll()
-	case mailboxDrained, ticksPending, loopIterationRequest, *InspectReplica, *WaitReadable, *CancelWaitReadable, *SetRetention, *LeaderQuiesced, *FollowerBehind, *SuspectNode, *NodeReachable, actor.AutoReceiveMessage, actor.SystemMessage:
+	case mailboxDrained, ticksPending, loopIterationRequest, *InspectReplica, *WaitReadable, *CancelWaitReadable, *SetRetention, *LeaderQuiesced, *FollowerBehind, *PeerUnreachable, *SuspectNode, *NodeReachable, actor.AutoReceiveMessage, actor.SystemMessage:
 		return false
 	}
 	return true

@@ -385,3 +385,15 @@ func TestQuiescedGroupIgnoresStatusPolls(t *testing.T) {
 		t.Errorf("a client was answered %d times; quiet still: %v", asked-1, g.nodes[1].status().Quiet)
 	}
 }
+
+func TestQuiescedLeaderIgnoresLostAppendReport(t *testing.T) {
+	r := newQuiescedPartition(t)
+	wakes := r.counters.QuietEnds.Load()
+	r.queueForReplica(&PeerUnreachable{Node: 2})
+	if out := r.runUntilIdle(); len(out) != 0 || !r.status().Quiet || r.counters.QuietEnds.Load() != wakes {
+		t.Fatalf("the report woke the leader, which sent %v", out)
+	}
+	proposals, _ := newProposals(t, "a")
+	r.queueForReplica(proposals...)
+	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+}
