@@ -2,8 +2,9 @@ package actors
 
 import "sync/atomic"
 
-// Backlog measures how long a node's Raft log writes wait for the disk, in ticks. It keeps its own
-// tick count, because a busy replica processes its ticks late. A nil Backlog reports no delay.
+// Backlog measures how long a node's Raft log writes wait for the disk, in ticks, and how many of its
+// replicas wait for a CPU. It keeps its own tick count, because a busy replica processes its ticks
+// late. A nil Backlog reports no delay.
 type Backlog struct {
 	// Clock is used to measure write throughput. If it is nil, throughput is unknown.
 	Clock SteadyClock
@@ -18,6 +19,7 @@ type Backlog struct {
 	// are valid only while pendingWrites is above 0.
 	oldestQueuedTick, lastProgressTick atomic.Int64
 	bytesPerSecond                     atomic.Int64
+	lateReplicas                       atomic.Int64
 
 	lastBackgroundWorkCount uint64 // result of the Progress function at the latest tick
 
@@ -33,6 +35,9 @@ const (
 	// throughputWindowMillisMin is how much write time must accumulate before the disk throughput
 	// is computed again.
 	throughputWindowMillisMin = 100
+	// overloadLateReplicasMin is the number of late replicas at which a node counts as overloaded. A
+	// few late replicas may only be waiting for the disk.
+	overloadLateReplicasMin = 64
 )
 
 // Tick advances the Backlog by one tick of the node's clock. Calls must not overlap.
@@ -66,6 +71,18 @@ func (b *Backlog) Stalled() int {
 		return 0
 	}
 	return int(b.nowTicks.Load() - b.lastProgressTick.Load())
+}
+
+// Overloaded reports whether the node is short of CPU time: when the latest tick arrived, many replicas
+// had not yet processed the previous one.
+func (b *Backlog) Overloaded() bool {
+	return b != nil && b.lateReplicas.Load() >= overloadLateReplicasMin
+}
+
+func (b *Backlog) recordLateReplicas(count int) {
+	if b != nil {
+		b.lateReplicas.Store(int64(count))
+	}
 }
 
 // Pace returns the recent log throughput in bytes per second of write time, or 0 if unknown.

@@ -18,28 +18,46 @@ const earlyCampaignAttemptsMax = 10
 // leader is lost. Like Raft's randomized election timeouts, the delay avoids split votes.
 const campaignStaggerTicks = 3
 
+// overloadSlowdown is the factor by which Raft's clock slows down on an overloaded node.
+const overloadSlowdown = 3
+
 // campaigner starts early campaigns, which are elections that do not wait for the election timeout.
 type campaigner struct {
 	*sharedState
-	campaignAttemptsLeft int                // attempts left before the election timeout
-	ticksUntilCampaign   int                // ticks until the next attempt
-	exitedLeader         raftcore.ReplicaID // the leader whose exit triggered the campaigns, or 0
+	campaignAttemptsLeft   int                // attempts left before the election timeout
+	ticksUntilCampaign     int                // ticks until the next attempt
+	exitedLeader           raftcore.ReplicaID // the leader whose exit triggered the campaigns, or 0
+	ticksIgnoredInOverload int                // since the last tick that counted
 }
 
 // advanceTicks ticks Raft, which may start an election, and then starts a scheduled campaign if one
 // is due.
-//
-// Only one tick counts per loop iteration. If the replica had to wait for a CPU, its peers' messages
-// are probably late too. Election timeouts therefore grow with the node's scheduling delay, and an
-// overloaded node sends fewer heartbeats and starts its elections more slowly.
 func (c *campaigner) advanceTicks(ticks int) {
-	ticks = min(ticks, 1)
+	ticks = c.ticksToCount(ticks)
 	if ticks > 0 && !c.isEarlyCampaignPending() && !c.isDiskBacklogged() {
 		c.raftCore.Tick()
 	}
 	if c.campaignAttemptsLeft > 0 {
 		c.campaignIfDue(ticks)
 	}
+}
+
+// ticksToCount returns how many of a loop iteration's ticks count for heartbeats and elections.
+//
+// At most one does. If the replica had to wait for a CPU, its peers' messages are probably late too,
+// so timeouts must grow with the delay. On an overloaded node, a round trip takes several such delays,
+// and the clock slows down further. Heartbeats and repeated campaigns would otherwise use the CPU time
+// that the elections in progress need. The metadata group's leader keeps its heartbeat interval.
+func (c *campaigner) ticksToCount(ticks int) int {
+	isMetadataLeader := c.cfg.Group == raftcore.MetadataGroup && c.leaderTerm != 0
+	if ticks == 0 || !c.cfg.Backlog.Overloaded() || isMetadataLeader {
+		return min(ticks, 1)
+	}
+	if c.ticksIgnoredInOverload++; c.ticksIgnoredInOverload < overloadSlowdown {
+		return 0
+	}
+	c.ticksIgnoredInOverload = 0
+	return 1
 }
 
 func (c *campaigner) hasPendingWork() bool { return c.campaignAttemptsLeft > 0 }

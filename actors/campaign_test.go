@@ -128,3 +128,21 @@ func TestLateTicksStretchElectionTimeout(t *testing.T) {
 	}
 	t.Error("the follower did not campaign")
 }
+
+func TestOverloadSlowsElectionTimeout(t *testing.T) {
+	backlog := new(Backlog)
+	r := newFollowerFixture(t, backlog)
+	backlog.recordLateReplicas(overloadLateReplicasMin)
+	for tick := 1; tick <= 2*overloadSlowdown*ElectionTicksDefault; tick++ {
+		r.ticks.addTick()
+		r.queueForReplica(ticksPending{})
+		if countMessagesOfType(r.runUntilIdle(), preVoteMsgType) == 0 {
+			continue
+		}
+		if want := 3 * ElectionTicksDefault; tick < want {
+			t.Errorf("campaigned after %d ticks, want at least %d", tick, want)
+		}
+		return
+	}
+	t.Error("the follower did not campaign")
+}

@@ -21,6 +21,11 @@ func (t *TickCount) addTick() bool {
 	return t.pendingTicks.Add(1) == max(1, t.notifyThresholdTicks.Load())
 }
 
+// isLate reports whether the replica has not run since it was notified at an earlier tick.
+func (t *TickCount) isLate() bool {
+	return t.pendingTicks.Load() > max(1, t.notifyThresholdTicks.Load())
+}
+
 func (t *TickCount) takePendingTicks() int { return int(t.pendingTicks.Swap(0)) }
 
 // setNotifyThreshold sets how many ticks must accumulate before the clock actor notifies the
@@ -35,22 +40,30 @@ func (t *TickCount) setNotifyThreshold(ticks int32) (pendingTicks int) {
 
 // tickDistributor forwards the node's ticks to its replicas. Ticks are counted instead of sent one
 // by one, so a busy replica has at most one tick message in its mailbox.
-type tickDistributor struct{ subscribers []*SubscribeTicks }
+type tickDistributor struct {
+	subscribers []*SubscribeTicks
+	backlog     *Backlog
+}
 
-// ClockProps returns the Props for spawning the clock actor. The caller must send it ClockTick.
-func ClockProps(opts ...actor.PropsOption) *actor.Props {
-	return actor.PropsFromProducer(func() actor.Actor { return &tickDistributor{} }, opts...)
+// ClockProps returns the Props for spawning the clock actor. The caller must send it ClockTick. The
+// actor records in backlog, which may be nil, how many replicas run late.
+func ClockProps(backlog *Backlog, opts ...actor.PropsOption) *actor.Props {
+	return actor.PropsFromProducer(func() actor.Actor { return &tickDistributor{backlog: backlog} }, opts...)
 }
 
 // Receive implements actor.Actor.
 func (c *tickDistributor) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *ClockTick:
+		late := 0
 		for _, t := range c.subscribers {
 			if t.Ticks.addTick() {
 				ctx.Send(t.PID, ticksPending{})
+			} else if t.Ticks.isLate() {
+				late++
 			}
 		}
+		c.backlog.recordLateReplicas(late)
 	case *SubscribeTicks:
 		c.subscribers = append(c.subscribers, m)
 	case *UnsubscribeTicks:

@@ -71,7 +71,8 @@
 // work must not create more work, or the node would never catch up. Therefore (campaign.go, disk.go,
 // backlog.go, logwriter.go):
 //
-//   - Raft's clock advances by at most one tick per loop iteration.
+//   - Raft's clock advances by at most one tick per loop iteration, and more slowly still while
+//     many of the node's replicas run late.
 //   - A replica does not campaign while log writes lag by more than an election timeout.
 //   - Responses that need no write bypass the LogWriter's queue.
 //   - The LogWriter commits all queued writes in one batch, votes first.

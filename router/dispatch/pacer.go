@@ -12,7 +12,7 @@ import (
 // Every active replica processes every tick. If all replicas of a node become active together, for
 // example after a restart, they can overload the CPUs. Heartbeats then arrive late, leaders are
 // deposed, and the elections add more load. To avoid this, replicas are woken in batches unless
-// they are needed immediately.
+// they are needed immediately. While the node is short of CPU time, the batches are further apart.
 
 // These constants limit how fast replicas are started and woken. Config.Limits can override
 // startingReplicasMax, wakesPerTick and electionsPerTick.
@@ -60,6 +60,13 @@ type replicaThrottler struct {
 	pendingPeerEvents []pendingPeerEvent
 }
 
+// mayAddLoad reports whether more replicas may be woken or start campaigning at this tick. An
+// overloaded node first finishes the work that it has begun. It still takes one batch per election
+// timeout, because the load may come from clients and never end.
+func (p *replicaThrottler) mayAddLoad() bool {
+	return !p.cfg.Replica.Backlog.Overloaded() || p.liveness.currentTick%p.electionTicks() == 0
+}
+
 // startNextReplicas starts sending ticks to the waiting replicas that have found a leader. It gives
 // free startup slots to leaderless replicas, so that they can campaign.
 //
@@ -85,6 +92,10 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 			waiting = append(waiting, startingReplica{h.Hosted, now})
 		}
 	}
+	slots := p.cfg.Limits.StartingMax
+	if !p.mayAddLoad() {
+		slots = 0
+	}
 	for _, first := range []bool{true, false} {
 		s.waitingToCampaign = nil
 		for _, h := range waiting {
@@ -92,7 +103,7 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 			case h.actorStopped:
 			case h.hasLeaderOrFailed():
 				p.startTickingReplica(ctx, h.Hosted)
-			case len(s.campaigning) < p.cfg.Limits.StartingMax && (first && h.queuedOrStartedAtTick == 0 && h.isFirstVoter() || !first && now-h.queuedOrStartedAtTick >= leaderWaitElectionTimeouts*p.electionTicks()):
+			case len(s.campaigning) < slots && (first && h.queuedOrStartedAtTick == 0 && h.isFirstVoter() || !first && now-h.queuedOrStartedAtTick >= leaderWaitElectionTimeouts*p.electionTicks()):
 				p.startTickingReplica(ctx, h.Hosted)
 				if first {
 					ctx.Send(h.PID, &actors.StartCampaign{})
@@ -176,6 +187,9 @@ func (p *replicaThrottler) queuePeerEvent(m pendingPeerEvent) {
 
 // sendQueuedPeerEvents delivers queued notices to at most Limits.WakesPerTick replicas.
 func (p *replicaThrottler) sendQueuedPeerEvents(ctx actor.Context) {
+	if !p.mayAddLoad() {
+		return
+	}
 	for left := p.cfg.Limits.WakesPerTick; left > 0 && len(p.pendingPeerEvents) > 0; {
 		next := &p.pendingPeerEvents[0]
 		for ; left > 0 && len(next.groupsToNotify) > 0; next.groupsToNotify = next.groupsToNotify[1:] {

@@ -174,3 +174,40 @@ func TestNodeFailureNoticesCoalesce(t *testing.T) {
 		t.Errorf("%d of %d replicas were notified about the node", len(told), many)
 	}
 }
+
+// overloadedBacklog returns the Backlog of a node whose replicas never process their ticks.
+func overloadedBacklog(t *testing.T, system *actor.ActorSystem) *actors.Backlog {
+	t.Helper()
+	backlog, synchronous := new(actors.Backlog), actor.WithDispatcher(actor.NewSynchronizedDispatcher(1000))
+	clock := system.Root.Spawn(actors.ClockProps(backlog, synchronous))
+	replica := system.Root.Spawn(actor.PropsFromFunc(func(actor.Context) {}, synchronous))
+	for range 100 {
+		system.Root.Send(clock, &actors.SubscribeTicks{PID: replica, Ticks: new(actors.TickCount)})
+	}
+	for tick, want := range []bool{false, true} {
+		if system.Root.Send(clock, &actors.ClockTick{}); backlog.Overloaded() != want {
+			t.Fatalf("tick %d: overloaded is %v, want %v", tick+1, !want, want)
+		}
+	}
+	return backlog
+}
+
+func TestOverloadedNodeWakesOneBatchPerElectionTimeout(t *testing.T) {
+	w := newPeerFailureFixture(t)
+	replica := w.routerActor.replicasByGroup[7].PID
+	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
+	for g := range raftcore.GroupID(5 * wakesPerTick) {
+		w.routerActor.registerReplica(&Hosted{Group: 100 + g, PID: actor.NewPID(replica.Address, replica.Id), Board: led.Board})
+	}
+	w.sendToRouter(newFrame(2, 1))
+	w.sendToRouter(newFrame(2, 2))
+	w.routerActor.cfg.Replica.Backlog = overloadedBacklog(t, w.core.system)
+	notified := 0
+	for range electionTicksDefault {
+		w.sendToRouter(newFrame(2, 2)) // the peer stays alive
+		notified += len(w.sendToRouter(&actors.ClockTick{}))
+	}
+	if notified != wakesPerTick {
+		t.Errorf("%d replicas notified in one election timeout, want %d", notified, wakesPerTick)
+	}
+}

@@ -136,7 +136,7 @@ func (r *Router) receiveWhileStopping(msg any) {
 
 func (r *Router) start(ctx actor.Context) {
 	r.logWriter = ctx.SpawnPrefix(actors.LogWriterProps(r.cfg.Writer, slices.Concat(r.cfg.Props, r.cfg.WriterProps)...), "log")
-	r.clockActor = ctx.SpawnPrefix(actors.ClockProps(r.cfg.Props...), "clock")
+	r.clockActor = ctx.SpawnPrefix(actors.ClockProps(r.cfg.Replica.Backlog, r.cfg.Props...), "clock")
 	r.statusReporter.startController(ctx)
 	stored, marks, parked, err := r.loadStoredReplicas()
 	if err != nil {
