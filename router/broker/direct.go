@@ -150,6 +150,12 @@ func (d *Direct) Outflow(ctx context.Context) Share {
 // Take reserves n bytes of the buffer, and waits for free space if necessary.
 func (s Share) Take(ctx context.Context, n int) error { return s.share.Take(ctx, int64(n)) }
 
+// TakeSpare reserves n bytes without waiting, if at least keepFree bytes then remain for other
+// connections. It reports whether it did.
+func (s Share) TakeSpare(n, keepFree int) bool {
+	return s.share.HasSpace(int64(n+keepFree)) && s.share.TryTake(int64(n))
+}
+
 // Give releases n bytes that Take reserved.
 func (s Share) Give(n int) { s.share.Give(int64(n)) }
 

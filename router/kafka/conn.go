@@ -370,7 +370,7 @@ func retainedBytes(req kmsg.Request, encodedBytes int) (retained int, waits bool
 // reserveResponseBytes reserves memory for a response in the node's response buffer, and waits for
 // space if necessary. buildAndSendResponse releases the reservation.
 func (c *conn) reserveResponseBytes(ctx context.Context, bytes int) error {
-	bytes = min(bytes, fetchBytesMax)
+	bytes = min(bytes, fetchReservationBytes)
 	if err := c.responseBuffer.Take(ctx, bytes); err != nil {
 		return err
 	}

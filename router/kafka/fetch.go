@@ -17,8 +17,12 @@ import (
 )
 
 const (
-	fetchBytesMax = 8 << 20          // limit per response, unless a single batch is larger
-	fetchWaitMax  = 30 * time.Second // caps how long a Fetch waits for records
+	// A Fetch waits for fetchReservationBytes of the response buffer, and its response has at most that
+	// size unless a single batch is larger. If the buffer has space to spare, the response may grow to
+	// fetchBytesMax.
+	fetchReservationBytes = 8 << 20
+	fetchBytesMax         = 2 * fetchReservationBytes
+	fetchWaitMax          = 30 * time.Second // caps how long a Fetch waits for records
 	// rereadInterval is the minimum time between two read rounds of a Fetch that has found fewer
 	// than MinBytes. A round reads a changed partition from its fetch offset again, so frequent
 	// rounds would be expensive.
@@ -115,7 +119,7 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 	f.startedAt = time.Now()
 	f.deadline = f.startedAt.Add(min(fetchWaitMax, time.Duration(f.req.MaxWaitMillis)*time.Millisecond))
 	f.bytesMax = f.broker.Quotas().AtOnce(ctx, access.Reads, min(max(0, int(f.req.MaxBytes)), fetchBytesMax))
-	f.bytesMin = min(int(f.req.MinBytes), int(f.req.MaxBytes), max(1, f.bytesMax))
+	f.bytesMin = min(int(f.req.MinBytes), int(f.req.MaxBytes), max(1, f.bytesMax), fetchReservationBytes)
 	f.fetcher.Host, f.fetcher.Conn = guard.ClientHost(ctx), f.conn.remoteAddr
 	f.location = f.locateConsumer()
 
@@ -220,6 +224,18 @@ func (f *activeFetch) shrinkResponseMemoryReservation(bytes int) {
 		f.conn.responseBuffer.Give(excess)
 		f.conn.reservedResponseBytes -= excess
 	}
+}
+
+// responseBytesMax returns the current size limit of the response. Once the records fill half of the
+// reserved memory, it tries to reserve more.
+func (f *activeFetch) responseBytesMax() int {
+	c := f.conn
+	if c.reservedResponseBytes == fetchReservationBytes && f.heldBytes >= fetchReservationBytes/2 && f.bytesMax > fetchReservationBytes {
+		if more := f.bytesMax - fetchReservationBytes; c.responseBuffer.TakeSpare(more, fetchReservationBytes) {
+			c.reservedResponseBytes += more
+		}
+	}
+	return min(f.bytesMax, max(c.reservedResponseBytes, fetchReservationBytes))
 }
 
 // readPendingPartitions runs one round.
@@ -406,7 +422,7 @@ type partitionReader interface {
 // even if it exceeds them. If a limit leaves records unread, the Fetch does not wait for MinBytes,
 // because whole batches may never add up to it.
 func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, r *fetchResult) error {
-	from, spaceLeft := raftcore.Offset(r.partition.Offset), f.bytesMax-f.heldBytes
+	from, spaceLeft := raftcore.Offset(r.partition.Offset), f.responseBytesMax()-f.heldBytes
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
 	if full := f.quotaDebt > 0 || f.heldBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax); full || !replica.MayHaveRecords(from) {
 		bounds, err := replica.ReadBoundsOnly(ctx, from)
@@ -415,7 +431,7 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 		return err
 	}
 	if f.conn.reservedResponseBytes == 0 {
-		if err := f.conn.reserveResponseBytes(ctx, fetchBytesMax); err != nil {
+		if err := f.conn.reserveResponseBytes(ctx, fetchReservationBytes); err != nil {
 			return err // the connection has closed
 		}
 	}

@@ -55,6 +55,28 @@ func TestFetchOnOneNode(t *testing.T) {
 	}
 }
 
+func TestFetchResponseGrowsIntoSpareBuffer(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		memoryBytes int64
+		want        string
+	}{
+		{4 << 30, "0:[0,1)+ 1:[0,1)+ 2:[0,1)+ 3:[0,1)+ 4:[0,1)+ 5:[0,1)"},
+		{1 << 30, "0:[0,1)+ 1:[0,1)+ 2:[0,1) 3:[0,1) 4:[0,1) 5:[0,1)"},
+	} {
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.KV, cfg.MemoryBytes = store.NewMem(), test.memoryBytes })
+		f := c.createFetchedTopic(t, "large", 6)
+		var positions []kmsg.FetchRequestTopicPartition
+		for partition := range 6 {
+			f.appendBatch(partition, 3<<20)
+			positions = append(positions, fetchAt(int32(partition), 0))
+		}
+		req := f.request(positions...)
+		req.MaxBytes = 50 << 20
+		f.expect(req, test.want)
+	}
+}
+
 // A Fetch that does not wait still returns every acknowledged record.
 func testFetchVersions(f *fetchedTopic) {
 	for version := int16(4); version <= 18; version++ {
