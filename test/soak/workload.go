@@ -63,7 +63,7 @@ type workload struct {
 	keys                   *keyWriter
 
 	start    time.Time
-	stopping atomic.Bool             // tells the producers to finish
+	stopping atomic.Bool             // set when the producers must finish
 	fail     context.CancelCauseFunc // ends the run with the first error that it receives
 
 	// Transactional records have their own recorder, because they also wait for the previous
