@@ -68,6 +68,13 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 	old := n.createTopic(ctx, "t", 1, 1)
 	_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, old, 0, encodeBatch(t, recordbatch.None, "v"))})
 	must(t, err)
+	// DeleteTopic reads the topic's size from the replica's status, which is published after the
+	// append is acknowledged.
+	testkit.Eventually(t, "the replica's status includes the record", func() bool {
+		topic, _ := n.core.Table().Meta.Topic(old)
+		h, ok := n.core.Table().Hosted(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()))
+		return ok && h.Board.Load().Bytes > 0
+	})
 	byID := &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: old}}
 	resp, err := n.adminClient.DeleteTopic(ctx, byID)
 	must(t, err)
