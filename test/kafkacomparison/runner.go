@@ -22,7 +22,7 @@ const (
 	// The servers are idle when together they use at most idleCoresMax during idleInterval.
 	idleInterval = 250 * time.Millisecond
 	idleCoresMax = 0.3
-	idleWaitMax  = 2 * time.Second
+	idleWaitMax  = 10 * time.Second
 
 	// warmupRoundScale is the size of each case's unrecorded first round, relative to the others.
 	warmupRoundScale = 0.5
