@@ -27,6 +27,9 @@ type ReadOptions struct {
 	// BeforeRead, if set, is called before Raft entries are read. It receives the approximate size
 	// of their batches.
 	BeforeRead func(bytes int)
+	// Prefetch, if set, is called with the range of the Raft entries that are read next. It is not
+	// called for a single entry, or for the end of the log, which is normally cached.
+	Prefetch func(first, last raftcore.Index) error
 }
 
 // RaftEntrySource returns the position and data of a Raft entry. It must read from the same
@@ -111,6 +114,11 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 			return err
 		}
 		rows = f.indexRowsWithinByteLimit(rows, &b, opts.BeforeRead)
+		if last := len(rows) - 1; opts.Prefetch != nil && last > 0 && rows[last].endOffset() < f.end {
+			if err := opts.Prefetch(rows[0].raftIndex, rows[last].raftIndex); err != nil {
+				return fmt.Errorf("partition: prefetch Raft entries: %w", err)
+			}
+		}
 		for i := 0; i < len(rows) && !f.byteLimitReached; i++ {
 			if err := f.addBatchesOfIndexRow(&rows[i]); err != nil {
 				return err

@@ -3,6 +3,7 @@ package partition
 import (
 	"errors"
 	"math"
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -229,6 +230,47 @@ func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 			t.Fatalf("%d entries taken, %d bytes expected in %d reads", taken, expected, reads)
 		}
 		return
+	}
+}
+
+func TestReadPrefetchesEntriesExceptAtLogEnd(t *testing.T) {
+	w := newFixture(t)
+	for range 8 {
+		w.applyRaftEntry(1, nonIdempotentBatch(5))
+	}
+	size := len(nonIdempotentBatch(5))
+	for _, c := range []struct {
+		name         string
+		from         raftcore.Offset
+		batches      int
+		wantPrefetch bool
+	}{
+		{"backlog", 5, 4, true},
+		{"single entry", 5, 1, false},
+		{"end of the log", 20, 4, false},
+	} {
+		var read, prefetched, want []raftcore.Index
+		source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
+			read = append(read, i)
+			return w.readRaftEntry(i)
+		}
+		prefetch := func(first, last raftcore.Index) error {
+			if len(read) > 0 {
+				t.Errorf("%s: entries %v were read before the prefetch", c.name, read)
+			}
+			prefetched = append(prefetched, first, last)
+			return nil
+		}
+		_, err := Read(w.newStoreView(), testKeyPrefix, source, c.from, ReadOptions{MaxBytes: c.batches * size, Prefetch: prefetch})
+		if err != nil || len(read) != c.batches {
+			t.Fatalf("%s: read entries %v with error %v, want %d entries", c.name, read, err, c.batches)
+		}
+		if c.wantPrefetch {
+			want = []raftcore.Index{read[0], read[len(read)-1]}
+		}
+		if !slices.Equal(prefetched, want) {
+			t.Errorf("%s: prefetched the range %v, want %v", c.name, prefetched, want)
+		}
 	}
 }
 

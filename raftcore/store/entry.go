@@ -105,6 +105,24 @@ func ReadEntryData(v View, g raftcore.GroupID, gen uint64, i raftcore.Index) (ra
 	return raftcore.Position{Index: i, Term: term}, data, nil
 }
 
+// prefetcher is a View that can load values into the page cache before they are read.
+type prefetcher interface {
+	// prefetch starts to load the values of the keys in [lo, hi). It stops after about bytesMax.
+	prefetch(lo, hi []byte, bytesMax int) error
+}
+
+// PrefetchEntries starts to load a group's entries from first to last, inclusive, into the page
+// cache. It stops after about bytesMax. The entries of all groups are interleaved in the journal,
+// so the kernel's read-ahead does not find them, and each read would wait for the disk in turn.
+func PrefetchEntries(v View, g raftcore.GroupID, gen uint64, first, last raftcore.Index, bytesMax int) error {
+	p, ok := v.(prefetcher)
+	if !ok {
+		return nil
+	}
+	prefix := generationDataKey(g, gen, keyKindEntry)
+	return p.prefetch(appendEntryKey(nil, prefix, first), appendEntryKey(nil, prefix, last+1), bytesMax)
+}
+
 func encodeHardState(term, vote, commit uint64) []byte {
 	v := binary.AppendUvarint(newBufferWithVersion(1+3*binary.MaxVarintLen64), term)
 	v = binary.AppendUvarint(v, vote)

@@ -57,6 +57,17 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 	return errors.Join(err, fault)
 }
 
+// prefetch implements prefetcher.
+func (v *journaledView) prefetch(lo, hi []byte, bytesMax int) error {
+	return v.View.Scan(lo, hi, false, func(_, value []byte) bool {
+		if s, ok := decodeJournalPointer(value); ok {
+			v.kv.journal.Prefetch(s)
+			bytesMax -= int(s.Length)
+		}
+		return bytesMax > 0
+	})
+}
+
 func (v *journaledView) readJournalValue(dst, key []byte, s journal.ValueSpan) ([]byte, error) {
 	dst, err := v.kv.journal.ReadValueInto(dst, s)
 	return dst, v.kv.reportIfCorrupt(key, s, err)

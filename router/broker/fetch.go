@@ -143,6 +143,9 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 		source := partition.EntriesIn(c.Memory.View(v), r.replica.Group, generation)
 		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{
 			MaxBytes: bytesMax, BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes, CommittedOnly: r.committedOnly, WithMarkers: r.withMarkers,
+			Prefetch: func(first, last raftcore.Index) error {
+				return store.PrefetchEntries(v, r.replica.Group, generation, first, last, bytesMax)
+			},
 		})
 		return err
 	})

@@ -24,6 +24,12 @@ type File interface {
 	Close() error
 }
 
+// Prefetcher is a File that can read data into the operating system's page cache.
+type Prefetcher interface {
+	// Prefetch starts to read length bytes at offset, and does not wait for them.
+	Prefetch(offset, length int64) error
+}
+
 // CacheDropper is a File that can evict its data from the operating system's page cache.
 type CacheDropper interface {
 	// DropCache evicts the file from the page cache, so that later reads come from the disk. This

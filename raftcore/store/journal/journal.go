@@ -242,6 +242,19 @@ func (j *Journal) ReadValueForMaintenance(dst []byte, s ValueSpan) ([]byte, erro
 	return dst[:end], nil
 }
 
+// Prefetch starts to read the value at s into the page cache. The segment must be pinned. Prefetch
+// is only a hint: it ignores failures, which a read of the value reports.
+func (j *Journal) Prefetch(s ValueSpan) {
+	segment, err := j.acquireSegment(s.Position.Segment())
+	if err != nil {
+		return
+	}
+	defer j.releaseSegment(segment)
+	if file, ok := segment.file.(Prefetcher); ok {
+		_ = file.Prefetch(s.Position.Offset(), int64(s.Length))
+	}
+}
+
 func (j *Journal) readAtPosition(b []byte, at Position) error {
 	segment, err := j.acquireSegment(at.Segment())
 	if err != nil {

@@ -1,0 +1,70 @@
+package store
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+)
+
+// The store's files must support prefetching, which the journal detects only at run time.
+var _ journal.Prefetcher = (*segmentFile)(nil)
+
+type fileRange struct{ offset, length int64 }
+
+// readRecordingFS records the file ranges that are prefetched and read.
+type readRecordingFS struct {
+	journal.FS
+	prefetched, read []fileRange
+}
+
+func (fs *readRecordingFS) Open(name string) (journal.File, error) {
+	f, err := fs.FS.Open(name)
+	return readRecordingFile{f, fs}, err
+}
+
+type readRecordingFile struct {
+	journal.File
+	fs *readRecordingFS
+}
+
+func (f readRecordingFile) Prefetch(offset, length int64) error {
+	f.fs.prefetched = append(f.fs.prefetched, fileRange{offset, length})
+	return nil
+}
+
+func (f readRecordingFile) ReadAt(b []byte, offset int64) (int, error) {
+	f.fs.read = append(f.fs.read, fileRange{offset, int64(len(b))})
+	return f.File.ReadAt(b, offset)
+}
+
+func TestPrefetchEntriesCoversLaterReads(t *testing.T) {
+	const entryBytes = 1000
+	fs := &readRecordingFS{FS: journal.NewMemFS()}
+	kv, err := OpenJournaled(MemIndex{NewMem()}, JournalOptions{SegmentDir: fs})
+	must(t, err)
+	bootstrapGroup(t, kv)
+	l := openLog(t, kv, 0)
+	first, err := l.FirstIndex()
+	must(t, err)
+	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(first, 5, 10, entryBytes)...), true)
+	v, err := kv.View()
+	must(t, err)
+	defer func() { must(t, v.Close()) }()
+	generation, err := CurrentKeyGeneration(v, testGroup)
+	must(t, err)
+
+	from := raftcore.Index(first + 2)
+	for _, c := range []struct{ bytesMax, wantEntries int }{{100 * entryBytes, 5}, {2 * entryBytes, 2}} {
+		fs.prefetched, fs.read = nil, nil
+		must(t, PrefetchEntries(v, testGroup, generation, from, from+4, c.bytesMax))
+		for i := range raftcore.Index(c.wantEntries) {
+			_, _, err := ReadEntryData(v, testGroup, generation, from+i)
+			must(t, err)
+		}
+		if len(fs.prefetched) != c.wantEntries || !slices.Equal(fs.prefetched, fs.read) {
+			t.Errorf("limit of %d bytes: prefetched %v, want the %d ranges that were read, %v", c.bytesMax, fs.prefetched, c.wantEntries, fs.read)
+		}
+	}
+}
