@@ -66,8 +66,9 @@ const (
 	blobReferenceDepthMax = 10
 	blobGarbageRatio      = 0.20
 	compactionsMax        = 2
-	// A journal's index holds no large values, so it has smaller memtables.
-	indexMemtableDivisor  = 4
+	// A journal's index holds no large values, so it has smaller memtables. With a divisor of 16, the
+	// frequent flushes raise the p99 latency of small unbatched records by a fifth.
+	indexMemtableDivisor  = 8
 	indexMemtableBytesMin = 2 << 20
 	blobRewriteAge        = 5 * time.Minute
 	// Pebble flushes a memtable that holds a range deletion after this delay, so that even an idle
