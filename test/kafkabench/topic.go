@@ -20,7 +20,7 @@ const (
 )
 
 // Retry calls f until it succeeds, returns a Kafka error that is not retriable, or has failed for
-// RetryTimeout.
+// retryTimeout.
 func Retry(ctx context.Context, f func() error) error {
 	for start := time.Now(); ; {
 		err := f()
