@@ -302,7 +302,7 @@ compare-others: compare-nats
 	go -C test/tools/peers/etcdserver build -o ../../../../bin/peers/etcd go.etcd.io/etcd/server/v3
 	go -C test/tools/peers build -o ../../../bin/peers/ ./etcdload ./dragonboatload
 
-compare-kafka: build bin/kafka/server ## compare with Apache Kafka, with its own tools and under stress (over 30 minutes; SHORT=1 for 3; ARGS='-h')
+compare-kafka: build bin/kafka/server ## compare with Apache Kafka, with its own tools and under stress (50 minutes; SHORT=1 for 3; ARGS='-h')
 	@test/tools/need java=default-jre-headless
 	@go build -o bin/kafkacomparison ./test/kafkacomparison
 	@exec bin/kafkacomparison $(if $(SHORT),-short) $(ARGS)
