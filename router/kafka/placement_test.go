@@ -222,6 +222,14 @@ func TestDescribeClusterAndLogDirs(t *testing.T) {
 	if req.EndpointType = 2; sendRequestToNode[*kmsg.DescribeClusterResponse](c, cl, 1, req).ErrorCode != kerr.MismatchedEndpointType.Code {
 		t.Error("there are no controllers to be described")
 	}
+	// DescribeLogDirs reads sizes from the replica's status, which is published after an append is
+	// acknowledged.
+	testkit.Eventually(t, "a partition's size includes the record", func() bool {
+		return slices.ContainsFunc([]int{1, 2, 3}, func(node int) bool {
+			resp := sendRequestToNode[*kmsg.DescribeLogDirsResponse](c, cl, node, kmsg.NewPtrDescribeLogDirsRequest())
+			return len(resp.Dirs) == 1 && len(resp.Dirs[0].Topics) == 1 && resp.Dirs[0].Topics[0].Partitions[0].Size > 0
+		})
+	})
 	partitions, bytes := 0, int64(0)
 	for node := 1; node <= 3; node++ {
 		for _, topics := range [][]kmsg.DescribeLogDirsRequestTopic{nil, {{Topic: "t", Partitions: []int32{0, 1, 2, 3, -1}}, {Topic: "nobody", Partitions: []int32{0}}}} {
