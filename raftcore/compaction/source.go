@@ -6,7 +6,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Source is a partition as one view of the store shows it. It is valid while the view is open.
+// Source gives compaction read access to one partition, through one consistent view of the store.
+// It is valid while the view is open.
 type Source struct {
 	partition.Summary
 	view         store.View
@@ -15,7 +16,7 @@ type Source struct {
 	appliedIndex raftcore.Index
 }
 
-// OpenSource returns the partition of Raft group g in v.
+// OpenSource returns a Source that reads the partition of Raft group g from the store view v.
 func OpenSource(v store.View, g raftcore.GroupID) (*Source, error) {
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil {
@@ -32,7 +33,8 @@ func OpenSource(v store.View, g raftcore.GroupID) (*Source, error) {
 
 // endOfRecordsAged returns the offset after the last record that is at least ageMillis old.
 func (s *Source) endOfRecordsAged(ageMillis, nowMillis int64) (raftcore.Offset, error) {
-	if ageMillis == 0 { // the log time can be slightly ahead of the clock
+	if ageMillis == 0 {
+		// Include every record, even one whose append time is slightly ahead of this node's clock.
 		return s.HighWatermark, nil
 	}
 	return partition.OffsetAtAppendTime(s.view, s.keyPrefix, s.entries, nowMillis-ageMillis+1)

@@ -21,7 +21,8 @@ func TestTransactionsMatchModel(t *testing.T) {
 	for run := range uint64(testkit.QuickOrLong(8, 100)) {
 		rng := rand.New(rand.NewPCG(uint64(testkit.Seed()), run))
 		m := &transactionModel{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng}
-		// Half of the runs keep everything, so that the aborted index needs several scans.
+		// Half of the runs neither compact nor truncate. Aborted transactions then pile up, so that
+		// a read needs several scans of their index.
 		m.removesRecords = run%2 == 0
 		var pass *Pass
 		for step := range 120 {
@@ -91,16 +92,18 @@ func (m *transactionModel) applyAll(payloads ...[]byte) {
 	}
 }
 
-// randomPayload returns a batch or a command, and adds its effect to the model.
+// randomPayload returns a record batch, or a command that begins or ends a transaction. It adds the
+// payload's effect to the model.
 func (m *transactionModel) randomPayload() []byte {
-	// The first producer is chosen rarely, so its transactions span many others.
+	// Producer 0 is chosen rarely, so each of its transactions stays open while many transactions
+	// of other producers begin and end.
 	id := max(m.rng.IntN(len(m.producers)), m.rng.IntN(len(m.producers)))
 	p := &m.producers[id]
 	switch n := m.rng.IntN(20); {
 	case n < 2:
 		return m.randomBatch(recordbatch.None, &modelTransaction{result: transaction.Committed})
 	case p.open == nil || n == 2:
-		if p.open != nil { // an orphaned transaction is aborted without a marker
+		if p.open != nil { // beginning a new transaction aborts the open one, without a marker
 			p.open.result = transaction.Aborted
 		}
 		p.ID, p.transactions, p.open = int64(id), p.transactions+1, &modelTransaction{}
@@ -132,7 +135,7 @@ func (m *transactionModel) end(p *modelProducer, result coordinatorv1.Transactio
 func (m *transactionModel) randomBatch(p recordbatch.Producer, t *modelTransaction) []byte {
 	records := make([]recordbatch.Record, 1+m.rng.IntN(3))
 	for i := range records {
-		// One of the keys equals the key of an abort marker.
+		// Key 0 has the same bytes as the key of an abort marker.
 		records[i] = recordbatch.Record{Key: []byte{0, 0, 0, byte(m.rng.IntN(12))}, TimestampMillis: m.rng.Int64N(100)}
 		if m.rng.IntN(5) > 0 {
 			records[i].Value = []byte{byte(len(m.records))}
@@ -142,7 +145,8 @@ func (m *transactionModel) randomBatch(p recordbatch.Producer, t *modelTransacti
 	return must(recordbatch.Compress(must(recordbatch.Encode(nil, p, records)), recordbatch.Codec(2*(m.rng.IntN(8)/7))))
 }
 
-// truncate runs DeleteRecords, which may pass the last stable offset, or retention, which must not.
+// truncate deletes the oldest records, either by DeleteRecords or by retention. DeleteRecords may
+// delete beyond the last stable offset, but retention must not.
 func (m *transactionModel) truncate() {
 	var t partition.Truncation
 	var ok bool
@@ -216,7 +220,8 @@ func (m *transactionModel) checkBatch(b []byte, from raftcore.Offset, opts parti
 	for _, r := range must(recordbatch.Decode(must(recordbatch.Inflate(b)))) {
 		switch want := m.records[r.Offset]; {
 		case info.Control:
-			// A read that has only omitted offsets returns a commit marker without a timestamp.
+			// If a read skips every offset in its range, it returns a synthetic commit marker,
+			// which has no timestamp.
 			isSynthetic := info.MaxTimestamp == recordbatch.NoTimestamp
 			if !opts.WithMarkers || !isSynthetic && (!want.isMarker || (r.Key[3] == 1) != (want.result == transaction.Committed)) {
 				m.t.Fatalf("a read with %+v returns the marker %+v in place of %+v", opts, r, want)
@@ -230,15 +235,17 @@ func (m *transactionModel) checkBatch(b []byte, from raftcore.Offset, opts parti
 	return offsets
 }
 
-// mayBeCompacted reports whether compaction may have removed the record at offset o. Only a
-// committed record can replace another.
+// mayBeCompacted reports whether compaction may have removed the record at offset o. A later record
+// with the same key causes a removal only if it is committed.
 func (m *transactionModel) mayBeCompacted(s *Source, o raftcore.Offset) bool {
 	r := &m.records[o]
 	return o < s.PackedEnd && (r.result == transaction.Aborted || r.Value == nil && o < s.PurgedEnd ||
 		o < s.Horizon && slices.ContainsFunc(m.records[o+1:s.Horizon], func(later modelRecord) bool { return later.isCommittedData() && bytes.Equal(later.Key, r.Key) }))
 }
 
-// checkTimestampSearch checks that searches find the records of an uncommitted read, and no marker.
+// checkTimestampSearch checks that searches by timestamp find the same records as a
+// read_uncommitted read, which returned the given offsets. A search must never find a transaction
+// marker.
 func (m *transactionModel) checkTimestampSearch(s *Source, offsets []raftcore.Offset) {
 	compare := func(millis int64, got partition.Timed, ok bool, err error) {
 		i := slices.IndexFunc(offsets, func(o raftcore.Offset) bool { return m.records[o].TimestampMillis >= millis })
