@@ -28,7 +28,8 @@ type partitionAssignment struct {
 	partitionsPerMember []int // number of partitions per member
 }
 
-// topicAssignment is a topic in a partitionAssignment that at least one member subscribes to.
+// topicAssignment records which members subscribe to one topic, and which member gets each of its
+// partitions. The topic has at least one subscriber.
 type topicAssignment struct {
 	Topic
 	subscribers     []int // member indexes, ascending

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// newLargeGroup returns a group with many members, each of which reads some partitions of ten
-// topics.
+// newLargeGroup returns a consumer group with many members, each of which reads some partitions of
+// ten topics.
 func newLargeGroup(b *testing.B, members int) (*fixture, []ConsumerHeartbeatResponse) {
 	r := newFixture(b)
 	topics := &testTopics{}

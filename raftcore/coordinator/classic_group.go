@@ -10,7 +10,7 @@ import (
 // GroupState is the rebalance state of a consumer group.
 type GroupState uint8
 
-// The group states. String returns Kafka's names for them.
+// These are the states of a consumer group. String returns Kafka's names for them.
 const (
 	Empty               GroupState = iota
 	PreparingRebalance             // waiting for all members to join
@@ -43,7 +43,7 @@ type classicGroup struct {
 	delayingFirstRebalance       bool  // the initial rebalance is delayed so that more members can join
 	lastJoinMillis               int64 // time at which the last new member joined
 	assignmentWriteInFlight      bool  // this generation's assignment is being written
-	emptyGenerationWriteInFlight bool  // the group became empty, and that is being written
+	emptyGenerationWriteInFlight bool  // the generation without members is being written
 }
 
 // restoreFromGeneration resets g to its last stored generation.
@@ -63,10 +63,12 @@ func (g *classicGroup) restoreFromGeneration(stored *coordinatorv1.Generation) {
 	}
 }
 
-// A new Raft leader skips generationsPerTerm consumer group generation numbers for each Raft term
-// since the group was last stored. The previous leader may have started generations that it never
-// stored. Reusing their numbers would let stale requests pass the generation check. The number of
-// elapsed terms is taken modulo termDistanceMax.
+// A new Raft leader skips some generation numbers of each consumer group. The previous leader may
+// have started generations that it never stored, and reusing their numbers would let stale requests
+// pass the generation check.
+//
+// The leader skips generationsPerTerm numbers for each Raft term since the consumer group was last
+// stored. The number of terms is taken modulo termDistanceMax.
 const (
 	generationsPerTerm = 1000
 	termDistanceMax    = 1_000_000
@@ -130,8 +132,8 @@ func (g *classicGroup) scheduleUnlessStateChanges(millis int64, fire func()) {
 	})
 }
 
-// delayInitialRebalance waits for more members to join a new group. Each new member extends the
-// wait, up to deadline.
+// delayInitialRebalance waits for more members to join a new consumer group. Each new member
+// extends the wait, up to deadline.
 func (g *classicGroup) delayInitialRebalance(deadline int64) {
 	g.delayingFirstRebalance = true
 	until := min(deadline, g.lastJoinMillis+g.coordinator.limits.GatherMillis)

@@ -29,8 +29,9 @@ type serverAssignedMember struct {
 	// topicFilter comes from the member's latest heartbeat. It is nil until the first heartbeat in
 	// this Raft term.
 	topicFilter TopicFilter
-	// withheldPartitions holds the assigned partitions that the member was last denied because their
-	// offsets were pending. It is not replicated; the member's next heartbeat sets it again.
+	// withheldPartitions holds the assigned partitions that were left out of the member's last
+	// heartbeat response, because an open transaction may still change their offsets. It is not
+	// replicated; the member's next heartbeat sets it again.
 	withheldPartitions []Partition
 }
 

@@ -71,9 +71,10 @@ func (g *serverAssignedGroup) handleStaticMemberLeave(m *serverAssignedMember) {
 
 // handleJoin handles a heartbeat whose member epoch is JoinEpoch.
 //
-// An existing member also joins if it missed the response to its join, or has given up all its
-// partitions. It then gets its assignment again, in a new epoch. The new epoch keeps its earlier
-// offset commits, which may still be in flight, from overwriting newer ones.
+// An existing member sends such a heartbeat if it missed the response to its first join, or has
+// given up all its partitions. It then gets its assignment again, in a new member epoch. Its
+// earlier offset commits may still be in flight, and the new epoch keeps them from overwriting
+// newer commits.
 func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAssignedMember, error) {
 	before := g.memberByInstanceID(r.InstanceID)
 	m := g.members[r.MemberID]

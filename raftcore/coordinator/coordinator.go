@@ -25,7 +25,7 @@ type Coordinator struct {
 	// serverAssignedGroups holds the active groups that use server-side assignment (KIP-848).
 	serverAssignedGroups map[string]*serverAssignedGroup
 	memberCount          int // number of members in all groups
-	// rebalanceCount counts the rebalances in this term.
+	// rebalanceCount counts the consumer group rebalances in this Raft term.
 	rebalanceCount int
 }
 
@@ -34,9 +34,9 @@ type Coordinator struct {
 // it receives an error, the command may still be applied later.
 type ProposeFunc func(command []byte, then func(error))
 
-// NewCoordinator returns the Coordinator for a new leader's term. Groups continue from their stored
-// state, and every member starts with a full session timeout. topics returns the current topics;
-// nil means that there are none.
+// NewCoordinator returns the Coordinator for a new leader's Raft term. Consumer groups continue
+// from their stored state, and every member starts with a full session timeout. The topics function
+// returns the cluster's current topics. If it is nil, there are no topics.
 func NewCoordinator(m *StateMachine, term uint64, l Limits, topics func() Topics, propose ProposeFunc) *Coordinator {
 	if topics == nil {
 		topics = func() Topics { return noTopics{} }
@@ -84,8 +84,8 @@ func (c *Coordinator) IsRebalancing() bool {
 	return false
 }
 
-// GroupStats returns the number of active groups, their total number of members, and the number of
-// rebalances in this term.
+// GroupStats returns the number of active consumer groups, their total number of members, and the
+// number of rebalances in this Raft term.
 func (c *Coordinator) GroupStats() (groups, members, rebalances int) {
 	return len(c.classicGroups) + len(c.serverAssignedGroups), c.memberCount, c.rebalanceCount
 }

@@ -42,7 +42,9 @@ func (g *serverAssignedGroup) describe() Description {
 		if len(m.GetRevoked()) > 0 || !slices.Equal(partitionSetFromProto(m.GetReads()), partitionSetFromProto(m.GetTarget())) {
 			d.State = Reconciling
 		}
-		// A client that stops at the end of its partitions takes Stable to mean that it has them all.
+		// Do not report Stable while some of the member's partitions are held back by an open
+		// transaction. A client that exits at the end of its partitions takes Stable to mean that
+		// it has received its whole assignment.
 		if live := g.members[id]; live != nil && slices.ContainsFunc(live.withheldPartitions, live.assignedPartitions.has) {
 			d.State = Reconciling
 		}

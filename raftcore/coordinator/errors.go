@@ -6,9 +6,10 @@ import "errors"
 var (
 	// ErrInvalidGroup means that the group ID is empty, too long or not UTF-8.
 	ErrInvalidGroup = errors.New("a consumer group ID must be 1 to 1024 bytes long")
-	// ErrUnknownGroup means that the group does not exist.
+	// ErrUnknownGroup means that the consumer group does not exist.
 	ErrUnknownGroup = errors.New("unknown consumer group")
-	// ErrNotEmpty means that the group still has members, or offsets in an open transaction.
+	// ErrNotEmpty means that the consumer group still has members, or offsets in an open
+	// transaction.
 	ErrNotEmpty = errors.New("the consumer group has active members")
 	// ErrUnknownMember means that the member was removed or never joined. It must rejoin as a new
 	// member.
@@ -39,9 +40,11 @@ var (
 	// ErrInvalidPattern means that the subscription pattern is too long or not a valid regular
 	// expression.
 	ErrInvalidPattern = errors.New("the subscription pattern is too long or is not a valid RE2 regular expression")
-	// ErrCannotConvertGroup means that the group uses the classic protocol and cannot be converted.
+	// ErrCannotConvertGroup means that the consumer group uses the classic protocol and cannot be
+	// converted to the KIP-848 protocol.
 	ErrCannotConvertGroup = errors.New("the consumer group uses the classic group protocol, and its current members cannot be converted to the new (KIP-848) protocol")
-	// ErrLimitReached means that the coordinator has reached a limit on members, groups or offsets.
+	// ErrLimitReached means that the coordinator has reached a limit on members, consumer groups or
+	// offsets.
 	ErrLimitReached = errors.New("the coordinator has reached its limit of consumer groups, members or committed offsets")
 	// ErrOffsetMetadataTooLarge means that the metadata of a committed offset exceeds
 	// OffsetMetadataBytesMax.

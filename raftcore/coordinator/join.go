@@ -53,7 +53,8 @@ func protocolMetadataBytes(protocols []*coordinatorv1.Protocol) (size int) {
 	return size
 }
 
-// metadataBytesAfterJoin returns the size that the metadata of all members has if r is accepted.
+// metadataBytesAfterJoin returns the total size that the members' metadata would have if r were
+// accepted.
 func (g *classicGroup) metadataBytesAfterJoin(r *JoinRequest) int {
 	size := protocolMetadataBytes(r.Protocols)
 	for _, m := range g.members {
@@ -146,9 +147,9 @@ func (g *classicGroup) rejoin(m *classicMember, r *JoinRequest) {
 	g.rebalance()
 }
 
-// replaceStaticMember gives a static member's place to a new member with the same
-// group.instance.id, as after a restart. A stable group does not rebalance unless the selected
-// protocol changes.
+// replaceStaticMember replaces static member m with a new member that has the same
+// group.instance.id, as happens when the consumer restarts. A stable consumer group does not
+// rebalance unless its selected protocol changes.
 func (g *classicGroup) replaceStaticMember(m *classicMember, r *JoinRequest) {
 	m.failPendingRequests(ErrFencedInstance)
 	if g.leaderID == m.GetId() {
@@ -176,9 +177,9 @@ func (g *classicGroup) replaceStaticMember(m *classicMember, r *JoinRequest) {
 }
 
 // staticJoinResponse builds the join response for a static member that rejoined without a
-// rebalance. If that member is the group leader, it must not compute a new assignment. The response
-// therefore sets SkipAssignment. For a client that does not support that flag, the response omits
-// the leader's ID instead.
+// rebalance. If that member is the consumer group leader, it must not compute a new assignment, so
+// the response sets SkipAssignment. For a client that does not support that flag, the response
+// omits the leader's ID instead, so that the member does not act as the leader.
 func (g *classicGroup) staticJoinResponse(m *classicMember, r *JoinRequest) JoinResponse {
 	j := g.joinResponse(m)
 	if j.LeaderID != j.MemberID {

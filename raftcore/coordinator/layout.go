@@ -25,7 +25,7 @@ const (
 	// These key spaces require raftcore.FeatureTransactions.
 	transactionKeySpace       = 68 // key: transactional ID; see package transaction
 	offsetTransactionKeySpace = 69 // key: producer ID; see package transaction
-	pendingOffsetKeySpace     = 70 // key: as in offsetKeySpace
+	pendingOffsetKeySpace     = 70 // key: group ID length, group ID, topic ID, partition
 
 	formatVersion = 1
 
@@ -38,8 +38,8 @@ func PutInitialState(b *store.Batch, prefix []byte) {
 	b.Set(coordinatorMarkerKey(prefix), []byte{formatVersion})
 }
 
-// IsCoordinator reports whether a Raft group is a coordinator. It returns false for a replica that
-// has not received its first snapshot yet.
+// IsCoordinator reports whether the Raft group stored under prefix is a consumer group coordinator.
+// It returns false for a replica that has not received its first snapshot yet.
 func IsCoordinator(v store.View, prefix []byte) (bool, error) {
 	_, err := v.Get(coordinatorMarkerKey(prefix))
 	if errors.Is(err, store.ErrNotFound) {
@@ -165,7 +165,7 @@ func consumerKey(prefix []byte, group, member string) []byte {
 	return append(append(binary.BigEndian.AppendUint16(key, uint16(len(group))), group...), member...)
 }
 
-// offsetKeyRange returns the key range that contains all offsets of a group.
+// offsetKeyRange returns the key range that contains all committed offsets of a consumer group.
 func (m *StateMachine) offsetKeyRange(group string) (lo, hi []byte) {
 	lo = m.offsetKey(group, Partition{})
 	hi = append(slices.Clone(lo[:len(lo)-partitionKeyBytes]), slices.Repeat([]byte{0xff}, partitionKeyBytes+1)...)

@@ -11,7 +11,8 @@ const (
 	// RebalanceMillisMax caps a member's rebalance timeout. Kafka has no cap, and the Java client
 	// requests 5 minutes.
 	RebalanceMillisMax = 60 * 60_000
-	// OffsetRetentionMillis is how long the offsets of an empty group are retained.
+	// OffsetRetentionMillis is how long a consumer group without members keeps its committed
+	// offsets.
 	OffsetRetentionMillis = 7 * 24 * 60 * 60_000
 )
 
@@ -20,8 +21,8 @@ const heartbeatMillisMin, heartbeatMillisMax = 1000, 5000
 
 // Limits configures one coordinator. A zero field selects its default.
 type Limits struct {
-	// Members, Groups and Offsets are the maximum counts per coordinator. The defaults are 50,000,
-	// 100,000 and 2,000,000.
+	// Members, Groups and Offsets limit the number of members, consumer groups and committed
+	// offsets per coordinator. The defaults are 50,000, 100,000 and 2,000,000.
 	Members, Groups, Offsets int
 	// GatherMillis is how long a new consumer group waits for more members after each join, before
 	// its first rebalance (like Kafka's group.initial.rebalance.delay.ms). GatherMillisMax caps the
@@ -30,7 +31,8 @@ type Limits struct {
 	GatherMillis, GatherMillisMax int64
 	// SessionMillis is the session timeout of KIP-848 members. The default is 45,000.
 	SessionMillis int64
-	// GenerationBytes limits the stored size of a group's membership. The default is 4 MiB.
+	// GenerationBytes limits the stored size of a consumer group's members and their assignments.
+	// The default is 4 MiB.
 	GenerationBytes int
 }
 

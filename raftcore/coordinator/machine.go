@@ -17,7 +17,7 @@ import (
 type StateMachine struct {
 	keyPrefix            []byte
 	groups               map[string]*storedGroup
-	committedOffsetCount int // number of offsets in all groups
+	committedOffsetCount int // number of committed offsets in all consumer groups
 
 	transactions       *transaction.CoordinatorState
 	offsetTransactions *transaction.ParticipantState
@@ -103,7 +103,7 @@ func (m *StateMachine) storeOffset(group string, o *coordinatorv1.Committed, now
 	putProtoMessage(b, m.offsetKey(group, partitionOf(o)), o)
 }
 
-// getOrCreateGroup returns the group with this ID, creating it if necessary.
+// getOrCreateGroup returns the consumer group with this ID, creating it if necessary.
 func (m *StateMachine) getOrCreateGroup(id string) *storedGroup {
 	g := m.groups[id]
 	if g == nil {

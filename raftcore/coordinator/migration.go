@@ -183,7 +183,8 @@ func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMemb
 }
 
 // hasCommonProtocol reports whether the joining member shares an assignment protocol with all other
-// classic members. They need one if the group returns to the classic protocol.
+// classic members. They will need a common protocol if the consumer group returns to the classic
+// protocol.
 func (g *serverAssignedGroup) hasCommonProtocol(r *JoinRequest) bool {
 	return slices.ContainsFunc(r.Protocols, func(p *coordinatorv1.Protocol) bool {
 		for id, m := range g.members { // checks all members, so order does not matter

@@ -31,8 +31,8 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 	case c.stateMachine.committedOffsetCount+c.stateMachine.pending.count+len(r.Offsets) > c.limits.Offsets || c.hasNoRoomForGroup(r.Group):
 		return nil, ErrLimitReached
 	}
-	// Producers before Kafka 2.5 do not name the member in a transactional commit. They rely on
-	// their transactional ID alone to fence their predecessors.
+	// Producers before Kafka 2.5 send no member ID in a transactional commit, so the member check
+	// is skipped for them. Their transactional ID alone fences older instances.
 	var g *serverAssignedGroup
 	if r.Producer == nil || !r.isFromNonMember() {
 		if err := c.validateOffsetCommitSender(r); err != nil {
@@ -60,8 +60,9 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 	return accepted, nil
 }
 
-// hasNoRoomForGroup reports whether a group is new and would exceed the limit. A group that has both
-// stored and pending offsets counts twice.
+// hasNoRoomForGroup reports whether a consumer group is new and would exceed Limits.Groups. The
+// count is approximate: an existing consumer group counts twice if it is stored and also has
+// offsets in an open transaction.
 func (c *Coordinator) hasNoRoomForGroup(id string) bool {
 	m := c.stateMachine
 	return m.groups[id] == nil && m.pending.byGroup[id] == nil && len(m.groups)+len(m.pending.byGroup) >= c.limits.Groups
@@ -71,8 +72,8 @@ func (r *OffsetCommitRequest) isFromNonMember() bool {
 	return r.Generation < 0 && r.MemberID == "" && r.InstanceID == ""
 }
 
-// validateOffsetCommitSender checks that the sender may commit for the group. A non-member may
-// commit only while the group is empty.
+// validateOffsetCommitSender checks that the sender may commit offsets for the consumer group. A
+// non-member may commit only while the consumer group is empty.
 func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		return b.validateOffsetCommitSender(r)
@@ -82,8 +83,8 @@ func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 	case r.Generation < 0 && (g == nil || g.state == Empty):
 		return nil
 	case g == nil && c.stateMachine.groups[r.Group] == nil:
-		// Kafka reports an unknown group here, but its classic consumers rejoin only after this
-		// error.
+		// Kafka returns an "unknown group" error here. Return ErrOldGeneration instead, because
+		// that error makes Kafka's classic consumers rejoin, and the other one does not.
 		return ErrOldGeneration
 	case r.isFromNonMember():
 		return ErrUnknownMember
@@ -92,15 +93,17 @@ func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 	if err != nil {
 		return err
 	}
-	// The member has not received its new assignment yet. Producers cannot handle that error.
+	// A member must not commit before it has received its new assignment. A transactional commit is
+	// exempt, because producers cannot handle ErrRebalancing.
 	if g.renewSession(m); g.state == CompletingRebalance && r.Producer == nil {
 		return ErrRebalancing
 	}
 	return nil
 }
 
-// validateOffsetCommitSender checks that the sender may commit offsets for a KIP-848 group. As in
-// Kafka, a commit with an old epoch fails as a whole unless all its partitions are valid.
+// validateOffsetCommitSender checks that the sender may commit offsets for a KIP-848 consumer
+// group. As in Kafka, a commit with an old member epoch fails as a whole if that epoch is invalid
+// for any of its partitions.
 func (g *serverAssignedGroup) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 	if len(g.members) == 0 && r.Generation < 0 {
 		return nil
@@ -184,7 +187,7 @@ func (r *OffsetFetchRequest) serve(c *Coordinator) {
 	r.Reply(offsets, nil)
 }
 
-// ForEachCommitted calls f for every committed offset, sorted by group and partition.
+// ForEachCommitted calls f for every committed offset, sorted by consumer group and partition.
 func (m *StateMachine) ForEachCommitted(f func(group string, o *coordinatorv1.Committed)) {
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
 		for _, o := range m.committedOffsets(id, nil) {
@@ -251,14 +254,14 @@ func (c *Coordinator) proposeDeletion(f *coordinatorv1.Forget, onDone func(error
 // next call handles the rest.
 const groupsExpiredPerCallMax = 1000
 
-// ExpireOffsets deletes the offsets of deleted topics. It also deletes the consumer groups that
-// have been unused for OffsetRetentionMillis. nowMillis is the time according to a majority of the
-// replicas.
+// ExpireOffsets deletes the committed offsets of deleted topics. It also deletes the consumer
+// groups that have been unused for OffsetRetentionMillis. nowMillis is the time according to a
+// majority of the replicas.
 //
 // A consumer group cannot read a topic while the topic is deleted, so that period must not count as
-// unused. undeletedAt returns the time at which a topic was last undeleted, or math.MaxInt64 if it
-// is deleted but can still be undeleted. A group with offsets in the topic counts as in use until
-// that time.
+// unused. A consumer group with offsets in a topic therefore counts as in use until
+// undeletedAt(topic). That function returns when the topic was last undeleted, or math.MaxInt64 if
+// the topic is deleted but can still be undeleted.
 func (c *Coordinator) ExpireOffsets(nowMillis int64, isTopicDeleted func(topic uint64) bool, undeletedAt func(topic uint64) int64) {
 	ignoreResult := func(error) {} // the next call retries failed deletions
 	proposed := 0
@@ -277,8 +280,8 @@ func (c *Coordinator) ExpireOffsets(nowMillis int64, isTopicDeleted func(topic u
 	}
 }
 
-// partitionsOfTopics returns the sorted partitions in which the group has a committed offset. It
-// includes only topics for which match returns true.
+// partitionsOfTopics returns the sorted partitions in which the consumer group has a committed
+// offset. It includes only topics for which match returns true.
 func (s *storedGroup) partitionsOfTopics(match func(topic uint64) bool) (found []Partition) {
 	for p := range s.offsets { // sorted below, so map order does not matter
 		if match(p.TopicID) {
@@ -293,8 +296,8 @@ func comparePartitions(a, b Partition) int {
 	return cmp.Or(cmp.Compare(a.TopicID, b.TopicID), cmp.Compare(a.PartitionIndex, b.PartitionIndex))
 }
 
-// lastUsedMillis returns the latest of three times: the group's last membership change, its last
-// offset commit, and the last undelete of a topic in which it has offsets.
+// lastUsedMillis returns the latest of three times: the consumer group's last membership change,
+// its last offset commit, and the last undelete of a topic in which it has offsets.
 func (s *storedGroup) lastUsedMillis(undeletedAt func(topic uint64) int64) int64 {
 	last := s.generation.GetTimeMs()
 	for _, o := range s.offsets { // takes the maximum, so order does not matter

@@ -63,8 +63,8 @@ func partitionSetFromProto(all []*coordinatorv1.Assigned) partitionSet {
 }
 
 // assignmentEpochs maps each of a member's partitions to the member epoch in which it was assigned.
-// An offset commit with an earlier epoch is stale: it was sent before the member rejoined, or
-// before another member owned the partition.
+// An offset commit with an earlier epoch is stale: since it was sent, the member has rejoined, or
+// another member may have owned the partition.
 type assignmentEpochs map[Partition]int32
 
 func (s assignmentEpochs) set(all partitionSet, epoch int32) {
@@ -73,7 +73,8 @@ func (s assignmentEpochs) set(all partitionSet, epoch int32) {
 	}
 }
 
-// toProto is like partitionSet.toProto, but includes the assignment epochs.
+// toProto converts the given partitions to protobuf. It includes the member epoch in which each
+// partition was assigned.
 func (s assignmentEpochs) toProto(some partitionSet) []*coordinatorv1.Assigned {
 	all := some.toProto()
 	for _, of := range all {
@@ -84,7 +85,8 @@ func (s assignmentEpochs) toProto(some partitionSet) []*coordinatorv1.Assigned {
 	return all
 }
 
-// loadFromProto adds the epochs from the protobuf form to s.
+// loadFromProto adds each partition in the protobuf messages to s, with the member epoch in which
+// it was assigned.
 func (s assignmentEpochs) loadFromProto(all []*coordinatorv1.Assigned) {
 	for _, of := range all {
 		for i, epoch := range of.GetSince() {

@@ -12,16 +12,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// This file holds the offsets of open transactions. As in Kafka, the offset that is later in the
-// log wins, whichever transaction commits first.
+// This file handles pending offsets: consumer offsets that were committed inside a transaction that
+// is still open. Several transactions may commit an offset for the same partition. As in Kafka, the
+// offset commit that comes later in the coordinator's log wins, whichever transaction ends first.
 
-// groupPartition identifies a committed offset.
+// groupPartition is a consumer group and a partition. Together they identify a committed offset.
 type groupPartition struct {
 	group string
 	Partition
 }
 
-// pendingOffsets indexes the offsets of open transactions.
+// pendingOffsets indexes the consumer offsets that were committed inside transactions that are
+// still open.
 type pendingOffsets struct {
 	byGroup      map[string]map[Partition]*coordinatorv1.PendingOffsets
 	byProducerID map[int64]map[groupPartition]bool
@@ -32,7 +34,7 @@ func (p *pendingOffsets) entries(at groupPartition) []*coordinatorv1.PendingOffs
 	return p.byGroup[at.group][at.Partition].GetEntries()
 }
 
-// set replaces the entries of one group and partition.
+// set replaces the pending offsets of one consumer group and partition.
 func (p *pendingOffsets) set(at groupPartition, entries []*coordinatorv1.PendingOffsets_Entry) {
 	for _, e := range p.entries(at) {
 		deleteNested(p.byProducerID, e.GetProducerId(), at)
@@ -64,8 +66,8 @@ func deleteNested[A, B comparable, V any](m map[A]map[B]V, a A, b B) {
 	}
 }
 
-// partitionsOf returns those of the wanted partitions in which a group has pending offsets. If
-// wanted is nil, it returns all of them, sorted.
+// partitionsOf returns the wanted partitions in which a consumer group has offsets in an open
+// transaction. If wanted is nil, it returns all such partitions, sorted.
 func (p *pendingOffsets) partitionsOf(group string, wanted []Partition) []Partition {
 	pending := p.byGroup[group]
 	switch {
@@ -77,8 +79,9 @@ func (p *pendingOffsets) partitionsOf(group string, wanted []Partition) []Partit
 	return slices.DeleteFunc(slices.Clone(wanted), func(w Partition) bool { return pending[w] == nil })
 }
 
-// ForEachPending calls f for every offset of an open transaction, sorted by group and partition, and
-// then in the order of the commits.
+// ForEachPending calls f for every offset that was committed inside a transaction that is still
+// open. The offsets are sorted by consumer group, then by partition, then in the order of the
+// commits.
 func (m *StateMachine) ForEachPending(f func(group string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity)) {
 	for _, group := range slices.Sorted(maps.Keys(m.pending.byGroup)) {
 		for _, p := range m.pending.partitionsOf(group, nil) {
@@ -89,10 +92,11 @@ func (m *StateMachine) ForEachPending(f func(group string, o *coordinatorv1.Comm
 	}
 }
 
-// Transactions returns the state of the transactional IDs that this group coordinates.
+// Transactions returns the state of the transactional IDs that this Raft group coordinates.
 func (m *StateMachine) Transactions() *transaction.CoordinatorState { return m.transactions }
 
-// OffsetTransactions returns the transactions that commit offsets to this group.
+// OffsetTransactions returns the state of the transactions that commit consumer offsets at this
+// coordinator.
 func (m *StateMachine) OffsetTransactions() *transaction.ParticipantState {
 	return m.offsetTransactions
 }
@@ -125,7 +129,9 @@ func (m *StateMachine) applyTransactionalCommit(c *coordinatorv1.TransactionalCo
 	case !m.offsetTransactions.Accepts(producer):
 		return raftcore.Outcome{Verdict: raftcore.Refused, Value: transaction.ErrNotBegun}
 	}
-	// Only the last offset of a partition counts. Each write repeats the other producers' offsets.
+	// If the command lists a partition several times, only its last offset counts. Skip the others,
+	// because each write also rewrites the pending offsets of all other producers for that
+	// partition.
 	stored := map[groupPartition]bool{}
 	for _, o := range slices.Backward(c.GetCommit().GetOffsets()) {
 		at := groupPartition{group, partitionOf(o)}
@@ -155,7 +161,8 @@ func (m *StateMachine) endPendingOffsets(producerID int64, commit bool, now int6
 	}
 }
 
-// storePendingOffsets replaces the pending offsets of one group and partition.
+// storePendingOffsets replaces the offsets that open transactions have committed for one consumer
+// group and partition.
 func (m *StateMachine) storePendingOffsets(at groupPartition, entries []*coordinatorv1.PendingOffsets_Entry, b *store.Batch) {
 	if len(entries)+len(m.pending.entries(at)) == 0 {
 		return

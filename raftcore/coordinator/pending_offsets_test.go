@@ -11,7 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// participantCommand encodes a command for the first transaction of a producer in epoch 0.
+// participantCommand encodes the command that begins or ends a producer's transaction at the
+// coordinator of its offsets. It is for the producer's first transaction, in epoch 0.
 func participantCommand(t testing.TB, producerID int64, result coordinatorv1.TransactionResult) []byte {
 	return encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Participant{Participant: &coordinatorv1.ParticipantCommand{
 		Id: "id", Producer: &coordinatorv1.ProducerIdentity{Id: producerID}, Number: &coordinatorv1.TransactionNumber{Sequence: 1}, Result: result}}})
@@ -25,7 +26,8 @@ func newTransactionFixture(t testing.TB) *fixture {
 	return r
 }
 
-// commitAs commits an offset of group "g" in a producer's transaction, or without one for ID 0.
+// commitAs commits an offset for consumer group "g" inside the producer's transaction. If
+// producerID is 0, the commit is not transactional.
 func (r *fixture) commitAs(producerID, offset int64) (err error) {
 	request := &OffsetCommitRequest{Group: "g", Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: offset}}, Reply: func(e error) { err = e }}
 	if producerID != 0 {
@@ -36,7 +38,7 @@ func (r *fixture) commitAs(producerID, offset int64) (err error) {
 	return err
 }
 
-// wantOffsets restarts the replica, and checks the committed offsets of group "g".
+// wantOffsets restarts the replica, and checks the committed offsets of consumer group "g".
 func (r *fixture) wantOffsets(want string, isStable bool) {
 	r.t.Helper()
 	r.reopenStateMachine()
@@ -64,9 +66,10 @@ func TestPendingOffsetsApplyInLogOrder(t *testing.T) {
 	type commit struct{ producerID, offset int64 }
 	const committed, aborted = transaction.Committed, transaction.Aborted
 	for name, c := range map[string]struct { // the order does not matter
-		commits            []commit
-		before             string
-		result2, result1   coordinatorv1.TransactionResult // producer 2 ends first
+		commits []commit
+		before  string
+		// How the transactions of producers 2 and 1 end, in that order.
+		result2, result1   coordinatorv1.TransactionResult
 		want               string
 		isStableBeforeEnds bool
 	}{
@@ -143,8 +146,8 @@ func TestPendingOffsetsCountTowardGroupLimit(t *testing.T) {
 	}
 }
 
-// FuzzTransactionCommand checks that any two commands leave a state that loads with the same pending
-// offsets and transactions.
+// FuzzTransactionCommand applies two arbitrary commands, and checks that a restart does not change
+// the pending offsets or the transactions.
 func FuzzTransactionCommand(f *testing.F) {
 	pending := encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_TransactionalCommit{TransactionalCommit: &coordinatorv1.TransactionalCommit{
 		Producer: &coordinatorv1.ProducerIdentity{Id: 2}, Commit: &coordinatorv1.Commit{Group: "g", Offsets: []*coordinatorv1.Committed{committedOffset(0), committedOffset(0)}}}}})

@@ -25,8 +25,9 @@ type JoinRequest struct {
 	// sends the second request is thus not added to the group.
 	GeneratedMemberID    string
 	RequireKnownMemberID bool
-	// SupportsSkipAssignment is true if the client understands JoinResponse.SkipAssignment, which
-	// lets a restarted static group leader keep the existing assignment.
+	// SupportsSkipAssignment is true if the client understands JoinResponse.SkipAssignment. That
+	// flag lets the consumer group leader keep the existing assignment when it restarts as a static
+	// member.
 	SupportsSkipAssignment                       bool
 	ClientID, ClientHost                         string
 	SessionTimeoutMillis, RebalanceTimeoutMillis int64
@@ -77,8 +78,8 @@ const (
 	JoinEpoch = 0
 	// LeaveEpoch removes the member from the group.
 	LeaveEpoch = -1
-	// StaticLeaveEpoch is a static member's temporary leave. A member that joins with the same
-	// group.instance.id takes its place.
+	// StaticLeaveEpoch means that a static member leaves temporarily. The next member that joins
+	// with the same group.instance.id gets its partitions.
 	StaticLeaveEpoch = -2
 )
 
@@ -127,7 +128,7 @@ type ConsumerHeartbeatResponse struct {
 // InstanceID alone.
 type MemberIdentity struct{ MemberID, InstanceID string }
 
-// LeaveRequest removes members from a group. The reply has one error per member.
+// LeaveRequest removes members from a consumer group. The reply has one error per member.
 type LeaveRequest struct {
 	Group           string
 	Members         []MemberIdentity
@@ -142,18 +143,19 @@ type OffsetCommitRequest struct {
 	Generation           int32
 	MemberID, InstanceID string
 	Offsets              []*coordinatorv1.Committed
-	// Producer, if set, makes the offsets part of its transaction, which must have begun at this
-	// coordinator (see actors.TransactionalOffsetCommit).
+	// Producer, if set, makes the offsets part of that producer's transaction. The command that
+	// begins the transaction must already have been applied at this coordinator (see
+	// actors.TransactionalOffsetCommit).
 	Producer *transaction.Producer
-	// OnOffsetRejected allows a partial commit. It is called before Reply for each element of
-	// Offsets that cannot be stored, and Reply then reports the result for the other elements. If
-	// it is nil, one such element fails the whole commit.
+	// OnOffsetRejected, if set, allows a partial commit. It is called before Reply for each element
+	// of Offsets that cannot be stored. Reply then reports the result for the remaining elements.
+	// If OnOffsetRejected is nil, one rejected element fails the whole commit.
 	OnOffsetRejected func(index int, err error)
 	Reply            func(error)
 }
 
-// OffsetFetchRequest asks for a group's committed offsets for the given partitions, or for all if
-// Partitions is nil.
+// OffsetFetchRequest asks for a consumer group's committed offsets in the given partitions, or in
+// all partitions if Partitions is nil.
 type OffsetFetchRequest struct {
 	Group string
 	// MemberID and MemberEpoch identify the sender in a KIP-848 group. They are not checked if
@@ -161,23 +163,26 @@ type OffsetFetchRequest struct {
 	MemberID    string
 	MemberEpoch int32
 	Partitions  []Partition
-	// RequireStable withholds the offsets that an open transaction may change. OnUnstable is called
-	// before Reply for each such partition. If it is nil, the request fails with ErrUnstableOffsets.
+	// RequireStable omits each offset that an open transaction may still change. OnUnstable is
+	// called before Reply for each affected partition. If OnUnstable is nil, the request fails with
+	// ErrUnstableOffsets instead.
 	RequireStable bool
 	OnUnstable    func(Partition)
-	// WithholdFrom, if set, is the ID of a member from which the caller withholds the partitions with
-	// unstable offsets. The group is not Stable until a later request finds none for that member.
+	// WithholdFrom optionally names a member of a KIP-848 consumer group. The caller holds back
+	// part of that member's assignment: the partitions whose offsets an open transaction may still
+	// change. The consumer group is described as Reconciling, not Stable, until a later request for
+	// that member finds no such partition.
 	WithholdFrom string
 	Reply        func([]*coordinatorv1.Committed, error)
 }
 
-// DescribeGroupRequest asks for the state and members of a group.
+// DescribeGroupRequest asks for the state and members of a consumer group.
 type DescribeGroupRequest struct {
 	Group string
 	Reply func(Description, error)
 }
 
-// Description is the state of a group. Members are listed in join order.
+// Description is the state of a consumer group. Members are listed in join order.
 type Description struct {
 	Group                  string
 	State                  GroupState
@@ -191,10 +196,10 @@ type Description struct {
 	ServerAssignedMembers    []*coordinatorv1.Consumer
 }
 
-// ListGroupsRequest asks for the descriptions of all groups, sorted by ID.
+// ListGroupsRequest asks for the descriptions of all consumer groups, sorted by ID.
 type ListGroupsRequest struct{ Reply func([]Description, error) }
 
-// DeleteGroupRequest deletes an empty group and its offsets.
+// DeleteGroupRequest deletes a consumer group that has no members, and its committed offsets.
 type DeleteGroupRequest struct {
 	Group string
 	Reply func(error)

@@ -31,7 +31,7 @@ type serverAssignedGroup struct {
 	queuedRequests []serverAssignedGroupRequest
 }
 
-// consumerProtocolType is Kafka's protocol type for groups whose members consume topics.
+// consumerProtocolType is Kafka's protocol type for ordinary consumer groups.
 const consumerProtocolType = "consumer"
 
 // serverAssignedGroupRequest is a request to a serverAssignedGroup. Queued requests are served
@@ -60,8 +60,8 @@ func (c *Coordinator) loadServerAssignedGroup(id string) *serverAssignedGroup {
 }
 
 // restoreFromStoredState resets g to its last stored state. previousMembers holds the members
-// before the reset. Those that are still in the group keep their session deadlines and topic
-// filters.
+// before the reset. A member that is still in the consumer group keeps its session deadline and
+// topic filter.
 func (g *serverAssignedGroup) restoreFromStoredState(previousMembers map[string]*serverAssignedMember) {
 	g.members, g.partitionOwners, g.dirtyMemberIDs = map[string]*serverAssignedMember{}, map[Partition]*serverAssignedMember{}, map[string]bool{}
 	g.assignmentsStale, g.topicsAtLastAssignment, g.memberMetadataBytes = true, nil, 0
@@ -73,7 +73,8 @@ func (g *serverAssignedGroup) restoreFromStoredState(previousMembers map[string]
 	for _, id := range slices.Sorted(maps.Keys(s.consumers)) {
 		m := newServerAssignedMember(s.consumers[id])
 		g.addMember(m)
-		// if its session has expired, retry the eviction after writeRetryBackoffMillis.
+		// Keep the member's session deadline, but at least writeRetryBackoffMillis from now. If the
+		// failed write was this member's eviction, that delays the retry.
 		if same := previousMembers[id]; same != nil {
 			m.sessionDeadlineMillis = max(same.sessionDeadlineMillis, g.coordinator.nowMillis+writeRetryBackoffMillis)
 			m.topicFilter = same.topicFilter
@@ -192,8 +193,8 @@ func (g *serverAssignedGroup) propose(command *coordinatorv1.Consumers, onDone f
 	})
 }
 
-// isLoadedInCoordinator reports whether g is still in use. It is false after the term has ended or
-// the group has returned to the classic protocol.
+// isLoadedInCoordinator reports whether g is still in use. It is false after the Raft term has
+// ended or the consumer group has returned to the classic protocol.
 func (g *serverAssignedGroup) isLoadedInCoordinator() bool {
 	return g.coordinator.serverAssignedGroups[g.id] == g
 }

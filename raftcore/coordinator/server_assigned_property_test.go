@@ -28,8 +28,9 @@ type consumerGroupSim struct {
 	delayedRequests   []func() // requests to deliver again later
 	faultsDisabled    bool
 	ownerChangeCounts map[Partition]int64 // how many times each partition has got a new owner
-	// lastCommitOwnershipEpoch numbers the latest owner of each partition whose offset commit was
-	// acknowledged. Owners are numbered by ownerChangeCounts.
+	// lastCommitOwnershipEpoch identifies, for each partition, the latest owner that had an offset
+	// commit acknowledged. The value is the partition's count in ownerChangeCounts when that owner
+	// took over.
 	lastCommitOwnershipEpoch map[Partition]int64
 }
 
@@ -117,8 +118,8 @@ func (c *consumerGroupSim) tick() {
 	c.checkExclusiveOwnership()
 }
 
-// failOverCoordinator elects a new leader. Some pending proposals are applied, but all are reported
-// as failed.
+// failOverCoordinator simulates a change of the coordinator's Raft leader. It applies some of the
+// pending proposals, but reports all of them as failed.
 func (c *consumerGroupSim) failOverCoordinator() {
 	for _, p := range c.pendingProposals[:c.rnd.IntN(len(c.pendingProposals)+1)] {
 		c.applyCommands(p.command)
@@ -278,9 +279,9 @@ func (s *simMember) handleAssignment(a ConsumerHeartbeatResponse, err error) {
 	}
 }
 
-// startConsumingAssignment starts reading all assigned partitions, and counts the member as their
-// new owner. The exception is a classic member that rejoined in the same generation, as Kafka
-// allows in a stable group.
+// startConsumingAssignment starts reading all assigned partitions, and counts an ownership change
+// for each that the member was not reading. It counts none if a classic member has rejoined in the
+// same generation, which Kafka allows in a stable consumer group.
 func (s *simMember) startConsumingAssignment() {
 	for _, p := range s.assignedPartitions.without(s.ownedPartitions) {
 		if !s.usesClassicProtocol || s.memberEpoch != s.memberEpochAtConsumeStart {

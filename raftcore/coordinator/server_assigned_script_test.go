@@ -115,8 +115,8 @@ func (c *scriptRunner) encodeSubscription(x *scriptClient, listOwned bool) []byt
 	return consumerprotocol.AppendSubscription(nil, s)
 }
 
-// encodeAssignment encodes the assignment that the group leader sends for a member. For example,
-// "0.2" means partitions 0 and 2 of the member's topic.
+// encodeAssignment encodes the assignment that the consumer group leader sends for a member. A
+// partitionList of "0.2" means partitions 0 and 2 of the member's topic.
 func (c *scriptRunner) encodeAssignment(x *scriptClient, partitionList string) []byte {
 	if x.subscribedTopic == "" {
 		return []byte(partitionList)

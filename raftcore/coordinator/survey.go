@@ -13,8 +13,8 @@ import (
 // does not wake an idle Raft group. A leader that was just deposed may therefore miss the latest
 // commits.
 type GroupOffsetsRequest struct {
-	// MaxOffsets limits the number of offsets in the response. The response lists groups with
-	// members first and then empty groups, each sorted by ID.
+	// MaxOffsets limits the number of committed offsets in the response. The response lists the
+	// consumer groups that have members, sorted by ID, and then the empty ones, sorted by ID.
 	MaxOffsets int
 	Reply      func(GroupOffsetsResponse, error)
 }
@@ -22,10 +22,10 @@ type GroupOffsetsRequest struct {
 // GroupOffsetsResponse is the response to GroupOffsetsRequest.
 type GroupOffsetsResponse struct {
 	Groups            []GroupOffsets
-	OmittedGroupCount int // number of groups left out to stay within MaxOffsets
+	OmittedGroupCount int // number of consumer groups left out to stay within MaxOffsets
 }
 
-// GroupOffsets holds a group's description and its committed offsets.
+// GroupOffsets holds a consumer group's description and its committed offsets.
 type GroupOffsets struct {
 	Description
 	CommittedOffsets []*coordinatorv1.Committed

@@ -10,8 +10,9 @@ type hideTopic string
 
 func (h hideTopic) Allows(topic string) bool { return topic != string(h) }
 
-// Filters are not stored. A new leader must neither disturb the assignment nor reveal a hidden
-// topic before the members have sent their filters again.
+// The coordinator does not store topic filters (the ACL checks for pattern subscriptions). Until
+// the members' heartbeats supply them again, a new Raft leader must neither change the assignment
+// nor reveal a hidden topic.
 func TestTopicFilterAcrossLeaderChange(t *testing.T) {
 	r := newFixture(t)
 	topics := &testTopics{[]Topic{{1, "open", 2}, {2, "secret", 5}}}

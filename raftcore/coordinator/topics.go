@@ -94,7 +94,7 @@ func matchingTopics(pattern string, topics Topics) (all []Topic) {
 	return all
 }
 
-// subscriptionResolver resolves the subscriptions of a group's members to existing topics.
+// subscriptionResolver resolves the subscriptions of a consumer group's members to existing topics.
 type subscriptionResolver struct {
 	topics           Topics
 	targetTopicIDs   map[uint64]bool    // the topics in the members' current target assignments
@@ -131,12 +131,13 @@ func (w *subscriptionResolver) resolve(m *serverAssignedMember) (all []Topic) {
 	return slices.Compact(all)
 }
 
-// resolvePattern returns the topics that match the pattern and pass the filter.
+// resolvePattern returns the topics that match a member's subscription pattern and pass its topic
+// filter (the ACL check).
 //
-// After a Raft leader change, a member's filter is unknown until its next heartbeat. Until then the
-// pattern matches only the topics that the group already reads, which keeps the assignment stable.
-// The member cannot learn of a topic in this way: it receives partitions only in the response to a
-// heartbeat, after that heartbeat's filter has been applied.
+// After a Raft leader change, the member's filter is unknown until its next heartbeat. Until then
+// the pattern matches only the topics that the consumer group already reads, which keeps the
+// assignment stable. This does not reveal a forbidden topic to the member: the member receives
+// partitions only in a heartbeat response, and the heartbeat supplies the filter first.
 func (w *subscriptionResolver) resolvePattern(p filteredPattern) []Topic {
 	if allowed, ok := w.allowedByPattern[p]; ok {
 		return allowed
@@ -154,9 +155,10 @@ func (w *subscriptionResolver) resolvePattern(p filteredPattern) []Topic {
 	return allowed
 }
 
-// filterChangesSubscription reports whether m's pattern matches other topics with the given filter
-// than with its current one. After a Raft leader change, every member's filter arrives again, and
-// reassigning the whole group for each would take quadratic time.
+// filterChangesSubscription reports whether the given topic filter changes the set of topics that
+// m's pattern matches. The check avoids needless reassignments. After a Raft leader change, every
+// member sends its filter again, and reassigning the whole consumer group for each would take
+// quadratic time.
 func (g *serverAssignedGroup) filterChangesSubscription(m *serverAssignedMember, filter TopicFilter) bool {
 	if m.GetPattern() == "" {
 		return false
