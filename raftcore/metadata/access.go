@@ -209,8 +209,8 @@ func (m *accessCommandHandler) putACL(a *Access, r *metav1.Rule, b *store.Batch)
 	putProtoMessage(b, m.storeKeyForIDs(aclKeySpace, r.GetRuleId()), r)
 }
 
-// validateChange checks a command against the current users and ACLs. The limits on users and ACLs
-// are checked without subtracting the command's own deletions. At a limit, the caller must
+// validateChange checks a command against the current users and ACLs. When it checks the limits on
+// their number, it does not subtract the command's own deletions. At a limit, the caller must
 // therefore delete in one command and add in another.
 func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Version) error {
 	if !entryVersion.Has(raftcore.FeatureAccessControl) {

@@ -47,8 +47,8 @@ func ValidateUser(u *metav1.User) error {
 	return nil
 }
 
-// ValidateUserName returns an error if name is not a valid name for a user with a password. A colon
-// is forbidden because it is the separator in "name:password".
+// ValidateUserName checks the name of a user who logs in with a password. A colon is forbidden
+// because it is the separator in "name:password".
 func ValidateUserName(name string) error {
 	if strings.Contains(name, ":") {
 		return invalidFieldErrorf("user", "the name of a user with a password must not contain a colon, but is %.80q", name)

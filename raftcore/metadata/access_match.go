@@ -14,9 +14,9 @@ import (
 // This file detects ACLs that are well-formed but never match a request. Only the APIs reject them.
 // The state machine must accept them, because earlier builds wrote them to logs, stores and backups.
 
-// NormalizeNewRule returns a new ACL with its host in canonical form, and with HostRange set if the
-// host is a CIDR range. It returns an *InvalidError if the ACL would never match. The ACL must have
-// passed ValidateRule.
+// NormalizeNewRule prepares an ACL that is about to be added. It puts the host in canonical form,
+// and sets HostRange if the host is a CIDR range. It returns an *InvalidError if the ACL would
+// never match. The ACL must have passed ValidateRule.
 func NormalizeNewRule(r acl.Rule) (acl.Rule, error) {
 	host, hostRange, err := acl.ParseHost(r.Host)
 	if err != nil {
@@ -85,9 +85,13 @@ func hasInvisibleCharacter(name string) bool {
 	return !utf8.ValidString(name) || strings.ContainsFunc(name, func(c rune) bool { return unicode.IsControl(c) || c == '\uFEFF' })
 }
 
-// RulesToRemove returns the stored ACLs that a request to remove r selects, or none. Unless exact
-// is set, a CIDR range selects the ACL whether or not its range is active, and any other spelling
-// of a host selects the canonical one if no ACL has the spelling itself.
+// RulesToRemove returns the stored ACLs that a request to remove r should delete. That is r itself,
+// if it is stored. Unless exact is set, two looser matches apply:
+//
+//   - If r's host is a CIDR range, both forms of the ACL match: the one that treats the host as a
+//     range, and the inactive one that was stored before ranges were supported.
+//   - If r's host is not in canonical form and r is not stored, the ACL with the canonical host
+//     matches.
 func (a *Access) RulesToRemove(r acl.Rule, exact bool) (stored []acl.Rule) {
 	if a.rules.Has(r) {
 		stored = append(stored, r)

@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// TestUnmatchableACLsStillLoad checks that the APIs' validation finds each kind of ACL that never
-// matches, and that the state machine still stores and loads all of them.
+// TestUnmatchableACLsStillLoad checks that WhyNeverMatches detects each kind of ACL that can never
+// match a request, and that the state machine still stores and loads such ACLs.
 func TestUnmatchableACLsStillLoad(t *testing.T) {
 	w := newAccessControlFixture(t)
 	w.entryClusterVersion = raftcore.Version8
@@ -53,7 +53,8 @@ func TestUnmatchableACLsStillLoad(t *testing.T) {
 	}
 }
 
-// TestRangeAndAuthenticationNeedVersion8 also checks that both survive a restart and a disaster
+// TestRangeAndAuthenticationNeedVersion8 checks that an ACL with a CIDR range and the setting that
+// requires authentication both need cluster version 8. Both must survive a restart and a disaster
 // recovery.
 func TestRangeAndAuthenticationNeedVersion8(t *testing.T) {
 	w := newFixtureWithPartition(t)

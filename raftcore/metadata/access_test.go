@@ -27,8 +27,8 @@ func allowReadRule(name, topics string) *metav1.Rule {
 	return RuleToProto(acl.Rule{Principal: PrincipalOf(name), Host: acl.AnyHost, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topics}, Prefixed: true}})
 }
 
-// userFromByte, revisionFromByte, userNamesFromByte and aclsFromByte derive a possibly invalid
-// value from a random byte.
+// userFromByte derives a user from a random byte. The user may be invalid. revisionFromByte,
+// userNamesFromByte and aclsFromByte do the same for the other fields of a ChangeAccess command.
 func userFromByte(n byte) *metav1.User {
 	u := testUser([]string{"ada", "bob", "eve", ""}[n%4])
 	if n > 200 {

@@ -20,12 +20,12 @@ import (
 // nodes as soon as it is committed. A block ends when a topic with that name is created or
 // undeleted, or when an operator removes it.
 type AutoCreateBlocks struct {
-	// Listed holds at most AutoCreateBlocksMax blocks, sorted by name. No topic has any of these
-	// names.
+	// Listed holds the blocked names, sorted, and at most AutoCreateBlocksMax of them. No existing
+	// topic has any of these names.
 	Listed []*metav1.AutoCreateBlock
-	// Overflowed is set once a name has not fit in Listed. Every name is then blocked, until an
-	// operator removes all blocks. Evicting an older block instead would let one client unblock
-	// another client's name.
+	// Overflowed is set when a name must be blocked but Listed is full. Every name is then blocked,
+	// until an operator clears the whole list. Evicting an older name instead would let one client
+	// unblock another client's name.
 	Overflowed bool
 }
 
@@ -35,7 +35,7 @@ func (s *State) AutoCreateBlocks() AutoCreateBlocks { return s.autoCreateBlocks 
 // Blocks reports whether auto-creation is blocked for the name.
 func (a AutoCreateBlocks) Blocks(name string) bool { return a.Overflowed || a.Lists(name) }
 
-// Lists reports whether Listed contains the name.
+// Lists reports whether the topic name is in Listed. Unlike Blocks, it ignores Overflowed.
 func (a AutoCreateBlocks) Lists(name string) bool {
 	_, ok := a.search(name)
 	return ok
@@ -53,8 +53,8 @@ func (t *machineState) autoCreateBlockKey(name string) []byte {
 	return t.storeKey(autoCreateBlockKeySpace, []byte(name))
 }
 
-// ValidateAutoCreateBlocks checks the blocks of one BlockAutoCreate command. The error is an
-// *InvalidError.
+// ValidateAutoCreateBlocks checks the topic names and reasons in one BlockAutoCreate command. The
+// error is an *InvalidError.
 func ValidateAutoCreateBlocks(blocks []*metav1.AutoCreateBlock) error {
 	if len(blocks) > AutoCreateBlocksPerCommandMax {
 		return invalidFieldErrorf("blocks", "one request can block at most %d topic names", AutoCreateBlocksPerCommandMax)
@@ -70,7 +70,8 @@ func ValidateAutoCreateBlocks(blocks []*metav1.AutoCreateBlock) error {
 	return nil
 }
 
-// blockAutoCreate adds blocks. The result is Duplicate if the command changes nothing.
+// blockAutoCreate adds topic names to the list of names that must not be auto-created. The result
+// is Duplicate if the command changes nothing.
 func (m *topicCommandHandler) blockAutoCreate(c *metav1.BlockAutoCreate, b *store.Batch) raftcore.Outcome {
 	if err := ValidateAutoCreateBlocks(c.GetBlocks()); err != nil {
 		return refusedOutcome(err)
@@ -101,8 +102,8 @@ func (m *topicCommandHandler) blockAutoCreate(c *metav1.BlockAutoCreate, b *stor
 	return raftcore.Outcome{}
 }
 
-// unblockAutoCreate removes one block or all blocks. The outcome's Value is the number of names
-// that were removed from the list, as an int.
+// unblockAutoCreate allows auto-creation again for one topic name, or for all names. The outcome's
+// Value is an int: the number of names that were removed from the list of blocked names.
 func (m *topicCommandHandler) unblockAutoCreate(c *metav1.UnblockAutoCreate, b *store.Batch) raftcore.Outcome {
 	before := m.state.autoCreateBlocks
 	switch {
@@ -120,7 +121,8 @@ func (m *topicCommandHandler) unblockAutoCreate(c *metav1.UnblockAutoCreate, b *
 	return raftcore.Outcome{Value: len(before.Listed) - len(m.state.autoCreateBlocks.Listed)}
 }
 
-// removeAutoCreateBlock removes the name from the list of blocks, if it is listed.
+// removeAutoCreateBlock removes a topic name from the list of names that must not be auto-created,
+// if it is listed.
 func (m *topicCommandHandler) removeAutoCreateBlock(name string, b *store.Batch) {
 	next := m.state.autoCreateBlocks
 	if i, listed := next.search(name); listed {
@@ -130,8 +132,8 @@ func (m *topicCommandHandler) removeAutoCreateBlock(name string, b *store.Batch)
 	}
 }
 
-// loadAutoCreateBlocks loads the blocks. It does not use loadKeySpace, because their keys end in a
-// name instead of IDs.
+// loadAutoCreateBlocks loads the topic names that must not be auto-created. It cannot use
+// loadKeySpace, because these keys end in a name instead of IDs.
 func (m *stateLoader) loadAutoCreateBlocks(v store.View) error {
 	var bad error
 	first := m.storeKey(autoCreateBlockKeySpace, nil)

@@ -30,7 +30,8 @@ func autoCreateTopicCmd(name string) []byte {
 		Name: name, Partitions: 1, Replicas: 1, RequestId: fmt.Appendf(nil, "%16s", name), AutoCreate: true}}})
 }
 
-// wantBlockedNames checks the listed names, before and after a restart.
+// wantBlockedNames checks the list of topic names that must not be auto-created, before and after a
+// restart.
 func (w *fixture) wantBlockedNames(want ...string) {
 	w.t.Helper()
 	for range 2 {
@@ -54,7 +55,8 @@ func TestAutoCreateBlockLifecycle(t *testing.T) {
 	w.mustApplyCommand(blockAutoCreateCmd("why", "unblocked", "exists", "created", "undeleted"))
 	w.wantBlockedNames("created", "unblocked", "undeleted")
 	mustBeRejected(t, w.applyCommand(autoCreateTopicCmd("created")))
-	mustBeRejected(t, w.applyCommand(createTopicCmd(3, "created", 1, 2))) // a failed creation ends no block
+	// A failed creation leaves the name blocked.
+	mustBeRejected(t, w.applyCommand(createTopicCmd(3, "created", 1, 2)))
 	w.mustApplyCommand(autoCreateTopicCmd("other"))
 	w.wantBlockedNames("created", "unblocked", "undeleted")
 
@@ -68,7 +70,8 @@ func TestAutoCreateBlockLifecycle(t *testing.T) {
 	w.mustApplyCommand(autoCreateTopicCmd("unblocked"))
 }
 
-// A full list must not drop a block, and must not ignore a new one.
+// When the list of names that must not be auto-created is full, the listed names must stay blocked,
+// and a new name must be blocked too.
 func TestAutoCreateBlockOverflow(t *testing.T) {
 	w := newFixtureWithNodes(t, "")
 	w.entryClusterVersion = raftcore.Version8
@@ -115,7 +118,8 @@ func TestAutoCreateBlockSurvivesRecovery(t *testing.T) {
 	w.wantBlockedNames("blocked")
 }
 
-// FuzzOpenAutoCreateBlock checks that any stored block either loads or is reported as corrupt.
+// FuzzOpenAutoCreateBlock stores an arbitrary value as the record that blocks a topic's
+// auto-creation. Open must either load the record or report it as corrupt.
 func FuzzOpenAutoCreateBlock(f *testing.F) {
 	for _, key := range []string{"", "t", "u"} {
 		f.Add(key, encodeStoredMessage(&metav1.AutoCreateBlock{Name: "t", Reason: "why"}))

@@ -8,7 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// The steps alter one topic in order. A refused step must leave the topic as it was.
+// TestCompactingFollowsPolicyAndVersion alters one topic step by step, and checks whether
+// compaction is enabled after each step. A rejected step must leave the topic unchanged.
 func TestCompactingFollowsPolicyAndVersion(t *testing.T) {
 	w := newFixtureWithNodes(t, "")
 	w.mustApplyCommand(createTopicCmd(1, "t", 1, 1))

@@ -22,8 +22,9 @@ const (
 // topic with ID 0. It returns nil if they have not been created yet.
 func (s *State) Coordinators() *metav1.Topic { return s.coordinatorTopic }
 
-// CoordinatorOf returns the partition of Coordinators that coordinates a consumer group. The
-// mapping never changes, because that partition stores the group's committed offsets.
+// CoordinatorOf returns which partition of the coordinator topic (see Coordinators) coordinates a
+// consumer group. The mapping never changes, because that partition stores the consumer group's
+// committed offsets.
 func (s *State) CoordinatorOf(consumerGroup string) (partition uint32, ok bool) {
 	n := uint64(len(s.coordinatorTopic.GetPartitions()))
 	if n == 0 {

@@ -25,14 +25,15 @@ import (
 // stay on the nodes that hosted them, and its committed offsets stay at the coordinators. The
 // controller decides when the period has ended.
 
-// UndeletePeriodMillisDefault is the default undelete period: one day, so that a mistake can still
-// be undone the next morning. UndeletePeriodMillisMax is the longest allowed period, one year.
+// The undelete period is how long a deleted topic can be restored. The default is one day, so that
+// a mistake can still be undone the next morning. The maximum is one year.
 const (
 	UndeletePeriodMillisDefault = 24 * 60 * 60_000
 	UndeletePeriodMillisMax     = 366 * 24 * 60 * 60_000
 )
 
-// KeepDeletedMillis returns how long a deleted topic can be undeleted. Zero disables undelete.
+// KeepDeletedMillis returns for how long after its deletion a topic can be undeleted. Zero disables
+// undelete.
 func (s *State) KeepDeletedMillis() int64 {
 	if s.clusterSettings == nil || s.clusterSettings.KeepDeletedMs == nil {
 		return UndeletePeriodMillisDefault
@@ -92,8 +93,9 @@ func (s *State) Waits(g raftcore.GroupID) bool {
 	})
 }
 
-// findDeletedTopicNeedingNode returns the name of a deleted topic that could no longer be undeleted
-// if node were removed. That is the case if one of its partitions would lose its quorum.
+// findDeletedTopicNeedingNode returns the name of a deleted topic that needs the node. Removing the
+// node would cost one of the topic's partitions its quorum, so the topic could no longer be
+// undeleted.
 func (s *State) findDeletedTopicNeedingNode(node uint64) (topic string, ok bool) {
 	for _, d := range s.deletedTopics {
 		for _, p := range d.GetTopic().GetPartitions() {
@@ -130,7 +132,8 @@ func (s *State) deletedPartitionCount() (n int) {
 	return n
 }
 
-// purgeDeletedTopic permanently deletes a retained topic and schedules its replicas for removal.
+// purgeDeletedTopic permanently deletes a topic that was kept for undelete, and schedules its
+// replicas for removal.
 func (m *topicCommandHandler) purgeDeletedTopic(d *metav1.DeletedTopic, b *store.Batch) {
 	for _, p := range d.GetTopic().GetPartitions() {
 		m.placementHandler.scheduleReplicaRemovals(p, nil, b)
@@ -160,7 +163,7 @@ func (m *topicCommandHandler) setDeletionTime(c *metav1.DateDeletion, b *store.B
 	return raftcore.Outcome{}
 }
 
-// undeleteTopic restores a deleted topic with its original ID, groups and replicas.
+// undeleteTopic restores a deleted topic with its original ID, Raft groups and replicas.
 func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Batch) raftcore.Outcome {
 	d, ok := m.state.DeletedTopic(c.GetTopicId())
 	if !ok {
@@ -216,9 +219,10 @@ func (m *topicCommandHandler) validateUndelete(t *metav1.Topic) error {
 }
 
 // unusedCreateRequestID returns the request ID to store with an undeleted topic. Each topic stores
-// the ID of the CreateTopic request that created it, to detect retries. The topic normally keeps
-// its original id. If a retry has since created another topic with that id, it gets the next unused
-// ID.
+// the ID of its CreateTopic request, to detect retries.
+//
+// The result is normally id, the topic's original request ID. But a retry of that request may have
+// created another topic since the deletion. The result is then the next unused request ID.
 func (m *topicCommandHandler) unusedCreateRequestID(id []byte) []byte {
 	for m.topicIDByCreateRequest[string(id)] != 0 {
 		id = slices.Clone(id)
@@ -231,9 +235,9 @@ func (m *topicCommandHandler) unusedCreateRequestID(id []byte) []byte {
 	return id
 }
 
-// copyTopicACLs copies the ACLs of a deleted topic to the name under which it is undeleted. Allow
-// ACLs created after the deletion are skipped, because they concern another topic with the old
-// name. Deny ACLs are always copied.
+// copyTopicACLs copies the ACLs of a deleted topic to the name under which it is undeleted. It
+// always copies Deny ACLs. It skips Allow ACLs that were created after the deletion, because they
+// were meant for another topic with the old name.
 func (m *accessCommandHandler) copyTopicACLs(d *metav1.DeletedTopic, name string, b *store.Batch) error {
 	before := m.state.accessControl
 	var all []acl.Rule

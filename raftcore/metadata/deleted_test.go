@@ -59,7 +59,7 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 		t.Fatalf("%s, %d replicas are ordered deleted", dumpState(s), w.countReplicaRemovals())
 	}
 	// This topic gets higher Raft group IDs than the deleted topic. The undelete must then insert
-	// the old IDs before them.
+	// the deleted topic's IDs before them in the sorted list.
 	other := w.mustApplyCommand(createTopicCmd(2, "other", 2, 3)).(*metav1.Topic)
 	w.mustApplyCommand(undeleteCmd(1, ""))
 	w.mustApplyCommand(deleteTopicCmd(other.GetTopicId()))

@@ -4,11 +4,11 @@
 // Apply executes the commands of an entry. It returns one Outcome per command, adds the changed
 // records to a batch, and produces a new State. The records are stored under these keys:
 //
-//	prefix|0                              next topic, group, producer and node ID
+//	prefix|0                              next topic, Raft group, producer and node ID
 //	prefix|1|node ID                      node
 //	prefix|2|topic ID                     topic with its partitions and their initial replicas
-//	prefix|3|group ID                     partition that has had a target; overrides its topic's copy
-//	prefix|4                              voters of the metadata group
+//	prefix|3|group ID                     moved or pinned partition; overrides its topic's copy
+//	prefix|4                              voters of the metadata Raft group
 //	prefix|5|node ID                      removed node
 //	prefix|6|node ID|group ID|replica ID  replica that the node must delete
 //	prefix|7                              cluster version
@@ -28,34 +28,34 @@
 // IDs are never reused:
 //
 //   - Topic IDs start at 1, or at the cluster-specific number set by RaiseVersion.
-//   - Group IDs start at 2, because 1 is the metadata group. Partitions that are created together
-//     get consecutive group IDs, so a group's topic is found without a per-group index.
+//   - Raft group IDs start at 2, because 1 is the metadata Raft group. Partitions that are created
+//     together get consecutive IDs, so a few ID ranges are enough to find a Raft group's topic.
 //   - Producer IDs start at 1 or, from Version8 on, at a cluster-specific number.
 //   - A new node ID is higher than all earlier ones.
 //
 // # Desired membership
 //
-// A group's Raft ConfState holds its actual members. This package holds its desired members, called
-// a target. A target is open until the group has reached it. Nodes create and delete replicas
-// according to these steps:
+// A Raft group's ConfState holds its actual members. This package holds its desired members, called
+// a target. Setting a target starts a replica move, which is in progress until the Raft group has
+// reached the target. Nodes create and delete replicas according to these steps:
 //
 //   - Creation fixes the initial voters (Group.Replicas), which never change.
-//   - SetTarget opens a target (Group.Open). Nodes that stay keep their replicas, and other nodes
-//     get new replica IDs (State.Births). A target can supersede the open one; replicas that only
-//     the superseded target needed become Group.Leaving.
-//   - GroupSettled makes the target's voters Group.Current and schedules all other replicas for
-//     removal (State.PendingReplicaRemovals).
-//   - ReplicaGone confirms that a node has deleted a replica, and clears the removal.
+//   - A SetTarget command starts a move (Group.Open). Nodes that stay keep their replicas, and
+//     other nodes get new replica IDs (State.Births). A move can supersede the one in progress.
+//     Replicas that only the superseded move needed are then listed in Group.Leaving.
+//   - A GroupSettled command completes the move. It makes the target's voters Group.Current and
+//     schedules all other replicas for removal (State.Removals).
+//   - A ReplicaGone command confirms that a node has deleted a replica, and clears the removal.
 //
 // All replicas of a deleted topic are scheduled for removal once it can no longer be undeleted (see
 // deleted.go). A replica is never deleted merely because the metadata does not mention it. A node
-// has at most one replica of a group, and gets a new one only after it has confirmed the deletion
-// of the previous one.
+// has at most one replica of a Raft group, and gets a new one only after it has confirmed the
+// deletion of the previous one.
 //
-// Every node is a member of the metadata group, either as a recorded voter or as a learner. Replica
-// IDs in that group equal node IDs, which is why node IDs are never reused. The ID of a removed
-// node is rejected permanently. Store IDs are kept for the latest RemovedNodeHistoryMax removed
-// nodes.
+// Every node is a member of the metadata Raft group, either as a recorded voter or as a learner.
+// Replica IDs in that Raft group equal node IDs, which is why node IDs are never reused. The ID of
+// a removed node is rejected permanently. Data directory IDs are kept for the latest
+// RemovedNodeHistoryMax removed nodes.
 //
 // A topic may start at offsets other than 0. They are stored in the topic at creation and are part
 // of the initial state of each initial replica.
@@ -75,7 +75,8 @@
 // the chosen node that is the preferred leader of the fewest partitions.
 //
 // The controller later moves replicas to keep the cluster balanced, unless rebalancing is off or
-// the partition is pinned (rebalancing.go). RackLayout decides whether a group depends on one rack.
+// the partition is pinned (rebalancing.go). RackLayout decides whether a Raft group would lose its
+// majority with one rack.
 //
 // # Changing a command's behavior
 //
@@ -86,6 +87,6 @@
 //
 // # Out of scope
 //
-// The package does not know which nodes are alive, which replica leads a group, or a group's actual
-// members. It sends no messages.
+// The package does not know which nodes are alive, which replica leads a Raft group, or a Raft
+// group's actual members. It sends no messages.
 package metadata

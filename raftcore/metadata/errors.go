@@ -25,21 +25,22 @@ var (
 	ErrStoreChanged = errors.New("metadata: node is using a different data directory than it registered with")
 	// ErrUnknownNode means that no cluster member has this node ID.
 	ErrUnknownNode = errors.New("metadata: unknown node")
-	// ErrNodeRemoved means that the node ID or store ID belongs to a removed node, which cannot
-	// rejoin.
+	// ErrNodeRemoved means that the node ID or data directory ID belongs to a removed node, which
+	// cannot rejoin.
 	ErrNodeRemoved = errors.New("metadata: node was removed")
 	// ErrNodeDraining means that the node is draining and accepts no new replicas.
 	ErrNodeDraining = errors.New("metadata: node is draining")
-	// ErrNodeInUse means that the node hosts replicas or is a voter in the metadata group. See
+	// ErrNodeInUse means that the node hosts replicas or is a voter in the metadata Raft group. See
 	// NodeInUseError.
 	ErrNodeInUse = errors.New("metadata: cannot remove a node that is still in use")
-	// ErrVotersUnknown means that the voters of the metadata group are not recorded yet.
+	// ErrVotersUnknown means that the voters of the metadata Raft group are not recorded yet.
 	ErrVotersUnknown = errors.New("metadata: the cluster has not yet recorded which nodes vote in the metadata Raft group; try again shortly")
 	// ErrUnknownRaftGroup means that no partition has this Raft group ID.
 	ErrUnknownRaftGroup = errors.New("metadata: unknown Raft group")
 	// ErrUnknownTopic means that no topic has this ID.
 	ErrUnknownTopic = errors.New("metadata: unknown topic")
-	// ErrNotDeleted means that no deleted topic with this ID can be undeleted.
+	// ErrNotDeleted means that the topic ID does not belong to a deleted topic that can still be
+	// undeleted.
 	ErrNotDeleted = errors.New("metadata: cannot undelete the topic: no recoverable deleted topic has this ID")
 	// ErrMoveInProgress means that another replica move is in progress for the Raft group. See
 	// MoveInProgressError.
@@ -47,7 +48,7 @@ var (
 	// ErrAutomaticMoveDisabled means that the controller may not move the partition, because it is
 	// pinned or rebalancing is off.
 	ErrAutomaticMoveDisabled = errors.New("metadata: the partition is pinned or rebalancing is off")
-	// ErrRemovalPending means that the node must first delete an older replica of the group.
+	// ErrRemovalPending means that the node must first delete its older replica of the Raft group.
 	ErrRemovalPending = errors.New("metadata: cannot place a replica on a node that is still deleting its previous replica of the same Raft group")
 	// ErrStaleStartNumber means that a node reported fewer starts than the cluster has recorded for
 	// it. The node is therefore running from an old copy of its disk.
@@ -91,9 +92,9 @@ func (e *NotEnoughNodesError) Unwrap() error { return ErrNotEnoughNodes }
 type NodeInUseError struct {
 	Node            raftcore.NodeID
 	ReplicaCount    int  // number of partition replicas on the node
-	IsMetadataVoter bool // whether the node is a voter in the metadata group
-	// DeletedTopic names a deleted topic that could not be undeleted if the node were removed. It
-	// is empty if there is none.
+	IsMetadataVoter bool // whether the node is a voter in the metadata Raft group
+	// DeletedTopic names a deleted topic that needs the node: removing the node would make it
+	// impossible to undelete that topic. It is empty if there is no such topic.
 	DeletedTopic string
 }
 

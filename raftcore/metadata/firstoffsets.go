@@ -13,14 +13,15 @@ import (
 
 // PartitionInitialOffset returns the offset at which a partition starts.
 func PartitionInitialOffset(t *metav1.Topic, partition uint32) raftcore.Offset {
-	// The topic has no first offsets, or the partition was added later.
+	// The topic was created without custom starting offsets, or the partition was added later.
 	if int(partition) >= len(t.GetFirstOffsets()) {
 		return 0
 	}
 	return raftcore.Offset(t.GetFirstOffsets()[partition])
 }
 
-// ValidateFirstOffsets checks the first offsets of a new topic. The error is an *InvalidError.
+// ValidateFirstOffsets checks the offsets at which the partitions of a new topic are to start. The
+// error is an *InvalidError.
 func ValidateFirstOffsets(offsets []int64, partitions uint32) error {
 	if n := len(offsets); n > 0 && n != int(partitions) {
 		return invalidFieldErrorf("first_offsets", "got %d starting offsets for %d partitions, but each partition needs exactly one", n, partitions)
@@ -37,9 +38,9 @@ func validateOffsetRange(offsets []int64) error {
 	return nil
 }
 
-// validateCreateFirstOffsets checks the first offsets in c. It rejects them unless
-// entryVersion has FeatureFirstOffsets, because older builds would ignore them and start at
-// offset 0.
+// validateCreateFirstOffsets checks the custom starting offsets in c. It rejects them unless
+// entryVersion has FeatureFirstOffsets, because older builds would ignore them and start each
+// partition at offset 0.
 func validateCreateFirstOffsets(c *metav1.CreateTopic, entryVersion raftcore.Version) error {
 	if len(c.GetFirstOffsets()) > 0 && !entryVersion.Has(raftcore.FeatureFirstOffsets) {
 		return invalidFieldErrorf("first_offsets", "cluster version %d does not support creating a topic with custom starting offsets; upgrade all nodes, then run mrctl cluster finalize", entryVersion)

@@ -19,7 +19,7 @@ func createTopicAtOffsetsCmd(request int, name string, partitions uint32, offset
 
 func TestInitialOffsetsSurviveTopicChanges(t *testing.T) {
 	w := newFixtureWithNodes(t, "", "")
-	// First offsets are refused before cluster version 4.
+	// Custom starting offsets are rejected before cluster version 4.
 	checkCommandRejected(t, w, createTopicAtOffsetsCmd(1, "t", 2, 5, 0), ErrInvalid)
 	w.entryClusterVersion = raftcore.Version4
 	id := w.mustApplyCommand(createTopicAtOffsetsCmd(1, "t", 2, 5, 0)).(*metav1.Topic).GetTopicId()

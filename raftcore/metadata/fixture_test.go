@@ -85,8 +85,8 @@ func (w *fixture) mustApplyCommand(command []byte) any {
 	return o.Value
 }
 
-// newFixtureWithNodes returns a fixture with one registered node per rack argument, with IDs from
-// 1.
+// newFixtureWithNodes returns a fixture with one registered node per rack argument. The node IDs
+// start at 1.
 func newFixtureWithNodes(t testingT, racks ...string) *fixture {
 	w := newFixture(t)
 	for i, rack := range racks {

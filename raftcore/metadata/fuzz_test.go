@@ -131,8 +131,8 @@ var commandRejectionErrors = []error{
 	ErrNodeInUse, ErrVotersUnknown, ErrUnknownRaftGroup, ErrUnknownTopic, ErrMoveInProgress, ErrRemovalPending, ErrBuildTooOld, ErrUnknownUser, ErrAccessChanged, ErrNotDeleted,
 }
 
-// checkOutcome checks that a refusal wraps exactly one known reason, and that no other outcome
-// carries an error.
+// checkOutcome checks that the error of a Refused outcome wraps exactly one of
+// commandRejectionErrors, and that no other outcome carries an error.
 func checkOutcome(t *testing.T, o raftcore.Outcome) {
 	err, failed := o.Value.(error)
 	wrapped := 0

@@ -9,18 +9,18 @@ import (
 )
 
 // raftGroupRange maps consecutive Raft group IDs to consecutive partitions of a topic. It is used
-// to find a group's topic. A topic starts with one range and can gain one each time partitions are
-// added.
+// to find a Raft group's topic. A topic starts with one range and can gain one each time partitions
+// are added.
 type raftGroupRange struct {
 	firstGroup     raftcore.GroupID
 	groupCount     int
 	topicID        uint64 // topic ID; 0 for the consumer group coordinators
-	firstPartition uint32 // partition index of the first group
+	firstPartition uint32 // partition number of firstGroup
 }
 
 func (r raftGroupRange) end() raftcore.GroupID { return r.firstGroup + raftcore.GroupID(r.groupCount) }
 
-// raftGroupRangesOf returns the group ID ranges of a topic in ascending order.
+// raftGroupRangesOf returns the Raft group ID ranges of a topic in ascending order.
 func raftGroupRangesOf(t *metav1.Topic) (ranges []raftGroupRange) {
 	for i, p := range t.GetPartitions() {
 		g := raftcore.GroupID(p.GetGroupId())
@@ -41,7 +41,7 @@ func (s *State) topicOf(r raftGroupRange) *metav1.Topic {
 	return t
 }
 
-// loadRaftGroupRanges computes the group ID ranges of all topics and checks that they do not
+// loadRaftGroupRanges computes the Raft group ID ranges of all topics and checks that they do not
 // overlap.
 func (m *stateLoader) loadRaftGroupRanges() error {
 	ranges := raftGroupRangesOf(m.state.coordinatorTopic)

@@ -17,9 +17,9 @@ const (
 	ProducerIDsPerCommandMax = 1_000_000 // producer IDs allocated by one command
 	NodesMax                 = 1000
 	RemovedNodeHistoryMax    = 10_000  // removed nodes whose data directory ID is kept
-	MetadataVotersMax        = 5       // voters of the metadata group
-	ClusterPartitionsMax     = 100_000 // partitions of all live topics
-	NodeFieldBytesMax        = 512     // size of an address, rack or store ID
+	MetadataVotersMax        = 5       // voters of the metadata Raft group
+	ClusterPartitionsMax     = 100_000 // total partitions of all topics that are not deleted
+	NodeFieldBytesMax        = 512     // size of an address, rack or data directory ID
 	SettingsMax              = 64      // Kafka settings per topic
 	SettingBytesMax          = 1024    // size of one setting's name and value
 	// FirstOffsetMax limits a partition's first offset, so that later offsets cannot overflow.
@@ -30,13 +30,13 @@ const (
 	RulesMax             = 20_000
 	UserNameBytesMax     = 128
 
-	AutoCreateBlocksMax           = 10_000 // see AutoCreateBlocks.Overflowed
+	AutoCreateBlocksMax           = 10_000 // blocked names; one more blocks all auto-creation
 	AutoCreateBlocksPerCommandMax = 1000
 	AutoCreateBlockReasonBytesMax = 256
 )
 
-// ValidateTopic runs the checks that do not depend on the cluster state. The error is an
-// *InvalidError.
+// ValidateTopic checks a topic's name, partition count and replication factor, without regard to
+// the cluster state. The error is an *InvalidError.
 func ValidateTopic(name string, partitions, replicas uint32) error {
 	if err := ValidateTopicName(name); err != nil {
 		return err
@@ -101,8 +101,8 @@ func ValidateBootIDs(n *metav1.Node, earlierBootIDs [][]byte) error {
 	return nil
 }
 
-// ValidateNodeFields checks the fields that a node has before it is assigned an ID: its store ID,
-// addresses and rack.
+// ValidateNodeFields checks the fields that a node has before it is assigned an ID: its data
+// directory ID (StoreId), addresses and rack.
 func ValidateNodeFields(n *metav1.Node) error {
 	if n.GetStoreId() == "" {
 		return invalidFieldErrorf("store_id", "a node cannot register with an empty data directory ID")

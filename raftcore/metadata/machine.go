@@ -16,22 +16,27 @@ import (
 // A key space is the first key byte after the state machine's prefix, and identifies the type of
 // record. Each value is a format version byte followed by a metav1 message.
 const (
-	allocatorKeySpace      = 0
-	nodeKeySpace           = 1
-	topicKeySpace          = 2
-	partitionKeySpace      = 3 // partitions after a replica move; overrides the topic record's copy
+	allocatorKeySpace = 0
+	nodeKeySpace      = 1
+	topicKeySpace     = 2
+	// partitionKeySpace holds the partitions that have been moved or pinned. Such a record
+	// overrides the partition's copy in the topic record.
+	partitionKeySpace      = 3
 	votersKeySpace         = 4
 	removedNodeKeySpace    = 5
 	replicaRemovalKeySpace = 6
 	versionKeySpace        = 7 // the cluster version; since Version3
 	// coordinatorKeySpace holds the consumer group coordinators, since Version4.
-	coordinatorKeySpace  = 8
-	accessKeySpace       = 9 // access settings, users and ACLs exist since Version5
+	coordinatorKeySpace = 8
+	// accessKeySpace holds the access control settings. It and the next two key spaces exist since
+	// Version5.
+	accessKeySpace       = 9
 	userKeySpace         = 10
 	aclKeySpace          = 11
 	deletedTopicKeySpace = 12 // deleted topics and cluster settings exist since Version6
 	settingsKeySpace     = 13
-	// autoCreateBlockKeySpace holds the names that must not be auto-created, since Version8.
+	// autoCreateBlockKeySpace holds the topic names that must not be auto-created. It exists since
+	// Version8.
 	autoCreateBlockKeySpace = 14
 
 	formatVersion = 1
@@ -78,7 +83,8 @@ func newMachine(prefix []byte) *StateMachine {
 	return m
 }
 
-// ProducerIDRange is the result of AllocateProducers: the IDs First to First+Count-1.
+// ProducerIDRange is the result of an AllocateProducers command: the producer IDs from First
+// through First+Count-1.
 type ProducerIDRange struct{ First, Count int64 }
 
 // State returns the current state.
@@ -148,9 +154,9 @@ func (m *StateMachine) applyCommand(payload []byte, entryVersion raftcore.Versio
 	}
 }
 
-// applyCommandSinceVersion6 executes the commands introduced in cluster version 6 or later. In an
-// entry of an older version they are invalid. Older builds would skip them there, and all replicas
-// must reach the same state.
+// applyCommandSinceVersion6 executes the commands introduced in cluster version 6 or later. Such a
+// command is invalid in a Raft entry of an older version. Older builds can apply that entry and
+// would skip the command, and all replicas must reach the same state.
 func (m *StateMachine) applyCommandSinceVersion6(command any, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureUndelete) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}

@@ -122,7 +122,7 @@ func TestRegisterRejectsClonedDataDirectory(t *testing.T) {
 		}
 		return encodeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: c}})
 	}
-	w.mustApplyCommand(start(3, 0)) // an old build that has no boot IDs
+	w.mustApplyCommand(start(3, 0)) // registration by an old build, which sends no boot ID
 	w.mustApplyCommand(start(4, 4, 3))
 	w.mustApplyCommand(start(4, 4, 3)) // repeated registration
 	w.mustApplyCommand(start(6, 6, 5, 4, 3))
@@ -401,8 +401,8 @@ func drawRandomUpdateCmd(t *rapid.T) []byte {
 	}
 }
 
-// topicDeletionCmdFromByte derives a DateDeletion, AlterCluster or DropDeleted command from a
-// random byte.
+// topicDeletionCmdFromByte uses a random byte to choose one of three commands: set a deleted
+// topic's deletion time, set the undelete period, or purge a deleted topic.
 func topicDeletionCmdFromByte(topic uint64, choice byte) []byte {
 	at := int64(choice % 3)
 	switch choice % 4 {

@@ -24,7 +24,7 @@ type Target struct {
 	Reason metav1.MoveReason // set only for an automatic move
 }
 
-// Automatic reports whether the controller started the move to balance the cluster.
+// Automatic reports whether the controller started this replica move to balance the cluster.
 func (t Target) Automatic() bool { return t.Reason != metav1.MoveReason_MOVE_REASON_UNSPECIFIED }
 
 // Nodes returns the node of each voter, in the order of Voters.
@@ -60,17 +60,17 @@ type Group struct {
 	// Open is the desired replica set of the move in progress. It is valid only if Moving is true.
 	Open   Target
 	Moving bool
-	// Leaving holds the replicas that an unfinished move added, and that the move which superseded
-	// it does not need. They may still be Raft members.
+	// Leaving holds the replicas left over from a superseded move: that move added them, and the
+	// move in progress does not need them. They may still be Raft members.
 	Leaving []Member
-	// Pinned is true if an operator chose the nodes. Automatic moves skip such a group.
+	// Pinned is true if an operator chose the nodes. Automatic moves skip a pinned Raft group.
 	Pinned bool
 
-	coordinatorReplicaCount int // desired replica count of a coordinator; 0 for other groups
+	coordinatorReplicaCount int // desired replica count of a coordinator; 0 for other Raft groups
 }
 
-// Node returns the node that hosts a replica. It does not find replicas that were scheduled for
-// removal, even initial ones.
+// Node returns the node that hosts a replica. It does not find a replica that was scheduled for
+// removal, even if the replica is one of the initial voters.
 func (g *Group) Node(id raftcore.ReplicaID) (raftcore.NodeID, bool) {
 	for _, set := range [...][]Member{g.Current, g.Open.Voters, g.Leaving} {
 		for _, m := range set {
@@ -83,7 +83,7 @@ func (g *Group) Node(id raftcore.ReplicaID) (raftcore.NodeID, bool) {
 }
 
 // Placed returns each replica that may be a member of the Raft group: the current voters, the
-// voters that it is moving to, and the leaving replicas.
+// voters that it is moving to, and the replicas left over from a superseded move (Leaving).
 func (g *Group) Placed() []Member {
 	all := slices.Clone(g.Current)
 	for _, m := range append(slices.Clone(g.Open.Voters), g.Leaving...) {
@@ -112,7 +112,7 @@ func (g *Group) Members() map[raftcore.ReplicaID]raftcore.NodeID {
 	return members
 }
 
-// RaftGroupOfPartition returns the group of a partition.
+// RaftGroupOfPartition returns the Raft group of a partition.
 func RaftGroupOfPartition(p *metav1.Partition) Group {
 	g := Group{ID: raftcore.GroupID(p.GetGroupId()), Replicas: membersOf(p.GetReplicas()), Pinned: p.GetPinned()}
 	if g.Current = g.Replicas; len(p.GetMembers()) > 0 {
@@ -177,17 +177,17 @@ func (s *State) Births(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.Repl
 		for _, r := range append(slices.Clone(p.GetTarget().GetVoters()), p.GetMembers()...) {
 			if raftcore.NodeID(r.GetNodeId()) == n && !containsReplica(p.GetReplicas(), r) {
 				f(id, raftcore.ReplicaID(r.GetReplicaId()))
-				break // a node has only one replica of a group
+				break // a node runs only one replica of a Raft group
 			}
 		}
 	}
 }
 
 // Removals returns the replicas that a node must delete and has not yet confirmed as deleted,
-// sorted by group ID.
+// sorted by Raft group ID.
 func (s *State) Removals(n raftcore.NodeID) []Removal { return s.pendingReplicaRemovals[n] }
 
-// Removes reports whether removal r is pending on node n.
+// Removes reports whether node n must delete the replica r and has not yet confirmed the deletion.
 func (s *State) Removes(n raftcore.NodeID, r Removal) bool {
 	_, ok := slices.BinarySearchFunc(s.pendingReplicaRemovals[n], r, compareReplicaRemovals)
 	return ok
@@ -204,13 +204,13 @@ func (s *State) Removed(n raftcore.NodeID) (storeID string, ok bool) {
 		return "", false
 	}
 	_, member := s.Node(n)
-	// The records of removed nodes with lower IDs than the first record were discarded. Such an ID
-	// counts as removed, unless it belongs to a current member or to a voter that has not
-	// registered yet.
+	// The list of removed nodes has overflowed, and its records with the lowest IDs were discarded.
+	// Node n is in that range. It counts as removed, unless it is a current node or a metadata
+	// voter that has not registered yet.
 	return "", !member && !slices.Contains(s.metadataVoters.GetNodeIds(), uint64(n))
 }
 
-// Vouches reports whether the metadata places replica r of group g on node n. It is used to
+// Vouches reports whether the metadata places replica r of Raft group g on node n. It is used to
 // validate the sender of Raft messages.
 func (s *State) Vouches(g raftcore.GroupID, r raftcore.ReplicaID, n raftcore.NodeID) bool {
 	if _, removed := s.Removed(n); removed {
@@ -244,11 +244,12 @@ func currentReplicas(p *metav1.Partition) []*metav1.Replica {
 	return p.GetReplicas()
 }
 
-// PlacedReplicas returns all replicas of a partition that were not scheduled for removal, each
-// once.
+// PlacedReplicas returns, without duplicates, the replicas of a partition that are not scheduled
+// for removal.
 func PlacedReplicas(p *metav1.Partition) []*metav1.Replica { return replicasNotPendingRemoval(p) }
 
-// replicasNotPendingRemoval implements PlacedReplicas.
+// replicasNotPendingRemoval returns, without duplicates, the current voters of p, the voters that p
+// is moving to, and the replicas left over from a superseded move.
 func replicasNotPendingRemoval(p *metav1.Partition) []*metav1.Replica {
 	all := slices.Clone(currentReplicas(p))
 	for _, r := range append(slices.Clone(p.GetTarget().GetVoters()), p.GetLeaving()...) {

@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// newFixtureWithPartition returns a fixture with five nodes and one partition, group 2, on nodes 1,
-// 2 and 3.
+// newFixtureWithPartition returns a fixture with five nodes and one partition. The partition is
+// Raft group 2, on nodes 1, 2 and 3.
 func newFixtureWithPartition(t testingT) *fixture {
 	w := newFixtureWithNodes(t, "", "", "", "", "")
 	w.mustApplyCommand(createTopicCmd(1, "t", 1, 3))

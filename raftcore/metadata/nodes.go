@@ -42,8 +42,8 @@ func (m *nodeCommandHandler) registerNode(c *metav1.RegisterNode, b *store.Batch
 	return raftcore.Outcome{Value: n}
 }
 
-// validateRegistration checks a node's registration against its existing record, known, which is
-// nil for a new node.
+// validateRegistration checks the registration of node n. The parameter known is the node's
+// existing record, or nil for a new node.
 func (m *nodeCommandHandler) validateRegistration(known, n *metav1.Node, earlierBootIDs [][]byte) error {
 	id := raftcore.NodeID(n.GetNodeId())
 	_, removed := m.state.Removed(id)
@@ -72,8 +72,8 @@ func nodeBootHistory(n *metav1.Node, earlierBootIDs [][]byte) lineage.Start {
 	return lineage.Start{Number: n.GetStartNumber(), ID: n.GetBootId(), Earlier: earlierBootIDs}
 }
 
-// putNode stores a node. A new node becomes a learner of the metadata group, unless it is a
-// recorded voter.
+// putNode stores a node. A new node becomes a learner of the metadata Raft group, unless it is
+// already recorded as a voter.
 func (m *nodeCommandHandler) putNode(n *metav1.Node, b *store.Batch) {
 	_, known := m.state.Node(raftcore.NodeID(n.GetNodeId()))
 	m.state = withNode(m.state, n)
@@ -97,9 +97,9 @@ func (m *nodeCommandHandler) isMetadataVoter(node uint64) bool {
 	return slices.Contains(m.state.metadataVoters.GetNodeIds(), node)
 }
 
-// putMetadataVoters stores the voters of the metadata Raft group, and increments the ID of that
-// group's desired membership. It must also be called when only the learners have changed, so that
-// the ID changes.
+// putMetadataVoters stores the voters of the metadata Raft group. It also increments TargetId, the
+// revision of that Raft group's desired membership. The caller must therefore also call it when
+// only the learners have changed.
 func (m *nodeCommandHandler) putMetadataVoters(nodes []uint64, b *store.Batch) {
 	v := &metav1.MetadataVoters{NodeIds: nodes, TargetId: m.state.metadataVoters.GetTargetId() + 1}
 	m.state = withMetadataVoters(m.state, v)
@@ -184,7 +184,8 @@ func (m *nodeCommandHandler) removeNode(c *metav1.RemoveNode, b *store.Batch) ra
 	return raftcore.Outcome{}
 }
 
-// markNodeRemoved deletes a node's records and marks it as removed. The node must be a member.
+// markNodeRemoved deletes the metadata about a node and marks the node as removed. The node must
+// currently belong to the cluster.
 func (m *nodeCommandHandler) markNodeRemoved(id uint64, b *store.Batch) {
 	known, _ := m.state.Node(raftcore.NodeID(id))
 	for _, r := range m.state.Removals(raftcore.NodeID(id)) {
@@ -201,12 +202,13 @@ func (m *nodeCommandHandler) markNodeRemoved(id uint64, b *store.Batch) {
 	m.putMetadataVoters(withoutID(m.state.metadataVoters.GetNodeIds(), id), b)
 }
 
-// discardOldestRemovedNode deletes the record of the removed node with the lowest ID. That node ID
-// stays rejected, because the next record is flagged as covering all lower IDs.
+// discardOldestRemovedNode deletes the record of the removed node with the lowest ID. It sets the
+// Lower flag in the next record, which makes lower node IDs count as removed too. The node ID
+// therefore stays rejected.
 //
-// The node's data directory ID is lost, which is safe. That ID is checked only on a join, and only
-// a node with an empty disk joins. A node that has data registers with its node ID, which is
-// rejected.
+// The deleted record also held the node's data directory ID. Losing that ID is safe: it is checked
+// only when a node joins, and only a node with an empty disk joins. A removed node that has data
+// registers with its node ID instead, and is rejected.
 func (m *nodeCommandHandler) discardOldestRemovedNode(b *store.Batch) {
 	oldest, next := m.state.removedNodes[0], proto.CloneOf(m.state.removedNodes[1])
 	next.Lower = true

@@ -27,7 +27,9 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 		{topicKeySpace, m.loadTopic}, {coordinatorKeySpace, m.loadCoordinatorTopic}, {partitionKeySpace, m.loadPartition}, {replicaRemovalKeySpace, m.loadReplicaRemoval},
 		{deletedTopicKeySpace, m.loadDeletedTopic}, {settingsKeySpace, m.loadClusterSettings}, {accessKeySpace, m.loadAccessSettings}, {userKeySpace, m.loadUser}, {aclKeySpace, m.loadACL},
 	} {
-		if part.space == partitionKeySpace { // loadPartition looks up partitions by Raft group ID
+		if part.space == partitionKeySpace {
+			// loadPartition looks up partitions by Raft group ID, so the ID ranges must be loaded
+			// first.
 			if err := m.loadRaftGroupRanges(); err != nil {
 				return nil, err
 			}
@@ -199,8 +201,8 @@ func (m *stateLoader) loadReplicaRemoval(ids []uint64, value []byte) error {
 	return nil
 }
 
-// computeNodeLoads computes each node's load, and checks that every replica is on a current or
-// removed node.
+// computeNodeLoads counts the replicas and preferred leaders on each node. It also checks that
+// every replica is on a current or removed node.
 func (m *stateLoader) computeNodeLoads() error {
 	for _, t := range slices.Concat(m.state.topics, []*metav1.Topic{m.state.coordinatorTopic}) {
 		for _, p := range t.GetPartitions() {

@@ -6,7 +6,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// An operator's move to the current nodes pins a partition without moving it.
+// An operator can pin a partition, so that automatic rebalancing skips it, by "moving" it to the
+// nodes that it is already on. No replica moves.
 func TestMoveToCurrentNodesPins(t *testing.T) {
 	w := newFixtureWithPartition(t)
 	if o := w.applyCommand(orderedReplicaMoveCmd(2, 1, 2, 3)); o.Verdict != raftcore.Duplicate || w.partitionRaftGroup().Pinned {

@@ -48,9 +48,8 @@ func (h nodeLoads) countNonDrainingNodes() (n int) {
 	return n
 }
 
-// adjustLoadForPartition adds a partition's desired replicas to the load of their nodes. sign is 1
-// to add them, or
-// -1 to subtract them. Replicas on removed nodes are ignored.
+// adjustLoadForPartition adds a partition's desired replicas to the load of their nodes if sign is
+// 1, and subtracts them if sign is -1. Replicas on removed nodes are ignored.
 func (h nodeLoads) adjustLoadForPartition(p *metav1.Partition, sign int) {
 	for k, r := range desiredReplicas(p) {
 		i, ok := h.find(r.GetNodeId())

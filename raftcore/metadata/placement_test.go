@@ -89,8 +89,8 @@ func TestPlacementIsSpreadEvenly(t *testing.T) {
 	})
 }
 
-// checkRackSpread checks that the replicas are on distinct nodes and that no rack has more than its
-// share.
+// checkRackSpread checks that the replicas are on distinct nodes, and that no rack has more than
+// replicas/racks of them, rounded up.
 func checkRackSpread(t *rapid.T, p *metav1.Partition, rackOf []string, racks, replicas int) {
 	nodes, inRack := map[uint64]bool{}, map[string]int{}
 	for _, r := range p.GetReplicas() {

@@ -31,7 +31,9 @@ func (m *StateMachine) allocateProducerIDs(c *metav1.AllocateProducers, entryVer
 	if count < 1 || count > ProducerIDsPerCommandMax {
 		return refusedOutcome(invalidFieldErrorf("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducerIDsPerCommandMax))
 	}
-	if entryVersion.Has(raftcore.FeatureClusterProducerIDs) { // earlier builds ignore FirstId
+	if entryVersion.Has(raftcore.FeatureClusterProducerIDs) {
+		// Earlier builds ignore FirstId, so this build must ignore it too in entries of earlier
+		// versions.
 		if c.GetFirstId() > initialProducerIDMax {
 			return refusedOutcome(invalidFieldErrorf("first_id", "cannot start allocating producer IDs at %d: the starting ID must be at most %d", c.GetFirstId(), int64(initialProducerIDMax)))
 		}

@@ -8,12 +8,12 @@ import (
 )
 
 // RackLayout describes which nodes are in which rack. Health checks, the controller and the
-// simulator all use it to judge the placement of a Raft group's voters, so they agree. Nodes
-// without a rack count as one rack.
+// simulator all use it to evaluate the placement of a Raft group's voters, so that they reach the
+// same conclusions. Nodes without a rack count as one rack.
 type RackLayout struct {
 	rackByNode map[raftcore.NodeID]string
-	racks      []string       // racks that have a node which is not draining, sorted
-	nodeCounts map[string]int // number of such nodes per rack
+	racks      []string       // sorted racks with at least one non-draining node
+	nodeCounts map[string]int // number of non-draining nodes per rack
 	draining   []raftcore.NodeID
 }
 
@@ -57,8 +57,8 @@ func (l RackLayout) CountInRack(nodes []raftcore.NodeID, rack string) (count int
 	return count
 }
 
-// CriticalRack returns the rack with the most voters, and reports whether the group would lose its
-// majority without that rack. Of several such racks it returns the one that comes first in voters.
+// CriticalRack returns the rack with the most voters, and reports whether the Raft group would lose
+// its majority without that rack. In a tie, it returns the rack that comes first in voters.
 func (l RackLayout) CriticalRack(voters []raftcore.NodeID) (rack string, critical bool) {
 	most := 0
 	for _, n := range voters {
@@ -69,9 +69,9 @@ func (l RackLayout) CriticalRack(voters []raftcore.NodeID) (rack string, critica
 	return rack, most > 0 && 2*most >= len(voters)
 }
 
-// SpreadGain compares the spread over racks before and after the voter on node from is replaced by
-// one on node to. It is positive if the spread improves, 0 if it stays the same, and negative if it
-// gets worse.
+// SpreadGain rates moving one voter between the two given nodes. The result is positive if the move
+// spreads the voters more evenly over the racks, 0 if it makes no difference, and negative if it
+// spreads them less evenly.
 func (l RackLayout) SpreadGain(voters []raftcore.NodeID, from, to raftcore.NodeID) int {
 	if l.rackByNode[from] == l.rackByNode[to] {
 		return 0
@@ -79,8 +79,9 @@ func (l RackLayout) SpreadGain(voters []raftcore.NodeID, from, to raftcore.NodeI
 	return l.CountInRack(voters, l.rackByNode[from]) - l.CountInRack(voters, l.rackByNode[to]) - 1
 }
 
-// Repairable reports whether a group has a critical rack, and moving one voter out of that rack to
-// a node that is not draining would improve the spread. It is false unless the layout is complete.
+// Repairable reports whether the voters depend on one rack for their majority, and moving one of
+// them to another rack would spread them more evenly. The destination must be a node that is not
+// draining. The result is false if a node that is not draining has no rack.
 func (l RackLayout) Repairable(voters []raftcore.NodeID) bool {
 	rack, critical := l.CriticalRack(voters)
 	if !critical || !l.Complete() {
@@ -93,10 +94,12 @@ func (l RackLayout) Repairable(voters []raftcore.NodeID) bool {
 	})
 }
 
-// MetadataVotersMax returns how many voters the metadata group should have at most. That is three
-// if three voters can survive the loss of any rack but five cannot, as with racks a, a, a, b and c.
+// MetadataVotersMax returns how many voters the metadata Raft group should have at most. That is
+// normally five. It is three if three voters can be placed to survive the loss of any rack, but
+// five cannot. An example is a cluster of five nodes in the racks a, a, a, b and c.
 func (l RackLayout) MetadataVotersMax() int {
-	usable := 0 // five voters survive the loss of a rack only with at most two in each
+	// Five voters survive the loss of a rack only if no rack holds more than two of them.
+	usable := 0
 	for _, rack := range l.racks {
 		usable += min(l.nodeCounts[rack], MetadataVotersMax/2)
 	}

@@ -26,7 +26,7 @@ func TestCriticalRackAndRepairable(t *testing.T) {
 	for _, c := range []struct {
 		racks      string
 		voters     []raftcore.NodeID
-		critical   string // "none" if the group survives the loss of any rack
+		critical   string // "none" if the Raft group survives the loss of any rack
 		repairable bool
 	}{
 		{"abc", []raftcore.NodeID{1, 2, 3}, "none", false},

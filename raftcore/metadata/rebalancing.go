@@ -11,13 +11,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// RebalancingEnabled reports whether the controller may start automatic replica moves. It is on in
-// a cluster that was created with FeatureRebalancing, and off in an upgraded one until an operator
-// turns it on.
+// RebalancingEnabled reports whether the controller may start automatic replica moves. Rebalancing
+// starts out on in a cluster that was created with FeatureRebalancing. In an upgraded cluster it is
+// off until an operator turns it on.
 func RebalancingEnabled(s *State) bool { return s.clusterSettings.GetRebalancing() }
 
-// RebalancingEverEnabled reports whether rebalancing is on or has been paused. It is false in an
-// upgraded cluster that has not opted in.
+// RebalancingEverEnabled reports whether automatic replica rebalancing is on, or was explicitly
+// paused. It is false in an upgraded cluster whose operator has not opted in.
 func RebalancingEverEnabled(s *State) bool {
 	return s.clusterSettings != nil && s.clusterSettings.Rebalancing != nil
 }
@@ -30,18 +30,19 @@ func (m *placementCommandHandler) setRebalancing(enabled bool, b *store.Batch) r
 	return raftcore.Outcome{}
 }
 
-// pinInPlace pins a partition whose nodes are already those that an operator requested. It starts no
-// move.
+// pinInPlace pins a partition, so that automatic rebalancing skips it, without moving it. It is
+// used when an operator requests the nodes that the partition is already on.
 func (m *placementCommandHandler) pinInPlace(p *metav1.Partition, b *store.Batch) raftcore.Outcome {
 	next := proto.CloneOf(p)
-	// A partition is stored apart from its topic only if it has a move ID.
+	// A partition's own record must have a nonzero replica move ID (TargetId), so use 1 if the
+	// partition has never moved.
 	next.Pinned, next.TargetId, next.NextReplicaId = true, max(1, p.GetTargetId()), nextReplicaID(p)
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: &Target{ID: next.GetTargetId(), Voters: membersOf(desiredReplicas(next))}}
 }
 
-// unpinPartitions unpins one or all partitions of a topic. The outcome's Value is the number of
-// partitions that were pinned, as an int.
+// unpinPartitions lets automatic rebalancing move one or all partitions of a topic again. The
+// outcome's Value is an int: the number of partitions that it unpinned.
 func (m *placementCommandHandler) unpinPartitions(c *metav1.UnpinPartitions, b *store.Batch) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if !ok {

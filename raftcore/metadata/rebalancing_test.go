@@ -22,7 +22,8 @@ func automaticMoveCmd(group uint64, voters ...uint64) []byte {
 		GroupId: group, Voters: voters, Reason: metav1.MoveReason_MOVE_REASON_REPLICA_COUNT}}})
 }
 
-// newFixtureWithRebalancing returns five nodes and Raft group 2 on nodes 1 to 3, with rebalancing on.
+// newFixtureWithRebalancing returns a fixture with five nodes and automatic rebalancing on. Its one
+// partition is Raft group 2, on nodes 1 to 3.
 func newFixtureWithRebalancing(t *testing.T) *fixture {
 	w := newFixtureWithPartition(t)
 	w.entryClusterVersion = raftcore.Version8
@@ -130,7 +131,8 @@ func TestPinLifecycle(t *testing.T) {
 
 	w.mustApplyCommand(orderedReplicaMoveCmd(2, 1, 2, 5))
 	settle()
-	w.mustApplyCommand(moveReplicasCmd(2, 1, 2)) // the controller changes the operator's placement
+	// A move by the controller, not by an operator, unpins the partition.
+	w.mustApplyCommand(moveReplicasCmd(2, 1, 2))
 	w.wantPinned(false)
 }
 

@@ -13,8 +13,8 @@ import (
 )
 
 // replicationFactorChangePending is a special value of Partition.ReplicasWish, which normally
-// numbers the last replication factor change that the partition has carried out. This value matches
-// no change, so the controller moves the partition back to its topic's replication factor.
+// counts the replication factor changes that the partition has carried out. This value never equals
+// the topic's count, so the controller moves the partition back to its topic's replication factor.
 const replicationFactorChangePending = math.MaxUint64
 
 // applyDisasterRecovery applies a disaster recovery. It removes the nodes whose disks are lost, and
@@ -68,23 +68,26 @@ func (m *StateMachine) validateDisasterRecovery(c *metav1.Recover) error {
 // collide with an old one on a surviving disk, or a partition could mistake a new producer for an
 // old one.
 const (
-	// recoverySkippedIDs applies to topic, Raft group, producer and replica move IDs.
-	recoverySkippedIDs        = 1 << 20
-	recoverySkippedReplicaIDs = 1000 // replica IDs of each partition, at its next replica move
+	// recoverySkippedIDs is how many topic, Raft group, producer and replica move IDs a disaster
+	// recovery skips.
+	recoverySkippedIDs = 1 << 20
+	// recoverySkippedReplicaIDs is how many replica IDs each partition skips, at its next replica
+	// move.
+	recoverySkippedReplicaIDs = 1000
 )
 
-// skipIDsAfterRecovery advances the ID allocators after a disaster recovery. Node IDs are not
-// skipped, so that they stay short for operators. That is safe because a lost node's disk is
-// rejected whatever its node ID is.
+// skipIDsAfterRecovery advances the ID allocators past any IDs that lost nodes may have allocated
+// before a disaster recovery. It skips no node IDs, so that they stay short for operators. Reusing
+// a node ID is safe, because the cluster rejects a lost node's disk whatever its node ID is.
 func (t *machineState) skipIDsAfterRecovery() {
 	a := t.state.idAllocators
 	a.Topic, a.Group, a.Producer, a.Target = a.Topic+recoverySkippedIDs, a.Group+recoverySkippedIDs, a.Producer+recoverySkippedIDs, a.Target+recoverySkippedIDs
 	t.state = withIDAllocators(t.state, a)
 }
 
-// withIDsSkippedAfterRecovery advances p's replica move ID and next replica ID past any IDs that
-// may have been allocated before a disaster recovery. It returns a modified copy, or p itself if
-// there is nothing to skip.
+// withIDsSkippedAfterRecovery advances two counters of partition p: its replica move ID and its
+// next replica ID. They skip any IDs that lost nodes may have allocated before a disaster recovery.
+// It returns a modified copy, or p itself if there is nothing to skip.
 func (t *machineState) withIDsSkippedAfterRecovery(p *metav1.Partition) *metav1.Partition {
 	if p.GetTargetId() >= t.state.idAllocators.Target {
 		return p
@@ -121,7 +124,7 @@ func (m *placementCommandHandler) resetToSurvivingReplica(g *metav1.Recovered, b
 // element per recovery, oldest first.
 func (s *State) Cuts(g raftcore.GroupID) []*metav1.Cut { return s.partition(g).GetCuts() }
 
-// NextReplica returns the ID that the group's next new replica will get.
+// NextReplica returns the ID that the Raft group's next new replica will get.
 func (s *State) NextReplica(g raftcore.GroupID) raftcore.ReplicaID {
 	return raftcore.ReplicaID(nextReplicaID(s.partition(g)))
 }

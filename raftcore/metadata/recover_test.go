@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// disasterRecoveryCmd returns a Recover command in which only the replica of group 2 on node 1
-// survives.
+// disasterRecoveryCmd returns a disaster recovery command. The only replica that survives is node
+// 1's replica of Raft group 2.
 func disasterRecoveryCmd(lostNodes ...uint64) []byte {
 	return encodeCommand(&metav1.Command{Command: &metav1.Command_Recover{Recover: &metav1.Recover{Recovery: 9, Lost: lostNodes, Voter: 1, Groups: []*metav1.Recovered{
 		{GroupId: 2, Replica: &metav1.Replica{ReplicaId: 1, NodeId: 1}, Cut: &metav1.Cut{Recovery: 9, Sure: 5, End: 7, Proven: 12}}}}}})

@@ -14,10 +14,10 @@ func removeNodeEvictingHistoryCmd(node uint64) []byte {
 	return encodeCommand(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: node, Force: true, Forget: true}}})
 }
 
-// newFixtureWithRemovedNodes returns a fixture that is at the limit of RemovedNodeHistoryMax
-// removed nodes. Their IDs run from 4 to last. Nodes 1 to 3 are voters, and node 3 has not
-// registered. It writes the removed nodes directly to the store, because 10,000 commands would take
-// seconds.
+// newFixtureWithRemovedNodes returns a fixture whose list of removed nodes is full
+// (RemovedNodeHistoryMax). The removed nodes have the IDs from 4 through the returned ID. Nodes 1
+// to 3 are metadata voters, and node 3 has not registered. The removed nodes are written directly
+// to the store, because 10,000 commands would take seconds.
 func newFixtureWithRemovedNodes(t *testing.T) (w *fixture, last uint64) {
 	w = newFixtureWithNodes(t, "", "")
 	w.mustApplyCommand(createTopicCmd(1, "a", 1, 2))
@@ -37,10 +37,10 @@ func TestRemovedNodeRejectedAfterHistoryEviction(t *testing.T) {
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(last+1, true))); !errors.Is(err, ErrClusterLimitReached) {
 		t.Fatalf("as before rules 2: %v", err)
 	}
-	// Exceeds the limit, so the record of removed node 4 is discarded.
+	// The list of removed nodes is full, so this removal drops its first record, that of node 4.
 	w.mustApplyCommand(removeNodeEvictingHistoryCmd(last + 1))
-	// Node 1 becomes the removed node with the lowest ID, so its own record is discarded
-	// immediately.
+	// The list of removed nodes is full, and drops the record with the lowest node ID. Here that is
+	// the new record of node 1 itself.
 	w.mustApplyCommand(removeNodeEvictingHistoryCmd(1))
 	for range 2 {
 		s := w.machine.State()
@@ -58,8 +58,8 @@ func TestRemovedNodeRejectedAfterHistoryEviction(t *testing.T) {
 				t.Errorf("node %d is removed again: %v", id, o.Verdict)
 			}
 		}
-		// These IDs must not count as removed: a member, a voter that has not registered, and an ID
-		// that is not allocated yet.
+		// These node IDs must not count as removed: a current node, a metadata voter that has not
+		// registered, and an ID that is not allocated yet.
 		for _, id := range []raftcore.NodeID{2, 3, raftcore.NodeID(last + 2)} {
 			if _, removed := s.Removed(id); removed || !s.Vouches(raftcore.MetadataGroup, raftcore.ReplicaID(id), id) {
 				t.Errorf("node %d counts as removed", id)

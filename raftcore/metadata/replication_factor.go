@@ -14,9 +14,10 @@ import (
 // own ReplicasWish when a move carries out or overrides the latest change. If the two counts
 // differ, the partition has yet to adopt the topic's replication factor.
 
-// Copies returns how many voters the Raft group should have. That is the topic's replication factor
-// if the partition has yet to adopt a change of that factor. Otherwise it is the current number of
-// voters.
+// Copies returns how many voters the Raft group should have. That is normally its current number of
+// voters. If the topic's replication factor has changed and the partition has not adopted the
+// change yet, it is the new replication factor. For a coordinator, it follows the size of the
+// cluster.
 func (g *Group) Copies() int {
 	if g.coordinatorReplicaCount > 0 {
 		return g.coordinatorReplicaCount
@@ -27,13 +28,16 @@ func (g *Group) Copies() int {
 	return int(g.Topic.GetReplicas())
 }
 
-// Coordinates reports whether the group is a consumer group coordinator.
+// Coordinates reports whether the Raft group is a consumer group coordinator.
 func (g *Group) Coordinates() bool { return g.coordinatorReplicaCount > 0 }
 
-// nextReplicationFactorRevision returns the new ReplicasWish of partition p when the move c starts.
-// ReplicasWish numbers the last replication factor change that p has carried out or overridden. It
-// advances if c is an explicit node list (Ordered) or matches the topic's replication factor. A
-// move that only replaces a node leaves a pending change pending.
+// nextReplicationFactorRevision returns the value that p.ReplicasWish gets when the replica move c
+// starts. That field counts how many of the topic's replication factor changes partition p has
+// carried out or overridden.
+//
+// The count catches up with the topic's if c is an explicit node list (Ordered), or has as many
+// voters as the topic's replication factor. Any other move only replaces a node, so a pending
+// change stays pending.
 func nextReplicationFactorRevision(t *metav1.Topic, p *metav1.Partition, c *metav1.SetTarget) uint64 {
 	if c.GetOrdered() || len(c.GetVoters()) == int(t.GetReplicas()) {
 		return t.GetReplicasWish()

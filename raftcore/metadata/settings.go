@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Kafka topic settings are stored as text. The proposing node validates their meaning, and the
-// state machine does not. Such checks may change between builds, and all replicas must reach the
-// same result. The state machine enforces only the rules that no sequence of commands may break:
+// Kafka topic settings are stored as text. The node that proposes a setting validates its meaning.
+// The state machine does not, because such checks may change between builds, and all replicas must
+// reach the same result. The state machine enforces only two invariants:
 //
 //   - A topic is compacted only if its cleanup policy includes compact.
 //   - Before FeatureCompaction, a topic with the compact policy has no retention limit, because
@@ -107,9 +107,9 @@ func RetentionLimit(value string) int64 {
 	return max(1, n)
 }
 
-// copyRetentionToKafkaSettings copies the RetentionMs and RetentionBytes fields of c into its Kafka
-// settings retention.ms and retention.bytes, if those are set. A command can change the fields
-// without changing the settings.
+// copyRetentionToKafkaSettings keeps the two forms of a topic's retention consistent, because a
+// command can change the fields RetentionMs and RetentionBytes of c alone. It copies those fields
+// into the Kafka settings retention.ms and retention.bytes, if c has those settings.
 func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.Version) {
 	for i, s := range c.GetSettings() {
 		n := c.GetRetentionMs()
@@ -121,7 +121,9 @@ func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.V
 			continue
 		}
 		if entryVersion.Has(raftcore.FeatureAllTopicSettings) && RetentionLimit(s.GetValue()) == n {
-			continue // keep a value such as 0, which stands for the same limit
+			// The setting already means this limit, so keep its text. For example, "0" means a
+			// limit of 1.
+			continue
 		}
 		value := "-1" // Kafka's value for no limit
 		if n > 0 {
@@ -131,9 +133,10 @@ func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.V
 	}
 }
 
-// markIgnoredRetentionAsSet adds the Kafka setting for each retention limit that the cleanup policy
-// of c ignores. The gRPC API reports such a limit only as a setting, so a backup of the topic would
-// lose it otherwise.
+// markIgnoredRetentionAsSet handles a topic whose cleanup policy lacks delete, and therefore
+// ignores the fields RetentionMs and RetentionBytes. It copies each such limit into the matching
+// Kafka setting, if that is unset. The gRPC API reports an ignored limit only as a setting, so a
+// backup of the topic would otherwise lose the limit.
 func markIgnoredRetentionAsSet(c *metav1.TopicConfig, entryVersion raftcore.Version) {
 	if !entryVersion.Has(raftcore.FeatureCompaction) || CleanupPolicyOf(c).Delete {
 		return

@@ -102,8 +102,8 @@ func (s *State) TopicByName(name string) (*metav1.Topic, bool) {
 // Allocators returns the next unused ID of each kind.
 func (s *State) Allocators() Allocators { return s.idAllocators }
 
-// Group looks up a Raft group and its topic. It does not find the metadata group, which belongs to
-// no topic.
+// Group looks up a Raft group and its topic. It does not find the metadata Raft group, which
+// belongs to no topic.
 func (s *State) Group(id raftcore.GroupID) (Group, bool) {
 	t, partition, ok := s.Partition(id)
 	if !ok {

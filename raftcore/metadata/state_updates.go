@@ -55,8 +55,9 @@ func withoutNode(s *State, n *metav1.RemovedNode) *State {
 	return &next
 }
 
-// withoutOldestRemovedNode returns a state without the first record of a removed node. It also
-// replaces the second record with next, which must be flagged as covering all lower node IDs.
+// withoutOldestRemovedNode returns a state without the first element of removedNodes, and with next
+// in place of the second. next must have its Lower flag set, which makes lower node IDs count as
+// removed too.
 func withoutOldestRemovedNode(s *State, next *metav1.RemovedNode) *State {
 	after := *s
 	after.removedNodes = slices.Clone(s.removedNodes[1:])
@@ -95,8 +96,8 @@ func withCoordinatorTopic(s *State, t *metav1.Topic) *State {
 	return &next
 }
 
-// withRaftGroupRange returns a state with r added. Its group IDs must be greater than all others.
-// If r continues the last range, the two are merged.
+// withRaftGroupRange returns a state with r added. The Raft group IDs in r must be greater than all
+// others. If r continues the last range, the two are merged.
 func withRaftGroupRange(s *State, r raftGroupRange) *State {
 	next := *s
 	if n := len(s.raftGroupIDRanges); n > 0 && s.raftGroupIDRanges[n-1].topicID == r.topicID && s.raftGroupIDRanges[n-1].end() == r.firstGroup {
@@ -136,8 +137,8 @@ func withoutTopic(s *State, t *metav1.Topic) *State {
 	return &next
 }
 
-// withUndeletedTopic returns a state with t added. Unlike withTopic, it accepts topic and group IDs
-// that are lower than existing ones.
+// withUndeletedTopic returns a state with t added. Unlike withTopic, it accepts topic and Raft
+// group IDs that are lower than existing ones.
 func withUndeletedTopic(s *State, t *metav1.Topic) *State {
 	next := *s
 	i, _ := slices.BinarySearchFunc(s.topics, t.GetTopicId(), compareTopic)
@@ -181,8 +182,8 @@ func withAutoCreateBlocks(s *State, a AutoCreateBlocks) *State {
 	return &next
 }
 
-// withPartition returns a state in which p replaces the partition with the same Raft group ID and
-// is recorded as moved.
+// withPartition returns a state in which p replaces the partition with the same Raft group ID. It
+// also adds that ID to everReassignedRaftGroups.
 func withPartition(s *State, p *metav1.Partition) *State {
 	t, n, _ := s.Partition(raftcore.GroupID(p.GetGroupId()))
 	changed := shallowCopyTopic(t)

@@ -9,7 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// placementCommandHandler applies the commands that change which nodes host a group's replicas.
+// placementCommandHandler applies the commands that change which nodes host a Raft group's
+// replicas.
 type placementCommandHandler struct {
 	*machineState
 	nodeHandler *nodeCommandHandler
@@ -20,11 +21,11 @@ type placementCommandHandler struct {
 // moving to it, the result is Duplicate. Retries and commands from a second controller are
 // therefore harmless.
 //
-// If c.Ordered is set, the order of the nodes matters too, because the first is the preferred
-// leader. A move that only reorders the nodes is accepted even during another move.
+// c.Ordered marks an operator's move. The order of its nodes matters too, because the first is the
+// preferred leader. A move that only reorders the nodes is accepted even during another move.
 //
-// An operator's move (c.Ordered) pins the partition and supersedes an automatic move. Any other
-// move unpins it.
+// An operator's move supersedes an automatic move. It also pins the partition, so that automatic
+// rebalancing skips it. Any other move unpins the partition.
 func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if raftcore.GroupID(c.GetGroupId()) == raftcore.MetadataGroup {
 		return m.setMetadataVoters(c.GetVoters(), b)
@@ -70,7 +71,7 @@ func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, entryVer
 	return raftcore.Outcome{Value: &Target{ID: next.GetTargetId(), Voters: membersOf(next.GetTarget().GetVoters())}}
 }
 
-// setMetadataVoters records or changes the voters of the metadata group.
+// setMetadataVoters records or changes the voters of the metadata Raft group.
 func (m *placementCommandHandler) setMetadataVoters(nodes []uint64, b *store.Batch) raftcore.Outcome {
 	if err := validateVoters(nodes, MetadataVotersMax); err != nil {
 		return refusedOutcome(err)
@@ -80,7 +81,9 @@ func (m *placementCommandHandler) setMetadataVoters(nodes []uint64, b *store.Bat
 		for _, n := range nodes {
 			known, err := m.nodeHandler.lookupUnremovedNode(n)
 			switch stays := m.nodeHandler.isMetadataVoter(n); {
-			case err != nil && !stays: // a recorded voter may not have registered yet
+			case err != nil && !stays:
+				// Only a new voter must be a known node. An existing voter may not have registered
+				// yet.
 				return refusedOutcome(err)
 			case !stays && known.GetState() == metav1.NodeState_NODE_STATE_DRAINING:
 				return refusedOutcome(fmt.Errorf("%w: node %d", ErrNodeDraining, n))
@@ -111,7 +114,8 @@ func validateVoters(nodes []uint64, votersMax int) error {
 	return nil
 }
 
-// validateNodeForReplica checks that a node may keep its replica of p or get a new one.
+// validateNodeForReplica checks that a node may keep its replica of partition p, or may get a new
+// one.
 func (m *placementCommandHandler) validateNodeForReplica(p *metav1.Partition, node uint64) error {
 	if _, err := m.nodeHandler.lookupUnremovedNode(node); err != nil {
 		return err
@@ -163,9 +167,9 @@ func withTargetNodes(p *metav1.Partition, nodes []uint64) *metav1.Partition {
 	return withTargetReplicas(p, voters)
 }
 
-// withTargetReplicas returns a copy of p that is moving to the given voters. A voter with replica
-// ID 0 gets a new ID. If an unfinished move added replicas that are not among voters, they are
-// listed in Leaving.
+// withTargetReplicas returns a copy of partition p with a new replica move to the given voters. A
+// voter with replica ID 0 gets a new ID. An earlier, unfinished move may have added replicas that
+// the new move does not need. The copy lists those replicas in Leaving.
 func withTargetReplicas(p *metav1.Partition, voters []*metav1.Replica) *metav1.Partition {
 	next := &metav1.Partition{
 		GroupId: p.GetGroupId(), Replicas: p.GetReplicas(), Members: p.GetMembers(),

@@ -44,7 +44,7 @@ func (m *topicCommandHandler) validateCreateTopic(c *metav1.CreateTopic, entryVe
 	if _, ok := m.state.TopicByName(c.GetName()); ok {
 		return fmt.Errorf("%w: %s", ErrTopicExists, c.GetName())
 	}
-	// The entry's version does not matter here, because no block exists before Version8.
+	// This check needs no version condition: before Version8, no name can be blocked.
 	if c.GetAutoCreate() && m.state.autoCreateBlocks.Blocks(c.GetName()) {
 		return invalidFieldErrorf("auto_create", "auto-creation of topic %s is blocked; for the cause, run mrctl topic list --blocked", c.GetName())
 	}

@@ -21,7 +21,7 @@ const InitialTopicIDMax = 1 << 52
 func (s *State) Version() raftcore.Version { return max(raftcore.Version2, s.clusterVersion) }
 
 // KnownByAll returns the highest cluster version that all nodes support. It also returns the sorted
-// IDs of the nodes that run an older version than the newest node.
+// IDs of the outdated nodes: those that support a lower version than some other node.
 func (s *State) KnownByAll() (v raftcore.Version, outdatedNodes []raftcore.NodeID) {
 	lowest, highest := raftcore.Version(math.MaxUint32), raftcore.Version2
 	for _, n := range s.nodes {
@@ -97,9 +97,10 @@ func (m *StateMachine) loadClusterVersion(v store.View) error {
 	return nil
 }
 
-// isNextTopicIDValid reports whether the next topic ID is plausible. Every topic has at least
-// one Raft group, so the cluster cannot have used more topic IDs than Raft group IDs. From cluster
-// version 3 on, topic IDs start at a cluster-specific number, so any value is accepted.
+// isNextTopicIDValid reports whether the next topic ID is plausible. Every topic has at least one
+// Raft group, so the cluster cannot have used more topic IDs than Raft group IDs. That check
+// applies only before cluster version 3. From then on, topic IDs start at a cluster-specific
+// number, so any value is accepted.
 func (t *machineState) isNextTopicIDValid(a Allocators) bool {
 	return t.state.clusterVersion.Has(raftcore.FeatureVersionedState) || a.Topic-initialIDAllocators.Topic <= uint64(a.Group-initialIDAllocators.Group)
 }
