@@ -14,17 +14,18 @@ import (
 
 const abortedFormat = 1
 
-// abortedTransaction is an entry of the aborted index. The producer's batches in [first, end) are
-// aborted. The index is ordered by end.
+// abortedTransaction is an entry of the partition's index of aborted transactions. The producer's
+// batches at the offsets [first, end) are aborted. The index is ordered by end offset.
 type abortedTransaction struct {
 	producerID int64
 	first, end raftcore.Offset
-	// stableAfter is the last stable offset just after the abort. No transaction that is aborted
-	// later starts before it.
+	// stableAfter is the last stable offset just after this transaction was aborted. Every
+	// transaction that is aborted later starts at or after stableAfter.
 	stableAfter raftcore.Offset
 }
 
-// abortedIndexKey returns the smallest key of the entries with the given end.
+// abortedIndexKey returns the smallest key of the aborted transactions that have the given end
+// offset.
 func abortedIndexKey(prefix []byte, end raftcore.Offset) []byte {
 	return appendKey(nil, prefix, abortedKeySpace, uint64(end))
 }
@@ -46,20 +47,21 @@ func decodeAbortedTransaction(prefix, key, value []byte) (t abortedTransaction, 
 	return t, err
 }
 
-// abortedFilter identifies the aborted batches of one read. It loads the aborted index as the read
-// advances.
+// abortedFilter finds the batches that one read must skip because their transaction was aborted. It
+// loads the index of aborted transactions piece by piece as the read advances.
 type abortedFilter struct {
 	view       store.View
 	keyPrefix  []byte
-	abortedEnd raftcore.Offset // see transactionOffsets
-	// The entries that end before loadedEnd are loaded, or end before the read. They include all
-	// that start before completeBefore.
+	abortedEnd raftcore.Offset // no aborted transaction extends beyond this offset
+	// loadedEnd and completeBefore describe how much of the index is loaded. Every aborted
+	// transaction that ends before loadedEnd, or starts before completeBefore, is either loaded or
+	// lies entirely before the read.
 	loadedEnd, completeBefore raftcore.Offset
 	byProducerID              map[int64][]abortedTransaction // in offset order
 }
 
-// isAborted reports whether the batch of a producer at a stable offset is aborted. Successive calls
-// must have ascending offsets.
+// isAborted reports whether the producer's batch at offset belongs to an aborted transaction.
+// offset must be below the last stable offset, and must increase from call to call.
 func (f *abortedFilter) isAborted(producerID int64, offset raftcore.Offset) (bool, error) {
 	if offset >= f.abortedEnd {
 		return false, nil
@@ -74,10 +76,12 @@ func (f *abortedFilter) isAborted(producerID int64, offset raftcore.Offset) (boo
 	return i < len(all) && all[i].first <= offset, nil
 }
 
-// abortedPerScanMin is how many entries a scan of the aborted index loads, unless it needs more.
+// abortedPerScanMin is the minimum number of aborted transactions that one scan of their index
+// loads, if that many remain.
 const abortedPerScanMin = 32
 
-// loadThrough loads the transactions that start at or before offset and end after it.
+// loadThrough loads every aborted transaction whose offset range contains offset. It may load later
+// ones too.
 func (f *abortedFilter) loadThrough(offset raftcore.Offset) error {
 	if f.byProducerID == nil {
 		f.byProducerID = map[int64][]abortedTransaction{}
@@ -89,7 +93,8 @@ func (f *abortedFilter) loadThrough(offset raftcore.Offset) error {
 		if t, undecodable = decodeAbortedTransaction(f.keyPrefix, key, value); undecodable != nil {
 			return false
 		}
-		// Entries with the same end are not in the order of their aborts, so they are loaded together.
+		// Never stop between two transactions that have the same end offset. The index orders them
+		// by producer ID, not by when they were aborted.
 		if stopped = count >= abortedPerScanMin && stable > offset && t.end >= f.loadedEnd; !stopped {
 			f.byProducerID[t.producerID] = append(f.byProducerID[t.producerID], t)
 			count, stable, f.loadedEnd = count+1, max(stable, t.stableAfter), t.end+1

@@ -14,13 +14,15 @@ import (
 // CompactionState is the replicated progress of log compaction. It is zero in a partition that was
 // never compacted. No offset in it ever decreases.
 type CompactionState struct {
-	Revision  uint64          // number of Replacements applied
-	PackedEnd raftcore.Offset // earlier offsets are read from packs
-	PackBytes int64           // total size of the batches in packs
+	Revision uint64 // number of compaction steps (Replacement commands) applied
+	// Earlier offsets are read from packs (Raft entries of compacted records).
+	PackedEnd raftcore.Offset
+	PackBytes int64 // total size of the compacted batches, which are stored in packs
 	// CleanEnd is the offset up to which compaction is complete: no key occurs twice before it.
 	CleanEnd raftcore.Offset
-	// Horizon bounds the records that have superseded others. A reader that stops before Horizon
-	// may miss a key, because the key's old value is gone and its new value comes later.
+	// Horizon is an upper bound on the offsets of the records that caused compaction to remove
+	// older ones. A reader that stops before Horizon may miss a key: the key's old value is gone,
+	// and its new value lies beyond the point where the reader stopped.
 	Horizon raftcore.Offset
 	// PurgedEnd is the offset after the last tombstone that has expired and was removed. A reader
 	// that resumes before PurgedEnd may have missed a deletion.
@@ -45,15 +47,17 @@ func (f *varintFieldDecoder) readCompactionState(highWatermark raftcore.Offset) 
 type Summary struct {
 	CompactionState
 	LogStart, HighWatermark raftcore.Offset
-	RowBytes                int64 // total size of the batches that are not in packs
+	RowBytes                int64 // total size of the batches that compaction has not rewritten
 	// LastStable is the first offset of the oldest open transaction, or the high watermark.
 	LastStable raftcore.Offset
 }
 
-// DirtyStart returns the first offset whose key has not been used to remove earlier records.
+// DirtyStart returns the first offset that compaction has not processed yet. Records from there on
+// have not yet caused the removal of older records with the same key.
 func (s *Summary) DirtyStart() raftcore.Offset { return max(s.LogStart, s.CleanEnd) }
 
-// RowsStart returns the first offset that is not read from packs.
+// RowsStart returns the first offset that is read through the offset index. Earlier offsets are
+// deleted, or are read from packs (Raft entries of compacted records).
 func (s *Summary) RowsStart() raftcore.Offset { return max(s.LogStart, s.PackedEnd) }
 
 func (b *partitionState) summary() Summary {
@@ -63,7 +67,8 @@ func (b *partitionState) summary() Summary {
 // Summary returns the partition's current Summary.
 func (m *StateMachine) Summary() Summary { return m.state.summary() }
 
-// HasTombstonesToExpire reports whether there may be tombstones before CleanEnd.
+// HasTombstonesToExpire reports whether the compacted part of the log (before CleanEnd) may still
+// hold tombstones.
 func (m *StateMachine) HasTombstonesToExpire() bool { return len(m.passHistory) > 0 }
 
 // LoadSummary returns the Summary stored in v.
@@ -72,26 +77,30 @@ func LoadSummary(v store.View, prefix []byte) (Summary, error) {
 	return b.summary(), err
 }
 
-// CompletedPass records when a compaction pass moved CleanEnd to an offset.
+// CompletedPass records that a compaction pass finished the log up to the offset CleanEnd, and
+// when.
 type CompletedPass struct {
 	CleanEnd raftcore.Offset
-	Millis   int64 // log time
+	Millis   int64 // when the pass completed, by the leaders' timestamps in the log
 }
 
-// PassHistory lists completed passes, oldest first. A tombstone's retention starts when the first
-// pass beyond it completes, because only then are all older values of its key gone. Passes that
-// precede every tombstone are omitted.
+// PassHistory lists completed compaction passes, oldest first. It determines when tombstones
+// expire. A tombstone's retention starts when the first pass that covers its offset completes,
+// because only then are all older values of its key gone. A pass is omitted if no tombstone lies
+// before its CleanEnd.
 type PassHistory []CompletedPass
 
 const (
 	passHistoryFormat = 1
-	// passHistoryLenMax is part of the replicated state machine. With this many passes spread over
-	// delete.retention.ms, a tombstone stays about 1/16 of that time longer than it must.
+	// passHistoryLenMax limits the length of a PassHistory, and must be the same on all replicas.
+	// If this many compaction passes are spread over delete.retention.ms, a tombstone is kept about
+	// 1/16 of that time longer than necessary.
 	passHistoryLenMax = 32
 )
 
-// withPass returns h with another pass. If the list is too long, it drops the pass whose neighbors
-// are closest in time. The tombstones of that pass then expire with the next one, which is later.
+// withPass returns h with compaction pass p appended. If the list is then too long, it drops one
+// pass: the one with the shortest time between its predecessor and its successor. The tombstones of
+// the dropped pass expire with its successor instead, so they never expire early.
 func (h PassHistory) withPass(p CompletedPass) PassHistory {
 	if h = append(h, p); len(h) <= passHistoryLenMax {
 		return h
@@ -105,7 +114,8 @@ func (h PassHistory) withPass(p CompletedPass) PassHistory {
 	return slices.Delete(h, drop, drop+1)
 }
 
-// recordCompletedPass advances CleanEnd and updates the pass history.
+// recordCompletedPass records that a compaction pass has finished the log up to cleanEnd. It
+// advances CleanEnd and updates the pass history, which determines when tombstones expire.
 func (m *StateMachine) recordCompletedPass(cleanEnd raftcore.Offset, writes *store.Batch) {
 	firstTombstone := m.packs.firstTombstone()
 	h := slices.DeleteFunc(m.passHistory, func(p CompletedPass) bool { return p.CleanEnd <= firstTombstone })
@@ -126,7 +136,7 @@ func encodePassHistory(h PassHistory) []byte {
 
 func passHistoryKey(prefix []byte) []byte { return append(slices.Clone(prefix), passHistoryKeySpace) }
 
-// LoadPassHistory returns the PassHistory stored in v.
+// LoadPassHistory returns the history of compaction passes that is stored in v.
 func LoadPassHistory(v store.View, prefix []byte) (h PassHistory, err error) {
 	value, err := v.Get(passHistoryKey(prefix))
 	if errors.Is(err, store.ErrNotFound) {

@@ -57,11 +57,11 @@
 // the current time according to a majority of the voters' clocks. Replicas only apply committed
 // truncations, so all of them delete the same records.
 //
-// Retention deletes whole entries. By age, it deletes those whose log time is too old. By size, it
-// deletes the oldest for as long as the rest is at least the configured size, as Kafka does, so
-// size alone never deletes the newest record. Rejected batches also take up log space and are
-// deleted along with the records before them; StateMachine.Empty covers the case where there are
-// none.
+// Retention deletes whole entries. By age, it deletes the entries whose log time is too old. By
+// size, it deletes the oldest entries for as long as the rest is at least the configured size, as
+// Kafka does, so size alone never deletes the newest record. Rejected batches also take up log
+// space, and are deleted along with the records before them. If no records precede them,
+// StateMachine.Empty returns the truncation that deletes them.
 //
 // Applying a truncation advances the log start and deletes the rows before it. The Raft entries are
 // deleted later, when the replica can advance its State.LastTruncated up to StateMachine.Discarded.
@@ -90,9 +90,9 @@
 // returns that command as a Kafka control batch, the marker, or omits it.
 //
 // The last stable offset is the first offset of the oldest open transaction. Committed reads,
-// retention and compaction stop there. Read omits aborted batches itself, by the aborted index,
-// whereas Kafka leaves that to the client. Packs hold neither aborted batches nor markers, so the
-// aborted index covers only the offset index.
+// retention and compaction stop there. Read omits aborted batches itself, using an index of aborted
+// transactions, whereas Kafka leaves that to the client. Packs hold neither aborted batches nor
+// markers, so that index covers only the part of the log that is not compacted yet.
 //
 // # Searching by record timestamp
 //
@@ -114,11 +114,11 @@
 //
 // # Producer expiry
 //
-// A producer's session is what identifies a retried batch, and a first batch (sequence 0) without a
-// session is accepted as new. Expiring a session too early can therefore store a record twice. On
-// the other hand, programs that append only once can leave millions of sessions. Sessions are
-// ordered by the stored offset of their last batch, so a restarted replica expires the same ones as
-// the others.
+// A producer session is the state that the partition keeps to detect one producer's retries. A
+// first batch (sequence 0) from a producer without a session is accepted as new. Expiring a session
+// too early can therefore store a record twice. On the other hand, programs that append only once
+// can leave millions of sessions. Sessions are ordered by the stored offset of their last batch, so
+// a restarted replica expires the same sessions as the other replicas.
 //
 // From raftcore.Version3 the leader decides what expires and proposes a ProducerExpiry. A session
 // expires when it is 7 days old by log time, or when it is the least recently used and there are

@@ -9,13 +9,14 @@ import (
 
 // LeaderEpochEndOffset returns the end offset of a leader epoch, which is a Raft term. end is the
 // first offset written in a later term, or the high watermark if there is none. last is the term of
-// the record before end, or 0 if there is no such record.
+// the record just before that offset, or 0 if there is no such record.
 //
 // Terms never decrease, so this is a binary search. It probes the last entry first, because most
 // callers ask about a recent term.
 //
-// If compaction has reached end, it may have removed all records of the requested term. last is
-// then that term, so that a consumer which has read such records does not suspect a truncation.
+// If the end offset lies in the compacted part of the log, compaction may have removed all records
+// of the requested term. The function then returns the requested term as last. Otherwise a consumer
+// that has read the removed records would suspect a log truncation.
 func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term uint64) (last uint64, end raftcore.Offset, err error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
@@ -52,8 +53,9 @@ func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term
 	return term, end, err
 }
 
-// epochEndInPacks returns the base offset of the first packed batch of a later leader epoch, or the
-// end of the packed range if there is none.
+// epochEndInPacks searches the packs (Raft entries of compacted records) for the end of a leader
+// epoch. It returns the base offset of the first batch of a later epoch, or the end of the
+// compacted range if there is none.
 func (b *partitionState) epochEndInPacks(v store.View, prefix []byte, src RaftEntrySource, epoch int32) (raftcore.Offset, error) {
 	p, found, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool { return p.LastEpoch > epoch })
 	if err != nil || !found {

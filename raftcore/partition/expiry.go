@@ -15,11 +15,11 @@ const (
 	expiryBytesMax = len(expiryMagic) + 2*binary.MaxVarintLen64
 )
 
-// Limits on the work that producer expiry does in one call.
+// These constants limit the work that producer expiry does in one call.
 const (
 	sessionsExpiredPerCommandMax = 1 << 16 // producer sessions that one ProducerExpiry may expire
-	// sessionsSweptPerApplyMax is how many producer sessions each applied entry checks for earlier
-	// batches that can be freed.
+	// sessionsSweptPerApplyMax is how many producer sessions Apply visits per entry to free the
+	// memory of trimmed deduplication windows (a session's batches before its last one).
 	sessionsSweptPerApplyMax = 128
 )
 
@@ -27,9 +27,9 @@ const (
 // used first. Only the leader creates it; clients cannot.
 type ProducerExpiry struct {
 	ExpireSessionsBefore raftcore.Offset // sessions whose last batch is before this offset expire
-	// A producer session whose last batch is before TrimDedupWindowsBefore keeps only that batch,
-	// and drops its earlier batches to save memory. TrimDedupWindowsBefore is at least
-	// ExpireSessionsBefore.
+	// TrimDedupWindowsBefore saves memory. A producer session remembers its recent batches in order
+	// to detect retries. If its last batch is before this offset, it keeps only that batch.
+	// TrimDedupWindowsBefore is at least ExpireSessionsBefore.
 	TrimDedupWindowsBefore raftcore.Offset
 }
 
@@ -57,14 +57,15 @@ func (m *StateMachine) IdleMillis() int64 { return m.limits.IdleMillis }
 // Forgetting returns the ProducerExpiry command that the leader should propose, or false if none is
 // needed.
 //
-// Producers that have written at or after idleBefore never expire. The caller must pass a high
-// watermark that is at least Limits.IdleMillis old. The command expires slightly more producers
-// than necessary, so that the next command is not due immediately.
+// A producer session never expires if it has a batch at or after the offset idleBefore. The caller
+// must pass the high watermark as it was at least Limits.IdleMillis ago. The command expires
+// slightly more sessions than necessary, so that the next command is not due immediately.
 func (m *StateMachine) Forgetting(idleBefore raftcore.Offset) (ProducerExpiry, bool) {
 	f := ProducerExpiry{ExpireSessionsBefore: m.state.sessionExpiryCutoff, TrimDedupWindowsBefore: m.state.dedupWindowTrimCutoff}
 	oldest := m.producerSessions.leastRecentlyUsed()
 	if !m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry) || oldest == nil || oldest.lastBatch.offset < m.state.sessionExpiryCutoff {
-		// Expiry is unsupported, there are no sessions, or expired ones await deletion.
+		// The cluster version does not support ProducerExpiry, or there are no sessions, or
+		// sessions that have already expired are still being deleted.
 		return f, false
 	}
 	if m.producerSessions.len() > m.limits.Sessions || m.sessionAgeMillis(oldest) > sessionIdleMillisMax+sessionIdleMillisMax/limitOvershootDivisor {
@@ -76,9 +77,10 @@ func (m *StateMachine) Forgetting(idleBefore raftcore.Offset) (ProducerExpiry, b
 	return f, f != ProducerExpiry{m.state.sessionExpiryCutoff, m.state.dedupWindowTrimCutoff}
 }
 
-// sessionExpiryCutoffOffset computes ProducerExpiry.ExpireSessionsBefore. The result covers the
-// producer sessions that are too old. If there are too many sessions, it also covers the least
-// recently used. It never covers a session whose last batch is at or after idleBefore.
+// sessionExpiryCutoffOffset computes ProducerExpiry.ExpireSessionsBefore, the offset before which
+// producer sessions expire. It picks the offset so that sessions which are too old expire. If there
+// are too many sessions, the least recently used expire as well. A session never expires if its
+// last batch is at or after idleBefore.
 func (m *StateMachine) sessionExpiryCutoffOffset(idleBefore raftcore.Offset) raftcore.Offset {
 	before, s := m.state.sessionExpiryCutoff, m.producerSessions.leastRecentlyUsed()
 	excess := m.producerSessions.len() - m.limits.Sessions + m.limits.Sessions/limitOvershootDivisor
@@ -141,7 +143,8 @@ func MarkAsRetry(payload []byte, earliestOffset raftcore.Offset) []byte {
 	return marked
 }
 
-// checkNewProducer decides whether to accept the first batch of a producer that has no session.
+// checkNewProducer decides whether to accept the first batch of a producer for which the partition
+// has no session (deduplication state).
 func (m *StateMachine) checkNewProducer(info *recordbatch.Info) raftcore.Outcome {
 	o := raftcore.Outcome{Offset: -1, Count: uint32(info.Count)}
 	switch {

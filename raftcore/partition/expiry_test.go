@@ -29,8 +29,8 @@ func (w *fixture) applyProducerExpiryIfDue(idleBefore raftcore.Offset) bool {
 	return true
 }
 
-// maybeAddProducerExpiry randomly upgrades w to Version3, and appends an expiry command to payloads
-// if one is due.
+// maybeAddProducerExpiry sometimes upgrades the fixture to Version3. It then appends a
+// ProducerExpiry command to payloads, if the leader would propose one.
 func maybeAddProducerExpiry(t *rapid.T, w *fixture, payloads [][]byte) [][]byte {
 	if rapid.IntRange(0, 4).Draw(t, "upgrade") == 0 {
 		w.clusterVersion = raftcore.Version3
@@ -193,7 +193,7 @@ func TestUpgradeToVersion3KeepsSessions(t *testing.T) {
 	w := newFixture(t)
 	w.applyRaftEntry(1, producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(2, 0, 1))
 	order := ProducerExpiry{2, 2}.AppendTo(nil)
-	// Builds before Version3 also reject the command as invalid.
+	// Before cluster version 3 the command is invalid, as it is on older builds.
 	expectOutcomes(t, w.applyRaftEntry(1, order), "invalid -1")
 	w.clusterVersion = raftcore.Version3
 	expectOutcomes(t, w.applyRaftEntry(1+2*sessionIdleMillisMax, producerBatch(1, 0, 1), producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "duplicate 0", "accepted 3", "accepted 4")

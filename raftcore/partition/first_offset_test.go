@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// newFixtureAtOffset returns an empty partition whose offsets start at first.
+// newFixtureAtOffset returns an empty partition that starts at the given offset.
 func newFixtureAtOffset(t testingT, first raftcore.Offset) *fixture {
 	w := newFixtureWith(t, smallProducerSessionLimits, raftcore.Version4)
 	var b store.Batch
@@ -78,8 +78,9 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 	}
 }
 
-// In a partition that starts at offset 1000, no producer state has expired. A retried first batch
-// is therefore accepted, even if it is marked as first sent at offset 0.
+// A partition that starts at offset 1000 must not assume that producer sessions have expired below
+// that offset. It therefore accepts a retry of a producer's first batch, even if the first attempt
+// was made when the high watermark appeared to be 0.
 func TestRetryAcceptedWithNonzeroFirstOffset(t *testing.T) {
 	w := newFixtureAtOffset(t, 1000)
 	if got := formatOutcomes(w.applyRaftEntry(5, MarkAsRetry(producerBatch(7, 0, 1), 0))); !slices.Equal(got, []string{"accepted 1000"}) {

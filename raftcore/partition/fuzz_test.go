@@ -14,7 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// encodeProducerSession encodes a session. The final element of window is its last batch.
+// encodeProducerSession encodes a producer session. window lists the producer's recent batches,
+// oldest first.
 func encodeProducerSession(epoch int16, written uint64, timeMillis int64, window ...batchMeta) []byte {
 	last := len(window) - 1
 	return appendProducerSession(nil, &producerSession{epoch: epoch, recordsWritten: written, lastUsedMillis: timeMillis, lastBatch: window[last]}, window[:last])
@@ -50,7 +51,9 @@ func FuzzStoredValue(f *testing.F) {
 				if !errors.Is(err, ErrCorrupt) {
 					t.Errorf("got %v", err)
 				}
-			} else if value[0] < again[0] { // the value had an older format, so only its re-encoding must round-trip
+			} else if value[0] < again[0] {
+				// The value had an older format and was re-encoded in a newer one. Only the new
+				// encoding must round-trip.
 				if _, once, err := decodeAndReencode(t, space, key, again); err != nil || !bytes.Equal(once, again) {
 					t.Errorf("%x: %x became %x, and then %x (%v)", key, value, again, once, err)
 				}
@@ -137,9 +140,9 @@ func FuzzOpen(f *testing.F) {
 			}
 			w.machine = m
 			checkReads(t, w)
-			// The fuzzed state claims that entries beyond the applied index were deleted. Skip it:
-			// in production the caller of Open rejects such a state, because only the caller knows
-			// the applied index.
+			// Skip a fuzzed state that claims to have deleted Raft entries beyond the applied
+			// index. Open cannot detect that, because it does not know the applied index. In
+			// production, the caller of Open rejects such a state.
 			if m.Discarded() > w.lastRaftIndex {
 				return
 			}

@@ -24,11 +24,13 @@ const (
 	abortedKeySpace     = 7
 )
 
-// Format versions, stored in the first byte of each value. Older builds reject unknown formats, so
-// a new format is written only once the cluster version allows it. State format 3 requires
-// raftcore.Version3. State format 4 and row format 3 require raftcore.Version4. State formats 5
-// and 6 and row format 4 require raftcore.Version8, and are written only where their fields are
-// needed.
+// The first byte of each stored value is its format version. Older builds reject unknown formats,
+// so a new format is written only once the cluster version allows it:
+//
+//   - stateFormat3 requires raftcore.Version3.
+//   - stateFormat4 and rowFormat3 (for offset index rows) require raftcore.Version4.
+//   - stateFormat5, stateFormat6 and rowFormat4 require raftcore.Version8. They are used only for
+//     values that need their additional fields.
 const (
 	stateFormat6    = 6
 	stateFormat5    = 5
@@ -44,8 +46,9 @@ const (
 
 // Maximum encoded sizes, used to size buffers.
 const (
-	stateBytesMax     = 1 + 19*binary.MaxVarintLen64
-	indexRowBytesMax  = 1 + 6*binary.MaxVarintLen64 // plus a varint per skipped payload
+	stateBytesMax = 1 + 19*binary.MaxVarintLen64
+	// Plus one varint per element of skippedPayloadIndexes.
+	indexRowBytesMax  = 1 + 6*binary.MaxVarintLen64
 	timeBlockBytesMax = 1 + binary.MaxVarintLen64
 	sessionBytesMax   = 1 + binary.MaxVarintLen16 + 2*binary.MaxVarintLen64 + 1 + dedupWindowBatches*(2*binary.MaxVarintLen32+binary.MaxVarintLen64)
 	keySuffixBytes    = 1 + 8
@@ -59,7 +62,7 @@ const offsetMax = 1 << 62
 type partitionState struct {
 	highWatermark       raftcore.Offset // offset of the next record
 	logStart            raftcore.Offset
-	logAppendTimeMillis int64 // "log time": the highest leader timestamp of any applied entry
+	logAppendTimeMillis int64 // highest leader timestamp of any applied entry
 	// totalBytesWritten is the total size of all batches ever appended. bytesBeforeLogStart is the
 	// size of the batches in Raft entries that have been completely deleted or compacted. The
 	// difference is the size of the batches in the offset index.
@@ -79,30 +82,33 @@ type partitionState struct {
 }
 
 // rowsStart returns the first offset that is read through the offset index. Earlier offsets are
-// deleted, or are read from packs.
+// deleted, or are read from packs (Raft entries of compacted records).
 func (b *partitionState) rowsStart() raftcore.Offset { return max(b.logStart, b.compaction.PackedEnd) }
 
-// hasPackedRange reports whether some retained offsets are read from packs.
+// hasPackedRange reports whether some retained offsets are read from packs (Raft entries of
+// compacted records).
 func (b *partitionState) hasPackedRange() bool { return b.compaction.PackedEnd > b.logStart }
 
 // retainedBytes returns the total size of the retained batches.
 func (b *partitionState) retainedBytes() int64 { return b.rowBytes() + b.compaction.PackBytes }
 
-// rowBytes returns the total size of the batches in the offset index.
+// rowBytes returns the total size of the batches that the offset index covers: those that are
+// retained and not compacted yet.
 func (b *partitionState) rowBytes() int64 { return int64(b.totalBytesWritten - b.bytesBeforeLogStart) }
 
 // offsetIndexRow is an entry of the offset index. It maps a range of offsets to the Raft entry that
 // holds them.
 type offsetIndexRow struct {
-	firstOffset           raftcore.Offset // first offset; also the row's key
+	firstOffset           raftcore.Offset // also the row's key
 	raftIndex             raftcore.Index
-	logAppendTimeMillis   int64    // highest leader timestamp up to this entry; never decreases
-	offsetCount           int64    // number of offsets in the range, including any gaps
-	cumulativeBytesBefore uint64   // total size of all batches written before this row
-	skippedPayloadIndexes []uint64 // indexes of the entry's rejected batches and commands, ascending
-	hasTimestamp          bool     // whether entryMaxTimestamp is set; true in rows written from Version4 on
-	maxTimestamp          int64    // largest client timestamp of the row's records
-	keepsOffsets          bool     // the entry has a batch from MarkToKeepOffsets
+	logAppendTimeMillis   int64  // highest leader timestamp up to this entry; never decreases
+	offsetCount           int64  // number of offsets in the range, including any gaps
+	cumulativeBytesBefore uint64 // total size of all batches written before this row
+	// Positions of commands and rejected batches in the entry, ascending.
+	skippedPayloadIndexes []uint64
+	hasTimestamp          bool  // whether maxTimestamp is set; true in rows written from Version4 on
+	maxTimestamp          int64 // largest client timestamp of the row's records
+	keepsOffsets          bool  // the entry has a batch that set its own offsets (MarkToKeepOffsets)
 }
 
 func (r *offsetIndexRow) endOffset() raftcore.Offset {
@@ -239,7 +245,7 @@ func (f *varintFieldDecoder) uvarint() uint64 {
 	return v
 }
 
-// uvarintAtMost reads a uvarint, and marks the value as malformed if it exceeds top.
+// uvarintAtMost reads a uvarint, and marks the value as malformed if it exceeds limit.
 func (f *varintFieldDecoder) uvarintAtMost(limit uint64) uint64 {
 	v := f.uvarint()
 	f.malformed = f.malformed || v > limit
@@ -268,8 +274,8 @@ func (f *varintFieldDecoder) advance(n int) {
 // fullyDecoded reports whether the whole value was consumed without error.
 func (f *varintFieldDecoder) fullyDecoded() bool { return !f.malformed && len(f.unreadBytes) == 0 }
 
-// PutInitialState writes the initial state of a partition whose offsets start at first instead of
-// 0. b is the batch that creates the Raft group. It requires cluster version 4.
+// PutInitialState writes the initial state of a partition that starts at the given offset instead
+// of 0. b is the write batch that creates the Raft group. It requires cluster version 4.
 func PutInitialState(b *store.Batch, prefix []byte, first raftcore.Offset) {
 	b.Set(partitionStateKey(prefix), appendPartitionState(nil, partitionState{highWatermark: first, logStart: first, clusterVersion: raftcore.FeatureFirstOffsets.Version()}))
 }

@@ -6,8 +6,8 @@ import "cmp"
 // replicas must use the same values. Nodes always use the defaults; other values let tests and
 // simulations reach the limits.
 type Limits struct {
-	// Sessions is the soft limit on producer sessions. Above it, the least recently used expire.
-	// The default is 1,048,576.
+	// Sessions is the soft limit on producer sessions (the deduplication state of one producer
+	// each). Above it, the least recently used sessions expire. The default is 1,048,576.
 	Sessions int
 	// SessionsMost is the hard limit on producer sessions. It is reached only if no producer has
 	// been idle long enough to expire. New producers are then rejected. The default is 4,194,304.
@@ -18,7 +18,8 @@ type Limits struct {
 	// IdleMillis is how long a producer must be idle before its session may expire. The default is
 	// 15 minutes.
 	IdleMillis int64
-	// BlockRows is the number of offset index rows per time index block. The default is 1,024.
+	// BlockRows is the number of offset index rows that one time index block summarizes with their
+	// maximum timestamp. The default is 1,024.
 	BlockRows int
 }
 

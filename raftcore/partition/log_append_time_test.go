@@ -9,8 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Marked batches get the append time, which does not decrease when the leader's clock does. A
-// restored batch keeps its time.
+// A batch from MarkForLogAppendTime gets the append time as its timestamp. That time does not
+// decrease when the leader's clock steps back. A batch restored from a backup keeps its original
+// time.
 func TestLogAppendTimeComesFromEntry(t *testing.T) {
 	w := newFixtureWith(t, Limits{}, raftcore.Version8)
 	restored := nonIdempotentBatch(1)
@@ -52,7 +53,8 @@ func TestLogAppendTimeNeedsVersion8(t *testing.T) {
 	}
 }
 
-// A read replaces the checksum of a marked batch, which must not hide that the batch is corrupt.
+// A read fills in the timestamp of a LogAppendTime batch and recomputes its checksum. The new
+// checksum must not hide that the stored batch is corrupt.
 func TestLogAppendTimeDetectsCorruption(t *testing.T) {
 	w := newFixtureWith(t, Limits{}, raftcore.Version8)
 	corrupt := MarkForLogAppendTime(nonIdempotentBatch(1))

@@ -34,10 +34,11 @@ type StateMachine struct {
 	transactions      *transaction.ParticipantState
 
 	// The following fields are temporary state for the Raft entry being applied.
-	skippedPayloadIndexes []uint64 // indexes of the entry's rejected batches and commands
+	skippedPayloadIndexes []uint64 // positions of commands and rejected batches in the entry
 	entryMaxTimestamp     int64    // largest timestamp of the accepted records
-	entryKeepsOffsets     bool     // an accepted batch is from MarkToKeepOffsets
-	// offsetIndexStart is the offset at which the offset index starts after a truncation.
+	entryKeepsOffsets     bool     // an accepted batch set its own offsets (MarkToKeepOffsets)
+	// offsetIndexStart is the first offset of the first row that stays in the offset index after a
+	// truncation or compaction step.
 	offsetIndexStart raftcore.Offset
 }
 
@@ -134,7 +135,8 @@ func (m *StateMachine) Bounds() (logStart, highWatermark raftcore.Offset) {
 func (m *StateMachine) Bytes() int64 { return m.state.retainedBytes() }
 
 // Discarded returns the index of the last Raft entry whose records are all deleted or compacted, or
-// 0. Entries up to it may be removed from the Raft log, except for those in TakeHeldEntries.
+// 0. Entries up to that index may be removed from the Raft log, except for the entries that hold
+// compacted records (see TakeHeldEntries).
 func (m *StateMachine) Discarded() raftcore.Index { return m.state.lastDeletableRaftIndex }
 
 // Apply applies the record batches and control commands of a committed entry in order, and returns
@@ -152,7 +154,8 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 		if outcomes[i], isCommand = m.applyControlCommand(payload, at.Index, before.highWatermark, len(e.Payloads) == 1, b); !isCommand {
 			outcomes[i] = m.applyRecordBatch(payload, b)
 		}
-		if outcomes[i].Count == 0 || outcomes[i].Verdict != raftcore.Accepted { // the payload has no offset
+		if outcomes[i].Count == 0 || outcomes[i].Verdict != raftcore.Accepted {
+			// The payload stored no records.
 			m.skippedPayloadIndexes = append(m.skippedPayloadIndexes, uint64(i))
 			continue
 		}
@@ -166,9 +169,9 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 
 // raiseClusterVersion advances the cluster version used to apply entries.
 //
-// Before FeatureProducerExpiry, the partition did not record up to which offset producer sessions
-// had expired. The upgrade to that feature therefore assumes the worst: every session older than
-// the oldest remaining one may have expired.
+// From FeatureProducerExpiry on, the partition records the offset before which producer sessions
+// have expired. Earlier versions did not record that offset. The upgrade therefore assumes the
+// worst, and sets it to the last batch of the least recently used session that remains.
 func (m *StateMachine) raiseClusterVersion(v raftcore.Version) {
 	if v <= m.state.clusterVersion {
 		return
@@ -184,7 +187,8 @@ func (m *StateMachine) raiseClusterVersion(v raftcore.Version) {
 }
 
 // applyControlCommand applies payload if it is a control command that the cluster version supports.
-// Otherwise it returns ok == false. A Replacement must be the only payload of its entry.
+// Otherwise it returns false. A Replacement (a compaction step) must be the only payload of its
+// entry.
 func (m *StateMachine) applyControlCommand(payload []byte, at raftcore.Index, entryStart raftcore.Offset, isOnlyPayload bool, b *store.Batch) (o raftcore.Outcome, ok bool) {
 	if t, ok := decodeTruncation(payload); ok && (t.Into == 0 || m.state.clusterVersion.Has(raftcore.FeatureDeleteRecords)) {
 		return m.applyTruncation(t, at, entryStart, b), true
@@ -209,7 +213,8 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 		return raftcore.Outcome{Verdict: raftcore.TooLarge, Offset: -1}
 	}
 	info, err := recordbatch.ParseStoredHeader(payload)
-	// The node that received an invalid batch reports the details to the client.
+	// The outcome carries no details. The node that received the batch from the client reports why
+	// the batch is invalid.
 	if err != nil || !m.hasValidOffsets(&info) || !m.hasValidAttributes(&info) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
@@ -242,8 +247,8 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 	return o
 }
 
-// hasValidAttributes reports whether a batch with these attributes may be proposed. Markers are
-// never proposed as batches.
+// hasValidAttributes reports whether a batch with these attributes may be proposed. A transaction
+// marker may not, because the end of a transaction is proposed as a command, not as a batch.
 func (m *StateMachine) hasValidAttributes(info *recordbatch.Info) bool {
 	if info.Transactional && (info.Control || m.keepsOffsets(info) || !m.state.clusterVersion.Has(raftcore.FeatureTransactions)) {
 		return false
@@ -289,8 +294,9 @@ func (m *StateMachine) expireSessionsOnApply(payloads int, b *store.Batch) {
 	}
 }
 
-// shouldExpireSession reports whether s, the least recently used session, must be deleted. That is
-// the case if there are too many sessions, or if byAge is set and s is too old.
+// shouldExpireSession applies the expiry rule from before cluster version 3. It reports whether s,
+// the least recently used producer session, must be deleted. That is the case if there are too many
+// sessions, or if byAge is set and s is too old.
 func (m *StateMachine) shouldExpireSession(s *producerSession, byAge bool) bool {
 	return s != nil && (m.producerSessions.len() > legacySessionsMax || byAge && m.sessionAgeMillis(s) > sessionIdleMillisMax)
 }
@@ -301,10 +307,10 @@ func (m *StateMachine) deleteOldestSession(b *store.Batch) {
 	m.producerSessions.evictLeastRecentlyUsed()
 }
 
-// writeEntryStateChanges adds the writes for one applied entry to b:
+// writeEntryStateChanges adds these writes for one applied Raft entry to b:
 //
 //   - the entry's offset index row;
-//   - a time index block, if this row fills one;
+//   - a time index block (the maximum timestamp of a run of rows), if this row completes one;
 //   - the changed producer sessions and the partition state;
 //   - the deletion of truncated index rows.
 //
@@ -341,8 +347,9 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 	b.Set(m.partitionStateKey, appendPartitionState(buf, m.state))
 }
 
-// deleteTruncatedIndexRows deletes the offset index rows, time index blocks and aborted transactions
-// before rowsStart. It keeps those that contain that offset.
+// deleteTruncatedIndexRows deletes the offset index rows, time index blocks and aborted
+// transactions that lie entirely before rowsStart. The records before that offset have been deleted
+// or compacted.
 func (m *StateMachine) deleteTruncatedIndexRows(b *store.Batch) {
 	b.DeleteRange(indexRowKey(m.keyPrefix, 0), indexRowKey(m.keyPrefix, m.offsetIndexStart))
 	if m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {

@@ -13,22 +13,25 @@ import (
 
 const packFormat = 1
 
-// NoTombstone is the value of Pack.FirstTombstone for a pack without tombstones.
+// NoTombstone is the value of Pack.FirstTombstone if none of the compacted records is a tombstone.
 const NoTombstone raftcore.Offset = offsetMax
 
-// Pack describes the Raft entry of a Replacement, which holds batches that compaction has kept.
-// The offset ranges of a partition's packs do not overlap, and may have gaps between them.
+// Pack describes a Raft entry that holds the record batches which survived compaction. Such an
+// entry contains one Replacement command, and is called a pack. The offset ranges of a partition's
+// packs do not overlap, and may have gaps between them.
 type Pack struct {
 	BaseOffset raftcore.Offset // base offset of the first batch
-	EndOffset  raftcore.Offset // offset after the last record; also the pack's key
-	RaftIndex  raftcore.Index  // set when the Replacement is applied
+	// Offset after the last record; also the key of this Pack in the store.
+	EndOffset raftcore.Offset
+	RaftIndex raftcore.Index // index of the Raft entry; set when that entry is applied
 
 	Bytes int64 // total size of the batches
-	// PlainBytes is the size that the pack would have without compression. It bounds the size of
-	// the pack after it is compacted again.
+	// PlainBytes is the size that the batches would have without compression. It is an upper bound
+	// on their size after they are compacted again.
 	PlainBytes int64
 
-	// The append times and leader epochs are those of the original Raft entries.
+	// These are the append times and leader epochs of the first and last batch, as they were before
+	// compaction.
 	FirstAppendMillis, LastAppendMillis int64
 	FirstEpoch, LastEpoch               int32
 	MaxTimestamp                        int64 // largest timestamp of a record
@@ -50,10 +53,12 @@ func (b *StoredBatch) BaseOffset() raftcore.Offset { return raftcore.Offset(b.In
 // EndOffset returns the offset after the last record of the batch.
 func (b *StoredBatch) EndOffset() raftcore.Offset { return raftcore.Offset(b.Info.EndOffset()) }
 
-// packedBatchOverheadMax is the size of the append time that precedes each batch in a pack.
+// packedBatchOverheadMax is the maximum size of the append time that precedes each batch in a pack
+// (a Raft entry of compacted records).
 const packedBatchOverheadMax = binary.MaxVarintLen64
 
-// PackBuilder collects the batches of a new pack. The zero value is empty.
+// PackBuilder collects the batches of a new pack (a Raft entry of compacted records). The zero
+// value is empty.
 type PackBuilder struct {
 	pack Pack
 	body []byte
@@ -76,8 +81,8 @@ func (w *PackBuilder) Add(b *StoredBatch, plainBytes int, firstTombstone raftcor
 // IsEmpty reports whether no batch has been added.
 func (w *PackBuilder) IsEmpty() bool { return len(w.body) == 0 }
 
-// HasRoomFor reports whether the pack is empty, or stays within plainBytesMax after plainBytes more
-// are added.
+// HasRoomFor reports whether a batch of plainBytes (uncompressed) can be added without making the
+// total exceed plainBytesMax. An empty builder has room for any batch.
 func (w *PackBuilder) HasRoomFor(plainBytes, plainBytesMax int64) bool {
 	return w.IsEmpty() || w.pack.PlainBytes+plainBytes+packedBatchOverheadMax <= plainBytesMax
 }
@@ -123,8 +128,9 @@ func decodePackValue(prefix, key, value []byte) (Pack, error) {
 	return p, nil
 }
 
-// FindPack returns the first pack that ends after offset from and for which matches returns true,
-// or false if there is none. If matches is nil, every pack matches.
+// FindPack looks for a pack (a Raft entry of compacted records) that ends after the given offset.
+// It returns the first such pack that the matches function accepts, or false if there is none. If
+// matches is nil, every pack matches.
 func FindPack(v store.View, prefix []byte, from raftcore.Offset, matches func(*Pack) bool) (p Pack, found bool, err error) {
 	var undecodable error
 	err = v.Scan(packKey(prefix, from+1), packKey(prefix, -1), false, func(key, value []byte) bool {
@@ -138,7 +144,7 @@ func FindPack(v store.View, prefix []byte, from raftcore.Offset, matches func(*P
 	return p, found, errors.Join(err, undecodable)
 }
 
-// ReadPack returns the batches of p.
+// ReadPack returns the record batches of pack p (a Raft entry of compacted records).
 func ReadPack(src RaftEntrySource, p *Pack) ([]StoredBatch, error) {
 	_, data, err := src(p.RaftIndex)
 	if err != nil {
@@ -159,8 +165,9 @@ func ReadPack(src RaftEntrySource, p *Pack) ([]StoredBatch, error) {
 	return batches, nil
 }
 
-// decodePackBody returns batches that alias body. It returns false unless their headers are valid
-// and their offsets ascend.
+// decodePackBody decodes the record batches of a pack (a Raft entry of compacted records). The
+// batches share memory with body. It returns false unless their headers are valid and their offsets
+// ascend.
 func decodePackBody(body []byte) (batches []StoredBatch, ok bool) {
 	f := varintFieldDecoder{unreadBytes: body}
 	for millis, end := int64(0), int64(0); len(f.unreadBytes) > 0; {
