@@ -9,8 +9,9 @@ import (
 )
 
 // ListAutoCreateBlocks lists the topic names that the cluster does not auto-create for Kafka
-// clients. A name is blocked when a Kafka CreateTopics request for it is rejected for its settings.
-// Creating the topic, for example with [Client.CreateTopic], ends the block.
+// clients. The cluster blocks a name when it rejects a Kafka CreateTopics request for that name
+// because of the topic configs. Creating the topic, for example with [Client.CreateTopic], ends the
+// block.
 func (c *Client) ListAutoCreateBlocks(ctx context.Context) (*multiraftv1.ListAutoCreateBlocksResponse, error) {
 	var resp *multiraftv1.ListAutoCreateBlocksResponse
 	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "list blocked topic names", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
@@ -24,7 +25,8 @@ func (c *Client) ListAutoCreateBlocks(ctx context.Context) (*multiraftv1.ListAut
 type Unblock struct {
 	// Name selects one topic name.
 	Name string
-	// All selects all blocked names, including the names that did not fit in the cluster's list.
+	// All selects all blocked names. The cluster lists a limited number of them, and All also
+	// covers the names that did not fit in that list.
 	All bool
 }
 

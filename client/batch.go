@@ -87,15 +87,18 @@ type batch struct {
 	builder             recordbatch.Builder // holds the records until the batch is encoded
 	reservedBufferBytes int                 // size that counts against the Producer's buffer
 
-	preEncoded           bool   // from AppendBatch or the compressor; builder is not used
-	bytesWithoutSequence []byte // the encoded batch, before assignSequence
+	// True if the batch arrived encoded, from AppendBatch or the compressor; builder is then
+	// unused.
+	preEncoded           bool
+	bytesWithoutSequence []byte // the encoded batch, until it gets a sequence number
 	compressing          bool   // whether the batch must wait for compression before it is sent
 	traceparentSampled   bool   // whether recordTraceparent belongs to a sampled trace
 	// recordTraceparent is the traceparent header of the first sampled record. If no record is
 	// sampled, it is the last valid traceparent header.
 	recordTraceparent string
-	// requestTraceparent is sent in the append request of a compressed batch. Nodes do not
-	// decompress a batch to find the traceparent header of its records.
+	// requestTraceparent is the trace context that is sent in the append request of a compressed
+	// batch. It is needed because nodes do not decompress a batch to read the traceparent headers
+	// of its records.
 	requestTraceparent string
 	bytesWithSequence  []byte
 	inFlightSender     appendSender // the sender that is sending the batch; nil if not in flight
@@ -105,8 +108,8 @@ type batch struct {
 	maybeStored        bool      // whether any attempt may have been stored
 	completed          bool      // whether ack holds the batch's final result
 	// sentBeforePreviousAck reports whether the batch was sent while an older batch was
-	// unacknowledged. The leader may then receive the two out of order, so a SequenceGap error is
-	// retried.
+	// unacknowledged. The leader may then receive the two out of order and reject this batch with
+	// SequenceGap. In that case the Producer retries the batch.
 	sentBeforePreviousAck bool
 
 	span                 *trace.Span // nil if the batch is not sampled
@@ -157,17 +160,19 @@ func (b *batch) assignSequence(p recordbatch.Producer) (err error) {
 	return err
 }
 
-// clearSequence prepares a batch that was never stored to get a new producer ID and sequence
-// number. It copies the bytes, because a failed stream may still be sending them.
+// clearSequence removes the producer ID and sequence number from b, so that b can get new ones. No
+// node may have stored b. clearSequence copies the bytes, because a failed stream may still be
+// sending them.
 func (b *batch) clearSequence() {
 	b.bytesWithoutSequence, b.bytesWithSequence = slices.Clone(b.bytesWithSequence), nil
 }
 
-// millisSinceFirstSend returns how long ago b was first sent, or nil if no attempt can have stored
-// b. The node uses this age to decide whether it can still detect a duplicate.
+// millisSinceFirstSend returns how long ago b was first sent, or nil if it is certain that no
+// attempt has stored b. The node uses this age to decide whether it can still detect a duplicate.
 //
-// The age is measured with both the monotonic clock and the wall clock, and the larger value is
-// used. The monotonic clock stops while the machine sleeps, and the wall clock can be set back.
+// The result is the larger of the ages by the monotonic clock and by the wall clock. Either alone
+// could be too low: the monotonic clock stops while the machine sleeps, and the wall clock can be
+// set back.
 func (b *batch) millisSinceFirstSend(now time.Time) *uint64 {
 	if !b.maybeStored {
 		return nil

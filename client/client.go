@@ -25,7 +25,8 @@ type Client struct {
 
 	rack              string // set by OpenInRack
 	unknownRackLogged atomic.Bool
-	prober            nodeProber // used only if rack is set
+	// Detects unresponsive nodes during reads; used only if rack is set.
+	prober nodeProber
 }
 
 func newClient(cfg Config, addrs *addressBook, cluster *clusterBinding) *Client {

@@ -23,25 +23,30 @@ const disasterRecoveryNumberHeader = "multiraft-recovery"
 
 // clusterBinding makes sure that a Client talks to only one cluster, even if another cluster reuses
 // its addresses. The Client is bound to a cluster ID by its first successful call. A failed call
-// does not bind it, because the requested topic may exist in a different cluster at the next
-// address. Nodes of older builds report no cluster ID, and do not bind it either.
+// does not bind the Client, because the requested topic may exist in a different cluster at the
+// next address. A response from an older build has no cluster ID, so it does not bind the Client
+// either.
 //
 // Invariant: a request that changes state always carries a cluster ID, unless the node reports none
-// (see ensureClusterIDKnown). Before the Client is bound, only read-only requests can therefore
-// reach two different clusters. The first response binds the Client, and the other request is
-// retried.
+// (see ensureClusterIDKnown). Only read-only requests can therefore reach two different clusters,
+// and only before the Client is bound. If two concurrent requests do, the first response binds the
+// Client, and the other request is retried.
 //
-// After a disaster recovery, the nodes that were lost may return and form a majority of their own.
-// Each request therefore carries the highest recovery number that the Client has seen, and nodes
-// from before that recovery reject the request. Older builds do not check the number, so the Client
-// discards their responses.
+// A disaster recovery rebuilds a cluster without its lost nodes. Those nodes may later return and
+// form a majority of their own. Recoveries are numbered, and each request carries the highest
+// number that the Client has seen. A node that missed that recovery rejects the request. Older
+// builds do not check the number, so the Client discards their responses.
 type clusterBinding struct {
-	clusterID                    atomic.Pointer[string] // cluster ID; nil until the Client is bound
-	latestDisasterRecoveryNumber atomic.Uint64          // highest that any node has reported
+	// Nil until the Client has learned the ID from a successful call.
+	clusterID atomic.Pointer[string]
+	// latestDisasterRecoveryNumber identifies the most recent disaster recovery that any node has
+	// reported. Later recoveries have higher numbers.
+	latestDisasterRecoveryNumber atomic.Uint64
 }
 
-// withClusterID adds the cluster ID and the disaster recovery number to the outgoing gRPC metadata
-// in ctx. known is false if the Client has not learned a cluster ID yet.
+// withClusterID adds the cluster ID to the outgoing gRPC metadata in ctx, along with the number of
+// the cluster's latest disaster recovery, if any. known is false if the Client has not learned a
+// cluster ID yet.
 func (b *clusterBinding) withClusterID(ctx context.Context) (_ context.Context, known bool) {
 	id := b.clusterID.Load()
 	if id == nil {
@@ -101,8 +106,8 @@ func (b *clusterBinding) interceptUnary(ctx context.Context, method string, req,
 		if sameCluster || known {
 			return err
 		}
-		// A concurrent call has just bound the Client to a different cluster than this node's.
-		// Retry with that cluster's ID, so that this node rejects the request.
+		// A concurrent call has just bound the Client to a cluster, and this node belongs to a
+		// different one. Retry with the bound cluster's ID, so that this node rejects the request.
 	}
 }
 

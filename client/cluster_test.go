@@ -122,7 +122,8 @@ func TestClientSkipsOtherClustersAddress(t *testing.T) {
 	cluster.StopNode(1)
 	users := startOtherCluster(t, cluster.Addrs()[0])
 	p := newTestProducer(t, c, "t", ProducerConfig{})
-	for i := range 12 { // repeat so that each address is tried first
+	// Repeat, so that the round-robin order puts each address first at some point.
+	for i := range 12 {
 		cluster.MoveLeader("t", 0, uint64(2+i%2))
 		if _, err := appendOneRecord(t, p); err != nil {
 			t.Fatal(err)

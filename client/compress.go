@@ -27,8 +27,9 @@ const compressWorkersMax = 4
 const traceparentKey = "traceparent"
 
 // Compresses reports whether p currently compresses its batches. Compression requires a codec in
-// ProducerConfig.Compression and a cluster that accepts compressed batches. A cluster starts to
-// accept them when its upgrade is finalized, which an active Producer notices within a minute.
+// ProducerConfig.Compression and a cluster that accepts compressed batches. An older cluster starts
+// to accept them once it is upgraded and the upgrade is finalized. An active Producer notices that
+// within a minute.
 func (p *Producer) Compresses() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,20 +82,22 @@ func (c *compressor) runWorker() {
 
 // nextQueuedBatch returns the next batch to compress, or nil if there is none. It also returns a
 // function that produces the batch's uncompressed bytes. If more batches are queued, it wakes
-// another worker.
+// another compression goroutine.
 func (c *compressor) nextQueuedBatch() (*batch, func(recordbatch.Producer) ([]byte, error)) {
 	c.producer.mu.Lock()
 	defer c.producer.mu.Unlock()
 	for len(c.pendingBatches) > 0 {
 		b := c.pendingBatches[0]
 		c.pendingBatches[0] = nil
-		if c.pendingBatches = c.pendingBatches[1:]; b.completed { // failed while queued
+		if c.pendingBatches = c.pendingBatches[1:]; b.completed {
+			// The batch failed while it was waiting for compression.
 			continue
 		}
 		if len(c.pendingBatches) > 0 {
 			signalWithoutBlocking(c.wake)
 		}
-		if raw := b.bytesWithoutSequence; raw != nil { // already encoded for an earlier attempt
+		if raw := b.bytesWithoutSequence; raw != nil {
+			// The batch was already encoded for an earlier send attempt.
 			return b, func(recordbatch.Producer) ([]byte, error) { return raw, nil }
 		}
 		built := b.builder

@@ -88,7 +88,8 @@ func TestCompressedExactlyOnceUnderFaults(t *testing.T) {
 			p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 4 << 10, Compression: compression})
 			appendNumberedRecords(t, p, 0, 5000)
 			wantNumberedRecords(t, cluster, "t", 0, 5000)
-			// Small batches are sent uncompressed, because compression would enlarge them.
+			// Require only half of the batches to be compressed. Small batches are sent
+			// uncompressed, because compression would enlarge them.
 			if all, n := cluster.Batches("t", 0), cluster.Compressed("t", 0); !p.Compresses() || n < all/2 {
 				t.Errorf("%d of %d batches are compressed", n, all)
 			}

@@ -76,8 +76,8 @@ type Config struct {
 	// interceptors or use other credentials.
 	DialOptions []grpc.DialOption
 	// Tracer starts a span for each Producer batch, AppendOnce call and transaction, and makes the
-	// sampling decision. If Tracer is nil the Client starts no spans, but a sampled W3C traceparent in
-	// a record's headers still reaches the nodes.
+	// sampling decision. If Tracer is nil, the Client starts no spans. The nodes still receive the
+	// trace context of a record that has a sampled W3C traceparent header.
 	Tracer Tracer
 }
 
@@ -135,10 +135,13 @@ type ProducerConfig struct {
 	// replace or reject those. It is meant for restoring or copying records. On a topic with such
 	// settings, it requires the alter-configs permission.
 	KeepTimestamps bool
-	// KeepOffsets stores each batch from [Producer.AppendBatch] at its own offsets, which may have
-	// gaps. It is meant for restoring or copying a compacted topic. A batch fails if it starts below
-	// the partition's high watermark. After any failure, all later batches for that partition fail
-	// too, because they would turn the failed batch into a gap. [Producer.Append] cannot be used.
+	// KeepOffsets stores each batch from [Producer.AppendBatch] at the offsets that are encoded in
+	// the batch, even if that leaves offsets without records. It is meant for restoring or copying
+	// a compacted topic. [Producer.Append] cannot be used.
+	//
+	// A batch fails if it starts below the partition's high watermark. After any failure, all later
+	// batches for that partition fail too. Storing them would skip the failed batch's offsets, so
+	// that batch could never be stored.
 	//
 	// KeepOffsets requires the alter permission on the topic and the describe permission on the
 	// cluster. [Client.NewProducer] fails with [UpgradeIncomplete] before cluster version 8.

@@ -23,15 +23,20 @@ type assignedPartition struct {
 
 	offsetAfterLastProcessed int64 // offset after the last processed record; -1 if unknown
 	committedOffset          int64 // committed offset; -1 if none
-	revoked                  bool  // being moved to another member; no more records are returned
-	readToEnd                bool  // whether the partition has been read to its end
+	// Set once this member must give up the partition; Next then returns no more of its records.
+	revoked   bool
+	readToEnd bool // whether the partition has been read to its end
 
 	// These fields are used only with a Transactor.
-	inTransaction          bool  // whether the next commit must include the partition
+	// Whether the current transaction must commit this partition's offset.
+	inTransaction          bool
 	transactionStartOffset int64 // offset of the first record in the transaction
-	offsetInTransaction    int64 // offset that the transaction commits
-	isRewound              bool  // revoked only to be read again from the committed offset
-	// startCommitted is set while the start offset awaits its commit, and is closed by that commit.
+	offsetInTransaction    int64 // offset that the transaction commits for this partition
+	// Set when the partition is revoked only so that this member can read it again from the
+	// committed offset.
+	isRewound bool
+	// startCommitted is not nil while the Consumer waits to commit the offset at which it starts
+	// reading this partition. It is closed once that offset is committed.
 	startCommitted chan struct{}
 }
 
@@ -102,29 +107,34 @@ func (a *assignment) rewindProcessedOffset(s *assignedPartition, to int64) {
 	s.offsetAfterLastProcessed = min(s.offsetAfterLastProcessed, to)
 }
 
-// markReadToEnd records that the read of partition s has ended at endOffset. A gap before that
-// offset counts as processed, so that it is not reported as lag.
+// markReadToEnd records that the read of partition s has ended at endOffset. Any offsets without
+// records just before endOffset count as processed, so that they are not reported as consumer lag.
 func (a *assignment) markReadToEnd(s *assignedPartition, endOffset int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	s.readToEnd = true
-	if !s.revoked { // a revoked partition may have records that the application did not receive
+	if !s.revoked {
+		// Do not advance a revoked partition, because the application may not have received all its
+		// records.
 		s.offsetAfterLastProcessed = max(s.offsetAfterLastProcessed, endOffset)
 	}
 }
 
-// markGapProcessed moves the processed offset of partition s to the end of a gap. The application
-// must have processed all records before the gap.
+// markGapProcessed moves the processed offset of partition s past a range of offsets without
+// records, to gapEnd. The application must have processed all records before that range.
 func (a *assignment) markGapProcessed(s *assignedPartition, gapEnd int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !s.revoked { // a revoked partition may have records that the application did not receive
+	if !s.revoked {
+		// Do not advance a revoked partition, because the application may not have received all its
+		// records.
 		s.offsetAfterLastProcessed = max(s.offsetAfterLastProcessed, gapEnd)
 	}
 }
 
-// uncommittedOffsets returns the offsets to commit, by topic ID. With a Transactor, these are only
-// start offsets.
+// uncommittedOffsets returns the offsets to commit, by topic ID. If the Consumer belongs to a
+// Transactor, transactions commit its progress, so the result holds only the offsets that
+// scheduleStartCommit has scheduled.
 func (a *assignment) uncommittedOffsets() map[uint64][]*multiraftv1.OffsetToCommit {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -221,8 +231,8 @@ func (a *assignment) setInitialOffsets(added map[topicPartition]*assignedPartiti
 	}
 }
 
-// setStopFetch stores the function that stops fetching s. It calls the function if an aborted
-// transaction has already revoked s.
+// setStopFetch stores stop, the function that stops fetching s. It calls stop immediately if s has
+// already been revoked because a transaction was aborted.
 func (a *assignment) setStopFetch(s *assignedPartition, stop context.CancelFunc) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -269,7 +279,8 @@ func (a *assignment) allReadToEnd() bool {
 	return true
 }
 
-// markEndOfRecords closes endOfRecords, unless a partition is about to be read again.
+// markEndOfRecords signals that the Consumer will return no more records. It does nothing if a
+// partition is about to be read again after an aborted transaction.
 func (a *assignment) markEndOfRecords() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -282,7 +293,8 @@ func (a *assignment) markEndOfRecords() {
 	close(a.endOfRecords)
 }
 
-// endState returns the current values of endOfRecords and isAtEnd.
+// endState reports whether the Consumer has run out of records, which happens only with
+// ConsumerConfig.ToEnd. It also returns the channel that is closed at that moment.
 func (a *assignment) endState() (endOfRecords <-chan struct{}, isAtEnd bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

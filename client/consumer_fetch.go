@@ -11,8 +11,9 @@ import (
 
 // Limits on the data that a Consumer prefetches.
 const (
-	prefetchBytesMax = 64 << 20 // total for all partitions, but at least one batch each
-	fetchBytesMin    = 64 << 10 // lower bound on the size limit of one response
+	// Total for all partitions; each partition can still prefetch one batch.
+	prefetchBytesMax = 64 << 20
+	fetchBytesMin    = 64 << 10 // lower bound on the size limit of one read response
 	fetchBytesMax    = 1 << 20  // upper bound on the size limit of one response
 	fetchWindowBytes = 64 << 10 // flow-control window per partition; gRPC's minimum
 )
@@ -24,8 +25,8 @@ type fetcher struct {
 	client     *Client
 	batches    chan fetchedBatch
 	assignment *assignment
-	// onStartOffset, if set, is called once a partition's start offset is known, before its first
-	// batch is sent.
+	// onStartOffset, if set, is called once the offset at which a partition's read starts is known.
+	// The fetcher passes no batch of that partition to the Consumer until the call returns.
 	onStartOffset func(context.Context, *assignedPartition) error
 }
 
@@ -33,12 +34,15 @@ type fetcher struct {
 // return yet.
 var errGapSkipped = errors.New("skipped offsets without records")
 
-// fetchedBatch is one batch of a partition, or the error that ended the partition's fetch. If it has
-// neither, the offsets between the previous batch and firstOffset have no records.
+// fetchedBatch is a result that the fetcher passes to the Consumer: one batch of a partition, or
+// the error that ended the partition's fetch. If batch and err are both nil, it reports that the
+// offsets between the previous batch and firstOffset have no records.
 type fetchedBatch struct {
-	partition   *assignedPartition
-	batch       []byte
-	firstOffset int64 // first offset to return; with io.EOF, the offset at which the read ended
+	partition *assignedPartition
+	batch     []byte
+	// First offset to return to the application; if err is io.EOF, the offset at which the read
+	// ended.
+	firstOffset int64
 	endOffset   int64 // offset at which to stop, exclusive; -1 means no limit
 	err         error
 }
@@ -107,8 +111,8 @@ func (r *Reader) awaitStartOffset(ctx context.Context) error {
 }
 
 // nextRawBatch returns the next batch without decompressing it. firstOffset is the offset of the
-// batch's first unread record. If a response ends in a gap, such as a transaction marker,
-// nextRawBatch returns no batch and the end of that gap.
+// batch's first unread record. If a response ends with offsets that have no records, such as a
+// transaction marker, batch is nil and firstOffset is the next offset after them.
 func (r *Reader) nextRawBatch(ctx context.Context) (batch []byte, firstOffset int64, err error) {
 	err = r.forEachBatchUntil(ctx, func(b []byte) (taken bool, err error) {
 		batch, firstOffset = b, r.nextOffset

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// rebalancePollInterval is used by a Consumer with ConsumerConfig.ToEnd that has read all its
-	// partitions. It is how often the Consumer checks whether a rebalance in progress has finished.
+	// rebalancePollInterval is how often a Consumer checks whether a rebalance has finished. Only a
+	// Consumer with ConsumerConfig.ToEnd polls, after it has read all its partitions.
 	rebalancePollInterval = 200 * time.Millisecond
 	// closeTimeout limits the final commit and the request to leave the consumer group.
 	closeTimeout = 10 * time.Second
@@ -53,11 +53,13 @@ type groupMember struct {
 	partitionLeaders map[topicPartition]uint64 // the node to try first for each partition
 	// endOffsetsAtJoin holds each partition's end offset at the time of joining, or -1 if unknown.
 	// It is nil unless ConsumerConfig.ToEnd is set.
-	endOffsetsAtJoin    map[topicPartition]int64
-	rebalanceWaitSince  time.Time // when the Consumer finished reading but a rebalance was running
-	rebalanceWaitLogged bool      // whether the wait for a rebalance has been logged
-	// unstableOffsetsSince is when the coordinator began to withhold a partition because of an open
-	// transaction. It is zero if no partition is withheld.
+	endOffsetsAtJoin map[topicPartition]int64
+	// When the Consumer finished reading and began to wait for a rebalance.
+	rebalanceWaitSince  time.Time
+	rebalanceWaitLogged bool // whether the Consumer has logged that it is waiting for a rebalance
+	// unstableOffsetsSince is when the coordinator began to withhold a partition from this member,
+	// because an open transaction may still change its committed offset. It is zero if no partition
+	// is withheld.
 	unstableOffsetsSince  time.Time
 	unstableOffsetsLogged bool
 
@@ -127,8 +129,8 @@ func (m *groupMember) run(interval time.Duration) {
 		switch {
 		case err == nil:
 			interval = next
-		// Keep running if no node is reachable. The fetcher decides when to give up, based on
-		// ConsumerConfig.RetryTimeout.
+		// Any error except ErrUnreachable stops the Consumer. If no node is reachable, the fetcher
+		// decides when to give up, based on ConsumerConfig.RetryTimeout.
 		case !errors.Is(err, ErrUnreachable):
 			m.cancel(err)
 		}
@@ -231,7 +233,8 @@ func (m *groupMember) startFetch(s *assignedPartition) {
 	}
 	if m.endOffsetsAtJoin != nil {
 		cfg.Follow = false
-		// A partition that was added after the Consumer joined has end offset 0, so it is not read.
+		// A partition that was added after the Consumer joined is missing from the map. Its end
+		// offset is therefore 0, and it is not read.
 		if end := m.endOffsetsAtJoin[s.topicPartition]; end >= 0 {
 			cfg.To, cfg.EndMayMove, s.readToEnd = Offset(end), true, s.offsetAfterLastProcessed >= end
 		}
@@ -243,8 +246,8 @@ func (m *groupMember) startFetch(s *assignedPartition) {
 	}
 }
 
-// stopIfAllPartitionsRead implements ConsumerConfig.ToEnd. It closes endOfRecords once this member
-// has read all its partitions to the end and no rebalance is in progress.
+// stopIfAllPartitionsRead implements ConsumerConfig.ToEnd. It signals that no more records will
+// follow once this member has read all its partitions to the end and no rebalance is in progress.
 func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time.Duration) (time.Duration, error) {
 	if !m.assignment.allReadToEnd() || !m.unstableOffsetsSince.IsZero() {
 		return interval, nil
@@ -253,7 +256,7 @@ func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time
 	if err != nil {
 		return 0, err
 	}
-	// The rebalance may assign more partitions to this member.
+	// Wait while a rebalance is in progress, because it may assign more partitions to this member.
 	if group.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE {
 		m.logRebalanceWait(time.Now())
 		return min(interval, rebalancePollInterval), nil
@@ -262,8 +265,9 @@ func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time
 	return interval, nil
 }
 
-// trackUnstableOffsets records whether the coordinator withholds a partition because of an open
-// transaction. It logs once per wait, after the wait has lasted a few seconds.
+// trackUnstableOffsets records whether the coordinator is withholding a partition from this member,
+// because an open transaction may still change the partition's committed offset. It logs once per
+// wait, after the wait has lasted a few seconds.
 func (m *groupMember) trackUnstableOffsets(isWaiting bool, now time.Time) {
 	switch {
 	case !isWaiting:

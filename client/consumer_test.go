@@ -108,7 +108,8 @@ func TestConsumerResumesAtCommittedOffset(t *testing.T) {
 				t.Fatal(err)
 			}
 		} else if step.records > 0 {
-			next-- // the last record was not marked as processed
+			// The last record was not marked as processed, so the next consumer receives it again.
+			next--
 		}
 		closeConsumer(t, k)
 	}
@@ -125,7 +126,8 @@ func TestConsumersSharePartitions(t *testing.T) {
 		all.consumeOne(t, first)
 	}
 	second := newTestConsumer(t, c, ConsumerConfig{})
-	// Without a Commit, the first consumer would keep the partition of its current record.
+	// Without a Commit, the first consumer's last record would still count as being processed, so
+	// the rebalance could not take that record's partition away.
 	if err := first.Commit(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -359,5 +361,6 @@ func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
 	awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool { return len(d.GetMembers()) == 0 })
 }
 
-// Programs may write a ConsumerConfig without field names, so its fields must not change.
+// Programs may use unkeyed ConsumerConfig literals. This line stops compiling if a field is added
+// or removed, which would break those programs.
 var _ = ConsumerConfig{Start(), true, 0, 0}

@@ -8,22 +8,32 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// This file holds the part of a Consumer that serves a Transactor.
+// This file holds the code for a Consumer that belongs to a Transactor.
 //
-// Such a Consumer commits only start offsets itself. A partition joins the transaction when the
-// Consumer returns one of its records, and is kept until that transaction has ended. To go back to
-// the committed offsets, the Consumer gives up the partition and gets it again with the next
-// heartbeat. That is also correct if the outcome is unknown, because the coordinator withholds a
-// partition while a transaction may change its offset.
+// Transactions commit the offsets of such a Consumer. The only offset that it commits by itself is
+// the one at which it starts reading a partition that has no committed offset.
+//
+// A partition joins the transaction when the Consumer returns one of its records. The Consumer
+// keeps the partition until that transaction has ended.
+//
+// If the transaction does not commit, the Consumer must go back to the committed offsets. To do so,
+// it gives up the partition and gets it again with the next heartbeat. That also works if the
+// transaction's outcome is unknown, because the coordinator withholds a partition while a
+// transaction may still change its committed offset.
 
-// transactionalAssignment is the state of an assignment that is used only with a Transactor.
+// transactionalAssignment holds the extra assignment state of a Consumer that belongs to a
+// Transactor.
 type transactionalAssignment struct {
 	isTransactional bool
-	memberEpoch     int32 // a copy of groupMember.memberEpoch for the Transactor's goroutine
-	// hasLostPartitions is set if a partition of the transaction was taken from this member.
+	// A copy of groupMember.memberEpoch that the Transactor's goroutine can read under
+	// assignment.mu.
+	memberEpoch int32
+	// hasLostPartitions is set if this member has lost a partition whose records are part of the
+	// current transaction. The transaction must then abort.
 	hasLostPartitions bool
-	// resumeOffsets holds where to read a partition again that has no committed offset.
-	// ConsumerConfig.From could skip records.
+	// resumeOffsets holds the offset at which to read a partition again after an aborted
+	// transaction. It is used only for partitions without a committed offset, where starting again
+	// at ConsumerConfig.From could skip records.
 	resumeOffsets map[topicPartition]int64
 }
 
@@ -34,9 +44,11 @@ func (s *assignedPartition) joinTransaction(offset int64) {
 	}
 }
 
-// commitStartOffset commits the start offset of s outside a transaction, unless s has a committed
-// offset. Otherwise, if no transaction commits, the partition's next owner would resolve
-// ConsumerConfig.From again and skip the records that this member has returned.
+// commitStartOffset commits, outside any transaction, the offset at which this member starts
+// reading s. It does nothing if s already has a committed offset.
+//
+// The commit matters if no transaction ever commits. The partition's next owner would then start at
+// ConsumerConfig.From, such as the current end, and skip the records that this member has returned.
 func (m *groupMember) commitStartOffset(ctx context.Context, s *assignedPartition) error {
 	committed := m.assignment.scheduleStartCommit(s)
 	if committed == nil {
@@ -57,8 +69,8 @@ func (m *groupMember) commitStartOffset(ctx context.Context, s *assignedPartitio
 	}
 }
 
-// scheduleStartCommit adds the start offset of s to the next commit, and returns a channel that this
-// commit closes. It returns nil if s has a committed offset.
+// scheduleStartCommit adds the offset at which reading of s starts to the next offset commit. It
+// returns a channel that is closed after that commit, or nil if s already has a committed offset.
 func (a *assignment) scheduleStartCommit(s *assignedPartition) <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -74,14 +86,17 @@ func (a *assignment) setMemberEpoch(epoch int32) {
 	a.memberEpoch = epoch
 }
 
-// offsetsForTransaction marks the current record as processed, and returns the offsets to commit
-// together with a member epoch in which they were owned. ok is false if the transaction must abort.
+// offsetsForTransaction marks the current record as processed, and returns the offsets that the
+// transaction must commit. memberEpoch is an epoch in which this member owned their partitions. ok
+// is false if the member has lost one of the transaction's partitions, so the transaction must
+// abort.
 func (a *assignment) offsetsForTransaction() (offsets []*multiraftv1.OffsetToCommit, memberEpoch int32, ok bool) {
 	a.markRecordProcessed()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, s := range a.partitions { // all offsets are committed, so order does not matter
-		// Also commit a position that has moved without a record, such as the start offset.
+		// Also commit an offset that has changed although no record was returned, such as the
+		// offset at which reading started.
 		if !s.revoked && s.offsetAfterLastProcessed >= 0 && s.offsetAfterLastProcessed != s.committedOffset {
 			s.joinTransaction(s.offsetAfterLastProcessed)
 		}
@@ -93,15 +108,18 @@ func (a *assignment) offsetsForTransaction() (offsets []*multiraftv1.OffsetToCom
 	return offsets, a.memberEpoch, !a.hasLostPartitions
 }
 
-// endTransaction records the result of a transaction. Unless it is known to have committed, the
-// Consumer goes back to its committed offsets.
+// endTransaction updates the Consumer after a transaction has ended. If committed is false, the
+// transaction was aborted or its outcome is unknown, and the Consumer goes back to its committed
+// offsets.
 func (m *groupMember) endTransaction(committed bool) {
 	if m.assignment.endTransaction(committed) {
 		m.requestHeartbeat()
 	}
 }
 
-// endTransaction reports whether a partition can now be given up.
+// endTransaction updates the partitions of a transaction that has ended. It advances their
+// committed offsets if the transaction committed, and rewinds them otherwise. canRelease reports
+// whether a revoked partition can now be given up.
 func (a *assignment) endTransaction(committed bool) (canRelease bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -120,7 +138,8 @@ func (a *assignment) endTransaction(committed bool) (canRelease bool) {
 	return canRelease
 }
 
-// rewind stops reading s, so that the next heartbeat assigns it again. The caller must hold a.mu.
+// rewind makes the Consumer read s again after a transaction did not commit. It stops the fetch and
+// marks s as revoked, so that the next heartbeat assigns s again. The caller must hold a.mu.
 func (a *assignment) rewind(s *assignedPartition) {
 	if s.committedOffset < 0 {
 		a.resumeOffsets[s.topicPartition] = s.transactionStartOffset

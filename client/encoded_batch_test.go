@@ -75,14 +75,14 @@ func TestFirstBatchMayPrecedeStartOffset(t *testing.T) {
 	}
 }
 
-// encodeBatches encodes n batches of one to four numbered records, with the producer ID and base
-// offset of another cluster.
+// encodeBatches encodes n batches of one to four numbered records. Each batch already has a
+// producer ID and a base offset, as if it had been read from another cluster.
 func encodeBatches(t *testing.T, n int) (batches [][]byte, records int) {
 	t.Helper()
 	for i := range n {
 		var rs []Record
 		for range 1 + i%4 {
-			// AppendBatch must preserve a timestamp of 0.
+			// The first record has timestamp 0, which AppendBatch must preserve.
 			rs = append(rs, Record{Value: fmt.Append(nil, records), TimestampMillis: int64(records)})
 			records++
 		}

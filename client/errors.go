@@ -49,8 +49,8 @@ type Reason string
 // Error returns the name of the reason, such as "NOT_LEADER".
 func (r Reason) Error() string { return string(r) }
 
-// Reasons for any call that needs a leader. Every reason except OutcomeUnknown guarantees that
-// nothing was stored.
+// Reasons with which any call that needs a leader can fail. Every reason except OutcomeUnknown
+// guarantees that nothing was stored.
 const (
 	// NotLeader means that the node is not the leader. Error.Metadata contains leader_id and
 	// leader_addr if the node knows the leader.
@@ -59,7 +59,7 @@ const (
 	NoLeader Reason = "NO_LEADER"
 	// Stopping means that the node is shutting down.
 	Stopping Reason = "STOPPING"
-	// ReplicaFailed means that the replica on the node has stopped.
+	// ReplicaFailed means that the node's replica of the Raft group has stopped.
 	ReplicaFailed Reason = "REPLICA_FAILED"
 	// Overloaded means that the node has too much data in flight and is applying backpressure.
 	Overloaded Reason = "OVERLOADED"
@@ -94,10 +94,11 @@ const (
 	// InvalidBatch means that the batch is malformed or uses an unsupported feature.
 	InvalidBatch Reason = "INVALID_BATCH"
 	// OffsetGap means that a read reached offsets without records, and the client did not declare
-	// that it supports such gaps. This package always does.
+	// that it supports such gaps. This package always declares that support.
 	OffsetGap Reason = "OFFSET_GAP"
-	// OffsetInUse means that a batch cannot be appended at its own offsets, as a restore does,
-	// because the partition already extends beyond the batch's base offset.
+	// OffsetInUse means that a batch could not keep its original offsets, because the partition
+	// already extends beyond the batch's base offset. It occurs with ProducerConfig.KeepOffsets,
+	// which a restore uses.
 	OffsetInUse Reason = "OFFSET_IN_USE"
 	// UnknownTransactionalID means that the transactional ID does not exist, has expired, or belongs
 	// to another producer ID.
@@ -173,8 +174,8 @@ const (
 	UserExists Reason = "USER_EXISTS"
 	// UnknownUser means that the user does not exist.
 	UnknownUser Reason = "UNKNOWN_USER"
-	// NodeUnproven means that authorization cannot be enabled yet, because a node could not
-	// authenticate itself to the other nodes.
+	// NodeUnproven means that authorization cannot be enabled yet, because a node is unreachable or
+	// lacks a TLS certificate issued for its node ID.
 	NodeUnproven Reason = "NODE_UNPROVEN"
 )
 
@@ -234,8 +235,8 @@ func (e *Error) maybeStored() bool {
 	return !e.requestNotSent && (e.Reason == OutcomeUnknown || e.Reason == "")
 }
 
-// isNonClientAddress reports whether the address serves gRPC but not the client API. It is most
-// likely a node's peer address.
+// isNonClientAddress reports whether e comes from an address that serves gRPC but not the client
+// API. That is most likely a node's peer address, which is meant for traffic between nodes.
 func (e *Error) isNonClientAddress() bool {
 	return e.Reason == "" && e.Code == codes.Unimplemented && strings.Contains(e.Message, "unknown service multiraft.")
 }

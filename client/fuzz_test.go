@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// FuzzAddress checks that the client dials exactly the address that it accepted, however gRPC
-// parses targets.
+// FuzzAddress checks that the client dials every address that it accepts unchanged. gRPC must not
+// reinterpret an address such as "unix:7071" as a target with a scheme.
 func FuzzAddress(f *testing.F) {
 	for _, addr := range []string{
 		"127.0.0.1:7071", "localhost:7071", "[::1]:7071", "[fe80::1%lo]:7071", ":7071", "", "a", "a:", "unix:7071", "dns:7071", "passthrough:7071",

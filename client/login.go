@@ -18,7 +18,7 @@ import (
 // credentials. Without TLS it sends them only to loopback addresses.
 type basicAuth struct {
 	header         map[string]string
-	isLoopbackAddr bool // whether the address is a loopback address
+	isLoopbackAddr bool // whether the node's address is a loopback address
 }
 
 func (c *Config) validateLogin() (errs []error) {

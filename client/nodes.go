@@ -54,7 +54,7 @@ func (c *Client) CanStopRack(ctx context.Context, rack string) (*multiraftv1.Can
 	resp, err := callAdmin(ctx, c, fmt.Sprintf("check whether rack %q can stop", rack), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.CanStopResponse, error) {
 		return a.CanStop(ctx, &multiraftv1.CanStopRequest{Rack: rack})
 	})
-	// An older build ignores the rack and looks for node 0.
+	// A node of an older build ignores the Rack field, and responds that node 0 does not exist.
 	if e := (*Error)(nil); errors.As(err, &e) && e.Code == codes.NotFound {
 		return nil, fmt.Errorf("%w: the node runs a build that is too old to check a rack; upgrade the nodes first", err)
 	}
@@ -62,20 +62,22 @@ func (c *Client) CanStopRack(ctx context.Context, rack string) (*multiraftv1.Can
 }
 
 // MovePartition starts reassigning a partition to the given nodes. The first node is the preferred
-// leader. MovePartition does not wait for the move; poll it with [Client.MoveProgress]. The move
-// replaces an automatic move, and pins the partition until [Client.UnpinPartition] is called.
+// leader. MovePartition does not wait for the move; poll it with [Client.MoveProgress].
+//
+// The move replaces any move that automatic rebalancing has started for the partition. It also pins
+// the partition: rebalancing skips it until [Client.UnpinPartition] is called.
 func (c *Client) MovePartition(ctx context.Context, topic string, partition uint32, nodes []uint64) (*multiraftv1.MovePartitionResponse, error) {
 	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
 }
 
 // CancelMove cancels a partition move that is in progress, even if the move is waiting for a node
-// that is down. It returns the partition's current placement without waiting for the rollback; poll
-// that with [Client.MoveProgress].
+// that is down. It returns the partition's current placement without waiting for the move to be
+// rolled back. Use [Client.MoveProgress] to follow the rollback.
 func (c *Client) CancelMove(ctx context.Context, topic string, partition uint32) (*multiraftv1.MovePartitionResponse, error) {
 	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Cancel: true})
 }
 
-// MoveProgress returns the progress of a partition move. target identifies the move: pass the
+// MoveProgress returns the progress of a partition move. targetID identifies the move: pass the
 // TargetId from the response of MovePartition or CancelMove.
 func (c *Client) MoveProgress(ctx context.Context, topic string, partition uint32, targetID uint64) (*multiraftv1.MovePartitionResponse, error) {
 	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, TargetId: targetID})
@@ -97,7 +99,8 @@ func (c *Client) TransferLeader(ctx context.Context, topic string, partition uin
 }
 
 // DescribeRebalancing returns the automatic replica moves that are running and planned, and the
-// pinned partitions. Like the other rebalancing calls, it requires cluster version 8.
+// pinned partitions, which rebalancing skips. Like the other rebalancing calls, it requires cluster
+// version 8.
 func (c *Client) DescribeRebalancing(ctx context.Context) (*multiraftv1.DescribeRebalancingResponse, error) {
 	var resp *multiraftv1.DescribeRebalancingResponse
 	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "describe rebalancing", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
@@ -134,7 +137,8 @@ func (c *Client) unpinPartitions(ctx context.Context, req *multiraftv1.UnpinPart
 	return resp.GetUnpinned(), explainMissingRebalancing(err)
 }
 
-// explainMissingRebalancing adds advice to the error of a node that lacks the rebalancing RPCs.
+// explainMissingRebalancing adds upgrade advice to err if the node does not implement the RPCs for
+// automatic rebalancing.
 func explainMissingRebalancing(err error) error {
 	if e := (*Error)(nil); errors.As(err, &e) && e.Code == codes.Unimplemented && !e.isNonClientAddress() {
 		return fmt.Errorf("%w: the node runs a build without automatic rebalancing; upgrade all nodes, then run mrctl cluster finalize", err)

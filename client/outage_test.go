@@ -94,7 +94,7 @@ func TestNonClientAddressIsSkipped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	peer := grpc.NewServer() // serves no client API, like a peer address
+	peer := grpc.NewServer() // serves no client API, like a node's port for Raft traffic
 	go func() { _ = peer.Serve(lis) }()
 	defer peer.Stop()
 	wrong := lis.Addr().String()
@@ -108,7 +108,7 @@ func TestNonClientAddressIsSkipped(t *testing.T) {
 	if _, err := direct.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")}); err != nil {
 		t.Fatal(err)
 	}
-	for range 4 { // repeat so that each address is tried first
+	for range 4 {
 		both := openTestClient(t, Config{Addrs: append([]string{wrong}, cluster.Addrs()...)})
 		r, err := both.NewReader(testContext(t), "t", ReadConfig{})
 		if err != nil {

@@ -23,10 +23,11 @@ import (
 type partitionQueue struct {
 	partition uint32
 	leader    uint64 // ID of the leader node; 0 if unknown
-	term      uint64 // latest Raft term with a known leader
+	term      uint64 // highest Raft term in which the Producer has seen a leader
 
-	producerIDAndSequence recordbatch.Producer // Sequence is the next sequence number
-	needsProducerID       bool                 // new batches must wait for a new producer ID
+	// Producer ID and epoch, and the sequence number of the next batch.
+	producerIDAndSequence recordbatch.Producer
+	needsProducerID       bool // new batches must wait for a new producer ID
 
 	openBatch      *batch
 	closedBatches  []*batch // batches that accept no more records, oldest first
@@ -38,8 +39,9 @@ type partitionQueue struct {
 
 	pausedAfterError bool
 	hasSequenceGap   bool // a rejected batch has left a gap in the sequence numbers
-	// pendingBatchesKnownUnstored is set along with hasSequenceGap if the partition is known to
-	// have stored none of the pending batches.
+	// pendingBatchesKnownUnstored is true if the partition has certainly stored none of the pending
+	// batches, so they can all be resent with a new producer ID. It is set only together with
+	// hasSequenceGap.
 	pendingBatchesKnownUnstored bool
 	retryOnOtherNode            bool // whether to retry on another node without backoff
 	consecutiveFailures         int
@@ -100,7 +102,8 @@ func (q *partitionQueue) nextSendableBatch(now time.Time, inFlightMax int) *batc
 }
 
 // assignSequence assigns the producer ID and the next sequence number to b, unless b already has
-// them. The transactional flag makes a node that does not know transactions reject the batch.
+// them. If isTransactional is true, it also sets the batch's transactional flag, so that a node
+// without transaction support rejects the batch.
 func (q *partitionQueue) assignSequence(b *batch, isTransactional bool) error {
 	if b.bytesWithSequence != nil {
 		return nil
@@ -179,8 +182,8 @@ func (q *partitionQueue) canRetry(e *Error) bool {
 	if e.isAccessDenied() {
 		return q.consecutiveFailures < accessDeniedTriesMax
 	}
-	// The batch is compressed, and the responding node does not know yet that the cluster accepts
-	// compressed batches.
+	// Retry, because the batch is compressed and the responding node has not learned yet that the
+	// cluster accepts compressed batches.
 	if e.Reason == UpgradeIncomplete {
 		return true
 	}
@@ -256,10 +259,10 @@ func (q *partitionQueue) resumeAfterError() {
 	q.pausedAfterError, q.hasSequenceGap, q.pendingBatchesKnownUnstored = false, false, false
 }
 
-// clearSequences prepares the batches that already have sequence numbers to be resent with a new
-// producer ID. A batch that may have been stored fails with OutcomeUnknown instead, because
-// resending it could create a duplicate. If q.pendingBatchesKnownUnstored is set, all batches can
-// be resent.
+// clearSequences removes the producer ID and sequence numbers from the pending batches, so that
+// they can be resent with a new producer ID. A batch that may have been stored fails with
+// OutcomeUnknown instead, because resending it could create a duplicate. If
+// q.pendingBatchesKnownUnstored is set, no batch was stored, so none fails.
 func (q *partitionQueue) clearSequences() {
 	for _, b := range q.closedBatches {
 		if b.completed || b.bytesWithSequence == nil {

@@ -49,8 +49,8 @@ type Producer struct {
 	transactionalID  string
 	transactionTrace trace.Context // guarded by mu; invalid unless the transaction is sampled
 
-	// keepsTimestampType reports whether AppendBatch sends batches of the timestamp type
-	// LogAppendTime unchanged.
+	// keepsTimestampType is true if AppendBatch sends batches with LogAppendTime timestamps
+	// unchanged, instead of converting them to CreateTime.
 	keepsTimestampType bool
 
 	recordBytesMax int
@@ -58,10 +58,11 @@ type Producer struct {
 	cancel         context.CancelFunc
 	wg             sync.WaitGroup
 
-	mu               sync.Mutex
-	partitionQueues  []*partitionQueue
-	activeQueues     []*partitionQueue // queues that the timer checks; includes all non-idle ones
-	stickyPartition  int               // current partition for records without a key
+	mu              sync.Mutex
+	partitionQueues []*partitionQueue
+	// Queues that runTimerLoop checks; includes every queue that has batches.
+	activeQueues     []*partitionQueue
+	stickyPartition  int // current partition for records without a key
 	sendersByAddr    map[string]appendSender
 	inFlightBatches  map[uint64]*batch // by request ID
 	lastRequestID    uint64
@@ -192,9 +193,9 @@ func (p *Producer) Partitions() int {
 // RecordBytesMax returns the cluster's size limit for one record, counting key, value and headers.
 func (p *Producer) RecordBytesMax() int { return p.recordBytesMax }
 
-// Append copies r into the buffer for a partition, or for [AnyPartition], and returns without
-// waiting for the acknowledgment. If the buffer is full, Append blocks until there is space or ctx
-// ends. A timestamp of 0 is replaced with the current time.
+// Append copies r into the Producer's buffer and returns without waiting for the acknowledgment.
+// partition is a partition number or [AnyPartition]. If the buffer is full, Append blocks until
+// there is space or ctx ends. A timestamp of 0 is replaced with the current time.
 //
 // An error means that r was not accepted. The result of an accepted record is reported by the
 // Ticket, ProducerConfig.OnAck and Flush.
@@ -250,7 +251,8 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 		return Ticket{}, newClientSideAppendError(InvalidBatch, codes.InvalidArgument, "%v", err)
 	}
 	if info.LogAppendTime && !p.keepsTimestampType {
-		// The conversion decompresses the batch, which could then exceed the topic's size limit.
+		// The conversion decompresses the batch. Compress it again, so that it does not exceed the
+		// topic's size limit.
 		if encoded, err = recordbatch.ToCreateTime(encoded); err == nil {
 			encoded, err = recordbatch.Compress(encoded, recordbatch.Codec(info.Compression))
 		}
@@ -309,7 +311,9 @@ func (p *Producer) reserveBuffer(ctx context.Context, bytes int) error {
 			p.bufferedBytes += bytes
 			return nil
 		}
-		if len(p.inFlightBatches) == 0 { // otherwise acknowledgments will free space
+		if len(p.inFlightBatches) == 0 {
+			// No acknowledgment is coming that could free buffer space, so send the open batches
+			// without waiting for Linger.
 			p.sendOpenBatchesNow(time.Now())
 		}
 		space := p.bufferSpaceFreed
@@ -389,7 +393,8 @@ func (p *Producer) startFlush() []chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var last []chan struct{}
-	// Results are delivered in order, so wait only for the last.
+	// Results are delivered in order, so it is enough to wait for the last completed batch and for
+	// the last batch of each partition.
 	if p.ackNotifier.lastCompletedBatch != nil {
 		last = append(last, p.ackNotifier.lastCompletedBatch.ackDelivered)
 	}

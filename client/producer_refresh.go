@@ -28,7 +28,8 @@ func (r *metadataRefresher) run() {
 		if sleep(r.producer.ctx, refreshIntervalMin) != nil {
 			return
 		}
-		signalWithoutBlocking(r.producer.wakeTimerLoop) // runTimerLoop may request another refresh
+		// Wake runTimerLoop, which requests another refresh if one is still needed.
+		signalWithoutBlocking(r.producer.wakeTimerLoop)
 	}
 }
 
@@ -81,8 +82,8 @@ func (r *metadataRefresher) renewProducerIDs() {
 }
 
 // failBatchesIfFatal fails all pending batches if err shows that retrying is useless: all nodes
-// deny access, or all reachable nodes belong to another cluster. Batches in flight first get their
-// responses, which confirm that they were not stored.
+// deny access, or all reachable nodes belong to another cluster. A queue first waits for the
+// responses to its batches in flight, which confirm that those batches were not stored.
 func (r *metadataRefresher) failBatchesIfFatal(err error, now time.Time) {
 	var e *Error
 	if !errors.As(err, &e) || e.Reason != WrongCluster && !e.isAccessDenied() {

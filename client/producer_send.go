@@ -9,16 +9,19 @@ import (
 )
 
 const (
-	idleTickInterval        = time.Second            // timer interval when no deadline is earlier
-	refreshIntervalMin      = 100 * time.Millisecond // minimum time between runs of the refresher
-	metadataRefreshInterval = time.Minute            // how often to check for added partitions
+	// How often runTimerLoop runs when no queue has an earlier deadline.
+	idleTickInterval = time.Second
+	// Minimum time between runs of the metadataRefresher.
+	refreshIntervalMin = 100 * time.Millisecond
+	// How often to check whether the topic has more partitions.
+	metadataRefreshInterval = time.Minute
 )
 
 // sendReadyBatches sends the batches of q that can be sent now, and passes its completed batches to
 // the ackNotifier.
 func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 	q.resumeAfterError()
-	// A closed Client never reconnects.
+	// Fail the batches if the Client is closed, because it never reconnects.
 	if q.inFlightCount == 0 && p.client.rpcClient.closed.Load() {
 		q.failAllBatches(ErrClosed)
 	}
@@ -28,7 +31,8 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 	if q.inFlightCount == 0 && q.needsProducerID && p.transactionalID != "" && !q.idle() {
 		q.failAllBatches(errCannotContinueTransaction(q.partition))
 	}
-	p.collectCompletedBatches(q, now) // they must not count against the in-flight limit
+	// Remove the completed batches first, so that they do not count against the in-flight limit.
+	p.collectCompletedBatches(q, now)
 	if q.inFlightCount == 0 && q.keepOffsetsErr != nil && !q.idle() {
 		q.failAllBatches(q.keepOffsetsErr)
 		p.collectCompletedBatches(q, now)
@@ -53,9 +57,9 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 	}
 }
 
-// sendAndScheduleQueue sends the batches of q that are ready. It then wakes the timer goroutine if
-// q has an earlier deadline, and the refresher if q needs a leader or a producer ID. All callers
-// except the timer goroutine must use it instead of sendReadyBatches.
+// sendAndScheduleQueue sends the batches of q that are ready. It wakes the timer goroutine if q
+// must be processed before the next tick. It also wakes the metadataRefresher if q needs a leader
+// or a producer ID. All callers except the timer goroutine must use it instead of sendReadyBatches.
 func (p *Producer) sendAndScheduleQueue(q *partitionQueue, now time.Time) {
 	p.sendReadyBatches(q, now)
 	p.scheduleTick(q, now)
@@ -268,8 +272,8 @@ func (p *Producer) processActiveQueues(now time.Time) time.Duration {
 	return max(p.nextTickAt.Sub(now), time.Millisecond)
 }
 
-// dropIdleQueues removes idle queues from p.activeQueues. The timer scans that list up to once per
-// millisecond, so the list must not grow with the partition count.
+// dropIdleQueues removes idle queues from p.activeQueues. runTimerLoop scans that list up to once
+// per millisecond, so the list must not grow with the partition count.
 func (p *Producer) dropIdleQueues() {
 	p.activeQueues = slices.DeleteFunc(p.activeQueues, func(q *partitionQueue) bool {
 		q.inActiveQueues = !q.idle()

@@ -298,7 +298,8 @@ func TestProducerCloseReportsUnknownOutcome(t *testing.T) {
 		}
 		<-called
 		if fault == clienttest.NoLeader {
-			cluster.Close() // so that no attempt is in flight during Close
+			// Stop the cluster, so that no append attempt is in flight when the Producer is closed.
+			cluster.Close()
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()

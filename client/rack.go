@@ -19,12 +19,13 @@ import (
 )
 
 const (
-	// After a redirect has failed, a Reader asks not to be redirected for a delay that doubles from
-	// redirectDelayMin to redirectDelayMax.
+	// After a failed redirect to another replica, a Reader asks the nodes not to redirect it again
+	// for a while. That delay starts at redirectDelayMin and doubles up to redirectDelayMax.
 	redirectDelayMin = 5 * time.Second
 	redirectDelayMax = time.Minute
-	// redirectsInRowMax is the longest useful chain of redirects: from a follower in another rack to
-	// the leader, and from there to the nearest replica. A longer chain means that the nodes disagree.
+	// redirectsInRowMax is the longest useful chain of redirects: from a follower in another rack
+	// to the leader, and from there to the nearest replica. A longer chain means that the nodes
+	// disagree about which replica should serve the read.
 	redirectsInRowMax = 2
 
 	probeInterval = time.Second     // time between the health checks of a node that serves reads
@@ -72,22 +73,28 @@ func (c *Client) warnIfRackUnknown(nodes []*multiraftv1.NodeAddress) {
 	c.cfg.Logger.Warn("multiraftd: no node is in this rack; reading from the partition leaders", "rack", c.rack, "known", strings.Join(slices.Compact(racks), " "))
 }
 
-// redirectState tracks the redirects of one Reader. The nodes choose the nearest replica, because
-// only the leader knows which followers are up to date. The Reader only decides how soon it accepts
-// the next redirect, because the nodes do not know which replicas the client can reach.
+// redirectState tracks the redirects of one Reader. A redirect is a node's instruction to read from
+// another replica, normally one in the client's rack.
+//
+// The nodes choose that replica, because only the leader knows which followers are up to date. Only
+// the client knows which replicas it can reach, so the Reader decides how soon it accepts the next
+// redirect.
 type redirectState struct {
-	// received is the redirect in the current stream, or nil. The Reader follows it once the node has
-	// ended the stream, because nodes limit the rate at which a host may cancel calls.
+	// received is the replica to which the current stream's node has redirected the Reader, or nil.
+	// The Reader waits for the node to end the stream before it follows the redirect. It does not
+	// cancel the stream, because nodes limit the rate at which a host may cancel calls.
 	received *multiraftv1.NodeAddress
-	// target is the redirect that the current or next stream follows, or nil.
+	// target is the replica that the current or next stream reads from because of a redirect, or
+	// nil.
 	target     *multiraftv1.NodeAddress
 	followedAt time.Time // when target was set
-	inRow      int       // redirects since the last response with records
+	inRow      int       // number of redirects since the last response with records
 	delay      time.Duration
-	notBefore  time.Time // end of the delay
+	notBefore  time.Time // the Reader accepts no redirect before this time
 }
 
-// follow makes node the target of the next stream.
+// follow accepts a redirect: the next read stream goes to node. After too many consecutive
+// redirects, it postpones further ones.
 func (s *redirectState) follow(node *multiraftv1.NodeAddress, now time.Time) {
 	s.target, s.followedAt = node, now
 	if s.inRow++; s.inRow > redirectsInRowMax {
@@ -95,7 +102,8 @@ func (s *redirectState) follow(node *multiraftv1.NodeAddress, now time.Time) {
 	}
 }
 
-// abandonTarget gives up the target after its stream has failed.
+// abandonTarget stops using the replica that the Reader was redirected to, after the stream from
+// that replica has failed. It also postpones further redirects.
 func (s *redirectState) abandonTarget(now time.Time) {
 	if now.Sub(s.followedAt) >= redirectDelayMax {
 		s.delay = 0 // the target worked for a while, so reset the backoff
@@ -109,21 +117,25 @@ func (s *redirectState) postponeRedirects(now time.Time) {
 	s.notBefore, s.inRow = now.Add(s.delay), 0
 }
 
-// remainingDelayMillis returns the value for ReadRequest.redirect_after_ms.
+// remainingDelayMillis returns for how much longer the Reader does not want to be redirected. The
+// value is sent in ReadRequest.redirect_after_ms.
 func (s *redirectState) remainingDelayMillis(now time.Time) uint32 {
 	return uint32(max(s.notBefore.Sub(now), 0).Milliseconds())
 }
 
-// handleRedirect chooses the next node after a stream has ended with e, if the stream contained a
-// redirect or followed one. It returns false otherwise.
+// handleRedirect chooses the next node after a read stream has ended with e. It handles two cases:
+// the stream's node has redirected the Reader to another replica (received is not nil), or the
+// stream itself was the result of a redirect. In any other case it returns false.
 //
-// No error of a redirect's target counts as a failure of the read. The Reader returns to the leader,
-// which reports the error again if it is not specific to the target.
+// An error from a replica that the Reader was redirected to does not count as a failure of the
+// read. The Reader goes back to the leader, which returns the same error unless it was specific to
+// that replica.
 func (r *Reader) handleRedirect(received *multiraftv1.NodeAddress, e *Error, now time.Time) bool {
 	switch s := &r.redirect; {
 	case received != nil:
 		if s.target != nil {
-			r.leader = s.target.GetNodeId() // the node that has just sent the redirect
+			// R.leader is the node to fall back to. Use the node that has just sent the redirect.
+			r.leader = s.target.GetNodeId()
 		}
 		r.client.addressBook.setAddr(received.GetNodeId(), received.GetClientAddr())
 		s.follow(received, now)
@@ -138,9 +150,9 @@ func (r *Reader) handleRedirect(received *multiraftv1.NodeAddress, e *Error, now
 	return true
 }
 
-// nodeProber ends the read streams from a node that has stopped responding. A stream alone cannot
-// distinguish such a node from an idle partition, and gRPC's keepalive takes 13 seconds to do so.
-// There is one probe per connection, however many streams use the connection.
+// nodeProber sends health checks to the nodes that serve read streams, and cancels the streams of a
+// node that stops responding. On a stream alone, such a node looks like an idle partition, and
+// gRPC's keepalive takes 13 seconds to detect it. All streams of a connection share one probe.
 type nodeProber struct {
 	interval, timeout time.Duration
 
@@ -149,7 +161,8 @@ type nodeProber struct {
 }
 
 type nodeProbe struct {
-	ctx     context.Context // canceled when the node is unreachable, or has no streams left
+	// Canceled when the node is unreachable, or when no read stream uses the probe any more.
+	ctx     context.Context
 	cancel  context.CancelFunc
 	streams int
 }
@@ -185,8 +198,9 @@ func (p *nodeProber) run(probe *nodeProbe, conn *grpc.ClientConn) {
 		var sentTo peer.Peer
 		_, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{}, grpc.Peer(&sentTo))
 		cancel()
-		// Any other error is a response, or has also ended the streams. A check that was never sent
-		// was waiting for the connection's limit on concurrent calls.
+		// Stop only if a check was sent and then timed out. Any other error either came from the
+		// node or has already ended the read streams. An unsent check proves nothing: it was only
+		// waiting for the connection's limit on concurrent calls.
 		if status.Code(err) == codes.DeadlineExceeded && sentTo.Addr != nil {
 			return
 		}

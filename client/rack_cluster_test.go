@@ -45,13 +45,14 @@ func startRackCluster(t *testing.T, size int, options ...nodes.Option) *rackClus
 	return c
 }
 
-// rackReader follows the partition from its start.
+// rackReader reads the test partition from its start, through a Client that has a rack. It records
+// which node served the records.
 type rackReader struct {
 	cluster *rackCluster
 	client  *client.Client
 	reader  *client.Reader
 	next    int64
-	source  string // gRPC target of the latest response with batches
+	source  string // address of the node that sent the latest batches
 }
 
 type sourceTrackingStream struct {
@@ -83,7 +84,8 @@ func (c *rackCluster) newReader(id raftcore.NodeID) *rackReader {
 	return r
 }
 
-// reopen continues at the next offset with a new Reader, which has no redirect delay.
+// reopen replaces the Reader with a new one that starts at the next offset. The new Reader accepts
+// redirects immediately, whereas the old one may be backing off after a failed redirect.
 func (r *rackReader) reopen() {
 	t := r.cluster.t
 	if r.reader != nil {
@@ -117,8 +119,9 @@ func (r *rackReader) awaitReadsFrom(id raftcore.NodeID) {
 	testkit.Eventually(r.cluster.t, fmt.Sprint("records come from node ", id), func() bool { return r.appendAndRead(id) }, testkit.WaitTimeout(2*time.Minute))
 }
 
-// At least one of the two nodes is a follower, whichever node leads. Each attempt uses a new Reader,
-// because every election or stall doubles a Reader's redirect delay, up to a minute.
+// The test reads in the racks of nodes 2 and 3. Whichever node leads, at least one of those two is
+// a follower. Each attempt uses a new Reader, because every election or stall doubles the time for
+// which a Reader refuses redirects, up to a minute.
 func TestRackReadsFromRealFollower(t *testing.T) {
 	t.Parallel()
 	c := startRackCluster(t, 3)
@@ -130,7 +133,8 @@ func TestRackReadsFromRealFollower(t *testing.T) {
 		})
 	}
 
-	// No node is in this rack. A node counts nothing until it has applied its own rack.
+	// No node is in this Reader's rack. Retry, because a node counts read bytes by rack only after
+	// it has learned its own rack from the cluster metadata.
 	r := c.newReader(9)
 	testkit.Eventually(t, "a node counts bytes for another rack", func() bool {
 		r.appendAndRead(9)
@@ -146,7 +150,7 @@ func (c *rackCluster) hasCountedBytes(id raftcore.NodeID, rackLabel string) bool
 	return regexp.MustCompile(`multiraft_log_rack_read_bytes_total\{rack="` + rackLabel + `"\} [1-9]`).Match(metrics)
 }
 
-// stallingKV blocks all commits while stall is locked.
+// stallingKV is a node's key-value store whose writes block while the test holds the stall lock.
 type stallingKV struct {
 	store.KV
 	stall *sync.RWMutex

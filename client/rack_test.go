@@ -35,9 +35,11 @@ type rackFixture struct {
 	mu       sync.Mutex
 	requests []*multiraftv1.ReadRequest
 	sources  []uint64 // the nodes that sent batches, in order and without consecutive duplicates
-	// breakAfter, if positive, breaks the streams from node 3 after that many responses with batches.
+	// breakAfter, if positive, makes each stream from node 3 fail after that many responses that
+	// contain batches.
 	breakAfter int
-	// skipDelays removes redirect_after_ms from the requests, as if the delay had passed.
+	// skipDelays lets the nodes redirect the Reader immediately, even if it is backing off after a
+	// failed redirect. It removes redirect_after_ms from the read requests.
 	skipDelays bool
 }
 
@@ -59,7 +61,7 @@ func newRackFixture(t *testing.T, rack string, options ...grpc.DialOption) *rack
 		}
 	})
 	f.client = c
-	c.prober.timeout = time.Hour // a stalled machine must not end a stream
+	c.prober.timeout = time.Hour // so that health checks do not time out on a slow test machine
 	return f
 }
 
@@ -76,7 +78,7 @@ type observedRead struct {
 	grpc.ClientStream
 	fixture   *rackFixture
 	node      uint64
-	responses int // responses with batches
+	responses int // number of responses that contained batches
 }
 
 func (s *observedRead) SendMsg(m any) error {
@@ -165,8 +167,9 @@ func TestRackAppliesToConsumer(t *testing.T) {
 	f.wantSources(t, 3)
 }
 
-// Even an error that would end a read from the leader only ends the use of the follower, and does
-// not count against RetryTimeout.
+// After any error from a follower, the Reader falls back to the leader. That includes errors that
+// would be fatal if the leader returned them. A follower's errors do not count against
+// RetryTimeout.
 func TestRackFallsBackOnAnyFollowerError(t *testing.T) {
 	for _, fault := range []clienttest.Fault{clienttest.NoLeader, clienttest.Behind, clienttest.Denied, clienttest.BreakBefore} {
 		f := newRackFixture(t, "c")
@@ -186,8 +189,8 @@ func TestRackFallsBackOnAnyFollowerError(t *testing.T) {
 	}
 }
 
-// refusingStream fails after its first response, like a read with a rack on a replica that is not
-// in sync.
+// refusingStream fails after its first response. It imitates a replica that is not in sync, and
+// therefore refuses to serve a Reader that has a rack.
 type refusingStream struct {
 	grpc.ClientStream
 	err    error
@@ -202,7 +205,8 @@ func (s *refusingStream) RecvMsg(m any) error {
 	return s.ClientStream.RecvMsg(m)
 }
 
-// As without a rack, RetryTimeout does not expire while a replica accepts the read.
+// A Reader with a rack keeps retrying past RetryTimeout if a replica accepts the stream and then
+// ends it with NoLeader or NotLeader. A Reader without a rack waits for a leader too.
 func TestRackReaderWaitsForLeader(t *testing.T) {
 	for _, reason := range []Reason{NoLeader, NotLeader} {
 		refusal, err := status.New(codes.Unavailable, "not in sync").WithDetails(&errdetails.ErrorInfo{Reason: string(reason), Domain: errorDomain})
@@ -263,7 +267,8 @@ func TestRedirectDelayBacksOff(t *testing.T) {
 	s.abandonTarget(now)
 	wantDelay(5000)
 
-	for _, millis := range []uint32{0, 0, 10000} { // nodes that redirect to each other
+	// Simulate nodes that redirect to each other. The third consecutive redirect starts a delay.
+	for _, millis := range []uint32{0, 0, 10000} {
 		s.follow(node, now)
 		wantDelay(millis)
 	}
@@ -293,7 +298,8 @@ func TestRackLeavesUnresponsiveFollower(t *testing.T) {
 		}
 		return mutedConn{conn, &muted}, nil
 	}
-	// Only the checks of the muted node get a short timeout, so a slow machine fails no other check.
+	// Shorten the timeout only for health checks of the muted node, so that the checks of other
+	// nodes do not time out on a slow machine.
 	shortenProbe := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if method != healthv1.Health_Check_FullMethodName || !strings.HasSuffix(conn.Target(), f.cluster.Addrs()[2]) {
 			return call(ctx, method, req, reply, conn, opts...)

@@ -35,8 +35,8 @@ const (
 func Start() Position { return Position{} }
 
 // End returns the position after the last committed record, like Kafka's "latest". While a
-// transaction is open, that is the transaction's first offset, unless the read includes uncommitted
-// records. The offset is determined linearizably when the read starts.
+// transaction is open, End is the first offset of that transaction, unless ReadConfig.Uncommitted
+// is set. The offset is determined linearizably when the read starts.
 func End() Position { return Position{kind: positionEnd} }
 
 // Offset returns the position of offset o.
@@ -52,22 +52,27 @@ type ReadConfig struct {
 	// From is where to start. The default is [Start].
 	From Position
 	// To is where to stop, exclusive. It must be an [Offset] or [End]; the zero value means End. To
-	// is ignored if Follow is set. On a compacted topic End can move up during the read, so that a
-	// key is not missed when its value is replaced by a later one. An Offset moves only if
-	// EndMayMove is set.
+	// is ignored if Follow is set.
+	//
+	// On a compacted topic, the cluster can raise End during the read. Otherwise the read could
+	// miss a key whose value was replaced by a record after the original end. An Offset is raised
+	// only if EndMayMove is set.
 	To Position
-	// EndMayMove lets an [Offset] in To move up like [End]. Set it if that offset is an earlier end
-	// of the partition, for example from [Client.Describe].
+	// EndMayMove lets the cluster raise an [Offset] in To on a compacted topic, as it does for
+	// [End]. Set it if that offset was the end of the partition at some earlier time, for example
+	// from [Client.Describe].
 	EndMayMove bool
 	// Follow makes the Reader wait for new records at the end of the partition.
 	Follow bool
 	// ResponseBytes limits the size of one response, but a response always holds at least one whole
 	// batch. The default is the node's limit of 1 MiB.
 	ResponseBytes uint32
-	// Compressed makes NextBatch return compressed batches as stored, which is useful for copying
-	// them; [recordbatch.Inflate] decompresses a batch. By default NextBatch decompresses batches.
-	// Next always decompresses them. Compressed also makes NextBatch keep the timestamp type
-	// LogAppendTime, which by default it converts with [recordbatch.ToCreateTime].
+	// Compressed makes NextBatch return batches exactly as they are compressed in the log, which is
+	// useful for copying them. Use [recordbatch.Inflate] to decompress such a batch. NextBatch then
+	// also keeps the timestamp type LogAppendTime.
+	//
+	// By default, NextBatch decompresses batches and converts them with [recordbatch.ToCreateTime].
+	// Next always decompresses them.
 	Compressed bool
 	// LogTimes makes NextBatch return batches whose leader epoch field holds the time at which the
 	// leader stored the batch. Decode the field with [StoredAt].
@@ -92,29 +97,34 @@ type ReadConfig struct {
 // between responses. Compaction and transactions leave gaps between offsets. A Reader is not safe
 // for concurrent use.
 type Reader struct {
-	client                 *Client
-	cfg                    ReadConfig
-	topic                  string
-	topicID                uint64
-	leader                 uint64
-	startPosition          Position // where to start reading; ignored once startOffsetKnown is true
-	startOffset            int64    // the offset that startPosition stands for
-	startOffsetKnown       bool     // whether the first response has set nextOffset and endOffset
-	disasterRecoveryNumber *uint64  // number of the last known disaster recovery; nil if unknown
-	hasReadRecords         bool     // whether any record has been returned or decoded
-	reportsGaps            bool     // whether forEachBatchUntil returns errGapSkipped
+	client           *Client
+	cfg              ReadConfig
+	topic            string
+	topicID          uint64
+	leader           uint64
+	startPosition    Position // where to start reading; ignored once startOffsetKnown is true
+	startOffset      int64    // the offset to which the node resolved startPosition
+	startOffsetKnown bool     // whether the first response has set nextOffset and endOffset
+	// Number of the cluster's latest disaster recovery that the Reader knows of; nil if unknown.
+	disasterRecoveryNumber *uint64
+	hasReadRecords         bool // whether any record has been returned or decoded
+	// Whether forEachBatchUntil returns errGapSkipped after it has skipped offsets without records.
+	reportsGaps bool
 
-	// endOffset is exclusive. It is -1 with ReadConfig.Follow, and before the first response.
+	// endOffset is the offset at which the read stops, exclusive. It is -1 before the first
+	// response, and stays -1 with ReadConfig.Follow.
 	nextOffset, endOffset, logStart, highWatermark int64
-	// coveredEnd is the offset up to which the latest response holds every record. It is 0 for an
-	// older node, whose offsets must have no gaps.
+	// coveredEnd is the offset at which the range of the latest response ends. Any offset in that
+	// range that the response omits has no record. Older nodes do not report the range, so
+	// coveredEnd is 0, and the Reader treats a skipped offset as an error.
 	coveredEnd int64
 	compaction *multiraftv1.CompactionProgress
 
-	stream              grpc.ServerStreamingClient[multiraftv1.ReadResponse]
-	cancel              context.CancelFunc
-	addr                string
-	redirect            redirectState // used only if the Client has a rack
+	stream grpc.ServerStreamingClient[multiraftv1.ReadResponse]
+	cancel context.CancelFunc
+	addr   string
+	// Redirects to a replica in the Client's rack; unused without a rack.
+	redirect            redirectState
 	streamOpenedAt      time.Time
 	consecutiveFailures int       // consecutive failures without a response in between
 	failingSince        time.Time // time of the first of the consecutive failures
@@ -161,12 +171,14 @@ func (r *Reader) Recovery() uint64 {
 	return *r.disasterRecoveryNumber
 }
 
-// StartOffset returns the offset at which the read started, which may lie in a gap before the first
-// record. It is 0 before the first call to Next or NextBatch.
+// StartOffset returns the offset at which the read started. The first record can have a higher
+// offset, because compaction and transactions leave gaps. StartOffset is 0 before the first call to
+// Next or NextBatch.
 func (r *Reader) StartOffset() int64 { return r.startOffset }
 
-// Offset returns the offset after the last record or batch returned, or a later offset if only a
-// gap lies between the two. It is 0 before the first call to Next or NextBatch.
+// Offset returns the offset at which reading continues. That is the offset after the last record or
+// batch returned, or a later one if the offsets in between have no records. It is 0 before the
+// first call to Next or NextBatch.
 func (r *Reader) Offset() int64 {
 	if r.Buffered() > 0 {
 		return r.bufferedRecords[r.nextRecordIndex].Offset
@@ -196,7 +208,8 @@ func (r *Reader) NextBatch(ctx context.Context) ([]byte, error) {
 	return whole, err
 }
 
-// clearTransactionalFlag clears the flag in place. The batch's checksum must have been verified.
+// clearTransactionalFlag clears the transactional flag of batch in place. The caller must already
+// have verified the batch's checksum.
 func clearTransactionalFlag(batch []byte) {
 	if info, err := recordbatch.ParseStoredHeader(batch); err == nil && info.Transactional {
 		recordbatch.SetTransactional(batch, false)

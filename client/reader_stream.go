@@ -14,8 +14,8 @@ import (
 const streamOpenTimeout = attemptTimeout
 
 // receiveResponse reads one response from the node, opening a stream if necessary. After a
-// retriable failure it returns nil without a response, so call it in a loop. An error must be
-// returned to the application.
+// retriable failure it returns nil without a response, so call it in a loop. The caller must not
+// retry after an error, but pass it on to the application.
 func (r *Reader) receiveResponse(ctx context.Context) error {
 	if r.stream == nil {
 		return r.openStream(ctx)
@@ -47,7 +47,9 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 	return nil
 }
 
-// endMayMove reports whether the read stops at the end of the partition, and not at a fixed offset.
+// endMayMove reports whether a node may raise the offset at which the read stops, as happens on a
+// compacted topic. That is allowed if the read stops at the end of the partition, but not if it
+// stops at a fixed offset.
 func (r *Reader) endMayMove() bool {
 	return !r.cfg.Follow && (r.cfg.To.kind != positionOffset || r.cfg.EndMayMove)
 }
@@ -82,8 +84,9 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		return r.terminalErr
 	}
 	now := time.Now()
-	// Without a rack, a replica that has no leader keeps the stream open for long enough to restart
-	// RetryTimeout. With a rack, the replica ends the stream immediately, so restart it here.
+	// RetryTimeout must not expire while the Reader only waits for a leader. Without a rack, the
+	// replica keeps the stream open during that wait, for long enough that the timeout starts
+	// again. With a rack, the replica ends the stream immediately, so restart the timeout here.
 	refusedToWait := wasOpen && r.client.rack != "" && (e.Reason == NoLeader || e.Reason == NotLeader)
 	if r.consecutiveFailures == 0 || refusedToWait {
 		r.failingSince = now

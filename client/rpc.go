@@ -76,8 +76,10 @@ type unaryRequest struct {
 	preferredNode  uint64        // ID of the node to try first; 0 means any node
 	attemptTimeout time.Duration // limit for one attempt
 	atMostOnce     bool          // do not retry after an attempt that may have taken effect
-	changesState   bool          // learn the cluster ID first, so that retries reach one cluster
-	call           func(context.Context, *grpc.ClientConn) error
+	// changesState marks a request that modifies the cluster. The Client learns the cluster ID
+	// before it sends such a request, so that retries cannot reach a second cluster.
+	changesState bool
+	call         func(context.Context, *grpc.ClientConn) error
 }
 
 // callWithRetries tries request r on each node in turn and backs off between rounds. It returns
@@ -144,7 +146,8 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) retryRoundR
 		if ctx.Err() != nil && !(r.atMostOnce && e.maybeStored()) {
 			return retryRoundResult{err: fmt.Errorf("%w: %w", ctx.Err(), c.addressBook.withOutageDetails(e)), isFinal: true}
 		}
-		if !e.isUnreachable() || !res.anyNodeResponded { // prefer an error from a node
+		if !e.isUnreachable() || !res.anyNodeResponded {
+			// Keep a node's error response rather than a later connection failure.
 			res.err, res.anyNodeResponded = err, !e.isUnreachable()
 		}
 		switch {
@@ -162,7 +165,7 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) retryRoundR
 	if wrongClusterErr != nil && !res.anyNodeResponded {
 		return retryRoundResult{err: wrongClusterErr, isFinal: true}
 	}
-	if wrongAddrErr != nil && res.err == nil { // every address was a non-client address
+	if wrongAddrErr != nil && res.err == nil { // No address served the client API.
 		return retryRoundResult{err: wrongAddrErr, isFinal: true}
 	}
 	if e, ok := res.err.(*Error); ok && !res.anyNodeResponded {
@@ -201,7 +204,8 @@ func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryReque
 	}
 	if e.isNonClientAddress() {
 		node := "a node"
-		// A node too old to support consumer groups also reports an unknown service.
+		// A node that is too old to support consumer groups returns the same "unknown service"
+		// error as an address without the client API.
 		if strings.Contains(e.Message, "ConsumerService") {
 			node = "a node that supports consumer groups"
 		}

@@ -49,7 +49,7 @@ type streamSender struct {
 
 	mu           sync.Mutex
 	pendingItems []*multiraftv1.AppendItem
-	wake         chan struct{} // signals that pending is not empty; capacity 1
+	wake         chan struct{} // signals that pendingItems is not empty; capacity 1
 }
 
 func newStreamSender(parent context.Context, conn *grpc.ClientConn, addr string, handler appendResultHandler, wg *sync.WaitGroup) *streamSender {
@@ -133,10 +133,10 @@ func (s *streamSender) receiveResults(rpc grpc.BidiStreamingClient[multiraftv1.A
 	}
 }
 
-// appendStreamError converts the error that ended an Append stream to an *Error. The batches in
-// flight may have been stored with their responses lost, so appendStreamError clears the Reason,
-// which marks a transport failure. It keeps WrongCluster and LoginFailed, because a node returns
-// those before it reads any batch.
+// appendStreamError converts the error that ended an Append stream to an *Error. It clears the
+// Reason, so that the error counts as a transport failure: the batches in flight may have been
+// stored although their responses were lost. It keeps the reasons WrongCluster and LoginFailed,
+// because a node returns those before it reads any batch.
 func appendStreamError(err error) *Error {
 	if errors.Is(err, io.EOF) {
 		err = errors.New("the node closed the stream")
@@ -177,8 +177,8 @@ func (c *unarySender) send(item *multiraftv1.AppendItem) {
 	})
 }
 
-// callAppendOnceRPC makes one unary append RPC. If the RPC never got a connection, the error is
-// marked as unsent.
+// callAppendOnceRPC makes one unary append RPC. If the RPC never got a connection, the error has
+// requestNotSent set.
 func callAppendOnceRPC(ctx context.Context, client multiraftv1.LogServiceClient, item *multiraftv1.AppendItem) (*multiraftv1.Receipt, *Error) {
 	var p peer.Peer
 	resp, err := client.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item}, grpc.Peer(&p))

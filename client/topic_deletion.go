@@ -36,8 +36,8 @@ func (c *Client) DeleteTopicKept(ctx context.Context, name string) (id uint64, u
 }
 
 // DeleteTopicNow deletes a topic permanently and frees its disk space immediately. If no live topic
-// has the name, DeleteTopicNow purges all deleted topics with that name and returns the ID of the
-// most recent one.
+// has the name, DeleteTopicNow purges all topics of that name that were deleted but could still be
+// undeleted. It then returns the ID of the most recent one.
 func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, err error) {
 	defer c.unaryAppender.evictCachedTopic(name)
 	id, err = c.withTopicID(ctx, name, func(id uint64) error {

@@ -53,7 +53,8 @@ func (c *Client) CreateTopicWith(ctx context.Context, name string, partitions, r
 	return c.CreateTopicAs(ctx, requestID, name, partitions, replicas, retention)
 }
 
-// RequestIDBytes is the length of a request ID in bytes.
+// RequestIDBytes is the length of the request ID that makes the creation of a topic idempotent; see
+// [Client.CreateTopicAs].
 const RequestIDBytes = 16
 
 // CreateTopicAs is like [Client.CreateTopicWith], but the caller supplies the request ID. If any
@@ -78,11 +79,15 @@ type NewTopic struct {
 	// not support start offsets, and with [ErrFirstOffsets] if the topic was created with different
 	// ones.
 	FirstOffsets []int64
-	// Compacting selects whether the topic is compacted by key. If it is nil, the topic is compacted
-	// if its cleanup.policy includes compact and the cluster version supports compaction. If it is
-	// true, the policy must include compact, and the caller needs permission to describe the topic.
-	// The call then fails with [UpgradeIncomplete] if the cluster does not support compaction. A
-	// node of an earlier release creates the topic without compaction in that case.
+	// Compacting selects whether the topic is compacted by key.
+	//
+	// If it is nil, the topic is compacted if its cleanup.policy includes compact and the cluster
+	// version supports compaction.
+	//
+	// If it is true, the policy must include compact, and the caller needs permission to describe
+	// the topic. The call fails with [UpgradeIncomplete] if the cluster does not support
+	// compaction. Despite that error, a node of an earlier release creates the topic, without
+	// compaction.
 	Compacting *bool
 }
 
@@ -149,7 +154,8 @@ func (c *rpcClient) checkCompacting(ctx context.Context, name string, id uint64)
 	return err
 }
 
-// errOlderRelease reports that a node has ignored a request field that its release does not know.
+// errOlderRelease returns the error for a request field that a node has ignored, because the node
+// runs an earlier release.
 func errOlderRelease(op, outcome, feature string) error {
 	return &Error{Op: op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
 		Message: fmt.Sprintf("%s, because a node runs an earlier release that does not support %s; upgrade all nodes, then run mrctl cluster finalize", outcome, feature)}
@@ -183,11 +189,12 @@ type TopicChange struct {
 
 // AlterTopicWith changes a topic's retention, Kafka topic configs and compaction atomically, and
 // returns the values now in effect. The error is [InvalidArgument] for an unsupported config, and
-// [UpgradeIncomplete] if the cluster does not support a change. A node of an earlier release
-// applies the changes that it supports before the call fails.
+// [UpgradeIncomplete] if the cluster does not support a change. With a node of an earlier release,
+// the call can fail after the node has applied the changes that it supports.
 func (c *Client) AlterTopicWith(ctx context.Context, name string, change TopicChange) (*multiraftv1.AlterTopicResponse, error) {
 	_, resp, err := c.alterTopic(ctx, name, &change)
-	// A node that knows none of the request's fields rejects it as empty, and names retention_ms.
+	// A node of an earlier release may know none of the request's fields. It then rejects the
+	// request as empty, with a message that starts with "retention_ms: ".
 	e, ok := errors.AsType[*Error](err)
 	rejectedAsEmpty := ok && e.Reason == InvalidArgument && strings.HasPrefix(e.Message, "retention_ms: ") && change.Retention == RetentionChange{}
 	switch op := "alter topic " + name; {
@@ -200,10 +207,13 @@ func (c *Client) AlterTopicWith(ctx context.Context, name string, change TopicCh
 }
 
 // SetCompaction turns log compaction on or off for a topic, without changing its cleanup.policy.
-// Turning it on requires a policy that includes compact. A topic that got such a policy before the
-// cluster supported compaction keeps all its records until then. After SetCompaction has turned
-// compaction off, no more records are removed by key. The error is [UpgradeIncomplete] if the
-// cluster does not support compaction. See docs/compaction.md.
+// After compaction is turned off, no more records are removed by key.
+//
+// Turning compaction on requires a cleanup.policy that includes compact. If a topic got that policy
+// before the cluster supported compaction, it keeps all its records until compaction is turned on.
+//
+// The error is [UpgradeIncomplete] if the cluster does not support compaction. See
+// docs/compaction.md.
 func (c *Client) SetCompaction(ctx context.Context, name string, on bool) error {
 	_, err := c.AlterTopicWith(ctx, name, TopicChange{Compacting: &on})
 	return err
@@ -263,8 +273,8 @@ func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id u
 }
 
 // withTopicID looks up the topic's ID by name and calls f with it. If f fails with UnknownTopic,
-// withTopicID repeats both steps. A node with stale metadata may have returned the ID of a deleted
-// topic with the same name.
+// withTopicID repeats both steps, because a node with stale metadata may have returned the ID of a
+// deleted topic with the same name.
 func (c *Client) withTopicID(ctx context.Context, name string, f func(id uint64) error) (uint64, error) {
 	for tries := 0; ; tries++ {
 		desc, err := c.Describe(ctx, name, false)

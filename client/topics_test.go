@@ -120,9 +120,9 @@ func TestReaderRestartsAfterRetention(t *testing.T) {
 	}
 	reads := 0
 	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-		// Calls 1 and 3 open a stream, and each other call precedes a response. Retention deletes a
-		// record at call 2, before the first stream has responded. It deletes another at call 5,
-		// after the second stream's first response.
+		// This function is called once when a stream opens (calls 1 and 3), and once before each
+		// response. Retention deletes a record at call 2, before the first stream has responded. It
+		// deletes another at call 5, after the second stream's first response.
 		if reads++; reads == 2 || reads == 5 {
 			return clienttest.Truncated
 		}
@@ -174,8 +174,9 @@ func TestCreateTopicChecksFirstOffsets(t *testing.T) {
 	}
 }
 
-// A node of an earlier release ignores the fields for settings and compaction. It rejects a request
-// that has no other field, and otherwise reports success.
+// A node of an earlier release ignores the request fields for topic configs and compaction. If the
+// request has no other field, the node rejects it as empty. Otherwise it reports success. The
+// client must return an error in both cases.
 func TestTopicChangesFailOnOlderRelease(t *testing.T) {
 	t.Parallel()
 	cluster, c := startCluster(t, 1)

@@ -14,19 +14,20 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// Tx is a transaction in progress. It is safe for concurrent use, and is valid until the function
-// that [Transactor.Do] passed it to returns.
+// Tx is a transaction in progress. [Transactor.Do] passes a Tx to a callback, and the Tx is valid
+// until that callback returns. It is safe for concurrent use.
 type Tx struct {
 	transactor *Transactor
 	span       *trace.Span // nil unless the transaction is sampled
 
 	appendsInProgress sync.WaitGroup
 
-	mu         sync.Mutex
-	producers  map[string]*Producer // the Producers that this transaction has used, by topic
-	firstErr   error                // the first error that Append has returned
-	hasWrites  bool                 // whether the coordinator may have opened the transaction
-	isComplete bool                 // no more appends are accepted
+	mu        sync.Mutex
+	producers map[string]*Producer // the Producers that this transaction has used, by topic
+	firstErr  error                // the first error that Append has returned
+	// Whether a write was attempted, so the transaction may be open on the coordinator.
+	hasWrites  bool
+	isComplete bool // no more appends are accepted
 }
 
 // Append adds a record to the transaction. Like [Producer.Append], it only buffers the record, and
@@ -69,8 +70,8 @@ func (tx *Tx) beginAppend(ctx context.Context, topic string) (*Producer, error) 
 	return tx.producers[topic], nil
 }
 
-// addProducer prepares a topic's Producer for this transaction. Producers are kept between
-// transactions, together with their streams and the partition leaders.
+// addProducer prepares a topic's Producer for this transaction. The Transactor reuses its Producers
+// across transactions, so that they keep their open streams and known partition leaders.
 func (tx *Tx) addProducer(ctx context.Context, topic string) error {
 	t := tx.transactor
 	p := t.producers[topic]
@@ -89,8 +90,9 @@ func (tx *Tx) addProducer(ctx context.Context, topic string) error {
 	return nil
 }
 
-// complete ends the appends of tx. Unless cause is set, it then writes the remaining records and the
-// Consumers' offsets. It returns the reason to abort, or nil.
+// complete stops tx from accepting appends, and waits for the Append calls in progress. If cause is
+// nil, it then flushes the buffered records and adds the Consumers' offsets to the transaction. It
+// returns the error for which tx must be aborted, or nil if tx can commit.
 func (tx *Tx) complete(ctx context.Context, cause error) error {
 	tx.mu.Lock()
 	tx.isComplete = true
@@ -115,7 +117,8 @@ func (tx *Tx) complete(ctx context.Context, cause error) error {
 	return nil
 }
 
-// commitOffsets adds the offsets of the records that a Consumer has returned to the transaction.
+// commitOffsets commits a Consumer's offsets as part of the transaction. The offsets cover all
+// records that the Consumer has returned.
 func (tx *Tx) commitOffsets(ctx context.Context, m *groupMember) error {
 	offsets, epoch, ok := m.assignment.offsetsForTransaction()
 	if !ok {
@@ -135,8 +138,8 @@ func (tx *Tx) commitOffsets(ctx context.Context, m *groupMember) error {
 	})
 }
 
-// beginTransaction gives an idle transactional Producer the identity and the trace of the next
-// transaction.
+// beginTransaction prepares an idle transactional Producer for the next transaction. It sets the
+// producer ID and epoch, and the trace context.
 func (p *Producer) beginTransaction(id recordbatch.Producer, parent trace.Context) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -160,8 +163,8 @@ func (p *Producer) discard() {
 	p.wg.Wait()
 }
 
-// errCannotContinueTransaction is the error for the batches that a Producer outside a transaction
-// would send with a new producer ID.
+// errCannotContinueTransaction returns the error for batches that need a new producer ID in the
+// middle of a transaction. Only a Producer outside a transaction can get a new ID and continue.
 func errCannotContinueTransaction(partition uint32) error {
 	return newClientSideAppendError(UnknownProducer, codes.FailedPrecondition, "the transaction cannot continue in partition %d: an earlier batch has failed, or the partition has expired the producer's state", partition)
 }

@@ -13,8 +13,8 @@ import (
 )
 
 // ListTransactions lists the unfinished transactions whose transactional ID starts with prefix,
-// oldest first. If includeIdle is true, the IDs without such a transaction follow. The response has
-// at most 2000 entries, and counts the omitted ones.
+// oldest first. If includeIdle is true, it then lists the transactional IDs that have no unfinished
+// transaction. The response has at most 2000 entries, and reports how many more were omitted.
 func (c *Client) ListTransactions(ctx context.Context, prefix string, includeIdle bool) (resp *multiraftv1.ListTransactionsResponse, err error) {
 	err = c.rpcClient.callTransactionAdminService(ctx, "list transactions", func(ctx context.Context, s multiraftv1.TransactionAdminServiceClient) (err error) {
 		resp, err = s.ListTransactions(ctx, &multiraftv1.ListTransactionsRequest{Prefix: prefix, IncludeIdle: includeIdle})
@@ -34,8 +34,10 @@ func (c *Client) DescribeTransaction(ctx context.Context, id string) (resp *mult
 }
 
 // AbortTransaction aborts the open transaction of a transactional ID on all its partitions, as a
-// timeout does. The error is [InvalidTransactionState] if no transaction is open. If the response is
-// lost, the error is [OutcomeUnknown], because a retry could abort the producer's next transaction.
+// transaction timeout would. The error is [InvalidTransactionState] if no transaction is open.
+//
+// If the response is lost, AbortTransaction returns [OutcomeUnknown]. It does not retry, because a
+// retry could abort the producer's next transaction.
 func (c *Client) AbortTransaction(ctx context.Context, id string) error {
 	op := fmt.Sprintf("abort the transaction of %.80q", id)
 	var last *Error

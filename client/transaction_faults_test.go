@@ -17,8 +17,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-// transactionFixture is one subtest's view of a shared node. name is its transactional ID, its
-// consumer group and its topic, which has one partition.
+// transactionFixture gives one subtest access to a node that all subtests share. The subtest uses
+// name as its transactional ID, its consumer group name and its topic name. The topic has one
+// partition.
 type transactionFixture struct {
 	t       *testing.T
 	ctx     context.Context
@@ -103,7 +104,8 @@ func (f *transactionFixture) write(tx *client.Tx) error {
 	return err
 }
 
-// A second attempt could abort the producer's next transaction.
+// AbortTransaction must not retry after a lost response, because a second attempt could abort the
+// producer's next transaction.
 func testAbortIsNotRepeated(f *transactionFixture) {
 	attempts := 0
 	operator := f.newClient(func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
@@ -127,7 +129,9 @@ func testAbortIsNotRepeated(f *transactionFixture) {
 	}
 }
 
-// If a commit never reaches the coordinator, the Consumer must continue without another Do.
+// If a commit request never reaches the coordinator, the Transactor must end the transaction in the
+// background. The Consumer must then return the record again, without waiting for another call to
+// Do.
 func testTransactorEndsUnconfirmedCommit(f *transactionFixture) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
@@ -165,10 +169,13 @@ func (f *transactionFixture) topicID() uint64 {
 	return topic.GetTopicId()
 }
 
-// An earlier release's Consumer with ToEnd ignores awaits_stable_offsets, and exits once its group is
-// stable. The group must not be stable until the member has received the partition.
+// The coordinator withholds a partition from a new member while an open transaction may change its
+// committed offset. The consumer group must not be reported as stable during that wait. A Consumer
+// of an earlier release with ToEnd would exit at that point without reading the partition, because
+// it ignores awaits_stable_offsets in the heartbeat response.
 func testWithheldPartitionIsNotStable(f *transactionFixture) {
-	testkit.Must(f.t, f.client.CommitOffsets(f.ctx, f.name, &v1.OffsetToCommit{TopicId: f.topicID()})) // waits for the coordinator
+	// This first commit retries until the consumer group's coordinator is ready.
+	testkit.Must(f.t, f.client.CommitOffsets(f.ctx, f.name, &v1.OffsetToCommit{TopicId: f.topicID()}))
 	conn := f.dial()
 	transactions := v1.NewTransactionServiceClient(conn)
 	started, err := transactions.InitTransactions(f.ctx, &v1.InitTransactionsRequest{TransactionalId: f.name, TimeoutMs: 3_600_000})
@@ -191,7 +198,9 @@ func testWithheldPartitionIsNotStable(f *transactionFixture) {
 	_, err = transactions.CommitTransactionOffsets(f.ctx, &v1.CommitTransactionOffsetsRequest{TransactionalId: f.name, Producer: started.GetProducer(),
 		Commit: &v1.CommitOffsetsRequest{Group: f.name, MemberId: req.GetMemberId(), MemberEpoch: req.GetMemberEpoch(), Offsets: []*v1.OffsetToCommit{{TopicId: f.topicID()}}}})
 	testkit.Must(f.t, err)
-	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE) // pending offsets alone do not count
+	// The consumer group is still stable: offsets in an open transaction matter only once the
+	// partition gets a new owner.
+	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE)
 	req.MemberEpoch = -1
 	heartbeat(0)
 	req.MemberId, req.MemberEpoch = "successor", 0
@@ -204,7 +213,9 @@ func testWithheldPartitionIsNotStable(f *transactionFixture) {
 	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE)
 }
 
-// A client without takes_gaps must not take the last stable offset for the end of the partition.
+// An old client does not set takes_gaps in its read requests. Its read must fail at an open
+// transaction, so that the client does not mistake the last stable offset for the end of the
+// partition.
 func testOldReaderFailsAtOpenTransaction(f *transactionFixture) {
 	f.appendPlain()
 	log := v1.NewLogServiceClient(f.dial())
@@ -214,7 +225,7 @@ func testOldReaderFailsAtOpenTransaction(f *transactionFixture) {
 		for _, tt := range []struct {
 			req         *v1.ReadRequest
 			wantBatches int
-			want        codes.Code // Unknown stands for io.EOF
+			want        codes.Code // codes.Unknown means that the stream ends normally, with io.EOF
 		}{
 			{&v1.ReadRequest{From: &v1.ReadRequest_Offset{}}, 1, codes.FailedPrecondition},
 			{&v1.ReadRequest{From: &v1.ReadRequest_Offset{}, ToOffset: new(int64(3))}, 1, codes.FailedPrecondition},

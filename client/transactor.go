@@ -17,14 +17,16 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// abortTimeout limits the request to abort a transaction, which outlives the caller's context.
+// abortTimeout limits the request to abort a transaction. That request continues even if the
+// caller's context has ended.
 const abortTimeout = 5 * time.Second
 
 // TransactorConfig configures a [Transactor]. The zero value selects the defaults.
 type TransactorConfig struct {
-	// Timeout is how long after its first write the cluster aborts a transaction, like Kafka's
-	// transaction.timeout.ms. If the program dies, readers wait this long for its open transaction,
-	// unless a new Transactor with the same ID starts earlier. The default is 1 minute.
+	// Timeout limits how long a transaction may stay open after its first write, like Kafka's
+	// transaction.timeout.ms. The cluster then aborts it. If the program dies, readers wait this
+	// long for its open transaction, unless a new Transactor with the same ID starts earlier. The
+	// default is 1 minute.
 	Timeout time.Duration
 	// Producer configures the batching for each topic. BufferBytes applies per topic. OnAck reports
 	// that a batch is stored, not that it is committed, and is called concurrently for different
@@ -56,15 +58,17 @@ type Transactor struct {
 
 	semaphore chan struct{} // one slot; guards the fields below
 	identity  *multiraftv1.ProducerEpoch
-	// needsInit is set if the coordinator has not confirmed the end of the last transaction, so
-	// identity may be out of date.
+	// needsInit is set if the coordinator has not confirmed the end of the last transaction. The
+	// producer epoch in identity may then be out of date, so initProducer must run before the next
+	// transaction.
 	needsInit       bool
-	coordinatorNode uint64               // the node to try first
+	coordinatorNode uint64               // the node to try first for coordinator requests
 	producers       map[string]*Producer // by topic
 	consumers       []*Consumer
 	terminalErr     error // set once the Transactor is fenced or closed
-	// stopBackgroundInit, if set, stops the goroutine that release has started, and waits for it.
-	// That goroutine uses the fields above while the semaphore is free.
+	// stopBackgroundInit, if set, stops the background goroutine that Transactor.release has
+	// started to end an open transaction, and waits for it to exit. That goroutine uses the fields
+	// above without holding the semaphore.
 	stopBackgroundInit func()
 }
 
@@ -91,14 +95,17 @@ func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorCon
 }
 
 // NewConsumer is like [Client.NewConsumer], but the Consumer's offsets are committed only by
-// [Transactor.Do]. Each transaction commits all records that the Consumer has returned since the
-// previous one ended, before Do or inside it. If a transaction does not commit, the Consumer goes
-// back to its committed offsets. If ConsumerConfig.From is End or a Time, the Consumer itself commits
-// the start offset of a partition without a committed offset, before it returns a record from it.
+// [Transactor.Do]. Each transaction commits the offsets of all records that the Consumer has
+// returned since the previous transaction ended, whether they were read before Do or inside it. If
+// a transaction does not commit, the Consumer goes back to its committed offsets.
 //
-// A rebalance waits for the transaction of the records that were returned, for at most
-// ConsumerConfig.ReleaseTimeout. Read from the Consumer and call Do in the same goroutine. Do not
-// call NewConsumer inside Do.
+// There is one exception if ConsumerConfig.From is End or a Time and a partition has no committed
+// offset. The Consumer then commits the offset at which it starts reading, before it returns a
+// record from that partition.
+//
+// Once the Consumer has returned a record, a rebalance cannot move its partition until the
+// transaction ends, or until ConsumerConfig.ReleaseTimeout has passed. Read from the Consumer and
+// call Do in the same goroutine. Do not call NewConsumer inside Do.
 func (t *Transactor) NewConsumer(ctx context.Context, group string, topics []string, cfg ConsumerConfig) (*Consumer, error) {
 	if err := t.acquire(ctx); err != nil {
 		return nil, err
@@ -140,7 +147,8 @@ func (t *Transactor) Do(ctx context.Context, fn func(tx *Tx) error) (err error) 
 		return t.terminalErr
 	}
 	tx := t.newTx()
-	err = errFunctionPanicked // the deferred call sees this unless fn returns
+	// If fn panics, err keeps this value, so the deferred call aborts the transaction.
+	err = errFunctionPanicked
 	defer func() { err = t.finish(ctx, tx, err) }()
 	if t.needsInit {
 		if err := t.initProducer(tx.withTrace(ctx)); err != nil {
@@ -172,8 +180,9 @@ func (t *Transactor) finish(ctx context.Context, tx *Tx, cause error) (err error
 	return err
 }
 
-// commit requests the commit. It returns abortCause if the transaction definitely has not
-// committed, and unknown if it may have.
+// commit asks the coordinator to commit the transaction. Both results are nil on success.
+// abortCause is set if the transaction definitely has not committed. The second result is an
+// OutcomeUnknown error, and is set if the transaction may have committed.
 func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
 	if err := ctx.Err(); err != nil {
 		return err, nil
@@ -182,7 +191,9 @@ func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
 	switch {
 	case err == nil:
 		return nil, nil
-	case errors.Is(err, InvalidTransactionState): // a repeated commit would have succeeded
+	case errors.Is(err, InvalidTransactionState):
+		// The transaction was aborted. If an earlier attempt had committed it, this retry would
+		// have succeeded.
 		return fmt.Errorf("the transaction has timed out or was aborted by an operator: %w", err), nil
 	case !mayHaveEnded:
 		return err, nil
@@ -193,10 +204,11 @@ func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
 	return nil, unknown
 }
 
-// abort aborts tx because of cause. If the coordinator cannot be reached, release continues in the
-// background.
+// abort aborts tx because of cause. If the coordinator cannot be reached, Transactor.release later
+// starts a goroutine that keeps trying to end the transaction.
 func (t *Transactor) abort(ctx context.Context, tx *Tx, cause error) error {
-	// The Producers may have gaps in their sequence numbers, or belong to deleted topics.
+	// Do not reuse these Producers. After a failed transaction they may have gaps in their sequence
+	// numbers, or belong to deleted topics.
 	t.discardProducers(tx.producers)
 	if tx.hasWrites {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
@@ -212,8 +224,9 @@ func (t *Transactor) abort(ctx context.Context, tx *Tx, cause error) error {
 	return &abortedError{t.id, cause}
 }
 
-// stopIfFenced makes all later calls fail if the coordinator has responded with ProducerFenced. A
-// partition returns the same reason after a timeout, from which the Transactor recovers.
+// stopIfFenced makes all later calls fail if the coordinator has responded with ProducerFenced.
+// Pass only errors from the coordinator. A partition leader also returns ProducerFenced after a
+// transaction has timed out, and the Transactor can recover from that.
 func (t *Transactor) stopIfFenced(coordinatorErr error) {
 	if errors.Is(coordinatorErr, ProducerFenced) {
 		t.terminalErr = &Error{Op: fmt.Sprintf("transaction of %q", t.id), Code: codes.FailedPrecondition, Reason: ProducerFenced,
@@ -221,8 +234,8 @@ func (t *Transactor) stopIfFenced(coordinatorErr error) {
 	}
 }
 
-// initProducer obtains a producer ID and epoch. If t has an identity, the call ends whatever
-// transaction that identity has left open, and fails if t has been fenced.
+// initProducer obtains a producer ID and epoch from the coordinator. If t already has a producer
+// ID, the request also ends any transaction that t has left open, and fails if t has been fenced.
 func (t *Transactor) initProducer(ctx context.Context) error {
 	req := &multiraftv1.InitTransactionsRequest{TransactionalId: t.id, TimeoutMs: int32(t.cfg.Timeout.Milliseconds()), Producer: t.identity}
 	return t.call(ctx, "start transactional producer", t.coordinatorNode, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
@@ -234,8 +247,8 @@ func (t *Transactor) initProducer(ctx context.Context) error {
 	})
 }
 
-// endTransaction commits or aborts. With an error, mayHaveEnded reports whether an attempt may have
-// taken effect anyway.
+// endTransaction asks the coordinator to commit or abort the open transaction. If err is not nil,
+// mayHaveEnded reports whether an attempt may have taken effect anyway.
 func (t *Transactor) endTransaction(ctx context.Context, commit bool) (mayHaveEnded bool, err error) {
 	req := &multiraftv1.EndTransactionRequest{TransactionalId: t.id, Producer: t.identity, Commit: commit}
 	t.needsInit = true
@@ -252,7 +265,7 @@ func (t *Transactor) endTransaction(ctx context.Context, commit bool) (mayHaveEn
 	return mayHaveEnded, err
 }
 
-// call makes an RPC with retries. All RPCs of the service are safe to repeat.
+// call makes a TransactionService RPC with retries. All RPCs of that service are safe to repeat.
 func (t *Transactor) call(ctx context.Context, op string, preferredNode uint64, rpc func(context.Context, multiraftv1.TransactionServiceClient) error) error {
 	return t.client.rpcClient.callWithRetries(ctx, unaryRequest{operationName: fmt.Sprintf("%s %q", op, t.id), preferredNode: preferredNode, attemptTimeout: attemptTimeout, changesState: true,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
@@ -268,8 +281,8 @@ func (t *Transactor) discardProducers(byTopic map[string]*Producer) {
 	}
 }
 
-// acquire takes t.semaphore. If the semaphore is free, it succeeds even if ctx has ended, so that Do
-// rewinds the Consumers.
+// acquire takes t.semaphore. If the semaphore is free, acquire succeeds even if ctx has ended. Do
+// then still aborts the transaction, which rewinds the Consumers to their committed offsets.
 func (t *Transactor) acquire(ctx context.Context) error {
 	select {
 	case t.semaphore <- struct{}{}:
@@ -287,9 +300,9 @@ func (t *Transactor) acquire(ctx context.Context) error {
 	return nil
 }
 
-// release frees t.semaphore. If the last transaction may still be open, release starts to end it in
-// the background. That cannot wait for the next Do, because the open transaction blocks the
-// Consumers that would supply its records.
+// release frees t.semaphore. If the last transaction may still be open, release starts a goroutine
+// that ends it. Leaving that to the next Do could block the program: the open transaction stops the
+// Consumers from returning records, so the program would have no reason to call Do.
 func (t *Transactor) release() {
 	if t.needsInit && t.terminalErr == nil {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -297,7 +310,8 @@ func (t *Transactor) release() {
 		t.stopBackgroundInit = func() { cancel(); <-done }
 		go func() {
 			defer close(done)
-			// After any other error, needsInit stays set, so the next Do tries again and reports it.
+			// Retry only while no node is reachable. After any other error, needsInit stays set, so
+			// the next Do calls initProducer again and reports the error.
 			for errors.Is(t.initProducer(ctx), ErrUnreachable) {
 				if sleep(ctx, retryDelayMax) != nil {
 					return
@@ -343,8 +357,9 @@ func (e *abortedError) Error() string {
 	return fmt.Sprintf("transaction of %q was aborted: %v", e.transactionalID, e.cause)
 }
 
-// Is matches ErrAborted and the cause. It hides the reasons that stand for other results of a
-// transaction: an aborted transaction has no effect, even if the outcome of an append is unknown.
+// Is matches ErrAborted, and any error that the cause matches except OutcomeUnknown and
+// ProducerFenced. Those two stand for other results of [Transactor.Do]. For example, an aborted
+// transaction certainly has no effect, even if the outcome of one of its appends is unknown.
 func (e *abortedError) Is(target error) bool {
 	return target == ErrAborted || target != error(OutcomeUnknown) && target != error(ProducerFenced) && errors.Is(e.cause, target)
 }
