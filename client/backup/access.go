@@ -41,8 +41,8 @@ type Access struct {
 }
 
 // User is a backed-up user. Keys holds the user's SCRAM credentials. It is empty if the user has no
-// password, or if the backup could not read the credentials. Reading them requires a super user and
-// enabled authorization.
+// password, or if the backup could not read the credentials. To read them, the backup must run as a
+// super user on a cluster that has authorization enabled.
 type User struct {
 	Name  string `json:"name"`
 	Keys  []Keys `json:"keys,omitempty"`
@@ -77,8 +77,8 @@ type Rule struct {
 	Prefixed  bool   `json:"prefixed,omitempty"`
 	Deny      bool   `json:"deny,omitempty"`
 	Host      string `json:"host,omitempty"`
-	// HostIsRange reports whether Host was enforced as a CIDR range. A range without it never
-	// matched, and does not match after a restore either.
+	// HostIsRange reports whether the cluster enforced Host as a CIDR range. If it is false and
+	// Host is in CIDR notation, the ACL never matched a client, and will not match after a restore.
 	HostIsRange bool `json:"host_is_range,omitempty"`
 }
 
@@ -86,8 +86,9 @@ func (a *Access) hasHostRanges() bool {
 	return slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.HostIsRange })
 }
 
-// hasTransactionalIDRules reports whether a has ACLs on transactional IDs. They must not raise the
-// format version: an earlier mrctl copies the resource type as text, so its backups can have them.
+// hasTransactionalIDRules reports whether there are any ACLs on transactional IDs. Such ACLs must
+// not require a newer backup format version. An earlier mrctl copies an ACL's resource type as
+// plain text, so backups in older formats can already contain them.
 func (a *Access) hasTransactionalIDRules() bool {
 	return slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.Kind == "transactional-id" })
 }
@@ -249,9 +250,11 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 	return r.addMissingUsersAndACLs(callCtx, a, existing)
 }
 
-// restoreAuthenticationSetting requires authentication if the backed-up cluster did, because the
-// restored ACLs for User:* would otherwise admit anonymous clients. It only adds a note if anonymous
-// clients may be using the cluster, which is the case without authorization or with existing ACLs.
+// restoreAuthenticationSetting makes the cluster require authentication if the backed-up cluster
+// did. Otherwise the restored ACLs for User:* would admit anonymous clients.
+//
+// Anonymous clients may already be using a cluster that has authorization disabled or has ACLs of
+// its own. For such a cluster, the function leaves the setting unchanged and only warns the user.
 func (r *restoreRun) restoreAuthenticationSetting(ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse, clusterHasACLs bool) error {
 	if !a.AuthenticationRequired || existing.GetAuthenticationRequired() {
 		return nil
@@ -320,8 +323,8 @@ func (r *restoreRun) addMissingUsersAndACLs(ctx context.Context, a *Access, exis
 	return nil
 }
 
-// reportInactiveACLs warns about ACLs that never match. A deny ACL for a CIDR range becomes such an
-// ACL if an earlier mrctl, which does not know ranges, has made the backup.
+// reportInactiveACLs warns about ACLs that never match a client. For example, a deny ACL for a CIDR
+// range stops matching if it was backed up by an earlier mrctl without support for ranges.
 func (r *restoreRun) reportInactiveACLs(ctx context.Context) error {
 	rules, err := r.client.ListRules(ctx, "")
 	if err != nil {

@@ -35,12 +35,13 @@ type Options struct {
 	Topics []string
 	// Incremental adds new records to the existing backup, or creates the backup if none exists.
 	Incremental bool
-	// Keep is the number of restore points to keep, including the one that this run creates. Data
-	// that no remaining restore point needs is deleted. [KeepAll] keeps every restore point.
+	// Keep is the number of restore points to keep, including the one that this call creates. A
+	// restore point is the state of the cluster at one backup run. Data that no remaining restore
+	// point needs is deleted. [KeepAll] keeps every restore point.
 	//
-	// If Keep is 0, the run adds a restore point only if the backup already has restore points.
-	// Nothing is deleted then, except that a new copy of a compacted partition replaces the old one
-	// in a backup without restore points.
+	// If Keep is 0, Backup adds a restore point only if the backup already has restore points, and
+	// deletes nothing. There is one exception: in a backup without restore points, a new full copy
+	// of a compacted partition replaces the old copy.
 	Keep int
 	// NoConsumers omits the committed offsets of consumer groups.
 	NoConsumers bool
@@ -58,8 +59,8 @@ const KeepAll = -1
 
 // Result describes a completed backup.
 type Result struct {
-	Manifest *Manifest         // the new manifest; see [Manifest.Latest]
-	Added    map[uint64]Amount // what this run copied, by topic ID
+	Manifest *Manifest         // the new manifest; [Manifest.Latest] selects its newest restore point
+	Added    map[uint64]Amount // what this call to Backup copied, by topic ID
 	Notes    []string          // warnings to show to the user
 }
 
@@ -173,8 +174,8 @@ func (b *backupRun) copyClusterData(ctx context.Context) (*Manifest, error) {
 	return m, b.copyAllPartitions(ctx, m, chosen)
 }
 
-// splitExpiredFiles splits the files that no restore point needs into those that must still be kept
-// and those that can be deleted, because unusedGracePeriod has passed.
+// splitExpiredFiles splits the files that no restore point needs into two lists. A file is expired,
+// and can be deleted, once it has been unused for unusedGracePeriod. The other files must be kept.
 func splitExpiredFiles(unused []Unused, now time.Time) (keep []Unused, expired []string) {
 	for _, u := range unused {
 		if now.Sub(u.Since) < unusedGracePeriod {
@@ -218,9 +219,9 @@ func cancellationCause(ctx context.Context, err error) error {
 	return err
 }
 
-// prepareManifestAndTopics selects the topics to copy, and returns them with the starting point for
-// the new manifest. That is a copy of the previous manifest, with the selected topics' current
-// configuration.
+// prepareManifestAndTopics returns the initial version of the new manifest, and the topics to copy.
+// The manifest starts as a copy of the previous one, updated with the current configuration of
+// those topics.
 func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []*multiraftv1.TopicSummary, error) {
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()

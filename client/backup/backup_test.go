@@ -196,7 +196,8 @@ func TestWatchdogIgnoresSlowDisk(t *testing.T) {
 	err := p.trackDiskIO(func() error {
 		again, stop := (&Progress{}).startWatchdog(t.Context(), 20*time.Millisecond)
 		defer stop()
-		<-again.Done() // takes 20 times as long as the timeout of the watchdog under test
+		// Simulate slow disk I/O: wait 20 times as long as the timeout of the watchdog under test.
+		<-again.Done()
 		return slow.Err()
 	})
 	stopSlow()
@@ -205,9 +206,9 @@ func TestWatchdogIgnoresSlowDisk(t *testing.T) {
 	}
 }
 
-// deleteRecordsDuringRead fills a partition with 1 MiB batches. It then makes retention delete
-// a batch before the reader gets it, the given number of times. Each time, the read stream breaks
-// after one batch, and the next batch is deleted before the reader reconnects.
+// deleteRecordsDuringRead fills a partition with 1 MiB batches, and makes retention overtake the
+// reader the given number of times. Each time, the read stream breaks after one batch, and the next
+// batch is deleted before the reader reconnects.
 func deleteRecordsDuringRead(r *fixture, times int) {
 	r.cluster.CreateTopic("a", 1)
 	p, err := r.client.NewProducer(r.ctx(), "a", client.ProducerConfig{BatchBytes: 1})

@@ -28,7 +28,8 @@ func newCompactedFixture(t *testing.T) *fixture {
 	return r
 }
 
-// encodeKeyed encodes a batch of space-separated records. "k=v" is a value, and "k" a tombstone.
+// encodeKeyed encodes a batch from a space-separated list of records. "k=v" is a record with key k
+// and value v, and "k" alone is a tombstone for key k.
 func (r *fixture) encodeKeyed(text string) []byte {
 	r.Helper()
 	var records []client.Record
@@ -45,7 +46,8 @@ func (r *fixture) encodeKeyed(text string) []byte {
 	return b
 }
 
-// appendKeyed appends batches in the notation of encodeKeyed to topic "c".
+// appendKeyed appends batches to topic "c". For example, the batch "a=1 b" holds the value 1 for
+// key a and a tombstone for key b.
 func (r *fixture) appendKeyed(batches ...string) {
 	r.Helper()
 	for _, text := range batches {
@@ -57,7 +59,8 @@ func (r *fixture) compact() { r.must(r.cluster.Compact("c", 0, false)) }
 
 func (r *fixture) compactAndPurge() { r.must(r.cluster.Compact("c", 0, true)) }
 
-// wantKeyed checks the records of a topic, written as "offset:k=v" or "offset:k".
+// wantKeyed checks the records of a topic. want lists them with their offsets: "3:a=1 5:b" means
+// key a with value 1 at offset 3, and a tombstone for key b at offset 5.
 func (r *fixture) wantKeyed(topic, want string) {
 	r.Helper()
 	var got []string
@@ -77,7 +80,8 @@ func (r *fixture) wantCompacting(topic string, want bool) {
 	}
 }
 
-// extendBackup adds to the backup in p. keep is Options.Keep. The fake cluster has no users.
+// extendBackup runs an incremental backup to p, with keep as Options.Keep, and verifies the result.
+// It skips users, because the fake cluster has none.
 func (r *fixture) extendBackup(p Place, keep int) *Result {
 	r.Helper()
 	res, err := Backup(r.ctx(), r.client, Options{Place: p, Incremental: true, Keep: keep, NoUsers: true, Timeout: 10 * time.Second})
@@ -130,7 +134,8 @@ func TestRestoreKeepsGaps(t *testing.T) {
 	to.wantCompacting("renamed", false)
 }
 
-// Compaction of a restored topic removes records that the backup holds.
+// Repeating a completed restore must succeed and append nothing, even if compaction has since
+// removed some of the restored records.
 func TestRestoreRepeatsAfterCompaction(t *testing.T) {
 	t.Parallel()
 	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
@@ -164,7 +169,8 @@ func TestRestoreGapsNeedVersion8(t *testing.T) {
 	to.wantKeyed("c", "0:a=0")
 }
 
-// The log start lies inside a batch with gaps, and the last batch is far away.
+// The restore renumbers a partition whose log start offset lies inside a compacted batch. A very
+// large offset gap precedes the partition's last batch.
 func TestRestoreRenumbersAroundGaps(t *testing.T) {
 	t.Parallel()
 	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
@@ -189,7 +195,8 @@ func (r *fixture) appendAtOffset(topic string, offset int64, text string) {
 	r.must(p.Close(r.ctx()))
 }
 
-// A rejected batch must not become a gap when the batches after it are stored.
+// The cluster rejects one batch of a restore that keeps offsets. The batches after it must not be
+// stored, because a second restore could then no longer fill in the rejected batch.
 func TestRestoreWithGapsResumes(t *testing.T) {
 	t.Parallel()
 	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
@@ -200,7 +207,7 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 	}
 	from.compact()
 	from.extendBackup(p, 0)
-	appends := -1 // creating the topic counts as one
+	appends := -1 // start at -1, because the request that creates the topic is counted too
 	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 		if appends += boolToInt(!c.Read); !c.Read && appends == 3 {
 			return clienttest.TooLarge
@@ -239,7 +246,9 @@ func TestRestoreWithGapsRejectsOtherRecords(t *testing.T) {
 	}
 }
 
-// Another producer appends after the restore has checked the topic, but before its first batch.
+// The restore of a topic with offset gaps must detect another producer that appends to the topic.
+// That producer appends after the restore has checked the topic, but before the restore's first
+// batch.
 func TestRestoreWithGapsDetectsProducer(t *testing.T) {
 	t.Parallel()
 	_, p := backUpTopicWithGaps(t)
@@ -252,8 +261,9 @@ func TestRestoreWithGapsDetectsProducer(t *testing.T) {
 	}
 }
 
-// runWithInterruption runs operation, and calls f once operation has made a matching call. The fake
-// cluster answers matching calls with a retriable fault until f returns.
+// runWithInterruption starts operation and stalls it at the first call for which matches returns
+// true. It then runs f, lets operation continue and returns its result. To stall operation, the
+// fake cluster responds to matching calls with fault, which must be retriable.
 func (r *fixture) runWithInterruption(operation func() error, matches func(clienttest.Call) bool, fault clienttest.Fault, f func()) error {
 	r.Helper()
 	reached, result := make(chan struct{}), make(chan error, 1)
@@ -276,10 +286,11 @@ func (r *fixture) runWithInterruption(operation func() error, matches func(clien
 	return <-result
 }
 
-// backUpWithInterruption calls f after a first backup has been sent its first records.
+// backUpWithInterruption runs a first backup to p. It pauses the backup after the first response
+// with records, calls f, and lets the backup finish.
 func (r *fixture) backUpWithInterruption(p Place, f func()) {
 	r.Helper()
-	reads := 0 // opening the stream counts as one, and so does each response
+	reads := 0 // counts the opening of the read stream, and then each response
 	r.must(r.runWithInterruption(func() error { _, err := Backup(r.ctx(), r.client, Options{Place: p, NoUsers: true}); return err },
 		func(clienttest.Call) bool { reads++; return reads > 2 }, clienttest.BreakBefore, f))
 }
@@ -355,12 +366,16 @@ func TestIncrementalSizeIsBounded(t *testing.T) {
 	}
 }
 
-// Merged segments, and segments that only an old restore point needs, survive later runs.
+// A partition is copied again from its start, while older restore points still need the earlier
+// copy. That copy, including its merged segment, stays in the backup until no restore point needs
+// it.
 func TestRestorePointsKeepEarlierGenerations(t *testing.T) {
 	t.Parallel()
 	from, p := newCompactedFixture(t), newInMemoryBackupLocation()
 	p.fileAge = func(string) time.Duration { return 2 * unusedGracePeriod }
-	from.must(from.client.SetCompaction(from.ctx(), "c", false)) // no full copies because of size
+	// Mark the topic as not being compacted, so that the backup's growth does not trigger a
+	// full copy.
+	from.must(from.client.SetCompaction(from.ctx(), "c", false))
 	for range minSegmentsToMerge {
 		from.appendKeyed("a=0", "a=1")
 		from.compact()
@@ -368,7 +383,9 @@ func TestRestorePointsKeepEarlierGenerations(t *testing.T) {
 	}
 	from.appendKeyed("a", "b=0")
 	from.compactAndPurge()
-	from.extendBackup(p, 3) // merges the old generation, and starts a new one at the same offset
+	// This backup merges the segments of the old copy, and starts a new full copy at the same
+	// offset.
+	from.extendBackup(p, 3)
 	earlier := firstPartition(from.extendBackup(p, 3)).EarlierGenerations
 	if len(earlier) != 1 || len(earlier[0].Segments) != 1 || earlier[0].Records() != minSegmentsToMerge {
 		t.Fatalf("earlier generations: %+v", earlier)
@@ -435,8 +452,9 @@ func TestRestoreWithoutPolicyDropsRetention(t *testing.T) {
 	}
 }
 
-// Earlier releases kept every record of a topic with the compact policy. Their backups keep their
-// format when they are extended, and such a topic stays uncompacted when it is restored.
+// Earlier releases did not compact a topic, even with cleanup.policy=compact. A backup of such a
+// topic must keep its format version when it is extended. The topic must stay uncompacted when it
+// is restored.
 func TestUncompactedTopicKeepsOldFormat(t *testing.T) {
 	t.Parallel()
 	from, to, dir := newFixture(t), newVersion8Fixture(t), newBackupDir(t)

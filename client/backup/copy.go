@@ -18,11 +18,13 @@ import (
 type partitionCopyJob struct {
 	backupRun        *backupRun
 	topic            *Topic
-	oldManifestEntry *Partition // the manifest entry before this run
+	oldManifestEntry *Partition // the partition's manifest entry from the previous backup
 	newManifestEntry Partition  // the manifest entry including the new segments
 	logStartOffset   int64      // log start offset in the cluster
-	recovery         uint64     // disaster recovery number at which oldManifestEntry was checked
-	topicDeleted     bool       // whether the topic was deleted during the backup
+	// recovery is the number of the cluster's latest disaster recovery at the time when
+	// oldManifestEntry was compared with the cluster.
+	recovery     uint64
+	topicDeleted bool // whether the topic was deleted during the backup
 }
 
 // copyAllPartitions copies the partitions of the chosen topics and records the result in m.
@@ -90,7 +92,9 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 		}
 	}
 	b.warnAboutClampedOffsets()
-	for i := range m.Topics { // drop the partitions of deleted topics that were never copied
+	// A topic that was deleted during the backup may have partitions that were never copied. Drop
+	// their entries.
+	for i := range m.Topics {
 		m.Topics[i].Partitions = slices.DeleteFunc(m.Topics[i].Partitions, func(p Partition) bool { return p.Start == startOffsetNotCopied })
 	}
 	m.Topics = slices.DeleteFunc(m.Topics, func(t Topic) bool { return len(t.Partitions) == 0 })
@@ -100,8 +104,8 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 	return nil
 }
 
-// carryOverUnselectedTopics handles a run that backs up only some topics. It copies the entries of
-// the other topics from the previous restore point into the new one.
+// carryOverUnselectedTopics completes the new restore point when Options.Topics selects only some
+// topics. It copies the entries of the other topics from the previous restore point.
 func (b *backupRun) carryOverUnselectedTopics(copies []partitionCopyJob) {
 	if !b.hasRestorePoints || b.oldManifest == nil || len(b.options.Topics) == 0 {
 		return
@@ -140,9 +144,9 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 	c.newManifestEntry.Positions = nil
 }
 
-// copyNewRecords copies the records of the partition that are not in the backup yet. If retention
-// deletes records during a partition's first copy, the copy starts again at the new log start
-// offset. So does a full copy that has missed a tombstone.
+// copyNewRecords copies the records of the partition that are not in the backup yet. The copy
+// starts again at the log start offset in two cases: retention deletes records during the
+// partition's first copy, or a tombstone expires before it has been copied.
 func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 	for try := 1; ; try++ {
 		if c.newManifestEntry, err = c.attemptCopy(ctx); err == nil {
@@ -174,21 +178,23 @@ func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 }
 
 // attemptCopy makes one attempt to copy the partition and returns its updated manifest entry. It
-// always starts by continuing the existing copy, because that detects whether the cluster has lost
-// records.
+// first tries to extend the existing copy, even if a new full copy is due, because that read
+// detects whether the cluster has lost records.
 func (c *partitionCopyJob) attemptCopy(ctx context.Context) (Partition, error) {
 	part, err := c.extend(ctx, *c.oldManifestEntry)
 	if !errors.Is(err, errNeedsFullCopy) || len(c.oldManifestEntry.Segments) == 0 {
 		return part, err
 	}
 	part, err = c.extend(ctx, c.oldManifestEntry.nextGeneration())
-	if errors.Is(err, client.OffsetOutOfRange) { // retention has overtaken the new copy
+	if errors.Is(err, client.OffsetOutOfRange) {
+		// Retention deleted records before the new full copy could read them, so start again.
 		err = errNeedsFullCopy
 	}
 	return part, err
 }
 
-// extend copies the records after part, and returns part with the new segments.
+// extend copies the records that follow the manifest entry part. It returns that entry with the new
+// segments added.
 func (c *partitionCopyJob) extend(ctx context.Context, part Partition) (Partition, error) {
 	r, err := c.openReader(ctx, &part)
 	if err != nil {
@@ -200,18 +206,24 @@ func (c *partitionCopyJob) extend(ctx context.Context, part Partition) (Partitio
 	if part.Generation > 0 {
 		w.fileSuffix = destination.recopySuffix
 	}
-	if c.backupRun.hasRestorePoints { // retention may delete records between restore points
+	if c.backupRun.hasRestorePoints {
+		// Retention may have deleted records since the previous restore point. Skip them instead of
+		// failing.
 		r.SkipTruncated(func(_, next int64) { w.nextOffset = next })
 	}
 	isResumed := part.Start != startOffsetNotCopied
 	if isResumed {
-		w.nextOffset = part.End // the next segment includes the trailing gap
+		// Start the next segment where the previous one ended, so that its range includes any
+		// offsets without records in between.
+		w.nextOffset = part.End
 	}
 	watcher := newCompactionWatcher(c.topic, &part)
 	err = c.copyBatches(ctx, r, w, watcher, isResumed)
 	if part.Generation == c.oldManifestEntry.Generation {
 		c.recovery = r.Recovery()
-	} else if err == nil && r.Recovery() != c.recovery { // the old copy must be checked again
+	} else if err == nil && r.Recovery() != c.recovery {
+		// A disaster recovery has happened since the old copy was compared with the cluster. Start
+		// over, so that the comparison is repeated.
 		err = errNeedsFullCopy
 	}
 	if err != nil {
@@ -231,8 +243,9 @@ func (c *partitionCopyJob) extend(ctx context.Context, part Partition) (Partitio
 	return part, nil
 }
 
-// addSegments adds the finished segments of w to p. horizon is the highest compaction horizon that
-// the cluster reported while they were copied.
+// addSegments adds the finished segments of w to p. horizon is the highest
+// CompactionProgress.Horizon that the cluster reported during the copy. A restore that ends below
+// that offset may lack keys, because of compaction.
 func (p *Partition) addSegments(w *partitionWriter, horizon int64) {
 	if len(p.Segments) == 0 {
 		p.Start = w.nextOffset
@@ -247,7 +260,8 @@ func (p *Partition) addSegments(w *partitionWriter, horizon int64) {
 	}
 }
 
-// openReader returns a Reader that starts after the records of part.
+// openReader returns a Reader that starts after the records that the manifest entry part already
+// covers.
 func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*client.Reader, error) {
 	timeout := c.backupRun.options.Timeout
 	cfg := client.ReadConfig{Partition: part.Partition, To: client.End(), RetryTimeout: timeout, Compressed: true, LogTimes: true}
@@ -266,8 +280,9 @@ func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*cl
 	return r, nil
 }
 
-// copyBatches writes all remaining batches of r to w. If the read ends in a gap, w ends before that
-// gap. Unless isResumed is true, w starts at the offset at which r does.
+// copyBatches writes all remaining batches of r to w. The written range ends after the last record,
+// even if r has read past further offsets without records. If isResumed is false, the range starts
+// at r's start offset. Otherwise it continues the earlier copy.
 func (c *partitionCopyJob) copyBatches(ctx context.Context, r *client.Reader, w *partitionWriter, watcher *compactionWatcher, isResumed bool) error {
 	for {
 		batch, err := r.NextBatch(ctx)

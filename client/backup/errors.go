@@ -40,16 +40,17 @@ var (
 
 // Errors returned by [Restore].
 var (
-	// ErrOffsets means that the original offsets cannot be preserved, typically because a partition
-	// starts above offset 0 or has gaps, and the cluster version does not support that. See
-	// RestoreOptions.Renumber.
+	// ErrOffsets means that the records cannot keep their original offsets. Typically a partition
+	// starts above offset 0 or has gaps between its offsets, and the target cluster's version is
+	// too old to support that. See RestoreOptions.Renumber.
 	ErrOffsets = errors.New("the records cannot be restored at their original offsets")
 	// ErrForeign means that a target topic contains records that did not come from the backup.
 	ErrForeign = errors.New("the topic contains records that are not from the backup")
 	// ErrTooEarly means that RestoreOptions.Until is before the oldest record of the selected topics.
 	ErrTooEarly = errors.New("the backup has no records from before the requested time")
-	// ErrCompacted means that compaction removed records of a topic's state at RestoreOptions.Until
-	// before they were backed up, and the backup has no earlier restore point.
+	// ErrCompacted means that a topic cannot be restored as it was at RestoreOptions.Until.
+	// Compaction removed some of the needed records before they were backed up, and the backup has
+	// no earlier restore point to use instead.
 	ErrCompacted = errors.New("compaction removed records that are needed for the requested time")
 )
 

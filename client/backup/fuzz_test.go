@@ -50,8 +50,8 @@ func manifestWithRestorePoints() *Manifest {
 	return m
 }
 
-// manifestWithGenerations returns an example manifest whose restore point refers to an earlier
-// generation of a compacted partition.
+// manifestWithGenerations returns an example manifest in which a compacted partition has been
+// copied again from its start. The restore point refers to the earlier copy.
 func manifestWithGenerations() *Manifest {
 	m := manifestWithRestorePoints()
 	p := &m.Topics[0].Partitions[0]
@@ -66,8 +66,8 @@ func manifestWithGenerations() *Manifest {
 // accepted manifest must re-encode to the same bytes and name only files inside the backup
 // directory.
 //
-// If the fuzzed flag is set, the input first gets canonical formatting and a valid checksum, which
-// random mutation would never produce.
+// The fuzzer's boolean argument selects whether the input first gets canonical formatting and a
+// valid checksum, which random mutation would never produce.
 func FuzzManifest(f *testing.F) {
 	b, err := exampleManifest().encode()
 	if err != nil {
@@ -193,7 +193,9 @@ func FuzzSegment(f *testing.F) {
 				}
 				next += int64(info.Count)
 				whole = append(whole, b...)
-				if info.Compression != 0 { // recordbatch's FuzzInflate covers decompression
+				if info.Compression != 0 {
+					// Skip compressed batches. FuzzInflate in package recordbatch covers
+					// decompression.
 					continue
 				}
 				if _, err := largestRecordSize(b); err != nil && !errors.Is(err, recordbatch.ErrMalformed) {
@@ -238,7 +240,8 @@ func FuzzSegmentWithGaps(f *testing.F) {
 				t.Fatalf("batch %+v after offset %d: %v", info, next, err)
 			}
 			next, count = info.EndOffset(), count+int64(info.Count)
-			if info.Compression == 0 { // recordbatch's FuzzInflate covers decompression
+			if info.Compression == 0 {
+				// Check only uncompressed batches. recordbatch.FuzzInflate covers decompression.
 				checkTrimKeepsOffsets(t, b, trimAt)
 			}
 		}
@@ -275,7 +278,8 @@ func fixBatchChecksums(file []byte) []byte {
 	}
 }
 
-// fixBatchHeaders fixes the base offset and checksum of each batch in file that has a valid header.
+// fixBatchHeaders gives the batches in file consecutive offsets, starting at next, and correct
+// checksums. It stops at the first invalid batch header.
 func fixBatchHeaders(file []byte, next int64) []byte {
 	file = bytes.Clone(file)
 	for rest := file; len(rest) >= recordbatch.HeaderBytes; {

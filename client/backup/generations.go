@@ -9,32 +9,44 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// generationGrowthMax is the factor by which incremental copies may grow a generation of a
-// compacted partition. A full copy is then due, and costs at most twice the bytes that were added.
+// generationGrowthMax limits how much incremental backups may grow the copy of a compacted
+// partition, as a multiple of the size of its last full copy. Beyond that, the partition is copied
+// again from its start. The new full copy costs at most twice the bytes that were added.
 const generationGrowthMax = 2
 
-// errNeedsFullCopy means that the records copied so far must not be extended.
+// errNeedsFullCopy means that the backup cannot add to its existing copy of a partition, for
+// example because a tombstone expired before it was copied.
 var errNeedsFullCopy = errors.New("the partition must be copied again from its start")
 
-// compactionWatcher follows the compaction of a partition during one read.
+// compactionWatcher tracks a partition's compaction progress while the backup reads the partition.
+// It detects when the partition must be copied again from its start.
 type compactionWatcher struct {
-	isFullCopy bool // the generation has no records from an earlier run
-	isOutgrown bool // the generation exceeds generationGrowthMax
+	// Whether this read copies the partition from its start, instead of extending an earlier copy.
+	isFullCopy bool
+	// isOutgrown is set if incremental backups have grown the partition's copy to more than
+	// generationGrowthMax times the size of its last full copy.
+	isOutgrown bool
 	hasStarted bool
 
-	// initialCleanEnd is the clean end at which a full copy began. The copy holds no older value of
-	// a key whose tombstone is before that offset.
+	// initialCleanEnd is the offset up to which the partition was already compacted when a full
+	// copy began. A tombstone below that offset may safely expire, because the copy holds no older
+	// value of its key.
 	initialCleanEnd int64
-	horizon         int64 // the highest horizon so far
+	// horizon is the highest CompactionProgress.Horizon reported so far. A restore that ends below
+	// that offset may lack keys.
+	horizon int64
 }
 
 func newCompactionWatcher(t *Topic, p *Partition) *compactionWatcher {
 	return &compactionWatcher{isFullCopy: len(p.Segments) == 0, isOutgrown: t.Compacting && p.Bytes()/generationGrowthMax > p.FullCopyBytes}
 }
 
-// observe takes the progress that the cluster reported with the records from the given offset on.
-// It returns errNeedsFullCopy if the generation is too large, or if a tombstone expired before it
-// was copied. A restore would then bring back the deleted key's old value.
+// observe checks the compaction progress that the cluster reported along with the records that
+// start at offset. It returns errNeedsFullCopy in two cases:
+//
+//   - Incremental backups have made the copy too large.
+//   - A tombstone expired before it was copied, so a restore would bring back the deleted key's old
+//     value.
 func (w *compactionWatcher) observe(progress *multiraftv1.CompactionProgress, offset int64) error {
 	if w.isFullCopy && !w.hasStarted {
 		w.initialCleanEnd = progress.GetCleanEnd()
@@ -46,7 +58,8 @@ func (w *compactionWatcher) observe(progress *multiraftv1.CompactionProgress, of
 	return nil
 }
 
-// nextGeneration returns the entry for a new full copy of p. It keeps p as an earlier generation.
+// nextGeneration returns an empty manifest entry for copying the partition again from its start.
+// The existing copy, p, is kept in the new entry's EarlierGenerations.
 func (p *Partition) nextGeneration() Partition {
 	previous := *p
 	previous.EarlierGenerations, previous.Positions = nil, nil
@@ -54,7 +67,8 @@ func (p *Partition) nextGeneration() Partition {
 		EarlierGenerations: append(slices.Clone(p.EarlierGenerations), previous)}
 }
 
-// generations returns all generations of p, oldest first. The last one is p itself.
+// generations returns all copies of the partition, oldest first: p.EarlierGenerations, followed by
+// p itself.
 func (p *Partition) generations() (all []*Partition) {
 	for i := range p.EarlierGenerations {
 		all = append(all, &p.EarlierGenerations[i])
@@ -62,7 +76,8 @@ func (p *Partition) generations() (all []*Partition) {
 	return append(all, p)
 }
 
-// generation returns the generation of p with the given number, or nil if there is none.
+// generation returns the copy of the partition whose Generation equals number, or nil if there is
+// none. A new generation starts each time the partition is copied again from its start.
 func (p *Partition) generation(number int64) *Partition {
 	if number == p.Generation {
 		return p
@@ -74,8 +89,8 @@ func (p *Partition) generation(number int64) *Partition {
 	return &p.EarlierGenerations[i]
 }
 
-// dropEarlierGenerations moves the segments of replaced generations to m.Unused. A backup without
-// restore points needs only the latest generation.
+// dropEarlierGenerations discards the copies of partitions that a newer full copy has replaced, and
+// lists their segments in m.Unused. A backup without restore points needs only the latest copy.
 func (m *Manifest) dropEarlierGenerations() {
 	for i := range m.Topics {
 		for j := range m.Topics[i].Partitions {
@@ -88,7 +103,7 @@ func (m *Manifest) dropEarlierGenerations() {
 	}
 }
 
-// hasRecopiedPartition reports whether any partition is past its first generation.
+// hasRecopiedPartition reports whether any partition has been copied again from its start.
 func (m *Manifest) hasRecopiedPartition() bool {
 	return slices.ContainsFunc(m.Topics, func(t Topic) bool {
 		return slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.Generation > 0 })
@@ -107,8 +122,9 @@ func (t *Topic) hasGaps() bool {
 	return slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.Gaps > 0 })
 }
 
-// countGaps returns the number of offsets in [start, end) for which p's segments have no record. If
-// the range cuts through a segment with gaps, the result is a lower bound.
+// countGaps returns the number of offsets in [start, end) for which p's segments have no record.
+// The result can be too low if the range covers only part of a segment, because the manifest does
+// not record where in a segment those offsets are.
 func (p *Partition) countGaps(start, end int64) (n int64) {
 	for _, s := range p.Segments {
 		outside := max(0, start-s.Start) + max(0, s.End-end)
@@ -117,7 +133,8 @@ func (p *Partition) countGaps(start, end int64) (n int64) {
 	return n
 }
 
-// validateGenerations checks the segments of every generation of p.
+// validateGenerations validates p and its earlier copies in p.EarlierGenerations, including their
+// segments.
 func (p *Partition) validateGenerations(t *Topic, hasRestorePoints bool) error {
 	previous := int64(-1)
 	for _, g := range p.generations() {

@@ -17,8 +17,8 @@ const (
 	manifestName     = "manifest.json"
 	manifestBytesMax = 64 << 20
 	// jsonObjectBytesMin is a lower bound on the average size of a JSON object in a valid manifest.
-	// A manifest with more objects than its size divided by this value is rejected before decoding.
-	// That limits the memory needed to decode it.
+	// A manifest with fewer bytes per object is rejected before it is decoded, which limits the
+	// memory that decoding needs.
 	jsonObjectBytesMin = 64
 
 	formatName = "multiraftd-backup"
@@ -51,7 +51,7 @@ type Manifest struct {
 	ID string `json:"backup_id"`
 	// Cluster is the ID of the cluster that was backed up.
 	Cluster string `json:"cluster_id"`
-	// Began and Ended are the start and end times of the run that wrote this manifest.
+	// Began and Ended are the start and end times of the call to [Backup] that wrote this manifest.
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended"`
 	// Topics lists the backed-up topics, sorted by ID. In a backup with restore points, it holds
@@ -61,8 +61,8 @@ type Manifest struct {
 	// Access holds the users, ACLs and quotas. In a backup with restore points, Point.Access holds
 	// them instead.
 	Access *Access `json:"access,omitempty"`
-	// Points lists the restore points, oldest first. If it is empty, the backup holds only the
-	// state at its latest run.
+	// Points lists the restore points, oldest first. A restore point is the state of the cluster at
+	// one backup run. If Points is empty, the backup holds only the state at its latest run.
 	Points []Point `json:"points,omitempty"`
 	// Unused lists the files that no restore point needs. They are deleted later, because a
 	// concurrent restore may still be reading them.
@@ -78,11 +78,11 @@ type Topic struct {
 	Replicas        uint32 `json:"replicas"`
 	RetentionMillis int64  `json:"retention_ms"`    // 0 means unlimited
 	RetentionBytes  int64  `json:"retention_bytes"` // 0 means unlimited
-	// Settings holds the Kafka topic configs that were set explicitly, by name. Format version 1
-	// has none.
+	// Settings holds the Kafka topic configs that were set explicitly, by name. It is empty in
+	// backup format version 1.
 	Settings map[string]string `json:"settings,omitempty"`
-	// Compacting reports whether the cluster was compacting the topic. It is false in format
-	// versions below 6, whatever the cleanup policy.
+	// Compacting reports whether the cluster was compacting the topic. In backup format versions
+	// below 6 it is always false, whatever the cleanup policy.
 	Compacting bool `json:"compacting,omitempty"`
 	// Partitions is indexed by partition number.
 	Partitions []Partition `json:"partitions"`
@@ -98,28 +98,34 @@ type Partition struct {
 	Compressed bool `json:"compressed,omitempty"`
 	// LogAppendTime reports whether any of the batches has the timestamp type LogAppendTime.
 	LogAppendTime bool `json:"log_append_time,omitempty"`
-	// Positions holds the committed offsets at the time of the backup, sorted by consumer group.
-	// Format versions 1 and 2 have none.
+	// Positions holds the committed offsets at the time of the backup, sorted by consumer group. It
+	// is empty in backup format versions 1 and 2.
 	Positions []Position `json:"positions,omitempty"`
-	// Recovery is the number of the cluster's latest disaster recovery when the partition was last
-	// copied. It is 0 if the cluster had never been recovered, and in format versions below 5.
+	// Recovery is the number of the cluster's latest disaster recovery at the time when the
+	// partition was last copied. It is 0 if the cluster had never been recovered. In backup format
+	// versions below 5 it is always 0.
 	Recovery uint64 `json:"recovery,omitempty"`
-	// Gaps is the number of offsets in the range that have no record. In a restore point that
-	// starts inside a segment, it is a lower bound.
+	// Gaps is the number of offsets in [Start, End) that have no record, for example after
+	// compaction. It can be too low for a restore point that starts inside a segment.
 	Gaps int64 `json:"gaps,omitempty"`
-	// TrailingGap is the number of offsets from End on that are known to have no record, such as
-	// transaction markers. The next backup continues after them, because retention may have deleted
-	// them by then.
+	// TrailingGap is the number of offsets, starting at End, that are known to have no record, such
+	// as the offsets of transaction markers. The next backup starts reading at End+TrailingGap. A
+	// read at End could fail, because retention may have deleted that offset by then.
 	TrailingGap int64 `json:"trailing_gap,omitempty"`
-	// Horizon is the lowest offset at which a point-in-time restore may end. Compaction has removed
-	// records in favor of later ones up to that offset.
+	// Horizon is the lowest offset at which a point-in-time restore may end. Records below Horizon
+	// have replaced older values, which compaction then removed. A restore that ends earlier could
+	// therefore lack both the old and the new value of a key.
 	Horizon int64 `json:"horizon,omitempty"`
-	// Generation counts how often the partition was copied again from its start, which compaction
-	// makes necessary. Segments holds the latest full copy and the records that were added to it.
+	// Generation counts how often Backup has copied the partition again from its start. That is
+	// necessary for a compacted topic if a tombstone expires before it is copied, or if the copy
+	// grows too large. Segments holds the latest full copy and the records that incremental backups
+	// have added to it.
 	Generation int64 `json:"generation,omitempty"`
-	// FullCopyBytes is the size of that full copy. It is 0 unless the topic was being compacted.
+	// FullCopyBytes is the size of the partition's latest full copy, without the records that
+	// incremental backups have added. It is 0 unless the topic was being compacted.
 	FullCopyBytes int64 `json:"full_copy_bytes,omitempty"`
-	// EarlierGenerations holds the replaced copies that restore points still need, oldest first.
+	// EarlierGenerations holds older copies of the partition, oldest first. A new full copy has
+	// replaced each of them, but some restore point still needs it.
 	EarlierGenerations []Partition `json:"earlier_generations,omitempty"`
 }
 
@@ -137,8 +143,9 @@ type Position struct {
 // those offsets always has a record.
 type Segment struct {
 	// File is the file's path within the backup, derived from the topic ID, the partition and
-	// Start. If the backup has restore points or is in an object store, or the partition is past
-	// its first generation, the name also has a random suffix of eight hexadecimal digits.
+	// Start. The name also has a random suffix of eight hexadecimal digits if the backup has
+	// restore points or is in an object store, or if the partition has been copied again from its
+	// start.
 	File   string `json:"file"`
 	Start  int64  `json:"start_offset"`
 	End    int64  `json:"end_offset"`
@@ -193,11 +200,11 @@ func (t *Topic) needsFormatVersion5(hasRestorePoints bool) bool {
 	})
 }
 
-// Records returns the number of records in the partition's offset range. The result is an upper
-// bound if Gaps is a lower bound.
+// Records returns the number of records in the partition's offset range. The result can be too high
+// for a restore point that starts inside a segment, because Gaps can then be too low.
 func (p *Partition) Records() int64 { return p.End - p.Start - p.Gaps }
 
-// Bytes returns the total size of the partition's segments, without earlier generations.
+// Bytes returns the total size of p.Segments. It does not count p.EarlierGenerations.
 func (p *Partition) Bytes() (n int64) {
 	for i := range p.Segments {
 		n += p.Segments[i].Bytes
@@ -226,7 +233,7 @@ func (t *Topic) Bytes() (n int64) {
 func topicDir(topic uint64) string { return fmt.Sprintf("%s%d", topicDirPrefix, topic) }
 
 // segmentName returns the path of a segment file. A non-empty suffix makes the name unique when
-// several runs may write segments that start at the same offset.
+// several backup runs may write segments that start at the same offset.
 func segmentName(topic uint64, partition uint32, start int64, suffix string) string {
 	if suffix != "" {
 		suffix = "-" + suffix
@@ -381,7 +388,7 @@ func (t *Topic) validate(check func(*Partition, *Topic) error) error {
 
 // validate checks that the partition's segments are valid and have contiguous offset ranges. A
 // backup with restore points may skip offsets, because retention may have deleted records between
-// two runs.
+// two backup runs.
 func (p *Partition) validate(t *Topic, hasRestorePoints bool) error {
 	next := p.Start
 	for i := range p.Segments {
