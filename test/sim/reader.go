@@ -147,8 +147,9 @@ func (r *readerClient) pollForNextRecord(n *node, incarnation int, replica raftc
 	select {
 	case err := <-reply:
 		if err == nil && !n.paused {
-			// Require data only if the replica is still the one that replied. A corrupt replica may
-			// have been replaced with an empty one since then.
+			// Require records only if the node still hosts the replica that replied. Since the
+			// reply, the node may have found that replica corrupt and replaced it with an empty
+			// one.
 			h, ok := n.routerCore.Table().Hosted(l.group)
 			r.readFromNode(n, l, next, !ok || h.Replica == replica)
 		}
@@ -171,15 +172,16 @@ func (d *compactionDriver) startTableReadersLoop(l *observedPartition) {
 	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() { d.startTableReadersLoop(l) })
 }
 
-// tableReader is a client that reads a partition with keyed records to its end once, as an
-// application does that restores its state. It often changes replicas, and may take many seconds.
+// tableReader is a client that reads a partition with keyed records once from start to end, like an
+// application that restores its state. It often switches to another replica, and may take many
+// seconds.
 type tableReader struct {
 	driver       *compactionDriver
 	partition    *observedPartition
 	table        *compacted.Table
 	thinkTimeMax time.Duration
-	node         *node // the node that gets the next request; at first a leader
-	incarnation  int   // of that leader
+	node         *node // receives the next request; starts as a partition leader
+	incarnation  int   // which start of the leader's process got the first request
 }
 
 // ReadEnd implements actors.EndOffsetReply.
@@ -192,14 +194,17 @@ func (r *tableReader) ReadEnd(start, high raftcore.Offset, _ uint64, err error) 
 	if delete(r.node.pendingRequests, r); err != nil || !ok {
 		return
 	}
-	// The leader publishes its clean end after this call returns.
+	// Defer the rest, because the leader publishes its CleanEnd (the offset up to which compaction
+	// is complete) only after this callback returns.
 	sim.eventLoop.scheduleAfter(0, func() {
 		leader := h.Board.Load()
 		if leader == nil || leader.Failure != "" {
 			return
 		}
 		r.table.SetLeaderOffsets(start, high, leader.CleanEnd)
-		for _, n := range sim.nodes { // prefer a lagging replica, which may have deleted keys
+		// Prefer a replica that is less compacted than the leader. It may still hold values of
+		// deleted keys.
+		for _, n := range sim.nodes {
 			if s := n.status(g); s != nil && s.CleanEnd < leader.CleanEnd {
 				r.node = n
 			}
@@ -226,7 +231,8 @@ func (r *tableReader) readLoop() {
 	sim.eventLoop.scheduleAfter(time.Duration(rnd.Int64N(int64(r.thinkTimeMax))), r.readLoop)
 }
 
-// readChunk reads from r.node if that is possible. It returns no error for an injected fault.
+// readChunk reads the next records from r.node, or does nothing if that node cannot serve the read.
+// It ignores errors that an injected fault has caused.
 func (r *tableReader) readChunk() error {
 	sim, n, g := r.driver.sim, r.node, r.partition.group
 	if !n.up || n.paused || sim.lacksReplica(n, g) {
@@ -241,7 +247,8 @@ func (r *tableReader) readChunk() error {
 	return err
 }
 
-// servesFollowerReads reports whether n would serve a consumer in its rack as a follower of g.
+// servesFollowerReads reports whether n's follower replica of Raft group g would serve a consumer
+// from the same rack.
 func (n *node) servesFollowerReads(g raftcore.GroupID) bool {
 	if n.status(g) == nil {
 		return false
@@ -250,30 +257,36 @@ func (n *node) servesFollowerReads(g raftcore.GroupID) bool {
 	return h.ServesFollowerReads(n.routerCore.Version())
 }
 
-// followerStalenessMax is how long a follower may serve consumers without a committed record.
+// followerStalenessMax is how long a follower that lacks a committed record may continue to serve
+// consumers.
 const followerStalenessMax = 4 * electionTimeout
 
-// followerReadCheck checks that followers serve consumers exactly when they should. It runs on a
-// healthy cluster that loses no messages, because lost messages can delay a follower's refusal.
+// followerReadCheck checks that up-to-date followers serve consumer reads, and that stale followers
+// refuse them. It runs on a healthy cluster that loses no messages, because lost messages can delay
+// the moment at which a follower starts to refuse.
 type followerReadCheck struct {
 	sim *simulation
 	rnd *rand.Rand
-	// highWatermarks holds each partition's highest high watermark at every awaitPollInterval.
+	// highWatermarks holds a time series for each partition, with one sample per awaitPollInterval.
+	// A sample is the maximum high watermark among the replicas.
 	highWatermarks map[raftcore.GroupID][]raftcore.Offset
 }
 
-// checkFollowerReads checks that all followers serve consumers. In a third of the seeds, it then
-// keeps one node from replicating while clients append, and checks that stale followers refuse.
+// checkFollowerReads checks that all followers serve consumer reads. In a third of the seeds, it
+// then blocks replication to or from one node while clients append, and checks that stale followers
+// refuse reads.
 func (sc *standardScenario) checkFollowerReads() {
 	sim := sc.sim
 	c := &followerReadCheck{sim, rand.New(rand.NewPCG(sim.seed, 392)), map[raftcore.GroupID][]raftcore.Offset{}}
-	// A lowered limit on queued control messages drops some of them.
+	// Skip the fault if the limit on queued control messages is lowered. The queue then drops
+	// messages, and this check needs a cluster that loses none.
 	if c.awaitAllServing(); sim.violation != nil || c.rnd.IntN(3) > 0 || sim.limits.transportLimits.ControlMessagesMax > 0 {
 		return
 	}
 	const length = followerStalenessMax + 4*electionTimeout
 	c.stopReplication(sim.nodes[c.rnd.IntN(len(sim.nodes))], length)
-	// The appends may start after the Raft groups have quiesced, and may end before the fault does.
+	// Wait for a random time, so that the appends sometimes start after the Raft groups have
+	// quiesced. The appends may also end before the fault does.
 	c.runFor(time.Duration(c.rnd.Int64N(int64(2 * electionTimeout))))
 	for _, p := range sim.workload.producers {
 		if slices.Contains(sim.activeRaftGroups(), p.partition.group) { // skip producers of deleted topics
@@ -291,14 +304,15 @@ func (sc *standardScenario) checkFollowerReads() {
 	c.awaitAllServing()
 }
 
-// stopReplication injects one fault that can make n's followers fall behind.
+// stopReplication injects one fault that can make the follower replicas on node n fall behind.
 func (c *followerReadCheck) stopReplication(n *node, length time.Duration) {
 	sim := c.sim
-	if c.rnd.IntN(3) == 0 { // the followers then receive heartbeats but drop large appends
+	if c.rnd.IntN(3) == 0 {
+		// With a nearly full disk, n receives heartbeats but drops large appends.
 		sim.diskFullInjector.fillOneDisk(n, actors.SpaceShort, length)
 		return
 	}
-	// Cut one direction, either to one node or to all.
+	// Block either the messages that n sends or those that it receives, for one peer or for all.
 	inbound, only := c.rnd.IntN(2) == 0, c.rnd.IntN(2*len(sim.nodes))
 	for i, m := range sim.nodes {
 		from, to := n.id, m.id

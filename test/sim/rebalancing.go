@@ -23,13 +23,14 @@ type rebalanceDriver struct {
 	operator rebalancing.Operator
 	// waitTicks is how long the nodes must be stable before an automatic move starts.
 	waitTicks      int
-	racks          []string // rack of each node, by ID - 1; nil means three racks in rotation
+	racks          []string // indexed by node ID - 1; if nil, nodes alternate among three racks
 	lastTickByNode map[uint64]int
 	lastMoveAt     time.Duration // when a controller last proposed an automatic move
 }
 
-// seedsWithoutRebalancing lists the regression seeds that are older than rebalancing and that
-// seedHasRebalancing would otherwise select. Automatic moves would change their events.
+// seedsWithoutRebalancing lists regression seeds for which rebalancing stays off, although
+// seedHasRebalancing would select them. They were recorded before rebalancing existed, and
+// automatic moves would change the events that they reproduce.
 var seedsWithoutRebalancing = []uint64{
 	177, 216, 2360, 4254, 4608, 21870, 31305, 52137, 57470, 1004822, 8001764, 500007902, 800010910, 6000000081, 6000000996,
 	6000005488, 7000006185, 8100003342, 468238226002,
@@ -40,15 +41,17 @@ func seedHasRebalancing(seed uint64) bool {
 	return rand.New(rand.NewPCG(seed, 84)).IntN(3) == 0 && !slices.Contains(seedsWithoutRebalancing, seed)
 }
 
-// maybeEnable allows automatic moves in the selected seeds. The wait is short, so that moves start
-// between the faults.
+// maybeEnable allows automatic replica moves if seedHasRebalancing selects this seed. The nodes
+// must be stable for only one election timeout before a move, so that moves can start between
+// faults.
 func (d *rebalanceDriver) maybeEnable() {
 	if seedHasRebalancing(d.sim.seed) {
 		d.enable(electionTimeout)
 	}
 }
 
-// enable allows automatic moves after a random wait of at most waitMax.
+// enable allows automatic replica moves. It picks at random, up to waitMax, how long the nodes must
+// be stable before a move starts.
 func (d *rebalanceDriver) enable(waitMax time.Duration) {
 	d.operator = rebalancing.Operator{Cluster: d, Rand: rand.New(rand.NewPCG(d.sim.seed, 71))}
 	d.waitTicks, d.lastTickByNode = 1+d.operator.Rand.IntN(int(waitMax/tickInterval)), map[uint64]int{}
@@ -62,9 +65,10 @@ func (d *rebalanceDriver) rackOf(node uint64) string {
 	return d.racks[node-1]
 }
 
-// addEmptyNode joins a node to a small cluster before the fault phase, so that the controller has
-// moves to make. Rebalancing is off until startOperator, because the first topic was created before
-// the metadata recorded the cluster version.
+// addEmptyNode adds a node to a small cluster before the fault phase, so that the controller has
+// replicas to move. No move starts until startOperator turns rebalancing on. Rebalancing is on by
+// default only if a cluster has no topic when its version is first recorded, and the simulation
+// creates its first topic earlier.
 func (d *rebalanceDriver) addEmptyNode() {
 	sim, lc := d.sim, &d.sim.joinAndDrainDriver
 	if d.checker == nil || sim.upgrade.initialVersion != raftcore.VersionKnown || len(sim.nodes) >= 5 {
@@ -81,9 +85,12 @@ func (d *rebalanceDriver) addEmptyNode() {
 	lc.nodesToJoin = laterJoins
 }
 
-// startOperator must be called immediately before the fault phase. It turns rebalancing on and, if
-// the cluster is not balanced, lets the first move start, because many fault phases never leave the
-// nodes stable for long enough. The operator then interferes until the faults stop.
+// startOperator starts the simulated operator, which interferes with rebalancing until the faults
+// stop. It must be called immediately before the fault phase.
+//
+// If the cluster is not balanced, startOperator first turns rebalancing on and waits for an
+// automatic replica move to start. Otherwise many simulations would have no move, because their
+// faults never leave the nodes stable for long enough.
 func (d *rebalanceDriver) startOperator() {
 	if d.checker == nil {
 		return
@@ -98,7 +105,8 @@ func (d *rebalanceDriver) startOperator() {
 	d.operator.Start()
 }
 
-// newLogger returns a logger for node n that passes its controller's proposals to the checker.
+// newLogger returns the logger for node n. The logger intercepts the replica moves that n's
+// controller proposes, and passes them to the rebalancing checker.
 func (d *rebalanceDriver) newLogger(n *node) *slog.Logger {
 	if d.checker == nil {
 		return discardLogger
@@ -112,8 +120,8 @@ func (d *rebalanceDriver) newLogger(n *node) *slog.Logger {
 	}))
 }
 
-// observeTick passes the metadata leader's view to the checker, if its router has just processed a
-// tick.
+// observeTick passes node n's view of the cluster to the rebalancing checker, once per tick. It
+// does nothing unless n leads the metadata Raft group.
 func (d *rebalanceDriver) observeTick(n *node) {
 	live := n.routerCore.Liveness()
 	if d.checker == nil || live.Tick() == d.lastTickByNode[n.id] {
@@ -133,15 +141,16 @@ func (d *rebalanceDriver) observeTick(n *node) {
 	})
 }
 
-// onEntryApplied passes an entry to the checker when the first replica has applied it.
+// onEntryApplied passes a metadata entry to the rebalancing checker, as soon as any replica has
+// applied the entry.
 func (d *rebalanceDriver) onEntryApplied(reference *referenceStateMachine, a *compacted.AppliedEntry) {
 	if m, ok := reference.stateMachine.(*metadata.StateMachine); ok && a != nil && d.checker != nil {
 		d.checker.Apply(&a.Entry, a.Outcomes, m.State())
 	}
 }
 
-// awaitBalanced turns rebalancing on, and waits until the cluster is balanced and no automatic move
-// has started for the duration idle. All nodes must be running.
+// awaitBalanced turns rebalancing on and waits until the cluster is balanced. It also waits until
+// no automatic move has started for the given idle time. All nodes must be running.
 func (d *rebalanceDriver) awaitBalanced(idle time.Duration, measureDisks func() rebalancing.Disks) {
 	sim := d.sim
 	if d.checker == nil {
@@ -164,7 +173,8 @@ func (d *rebalanceDriver) awaitBalanced(idle time.Duration, measureDisks func() 
 	}
 }
 
-// describeObstacle describes a move that is missing or unfinished, or returns "".
+// describeObstacle returns the reason why rebalancing is not finished, such as a replica move that
+// is still needed or in progress. It returns "" if rebalancing is finished.
 func (d *rebalanceDriver) describeObstacle(disks rebalancing.Disks) string {
 	lc, l := &d.sim.livenessChecker, d.sim.leaderOf(raftcore.MetadataGroup)
 	if l == nil {
@@ -210,15 +220,17 @@ type rackScenario struct {
 	standardScenario
 	driver *rebalanceDriver
 	rnd    *rand.Rand
-	// otherBytes is the space on each node's disk that other files take, by node ID - 1. It is nil if
-	// the nodes report no disk sizes.
+	// otherBytes is the disk space that files other than replicas use on each node, indexed by node
+	// ID - 1. It is nil if the nodes report no disk sizes.
 	otherBytes []uint64
 }
 
-// rackLayouts lists the rack of each node, in the order in which the nodes start.
+// rackLayouts lists the possible assignments of nodes to racks. Each letter is the rack of one
+// node, in the order in which the nodes start.
 var rackLayouts = []string{"abcabc", "abcabc", "aabbcc", "abcaabc", "abcab", "aaabc", "abcaa", "aaaabc", "ababab", "abcdab"}
 
-// simulatedDiskBytes is so small that a replica takes a few percent of a disk.
+// simulatedDiskBytes is the size of each node's disk. It is tiny, so that one replica fills a few
+// percent of a disk.
 const simulatedDiskBytes = 40_000
 
 // seedRunsRackScenario selects one seed in twelve.
@@ -308,7 +320,8 @@ func (sc *rackScenario) measureDisks() rebalancing.Disks {
 	return disks
 }
 
-// publishDiskSpaceLoop acts as the nodes' disk monitors. Disks never reject writes because of it.
+// publishDiskSpaceLoop periodically reports each node's simulated disk usage, in place of the
+// node's disk monitor. The reported usage never causes a write to be rejected.
 func (sc *rackScenario) publishDiskSpaceLoop() {
 	if sc.otherBytes == nil {
 		return
@@ -322,8 +335,8 @@ func (sc *rackScenario) publishDiskSpaceLoop() {
 	sc.sim.eventLoop.scheduleAfter(electionTimeout/2, sc.publishDiskSpaceLoop)
 }
 
-// produceLoop appends to random partitions during the fault phase. It prefers the first ones, so
-// that the partitions differ in size.
+// produceLoop appends to random partitions during the fault phase. It favors the first partitions
+// in the list, so that the partitions differ in size.
 func (sc *rackScenario) produceLoop() {
 	sim := sc.sim
 	if !sim.faultInjector.enabled {
@@ -371,8 +384,8 @@ func (sc *rackScenario) relabelNode() {
 	n.restartLater(electionTimeout)
 }
 
-// loseRack disconnects a random rack for the given time, or cuts its power until the caller starts
-// its nodes. It returns the rack's nodes.
+// loseRack takes down a random rack and returns its nodes. It either disconnects the rack for the
+// given time, or crashes the rack's nodes, which the caller must then restart.
 func (sc *rackScenario) loseRack(length time.Duration) (lost []*node) {
 	sim := sc.sim
 	rack, losesPower := sc.driver.rackOf(1+sc.rnd.Uint64N(uint64(len(sim.nodes)))), sc.rnd.IntN(2) == 0
@@ -397,8 +410,8 @@ func (sc *rackScenario) loseRack(length time.Duration) (lost []*node) {
 	return lost
 }
 
-// checkRackLossSurvived waits until the cluster is balanced, and takes a rack away. Each partition
-// that has a majority in the other racks must acknowledge a write.
+// checkRackLossSurvived waits until the cluster is balanced, and then takes down one rack. Each
+// partition that keeps a majority of its voters in the other racks must acknowledge a write.
 func (sc *rackScenario) checkRackLossSurvived() {
 	sim := sc.sim
 	if sc.driver.awaitBalanced(0, sc.measureDisks); sim.violation != nil {
@@ -426,15 +439,17 @@ func (sc *rackScenario) checkRackLossSurvived() {
 	if len(producers) == len(sim.workload.producers) {
 		sc.driver.Count(rebalancing.RackLossSurvived, "")
 	}
-	// Stay away until replicas are replaced. Sometimes stay until the other racks rebalance too.
+	// Keep the rack down until the controller has replaced its replicas. Sometimes keep it down
+	// until the remaining racks have rebalanced too.
 	if ticks := sim.joinAndDrainDriver.replaceDeadNodeTicks; ticks > 0 {
 		sc.driver.Count(rebalancing.RackLostUntilReplaced, "")
 		sim.eventLoop.runUntil(began + time.Duration(ticks)*tickInterval + sim.randomDuration(3*electionTimeout, 12*electionTimeout))
 	}
 }
 
-// checkMovesStop waits until the cluster is balanced, and has started no move for longer than a
-// controller needs to wait and to plan again. It then checks the logs.
+// checkMovesStop waits until the cluster is balanced and automatic moves have stopped, and then
+// checks the final logs. Moves count as stopped if none starts within the controller's stability
+// wait plus one planning interval.
 func (sc *rackScenario) checkMovesStop() {
 	const replanInterval = 6 * electionTimeout
 	if sc.driver.awaitBalanced(time.Duration(sc.driver.waitTicks)*tickInterval+replanInterval, sc.measureDisks); sc.sim.violation == nil {

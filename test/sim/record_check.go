@@ -28,12 +28,13 @@ type observedPartition struct {
 	// deleting is set once a client has requested deletion of the topic.
 	deleting  bool
 	retention retentionState
-	// model is nil unless the partition has keyed records and may be compacted.
+	// model checks compaction. It is nil unless the partition has keyed records and may be
+	// compacted.
 	model *compacted.Partition
 }
 
-// toHistoryOffset converts a partition offset to the numbering of package history, in which the
-// partition's first offset is 0.
+// toHistoryOffset converts a partition offset to the offset that the linearizability checker
+// (package history) uses. The checker assumes that every partition starts at offset 0.
 func (l *observedPartition) toHistoryOffset(o raftcore.Offset) int64 { return int64(o - l.firstOffset) }
 
 // recordChecker checks that acknowledged and served records are durable, never change, and are
@@ -97,7 +98,7 @@ func (rc *recordChecker) checkRead(n *node, l *observedPartition, from raftcore.
 }
 
 // countFsyncedVoters returns how many voters have fsynced a log entry, and how many are needed for
-// a quorum. If too few of the given voters have the entry, it counts the group's latest voters
+// a quorum. If too few of the given voters have the entry, it counts the Raft group's latest voters
 // instead, because a membership change may have deleted some of the old replicas.
 func (rc *recordChecker) countFsyncedVoters(g raftcore.GroupID, at raftcore.Position, voters []raftcore.NodeID) (have, need int) {
 	have, need = rc.countFsyncedOnNodes(g, at, voters)
@@ -122,9 +123,9 @@ func (rc *recordChecker) countFsyncedOnNodes(g raftcore.GroupID, at raftcore.Pos
 	return have, len(voters)/2 + 1
 }
 
-// checkFinalLogs compares every voter's stored state with the reference state machine, and the
-// clients' histories with the final logs. It returns the number of history windows that the
-// Porcupine linearizability checker searched.
+// checkFinalLogs compares every voter's stored state with the simulator's reference state machine.
+// It also checks the clients' recorded operations against each partition's final log. It returns
+// the number of time windows that the Porcupine linearizability checker searched.
 func (rc *recordChecker) checkFinalLogs() (windows int) {
 	sim := rc.sim
 	for _, g := range sim.activeRaftGroups() {
@@ -137,9 +138,9 @@ func (rc *recordChecker) checkFinalLogs() (windows int) {
 		if !ok {
 			continue
 		}
-		// Skip the history check if a wrong clock affected a cluster that started before version 3.
-		// There, timestamps that jump ahead expire producer sessions, so duplicate records are
-		// expected.
+		// Skip the linearizability check if a wrong clock affected a cluster that started below
+		// cluster version 3. In such a cluster, timestamps that jump ahead expire the state of
+		// idempotent producers, so duplicate records are expected.
 		if l.retention.hasFutureTimestamps && sim.upgrade.rnd != nil {
 			continue
 		}
@@ -157,8 +158,8 @@ func (rc *recordChecker) checkFinalLogs() (windows int) {
 	return windows
 }
 
-// readFinalLog returns a partition's records, and compares them with all earlier observations. It
-// returns false if the clients' history cannot be checked against them.
+// readFinalLog returns a partition's records at the end of the simulation, and compares them with
+// all earlier observations. ok is false if no log is available for the linearizability check.
 func (rc *recordChecker) readFinalLog(l *observedPartition) (start raftcore.Offset, values []uint64, ok bool) {
 	if l.model != nil {
 		return rc.sim.compaction.uncompactedLog(l)
@@ -247,8 +248,8 @@ func (n *node) readAll(g raftcore.GroupID) (start raftcore.Offset, values []uint
 	return start, values, nil
 }
 
-// outOfRangeCheck tracks a read at a valid offset that a lagging replica has not stored yet. The
-// read must not fail as out of range.
+// outOfRangeCheck tracks a read from a lagging replica, at a valid offset that the replica has not
+// stored yet. The read must not fail as out of range.
 type outOfRangeCheck struct {
 	node         *node
 	incarnation  int
@@ -257,8 +258,8 @@ type outOfRangeCheck struct {
 }
 
 // checkOffsetNotRejected checks that node n does not reject a valid offset as out of range just
-// because its own log is behind. If n cannot decide locally and acts as leader,
-// checkOffsetNotRejected asks it for a high watermark that a quorum has confirmed.
+// because its own log is behind. The node may need a quorum-confirmed high watermark to decide. If
+// so, and if n is the leader, the check requests that high watermark from n and runs again.
 func (rc *recordChecker) checkOffsetNotRejected(n *node, g raftcore.GroupID, stored *partition.OutOfRangeError) {
 	c := &outOfRangeCheck{n, n.incarnation, g, *stored}
 	if s := n.status(g); c.checkAgainstHighWatermark(partition.UnconfirmedHighWatermark) || s == nil || s.Role != raftcore.Leader {
@@ -279,9 +280,10 @@ func (c *outOfRangeCheck) ReadEnd(_, high raftcore.Offset, _ uint64, err error) 
 	}
 }
 
-// checkAgainstHighWatermark checks that the offset is not rejected as out of range, given the high
-// watermark confirmed. It returns false if the decision still needs a high watermark that a quorum
-// has confirmed.
+// checkAgainstHighWatermark fails the simulation if the node would reject the valid offset as out
+// of range. confirmed is the high watermark that a quorum has confirmed, or
+// partition.UnconfirmedHighWatermark. The result is false if the node needs a confirmed high
+// watermark to decide.
 func (c *outOfRangeCheck) checkAgainstHighWatermark(confirmed raftcore.Offset) bool {
 	err := partition.CheckFetchOffset(c.errFromStore.Offset, c.errFromStore.LogStart, c.errFromStore.HighWatermark, confirmed)
 	if errors.Is(err, partition.ErrOutOfRange) {

@@ -36,8 +36,9 @@ func randomRetention(rnd *rand.Rand) (c *metav1.TopicConfig) {
 	return c
 }
 
-// chooseRetention returns a random retention for a topic. The overload scenario always gets
-// unlimited retention, because its infrequent checks would miss entries that retention removes.
+// chooseRetention returns a random retention for a topic. In the overload scenario, retention is
+// always unlimited. That scenario inspects the logs rarely, so retention could remove entries
+// before they are checked.
 func (ta *topicAdmin) chooseRetention() *metav1.TopicConfig {
 	if ta.sim.processingCosts != nil {
 		return nil
@@ -45,8 +46,8 @@ func (ta *topicAdmin) chooseRetention() *metav1.TopicConfig {
 	return ta.maybeExtendRetention(randomRetention(ta.sim.rnd))
 }
 
-// maybeExtendRetention adds an hour to the retention time in half of the cases. That outlasts the
-// simulation, so any deletion by age is then a bug.
+// maybeExtendRetention adds an hour to the retention time in half of the cases. No simulation lasts
+// an hour, so any deletion by age is then a bug.
 func (ta *topicAdmin) maybeExtendRetention(c *metav1.TopicConfig) *metav1.TopicConfig {
 	if c.GetRetentionMs() > 0 && ta.sim.wrongClockFault.rnd.IntN(2) == 0 {
 		c.RetentionMs += time.Hour.Milliseconds()
@@ -87,7 +88,9 @@ func (rc *recordChecker) checkLogAfterTruncation(n *node, g raftcore.GroupID) {
 		return
 	}
 	if rc.sim.transactions != nil {
-		return // offsets may have no record, so the scenario's own reads check the log
+		// Transactions leave offsets without records (markers), which the check below does not
+		// expect. transactionScenario checks the log with its own reads.
+		return
 	}
 	if rc.sim.compaction.modelByGroup[g] != nil {
 		rc.sim.compaction.checkReplica(n, v, g, generation, s.TruncatedIndex, false)
@@ -110,7 +113,7 @@ func (rc *recordChecker) checkLogAfterTruncation(n *node, g raftcore.GroupID) {
 // It is needed because nodes tolerate clock differences of up to this amount.
 const retentionClockSkewTolerance = 10 * time.Second
 
-// retentionSetting is a pair of retention limits that a client has requested for a topic.
+// retentionSetting holds the retention time and size that a client has requested for a topic.
 type retentionSetting struct {
 	partition.Retention
 	metadataIndex raftcore.Index // index of the metadata entry that set it; 0 while unknown
@@ -226,16 +229,16 @@ func (r *trackedTopic) onRetentionChangeAcked(p *retentionSetting) {
 // retentionState tracks the age of a partition's records.
 type retentionState struct {
 	logStart raftcore.Offset // highest log start that any replica has reported
-	// requestedDeleteOffset is the offset below which clients have asked to delete records.
+	// requestedDeleteOffset is the highest offset in any client's request to delete records.
 	requestedDeleteOffset raftcore.Offset
 	// appendedAt is when each acknowledged batch reached the leader, keyed by its last offset.
 	appendedAt map[raftcore.Offset]time.Duration
-	// soleVoterClockWrong is true if the partition's only replica was ever on the node with the
-	// wrong clock. No peer could then correct that clock.
+	// soleVoterClockWrong is true if the partition ever had a single replica, and that replica was
+	// on the node with the injected clock error. No peer could then correct the time.
 	soleVoterClockWrong bool
-	// hasFutureTimestamps is true if the log has entry timestamps that are years in the future,
-	// which expires producer sessions. This can happen when a leader knows only two clocks that
-	// disagree, because it then uses the later one.
+	// hasFutureTimestamps is true if the log has entry timestamps that are years in the future.
+	// Such timestamps expire the state of idempotent producers. A leader can write them if it knows
+	// only two nodes' clocks and they disagree, because it then uses the later clock.
 	hasFutureTimestamps bool
 }
 
@@ -258,12 +261,12 @@ func (l *retentionState) advanceLogStart(start raftcore.Offset) (newest time.Dur
 	return newest, found
 }
 
-// checkRetention runs when a replica publishes a status. If the log start offset has advanced, it
-// checks that the topic's retention allowed the removal of those records.
+// checkRetention runs whenever a replica publishes its state. If the log start offset has advanced,
+// it checks that the topic's retention allowed the removal of the records below that offset.
 func (rc *recordChecker) checkRetention(s *actors.Status) {
 	sim := rc.sim
 	l := rc.partitionByGroup[s.Group]
-	if l == nil || l.model != nil { // the model checks the log start of its partition
+	if l == nil || l.model != nil { // a compacted partition's model checks its log start instead
 		return
 	}
 	if len(s.Voters) == 1 && uint64(s.Voters[0]) == sim.wrongClockFault.nodeID {
@@ -288,9 +291,10 @@ func (r *trackedTopic) possiblyActiveRetentions() (all []partition.Retention) {
 	return all
 }
 
-// recordDeleter proposes two kinds of partition command. One deletes the records before a random
-// offset. The other stores a timestamp summary of old records, which speeds up offset lookups by
-// time. Like the gRPC services, recordDeleter builds both from the leader's stored data.
+// recordDeleter proposes two kinds of partition command. The first deletes the records before a
+// random offset. The second adds old records to the time index, which speeds up offset lookups by
+// timestamp. Like the gRPC services, recordDeleter builds both commands from the leader's stored
+// data.
 type recordDeleter struct {
 	sim *simulation
 	rnd *rand.Rand // nil if disabled
@@ -308,7 +312,7 @@ func newRecordDeleter(sim *simulation, seed uint64) recordDeleter {
 	return recordDeleter{sim: sim}
 }
 
-// proposeCommandsLoop proposes a record deletion or a timestamp summary at random intervals until
+// proposeCommandsLoop proposes a record deletion or a time index update at random intervals, until
 // the fault phase ends.
 func (rd *recordDeleter) proposeCommandsLoop() {
 	sim := rd.sim
@@ -342,14 +346,14 @@ func (rd *recordDeleter) proposePartitionCommand(n *node, l *observedPartition) 
 	})
 }
 
-// partitionCommandCall is an in-flight proposal from recordDeleter: a record deletion or a
-// timestamp summary.
+// partitionCommandCall is an in-flight proposal from recordDeleter. It either deletes records or
+// updates the time index, which speeds up offset lookups by timestamp.
 type partitionCommandCall struct {
 	sim                *simulation
 	log                *observedPartition
 	node               *node
 	incarnation        int
-	deleteBeforeOffset raftcore.Offset // 0 if the command is a timestamp summary
+	deleteBeforeOffset raftcore.Offset // 0 if the command updates the time index instead
 }
 
 // buildPayload returns the encoded command, or nil if there is nothing to propose.

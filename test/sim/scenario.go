@@ -19,8 +19,8 @@ const (
 	convergeTimeout = 60 * electionTimeout
 )
 
-// runSeed runs the standard scenario and, for some seeds, the disaster, transaction and rack
-// scenarios.
+// runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
+// disaster recovery, transactions and rack failures.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
@@ -152,8 +152,9 @@ func (sc *standardScenario) maybeCreateLowReplicationTopic() {
 	r.readLoop()
 }
 
-// runFaultPhase injects faults while clients work, and creates another topic at a random time. A
-// partialLeaveJointFault ends the phase early.
+// runFaultPhase injects faults while clients work, and creates another topic at a random time. The
+// phase ends early once the partialLeaveJointFault (a fault during a Raft membership change) has
+// taken effect.
 func (sc *standardScenario) runFaultPhase() {
 	sim := sc.sim
 	if sim.violation != nil {
@@ -184,7 +185,7 @@ func (sc *standardScenario) runFaultPhase() {
 }
 
 // stopFaultsAndAwaitProgress stops the faults and returns how long the pending requests then take
-// to finish. One node may stay unavailable, provided that every group keeps a majority.
+// to finish. One node may stay unavailable, provided that every Raft group keeps a majority.
 func (sc *standardScenario) stopFaultsAndAwaitProgress() time.Duration {
 	sim := sc.sim
 	if sim.violation != nil {
@@ -252,7 +253,7 @@ func (sc *standardScenario) maybeMakeNodeUnavailable() *node {
 	return n
 }
 
-// restoreAllNodes starts all nodes and waits until the replicas of each group have converged.
+// restoreAllNodes starts all nodes and waits until the replicas of each Raft group have converged.
 func (sc *standardScenario) restoreAllNodes() {
 	sim := sc.sim
 	if sim.violation != nil {
@@ -306,7 +307,7 @@ func (sc *standardScenario) pauseHealthyLeader() {
 
 const pauseLeaderPerMille = 200
 
-// quiescenceCheckPerMille is the share of simulations that run checkQuiescence.
+// quiescenceCheckPerMille is how many of 1,000 simulations run checkQuiescence.
 const quiescenceCheckPerMille = 400
 
 // quiesceTimeout is how long the Raft groups of a healthy cluster may take to quiesce (stop
@@ -314,14 +315,15 @@ const quiescenceCheckPerMille = 400
 // pending leader balancing.
 const quiesceTimeout = 12 * electionTimeout
 
-// checkQuiescence lets all partitions quiesce and then injects one fault. Every Raft group must
-// then have a leader and store new records within progressTimeout.
+// checkQuiescence waits until all partitions have quiesced (stopped heartbeats while idle), and
+// then injects one fault. Every Raft group must then have a leader and store new records within
+// progressTimeout.
 func (sc *standardScenario) checkQuiescence() {
 	sim := sc.sim
 	if sim.violation != nil || !sim.randomBoolPerMille(quiescenceCheckPerMille) {
 		return
 	}
-	if sim.randomBoolPerMille(500) { // lose messages while the groups quiesce
+	if sim.randomBoolPerMille(500) { // lose messages while the Raft groups quiesce
 		sim.network.makeLossy()
 		sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(idlePeriodMin, idlePeriodMax))
 		sim.faultInjector.stop()
@@ -392,28 +394,30 @@ func (sc *standardScenario) injectFaultWhileQuiesced() {
 		m := sim.randomOtherNode(n)
 		sim.recordFault(peerExitMisreported, "node %d is wrongly notified that node %d has exited", m.id, n.id)
 		m.routerCore.Gone(n.id)
-	default: // Drop some of the messages that would wake the quiesced groups.
+	default: // Drop some of the messages that would wake the quiesced Raft groups.
 		sim.network.makeLossy()
 	}
 	sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(0, 3*electionTimeout))
 }
 
-// balanceCheckPerMille is the share of simulations that run checkLeaderBalancing.
+// balanceCheckPerMille is how many of 1,000 simulations run checkLeaderBalancing.
 const balanceCheckPerMille = 200
 
 // checkLeaderBalancing checks that the controller moves each Raft group's leadership at most once
-// per minute. The simulation shortens the controller's minute, and observes a healthy cluster for
-// three of them.
+// per minute. The simulation configures a shortened minute, and observes a healthy cluster for
+// three such minutes.
 //
-// The check is skipped if the peer queue limit ControlMessagesMax is lowered. The queue then drops control
-// messages when several groups quiesce together, and a follower that misses one starts an election.
+// The check is skipped if the peer queue limit ControlMessagesMax is lowered. The queue then drops
+// control messages when several Raft groups quiesce together, and a follower that misses a message
+// starts an election.
 func (sc *standardScenario) checkLeaderBalancing() {
 	sim := sc.sim
 	if sim.violation != nil || !sim.randomBoolPerMille(balanceCheckPerMille) || sim.limits.transportLimits.ControlMessagesMax > 0 {
 		return
 	}
 	minute := time.Duration(sim.joinAndDrainDriver.ticksPerMinute) * tickInterval
-	// shortestMinute is the true duration of a minute on the fastest clock.
+	// shortestMinute is how much simulated time passes while the fastest node clock counts one
+	// minute.
 	shortestMinute := time.Duration(float64(minute) * 100 / (100 + clockDriftPercentMax))
 	leaders, movedAt := map[raftcore.GroupID]leaderInfo{}, map[raftcore.GroupID]time.Duration{}
 	for end := sim.eventLoop.now + 3*minute + 2*electionTimeout; sim.eventLoop.now < end && sim.violation == nil; {
@@ -465,8 +469,8 @@ func (sc *standardScenario) checkSnapshotLeftoversRemoved() {
 	}
 }
 
-// snapshotCleanupTimeout is how long stale keys may remain on a disk. It exceeds the time after
-// which a replica discards an unfinished snapshot.
+// snapshotCleanupTimeout is how long keys left over from a snapshot transfer may remain on a disk.
+// It is longer than the time after which a replica discards an unfinished snapshot.
 const snapshotCleanupTimeout = 40 * electionTimeout
 
 func (n *node) hasSnapshotLeftovers() bool {

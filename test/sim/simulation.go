@@ -20,8 +20,9 @@ import (
 // simulation is one simulated cluster with its clients, derived from a seed. It runs in one
 // goroutine.
 //
-// It holds the nodes and the trace. Each component has one job, keeps its own state and reaches the
-// other components through the simulation.
+// It holds the nodes, the hash of the event trace, and components such as fault injectors and
+// checkers. Each component keeps its own state, and reaches the other components through the
+// simulation.
 type simulation struct {
 	seed      uint64
 	rnd       *rand.Rand
@@ -237,7 +238,8 @@ func (sim *simulation) randomOtherNode(n *node) *node {
 	return sim.nodes[i]
 }
 
-// readOptions returns the byte and row limits for one read.
+// readOptions returns the options for one read: the given byte limit, and the simulation's limit on
+// index rows per scan.
 func (sim *simulation) readOptions(bytes int) partition.ReadOptions {
 	return partition.ReadOptions{MaxBytes: bytes, IndexRowsPerScan: sim.limits.indexRowsPerReadMax}
 }
@@ -250,7 +252,7 @@ func (sim *simulation) randomNodeIfUp() *node {
 	return n
 }
 
-// lacksReplica reports whether n does not host a replica of group g.
+// lacksReplica reports whether n does not host a replica of Raft group g.
 func (sim *simulation) lacksReplica(n *node, g raftcore.GroupID) bool {
 	_, ok := n.routerCore.Table().Hosted(g)
 	return !ok
@@ -294,7 +296,7 @@ func marshalCommand(c *metav1.Command) []byte {
 	return data
 }
 
-// leaderOf returns the node that leads g in the highest term, or nil if there is none.
+// leaderOf returns the node that leads Raft group g in the highest term, or nil if there is none.
 func (sim *simulation) leaderOf(g raftcore.GroupID) *node {
 	var found *node
 	term := uint64(0)
@@ -306,8 +308,8 @@ func (sim *simulation) leaderOf(g raftcore.GroupID) *node {
 	return found
 }
 
-// activeRaftGroups returns the metadata group, then all partitions that are not being deleted, then
-// the coordinator groups.
+// activeRaftGroups returns the Raft groups in this order: the metadata group, all partitions that
+// are not being deleted, and the coordinators.
 func (sim *simulation) activeRaftGroups() []raftcore.GroupID {
 	all := []raftcore.GroupID{raftcore.MetadataGroup}
 	for _, r := range sim.topicAdmin.trackedTopics {

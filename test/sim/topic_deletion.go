@@ -14,8 +14,8 @@ import (
 )
 
 // Parameters of topic deletion. commandLifetimeMax is the longest time that a metadata command
-// stays in flight. A topic is not deleted until it is that old, so that a delayed CreateTopic retry
-// cannot recreate it.
+// stays in flight. The simulator waits at least that long between creating and deleting a topic, so
+// that a delayed CreateTopic retry cannot recreate the topic.
 const (
 	topicDeletionPerMille = 500
 	commandLifetimeMax    = 200 * time.Millisecond
@@ -124,8 +124,9 @@ type topicUndeleter struct {
 	gracePeriodSet        bool // the cluster has accepted the short grace period
 }
 
-// newTopicUndeleter undeletes topics in a quarter of the seeds, and lets deleted topics expire in
-// another quarter. It does neither if the simulation tests a rolling upgrade.
+// newTopicUndeleter chooses the mode from the seed. A quarter of the seeds undelete topics, and
+// another quarter let the grace period of deleted topics expire. Neither happens if the simulation
+// tests a rolling upgrade.
 func newTopicUndeleter(sim *simulation, seed uint64) topicUndeleter {
 	rnd := rand.New(rand.NewPCG(seed, 17))
 	if kind := rnd.IntN(4); kind < 2 && sim.upgrade.initialVersion == raftcore.VersionKnown {
@@ -134,8 +135,8 @@ func newTopicUndeleter(sim *simulation, seed uint64) topicUndeleter {
 	return topicUndeleter{sim: sim}
 }
 
-// enabled reports whether the simulation undeletes topics. Such a simulation injects no
-// full disks, because a node with a full disk purges deleted topics.
+// enabled reports whether the simulation undeletes topics. If so, the simulation never fills a
+// disk, because a node with a full disk purges deleted topics, which then cannot be undeleted.
 func (u *topicUndeleter) enabled() bool { return u.rnd != nil && !u.letsGracePeriodExpire }
 
 func (u *topicUndeleter) randomDuration(lo, hi time.Duration) time.Duration {
@@ -163,7 +164,8 @@ func (u *topicUndeleter) deleteUndeleteLoop() {
 				return
 			}
 			delay := u.randomDuration(commandLifetimeMax, 6*electionTimeout)
-			// The fault phase is over, so undelete soon enough to meet progressTimeout.
+			// After the fault phase, undelete the topic quickly, because all pending requests must
+			// then finish within progressTimeout.
 			if !sim.faultInjector.enabled {
 				delay = commandLifetimeMax
 			}
@@ -240,8 +242,8 @@ func (u *topicUndeleter) setShortGracePeriod() {
 	sim.eventLoop.scheduleAfter(electionTimeout, u.setShortGracePeriod)
 }
 
-// deleteCommand returns the command that deletes the topic permanently. The deletion is immediate,
-// unless this simulation tests the expiry of the grace period.
+// deleteCommand returns the command that deletes the topic permanently. The data is removed
+// immediately, unless this simulation tests the expiry of the grace period for undeleting a topic.
 func (r *trackedTopic) deleteCommand() *metav1.Command {
 	d := &metav1.DeleteTopic{TopicId: r.topicID, Waits: r.sim.topicUndeleter.letsGracePeriodExpire}
 	if l := r.sim.leaderOf(raftcore.MetadataGroup); l != nil && d.GetWaits() {

@@ -32,11 +32,11 @@ type trackedTopic struct {
 	retentionCandidates []*retentionSetting
 
 	deleting, deleted bool
-	// softDeleted is set while the topic is deleted and waits to be undeleted.
+	// softDeleted is true while the topic is deleted and the simulator has yet to undelete it.
 	softDeleted, everSoftDeleted bool
 	undeletedAt                  time.Duration
-	// presentInNodeMetadata is true while a node's metadata has the topic, and false once it has
-	// disappeared.
+	// presentInNodeMetadata has an entry for each node process that has seen the topic in its
+	// metadata. The entry becomes false when the topic disappears from that metadata.
 	presentInNodeMetadata map[incarnationKey]bool
 }
 
@@ -100,8 +100,8 @@ func (r *trackedTopic) handleCreated(t *metav1.Topic) {
 	}
 }
 
-// checkTopicsInMetadata compares a node's metadata with the clients' responses: a created topic
-// stays, and a deleted topic stays deleted.
+// checkTopicsInMetadata compares a node's metadata with the responses that clients have received. A
+// created topic must stay present, and a deleted topic must stay deleted.
 func (ta *topicAdmin) checkTopicsInMetadata(n *node) {
 	meta := n.routerCore.Table().Meta
 	if n.lastCheckedMetadata == any(meta) {
@@ -139,7 +139,7 @@ func newFirstOffsetPicker(seed uint64, u *rollingUpgrade) firstOffsetPicker {
 }
 
 // pickOffsets returns a random starting offset for each partition of a new topic. Some of the
-// pickOffsets are 0.
+// offsets are 0.
 func (b *firstOffsetPicker) pickOffsets(partitions int) (all []int64) {
 	if b.rnd == nil {
 		return nil

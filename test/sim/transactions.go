@@ -25,19 +25,20 @@ import (
 	"github.com/multiraftd/multiraftd/test/sim/transactional"
 )
 
-// transactionScenario runs the clients of package transactional in a simulation of their own, and
-// passes the logs, statuses and reads of that simulation to the package's model. The faults and the
-// checks of Raft are those of the standard scenario.
+// transactionScenario is a separate simulation that runs transactional clients (package
+// transactional). It passes the applied Raft entries, the replicas' reported offsets and the read
+// results to that package's model, which checks them. The faults and the Raft checks are the same
+// as in standardScenario.
 type transactionScenario struct {
 	standardScenario
 	rnd    *rand.Rand
 	limits transaction.Limits
-	// messageDelayPerMille is the chance that a message between a coordinator and a participant is
-	// delayed, in addition to the faults of its frame.
+	// messageDelayPerMille is the chance of an extra delay for a message between a transaction
+	// coordinator and a Raft group in the transaction. The usual network faults apply as well.
 	messageDelayPerMille int
 
 	coordinatorGroups []raftcore.GroupID
-	metadata          *metadata.State // a state that has the coordinators
+	metadata          *metadata.State // cluster metadata from after the coordinators were created
 	partitions        []*observedPartition
 	model             *transactional.Model
 	modelByGroup      map[raftcore.GroupID]*transactional.Partition
@@ -73,7 +74,8 @@ func newTransactionScenario(seed uint64, logLine func(string)) *transactionScena
 
 	sim.config, sim.limits, sim.upgrade.initialVersion = randomConfig(sim.rnd), randomLimits(seed), raftcore.VersionKnown
 	sim.config.faultWeights[producerEpochBumped] = 0 // applies only to the standard scenario's producers
-	// A transaction takes many round trips, so it needs a fast cluster to overlap with the next one.
+	// Usually make the network and the disks fast. A transaction takes many round trips, and on a
+	// slow cluster it would rarely overlap with the next transaction.
 	if rnd.IntN(4) > 0 {
 		sim.config.frameDelayMax, sim.config.frameLossPerMille = 2*time.Millisecond+sim.config.frameDelayMax/8, sim.config.frameLossPerMille/4
 		sim.config.diskLatencyMaxByNode = slices.Repeat([]time.Duration{2 * time.Millisecond}, sim.config.nodes)
@@ -155,7 +157,8 @@ func (sc *transactionScenario) injectFaults() {
 	sim.eventLoop.runUntil(sim.eventLoop.now + sim.config.faultPhaseDuration)
 }
 
-// awaitClients checks that every pipeline commits again once a quorum is up.
+// awaitClients stops the faults and checks that every transactional application then commits a
+// transaction again.
 func (sc *transactionScenario) awaitClients() {
 	sc.stopFaultsAndAwaitProgress()
 	sc.await(3*progressTimeout, sc.workload.DescribeRunningClient)
@@ -167,8 +170,8 @@ func (sc *transactionScenario) awaitAllEnded() {
 	})
 }
 
-// describeUnfinishedTransaction describes a transaction that is open at a coordinator or a
-// participant, or whose end is not confirmed. It returns "" if there is none.
+// describeUnfinishedTransaction describes a transaction that is still open in a coordinator or a
+// partition, or whose markers are not all confirmed. It returns "" if there is none.
 func (sc *transactionScenario) describeUnfinishedTransaction() string {
 	for _, g := range sc.sim.activeRaftGroups() {
 		reference := sc.sim.stateMachineChecker.referenceByGroup[g]
@@ -194,7 +197,8 @@ func (sc *transactionScenario) describeUnfinishedTransaction() string {
 	return ""
 }
 
-// checkFinalState checks the pipelines' outputs, that all Raft groups quiesce, and every replica.
+// checkFinalState checks that each input record has exactly one output, that all Raft groups
+// quiesce, and that every replica has stored the right state.
 func (sc *transactionScenario) checkFinalState() {
 	sim := sc.sim
 	if !sim.eventLoop.await(progressTimeout, sc.workload.CheckOutputsAndLeave()) {
@@ -241,7 +245,9 @@ func (sc *transactionScenario) read(n *node, l *observedPartition, from raftcore
 			err = model.CheckRead(from, opts, &chunk)
 		}
 	} else if n.hadIOError || errors.Is(err, partition.ErrOutOfRange) || errors.Is(err, store.ErrTombstone) {
-		return 0, false // the store is ahead of the replica's status, or behind it
+		// Skip this read. An injected I/O error made it fail, or the replica's store and its
+		// published state are briefly out of step.
+		return 0, false
 	}
 	if err != nil {
 		sc.sim.failf("a read fails", "node %d, group %d, from offset %d: %v", n.id, l.group, from, err)
@@ -267,7 +273,8 @@ func (sc *transactionScenario) onEntryApplied(g raftcore.GroupID, a *compacted.A
 	if sc == nil || a == nil {
 		return
 	}
-	// The coordinator sends no end command to a deleted topic, whose replicas may run a little longer.
+	// Only a partition of a deleted topic may abort a transaction as orphaned. The coordinator
+	// writes no markers to a deleted topic, although its replicas may keep running for a while.
 	isDeleted := sc.modelByGroup[g] != nil && sc.modelByGroup[g].IsDeleted
 	for _, o := range a.Outcomes {
 		if effect, ok := o.Value.(transaction.Effect); ok && effect.Orphaned && !isDeleted {
@@ -290,8 +297,9 @@ func (sc *transactionScenario) checkStatus(s *actors.Status) {
 	}
 }
 
-// sendMessage sends a message between a coordinator and a participant. It sometimes delays the
-// message or a copy of it, so that later messages overtake it.
+// sendMessage sends a message between a transaction coordinator and a Raft group that takes part in
+// a transaction. It sometimes delays the message or a copy of it, so that later messages overtake
+// it.
 func (sc *transactionScenario) sendMessage(from *node, to uint64, env *raftv1.Envelope) {
 	sim, incarnation := sc.sim, from.incarnation
 	if sim.faultInjector.enabled && sc.rnd.IntN(1000) < sc.messageDelayPerMille {
@@ -330,7 +338,7 @@ func (c transactionCluster) HasPausedNode() bool {
 }
 
 func (c transactionCluster) CoordinatorOf(id string) raftcore.GroupID {
-	i, _ := c.metadata.CoordinatorOf(id) // the coordinators exist
+	i, _ := c.metadata.CoordinatorOf(id) // cannot fail: the coordinators were created earlier
 	return c.coordinatorGroups[i]
 }
 

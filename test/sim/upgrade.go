@@ -14,10 +14,10 @@ import (
 	oldpartition "github.com/multiraftd/multiraftd/test/v2/partition"
 )
 
-// rollingUpgrade simulates a cluster that runs two builds. At each start, a node randomly uses the
-// state machines of the previous or the current build. The usual replica checks therefore also
-// verify that both builds agree. In the end all nodes run the current build and the cluster version
-// is raised.
+// rollingUpgrade simulates a cluster whose nodes run two versions of the software. Each time a node
+// starts, it randomly uses the state machines of the previous or the current build. The checks that
+// compare replicas therefore also verify that both builds agree. In the end, all nodes run the
+// current build and the cluster version is raised.
 type rollingUpgrade struct {
 	sim                       *simulation
 	rnd                       *rand.Rand // nil if all nodes run the current build
@@ -26,8 +26,8 @@ type rollingUpgrade struct {
 	completesDuringFaultPhase bool
 }
 
-// newRollingUpgrade enables the upgrade for a quarter of the seeds. The other clusters start at the
-// current version.
+// newRollingUpgrade enables a rolling upgrade for a quarter of the seeds. With all other seeds, the
+// cluster starts at the current version.
 func newRollingUpgrade(sim *simulation, seed uint64) rollingUpgrade {
 	rnd := rand.New(rand.NewPCG(seed, 9))
 	if rnd.IntN(4) > 0 {
@@ -36,7 +36,7 @@ func newRollingUpgrade(sim *simulation, seed uint64) rollingUpgrade {
 	return rollingUpgrade{sim: sim, rnd: rnd, initialVersion: raftcore.Version2, completesDuringFaultPhase: rnd.IntN(2) == 0}
 }
 
-// storeFormat returns the store format of the initial nodes.
+// storeFormat returns the on-disk format version that the cluster's first nodes use.
 func (u *rollingUpgrade) storeFormat() uint32 {
 	if u.initialVersion == raftcore.Version2 {
 		return store.FormatVersion
@@ -122,7 +122,7 @@ func (u *rollingUpgrade) completeAndCheckVersion() {
 	}
 }
 
-// openOldBuildStateMachine opens a group's state machine with the previous build's code.
+// openOldBuildStateMachine opens a Raft group's state machine with the previous build's code.
 func (n *node) openOldBuildStateMachine(g raftcore.GroupID, v store.View, prefix []byte) (actors.Machine, error) {
 	if g != raftcore.MetadataGroup {
 		m, err := oldpartition.Open(v, prefix)
@@ -149,8 +149,8 @@ func (m oldBuildPartitionMachine) Apply(at raftcore.Position, e *raftcore.Entry,
 	return m.Machine.Apply(at, e, b)
 }
 
-// checkEntryVersion checks that no entry of a later version reaches the previous build, which would
-// misapply it silently.
+// checkEntryVersion fails the simulation if a node that runs the previous build receives an entry
+// of a newer cluster version. That build would apply the entry incorrectly, without any error.
 func (n *node) checkEntryVersion(at raftcore.Position, e *raftcore.Entry) {
 	if e.Version > raftcore.Version2 {
 		n.sim.failf("an earlier build gets what it can't read", "node %d: entry %d is of version %d", n.id, at.Index, e.Version)

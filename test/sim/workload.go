@@ -65,7 +65,7 @@ func (wl *workload) startProducer(l *observedPartition) {
 }
 
 // scheduleEndOffsetReads makes each reader ask node n for the end offset of Raft group g. Each
-// reader asks the given number of times, at random moments before the duration within has passed.
+// reader asks the given number of times, at random moments in the given period.
 func (wl *workload) scheduleEndOffsetReads(n *node, g raftcore.GroupID, within time.Duration, times int) {
 	for _, r := range wl.readers {
 		i := slices.IndexFunc(r.partitions, func(l *observedPartition) bool { return l.group == g })
@@ -78,7 +78,8 @@ func (wl *workload) scheduleEndOffsetReads(n *node, g raftcore.GroupID, within t
 }
 
 // generateMetadataLoad proposes metadata commands throughout the fault phase, so that lagging
-// replicas need snapshots. It never retries, because retries would pile up on a slow group.
+// replicas need snapshots. It never retries, because retries would pile up while the metadata Raft
+// group is slow.
 func (wl *workload) generateMetadataLoad() {
 	sim := wl.sim
 	if !sim.faultInjector.enabled || !sim.config.snapshots.enabled() {
@@ -96,10 +97,10 @@ func (wl *workload) generateMetadataLoad() {
 // is not truncated during a transfer.
 const (
 	metadataLoadChunksMax  = 120
-	metadataLoadEntryBytes = 32 // snapshot bytes per entry from generateMetadataLoad
+	metadataLoadEntryBytes = 32 // bytes that each proposed command adds to a snapshot
 )
 
-// estimateSnapshotChunks estimates the number of chunks in a snapshot of the metadata group.
+// estimateSnapshotChunks estimates the number of chunks in a snapshot of the metadata Raft group.
 func (wl *workload) estimateSnapshotChunks() int {
 	n := wl.sim.leaderOf(raftcore.MetadataGroup)
 	if n == nil {
@@ -109,8 +110,9 @@ func (wl *workload) estimateSnapshotChunks() int {
 	return (int(s.Last) - int(s.FirstIndex)) * metadataLoadEntryBytes / wl.sim.config.snapshots.chunkBytes
 }
 
-// These bound the length of an idle period, in which clients send no requests so that Raft groups
-// can quiesce during the fault phase. idlePeriodMin is just long enough for a group to quiesce.
+// These constants bound the length of an idle period. In such a period, clients send no requests,
+// so that Raft groups can quiesce (stop heartbeats) during the fault phase. idlePeriodMin is just
+// long enough for that.
 const (
 	idlePeriodMin = 2 * electionTimeout
 	idlePeriodMax = 6 * electionTimeout
@@ -136,28 +138,30 @@ func (wl *workload) afterThinkTime(think time.Duration, f func()) {
 	wl.sim.eventLoop.scheduleAfter(max(think, wl.idleUntil-wl.sim.eventLoop.now), f)
 }
 
-// singleBatchProducers runs short-lived producers that append one batch each, like mrctl, against
-// partitions with a small producer table. Some delay a retry until their producer state has
-// expired.
+// singleBatchProducers runs short-lived producers that append one batch each, as the mrctl command
+// does. The partitions are configured to track only a few producers. Some producers delay a retry
+// until the partition has expired their state.
 type singleBatchProducers struct {
 	sim            *simulation
 	rnd            *rand.Rand // nil if disabled
 	limits         partition.Limits
 	producers      []*producer
-	lastProducerID int64 // latest producer ID; above any that the metadata group allocates
+	lastProducerID int64 // higher than any producer ID that the cluster allocates
 }
 
 const (
 	firstOneShotProducerID = 1 << 40
 	firstOneShotClientID   = 1000
 	producerExpiry         = 2 * time.Second
-	// Pending producers per partition; keeps retries within progressTimeout.
+	// oneShotPendingMax limits the producers per partition that wait for an acknowledgment, so that
+	// all their retries can finish within progressTimeout.
 	oneShotPendingMax   = 16
 	longBackoffPerMille = 300
 )
 
-// newSingleBatchProducers enables one-shot producers for a third of the seeds, and chooses the
-// partition limits.
+// newSingleBatchProducers enables the single-batch producers for a third of the seeds. It also
+// chooses the partition.Limits of the simulation, such as the number of producers that a partition
+// tracks.
 func newSingleBatchProducers(sim *simulation, seed uint64) singleBatchProducers {
 	rnd := rand.New(rand.NewPCG(seed, 10))
 	blocks := 1 + int(seed%4)
@@ -220,24 +224,26 @@ func (b *recordBatch) millisSinceFirstSent(now time.Duration) int64 {
 	return ((now-b.firstSentAt)*(100+2*clockDriftPercentMax)/100 + slowRequestDelayMax).Milliseconds()
 }
 
-// resetIfStateExpired reports whether the rejection v was caused by the expiry of the producer's
-// state. If so, the producer drops its batches, whose outcome is unknown, and continues under a new
-// producer ID.
+// resetIfStateExpired reports whether the partition rejected a batch (verdict v) because it has
+// expired the producer's state. If so, the producer drops its unacknowledged batches, whose outcome
+// is unknown, and continues under a new producer ID.
 //
-// Expiry causes two kinds of rejection. If the partition has dropped the state, the producer is
-// unknown. If it has kept only the last batch, a retry of an earlier batch looks like a sequence
-// gap.
+// Expiry causes two kinds of rejection. If the partition has dropped all of the state, it returns
+// UnknownProducer. If it has kept only the last batch, it returns SequenceGap for a retry of an
+// earlier batch.
 func (p *producer) resetIfStateExpired(v raftcore.Verdict) bool {
 	s := &p.sim.singleBatchProducers
 	if v != raftcore.UnknownProducer && (v != raftcore.SequenceGap || p.unackedBatches[0].latestAttempt < 2) || s.rnd == nil {
 		return false
 	}
 	idle := p.sim.eventLoop.now - p.lastBatchStoredNotBefore
-	// A producer has no state before its first batch, so use the age of that batch instead.
+	// A partition has no state for a producer before the producer's first batch. For that batch,
+	// use its age as the idle time.
 	if b := p.unackedBatches[0]; b.seq == 0 {
 		idle = time.Duration(b.millisSinceFirstSent(p.sim.eventLoop.now))*time.Millisecond + producerExpiry/5
 	}
-	// The producer may have been idle since the rejected batch, and have stored later batches after that.
+	// A sequence gap can result from an earlier expiry, even if the producer has stored batches
+	// since then. Count the idle time from when the rejected batch was first sent.
 	if v == raftcore.SequenceGap {
 		idle = max(idle, p.sim.eventLoop.now-p.unackedBatches[0].firstSentAt)
 	}
