@@ -9,7 +9,7 @@ import (
 )
 
 // Most records have one of a few hot keys. Cold keys are rarely written again, so their records
-// stay in old packs and their tombstones live long enough to expire.
+// survive many compaction passes and their tombstones live long enough to expire.
 const (
 	hotKeys  = 5
 	coldKeys = 25
@@ -19,7 +19,8 @@ const (
 	// idHeader is the record header that holds a record's unique number. The value cannot hold it,
 	// because a tombstone has none.
 	idHeader = "n"
-	// valueBytesMax keeps a batch within the smallest Raft entry of a simulation.
+	// valueBytesMax is so small that a batch fits into one Raft entry, even with the lowest entry
+	// size limit that a simulation uses.
 	valueBytesMax = 32
 	// largeSegmentBytes exceeds the size of every simulated partition.
 	largeSegmentBytes = 1 << 20
@@ -46,8 +47,9 @@ func (g Generator) Settings() Settings {
 	return s
 }
 
-// ShortSettings returns random settings with the compact policy, for which CompactsEverything is
-// true.
+// ShortSettings returns random settings with the compact policy and time limits of a few seconds.
+// An idle partition with these settings is fully compacted before the simulation ends (see
+// CompactsEverything).
 func (g Generator) ShortSettings() Settings {
 	s := Settings{
 		Policy: Compact, DeleteRetentionMillis: g.oneOf(0, g.Rand.Int64N(500), g.Rand.Int64N(4000)), MinLagMillis: g.oneOf(0, 0, g.Rand.Int64N(3000)),

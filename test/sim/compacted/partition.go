@@ -14,14 +14,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// modelRecord is a record that the partition has accepted, and its history.
+// modelRecord is a record that the partition has accepted, with the state of its compaction.
 type modelRecord struct {
 	record
-	appendMillis int64        // log time of the record's Raft entry
+	appendMillis int64        // timestamp of the Raft entry that holds the record
 	successor    *modelRecord // the next record with the same key, or nil
-	// cleanedMillis is the log time at which CleanEnd moved past the record, once it has.
+	// cleanedMillis is the log's latest entry timestamp at the moment when a completed compaction
+	// pass first covered the record. It is 0 until then.
 	cleanedMillis int64
-	// removedAtRevision is the revision of the first state that lacks the record, or 0.
+	// removedAtRevision identifies the compaction command that removed the record, or is 0 if the
+	// record remains. A partition's revision is the number of compaction commands that it has
+	// applied.
 	removedAtRevision uint64
 }
 
@@ -35,8 +38,8 @@ type Partition struct {
 	commands    [][]byte // the accepted compaction commands
 	decoded     batchCache
 
-	// The reference state machine's writes and the Raft entries, from which the model reads the
-	// partition with the product's code.
+	// kv holds the writes of the simulator's reference state machine, and entries holds the Raft
+	// log. Together they let the model read the partition with the product's own code.
 	kv      *store.MemKV
 	entries map[raftcore.Index]raftEntry
 }
@@ -60,7 +63,8 @@ func (t *Topic) AddPartition(first raftcore.Offset) error {
 	return p.kv.Commit(b, true)
 }
 
-// AppliedEntry is a Raft entry and the result of applying it to the reference state machine.
+// AppliedEntry is a Raft entry and the result of applying it to the simulator's reference copy of
+// the state machine.
 type AppliedEntry struct {
 	Position raftcore.Position
 	Data     []byte
@@ -69,15 +73,18 @@ type AppliedEntry struct {
 	Writes   *store.Batch
 }
 
-// Bounds limits what an entry may remove.
+// Bounds holds the limits that decide which records a Raft entry may remove.
 type Bounds struct {
-	// LatestMillis is the latest time that any leader can have used for its decisions so far.
+	// LatestMillis is an upper bound for the current time on any leader's clock. The model uses it
+	// to decide whether a record is old enough to be removed.
 	LatestMillis int64
-	// DeleteBefore is the highest offset before which a client has asked to delete the records.
+	// DeleteBefore is the highest offset in any client's request to delete records. Records below
+	// it may be removed.
 	DeleteBefore raftcore.Offset
 }
 
-// Effects counts what an entry did, so that the simulator can report its coverage.
+// Effects counts what compaction did in one Raft entry, so that the simulator can report which
+// cases it has covered.
 type Effects struct {
 	CompletedPasses, StaleCommands       int
 	SupersededRecords, ExpiredTombstones int
@@ -119,9 +126,10 @@ func (p *Partition) Apply(a *AppliedEntry, b Bounds) (effects Effects, err error
 	return effects, p.checkReplacement(Source{View: v, entries: p.readEntry}, &before, b, &effects)
 }
 
-// addCommand checks the verdict on a compaction command. A leader may propose a stale command, but
-// never a malformed one. A command that is already in the log is stale, and the simulator may have
-// proposed it together with other payloads.
+// addCommand checks the state machine's verdict on a compaction command, and records the command if
+// it was accepted. The state machine may refuse a stale command, but must not find a command
+// invalid. There is one exception: the simulator may repeat an applied command in an entry with
+// other payloads. A repeated command must never be accepted.
 func (p *Partition) addCommand(payload []byte, a *AppliedEntry, verdict raftcore.Verdict) error {
 	isRepeat := slices.ContainsFunc(p.commands, func(c []byte) bool { return bytes.Equal(c, payload) })
 	switch {
@@ -145,7 +153,9 @@ func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.O
 		return err
 	}
 	want := p.state.HighWatermark
-	if info.LeaderEpoch > 0 { // only partition.MarkToKeepOffsets sets this field
+	if info.LeaderEpoch > 0 {
+		// A nonzero leader epoch marks a batch that must keep its original offsets (see
+		// partition.MarkToKeepOffsets).
 		want = max(want, raftcore.Offset(info.BaseOffset))
 	}
 	if base != want || info.LeaderEpoch > 0 && int64(base) != info.BaseOffset {
@@ -167,7 +177,8 @@ func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.O
 	return err
 }
 
-// readEntry is the partition.RaftEntrySource of the reference state machine.
+// readEntry returns the position and data of Raft entry i. It is the partition.RaftEntrySource
+// through which the product's read code accesses the model's copy of the log.
 func (p *Partition) readEntry(i raftcore.Index) (raftcore.Position, []byte, error) {
 	e, ok := p.entries[i]
 	if !ok {

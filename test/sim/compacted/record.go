@@ -22,8 +22,8 @@ func (r *record) isTombstone() bool { return r.Key != nil && r.Value == nil }
 
 func (r *record) id() uint64 { return binary.BigEndian.Uint64(r.Headers[0].Value) }
 
-// isCopyOf reports whether r is unchanged from the original. Compaction stores a batch without
-// compression if that is smaller.
+// isCopyOf reports whether r is unchanged from the original. The codec may have changed to none,
+// because compaction stores a batch uncompressed if that is smaller.
 func (r *record) isCopyOf(original *record) bool {
 	return r.Offset == original.Offset && r.TimestampMillis == original.TimestampMillis && r.leaderEpoch == original.leaderEpoch &&
 		(r.codec == original.codec || r.codec == recordbatch.Plain) && equalNullable(r.Key, original.Key) && equalNullable(r.Value, original.Value) &&
@@ -32,7 +32,8 @@ func (r *record) isCopyOf(original *record) bool {
 
 func equalNullable(a, b []byte) bool { return (a == nil) == (b == nil) && bytes.Equal(a, b) }
 
-// decodeBatch returns the records of a batch, which must not be empty and must end at a record.
+// decodeBatch returns the records of a batch. It returns a Violation if the batch is empty, or if
+// its last offset holds no record.
 func decodeBatch(b []byte) ([]record, error) {
 	info, err := recordbatch.CheckStored(b)
 	if err == nil && info.Compression != 0 {

@@ -74,8 +74,9 @@ func (p *Partition) checkReplacement(s Source, before *partition.Summary, b Boun
 	return errors.Join(p.checkKeysAreUnique(retained), p.checkSearches(s, retained))
 }
 
-// findMissingRecords reads the packs and the entry after them. It returns the records that were
-// served before and are now missing, and checks that all other records are unchanged.
+// findMissingRecords returns the records that the latest compaction command has removed, and checks
+// that all other records are unchanged. It reads the compacted part of the log and the first Raft
+// entry after that part.
 func (p *Partition) findMissingRecords(s Source) (missing []*modelRecord, err error) {
 	for next := p.state.LogStart; next < p.state.HighWatermark && next <= p.state.PackedEnd; {
 		served, end, err := s.readWithAppendTimes(p.decoded, next)
@@ -101,8 +102,12 @@ func (p *Partition) findMissingRecords(s Source) (missing []*modelRecord, err er
 	return missing, nil
 }
 
-// isSuperseded reports whether r has a successor that is old enough and lies before the horizon.
-// A successor before packedEnd has left the head, and a longer segment.ms does not bring it back.
+// isSuperseded reports whether compaction may remove r because of the next record with the same
+// key. That next record must be old enough. It must also be below Horizon, which bounds the offsets
+// of the records that compaction has used to remove older records.
+//
+// If the next record is below packedEnd, compaction has already processed it. Only
+// min.compaction.lag.ms then applies to its age, even if segment.ms has been raised since.
 func (p *Partition) isSuperseded(r *modelRecord, packedEnd raftcore.Offset, b Bounds) bool {
 	return r.successor != nil && r.successor.offset() < p.state.Horizon && p.topic.anyVersion(func(v settingsVersion) bool {
 		age := v.protectedAgeMillis()
@@ -113,16 +118,18 @@ func (p *Partition) isSuperseded(r *modelRecord, packedEnd raftcore.Offset, b Bo
 	})
 }
 
-// isExpiredTombstone reports whether r, which must be before CleanEnd, is a tombstone whose
-// retention has ended. No older value of its key remains, because checkKeysAreUnique has passed.
+// isExpiredTombstone reports whether r is a tombstone whose delete.retention.ms has passed. r must
+// be in the fully compacted part of the log (before CleanEnd). checkKeysAreUnique has therefore
+// verified that no older value of r's key remains.
 func (p *Partition) isExpiredTombstone(r *modelRecord, b Bounds) bool {
 	return r.isTombstone() && r.offset() < p.state.PurgedEnd && p.topic.anyVersion(func(v settingsVersion) bool {
 		return v.isCompacting && r.cleanedMillis+v.DeleteRetentionMillis <= b.LatestMillis
 	})
 }
 
-// checkKeysAreUnique checks that no retained record has a successor before CleanEnd. It skips the
-// successors that an abandoned pass has removed in favor of later ones.
+// checkKeysAreUnique checks that no retained record has a later record with the same key in the
+// fully compacted part of the log (before CleanEnd). An abandoned compaction pass may have removed
+// such a later record because an even later one exists. The check then uses that even later record.
 func (p *Partition) checkKeysAreUnique(retained []*modelRecord) error {
 	for _, r := range retained {
 		next := r.successor
@@ -136,13 +143,15 @@ func (p *Partition) checkKeysAreUnique(retained []*modelRecord) error {
 	return nil
 }
 
-// checkSearches looks up one retained record by leader epoch, append time and timestamp.
+// checkSearches checks the partition's offset lookups by leader epoch, append time and timestamp.
+// It takes the search values from one retained record.
 func (p *Partition) checkSearches(s Source, retained []*modelRecord) error {
 	if len(retained) == 0 {
 		return nil
 	}
 	probe := retained[p.state.Revision%uint64(len(retained))]
-	// A search may return any offset from which a read begins with the first matching record.
+	// The offset that a search returns need not hold a record. It is correct if a read from that
+	// offset begins with the first matching record.
 	check := func(search string, got raftcore.Offset, err error, matches func(*modelRecord) bool) error {
 		if err != nil || slices.IndexFunc(retained, matches) != slices.IndexFunc(retained, func(r *modelRecord) bool { return r.offset() >= got }) {
 			return violationf("a search returns the wrong offset", "the search by %s for %+v returns offset %d, error %v; %+v", search, *probe, got, err, p.state)

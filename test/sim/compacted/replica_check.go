@@ -10,23 +10,25 @@ import (
 
 // This file checks what replicas store and serve.
 
-// Source is a partition as one view of a store shows it.
+// Source is one replica of a partition, read through a consistent view of a node's key-value store.
 type Source struct {
 	store.View
 	keyPrefix []byte
 	entries   partition.RaftEntrySource
 }
 
-// NewSource returns the replica of Raft group g that has the given key generation in v.
+// NewSource returns a Source that reads the replica of Raft group g from store view v. generation
+// is the number in the replica's key prefix (see store.CurrentKeyGeneration).
 func NewSource(v store.View, g raftcore.GroupID, generation uint64) Source {
 	return Source{v, store.StateMachineKeyPrefix(g, generation), partition.EntriesIn(v, g, generation)}
 }
 
-// wholeReadBytes is the size of a read that checks a whole partition.
+// wholeReadBytes is the byte limit of each read when a check reads a whole partition.
 const wholeReadBytes = 1 << 20
 
-// readWithAppendTimes returns the records of the next pack or Raft entry, starting at offset from,
-// and the offset after them. from must be before the high watermark.
+// readWithAppendTimes returns the records of one Raft entry, starting at the given offset, and the
+// offset after them. The entry may be a pack (an entry of compacted records). The starting offset
+// must be below the high watermark.
 func (s Source) readWithAppendTimes(cache batchCache, from raftcore.Offset) (served []modelRecord, end raftcore.Offset, err error) {
 	batches, err := partition.ReadStored(s.View, s.keyPrefix, s.entries, from, 1)
 	if err != nil {
@@ -49,8 +51,9 @@ func (s Source) readWithAppendTimes(cache batchCache, from raftcore.Offset) (ser
 	return served, batches[len(batches)-1].EndOffset(), nil
 }
 
-// read reads from a replica as a client does, and checks that the replica serves exactly the
-// records that the model has at the replica's revision.
+// read reads from a replica as a client does, and checks the result against the model. The replica
+// must serve exactly the records that remain after the compaction commands that it has applied so
+// far.
 func (p *Partition) read(s Source, from raftcore.Offset, opts partition.ReadOptions) (c partition.Chunk, served []record, err error) {
 	if c, err = partition.Read(s.View, s.keyPrefix, s.entries, from, opts); err != nil {
 		return c, nil, err
@@ -78,8 +81,9 @@ func (p *Partition) read(s Source, from raftcore.Offset, opts partition.ReadOpti
 	return c, served, nil
 }
 
-// isBehind reports whether a replica has applied entries that the model lacks. That happens if the
-// replica fails before it publishes its status.
+// isBehind reports whether the model is behind the replica that served chunk c. The model lacks
+// some applied entries if the replica fails after it applies them and before it publishes its
+// state.
 func (p *Partition) isBehind(c *partition.Chunk) bool {
 	return c.HighWatermark > p.state.HighWatermark || c.Compaction.Revision > p.state.Revision
 }
@@ -95,9 +99,9 @@ func (p *Partition) CheckRecords(s Source) error {
 	return err
 }
 
-// CheckHeldEntries checks that a replica has kept the Raft entries of its packs, and no others, in
-// the truncated part of its log. stored lists the entries up to lastTruncated that are in the
-// store.
+// CheckHeldEntries checks which Raft entries a replica has kept in the truncated part of its log.
+// The replica must keep exactly its packs (entries that hold compacted records). stored lists the
+// indexes up to lastTruncated that are still on disk.
 func CheckHeldEntries(s Source, stored []raftcore.Index, lastTruncated raftcore.Index) error {
 	var held []raftcore.Index
 	_, _, err := partition.FindPack(s.View, s.keyPrefix, 0, func(p *partition.Pack) bool {
@@ -112,7 +116,8 @@ func CheckHeldEntries(s Source, stored []raftcore.Index, lastTruncated raftcore.
 	return err
 }
 
-// PackEntries returns the Raft entries that hold the partition's packs, in the order of offsets.
+// PackEntries returns the Raft indexes of the partition's packs (entries that hold compacted
+// records), in offset order.
 func (p *Partition) PackEntries() (indexes []raftcore.Index, err error) {
 	v := p.kv.SyncedView()
 	defer v.Close()
@@ -123,9 +128,9 @@ func (p *Partition) PackEntries() (indexes []raftcore.Index, err error) {
 	return indexes, err
 }
 
-// CheckRecovered checks the records before offset end on a replica after a disaster recovery. The
-// model has not followed the log since the disaster, so it accepts any missing record that
-// compaction could have removed.
+// CheckRecovered checks a replica's records below offset end after a disaster recovery. The model
+// has not followed the log since the disaster, so it accepts any missing record that compaction
+// could have removed.
 func (p *Partition) CheckRecovered(s Source, end raftcore.Offset) error {
 	state, err := partition.LoadSummary(s.View, s.keyPrefix)
 	if err != nil {

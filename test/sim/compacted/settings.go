@@ -47,18 +47,21 @@ func (s *Settings) kafkaSettings() []*metav1.TopicSetting {
 	}
 }
 
-// CompactsEverything reports whether a partition with these settings, once idle, is compacted to
-// its end and loses its tombstones within a simulation.
+// CompactsEverything reports whether the time limits in s are short enough for a simulation to
+// observe complete compaction. An idle partition is then compacted up to its end, and its
+// tombstones expire.
 func (s *Settings) CompactsEverything() bool {
 	return max(s.DeleteRetentionMillis, s.MinLagMillis, s.MaxLagMillis) < hourMillis
 }
 
-// protectedAgeMillis returns the age below which a record must not supersede another record.
+// protectedAgeMillis returns how old a record must be before compaction may use it to remove
+// earlier records with the same key.
 func (s *Settings) protectedAgeMillis() int64 {
 	if s.SegmentBytes < largeSegmentBytes {
 		return s.MinLagMillis
 	}
-	// The partition is smaller than a segment, so only age ends the uncompacted head.
+	// Compaction skips the newest records, as Kafka skips the active segment. This partition never
+	// fills a segment, so its records become eligible only through their age.
 	return max(s.MinLagMillis, min(s.SegmentMillis, s.MaxLagMillis/2))
 }
 
@@ -72,10 +75,10 @@ type settingsVersion struct {
 // Topic is the model of a topic's settings and partitions.
 type Topic struct {
 	Partitions []*Partition
-	// versions holds the settings that a leader may be using: those of the latest acknowledged
-	// change, and all later ones. It is never empty.
+	// versions holds every version of the topic settings that a partition leader may be using: the
+	// latest acknowledged version and all later versions. It is never empty.
 	versions []settingsVersion
-	// requested holds the changes that were proposed, by the encoding of their command.
+	// requested holds the proposed settings changes, keyed by their encoded metadata command.
 	requested map[string]Change
 }
 

@@ -11,12 +11,15 @@ type Table struct {
 	model            *Partition
 	start, next, end raftcore.Offset
 	leaderCleanEnd   raftcore.Offset
-	// cleanEndAtRequest is the model's CleanEnd when the client sent its request to the leader.
+	// cleanEndAtRequest is the offset up to which compaction was complete (CleanEnd) when the
+	// client sent its request to the leader.
 	cleanEndAtRequest raftcore.Offset
-	offsetByKey       map[string]raftcore.Offset // the record of each key that has a value
+	// Offset of the latest record of each key that is not deleted.
+	offsetByKey map[string]raftcore.Offset
 }
 
-// NewTable returns an empty table for a client that is about to ask the leader for its offsets.
+// NewTable returns an empty Table for a client that will read the whole partition. Call it just
+// before the client asks the leader for the log start and end offsets.
 func (p *Partition) NewTable() *Table {
 	return &Table{model: p, cleanEndAtRequest: p.state.CleanEnd, offsetByKey: map[string]raftcore.Offset{}}
 }
@@ -29,8 +32,8 @@ func (t *Table) SetLeaderOffsets(logStart, highWatermark, cleanEnd raftcore.Offs
 // IsComplete reports whether the client has read to the end.
 func (t *Table) IsComplete() bool { return t.next >= t.end }
 
-// ReadChunk adds the next records from a replica, by the same rules as the broker's Read call. It
-// does nothing if the replica lags too far to serve the read.
+// ReadChunk reads the next records from a replica and adds them to the table. It follows the same
+// rules as the broker's Read call, so it does nothing if the replica lags too far behind.
 func (t *Table) ReadChunk(s Source, opts partition.ReadOptions) error {
 	local, err := partition.LoadSummary(s.View, s.keyPrefix)
 	if err != nil || t.next >= local.HighWatermark || !partition.IsCompactedEnoughToRead(local.CleanEnd, t.leaderCleanEnd) {
@@ -54,8 +57,10 @@ func (t *Table) ReadChunk(s Source, opts partition.ReadOptions) error {
 	return t.checkNoDeletedValue(served)
 }
 
-// checkNoDeletedValue checks that a chunk has no value whose tombstone was before CleanEnd when the
-// client sent its request. Other replicas may remove such a tombstone at any moment.
+// checkNoDeletedValue checks that a replica has not served a value that compaction had already
+// deleted. That is the case if compaction had passed the key's tombstone (CleanEnd) before the
+// client sent its request. Other replicas may remove such a tombstone at any moment, so the client
+// might never see it.
 func (t *Table) checkNoDeletedValue(served []record) error {
 	for i := range served {
 		r := t.model.recordsIn(served[i].offset(), served[i].offset()+1)[0]
@@ -68,9 +73,10 @@ func (t *Table) checkNoDeletedValue(served []record) error {
 
 // Check compares a complete table with the model's table at the same end offset.
 //
-// The client may miss a tombstone only if a pass first covered the tombstone after the client's
-// request. The model has checked that such a tombstone stayed for delete.retention.ms, so the
-// client took longer than that.
+// The client may keep a deleted key in one case only: compaction first reached the key's tombstone
+// after the client's request, and removed it before the client read it. The model has checked that
+// such a tombstone stayed for delete.retention.ms, so the client must have been slower than that
+// limit allows.
 func (t *Table) Check() error {
 	for _, r := range t.model.recordsIn(t.start, t.end) {
 		if r.Key == nil || r.successor != nil && r.successor.offset() < t.end {

@@ -179,8 +179,8 @@ func (lm *appendLogMatcher) checkProducerSequences() *Violation {
 	return nil
 }
 
-// producerOfStoredBatch returns the producer of the stored batch o, and the earliest append attempt
-// that can have stored the batch. The OpRef is noIndex if no append matches the batch.
+// producerOfStoredBatch returns the producer of lm.storedBatches[o], and the earliest append
+// attempt that can have stored that batch. The OpRef is noIndex if no append matches the batch.
 func (lm *appendLogMatcher) producerOfStoredBatch(o int32) (Producer, OpRef) {
 	s := lm.storedBatches[o].appendIndex
 	if s == noIndex {
@@ -190,8 +190,9 @@ func (lm *appendLogMatcher) producerOfStoredBatch(o int32) (Producer, OpRef) {
 	return lm.history.ops[r].Producer, r
 }
 
-// checkBatchSequence checks that the stored batch o has the epoch and sequence in want. previous is
-// the append that stored the producer's previous batch, or noIndex.
+// checkBatchSequence checks that lm.storedBatches[o] has the producer epoch and sequence given in
+// want. The parameter previous is the append that stored the producer's preceding batch, or
+// noIndex.
 func (lm *appendLogMatcher) checkBatchSequence(o int32, want Producer, previous OpRef, allowGap bool) *Violation {
 	p, r := lm.producerOfStoredBatch(o)
 	wrongOrder := p.Epoch < want.Epoch || p.Sequence < want.Sequence

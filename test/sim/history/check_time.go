@@ -1,26 +1,28 @@
 package history
 
-// checkRealTimeOrder checks linearizability. Each response proves that the log was stored up to
-// some offset at that time. Only two violations are possible:
+// checkRealTimeOrder checks linearizability. Each response proves that the log had reached some end
+// offset by the time of the response. Only two violations are possible:
 //
-//  1. A GetOffsets or ReadToEnd operation returns an offset below one that was proven before its
-//     call.
-//  2. A batch is stored below an offset that was proven before its append was called.
+//  1. A GetOffsets or ReadToEnd operation returns an end offset that is lower than an end offset
+//     proven before its call.
+//  2. A batch is stored below an end offset that was proven before its append was called.
 //
 // To see why, sort the appends by offset. Insert each GetOffsets or ReadToEnd right after the batch
-// whose end offset it returned. Two operations contradict this order only if the later one returned
-// before the earlier one was called. That is case 2 if the earlier one is an append, and case 1
-// otherwise. An append without a response never returns, so only its call time matters. Without
-// contradictions, the order extends to a total order of all operations.
+// whose end offset it returned. Let A precede B in this order. Real time contradicts the order only
+// if B returned before A was called. That is case 2 if A is an append, and case 1 otherwise. An
+// append without a response never returns, so only its call time matters. Without contradictions,
+// the order extends to a total order of all operations.
 //
-// A plain Read may be served by a lagging replica, so it proves an offset but cannot be stale.
+// A plain Read may be served by a lagging replica. It proves an end offset, but is never reported
+// as stale.
 func (lm *appendLogMatcher) checkRealTimeOrder() *Violation {
-	provenBy := make([]OpRef, len(lm.recordValueByOffset)) // first response that proved it stored
+	// By offset, the first operation whose response proved that the offset was stored.
+	provenBy := make([]OpRef, len(lm.recordValueByOffset))
 	for o := range provenBy {
 		provenBy[o] = noIndex
 	}
-	// endProof is the response with the highest end offset so far. logStartProof is the response
-	// with the highest log start offset so far.
+	// endProof is the operation that has proven the highest end offset so far. logStartProof is the
+	// operation that has returned the highest log start offset so far.
 	var endProof, logStartProof OpRef = noIndex, noIndex
 	provenEnd, logStart := int64(0), int64(0)
 	for _, e := range lm.history.callsAndResponses()[1:] {

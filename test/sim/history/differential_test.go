@@ -124,9 +124,9 @@ func TestCheckersAgreeOnPerturbedHistories(t *testing.T) {
 	t.Logf("%d good, %d bad", good, bad)
 }
 
-// checkWithNaiveModel checks linearizability with a naive model of the partition. Check and
-// Porcupine look up unanswered appends in the final log. This model instead tries every possible
-// position for them.
+// checkWithNaiveModel checks linearizability with a naive model of the partition. For an append
+// without a response, this model tries every possible position. The real checkers, Check and
+// CheckWithPorcupine, look up the position in the final log instead.
 func checkWithNaiveModel(h *History, stepsMax int) (ok, decided bool) {
 	var ops []porcupine.Operation
 	for i := range h.ops {

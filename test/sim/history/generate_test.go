@@ -218,7 +218,7 @@ func (g *historyGenerator) executeRequest(r *generatedRequest) {
 	case ReadToEnd:
 		r.readRecordValues = g.logRecordValues[r.readOffset:]
 		if r.readOffset < g.logStart {
-			r.kind = GetOffsets // out of range: the response carries both bounds
+			r.kind = GetOffsets // out of range: the response has the log start and end offsets
 		}
 	case Read: // simulate a lagging replica and a size limit
 		high := max(r.readOffset, r.highWatermark-g.rng.Int64N(8))

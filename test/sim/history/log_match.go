@@ -9,9 +9,10 @@ import (
 // noIndex is the index of an operation, append or stored batch that does not exist.
 const noIndex = -1
 
-// appendLogMatcher matches the appends of a history to positions in the final log. The only
-// violation that it finds itself is a log that cannot be split into batches. The checkers find the
-// others, from what stays unmatched. It uses three terms:
+// appendLogMatcher matches the appends of a history to positions in the final log. It reports only
+// one kind of violation itself: a log that cannot be split into batches. Check and
+// CheckWithPorcupine find all other violations, using the appends and batches that stay unmatched.
+// The matcher uses three terms:
 //
 //	distinct batch  the record values of a batch
 //	logical append  one append with its idempotent retries; it stores its batch at most once
@@ -20,7 +21,8 @@ type appendLogMatcher struct {
 	history *History
 	// Record value by offset; 0 if the record was truncated before any client observed it.
 	recordValueByOffset []uint64
-	// For each truncated offset, the operation whose response showed its record.
+	// For each offset below the final log start, the operation whose response revealed the record
+	// at that offset.
 	observingOpByOffset  []OpRef
 	unobservedOffsets    []int64 // truncated offsets whose batch is unknown
 	distinctBatches      []distinctBatch
@@ -195,9 +197,9 @@ func (lm *appendLogMatcher) setBatchSplitViolation(v *Violation) {
 	}
 }
 
-// checkBatchIsWhole returns a violation unless the whole batch c is stored at offset base. o is the
-// first offset known to hold one of the batch's values. The batch may not start below
-// firstUnmatched, because the lower offsets are already accounted for.
+// checkBatchIsWhole returns a violation unless all of lm.distinctBatches[c] is stored at offset
+// base. Offset o is the first offset known to hold one of the batch's values. The batch must not
+// start below firstUnmatched, because the lower offsets are already matched.
 func (lm *appendLogMatcher) checkBatchIsWhole(c int32, base, o, firstUnmatched int64) *Violation {
 	values := lm.distinctBatches[c].recordValues
 	first := lm.logicalAppends[lm.distinctBatches[c].appendIndexes[0]].attempts[0]
@@ -219,8 +221,9 @@ func (lm *appendLogMatcher) checkBatchIsWhole(c int32, base, o, firstUnmatched i
 	return nil
 }
 
-// addStoredBatch records that batch c is stored at offset base, and returns its end offset. All
-// offsets of the batch are assigned to it, including truncated ones that no client observed.
+// addStoredBatch records that lm.distinctBatches[c] is stored at offset base, and returns the
+// batch's end offset. It assigns all offsets in that range to the batch, including truncated
+// offsets that no client observed.
 func (lm *appendLogMatcher) addStoredBatch(c int32, base int64) int64 {
 	n := int32(len(lm.storedBatches))
 	end := base + int64(len(lm.distinctBatches[c].recordValues))
@@ -297,7 +300,7 @@ func (lm *appendLogMatcher) candidateAppendsForBatch(c *distinctBatch, n int) []
 			may = append(may, s)
 		}
 	}
-	all := slices.Concat(must, may) // each list is sorted by the time of the first call
+	all := slices.Concat(must, may) // both lists are already sorted by call time
 	all = all[:min(n, len(all))]
 	slices.SortStableFunc(all, func(a, b int32) int {
 		return cmp.Compare(lm.firstUnfailedCallTime(a).Seq, lm.firstUnfailedCallTime(b).Seq)
@@ -305,7 +308,8 @@ func (lm *appendLogMatcher) candidateAppendsForBatch(c *distinctBatch, n int) []
 	return all
 }
 
-// ackedOffset returns the offset of a logical append's first acknowledged attempt.
+// ackedOffset returns the offset in the first acknowledgment that lm.logicalAppends[s] received, on
+// any of its attempts.
 func (lm *appendLogMatcher) ackedOffset(s int32) (offset int64, acked bool) {
 	for _, r := range lm.logicalAppends[s].attempts {
 		if op := &lm.history.ops[r]; op.Outcome == Done {
@@ -325,8 +329,8 @@ func (lm *appendLogMatcher) wasReportedStored(s int32) bool {
 	})
 }
 
-// firstUnfailedAttempt returns the first attempt of append s that did not definitely fail, or
-// noIndex.
+// firstUnfailedAttempt returns the first attempt of lm.logicalAppends[s] that did not definitely
+// fail, or noIndex.
 func (lm *appendLogMatcher) firstUnfailedAttempt(s int32) OpRef {
 	for _, r := range lm.logicalAppends[s].attempts {
 		if lm.history.ops[r].Outcome != Failed {
@@ -336,8 +340,8 @@ func (lm *appendLogMatcher) firstUnfailedAttempt(s int32) OpRef {
 	return noIndex
 }
 
-// firstUnfailedCallTime returns the call time of the first attempt of append s that did not
-// definitely fail.
+// firstUnfailedCallTime returns the earliest time at which lm.logicalAppends[s] can have been
+// stored: the call time of its first attempt that did not definitely fail.
 func (lm *appendLogMatcher) firstUnfailedCallTime(s int32) EventTime {
 	if r := lm.firstUnfailedAttempt(s); r != noIndex {
 		return lm.history.ops[r].CallTime

@@ -12,22 +12,27 @@ import (
 type stepKind uint8
 
 const (
-	stepAppend stepKind = iota // appends values at offset, which must be the log's end
-	// Requires that the log ends exactly at end and holds values at offset.
+	// Appends the step's records at its offset, which must be the log's end.
+	stepAppend stepKind = iota
+	// Requires that the log ends exactly at the step's endOffset, and holds the step's recordValues
+	// at its offset.
 	stepCheckExactEnd
-	// Requires that the log ends at or after end and holds values at offset.
+	// Requires that the log ends at or after the step's endOffset, and holds the step's
+	// recordValues at its offset.
 	stepCheckMinEnd
 )
 
 // modelStep is an operation in Porcupine's model.
 type modelStep struct {
 	kind stepKind
-	// noIndex for a step that checks the final log or appends an unobserved record.
+	// op is the client operation behind this step. It is noIndex for a step that checks the final
+	// log, or that appends a record which no client observed.
 	op                   OpRef
 	offset, endOffset    int64
 	recordValues         []uint64 // a value of 0 matches any record
 	callTime, returnTime int64    // results of logicalTime; infiniteTime if there is no response
-	// Log offset used to assign the step to a window of the history (windowIndexOf).
+	// windowAssignmentOffset is the log offset that decides which time window of the history gets
+	// this step (see windowIndexOf).
 	windowAssignmentOffset int64
 }
 
@@ -71,8 +76,8 @@ func (b *modelStepBuilder) buildSteps() []modelStep {
 	return steps
 }
 
-// addStepsForAppend adds the model steps for append n: one that stores its batch, and one for each
-// response that showed the batch to be stored.
+// addStepsForAppend adds the Porcupine steps for lm.logicalAppends[n]. One step stores the batch.
+// Each response that reported the batch as stored may add a step that checks the log.
 func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []modelStep {
 	lm := b.lm
 	s := &lm.logicalAppends[n]
@@ -108,8 +113,8 @@ func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []model
 	return steps
 }
 
-// latestStoreTime returns the latest time at which append n can have been stored. Normally that is
-// the time of its first successful response.
+// latestStoreTime returns the latest time at which lm.logicalAppends[n] can have been stored.
+// Normally that is the time of its first successful response.
 //
 // Without such a response, it is the first time that another operation saw the records. If that was
 // before the append's call, the result is infiniteTime, and the other operation fails the check.
@@ -160,8 +165,9 @@ func logicalTime(m EventTime) int64 {
 	return 2 * m.Seq
 }
 
-// trimRecordsBelow removes the records below offset from from step s, so that the search need not
-// check them. It compares them with the final log instead. If they differ, it makes the step fail.
+// trimRecordsBelow removes the records below the given offset from step s, so that the search need
+// not check them. It compares the removed records with the final log instead. If they differ, it
+// changes s so that s always fails.
 func (lm *appendLogMatcher) trimRecordsBelow(s *modelStep, from int64) {
 	switch {
 	case s.kind == stepAppend || s.offset >= from:
@@ -185,7 +191,7 @@ func (lm *appendLogMatcher) trimRecordsBelow(s *modelStep, from int64) {
 type logState struct {
 	previous        *logState
 	endOffset       int64
-	lastBatchValues []uint64 // the newest batch, which ends at end
+	lastBatchValues []uint64 // the newest batch, which ends at endOffset
 	hash            uint64
 }
 

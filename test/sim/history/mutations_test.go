@@ -339,8 +339,8 @@ func (m *historyMutator) setProducer(o *storedBatchRange, p Producer) {
 	}
 }
 
-// lastBatchOffsetBefore returns the base offset of the last batch that any response had shown as
-// stored before op was called, or -1.
+// lastBatchOffsetBefore returns the base offset of the last batch that was known to be stored when
+// op was called, or -1. A batch is known to be stored once any response proves it.
 func (m *historyMutator) lastBatchOffsetBefore(op *Op) int64 {
 	known := m.provenEndOffsetBefore(op.CallTime)
 	if known == 0 || m.lm.storedBatchByOffset[known-1] == noIndex {

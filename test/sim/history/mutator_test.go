@@ -69,8 +69,8 @@ func (m *historyMutator) isAckedAndInLog(r OpRef, op *Op) bool {
 	return op.Kind == Append && op.Outcome == Done && op.Offset >= m.logStart && m.sentOnce(r)
 }
 
-// provenEndOffsetBefore returns the highest end offset that any response before time at showed as
-// stored.
+// provenEndOffsetBefore returns the highest end offset that responses had proven before the given
+// time.
 func (m *historyMutator) provenEndOffsetBefore(at EventTime) int64 {
 	known := int64(0)
 	for i := range m.ops {

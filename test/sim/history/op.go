@@ -32,7 +32,7 @@ const (
 //
 // Invariant: Seq and Time have the same order, because History rejects times that run backwards.
 type EventTime struct {
-	Time int64 // simulated nanoseconds, used only in messages
+	Time int64 // simulated nanoseconds, used only in error messages
 	Seq  int64 // position among all events, from 1; defines the order
 }
 
@@ -48,8 +48,9 @@ func (m EventTime) String() string { return fmt.Sprintf("%dns #%d", m.Time, m.Se
 // Producers are retries of one batch, which is stored at most once. The zero value means a
 // non-idempotent append, where every call may store the batch again.
 type Producer struct {
-	ID       int64 // starts at 1
-	Sequence int64 // of the batch's first record; starts at 0 in each epoch and never wraps
+	ID int64 // starts at 1
+	// Sequence of the batch's first record; starts at 0 in each epoch and never wraps.
+	Sequence int64
 	Epoch    int16
 }
 

@@ -23,9 +23,9 @@ const (
 // PorcupineLimits bounds Porcupine's search. Zero values mean the defaults.
 type PorcupineLimits struct {
 	// WindowResponsesMin is the minimum number of responses per window (default 20). A window is
-	// the part of a history that one search covers. After that many responses, the window ends as
-	// soon as no operation is in flight, and at the latest after twice as many. The window size
-	// does not affect which violations are found.
+	// the part of a history that one search covers. Once a window has that many responses, it ends
+	// as soon as no operation is in flight. It always ends at twice that many responses. The window
+	// size does not affect which violations are found.
 	WindowResponsesMin int
 	// SearchStepsMax limits the steps tried per window of the history (default 200,000). A window
 	// that reaches the limit counts as undecided. The limit is in steps, not seconds, so that runs
@@ -64,13 +64,14 @@ type PorcupineStats struct {
 // ErrInvalidRecording.
 //
 // To keep the search small, the history is cut into time windows that are checked separately. Each
-// boundary has a stored end: the highest offset that responses had shown as stored by then. An
-// operation in flight at a boundary goes to the earlier window only if its offsets are below that
-// stored end. The next window starts with the final log up to the stored end.
+// boundary between two windows has a "stored end": the highest offset that responses had proven to
+// be stored by that time. An operation in flight at a boundary belongs to the earlier window only
+// if its offsets are below the stored end. The next window starts from the final log, cut off at
+// the stored end.
 //
-// Cutting causes no false violations, because each window has all appends between its two stored
-// ends. It hides none either: if two operations in different windows contradict each other, the
-// later one would need an offset below the stored end, which fails.
+// The windows cause no false violations, because each window has all appends between its two stored
+// ends. They also hide no violations. If two operations in different windows contradict each other,
+// the later operation needs an offset below the stored end, so its window fails.
 func CheckWithPorcupine(h *History, limits PorcupineLimits) (PorcupineStats, error) {
 	lm, err := newAppendLogMatcher(h)
 	if err != nil {
@@ -168,9 +169,9 @@ func (ws *windowedChecker) buildWindows(responses int) []historyWindow {
 	return windows
 }
 
-// windowIndexOf returns the index of the window that step s belongs to. That is the window in which
-// s returned. It is an earlier one if s was already in flight and its offset already known to be
-// stored by the end of that window.
+// windowIndexOf returns the index of the time window that step s belongs to. Normally that is the
+// window in which s returned. s moves to an earlier window if, at the end of that window, s had
+// been called and its offset was known to be stored.
 func windowIndexOf(cuts []windowBoundary, s modelStep) int {
 	first := func(of func(c windowBoundary) bool) int {
 		return min(sort.Search(len(cuts), func(i int) bool { return of(cuts[i]) }), len(cuts)-1)

@@ -15,16 +15,17 @@ const (
 	RuleNotADuplicate      = "not-a-duplicate" // a batch reported as a duplicate is not in the log
 	RuleProducerOrder      = "producer-order"  // a producer's batches are out of sequence order
 	RuleProducerGap        = "producer-gap"    // a producer's batch is stored without its predecessor
-	// An append is stored before one that was acknowledged before it was sent.
+	// Append B was sent after append A was acknowledged, but B is stored before A.
 	RuleAppendOrder = "append-order"
-	// A returned end offset counts records that were sent only later.
+	// A response's end offset includes records whose append was sent only after that response.
 	RuleEndTooHigh     = "end-too-high"
-	RuleReadPastCommit = "read-past-commit" // a read returned records that were sent only later
-	// A returned end offset is below one returned before the call.
+	RuleReadPastCommit = "read-past-commit" // a read returned records before their append was sent
+	// A response has a lower end offset than another response that arrived before the request was
+	// sent.
 	RuleStaleEnd        = "stale-end"
 	RuleEndInBatch      = "end-in-batch"    // an end offset is inside a batch
 	RuleLogStart        = "log-start"       // a log start decreased, or is above the end
-	RuleLinearizability = "linearizability" // Porcupine found no valid order for a window
+	RuleLinearizability = "linearizability" // Porcupine found no valid order of the operations
 )
 
 // Violation is a checker's finding. Description lists the operations involved, as a starting point

@@ -8,14 +8,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// A node that has been silent for unreachableTicks delays all automatic moves. From downTicks on, it
-// counts as down, and the other nodes are balanced without it. An election timeout is ten ticks.
+// The controller delays all automatic moves while a node has been silent for at least
+// unreachableTicks. After downTicks of silence, the node counts as down, and the controller
+// balances the other nodes without it. An election timeout is ten ticks.
 const (
 	unreachableTicks = 15
 	downTicks        = 100
 )
 
-// Checker checks that automatic moves are safe and start only when they may.
+// Checker checks that the controller's automatic replica moves are safe, and start only when their
+// preconditions hold.
 type Checker struct {
 	cluster   Cluster
 	waitTicks int
@@ -24,13 +26,13 @@ type Checker struct {
 
 	// These fields are derived from the committed commands.
 	enabled             bool
-	hasRaftGroups       bool // a topic or the coordinators have been created
+	hasRaftGroups       bool // true once any topic or the coordinators have been created
 	pinned              map[raftcore.GroupID]bool
 	movingAutomatically map[raftcore.GroupID]bool
 }
 
-// NewChecker returns a Checker for controllers that must wait for waitTicks after the nodes have
-// changed.
+// NewChecker returns a Checker. waitTicks is how long a controller must wait after any change to
+// the nodes before it starts an automatic move.
 func NewChecker(cluster Cluster, waitTicks int) *Checker {
 	return &Checker{
 		cluster: cluster, waitTicks: waitTicks, controllers: map[raftcore.NodeID]*controllerHistory{},
@@ -38,18 +40,20 @@ func NewChecker(cluster Cluster, waitTicks int) *Checker {
 	}
 }
 
-// View is the input of the metadata leader's controller at one tick.
+// View is the cluster state that the controller on the metadata leader sees at one tick.
 type View struct {
-	Tick     int // counted from the node's start
+	Tick     int // number of ticks since the node started
 	Term     uint64
 	Metadata *metadata.State
-	// SilentTicks returns the ticks since the last message from a node, or 0 for the leader itself.
+	// AfterPause is true if the node's process has just resumed from a pause. Its controller may
+	// then still act on the view of an earlier tick.
 	SilentTicks func(raftcore.NodeID) int
 	// AfterPause is true if the node has just resumed. Its controller may then act on earlier ticks.
 	AfterPause bool
 }
 
-// controllerHistory holds a node's latest View, and when the nodes in it last changed.
+// controllerHistory holds the latest View of one node's controller, and the tick at which the state
+// of any node in that View last changed.
 type controllerHistory struct {
 	View
 	nodes      []nodeState
@@ -69,7 +73,9 @@ func (c *Checker) ObserveTick(leader raftcore.NodeID, v View) {
 	if h == nil || h.Term != v.Term {
 		h = &controllerHistory{View: View{Tick: v.Tick - 1}}
 		if c.controllers[leader] = h; v.AfterPause {
-			h.Tick = 0 // the term may have started at any of the queued ticks
+			// After a process pause, the node handles several queued ticks together. Its leadership
+			// may have begun at any of them, so assume the earliest time.
+			h.Tick = 0
 		}
 	}
 	var nodes []nodeState
@@ -109,9 +115,10 @@ func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (au
 	return automatic
 }
 
-// checkMetadataVoters checks a change of the metadata voters, and reports whether it is automatic.
-// The command has no reason, so a change counts as automatic if it removes a healthy voter from an
-// odd number of healthy voters.
+// checkMetadataVoters checks a proposed change to the voters of the metadata Raft group, and
+// reports whether the change is an automatic rebalancing move. The command does not state its
+// reason. The change therefore counts as automatic if it removes a voter although all voters are
+// healthy and their number is odd.
 func (c *Checker) checkMetadataVoters(h *controllerHistory, next []raftcore.NodeID) (automatic bool) {
 	target, recorded := h.Metadata.Target(raftcore.MetadataGroup)
 	l, current := newLayout(h.Metadata), target.Nodes()

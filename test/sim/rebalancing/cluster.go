@@ -22,10 +22,12 @@ type Cluster interface {
 	Failf(invariant, format string, args ...any)
 }
 
-// Event is an occurrence that the simulator counts, to show that the checks are not vacuous.
+// Event is something that the simulator counts, to show that simulations reach the cases being
+// checked.
 type Event int
 
-// The events. Those up to VotersSpread occur in many simulations.
+// The events that the simulator counts. RackMove, CountMove and VotersSpread occur in many
+// simulations.
 const (
 	RackMove Event = iota
 	CountMove

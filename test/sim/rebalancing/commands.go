@@ -14,8 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Apply checks the commands of a committed entry of the metadata group, and updates the pins and the
-// rebalancing switch. meta is the state after the entry.
+// Apply checks the commands in a committed entry of the metadata Raft group. It also tracks which
+// partitions are pinned to their nodes, and whether rebalancing is on. meta is the state after the
+// entry.
 func (c *Checker) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome, meta *metadata.State) {
 	for i, payload := range e.Payloads {
 		command := new(metav1.Command)
@@ -39,7 +40,8 @@ func (c *Checker) applyAccepted(command *metav1.Command, version raftcore.Versio
 	case *metav1.Command_CreateTopic, *metav1.Command_CreateCoordinators:
 		c.hasRaftGroups = true
 	case *metav1.Command_RaiseVersion:
-		c.enabled = c.enabled || !c.hasRaftGroups // only a new cluster starts with rebalancing on
+		// The version raise turns rebalancing on only in an empty cluster.
+		c.enabled = c.enabled || !c.hasRaftGroups
 	case *metav1.Command_SetTarget:
 		if version.Has(raftcore.FeatureRebalancing) {
 			c.applyMove(command.SetTarget)
@@ -92,8 +94,9 @@ func (c *Checker) applyMove(t *metav1.SetTarget) {
 // RunningMoves returns the number of automatic moves that have started and not ended.
 func (c *Checker) RunningMoves() int { return len(c.movingAutomatically) }
 
-// ProposalHandler is a log handler that calls itself with each command that a controller proposes.
-// The log shows a proposal at the moment of the decision, so the product needs no hook.
+// ProposalHandler is a callback that acts as a slog.Handler. It is called with each command that a
+// controller logs as proposed. The controller logs at the moment of its decision, so the product
+// needs no test hook.
 type ProposalHandler func(*metav1.Command)
 
 // Enabled implements slog.Handler.

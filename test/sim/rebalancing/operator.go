@@ -53,8 +53,9 @@ func (o Operator) SetRebalancing(enabled bool) {
 	o.Cluster.Propose(&metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}}})
 }
 
-// MaybeInterfere sometimes reacts to a proposed automatic move. It pauses rebalancing, or moves the
-// group to random nodes without the supersede flag.
+// MaybeInterfere sometimes reacts to a proposed automatic move, as an operator might. It either
+// pauses rebalancing, or reassigns the same Raft group to random nodes. The reassignment does not
+// set the flag that supersedes a move in progress.
 func (o Operator) MaybeInterfere(automatic *metav1.SetTarget) {
 	if raftcore.GroupID(automatic.GetGroupId()) == raftcore.MetadataGroup || o.Rand.IntN(5) > 0 {
 		return

@@ -28,8 +28,9 @@ func newLayout(meta *metadata.State) layout {
 	return l
 }
 
-// measureSpread returns the number of nodes in the fullest rack, and the number of ordered pairs of
-// nodes that share a rack. Fewer pairs are a better spread.
+// measureSpread measures how evenly the nodes are spread over racks. It returns the number of nodes
+// in the fullest rack, and the number of ordered pairs of nodes that share a rack. Fewer pairs mean
+// a more even spread.
 func (l layout) measureSpread(nodes []raftcore.NodeID) (fullest, pairs int) {
 	for _, a := range nodes {
 		count := 0
@@ -43,14 +44,15 @@ func (l layout) measureSpread(nodes []raftcore.NodeID) (fullest, pairs int) {
 	return fullest, pairs
 }
 
-// isExposed reports whether the loss of one rack leaves the voters without a majority.
+// isExposed reports whether the loss of a single rack could take out so many voters that no
+// majority remains.
 func (l layout) isExposed(voters []raftcore.NodeID) bool {
 	fullest, _ := l.measureSpread(voters)
 	return len(voters)-fullest <= len(voters)/2
 }
 
-// hasSafeVoters reports whether adding candidates to chosen can give count voters that are not
-// exposed.
+// hasSafeVoters reports whether chosen can be extended with candidates to count voters that keep a
+// majority after the loss of any one rack.
 func (l layout) hasSafeVoters(count int, chosen, candidates []raftcore.NodeID) bool {
 	if len(chosen) == count {
 		return !l.isExposed(chosen)
@@ -68,13 +70,16 @@ func subtract(a, b []raftcore.NodeID) []raftcore.NodeID {
 	return slices.DeleteFunc(slices.Clone(a), func(n raftcore.NodeID) bool { return slices.Contains(b, n) })
 }
 
-// candidateMove replaces the replica on node from with one on node to.
+// candidateMove is a possible move of one replica between two nodes.
 type candidateMove struct {
-	from, to    raftcore.NodeID
-	repairsRack bool // the group is exposed, and the move improves its spread
+	from, to raftcore.NodeID
+	// repairsRack is true if the loss of one rack would cost the Raft group its majority, and the
+	// move spreads the replicas better over the racks.
+	repairsRack bool
 }
 
-// candidateMoves returns all moves of one replica that do not make the spread over racks worse.
+// candidateMoves returns every move of one replica that spreads the replicas over racks at least as
+// evenly as now.
 func (l layout) candidateMoves(nodes []raftcore.NodeID) (moves []candidateMove) {
 	_, pairsBefore := l.measureSpread(nodes)
 	for i, from := range nodes {
@@ -96,8 +101,9 @@ type Disks struct {
 	GroupBytes map[raftcore.GroupID]uint64 // size of one replica
 }
 
-// Disk usages, as fractions of the size, at which a move is required. They are the documented
-// thresholds with a margin, because the controller's figures can be slightly out of date.
+// These disk usages, as fractions of the disk size, decide when the checker expects a replica move.
+// They are the documented thresholds with a margin, because the controller's measurements can be
+// slightly out of date.
 const (
 	fullUsageMin            = 0.72
 	usageGapMin             = 0.22
@@ -105,15 +111,15 @@ const (
 	rackMoveTargetUsageMax  = 0.88
 )
 
-// usages returns the fractions in use of a move's source and destination, and the fraction that the
-// replica takes.
+// usages returns three fractions of the disk size: the space used on the move's source node, the
+// space used on its destination node, and the size of the moved replica.
 func (d Disks) usages(g raftcore.GroupID, m candidateMove) (from, to, replica float64) {
 	size := float64(max(1, d.SizeBytes))
 	return float64(d.UsedBytes[m.from]) / size, float64(d.UsedBytes[m.to]) / size, float64(d.GroupBytes[g]) / size
 }
 
-// DescribeImbalance describes a single move that would improve a cluster in which all nodes run. It
-// returns "" if there is none.
+// DescribeImbalance describes one replica move that would balance the cluster better, or returns ""
+// if there is none. It assumes that all nodes are running.
 func (c *Checker) DescribeImbalance(meta *metadata.State, disks Disks) (description string) {
 	l, replicaCounts := newLayout(meta), map[raftcore.NodeID]int{}
 	var movable []metadata.Group

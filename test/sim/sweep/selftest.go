@@ -68,8 +68,8 @@ func selectMutations(all []planted.Bug, names string) (selected []planted.Bug, e
 	return selected, nil
 }
 
-// verifyUnmutatedSeedsPass checks that the seeds up to lastSeed pass with all mutations switched
-// off, and prints the summary.
+// verifyUnmutatedSeedsPass checks that the seeds up to lastSeed pass when no mutation (deliberate
+// bug) is active. It then prints how many mutations the self-test has detected.
 func verifyUnmutatedSeedsPass(o Options, out io.Writer, binary string, bugCount int, seedsToDetect []uint64, lastSeed uint64) error {
 	clean := o
 	clean.WorkerBinary, clean.MutationName, clean.SeedCount = binary, "", lastSeed-o.FirstSeed+1

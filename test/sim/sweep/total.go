@@ -36,9 +36,9 @@ type ResultTotals struct {
 	faultCounts        []uint64 // indexed by fault kind
 	recoveryTimeMax    time.Duration
 	porcupineWindows   uint64
-	logTruncationCount uint64 // number of log truncations
+	logTruncationCount uint64
 	quiesceCount       uint64 // times that a replica quiesced
-	traceDigest        uint64 // digest of all traces, independent of their order
+	traceDigest        uint64 // combined hash of all seeds' event traces, independent of order
 	failedResults      []Result
 }
 

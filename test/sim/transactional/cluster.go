@@ -34,7 +34,7 @@ type Node interface {
 // Event is an occurrence that the simulator counts, to show that the checks are not vacuous.
 type Event int
 
-// The events.
+// The events that the simulator counts.
 const (
 	Committed Event = iota
 	Aborted

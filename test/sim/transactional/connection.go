@@ -55,18 +55,20 @@ func (n *network) oldestUnanswered() *request {
 	return n.unanswered[0]
 }
 
-// connection delivers requests in order, even after the client has abandoned it.
+// connection is a simulated client connection. It delivers requests in order, even after the client
+// has abandoned it.
 type connection struct {
 	node        Node
 	id          uint64
 	lastArrival time.Duration
 }
 
-// client holds the connections of one process, one for each Raft group.
+// client is a simulated client process. It has one connection for each Raft group that it uses.
 type client struct {
 	*network
-	// isVersion2 selects version 2 of the protocol, which also tolerates duplicates of any request.
-	// In version 1, only the client's retries on new connections are duplicates.
+	// isVersion2 selects version 2 of Kafka's transaction protocol. That version tolerates a
+	// duplicate of any request, so the simulated network sometimes duplicates requests. With
+	// version 1, the only duplicates are the client's retries on new connections.
 	isVersion2  bool
 	connections map[raftcore.GroupID]*connection
 	hasExited   bool
@@ -76,7 +78,8 @@ func (n *network) newClient(isVersion2 bool) *client {
 	return &client{network: n, isVersion2: isVersion2, connections: map[raftcore.GroupID]*connection{}}
 }
 
-// connect returns the connection to the presumed leader of g, or nil.
+// connect returns a connection to the presumed leader of Raft group g, or nil if there is no
+// leader.
 func (c *client) connect(g raftcore.GroupID) *connection {
 	if conn := c.connections[g]; conn != nil && conn.node.IsRunning() {
 		return conn
@@ -93,7 +96,8 @@ func (c *client) connect(g raftcore.GroupID) *connection {
 // messageBuilder returns the actor message for one delivery of a request.
 type messageBuilder[T any] func(conn transaction.Connection, reply func(T, error)) any
 
-// call sends one request to the leader of g. It calls done once, unless the client has exited.
+// call sends one request to the leader of Raft group g. It calls done once, unless the client has
+// exited.
 func call[T any](c *client, g raftcore.GroupID, build messageBuilder[T], done func(T, error)) {
 	conn, isDone := c.connect(g), false
 	finish := func(value T, err error) {
@@ -159,7 +163,8 @@ func deliver[T any](c *client, g raftcore.GroupID, conn *connection, delay time.
 	})
 }
 
-// callUntilDefinite repeats a request until it succeeds or is rejected definitely.
+// callUntilDefinite retries a request until it succeeds or fails with an error that a retry cannot
+// fix.
 func callUntilDefinite[T any](c *client, g raftcore.GroupID, build messageBuilder[T], done func(T, error)) {
 	call(c, g, build, func(value T, err error) {
 		if err == nil || isProducerRejected(err) || isMemberRejected(err) {

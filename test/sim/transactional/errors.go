@@ -12,7 +12,7 @@ func isProducerRejected(err error) bool {
 	return errors.Is(err, transaction.ErrFenced) || errors.Is(err, transaction.ErrUnknownProducer) || errors.Is(err, transaction.ErrInvalidState)
 }
 
-// isMemberRejected reports whether err means that the consumer must join its group again.
+// isMemberRejected reports whether err means that the consumer must rejoin its consumer group.
 func isMemberRejected(err error) bool {
 	return errors.Is(err, coordinator.ErrFencedInstance) || errors.Is(err, coordinator.ErrUnknownMember) ||
 		errors.Is(err, coordinator.ErrOldGeneration) || errors.Is(err, coordinator.ErrRebalancing)

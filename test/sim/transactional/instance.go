@@ -12,9 +12,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// This file starts and stops the instances of a pipeline.
+// This file starts and stops the instances (processes) of a simulated transactional application.
 
-// instance is one process of a pipeline. It is a zombie once a newer instance has started.
+// instance is one process of a simulated transactional application (a pipeline). It becomes a
+// zombie once a newer instance has started.
 type instance struct {
 	*client
 	workload *Workload
@@ -23,7 +24,7 @@ type instance struct {
 	number   int
 	id       string // the transactional ID
 	timeout  time.Duration
-	step     string // for reports
+	step     string // the current step, for failure messages
 
 	member       *membership
 	producer     transaction.Producer
@@ -31,11 +32,12 @@ type instance struct {
 	nextInput    int64
 }
 
-// membership is a consumer's place in its group. It has generation -1 if the consumer has not joined.
+// membership identifies a consumer within its consumer group. Its generation is -1 if the consumer
+// has not joined.
 type membership struct {
 	memberID, instanceID string
 	generation           int32
-	isReplaced           bool // a consumer that joined later has received its assignment
+	isReplaced           bool // true once a later member has received its assignment
 }
 
 func (in *instance) String() string {
@@ -62,7 +64,7 @@ func (in *instance) setStep(step string) {
 
 func (in *instance) isZombie() bool { return in != in.pipeline.newest() }
 
-// exit ends the process. A supervisor replaces it, unless it was a zombie.
+// exit ends the instance's simulated process. A new instance replaces it, unless it was a zombie.
 func (in *instance) exit() {
 	in.setStep("exit")
 	in.hasExited = true
@@ -80,7 +82,8 @@ func (in *instance) exitAsFenced() {
 	in.exit()
 }
 
-// exitIfUnneeded ends an instance that has no more work after the faults.
+// exitIfUnneeded stops the instance if its pipeline has finished, or if it is a zombie and the
+// faults have ended. It reports whether the instance has exited.
 func (in *instance) exitIfUnneeded() bool {
 	if in.pipeline.isFinished || in.isZombie() && !in.InjectsFaults() {
 		in.exit()
@@ -88,15 +91,17 @@ func (in *instance) exitIfUnneeded() bool {
 	return in.hasExited
 }
 
-// maybeReplace sometimes starts a successor, as a supervisor does that takes the instance for dead.
+// maybeReplace sometimes starts a new instance while this one still runs, like a supervisor that
+// wrongly considers this instance dead.
 func (in *instance) maybeReplace(perMille int) {
 	if in.InjectsFaults() && !in.isZombie() && in.chance(perMille) {
 		in.workload.startInstance(in.pipeline)
 	}
 }
 
-// continueWith runs the next step of a transaction. The process may first crash, be replaced, or
-// stall until about the transaction's timeout.
+// continueWith calls next, the next step of a transaction, but sometimes injects a fault first. The
+// simulated client may crash, be replaced by a new instance, or stall for about the transaction
+// timeout.
 func (in *instance) continueWith(next func()) {
 	in.maybeReplace(10)
 	switch perMille := in.rnd.IntN(1000); {
@@ -132,7 +137,8 @@ func (in *instance) joinGroup() {
 	})
 }
 
-// syncGroup completes a join, which replaces the members that had joined before it began.
+// syncGroup sends the SyncGroup request that completes m's join of the consumer group. On success,
+// it marks the earlier memberships as replaced.
 func (in *instance) syncGroup(m *membership, earlier []*membership) {
 	p := in.pipeline
 	callUntilDefinite(in.client, in.CoordinatorOf(p.name), func(_ transaction.Connection, reply func(coordinator.SyncResponse, error)) any {
@@ -152,7 +158,8 @@ func (in *instance) syncGroup(m *membership, earlier []*membership) {
 	})
 }
 
-// initProducer gets the first or a new epoch, which aborts the open transaction.
+// initProducer requests a new producer epoch from the coordinator (InitProducerId). That request
+// also aborts any open transaction of the transactional ID.
 func (in *instance) initProducer() {
 	in.setStep("init the producer")
 	r := transaction.InitRequest{ID: in.id, TimeoutMillis: int32(in.timeout.Milliseconds()), Producer: in.producer}
@@ -182,7 +189,7 @@ func (in *instance) setProducer(next transaction.Producer) {
 	in.producer, in.nextSequence = next, map[raftcore.GroupID]int32{}
 }
 
-// rewind continues from the pipeline's committed offset.
+// rewind fetches the pipeline's committed offset, and resumes processing the input from there.
 func (in *instance) rewind() {
 	in.setStep("fetch the offset")
 	in.workload.fetchOffset(in.client, in.pipeline, func(offset int64) {

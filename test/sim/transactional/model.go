@@ -44,15 +44,15 @@ func resultOf(r coordinatorv1.TransactionResult) result {
 	return aborted
 }
 
-// clientTransaction is a transaction as its producer intends it.
+// clientTransaction is one transaction from the point of view of its producer.
 type clientTransaction struct {
 	name                 string
 	member               *membership
 	firstInput, endInput int64
-	outputs              []*record // one for each input
-	initsAtBegin         int       // coordinatorView.inits
+	outputs              []*record // one output record for each input record
+	initsAtBegin         int       // value of coordinatorView.inits when the transaction began
 	beganAfterFaults     bool
-	isWriting            bool // the producer waits for the acknowledgements of the outputs
+	isWriting            bool // the producer is still waiting for acknowledgments of its writes
 	isCommitRequested    bool
 
 	result   result
@@ -68,7 +68,8 @@ func (m *Model) newTransaction(in *instance, inputs int64) *clientTransaction {
 	return t
 }
 
-// recordResult checks one piece of evidence of a transaction's result against all earlier ones.
+// recordResult records that transaction t has committed or aborted, and checks that this agrees
+// with earlier observations. evidence names the source, such as a response or a marker.
 func (m *Model) recordResult(t *clientTransaction, r result, evidence string) {
 	switch {
 	case r == committed && !t.isCommitRequested:
@@ -80,11 +81,11 @@ func (m *Model) recordResult(t *clientTransaction, r result, evidence string) {
 	}
 }
 
-// record is a record that a client has created.
+// record is a record that a simulated client has created.
 type record struct {
 	id          int
 	key         byte
-	transaction *clientTransaction // nil for a plain record
+	transaction *clientTransaction // nil for a non-transactional record
 	partition   *Partition
 	offset      raftcore.Offset // -1 until the partition accepts the record
 }
@@ -111,7 +112,8 @@ func (m *Model) decodeRecord(r *recordbatch.Record) *record {
 
 func (r *record) isCommitted() bool { return r.transaction == nil || r.transaction.result == committed }
 
-// committedEnd returns the end of the inputs whose transactions are known to be committed.
+// committedEnd returns the input offset up to which the pipeline's transactions are known to be
+// committed.
 func (p *pipeline) committedEnd() (end int64) {
 	for _, t := range p.transactions {
 		if t.result == committed {
@@ -128,8 +130,8 @@ func (m *Model) checkExactlyOnce(p *pipeline, finalOffset int64) {
 	slices.SortStableFunc(all, func(a, b *clientTransaction) int { return cmp.Compare(a.firstInput, b.firstInput) })
 	next := int64(0)
 	for _, t := range all {
-		// A transaction may have written only to a topic that was deleted before it stored the marker,
-		// so the evidence for the preceding inputs can be missing.
+		// A gap before t is allowed if an earlier transaction may have committed unnoticed. That
+		// happens if it wrote only to a topic that was deleted before the commit marker arrived.
 		if t.firstInput < next || t.firstInput > next && !p.mayHaveCommittedUnseen(next) {
 			m.cluster.Failf("an input does not have exactly one output", "%s: %s starts at input %d, but the transactions before it end at %d", p.name, t.name, t.firstInput, next)
 		}
@@ -143,19 +145,21 @@ func (m *Model) checkExactlyOnce(p *pipeline, finalOffset int64) {
 	}
 }
 
-// mayHaveCommittedUnseen reports whether a transaction that starts at the given input may have
-// committed without leaving evidence.
+// mayHaveCommittedUnseen reports whether a transaction that starts at input offset firstInput may
+// have committed without the model noticing. That is possible if its producer requested the commit
+// and all its output partitions are deleted, so that no marker shows the result.
 func (p *pipeline) mayHaveCommittedUnseen(firstInput int64) bool {
 	return slices.ContainsFunc(p.transactions, func(t *clientTransaction) bool {
 		return t.firstInput == firstInput && t.isCommitRequested && t.result == "" && !slices.ContainsFunc(t.outputs, func(r *record) bool { return !r.partition.IsDeleted })
 	})
 }
 
-// coordinatorView is what the committed log of a coordinator shows about one transactional ID.
+// coordinatorView is the state of one transactional ID, as derived from the committed log of its
+// transaction coordinator.
 type coordinatorView struct {
 	producer    transaction.Producer
-	inits       int      // accepted init commands
-	decisions   []result // of the ID's transactions, in order
+	inits       int      // number of accepted InitProducerId commands
+	decisions   []result // result of each ended transaction, oldest first
 	timeout     time.Duration
 	hasOperator bool
 
@@ -170,7 +174,8 @@ func (m *Model) coordinatorView(id string) *coordinatorView {
 	return m.viewByID[id]
 }
 
-// checkRejection checks that a producer is rejected definitely only after it has lost its epoch.
+// checkRejection checks that a producer gets a fatal error, such as being fenced, only after the
+// coordinator has replaced its producer ID or epoch.
 func (m *Model) checkRejection(in *instance, err error) {
 	if isProducerRejected(err) && m.coordinatorView(in.id).producer == in.producer {
 		m.cluster.Failf("the current producer is rejected", "%v, at the step %q: %v", in, in.step, err)
@@ -211,8 +216,10 @@ func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.Transactio
 		v.openedInTerm, v.openedAt = term, now
 	case c.GetForceAbort() != nil:
 		m.cluster.Count(ForciblyAborted)
-		// A leader measures the timeout in ticks of a clock that may run fast. The ticks of a pause
-		// arrive late, and a new leader has to estimate the elapsed time.
+		// Fail if the transaction is aborted well before its timeout. The margin of a third allows
+		// for a leader with a fast clock. Skip the check if an operator may have requested the
+		// abort. Also skip it after a process pause, which delays ticks, and after a leader change,
+		// because a new leader only estimates the elapsed time.
 		if age := now - v.openedAt; age < v.timeout*2/3 && term == v.openedInTerm && !v.hasOperator && !m.cluster.HasPausedNode() {
 			m.cluster.Failf("a transaction times out early", "%s: after %v of %v", c.GetId(), age, v.timeout)
 		}
@@ -228,8 +235,9 @@ func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.Transactio
 	}
 }
 
-// checkEndIsDecided checks that a participant ends a transaction only as the coordinator's committed
-// log has decided. c may be nil or a begin command.
+// checkEndIsDecided checks a command that ends a transaction in a partition or consumer group. The
+// transaction coordinator's committed log must already hold the same decision. The check does
+// nothing if c is nil or begins a transaction.
 func (m *Model) checkEndIsDecided(c *coordinatorv1.ParticipantCommand) {
 	if c.GetResult() == transaction.NotEnded {
 		return

@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// Partition is the model of an output partition. As in Kafka, a marker ends all earlier records of
-// its producer ID.
+// Partition is the model of a partition that transactions write to. As in Kafka, a commit or abort
+// marker applies to all earlier open records of its producer ID.
 type Partition struct {
 	// IsDeleted must be set when the permanent deletion of the partition's topic is requested.
 	IsDeleted bool
@@ -23,8 +23,8 @@ type Partition struct {
 	group raftcore.GroupID
 	log   []*record // by offset; nil for a marker
 	open  []openRecord
-	// stableByEnd holds the last stable offset for each high watermark so far, before it is raised to
-	// the log start.
+	// stableByEnd[h] is the last stable offset at the time when the high watermark was h. The value
+	// ignores deletions, so it can be below the log start offset.
 	stableByEnd []raftcore.Offset
 }
 
@@ -75,8 +75,9 @@ func (p *Partition) applyCommand(encoded []byte, isMarker bool) error {
 	if err := proto.Unmarshal(encoded, c); err != nil {
 		return err
 	}
-	// The coordinator forgets a transaction without ending it in a permanently deleted topic. A replica
-	// that still runs then aborts the transaction as orphaned, whatever its result was.
+	// If a topic is deleted permanently, the coordinator writes no markers to it. A replica that is
+	// still running later aborts its open transaction as orphaned, even if the transaction has
+	// committed. Such an abort is therefore no evidence of the result.
 	showsResult := !p.IsDeleted || !c.GetOrphaned()
 	if showsResult {
 		p.model.checkEndIsDecided(c)
@@ -121,8 +122,8 @@ func decodeBatch(batch []byte) (recordbatch.Info, []recordbatch.Record, error) {
 	return info, records, err
 }
 
-// CheckOffsets checks the offsets that a replica reports. deleteBefore is the highest offset before
-// which a client has asked to delete the records.
+// CheckOffsets checks the offsets that a replica reports. deleteBefore is the highest offset in any
+// client's request to delete records.
 func (p *Partition) CheckOffsets(logStart, lastStable, highWatermark, deleteBefore raftcore.Offset) {
 	if int(highWatermark) > len(p.log) {
 		p.failf("a partition has offsets without records or markers", "high watermark %d, expected at most %d", highWatermark, len(p.log))
@@ -175,7 +176,9 @@ func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, 
 	return nil
 }
 
-// checkOmitted requires a reason for each record in [from, to), which a read has not returned.
+// checkOmitted checks that a read was right to skip the offsets in [from, to). Each offset must
+// hold a marker, an uncommitted record that the read may omit, or a record that compaction may have
+// removed.
 func (p *Partition) checkOmitted(from, to raftcore.Offset, committedOnly bool, chunk *partition.Chunk) {
 	for _, r := range p.log[from:to] {
 		if r == nil {

@@ -16,7 +16,8 @@ import (
 // This file holds the steps of one transaction: write the outputs, commit the offset, and end.
 
 const (
-	// inputsPerTransactionMax keeps a partition's batches within its deduplication window.
+	// inputsPerTransactionMax limits the size of a transaction, so that each partition can still
+	// deduplicate a retry of any of its batches.
 	inputsPerTransactionMax = 5
 	writeAttemptsMax        = 10
 )
@@ -39,7 +40,9 @@ func (in *instance) beginTransaction() {
 	in.addParticipants(groups, func() { in.writeOutputs(t, groups, recordsByGroup) })
 }
 
-// addParticipants adds Raft groups to the transaction. In version 2, the first write does that.
+// addParticipants registers the given Raft groups with the transaction's coordinator, like
+// AddPartitionsToTxn, and then calls next. Transaction protocol version 2 skips the request,
+// because the first write registers the Raft group.
 func (in *instance) addParticipants(groups []raftcore.GroupID, next func()) {
 	if in.isVersion2 {
 		next()
@@ -57,8 +60,9 @@ func (in *instance) addParticipants(groups []raftcore.GroupID, next func()) {
 	})
 }
 
-// callUntilDefiniteOrGiveUp is like callUntilDefinite, but limits the attempts, because a
-// participant's topic may have been deleted. It also checks that a rejection is justified.
+// callUntilDefiniteOrGiveUp is like callUntilDefinite, but stops after the given number of
+// attempts. A request could otherwise repeat forever, because a topic in the transaction may have
+// been deleted. The function also checks that any rejection is justified.
 func callUntilDefiniteOrGiveUp(in *instance, g raftcore.GroupID, attempts int, build messageBuilder[struct{}], done func(error)) {
 	call(in.client, g, build, func(_ struct{}, err error) {
 		if in.model.checkRejection(in, err); err == nil || attempts == 1 || isProducerRejected(err) || isMemberRejected(err) {
@@ -73,7 +77,8 @@ func (in *instance) writer() transaction.Writer {
 	return transaction.Writer{ID: in.id, Producer: in.producer, AddsParticipant: in.isVersion2}
 }
 
-// writeOutputs writes to all partitions concurrently. Sometimes it aborts without waiting for that.
+// writeOutputs writes the records of transaction t to all their partitions concurrently. Sometimes
+// it aborts t before the writes are acknowledged.
 func (in *instance) writeOutputs(t *clientTransaction, groups []raftcore.GroupID, recordsByGroup map[raftcore.GroupID][]*record) {
 	left := len(groups)
 	for _, g := range groups {
@@ -94,8 +99,8 @@ func (in *instance) writeOutputs(t *clientTransaction, groups []raftcore.GroupID
 	}
 }
 
-// abandonWrites aborts a transaction that has unacknowledged writes. They may still arrive, so the
-// producer needs a new epoch.
+// abandonWrites aborts a transaction that has unacknowledged writes. Those writes may still arrive,
+// so the producer gets a new epoch, which fences them.
 func (in *instance) abandonWrites(t *clientTransaction) {
 	if t.isWriting && !in.hasExited {
 		t.isWriting = false
@@ -111,7 +116,8 @@ func (in *instance) abortWithNewEpoch(t *clientTransaction) {
 	in.initProducer()
 }
 
-// writeBatches pipelines the batches of one partition, and repeats those that fail.
+// writeBatches sends all batches for one partition without waiting between them, and retries the
+// batches that fail.
 func (in *instance) writeBatches(t *clientTransaction, g raftcore.GroupID, payloads [][]byte, attempts int, done func()) {
 	if !t.isWriting {
 		return
@@ -151,7 +157,7 @@ func (in *instance) commitOffset(t *clientTransaction) {
 	g, writer, m := in.CoordinatorOf(in.pipeline.name), in.writer(), in.member
 	in.addParticipants([]raftcore.GroupID{g}, func() {
 		if in.pipeline.fencesByMembership {
-			in.maybeReplace(150) // the successor's join races with the offset commit
+			in.maybeReplace(150) // the new instance's JoinGroup races with this offset commit
 		}
 		callUntilDefiniteOrGiveUp(in, g, writeAttemptsMax, func(conn transaction.Connection, reply func(struct{}, error)) any {
 			return &actors.TransactionalOffsetCommit{Writer: writer, Connection: conn, Request: &coordinator.OffsetCommitRequest{
@@ -161,7 +167,7 @@ func (in *instance) commitOffset(t *clientTransaction) {
 		}, func(err error) {
 			switch {
 			case isMemberRejected(err):
-				in.exitAsFenced() // the transaction times out
+				in.exitAsFenced() // the open transaction is left to time out
 			case err != nil:
 				in.abortWithNewEpoch(t)
 			case in.InjectsFaults() && in.chance(250):
@@ -173,7 +179,8 @@ func (in *instance) commitOffset(t *clientTransaction) {
 	})
 }
 
-// endTransaction commits or aborts t, and repeats the request until the response is definite.
+// endTransaction commits or aborts t. It retries the request until it succeeds or fails with an
+// error that a retry cannot fix.
 func (in *instance) endTransaction(t *clientTransaction, wanted result) {
 	in.setStep("end " + t.name + " as " + string(wanted))
 	t.isCommitRequested = wanted == committed
@@ -186,8 +193,10 @@ func (in *instance) endTransaction(t *clientTransaction, wanted result) {
 		return &actors.TransactionRequest{Request: &attempt}
 	}, func(next transaction.Producer, err error) {
 		if err != nil {
-			// An earlier copy of the request may have committed t. The coordinator forgets that when a
-			// producer initializes, and in version 1 also when a delayed request opens a transaction.
+			// A rejection does not always prove an abort, because an earlier copy of this request
+			// may have committed t. The coordinator loses track of that commit when a producer
+			// calls InitProducerId. In transaction protocol version 1, it also does so when a
+			// delayed request opens a new transaction.
 			mayBeForgotten := in.model.coordinatorView(in.id).inits > t.initsAtBegin || !in.isVersion2 && errors.Is(err, transaction.ErrFenced)
 			if in.model.checkRejection(in, err); deliveries == 1 || !mayBeForgotten {
 				in.model.recordResult(t, aborted, "the response "+err.Error())

@@ -17,11 +17,13 @@ import (
 const (
 	inputTopicID    = 1 << 60 // larger than any real topic ID
 	firstProducerID = 1 << 41 // larger than any ID that the metadata group allocates
-	// instanceID is the group.instance.id of all consumers, so that each one fences the one before.
+	// instanceID is the group.instance.id of all consumers, so that each new consumer fences its
+	// predecessor.
 	instanceID = "instance"
 )
 
-// Workload runs the pipelines, a producer without transactions, and sometimes an operator.
+// Workload runs the transactional applications (pipelines), a non-transactional producer, and
+// sometimes an operator who aborts transactions.
 type Workload struct {
 	*network
 	model          *Model
@@ -30,13 +32,15 @@ type Workload struct {
 	lastMemberID   int
 }
 
-// pipeline is an application that reads one input partition as its own consumer group.
+// pipeline is a simulated consume-transform-produce application. It reads one input partition, and
+// has its own consumer group.
 type pipeline struct {
 	name string // the consumer group, and the prefix of the transactional IDs
-	// fencesByMembership gives each instance its own transactional ID. Only the consumer group then
-	// fences zombies (KIP-447). Otherwise all instances share one ID, and do not join the group.
+	// fencesByMembership gives each instance of the application its own transactional ID. Zombie
+	// instances are then fenced only by consumer group membership (KIP-447). If it is false, all
+	// instances share one transactional ID and do not join the consumer group.
 	fencesByMembership bool
-	hasOperator        bool // an operator aborts its transactions
+	hasOperator        bool // a simulated operator force-aborts the transactions
 	instances          []*instance
 	memberships        []*membership
 	transactions       []*clientTransaction
@@ -45,8 +49,8 @@ type pipeline struct {
 
 func (p *pipeline) newest() *instance { return p.instances[len(p.instances)-1] }
 
-// StartWorkload starts clients that write to the model's partitions. After the faults end, each
-// pipeline commits one more transaction and stops.
+// StartWorkload starts transactional clients that write to the model's partitions. After the faults
+// end, each client application (a pipeline) commits one more transaction and stops.
 func StartWorkload(m *Model, rnd *rand.Rand) *Workload {
 	n := &network{Cluster: m.cluster, rnd: rnd, faultsPerMille: 5 + rnd.IntN(50), newestIDByNode: map[Node]uint64{}}
 	w := &Workload{network: n, model: m, lastProducerID: firstProducerID}
@@ -66,7 +70,8 @@ func (w *Workload) newProducerID() *int64 {
 	return new(w.lastProducerID)
 }
 
-// abortLoop aborts a pipeline's open transaction at random intervals.
+// abortLoop acts as an operator who force-aborts the open transaction of pipeline p at random
+// intervals, until the faults stop.
 func (w *Workload) abortLoop(c *client, p *pipeline) {
 	w.After(w.upTo(4*time.Second), func() {
 		if id := p.newest().id; w.InjectsFaults() {
@@ -77,7 +82,8 @@ func (w *Workload) abortLoop(c *client, p *pipeline) {
 	})
 }
 
-// plainProduceLoop appends records between those of the transactions. It never retries.
+// plainProduceLoop appends non-transactional records, so that they interleave with transactional
+// records. It never retries.
 func (w *Workload) plainProduceLoop(c *client) {
 	w.After(w.upTo(500*time.Millisecond), func() {
 		if !w.InjectsFaults() {
@@ -115,7 +121,8 @@ func (w *Workload) encodeBatch(p recordbatch.Producer, records []*record) []byte
 	return payload
 }
 
-// proposeReply receives the verdict on a batch, or the reason why it has none.
+// proposeReply receives the partition's decision on a proposed batch, or an error if there is no
+// decision.
 type proposeReply func(raftcore.Verdict, error)
 
 // Proposed implements actors.ProposeReply.
@@ -126,7 +133,8 @@ func (f proposeReply) Proposed(res actors.ProposeResult) {
 	f(res.Outcome.Verdict, res.Err)
 }
 
-// fetchOffset fetches and checks a pipeline's stable offset, retrying while it is pending.
+// fetchOffset fetches and checks the committed offset of the pipeline's consumer group. It retries
+// while an open transaction has a pending offset commit.
 func (w *Workload) fetchOffset(c *client, p *pipeline, done func(offset int64)) {
 	atLeast := p.committedEnd()
 	callUntilDefinite(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]*coordinatorv1.Committed, error)) any {
@@ -144,7 +152,8 @@ func (w *Workload) fetchOffset(c *client, p *pipeline, done func(offset int64)) 
 	})
 }
 
-// DescribeRunningClient describes a pipeline that has not finished, or returns "".
+// DescribeRunningClient describes a transactional client that has not finished its work, or returns
+// "" if all have finished.
 func (w *Workload) DescribeRunningClient() string {
 	for _, p := range w.pipelines {
 		if i := slices.IndexFunc(p.instances, func(in *instance) bool { return !in.hasExited }); i >= 0 {
@@ -165,8 +174,9 @@ func (w *Workload) DescribeUnansweredRequest() string {
 	return ""
 }
 
-// CheckOutputsAndLeave checks that each consumed input has exactly one output, and empties the
-// consumer groups. All transactions must have ended. The result reports whether it has finished.
+// CheckOutputsAndLeave starts to check that each consumed input has exactly one output, and then
+// removes the members from the consumer groups. All transactions must have ended. The returned
+// function reports whether this work has finished.
 func (w *Workload) CheckOutputsAndLeave() (isDone func() bool) {
 	left := len(w.pipelines)
 	for _, p := range w.pipelines {
@@ -175,7 +185,7 @@ func (w *Workload) CheckOutputsAndLeave() (isDone func() bool) {
 			w.model.checkExactlyOnce(p, offset)
 			callUntilDefinite(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]error, error)) any {
 				return &actors.ConsumerGroupRequest{Request: &coordinator.LeaveRequest{Group: p.name, Members: []coordinator.MemberIdentity{{InstanceID: instanceID}}, Reply: reply}}
-			}, func([]error, error) { left-- }) // a group that was never joined has no such member
+			}, func([]error, error) { left-- }) // ignore errors: the member may never have joined
 		})
 	}
 	return func() bool { return left == 0 }
