@@ -21,7 +21,7 @@ const (
 	catchUpTimeMax       = time.Minute
 	catchUpPollInterval  = 50 * time.Millisecond
 
-	// These timestamps select an offset in a ListOffsets request.
+	// These special timestamps make ListOffsets return the log start or log end offset.
 	logStartOffset = -2
 	logEndOffset   = -1
 )
@@ -175,7 +175,7 @@ func (w *workload) verifyKeys(ctx context.Context) error {
 		return err
 	}
 	versions := make(keyVersions, compactedKeys)
-	// Compaction keeps the last record of a partition, so each position reaches the end offset.
+	// Compaction never removes a partition's last record, so this loop reaches every end offset.
 	for positions := make([]int64, len(ends)); !slices.Equal(positions, ends); {
 		_, err := poll(ctx, client, func(r *kgo.Record) error {
 			positions[r.Partition] = r.Offset + 1

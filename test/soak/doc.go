@@ -5,10 +5,10 @@
 //
 //	bin/soak -duration 10m -warmup 3m -rate 20000 -profile bin/heap
 //
-// Without -rate, the command first measures the workload's peak on a separate cluster, and then
-// runs at half of it. It prints one line per minute and a Markdown summary, and writes all samples
-// to a CSV file.
+// Without -rate, the command first measures the workload's peak throughput on a separate cluster,
+// and then runs at half that rate. It prints one line per minute and a Markdown summary, and writes
+// all samples to a CSV file.
 //
-// The command fails if a request fails, a record is wrong or missing, or the summary has a row that
-// is not met. It injects no faults; test/chaos does that.
+// The command fails if a request fails, a record is wrong or missing, or a requirement in the
+// summary is not met. It injects no faults; test/chaos does that.
 package main

@@ -28,8 +28,8 @@ func (h *histogram) count() (total int64) {
 	return total
 }
 
-// quantileMillis overstates the quantile by at most 1%. It returns infinity for an empty histogram,
-// so that a window without any acknowledgment counts as slow.
+// quantileMillis returns quantile q of the latencies, overstated by at most 1%. It returns infinity
+// for an empty histogram, so that an interval without any acknowledgment counts as slow.
 func (h *histogram) quantileMillis(q float64) float64 {
 	remaining := max(1, int64(math.Ceil(q*float64(h.count()))))
 	for i, n := range h {
@@ -40,7 +40,7 @@ func (h *histogram) quantileMillis(q float64) float64 {
 	return math.Inf(1)
 }
 
-// latencyRecorder collects the latencies of the current window. It is safe for concurrent use.
+// latencyRecorder collects the latencies since the last sample. It is safe for concurrent use.
 type latencyRecorder struct {
 	mu     sync.Mutex
 	window histogram

@@ -17,14 +17,17 @@ import (
 const (
 	recordsPerSecondMin = 100
 	recordsPerSecondMax = 10_000_000
-	// steadySamplesMin makes each third of the steady phase longer than the 10 s between two
-	// deletions by retention.
+	// steadySamplesMin is the fewest samples that a run must take after the warm-up. Each third of
+	// the samples then spans more than the 10 s between two deletions by retention.
 	steadySamplesMin = 12
-	// warmupMin makes retention keep enough records for a consumer that lags by a few seconds.
+	// warmupMin is the shortest allowed warm-up. The retention size is proportional to the warm-up,
+	// and must hold enough records for a consumer that lags by a few seconds.
 	warmupMin = 30 * time.Second
-	// retainedBytesMax keeps the three nodes well below diskBytesMax at any rate.
+	// retainedBytesMax caps the retention size, so that the three nodes stay well below
+	// diskBytesMax at any produce rate.
 	retainedBytesMax = 2 << 30
-	// retentionFillsPerWarmup is how many times the warm-up writes the data that retention keeps.
+	// retentionFillsPerWarmup is the amount of data that the warm-up writes, as a multiple of the
+	// retention size.
 	retentionFillsPerWarmup = 5
 
 	peakWarmup        = 5 * time.Second

@@ -20,7 +20,7 @@ const (
 )
 
 // monitor samples the workload for the run's duration, and reports its progress. It returns the
-// samples of the steady phase, which follows the warm-up.
+// samples taken after the warm-up.
 func monitor(ctx context.Context, o *options, w *workload, csv io.Writer) (steady []sample, err error) {
 	if _, err := fmt.Fprintln(csv, strings.Join(csvHeader[:], ",")); err != nil {
 		return nil, err

@@ -26,7 +26,7 @@ type producer struct {
 	workload *workload
 	topic    *topic
 	client   *kgo.Client
-	index    int // among the topic's producers
+	index    int // position among the topic's producers
 
 	sent          int64
 	nextSequences []uint64 // by partition; aborted records do not advance them
@@ -75,7 +75,8 @@ func (p *producer) runTransaction(ctx context.Context, abort bool) error {
 		return err
 	}
 	sentBefore := p.sent
-	// The records are flushed before an abort too, so that the servers have records to hide.
+	// Flush the records even if the transaction will abort, so that the servers must hide aborted
+	// records from read_committed consumers.
 	if err := p.produceFor(ctx, transactionWriteTime, abort); err != nil {
 		return err
 	}
@@ -86,7 +87,7 @@ func (p *producer) runTransaction(ctx context.Context, abort bool) error {
 	return p.client.EndTransaction(ctx, kgo.TryAbort)
 }
 
-// produceFor sends the records that are due for the given time, or until the workload stops. It
+// produceFor sends records at the workload's rate for duration d, or until the workload stops. It
 // then waits for their acknowledgments.
 func (p *producer) produceFor(ctx context.Context, d time.Duration, aborted bool) error {
 	share := p.topic.share / float64(p.topic.producers)
@@ -113,8 +114,9 @@ func (p *producer) nextRecord(aborted bool) *kgo.Record {
 	return &kgo.Record{Partition: int32(partition), Value: value}
 }
 
-// send produces a record, which is due when workload.recordsDue reaches dueAt. Its latency runs
-// from that time, so it includes any time for which this producer was blocked.
+// send produces a record. The record was scheduled for the time at which workload.recordsDue
+// reaches the count dueAt. Its latency is measured from that time, so it includes any time for
+// which this producer was blocked.
 func (p *producer) send(ctx context.Context, record *kgo.Record, dueAt float64) {
 	w, latencies := p.workload, &p.workload.latencies
 	if p.topic == &w.orders {

@@ -27,7 +27,7 @@ var filler = func() []byte {
 
 // payload is the content of a record's value.
 type payload struct {
-	sequence uint64 // per producer and partition; in the compacted topic, the version of the key
+	sequence uint64 // counts per producer and partition; in the compacted topic, per key
 	producer uint8
 	aborted  bool // the producer will abort the record's transaction
 }
@@ -92,7 +92,8 @@ func (c sequenceChecker) check(r *kgo.Record) error {
 // keyVersions holds the latest version of each key. Versions start at 1.
 type keyVersions []uint64
 
-// add stores the version in r, which must be newer than the previous version of its key.
+// add records the version number that r carries for its key. The version must be newer than the
+// key's previous version.
 func (v keyVersions) add(r *kgo.Record) error {
 	p, err := decodePayload(r.Value)
 	if err != nil {

@@ -20,7 +20,8 @@ import (
 
 const (
 	mebibyte = 1 << 20
-	// diskBytesMax ends the run before the three nodes together can fill the disk.
+	// diskBytesMax limits the disk usage of the three nodes together. The run ends at this limit,
+	// so that the disk does not fill up.
 	diskBytesMax = 20e9
 )
 
@@ -29,7 +30,7 @@ type column int
 
 const (
 	elapsedSeconds column = iota
-	// These columns describe the window since the previous sample.
+	// These columns describe the interval since the previous sample.
 	recordsPerSecond
 	p50Millis
 	p99Millis
@@ -89,12 +90,13 @@ var metricColumns = []struct {
 // sample is the state of the cluster and the clients at one moment.
 type sample [columnCount]float64
 
-// rateSince returns the increase of a total per second.
+// rateSince returns how much the cumulative counter c has increased per second since the earlier
+// sample.
 func (s sample) rateSince(earlier sample, c column) float64 {
 	return (s[c] - earlier[c]) / (s[elapsedSeconds] - earlier[elapsedSeconds])
 }
 
-// windowLatencies holds the produce latencies of one period.
+// windowLatencies holds the produce latencies of one sampling interval.
 type windowLatencies struct{ idempotent, transactional histogram }
 
 // takeSample returns a sample, and the latencies since the previous sample.
@@ -165,8 +167,8 @@ func (w *workload) deletedOffsets(ctx context.Context, t *topic) (sum float64, e
 	return sum, err
 }
 
-// allocatedBytes returns the disk space of a data directory. It omits the reserve file, which holds
-// no data.
+// allocatedBytes returns the disk space that a data directory uses. It omits the file "reserve",
+// which only sets disk space aside and holds no data.
 func allocatedBytes(dir string) (total float64, err error) {
 	err = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {

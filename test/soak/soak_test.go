@@ -126,7 +126,7 @@ multiraft_transactions_ended_total{result="aborted_by_operator"} 5
 	}
 }
 
-// steadySamples returns three samples for each third of a flat run at 1,000 records/s.
+// steadySamples returns nine samples, three for each third of a run, at a constant 1,000 records/s.
 func steadySamples() []sample {
 	samples := make([]sample, 9)
 	for i := range samples {
@@ -147,7 +147,7 @@ func TestSummaryAppliesRules(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		column   column
-		from, to int // the range of samples that get the value
+		from, to int // the samples in [from, to) are set to value
 		value    float64
 		want     string
 	}{

@@ -13,8 +13,10 @@ import (
 // achievedRateShareMin is the share of the target rate that the cluster must acknowledge.
 const achievedRateShareMin = 0.98
 
-// flatnessRules limit the ratio of the last third of the steady phase to its first third. A limit
-// of 0 means that the ratio is only reported: a single slow fsync can decide such a maximum.
+// flatnessRules check that a metric does not grow after the warm-up. Each rule limits the ratio of
+// the metric in the last third of the samples to the metric in the first third, for the median and
+// for the maximum. A limit of 0 means that the ratio is only reported, because a single slow fsync
+// can determine such a maximum.
 var flatnessRules = []struct {
 	name                            string
 	column                          column
@@ -28,7 +30,8 @@ var flatnessRules = []struct {
 	{"Open files", openFiles, 1.25, 0},
 }
 
-// requiredActivities are the totals that must increase in both the first and the last third.
+// requiredActivities lists the cumulative counters that must increase during both the first and the
+// last third of the samples.
 var requiredActivities = []struct {
 	name   string
 	column column
@@ -42,14 +45,15 @@ var requiredActivities = []struct {
 	{"Offset commits", offsetCommits},
 }
 
-// summary compares the first and the last third of the steady phase.
+// summary compares the first and the last third of the samples taken after the warm-up.
 type summary struct {
 	first, last []sample
-	unmet       []string // names of the rows that fail the run
+	unmet       []string // names of the requirements that are not met
 }
 
-// summarize returns the Markdown tables for the samples of the steady phase, and an error that
-// names the rows that are not met. Each third needs at least two samples.
+// summarize returns Markdown tables for the samples taken after the warm-up, and an error that
+// names any failed requirements. It compares the first third of the samples with the last third,
+// and needs at least two samples in each.
 func summarize(steady []sample, targetRate float64) (string, error) {
 	third := len(steady) / 3
 	s := summary{first: steady[:third], last: steady[len(steady)-third:]}
@@ -60,7 +64,8 @@ func summarize(steady []sample, targetRate float64) (string, error) {
 	return text, nil
 }
 
-// recordResult notes an unmet row, and returns the text for the row's last cell.
+// recordResult records whether the named requirement is met, and returns the text for the last cell
+// of its table row.
 func (s *summary) recordResult(name string, met bool) string {
 	if !met {
 		s.unmet = append(s.unmet, name)
@@ -114,7 +119,7 @@ func medianAndMaximum(samples []sample, c column) (median, maximum float64) {
 	return trial.Median(values), slices.Max(values)
 }
 
-// increase returns the change of a total from the first to the last of the samples.
+// increase returns how much the cumulative counter c has grown from the first sample to the last.
 func increase(samples []sample, c column) float64 {
 	return samples[len(samples)-1][c] - samples[0][c]
 }

@@ -15,22 +15,22 @@ import (
 
 const (
 	compactedKeys = 30_000
-	// headBytes is the newest part of a compacted partition, which compaction skips. It is below the
-	// default, so that passes start within seconds.
+	// headBytes is how many of a partition's newest bytes compaction skips, like Kafka's active
+	// segment. It is below the default, so that compaction starts within seconds.
 	headBytes = 4 << 20
-	// peakInFlightRecordsMax limits how far the producers run ahead of the slowest topic while the
-	// peak is measured.
+	// peakInFlightRecordsMax limits how many records the producers may send ahead of the slowest
+	// topic while the peak throughput is measured.
 	peakInFlightRecordsMax = 40_000
 	// overtimeMax limits the time for the setup and the final verification together.
 	overtimeMax = 3 * time.Minute
 )
 
-// topic is one part of the workload.
+// topic describes one topic of the workload and counts its records.
 type topic struct {
 	name       string
 	partitions int
 	producers  int
-	share      float64 // of all records
+	share      float64 // this topic's fraction of all produced records
 
 	// These fields count records.
 	acknowledged, aborted, consumed atomic.Int64
@@ -47,7 +47,7 @@ type workloadConfig struct {
 	duration      time.Duration
 	rate          float64       // records per second; 0 runs as fast as the cluster allows
 	retainedBytes float64       // retention keeps each topic's share of this size
-	compactionLag time.Duration // max.compaction.lag.ms
+	compactionLag time.Duration // total retention.bytes, split among the topics by their traffic
 }
 
 // workload is a cluster together with its topics and clients.
@@ -66,8 +66,8 @@ type workload struct {
 	stopping atomic.Bool             // set when the producers must finish
 	fail     context.CancelCauseFunc // ends the run with the first error that it receives
 
-	// Transactional records have their own recorder, because they also wait for the previous
-	// transaction to end, and would otherwise decide the p99.
+	// Transactional records have their own latency recorder. They also wait for the previous
+	// transaction to end, so they would dominate a shared p99.
 	latencies, transactionalLatencies latencyRecorder
 }
 
@@ -162,9 +162,9 @@ func (w *workload) acknowledged() int64 {
 	return w.events.acknowledged.Load() + w.state.acknowledged.Load() + w.orders.acknowledged.Load()
 }
 
-// recordsDue returns how many records all producers together should have sent by now. Without a
-// fixed rate, it follows the slowest topic, so that the peak has the same mix as a fixed rate, and
-// is a rate that the consumers can sustain.
+// recordsDue returns how many records all producers together should have sent by now. While the
+// peak rate is measured, there is no fixed rate, and the slowest topic sets the pace. The topics
+// then keep the same proportions as at a fixed rate, and the consumers can keep up.
 func (w *workload) recordsDue() float64 {
 	if w.rate > 0 {
 		return time.Since(w.start).Seconds() * w.rate
