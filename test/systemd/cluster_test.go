@@ -27,7 +27,8 @@ type loopbackCluster struct {
 	basePort    int // client port of the first machine
 }
 
-// newLoopbackCluster creates the certificates as docs/deploy.md describes.
+// newLoopbackCluster reserves ports and creates the TLS certificates as docs/deploy.md describes.
+// It starts no node.
 func newLoopbackCluster(t *testing.T) *loopbackCluster {
 	t.Helper()
 	port, err := localcluster.FreePorts(9)

@@ -22,7 +22,8 @@ type WaitTimeout time.Duration
 var errConditionFalse = errors.New("the condition is false")
 
 // Eventually checks cond until it holds, and ends the test if that takes longer than Timeout. The
-// text completes the sentence "timed out waiting until ...". Call it on the test's goroutine.
+// string argument completes the sentence "timed out waiting until ...". Call Eventually on the
+// test's goroutine.
 //
 // Use it to wait for a state that the system reaches by itself. Do not use it to repeat the
 // operation under test until that succeeds: wait for the precondition, then run the operation once.

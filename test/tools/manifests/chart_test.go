@@ -35,7 +35,7 @@ func runHelm(t *testing.T, args ...string) ([]byte, error) {
 	return out, err
 }
 
-// renderChart runs "helm template" and returns the checked objects.
+// renderChart runs "helm template", validates the resulting Kubernetes objects and returns them.
 func renderChart(t *testing.T, args ...string) *manifestObjects {
 	t.Helper()
 	text, err := runHelm(t, append([]string{"template"}, args...)...)

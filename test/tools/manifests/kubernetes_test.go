@@ -180,7 +180,8 @@ func parseSelector(t *testing.T, s *metav1.LabelSelector) labels.Selector {
 // check verifies that the objects' references resolve, and that a rollout is safe.
 func (c *manifestObjects) check(t *testing.T) {
 	t.Helper()
-	// Several StatefulSets would roll independently.
+	// The nodes must be in one StatefulSet, because Kubernetes would restart the pods of several
+	// StatefulSets at the same time.
 	if len(c.statefulSets) != 1 {
 		t.Fatalf("%d StatefulSets", len(c.statefulSets))
 	}

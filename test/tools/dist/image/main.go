@@ -57,7 +57,8 @@ func (i imageBuilder) writeArchive(out string, platforms []string) error {
 		return err
 	}
 	defer os.RemoveAll(scratch)
-	// Container engines expect the layout to name a single multi-platform index.
+	// Container engines expect the OCI layout to list a single multi-platform index, so start with
+	// an empty layout and add that index.
 	path, err := layout.Write(scratch, empty.Index)
 	if err != nil {
 		return err

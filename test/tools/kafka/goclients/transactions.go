@@ -73,8 +73,8 @@ func (s saramaTransactions) produce() error {
 	})
 }
 
-// run begins a transaction, writes value to each partition, adds the offset unless it is 0, and
-// calls end.
+// run runs one transaction. It writes value to each partition, adds offset as the consumer group's
+// committed offset unless it is 0, and calls end to commit or abort.
 func (s saramaTransactions) run(p sarama.SyncProducer, value string, offset int64, end func() error) error {
 	err := p.BeginTxn()
 	for partition := int32(0); partition < transactionPartitions && err == nil; partition++ {

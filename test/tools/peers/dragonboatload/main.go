@@ -23,8 +23,8 @@ const (
 
 func main() { driver.Main(openCluster) }
 
-// cluster is three NodeHosts. Partition p has group ID p+1, and its replicas have IDs 1 to 3 in
-// host order.
+// cluster is three NodeHosts. Partition p has Raft group ID p+1, and its replicas have IDs 1 to 3
+// in host order.
 type cluster struct {
 	options  driver.Options
 	hosts    []*dragonboat.NodeHost
@@ -59,7 +59,7 @@ func openCluster(ctx context.Context, o driver.Options) (driver.System, error) {
 	return c, nil
 }
 
-// startReplicas starts the replicas of a partition's group.
+// startReplicas starts the replicas of a partition's Raft group.
 func (c *cluster) startReplicas(partition int, members map[uint64]dragonboat.Target) error {
 	for i, host := range c.hosts {
 		err := host.StartCluster(members, false, newNoopStateMachine, config.Config{NodeID: uint64(i + 1), ClusterID: uint64(partition + 1),

@@ -23,8 +23,8 @@ type proposal struct {
 	state    *dragonboat.RequestState
 }
 
-// producer is one client. It proposes from the load generator's goroutine, and waits for each
-// group's results in order.
+// producer is one benchmark client. It proposes records from the load generator's goroutine. One
+// goroutine per partition waits for the results, in the order of the proposals.
 type producer struct {
 	cluster            *cluster
 	generator          *load.Generator

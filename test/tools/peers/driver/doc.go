@@ -1,6 +1,7 @@
-// Package driver is the code shared by the load generators for other systems: the command line,
-// mrbench's workload (cmd/mrbench/load, with the same clients, windows, partition rotation and
-// histogram), and the report, which test/trial parses like mrbench's.
+// Package driver holds the code that the load generators for other systems share: the command line,
+// the workload and the report. The workload is that of the mrbench benchmark tool
+// (cmd/mrbench/load), with the same clients, in-flight limits, partition rotation and latency
+// histogram. Package test/trial parses the report in the same way as mrbench's.
 //
 // A program opens a System, which is ready when every partition accepts records, and creates a
 // producer for each client.

@@ -20,15 +20,18 @@ import (
 )
 
 const (
-	// A high GC percentage, as in mrbench, uses more memory but leaves more CPU for the servers.
+	// gcPercent is high, as in the mrbench benchmark tool. The load generator then uses more
+	// memory, but leaves more CPU for the servers.
 	gcPercent = 400
-	// linger is the longest time that a client appends to one partition, as in mrbench by default.
+	// linger is the longest time that a client appends to one partition before it moves to the
+	// next. The value is the default of the mrbench benchmark tool.
 	linger = 2 * time.Millisecond
 )
 
 // Options are the flags of a load program.
 type Options struct {
-	// Addrs are the servers' client addresses. An in-process system starts its nodes on them.
+	// Addrs are the servers' client addresses. If the system under test runs inside this process,
+	// its nodes listen on these addresses.
 	Addrs []string
 	// Dir is an existing directory for the data of an in-process system.
 	Dir string
