@@ -8,13 +8,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// packDirectory lists a partition's packs in memory, because Apply cannot read the store.
+// packDirectory is an in-memory list of a partition's packs (Raft entries of compacted records).
+// StateMachine.Apply needs it because Apply cannot read the store.
 type packDirectory struct {
 	byOffset []packRef
-	entries  store.HeldEntries // the packs' Raft entries
+	entries  store.HeldEntries // the Raft entries that hold the compacted records
 }
 
-// packRef holds the fields of a Pack that Apply needs.
+// packRef locates a pack (a Raft entry of compacted records). It holds only the fields of Pack that
+// StateMachine.Apply needs.
 type packRef struct {
 	baseOffset, endOffset, firstTombstone raftcore.Offset
 	raftIndex                             raftcore.Index
@@ -25,7 +27,8 @@ func refOf(p *Pack) packRef {
 	return packRef{p.BaseOffset, p.EndOffset, p.FirstTombstone, p.RaftIndex, p.Bytes}
 }
 
-// firstEndingAfter returns the position of the first pack that ends after offset o.
+// firstEndingAfter returns the index in d.byOffset of the first pack (Raft entry of compacted
+// records) that ends after offset o.
 func (d *packDirectory) firstEndingAfter(o raftcore.Offset) int {
 	return sort.Search(len(d.byOffset), func(i int) bool { return d.byOffset[i].endOffset > o })
 }
@@ -63,15 +66,16 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 	return err
 }
 
-// TakeHeldEntries returns the Raft entries that hold packs, and those that were released since the
-// previous call. The result is valid until the next Apply.
+// TakeHeldEntries returns the Raft entries that must survive log truncation because they hold
+// compacted records. It also returns the entries that have stopped being needed since the previous
+// call. The result is valid until the next Apply.
 func (m *StateMachine) TakeHeldEntries() store.HeldEntries {
 	entries := m.packs.entries
 	m.packs.entries.Released = nil
 	return entries
 }
 
-// addPack stores a pack whose Raft entry is being applied.
+// addPack stores a pack (a Raft entry that holds compacted records) when that entry is applied.
 func (m *StateMachine) addPack(p *Pack, writes *store.Batch) {
 	d := &m.packs
 	d.byOffset = slices.Insert(d.byOffset, d.firstEndingAfter(p.EndOffset), refOf(p))
@@ -80,7 +84,8 @@ func (m *StateMachine) addPack(p *Pack, writes *store.Batch) {
 	writes.Set(packKey(m.keyPrefix, p.EndOffset), encodePackValue(p))
 }
 
-// removePacks deletes the packs whose end offset is in (from, to], and releases their Raft entries.
+// removePacks deletes the packs (Raft entries of compacted records) whose end offset is in (from,
+// to]. It marks their entries as released, so that the store can delete them.
 func (m *StateMachine) removePacks(from, to raftcore.Offset, writes *store.Batch) {
 	d := &m.packs
 	lo, hi := d.firstEndingAfter(from), d.firstEndingAfter(to)
@@ -99,7 +104,8 @@ func (m *StateMachine) removePacks(from, to raftcore.Offset, writes *store.Batch
 	d.entries.Released = append(d.entries.Released, released...)
 }
 
-// withoutSorted removes the elements of subset from all, in place. Both lists must be sorted.
+// withoutSorted removes the elements of subset from the first list, in place, and returns the
+// result. Both lists must be sorted.
 func withoutSorted(all, subset []raftcore.Index) []raftcore.Index {
 	return slices.DeleteFunc(all, func(i raftcore.Index) bool {
 		if len(subset) == 0 || subset[0] != i {

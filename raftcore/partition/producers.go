@@ -15,17 +15,17 @@ import (
 // ProducerState describes an idempotent or transactional producer of a partition.
 type ProducerState struct {
 	transaction.Producer
-	// LastSequence and LastAppendMillis describe the producer's last record. They are -1 if its
-	// session has expired.
+	// LastSequence and LastAppendMillis describe the producer's last record. They are -1 if the
+	// producer's session (its deduplication state) has expired.
 	LastSequence     int32
 	LastAppendMillis int64
 	// TransactionStart is the offset of the first record of the open transaction, or -1.
 	TransactionStart raftcore.Offset
 }
 
-// LoadProducers returns the producers stored in v, ordered by ID. The result includes every producer
-// that has records in an open transaction. Of the others, it includes at most othersMax, and
-// prefers the highest IDs.
+// LoadProducers returns the producers stored in v, ordered by ID. The result includes every
+// producer that has records in an open transaction. It also includes up to othersMax other
+// producers, those with the highest IDs.
 func LoadProducers(v store.View, prefix []byte, othersMax int) ([]ProducerState, error) {
 	transactions, err := LoadTransactions(v, prefix)
 	if err != nil {
@@ -50,8 +50,8 @@ func LoadProducers(v store.View, prefix []byte, othersMax int) ([]ProducerState,
 	return slices.SortedFunc(maps.Values(byID), func(a, b ProducerState) int { return cmp.Compare(a.ID, b.ID) }), nil
 }
 
-// addSessions adds the sessions in a key range to byID, highest producer ID first, until byID has
-// sizeMax entries.
+// addSessions loads the producer sessions stored in the given key range into byID, highest producer
+// ID first. It stops when byID has sizeMax entries.
 func addSessions(v store.View, prefix, from, to []byte, byID map[int64]ProducerState, sizeMax int) error {
 	var corrupt error
 	err := v.Scan(from, to, true, func(key, value []byte) bool {

@@ -21,8 +21,9 @@ type ReadOptions struct {
 	WithAppendTimes bool
 	// CommittedOnly stops at the last stable offset, and omits the batches of aborted transactions.
 	CommittedOnly bool
-	// WithMarkers includes the markers of transactions. If the read then omits offsets and returns
-	// no batch, it returns a commit marker at the last of them, so that a Kafka client advances.
+	// WithMarkers includes transaction markers in the result. A read may skip offsets, such as
+	// aborted records, and find no batch to return. With this option it then returns a synthetic
+	// commit marker at the last skipped offset, so that a Kafka client advances.
 	WithMarkers bool
 	// BeforeRead, if set, is called before Raft entries are read. It receives the approximate size
 	// of their batches.
@@ -36,7 +37,7 @@ type ReadOptions struct {
 // store.View as the offset index lookup. The caller owns the data and may modify it.
 type RaftEntrySource func(i raftcore.Index) (raftcore.Position, []byte, error)
 
-// EntriesIn returns the source of the Raft entries of group g in v.
+// EntriesIn returns a RaftEntrySource that reads the entries of Raft group g from v.
 func EntriesIn(v store.View, g raftcore.GroupID, generation uint64) RaftEntrySource {
 	return func(i raftcore.Index) (raftcore.Position, []byte, error) {
 		return store.ReadEntryData(v, g, generation, i)
@@ -62,10 +63,10 @@ func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.O
 	return b.logStart, b.highWatermark, err
 }
 
-// Read returns about opts.MaxBytes of batches, starting with the first batch that has a record at
-// or after offset from. That batch may begin before from, and is returned even if it exceeds the
-// limit. If from is the high watermark, the chunk is empty. If from is outside the log, the error
-// is an *OutOfRangeError.
+// Read returns about opts.MaxBytes of batches. It starts with the first batch that has a record at
+// or after the requested offset. That batch may begin before the offset, and is returned even if it
+// exceeds the limit. A read at the high watermark returns no batches. A read outside the log
+// returns an *OutOfRangeError.
 func Read(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, opts ReadOptions) (Chunk, error) {
 	f := readResultBuilder{entrySource: src, bytesLeft: opts.MaxBytes, withAppendTimes: opts.WithAppendTimes, withMarkers: opts.WithMarkers, omittedEpoch: -1}
 	if err := f.read(v, prefix, from, &opts); err != nil {
@@ -175,27 +176,30 @@ func indexRowsFrom(v store.View, prefix []byte, o, end raftcore.Offset, limit in
 
 // readResultBuilder collects the batches of a Chunk, up to a byte limit.
 type readResultBuilder struct {
-	result             Chunk
-	entrySource        RaftEntrySource
-	bytesLeft          int
-	withAppendTimes    bool // put each batch's append time in its leader epoch field
-	withMarkers        bool
-	end                raftcore.Offset // batches from this offset on are not read
-	aborted            abortedFilter   // the zero value omits nothing
-	hasAdvanced        bool            // a batch was added or omitted
-	omittedEpoch       int32           // leader epoch of the last omitted batch
-	byteLimitReached   bool            // a batch did not fit or is beyond end, so no more are added
-	entryExceededLimit bool            // the batches of a Raft entry did not fit, so no more entries are read
+	result          Chunk
+	entrySource     RaftEntrySource
+	bytesLeft       int
+	withAppendTimes bool // put each batch's append time in its leader epoch field
+	withMarkers     bool
+	end             raftcore.Offset // batches from this offset on are not read
+	// Identifies aborted batches to skip; the zero value skips none.
+	aborted            abortedFilter
+	hasAdvanced        bool  // a batch was added or skipped
+	omittedEpoch       int32 // leader epoch of the last batch skipped as aborted or as a marker
+	byteLimitReached   bool  // a batch did not fit or is beyond end, so no more are added
+	entryExceededLimit bool  // the batches of a Raft entry did not fit, so no more entries are read
 
-	// If collectsStored is set, batches are also added to stored, and entries are added whole.
+	// collectsStored is set by callers that need StoredBatch values, such as ReadStored. Batches
+	// are then also added to stored, and a Raft entry is added completely even if it exceeds the
+	// byte limit.
 	collectsStored bool
 	stored         []StoredBatch
 }
 
 func (f *readResultBuilder) isFull() bool { return f.byteLimitReached || f.entryExceededLimit }
 
-// addNextPack adds the batches of the next pack to the chunk. If no pack is left, it skips to the
-// end of the packed range.
+// addNextPack adds the batches of the next pack (Raft entry of compacted records) to the result. If
+// no pack is left, it advances the read to the first uncompacted offset.
 func (f *readResultBuilder) addNextPack(v store.View, prefix []byte, beforeRead func(int)) error {
 	p, found, err := FindPack(v, prefix, f.result.Next, nil)
 	if err != nil || !found {
@@ -215,9 +219,10 @@ func (f *readResultBuilder) addNextPack(v store.View, prefix []byte, beforeRead 
 	return err
 }
 
-// indexRowsWithinByteLimit returns the leading index rows whose batches fit completely in the
-// chunk. If the chunk is empty, it returns at least one row. Reading a Raft entry that fits only
-// partly is wasteful, because the next read would fetch it again.
+// indexRowsWithinByteLimit returns the longest prefix of rows whose batches fit completely within
+// the read's byte limit. Each row describes one Raft entry. If the read has no batches yet, the
+// result has at least one row. An entry that fits only partly is left out, because the next read
+// would have to fetch it again.
 func (f *readResultBuilder) indexRowsWithinByteLimit(rows []offsetIndexRow, b *partitionState, beforeRead func(int)) []offsetIndexRow {
 	bytes := 0
 	for i := range rows {
@@ -234,8 +239,9 @@ func (f *readResultBuilder) indexRowsWithinByteLimit(rows []offsetIndexRow, b *p
 	return rows
 }
 
-// batchBytesOfFirstRow returns the total size of the batches in rows[0]. The size is derived from
-// the following row, so it returns 0 if that row exists but is not in rows.
+// batchBytesOfFirstRow returns the total size of the batches that the offset index row rows[0]
+// covers. It computes the size from the cumulative byte count of the next row. It therefore returns
+// 0 if the index has a next row but rows does not include it.
 func batchBytesOfFirstRow(rows []offsetIndexRow, b *partitionState) int {
 	end := rows[0].cumulativeBytesBefore
 	if len(rows) > 1 {
@@ -292,8 +298,9 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 	return nil
 }
 
-// addUnlessOmitted adds a batch from the offset index to the chunk, unless the read omits it because
-// of a transaction. An omitted batch counts against the byte limit, which bounds the work of a read.
+// addUnlessOmitted adds an uncompacted batch to the result. It skips the batch if it is aborted or
+// is a transaction marker and the read options exclude those. A skipped batch counts against the
+// byte limit, which bounds the work of a read.
 func (f *readResultBuilder) addUnlessOmitted(b *StoredBatch) (err error) {
 	if f.byteLimitReached = b.BaseOffset() >= f.end; f.byteLimitReached || b.EndOffset() <= f.result.Next {
 		return nil

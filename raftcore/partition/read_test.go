@@ -150,7 +150,7 @@ func TestReadsOfAnySizeReturnAllBatches(t *testing.T) {
 func TestOffsetAtAppendTimeMatchesScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newFixture(t)
-		var times []int64 // log time of each record
+		var times []int64 // append time of each record
 		var clock int64
 		for range rapid.IntRange(0, 30).Draw(t, "entries") {
 			now, count := rapid.Int64Range(1, 20).Draw(t, "time"), rapid.IntRange(1, 5).Draw(t, "count")

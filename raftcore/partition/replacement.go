@@ -7,44 +7,51 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// replacementMagic is the prefix of an encoded Replacement. Unlike the other commands, a
-// Replacement can be longer than a batch header. A client still cannot imitate it, because byte 16
-// of a batch must be 2.
+// replacementMagic is the prefix of an encoded Replacement command. A client must not be able to
+// send a record batch that looks like this command. It cannot, because byte 16 of a record batch
+// (Kafka's magic byte) must be 2, and byte 16 of this prefix is not. The length is no protection
+// here: a Replacement can be longer than a batch header.
 const (
 	replacementMagic   = "mrreplace-records"
 	replacementVersion = 1
-	replacementFields  = 11 // number of varints before the pack
+	replacementFields  = 11 // number of varint fields that precede the compacted records
 )
 
-// ReplacementOverheadMax is the most bytes that a Replacement of one batch adds to that batch.
+// ReplacementOverheadMax is the maximum size of an encoded Replacement that holds one batch, minus
+// the size of that batch.
 const ReplacementOverheadMax = len(replacementMagic) + 1 + (replacementFields+packFields)*binary.MaxVarintLen64 + packedBatchOverheadMax
 
-// Replacement is the control command of log compaction. It replaces the batches that end in
-// (From, To] with the records of them that survive. Only the leader creates it; clients cannot.
+// Replacement is the command that applies a result of log compaction. It replaces the batches whose
+// end offset is in (From, To] with batches that hold only the surviving records. Only the leader
+// creates it; clients cannot.
 //
 // A Replacement must be the only payload of its Raft entry, because that entry stays in the store
 // for as long as its batches are needed.
 type Replacement struct {
-	// Revision and LogStart identify the state from which the command was computed. If either has
-	// changed, the command has no effect.
+	// Revision and LogStart are the partition's CompactionState.Revision and log start offset when
+	// the command was computed. If either has changed by the time it is applied, the command has no
+	// effect.
 	Revision uint64
 	LogStart raftcore.Offset
 
-	// The range is empty, consists of whole packs, or begins at the first offset after the packs.
+	// From and To delimit the offset range to replace. The range must be empty, consist of whole
+	// packs (Raft entries of already compacted records), or begin at the first uncompacted offset.
 	From, To raftcore.Offset
 	Batches  PackBuilder
 
-	// Horizon, PurgedEnd and CleanEnd raise the fields of CompactionState. CleanEnd is 0 except in
-	// the last command of a pass.
+	// Horizon, PurgedEnd and CleanEnd are new values for the CompactionState fields of the same
+	// names, which never decrease. A compaction run can take several commands, and CleanEnd is 0 in
+	// all but the last.
 	Horizon, PurgedEnd, CleanEnd raftcore.Offset
 
-	// rows describes where the offset index starts after the command.
+	// rows describes where the offset index (the uncompacted records) starts after the command is
+	// applied.
 	rows Truncation
 }
 
-// Encode returns the payload of r, which must have been computed from v. appliedIndex is the index
-// of the last Raft entry that is applied in v. s is the Summary of v, updated for any Replacements
-// that will be applied between v and r.
+// Encode returns r as the payload of a Raft entry. r must have been computed from the view v, and
+// appliedIndex is the applied index in v. s is the partition's Summary as it will be just before r
+// is applied. It must reflect any earlier Replacements that v does not include yet.
 func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.Index, s *Summary) ([]byte, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil {
@@ -52,7 +59,9 @@ func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.
 	}
 	r.Revision, r.LogStart = s.Revision, s.LogStart
 	r.rows = Truncation{To: max(r.To, s.RowsStart()), Bytes: b.totalBytesWritten, Discard: appliedIndex}
-	// Discard depends only on the first row. A pack's entry is newer than rows that follow the pack.
+	// If uncompacted records remain, the Raft log may be discarded only up to the entry before the
+	// first of them. The Raft index of a pack (an entry of compacted records) is no guide: a pack
+	// is appended after uncompacted entries with higher offsets.
 	if r.rows.To < b.highWatermark {
 		r.rows, err = b.truncationToRow(v, prefix, r.rows.To)
 	}
@@ -73,7 +82,8 @@ func (r *Replacement) appendTo(dst []byte) []byte {
 	return append(r.Batches.pack.appendTo(dst), r.Batches.body...)
 }
 
-// IsReplacement reports whether payload is meant to be a Replacement.
+// IsReplacement reports whether payload has the prefix of a Replacement. It does not validate the
+// rest.
 func IsReplacement(payload []byte) bool {
 	return len(payload) > len(replacementMagic) && string(payload[:len(replacementMagic)]) == replacementMagic
 }
@@ -122,8 +132,8 @@ func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, write
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: r.To}
 }
 
-// isValidRowsStart reports whether the offsets and the new start of the offset index in r are
-// consistent with the partition.
+// isValidRowsStart reports whether r is consistent with the partition's state. It checks the
+// offsets of r, and r.rows, which gives the start of the offset index after r is applied.
 func (m *StateMachine) isValidRowsStart(r *Replacement, at raftcore.Index) bool {
 	b, t := &m.state, &r.rows
 	switch {
@@ -136,7 +146,8 @@ func (m *StateMachine) isValidRowsStart(r *Replacement, at raftcore.Index) bool 
 	return true
 }
 
-// isValidPackRange reports whether the new pack of r fits between the packs that remain.
+// isValidPackRange reports whether the offset range of r is valid. The pack (Raft entry of
+// compacted records) that r adds must not overlap the packs that r leaves in place.
 func (m *StateMachine) isValidPackRange(r *Replacement) bool {
 	if r.From > r.To || r.From > m.state.rowsStart() {
 		return false

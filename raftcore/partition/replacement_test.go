@@ -32,8 +32,8 @@ func (w *fixture) withView(f func(store.View) error) {
 	}
 }
 
-// encodeReplacement returns r with the records at the offsets in keep. It treats the first record
-// of each batch as a tombstone.
+// encodeReplacement adds the records at the offsets in keep to r, and returns r encoded. It treats
+// the first record of each batch as a tombstone.
 func (w *fixture) encodeReplacement(r Replacement, keep ...int64) (payload []byte) {
 	w.t.Helper()
 	w.withView(func(v store.View) error {
@@ -85,7 +85,7 @@ func TestReplacementMovesRecordsIntoPack(t *testing.T) {
 		}
 		w.reopenStateMachine()
 	}
-	// The retry of a batch that compaction has removed is still a duplicate.
+	// A retried batch is still detected as a duplicate after compaction has removed the original.
 	expectOutcomes(t, w.applyRaftEntry(900, producerBatch(1, 3, 3)), "duplicate 3")
 }
 
@@ -152,7 +152,8 @@ func TestRejectedReplacementChangesNothing(t *testing.T) {
 	expectOutcomes(t, v7.applyRaftEntry(900, v7.encodeReplacement(Replacement{To: 3}, 2)), "invalid -1")
 }
 
-// A partition that was never compacted keeps the state format of cluster version 7.
+// A partition that was never compacted keeps stateFormat4, the state encoding of cluster version 7.
+// Its first compaction switches it to stateFormat5.
 func TestStateFormat5OnlyAfterCompaction(t *testing.T) {
 	w := newCompactableFixture(t)
 	before := appendPartitionState(nil, w.machine.state)[0]
@@ -188,7 +189,8 @@ func TestPassHistoryCoversOnlyTombstones(t *testing.T) {
 	}
 }
 
-// Thinning may postpone the expiry of a tombstone, but only by a small part of the history's span.
+// A full PassHistory drops the records of some compaction passes, which can delay the expiry of
+// tombstones. The remaining records must be evenly spaced in time, so that the delay stays small.
 func TestPassHistoryThinsEvenly(t *testing.T) {
 	const passes = 1000
 	var h PassHistory
@@ -223,8 +225,9 @@ func TestKeepOffsetsLeavesGaps(t *testing.T) {
 	w.wantOffsets(9, 20, 22)
 }
 
-// FuzzReplacement applies an arbitrary command to a partition that has a pack. The partition must
-// reopen with the same state, and every read must succeed or report corruption.
+// FuzzReplacement applies an arbitrary Replacement command to a partition that already has
+// compacted records. The partition must reopen with the same state, and every read must succeed or
+// report corruption.
 func FuzzReplacement(f *testing.F) {
 	withPack := func(t testingT) *fixture {
 		w := newCompactableFixture(t)
@@ -251,7 +254,8 @@ func FuzzReplacement(f *testing.F) {
 			_, err := correct.Encode(v, testKeyPrefix, w.lastRaftIndex, new(w.machine.Summary()))
 			return err
 		})
-		// Apply cannot read the offset index, so it must trust what the leader reports about it.
+		// Apply cannot read the offset index, so it cannot detect a wrong r.rows and trusts the
+		// leader. Skip the checks if it accepted such a command.
 		if w.applyRaftEntry(900, payload)[0].Verdict == raftcore.Accepted && r.rows != correct.rows {
 			return
 		}

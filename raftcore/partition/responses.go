@@ -6,9 +6,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// This file decides the responses on which a client acts irreversibly: whether an append succeeded,
-// whether a consumer's offset is out of range, and whether a read of a compacted partition is
-// complete. The Kafka listener, the gRPC services and the simulator share this code.
+// This file decides the responses that make a client take an irreversible step. They report whether
+// an append succeeded, whether a consumer's offset is out of range, and whether a read of a
+// compacted partition is complete. The Kafka listener, the gRPC services and the simulator share
+// this code.
 
 // OutcomeForProducer returns the outcome to report to the producer of a batch. It turns a Duplicate
 // whose offset is unknown into a SequenceGap.
@@ -18,7 +19,8 @@ import (
 // stored. A real retry always matches, because producers keep at most dedupWindowBatches batches in
 // flight.
 //
-// Neither verdict stores the batch, so this rule does not depend on the cluster version.
+// The batch is not stored under either outcome. The conversion therefore does not affect replicated
+// state, and applies at every cluster version.
 func OutcomeForProducer(o raftcore.Outcome) raftcore.Outcome {
 	if o.Verdict == raftcore.Duplicate && o.Offset < 0 {
 		o.Verdict = raftcore.SequenceGap
@@ -53,8 +55,8 @@ func CheckFetchOffset(offset, logStart, high, confirmed raftcore.Offset) error {
 	return nil
 }
 
-// ErrFetchFromLeader means that a follower does not have a consumer's offset. The consumer must
-// repeat its fetch on the leader.
+// ErrFetchFromLeader means that the offset which a consumer requested is not in this follower's
+// log. The consumer must repeat its fetch on the leader.
 var ErrFetchFromLeader = errors.New("partition: the offset is not in this follower's log; fetch from the leader")
 
 // CheckFollowerFetchOffset is like CheckFetchOffset for a follower that serves a consumer without
@@ -67,18 +69,23 @@ func CheckFollowerFetchOffset(offset, logStart, high raftcore.Offset) error {
 	return nil
 }
 
-// IsCompactedEnoughToRead reports whether a replica that is compacted up to localCleanEnd may serve
-// a read. leaderCleanEnd is the CleanEnd that the leader reported after the request arrived.
+// IsCompactedEnoughToRead reports whether this replica may serve a read of a compacted partition.
+// Each argument is the offset up to which a replica has completed log compaction. The leader must
+// have reported leaderCleanEnd after the request arrived.
 //
-// A replica that lags further could serve an old value, and then catch up past the removal of that
-// key's tombstone. The client would never learn of the deletion.
+// A replica whose compaction is behind the leader's could serve a key's old value. While catching
+// up, it could then remove the key's tombstone before the client reads it. The client would never
+// learn of the deletion.
 func IsCompactedEnoughToRead(localCleanEnd, leaderCleanEnd raftcore.Offset) bool {
 	return localCleanEnd >= leaderCleanEnd
 }
 
-// ExtendReadEnd returns the offset at which a read to the end of a partition may stop, after it has
-// received a chunk with the compaction state c. Compaction may have removed a key's value in favor
-// of one beyond the previous end.
+// ExtendReadEnd returns the new end offset for a client that is reading a partition to its end. end
+// is the client's current end offset, and c is the compaction state that came with the last chunk
+// it read.
+//
+// The end may have to advance, because log compaction may have removed a key's old value while the
+// key's new value lies beyond end. The client would otherwise miss that key.
 func ExtendReadEnd(end raftcore.Offset, c CompactionState) raftcore.Offset {
 	return max(end, c.Horizon)
 }

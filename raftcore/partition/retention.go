@@ -10,18 +10,22 @@ import (
 // Retention is a partition's retention policy. The zero value keeps records forever.
 type Retention struct {
 	Millis int64 // maximum time since an entry was appended; 0 means no limit
-	Bytes  int64 // old entries are deleted while at least this many bytes remain; 0 means no limit
-	// UndeletedMillis is the time at which the topic was last undeleted, or 0 if it never was.
-	// Retention by age is suspended for a while after that time (see At).
+	// Bytes is the size to retain; 0 means no limit. The oldest entries are deleted as long as at
+	// least this many bytes remain.
+	Bytes int64
+	// UndeletedMillis is the time at which the topic was last restored after a deletion, or 0 if it
+	// never was. Retention by age is suspended for a while after that time (see Retention.At).
 	UndeletedMillis int64
 }
 
-// undeleteGraceMillisMax bounds how long an undelete suspends retention by age.
+// undeleteGraceMillisMax is the longest time for which retention by age is suspended after a
+// deleted topic is restored (undeleted).
 const undeleteGraceMillisMax = 24 * 3600 * 1000
 
-// At returns the retention that applies at nowMillis. After an undelete, retention by age is
-// suspended for one retention period, or a day if that is shorter. Otherwise records that aged
-// while the topic was deleted would expire before consumers could read them.
+// At returns the retention policy that applies at nowMillis. After a deleted topic is restored
+// (undeleted), retention by age is suspended for one retention period, or a day if that is shorter.
+// Otherwise records that aged while the topic was deleted would expire before consumers could read
+// them.
 func (r Retention) At(nowMillis int64) Retention {
 	if since := nowMillis - r.UndeletedMillis; r.UndeletedMillis > 0 && since > -undeleteGraceMillisMax && since < min(r.Millis, undeleteGraceMillisMax) {
 		r.Millis = 0
@@ -31,12 +35,13 @@ func (r Retention) At(nowMillis int64) Retention {
 
 // Oldest describes the first retained record. It stays valid until the log start moves.
 type Oldest struct {
-	Offset     raftcore.Offset // the log start offset
-	Index      raftcore.Index  // the record's Raft entry; 0 if there is none or it is a pack
-	TimeMillis int64           // the entry's append time; math.MaxInt64 if the partition is empty
+	Offset raftcore.Offset // the log start offset
+	// The record's Raft entry; 0 if the partition is empty or the record is compacted.
+	Index      raftcore.Index
+	TimeMillis int64 // the entry's append time; math.MaxInt64 if the partition is empty
 }
 
-// LoadOldestRecord reads the position and log time of the first retained record.
+// LoadOldestRecord returns the offset, Raft index and append time of the first retained record.
 func LoadOldestRecord(v store.View, prefix []byte, src RaftEntrySource) (Oldest, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
@@ -44,7 +49,9 @@ func LoadOldestRecord(v store.View, prefix []byte, src RaftEntrySource) (Oldest,
 	}
 	if b.hasPackedRange() {
 		millis, found, err := b.appendTimeAtOffset(v, prefix, src, b.logStart)
-		if !found { // compaction has removed the markers and aborted records, and nothing else is left
+		if !found {
+			// Log compaction has removed every record, because all were transaction markers or
+			// aborted records.
 			millis = math.MaxInt64
 		}
 		return Oldest{Offset: b.logStart, TimeMillis: millis}, err
@@ -53,9 +60,9 @@ func LoadOldestRecord(v store.View, prefix []byte, src RaftEntrySource) (Oldest,
 	return Oldest{b.logStart, r.raftIndex, r.logAppendTimeMillis}, err
 }
 
-// limitOvershootDivisor sets the margin, 1/32, by which a retention or producer limit may be
-// exceeded before it is enforced. Without a margin, every append would trigger a command, which
-// would cost more than it frees.
+// limitOvershootDivisor sets the margin, 1/32, by which a partition may exceed a limit on retention
+// or producer sessions before the limit is enforced. Without a margin, every append would trigger a
+// Raft command to delete a little data, which would cost more than it frees.
 const limitOvershootDivisor = 32
 
 // Due reports whether a truncation is needed: the oldest record's age or the partition's size
@@ -66,10 +73,13 @@ func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
 	return old || r.Bytes > 0 && bytes-r.Bytes > r.Bytes/limitOvershootDivisor
 }
 
-// Truncation returns the command that the leader should propose to enforce r at nowMillis, or false
-// if none is needed. It keeps the records from the last stable offset on. The result depends only
-// on the view and the time, and takes a few seeks to compute. In a compacted partition it also reads
-// the deleted packs' keys, and at most one pack.
+// Truncation returns the command that the leader should propose to enforce retention policy r at
+// time nowMillis. It returns false if no command is needed. The command never deletes records at or
+// after the last stable offset.
+//
+// The result depends only on the view and the time, and takes a few seeks to compute. In a
+// compacted partition, Truncation also reads the keys of the packs (Raft entries of compacted
+// records) to delete, and the data of at most one pack.
 func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, nowMillis int64) (Truncation, bool, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
@@ -95,8 +105,9 @@ func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, 
 	return t, err == nil, err
 }
 
-// startOfLastBytes returns the start of the newest rows and packs that together have at least the
-// given size. The partition must be larger than that.
+// startOfLastBytes returns the offset from which the partition must be kept to retain at least the
+// given number of bytes. The offset is on the boundary of a Raft entry, compacted or not. The
+// partition must be larger than the given size.
 func (b *partitionState) startOfLastBytes(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
 	if b.rowBytes() < bytes {
 		start, excess := b.logStart, b.retainedBytes()-bytes
@@ -108,8 +119,8 @@ func (b *partitionState) startOfLastBytes(v store.View, prefix []byte, bytes int
 		})
 		return start, err
 	}
-	// Find the first index row at which truncating would leave too few bytes, and return the row
-	// before it.
+	// Find the first offset index row such that deleting all earlier rows would leave too few
+	// bytes. Return the first offset of the row before it.
 	keep := int64(b.totalBytesWritten) - bytes
 	after, err := b.searchIndexRows(v, prefix, func(r *offsetIndexRow, keep int64) bool { return int64(r.cumulativeBytesBefore) > keep }, keep)
 	if err != nil {
@@ -119,8 +130,9 @@ func (b *partitionState) startOfLastBytes(v store.View, prefix []byte, bytes int
 	return max(last.firstOffset, b.rowsStart()), err
 }
 
-// StartOfLastRowBytes returns the first offset of the newest Raft entries that together have at
-// most the given size. It considers only entries that have not been compacted.
+// StartOfLastRowBytes returns the offset at which the partition's last bytes begin. It takes as
+// many of the newest Raft entries as fit in the given size, and returns their first offset. It
+// considers only entries that have not been compacted.
 func StartOfLastRowBytes(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.rowBytes() <= bytes {
@@ -143,9 +155,9 @@ func RowBytesBefore(v store.View, prefix []byte, o raftcore.Offset) (int64, erro
 	}
 }
 
-// NewTruncationToOffset returns the command that deletes the records before an arbitrary offset,
-// which requires raftcore.Version4. It returns false if they are already deleted, and an
-// *OutOfRangeError if to is beyond the view's high watermark.
+// NewTruncationToOffset returns the command that deletes the records before an arbitrary offset.
+// The command requires raftcore.Version4. It returns false if the records are already deleted, and
+// an *OutOfRangeError if the offset is beyond the view's high watermark.
 func NewTruncationToOffset(v store.View, prefix []byte, to raftcore.Offset) (Truncation, bool, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err == nil && to > b.highWatermark {
@@ -158,7 +170,7 @@ func NewTruncationToOffset(v store.View, prefix []byte, to raftcore.Offset) (Tru
 	return t, err == nil, err
 }
 
-// newTruncationToOffset builds the Truncation for an offset after the log start.
+// newTruncationToOffset builds the Truncation that moves the log start forward to the given offset.
 func (b *partitionState) newTruncationToOffset(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
 	if to <= b.compaction.PackedEnd {
 		return Truncation{To: to}, nil
@@ -170,7 +182,8 @@ func (b *partitionState) newTruncationToOffset(v store.View, prefix []byte, to r
 	return Truncation{To: to, Bytes: b.totalBytesWritten, Discard: r.raftIndex}, err
 }
 
-// truncationToRow builds the Truncation for an offset in the offset index.
+// truncationToRow builds the Truncation that moves the log start to the given offset. The offset
+// must be in the offset index, that is, uncompacted and below the high watermark.
 func (b *partitionState) truncationToRow(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
 	r, err := indexRowAt(v, prefix, to, b.highWatermark)
 	return Truncation{To: to, Bytes: r.cumulativeBytesBefore, Discard: r.raftIndex - 1, Into: int64(to - r.firstOffset)}, err
@@ -180,7 +193,9 @@ func (b *partitionState) truncationToRow(v store.View, prefix []byte, to raftcor
 // returns its first offset. It returns the high watermark if there is none. It is a binary search,
 // so matches must also be true for all later rows. Each probe costs one seek.
 func (b *partitionState) searchIndexRows(v store.View, prefix []byte, matches func(*offsetIndexRow, int64) bool, limit int64) (raftcore.Offset, error) {
-	lo, hi := b.rowsStart(), b.highWatermark // matches is false before offset lo and true from hi on
+	// Invariant: matches is false for the rows before offset lo, and true for those at or after
+	// offset hi.
+	lo, hi := b.rowsStart(), b.highWatermark
 	for lo < hi {
 		r, err := indexRowAt(v, prefix, lo+(hi-lo)/2, b.highWatermark)
 		if err != nil {

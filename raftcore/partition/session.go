@@ -16,8 +16,8 @@ const (
 	// sessionIdleMillisMax is how long a producer may go without an accepted batch before its
 	// session expires. It is measured by the leaders' timestamps in the log.
 	sessionIdleMillisMax = 7 * 24 * 3600 * 1000
-	// legacySessionsMax limits the producer sessions per partition before Version3. Later versions
-	// use Limits.
+	// legacySessionsMax limits the producer sessions per partition before cluster version 3. Later
+	// versions take the limit from the Limits type.
 	legacySessionsMax          = 32_768
 	sessionsExpiredPerApplyMax = 64
 	// sequenceDistanceMax resolves wraparound of sequence numbers. A sequence number that is more
@@ -37,14 +37,16 @@ type batchMeta struct {
 type producerSession struct {
 	producerID int64
 	lastBatch  batchMeta // most recently accepted batch
-	// recordsWritten counts the records accepted in this epoch. It distinguishes a sequence number
-	// that was already used from one that never was.
-	recordsWritten  uint64
-	lastUsedMillis  int64 // append time of the last batch
-	epoch           int16
-	dedupWindowLen  int8    // number of remembered batches before lastBatch
-	dirty           bool    // modified since it was last stored
-	dedupWindowSlot slabRef // slot of the earlier batches in producerSessionTable.dedupWindowSlab; 0 if none
+	// recordsWritten counts the records accepted in this producer epoch. Sequence numbers wrap
+	// around, so the count is needed to determine whether an earlier sequence number was ever used.
+	recordsWritten uint64
+	lastUsedMillis int64 // append time of the last batch
+	epoch          int16
+	dedupWindowLen int8 // number of remembered batches before lastBatch
+	dirty          bool // modified since it was last stored
+	// Slot in producerSessionTable.dedupWindowSlab that holds the batches before lastBatch; 0 if
+	// none.
+	dedupWindowSlot slabRef
 	lruPrev         slabRef // lruPrev and lruNext link the sessions from least to most recently used
 	lruNext         slabRef
 }
@@ -54,8 +56,10 @@ type producerSession struct {
 type dedupWindow [dedupWindowBatches - 1]batchMeta
 
 // checkSequence validates a batch's producer epoch and base sequence. window holds the producer's
-// batches before s.lastBatch. A nil s means that the producer has no session; the caller handles
-// a batch that may start one. The returned offset is meaningful only for Duplicate.
+// recent batches, excluding s.lastBatch. The returned offset is meaningful only for Duplicate.
+//
+// A nil s means that the producer has no session, and yields UnknownProducer. The caller must check
+// separately whether the batch may start a new session.
 func (s *producerSession) checkSequence(window []batchMeta, epoch int16, base int32, count int) (raftcore.Verdict, raftcore.Offset) {
 	switch {
 	case s == nil:
@@ -96,23 +100,26 @@ func (s *producerSession) checkDuplicate(window []batchMeta, base int32, count i
 	return raftcore.SequenceGap, -1
 }
 
-// distanceToNextSequence returns how far base is before the next expected sequence, allowing for
-// wraparound.
+// distanceToNextSequence returns how many sequence numbers base is behind the next expected one,
+// allowing for wraparound.
 func (s *producerSession) distanceToNextSequence(base int32) int64 {
 	return int64((uint32(s.nextSequence()) - uint32(base)) & math.MaxInt32)
 }
 
-// oldestUnackedMark is the value of the base offset field that MarkAsOldestUnacked writes. The
-// negative values belong to MarkAsRetry.
+// oldestUnackedMark is the value that MarkAsOldestUnacked writes to a batch's base offset field. It
+// is positive because MarkAsRetry writes negative values to the same field.
 const oldestUnackedMark = 1
 
-// MarkAsOldestUnacked marks an encoded batch, in place, as the oldest batch that its producer has
-// not seen acknowledged. If the producer has no session, the batch starts one whatever its sequence
-// number. The caller must be sure that the producer will not send an earlier batch again, because
-// the producer would take this batch's acknowledgement as proof that the earlier one is stored.
+// MarkAsOldestUnacked marks an encoded batch, in place, as its producer's oldest unacknowledged
+// batch. If the partition has no session (deduplication state) for the producer, a marked batch
+// starts one, whatever its sequence number.
+//
+// The caller must be sure that the producer will not resend an earlier batch. Once this batch is
+// acknowledged, the producer assumes that all earlier batches are stored.
 func MarkAsOldestUnacked(batch []byte) { recordbatch.SetBase(batch, oldestUnackedMark, 0) }
 
-// canStartSession reports whether a batch may be the first of a producer that has no session.
+// canStartSession reports whether a batch may be accepted from a producer that has no session
+// (deduplication state) in this partition.
 func (m *StateMachine) canStartSession(info *recordbatch.Info) bool {
 	return info.BaseSequence == 0 || info.BaseOffset == oldestUnackedMark && !m.keepsOffsets(info) && m.state.clusterVersion.Has(raftcore.FeatureResumeProducer)
 }

@@ -61,9 +61,9 @@ func (x *sessionHashTable) insertWithoutGrowing(id int64, p slabRef) {
 	x.usedSlots++
 }
 
-// rebuild allocates a new table with capacity for count sessions, and inserts every session that
-// has a batch. It runs whenever the number of sessions doubles, and takes tens of milliseconds for
-// a million.
+// rebuild allocates a new table with capacity for count sessions, and reinserts every session that
+// has an accepted batch. It runs whenever the number of sessions doubles, and takes tens of
+// milliseconds for a million sessions.
 func (x *sessionHashTable) rebuild(sessions *slab[producerSession], count int) {
 	size := hashSlotsMin
 	for 4*count > 3*size {

@@ -7,17 +7,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// producerSessionTable holds a partition's producer sessions, indexed by producer ID and linked in
-// an LRU list. The list is ordered by the offset of each session's last batch.
+// producerSessionTable holds a partition's producer sessions (the deduplication state of each
+// idempotent producer). They are indexed by producer ID and linked in an LRU list. The list is
+// ordered by the offset of each session's last batch.
 type producerSessionTable struct {
 	byProducerID         sessionHashTable
 	sessionSlab          slab[producerSession]
 	dedupWindowSlab      slab[dedupWindow]
 	lruOldest, lruNewest slabRef
 	dirtySessions        []*producerSession // sessions modified since they were last stored
-	// A session whose last batch is before dedupWindowTrimCutoff keeps only that batch. The memory
-	// of its earlier batches is freed gradually, by a pass over sessionSlab from the highest slot
-	// down. dedupWindowTrimCursor is the position of that pass, or 0 if it is finished.
+	// A session whose last batch precedes the offset dedupWindowTrimCutoff remembers only that
+	// batch. The memory of its earlier batches is freed gradually, by a scan of sessionSlab from
+	// the highest slot down. dedupWindowTrimCursor is the next slot to scan, or 0 if the scan is
+	// finished.
 	dedupWindowTrimCutoff raftcore.Offset
 	dedupWindowTrimCursor slabRef
 }
@@ -32,7 +34,8 @@ func (l *producerSessionTable) find(id int64) (*producerSession, slabRef) {
 	return nil, 0
 }
 
-// dedupWindowOf returns the batches before the last one of s, oldest first. s may be nil.
+// dedupWindowOf returns the recent batches of session s, oldest first, excluding s.lastBatch. s may
+// be nil.
 func (l *producerSessionTable) dedupWindowOf(s *producerSession) []batchMeta {
 	if s == nil || s.dedupWindowSlot == 0 || s.lastBatch.offset < l.dedupWindowTrimCutoff {
 		return nil
@@ -76,8 +79,8 @@ func (l *producerSessionTable) allocSession(s producerSession) slabRef {
 	return p
 }
 
-// appendToDedupWindow appends b to the earlier batches of s. If there is no room, it evicts the
-// oldest batch.
+// appendToDedupWindow adds b to the dedup window of s: the producer's recent batches other than its
+// last one. If the window is full, its oldest batch is evicted.
 func (l *producerSessionTable) appendToDedupWindow(s *producerSession, b batchMeta) {
 	if s.dedupWindowSlot == 0 {
 		s.dedupWindowSlot, _ = l.dedupWindowSlab.alloc()
@@ -152,14 +155,15 @@ func (l *producerSessionTable) nextInLRU(s *producerSession) *producerSession {
 	return l.sessionSlab.at(s.lruNext)
 }
 
-// trimDedupWindows makes the sessions whose last batch is before the given offset drop their
-// earlier batches. freeTrimmedDedupWindows frees the memory later.
+// trimDedupWindows makes idle producer sessions remember only their last batch. It affects the
+// sessions whose last batch precedes the given offset. freeTrimmedDedupWindows frees the memory
+// later.
 func (l *producerSessionTable) trimDedupWindows(before raftcore.Offset) {
 	l.dedupWindowTrimCutoff, l.dedupWindowTrimCursor = before, l.sessionSlab.highestSlot
 }
 
-// freeTrimmedDedupWindows checks up to n more sessions, and frees the earlier batches that
-// trimDedupWindows has dropped. Until they are freed, dedupWindowOf ignores them.
+// freeTrimmedDedupWindows frees the memory of the batches that trimDedupWindows has dropped. Each
+// call checks up to n more sessions. Until the batches are freed, dedupWindowOf ignores them.
 func (l *producerSessionTable) freeTrimmedDedupWindows(n int) {
 	for ; n > 0 && l.dedupWindowTrimCursor > 0; n-- {
 		if s := l.sessionSlab.at(l.dedupWindowTrimCursor); s.lastBatch.offset < l.dedupWindowTrimCutoff {
@@ -177,11 +181,12 @@ type sessionLoader struct {
 }
 
 type loadedSession struct {
-	lastBatchOffset raftcore.Offset // offset of the session's last batch
+	lastBatchOffset raftcore.Offset
 	slabRef
 }
 
-// add adds a stored session and its earlier batches.
+// add adds a session that was loaded from the store. window holds the session's recent batches
+// other than its last.
 func (l *sessionLoader) add(s producerSession, window dedupWindow) {
 	if s.lastBatch.offset < l.dedupWindowTrimCutoff {
 		s.dedupWindowLen = 0
@@ -195,8 +200,8 @@ func (l *sessionLoader) add(s producerSession, window dedupWindow) {
 }
 
 // buildLRUList builds the hash table and the LRU list of the loaded sessions. It returns the end
-// offset of the newest batch. It returns ErrCorrupt if the last batches of two sessions overlap,
-// because the LRU order would be ambiguous.
+// offset of the newest batch. The list is ordered by the offset of each session's last batch, so it
+// returns ErrCorrupt if two such batches overlap.
 func (l *sessionLoader) buildLRUList() (end raftcore.Offset, err error) {
 	if len(l.loadedSessions) > 0 {
 		l.byProducerID.rebuild(&l.sessionSlab, len(l.loadedSessions))

@@ -98,7 +98,7 @@ func TestLegacyProducerExpiryEvictsLRU(t *testing.T) {
 		payloads = append(payloads, producerBatch(id, 0, 1))
 	}
 	w.applyRaftEntry(1, payloads...)
-	// Producer 0 is now recent, so 1 and 2 expire first.
+	// Producer 0 appends again, so producers 1 and 2 are the least recently used and expire first.
 	w.applyRaftEntry(1, producerBatch(0, 1, 1), producerBatch(legacySessionsMax, 0, 1), producerBatch(legacySessionsMax+1, 0, 1))
 	w.reopenStateMachine()
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(0, 2, 1), producerBatch(1, 1, 1), producerBatch(2, 1, 1), producerBatch(3, 1, 1)),
@@ -214,8 +214,8 @@ func dumpState(m *StateMachine) (s []string) {
 	return s
 }
 
-// A marked batch starts a session at any sequence number. The session then rejects gaps and detects
-// duplicates like any other, also after a restart.
+// A batch marked by MarkAsOldestUnacked starts a producer session at any sequence number. The
+// session then rejects gaps and detects duplicates like any other, also after a restart.
 func TestMarkedBatchStartsSession(t *testing.T) {
 	marked := func(sequence int32) []byte {
 		b := producerBatch(1, sequence, 2)

@@ -20,9 +20,9 @@ type timeIndexBlock struct {
 	maxTimestamp        int64
 }
 
-// addOffsetIndexRow includes the offset index row r in the block, unless r has no timestamp. If the
-// block then has rowsMax rows, add resets it and returns its maximum timestamp for the caller to
-// store.
+// addOffsetIndexRow adds the offset index row r to the time index block, unless r has no timestamp.
+// If the block then has rowsMax rows, it is full. addOffsetIndexRow then resets the block and
+// returns its maximum timestamp, which the caller must store.
 func (o *timeIndexBlock) addOffsetIndexRow(r *offsetIndexRow, rowsMax int) (blockMaxTimestamp int64, full bool) {
 	if !r.hasTimestamp {
 		return 0, false

@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// ErrTimeIndexIncomplete means that a search depends on records from before Version4 that are not
-// in the time index yet. See NextTimeIndexBackfill.
+// ErrTimeIndexIncomplete means that a search by timestamp depends on records that are not in the
+// time index yet, because they were written before cluster version 4. See NextTimeIndexBackfill.
 var ErrTimeIndexIncomplete = errors.New("partition: cannot search by timestamp yet: records written before the upgrade to cluster version 4 have not been indexed by time")
 
 // Timed is the record found by a timestamp search. TimeMillis is the timestamp that the client set.
@@ -70,7 +70,7 @@ type timeSearch struct {
 	view             store.View
 	keyPrefix        []byte
 	entrySource      RaftEntrySource
-	offsetIndexStart raftcore.Offset // first offset of the first offset index row
+	offsetIndexStart raftcore.Offset // offset at which the offset index's first row begins
 	// firstTimeIndexedOffset is the first offset whose index row stores a record timestamp.
 	firstTimeIndexedOffset raftcore.Offset
 }
@@ -88,9 +88,10 @@ func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource) (*timeSearc
 	return s, err
 }
 
-// forEachTimeIndexBlock calls f for each time index block after offset from, until f returns false.
-// The last call is for the block that is still being filled. complete is false if the scan reaches
-// records from before cluster version 4 that are not in the time index yet.
+// forEachTimeIndexBlock calls f for each time index block after the given offset, until f returns
+// false. The last call is for the block that is still being filled. complete is false if the scan
+// reaches records that are not in the time index yet, because they were written before cluster
+// version 4.
 func (s *timeSearch) forEachTimeIndexBlock(from raftcore.Offset, f func(begin, end raftcore.Offset, latest int64) bool) (complete bool, err error) {
 	begin, more := from, true
 	var undecodable error
@@ -135,13 +136,14 @@ func (s *timeSearch) findAtOrAfterTimestamp(millis int64) (Timed, bool, error) {
 		if ok || err != nil {
 			return found, ok, err
 		}
-		from = end // the block's matching records have been deleted, so try the next block
+		// No match, because the block's matching records have been deleted. Try the next block.
+		from = end
 	}
 	return Timed{}, false, nil
 }
 
-// findTimestampInBlock searches the rows of one block for the first record with a timestamp of at
-// least millis.
+// findTimestampInBlock returns the first record whose timestamp is at least millis within one block
+// of the time index. The block covers the offsets [begin, end).
 func (s *timeSearch) findTimestampInBlock(begin, end raftcore.Offset, millis int64) (found Timed, ok bool, err error) {
 	for begin < end && !ok && err == nil {
 		var r offsetIndexRow
@@ -157,8 +159,8 @@ func (s *timeSearch) findTimestampInBlock(begin, end raftcore.Offset, millis int
 	return found, ok, err
 }
 
-// firstRowReachingTimestamp returns the first row in [begin, end) that may have a record with a
-// timestamp of at least millis, or the zero row if there is none.
+// firstRowReachingTimestamp returns the first offset index row in [begin, end) that may cover a
+// record with a timestamp of at least millis. It returns the zero row if there is none.
 func (s *timeSearch) firstRowReachingTimestamp(begin, end raftcore.Offset, millis int64) (found offsetIndexRow, err error) {
 	var undecodable error
 	err = s.view.Scan(indexRowKey(s.keyPrefix, begin), indexRowKey(s.keyPrefix, end), false, func(key, value []byte) bool {
@@ -192,7 +194,8 @@ func (s *timeSearch) maxTimestampBefore(end raftcore.Offset, floor int64) (int64
 	return floor, nil
 }
 
-// findInPacks returns the first record in a pack with a timestamp of at least millis.
+// findInPacks returns the first compacted record whose timestamp is at least millis. Compacted
+// records are stored in Raft entries called packs.
 func (s *timeSearch) findInPacks(millis int64) (found Timed, ok bool, err error) {
 	for from := s.logStart; from < s.compaction.PackedEnd && !ok && err == nil; {
 		p, exists, findErr := FindPack(s.view, s.keyPrefix, from, func(p *Pack) bool { return p.MaxTimestamp >= millis })
@@ -203,12 +206,15 @@ func (s *timeSearch) findInPacks(millis int64) (found Timed, ok bool, err error)
 			found, ok = t, t.TimeMillis >= millis
 			return !ok
 		})
-		from = p.EndOffset // the pack's matching records may have been deleted
+		// Try the next pack if this one had no match, which happens when its matching records were
+		// deleted.
+		from = p.EndOffset
 	}
 	return found, ok, err
 }
 
-// maxTimestampInPacks returns the largest timestamp of a record in a pack, or math.MinInt64.
+// maxTimestampInPacks returns the largest timestamp of any compacted record, or math.MinInt64 if
+// there is none. Compacted records are stored in Raft entries called packs.
 func (s *timeSearch) maxTimestampInPacks() (int64, error) {
 	latest := int64(math.MinInt64)
 	if !s.hasPackedRange() {
@@ -233,16 +239,16 @@ func (s *timeSearch) maxTimestampInPacks() (int64, error) {
 	return latest, err
 }
 
-// batchesOfRow returns the batches of the Raft entry that the index row r points to. It omits those
-// that end before rowsStart.
+// batchesOfRow returns the batches of the Raft entry that the offset index row r points to. It
+// omits batches that have been deleted or compacted, that is, those that end before rowsStart.
 func (s *timeSearch) batchesOfRow(r *offsetIndexRow) ([]StoredBatch, error) {
 	fill := readResultBuilder{result: Chunk{Next: max(r.firstOffset, s.rowsStart()), HighWatermark: s.highWatermark}, entrySource: s.entrySource, end: s.highWatermark, collectsStored: true}
 	err := fill.addBatchesOfIndexRow(r)
 	return fill.stored, err
 }
 
-// forEachRecord calls f for the retained records of r until f returns false. It skips batches whose
-// maximum timestamp is below millis.
+// forEachRecord calls f for each retained record in the Raft entry that r points to, until f
+// returns false. It skips batches whose maximum timestamp is below millis.
 func (s *timeSearch) forEachRecord(r *offsetIndexRow, millis int64, f func(Timed) bool) error {
 	batches, err := s.batchesOfRow(r)
 	if err != nil {
@@ -251,7 +257,7 @@ func (s *timeSearch) forEachRecord(r *offsetIndexRow, millis int64, f func(Timed
 	return s.forEachRecordOf(batches, millis, f)
 }
 
-// forEachPackedRecord is like forEachRecord, for the records of a pack.
+// forEachPackedRecord is like forEachRecord, but reads a pack (a Raft entry of compacted records).
 func (s *timeSearch) forEachPackedRecord(p *Pack, millis int64, f func(Timed) bool) error {
 	batches, err := ReadPack(s.entrySource, p)
 	if err != nil {

@@ -108,7 +108,8 @@ func TestTimeSearchIgnoresDeletedFutureRecord(t *testing.T) {
 			t.Errorf("since %d: %+v, %v, %v", c.millis, got, ok, err)
 		}
 	}
-	w.deleteRecordsBefore(2) // deletes the record with the far-future timestamp but keeps its index row
+	// Deletes the record with the far-future timestamp but keeps its offset index row.
+	w.deleteRecordsBefore(2)
 	if got, ok, err := w.findByTimestamp(12); err != nil || !ok || got != (Timed{3, 20, 3}) {
 		t.Errorf("since 12, when it is gone: %+v, %v, %v", got, ok, err)
 	}
@@ -173,8 +174,8 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 	})
 }
 
-// checkTimeAndEpochSearches compares FindByTimestamp, FindMaxTimestamp and LeaderEpochEndOffset
-// with a linear scan of all.
+// checkTimeAndEpochSearches compares the results of FindByTimestamp, FindMaxTimestamp and
+// LeaderEpochEndOffset with a linear scan of the expected records.
 func checkTimeAndEpochSearches(t *rapid.T, w *fixture, all []modelRecord, millis int64, term uint64) {
 	start, high := w.machine.Bounds()
 	kept := all[start:]

@@ -16,8 +16,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// transactionMagic is the prefix of an encoded ParticipantCommand. A client cannot imitate it,
-// because byte 16 of a batch must be 2.
+// transactionMagic is the prefix of an encoded command that begins or ends a transaction. A
+// client's record batch cannot start with it: byte 16 of a batch (Kafka's magic byte) must be 2,
+// and byte 16 of this prefix is not.
 const transactionMagic = "mrtransaction-cmd\x01" // the last byte is the version
 
 // EncodeTransactionCommand returns the payload that begins or ends a transaction in a partition.
@@ -34,12 +35,14 @@ func decodeTransactionCommand(payload []byte) (*coordinatorv1.ParticipantCommand
 	return c, proto.Unmarshal(encoded, c) == nil
 }
 
-// transactionOffsets is the part of partitionState that readers need for transactions. It is zero in
-// a partition that has no open transaction with records and has never aborted one.
+// transactionOffsets holds the offsets that readers need to handle transactions. It is part of
+// partitionState. It is zero if the partition has never aborted a transaction and has no records in
+// an open one.
 type transactionOffsets struct {
 	hasUnstable   bool
 	firstUnstable raftcore.Offset // first offset of the oldest open transaction, if hasUnstable
-	abortedEnd    raftcore.Offset // highest end offset that was ever in the aborted index
+	// Highest end offset of any transaction ever aborted in this partition.
+	abortedEnd raftcore.Offset
 }
 
 func (t *transactionOffsets) appendTo(dst []byte) []byte {
@@ -59,8 +62,9 @@ func (f *varintFieldDecoder) readTransactionOffsets(highWatermark raftcore.Offse
 	return t
 }
 
-// lastStable returns the last stable offset: all records before it are committed or aborted.
-// DeleteRecords can move the log start into an open transaction.
+// lastStable returns the last stable offset: all records before it are committed or aborted. The
+// result is at least the log start offset, because DeleteRecords can delete the first records of an
+// open transaction.
 func (b *partitionState) lastStable() raftcore.Offset {
 	if !b.transactions.hasUnstable {
 		return b.highWatermark
@@ -94,8 +98,9 @@ func (m *StateMachine) updateFirstUnstable() {
 	m.state.transactions.hasUnstable, m.state.transactions.firstUnstable = oldest != nil, raftcore.Offset(oldest.GetFirstOffset())
 }
 
-// checkTransaction returns an error unless a batch is transactional exactly if its producer has an
-// open transaction.
+// checkTransaction returns an error if a batch does not match its producer's transaction state. A
+// transactional batch requires an open transaction. A non-transactional batch requires that the
+// producer has none.
 func (m *StateMachine) checkTransaction(info *recordbatch.Info) error {
 	switch {
 	case info.Transactional && !m.transactions.Accepts(transaction.Producer{ID: info.ProducerID, Epoch: info.Epoch}):
@@ -106,8 +111,8 @@ func (m *StateMachine) checkTransaction(info *recordbatch.Info) error {
 	return nil
 }
 
-// applyTransactionCommand begins or ends a transaction. If it ends one that has records, the command
-// takes an offset as the transaction's marker, and the outcome has a Count of 1.
+// applyTransactionCommand begins or ends a transaction. Ending a transaction that has records uses
+// up one offset for its marker, and the outcome then has a Count of 1.
 func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantCommand, b *store.Batch) raftcore.Outcome {
 	o, effect := m.transactions.Apply(c, m.state.logAppendTimeMillis, b)
 	closed, state := effect.Closed, &m.state
@@ -122,7 +127,8 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 		aborted.put(m.keyPrefix, b)
 		state.transactions.abortedEnd = aborted.end
 	}
-	// A newer transaction's command closes an orphaned transaction without a marker.
+	// Only a transaction's own end command writes a marker. If the numbers differ, c belongs to a
+	// newer transaction and has aborted an older one that was left open.
 	if proto.Equal(c.GetNumber(), closed.GetCommand().GetNumber()) {
 		o.Offset, o.Count = state.highWatermark, 1
 		state.highWatermark++
@@ -130,8 +136,8 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 	return o
 }
 
-// markerOrBatch returns the control batch that readers get in place of an end command. It returns
-// any other payload unchanged.
+// markerOrBatch converts a command that ends a transaction into its Kafka transaction marker (a
+// control batch). It returns a payload that is not a transaction command unchanged.
 func markerOrBatch(payload []byte, appendMillis int64) []byte {
 	c, ok := decodeTransactionCommand(payload)
 	if !ok {

@@ -14,7 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// Package compaction has a model test of reads from partitions with transactions.
+// Reads from partitions with transactions are tested against a reference model in package
+// compaction.
 
 // transactionCommand encodes a command for the first transaction of a producer in epoch 0.
 func transactionCommand(producerID int64, result coordinatorv1.TransactionResult) []byte {
@@ -86,8 +87,8 @@ func FuzzTransactionCommand(f *testing.F) {
 	})
 }
 
-// FuzzAbortedTransaction checks that an entry of the aborted index is reported as corrupt, or encodes
-// back to the same bytes.
+// FuzzAbortedTransaction decodes arbitrary bytes as the stored record of an aborted transaction.
+// The record must either be reported as corrupt or encode back to the same bytes.
 func FuzzAbortedTransaction(f *testing.F) {
 	f.Add([]byte{7: 9, 15: 1}, []byte{abortedFormat, 3, 9})
 	f.Add([]byte{7: 9}, []byte{abortedFormat, 9, 10})

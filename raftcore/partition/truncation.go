@@ -7,16 +7,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// truncationMagic is the prefix of an encoded Truncation. A client controls the first bytes of its
-// batches and could imitate this prefix. It still cannot imitate the command, because the command
-// is shorter than a batch header.
+// truncationMagic is the prefix of an encoded Truncation command. A client controls the first bytes
+// of its record batches, so a batch could start with this prefix. The batch still cannot be
+// mistaken for the command, because the command is shorter than a batch header.
 const (
 	truncationMagic    = "mrtrunc"
 	truncationBytesMax = len(truncationMagic) + 1 + 4*binary.MaxVarintLen64
 )
 
-// Format versions of a Truncation, stored in the byte after the magic. Version 2 requires
-// raftcore.Version4; older builds treat it as an invalid batch.
+// Format versions of an encoded Truncation, stored in the byte after truncationMagic. Format
+// version 2 requires cluster version 4. Older builds treat it as an invalid record batch.
 const (
 	truncationVersion  = 1
 	truncationVersion2 = 2 // adds the field Truncation.Into
@@ -26,12 +26,15 @@ const (
 // the leader creates it; clients cannot.
 type Truncation struct {
 	To raftcore.Offset // the new log start offset
-	// Bytes is the total size of the batches in all Raft entries before the one that holds To.
-	Bytes   uint64
-	Discard raftcore.Index // last Raft entry with no record at or after To
-	// Into is nonzero if the offset To is in the middle of a Raft entry. It is the number of that
-	// entry's records before To. They stay on disk until the whole entry is deleted. Retention
-	// always truncates at entry boundaries.
+	// Bytes is the total size of the batches in all Raft entries that precede the entry with the
+	// new log start offset.
+	Bytes uint64
+	// Discard is the index of the last Raft entry that the truncation makes deletable. No entry up
+	// to it has a record at or after the new log start offset.
+	Discard raftcore.Index
+	// Into is the number of records that precede offset To within the same Raft entry. It is 0 if
+	// To is the entry's first offset. Those records stay on disk until the whole entry is deleted.
+	// Retention always truncates at entry boundaries.
 	Into int64
 }
 
@@ -40,9 +43,9 @@ type Truncation struct {
 // truncation adds such an entry. Otherwise each truncation would trigger another one.
 const recordlessRaftEntriesMax = 8
 
-// Empty returns a Truncation that deletes no records. It only allows the Raft log to drop the
-// entries up to index last. The caller must ensure that those entries hold no accepted records.
-// Empty returns false unless there are more than recordlessRaftEntriesMax of them.
+// Empty returns a Truncation that deletes no records, but lets the Raft log drop its entries up to
+// the given index. The caller must ensure that those entries hold no accepted records. Empty
+// returns false unless the Truncation would drop more than recordlessRaftEntriesMax entries.
 func (m *StateMachine) Empty(last raftcore.Index) (Truncation, bool) {
 	b := &m.state
 	return Truncation{To: b.logStart, Bytes: b.bytesBeforeLogStart, Discard: last}, last > b.lastDeletableRaftIndex+recordlessRaftEntriesMax
@@ -78,12 +81,12 @@ func decodeTruncation(payload []byte) (Truncation, bool) {
 	return t, f.fullyDecoded()
 }
 
-// applyTruncation advances the log start. If the log start is already that far, as with a late
-// command from a deposed leader, the result is Duplicate. An inconsistent command is Invalid on
-// every replica and changes nothing.
+// applyTruncation advances the log start offset to t.To. The result is Duplicate if the log already
+// starts there or later, for example when a deposed leader's command arrives late. An inconsistent
+// command is Invalid on every replica and changes nothing.
 //
 // entryStart is the high watermark before the Raft entry that holds the command. A truncation
-// cannot delete records of its own entry.
+// cannot delete records that are in the same Raft entry as the command.
 func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entryStart raftcore.Offset, writes *store.Batch) raftcore.Outcome {
 	b := &m.state
 	if b.hasPackedRange() && t.To <= b.compaction.PackedEnd {
@@ -106,8 +109,9 @@ func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entrySta
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: t.To}
 }
 
-// truncatePacks advances the log start to an offset in the packed range. The other fields of a
-// Truncation describe the offset index, which does not change. They may also predate compaction.
+// truncatePacks advances the log start to an offset in the compacted part of the log. It needs only
+// Truncation.To. The command's other fields describe the offset index, which does not change here.
+// They may also be stale, if they were computed before the compaction.
 func (m *StateMachine) truncatePacks(to raftcore.Offset, writes *store.Batch) raftcore.Outcome {
 	if to <= m.state.logStart {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: m.state.logStart}
