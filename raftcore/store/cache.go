@@ -77,8 +77,9 @@ type entryCache struct {
 	unfreedEvictedBytes int // total size of evicted entries that are still in the backing array
 	bytesMax            int
 
-	sharedBudget         *Recent // shared by all logs of the node; nil means only bytesMax applies
-	bytesCountedInBudget int     // normally cachedBytes + unfreedEvictedBytes
+	sharedBudget *Recent // shared by all logs of the node; nil means only bytesMax applies
+	// Amount last charged to sharedBudget; normally cachedBytes + unfreedEvictedBytes.
+	bytesCountedInBudget int
 }
 
 func cachedEntrySize(e *raftpb.Entry) int { return cachedEntryOverheadBytes + len(e.GetData()) }

@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// openLogsSharingCache opens the logs of several groups with a shared cache budget.
+// openLogsSharingCache opens the logs of several Raft groups with a shared cache budget.
 func openLogsSharingCache(t *testing.T, groups int, bytesPerLog, totalBytes int) (*MemKV, *Recent, []*Log) {
 	t.Helper()
 	kv, recent := NewMem(), NewCacheBudget(totalBytes)

@@ -22,8 +22,8 @@ func (e *CorruptionError) Error() string { return fmt.Sprintf("%s is corrupt: %v
 // Unwrap returns ErrDamaged and the cause.
 func (e *CorruptionError) Unwrap() []error { return []error{ErrDamaged, e.Err} }
 
-// AsCorruptionError converts an error from reading the data of group g to a CorruptionError. It
-// returns nil if err does not indicate corruption.
+// AsCorruptionError converts an error from reading the data of Raft group g to a CorruptionError.
+// It returns nil if err does not indicate corruption.
 func AsCorruptionError(g raftcore.GroupID, err error) *CorruptionError {
 	var d *CorruptionError
 	switch {
@@ -48,12 +48,12 @@ type CorruptionNotifier interface {
 	OnDamage(f func(*CorruptionError))
 }
 
-// Mark records that a replica is corrupt and has lost data that it acknowledged. The replica must
-// never run again, because it would vote as if it still had that data.
+// Mark is a stored record that a replica is corrupt and has lost data that it acknowledged. The
+// replica must never run again, because it would vote as if it still had that data.
 //
-// Storing a mark also turns the replica's identity record into a tombstone, so that older builds do
-// not run the replica either. The replica's data may hold the only intact copy of some entries. It
-// is therefore kept until the replacement replica is a voter, or until the cluster orders its
+// Storing a Mark also tombstones the replica's identity record, so that older builds do not run the
+// replica either. The replica's data may hold the only intact copy of some entries. The data is
+// therefore kept until the replacement replica is a voter, or until the cluster orders its
 // deletion.
 type Mark struct {
 	Group   raftcore.GroupID
@@ -88,8 +88,7 @@ func PutCorruptMark(b *Batch, m Mark) {
 // deletes the replica's data.
 func DeleteCorruptMark(b *Batch, g raftcore.GroupID) { b.Delete(corruptMarkKey(g)) }
 
-// LoadCorruptMarks returns the marks of all corrupt replicas in the store, in ascending group
-// order.
+// LoadCorruptMarks returns the Mark of every corrupt replica in the store, sorted by Raft group ID.
 func LoadCorruptMarks(v View) (marks []Mark, err error) {
 	var fault error
 	err = v.Scan(nodeRecordKey(keyKindCorruptMark), nodeRecordKey(keyKindCorruptMark+1), false, func(key, value []byte) bool {

@@ -1,7 +1,7 @@
 // Package store implements a node's persistent storage: the key layout, the log and state of each
 // Raft group, and the key-value stores that hold them.
 //
-//	Log (one per group, implements raft.Storage)      LoadNodeRecord, LoadReplicas
+//	Log (a raft.Storage, one per Raft group)          LoadNodeRecord, LoadReplicas
 //	        |  operations into a Batch                        |  reads
 //	        v                                                 v
 //	     KV.Commit(batch, sync)                           KV.View()
@@ -12,17 +12,19 @@
 //	        values, synced      values, pointers
 //
 // The code above KV does no I/O of its own: it adds operations to batches, which the caller
-// commits, and reads from views. A Log belongs to its replica's actor, and the write side of a KV
-// belongs to the LogWriter. Any goroutine may take and use a View.
+// commits, and reads from views. A Log belongs to its replica's actor. Commits belong to the
+// LogWriter, the actor that writes the batches of all replicas. Any goroutine may take and use a
+// View.
 //
-// The package does not acknowledge writes or decide which entries are committed. Only the Pebble
-// files read a clock. An open store on disk runs three goroutines besides Pebble's own; a MemKV
-// runs none.
+// The package does not acknowledge writes or decide which entries are committed. Only the code in
+// pebble*.go reads a clock. An open store on disk runs three goroutines besides Pebble's own; a
+// MemKV runs none.
 //
 // # Key layout
 //
-// A key starts with one byte for its key space, followed by big-endian IDs. Each value starts with
-// the version of its encoding.
+// A key starts with one byte for its key space (0, 1 or 2), followed by big-endian IDs. A capital
+// letter below is a literal byte, and "group" is a Raft group ID. Each value starts with the
+// version of its encoding.
 //
 //	0 F                         storage format
 //	0 N                         node record: cluster ID, store ID, node ID, start count
@@ -36,23 +38,24 @@
 //	2 group generation M ...    state machine data
 //	2 group generation L index  log entries
 //
-// A generation is one complete copy of a group's data. A snapshot is a key range in space 2. It
-// never includes the hard state, because a copied vote would be a double vote. The sender reads it
-// from one View (snapshot.go), and the receiver writes it to the next generation (staging.go). That
-// generation has no effect until a single batch makes it current and deletes the old one.
+// A generation is one complete copy of a Raft group's data. A snapshot is a key range in space 2.
+// It never includes the hard state, because a replica that copied another's vote could vote twice
+// in one term. The sender reads the snapshot from one View (snapshot.go), and the receiver writes
+// it to the next generation (staging.go). That generation has no effect until a single batch makes
+// it current and deletes the old one.
 //
 // # Failures
 //
 // Pebble's Commit returns nil after a failed fsync and panics after a failed write. This package
 // turns both into an error from KV.Commit and one call of OnFatal. After that no commit succeeds,
 // and Pebble is not called again, not even to close it (pebble_fail.go). OnFatal may return,
-// because a node is a library and only the commands exit the process; Fatalf never returns to
-// Pebble.
+// because a node can run as a library, and only the command-line programs exit the process. The
+// Fatalf method that Pebble calls blocks forever instead of returning.
 //
 // Corruption that Pebble would mistake for the end of its write-ahead log (WAL) is detected before
-// Pebble is opened (pebble_wal.go). The package accepts an intact copy of a corrupt value
-// (repair.go), but does not search for one. If a store cannot be trusted as a whole, opening it
-// fails and the node must be replaced.
+// Pebble is opened (pebble_wal.go). The package can replace a corrupt value with an intact copy
+// (repair.go), but the caller must find that copy. If a store cannot be trusted as a whole, opening
+// it fails and the node must be replaced.
 //
 // # Compatibility
 //

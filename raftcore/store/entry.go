@@ -88,8 +88,9 @@ func limitEntriesToBytes(ents []*raftpb.Entry, maxBytes uint64) ([]*raftpb.Entry
 	return ents[:len(ents):len(ents)], size
 }
 
-// ReadEntryData returns the position and data of entry i of a group, for readers that have no Log.
-// The caller may keep the data. It returns ErrNotFound if the entry is not in the log.
+// ReadEntryData returns the position and data of entry i in a Raft group's log. It reads directly
+// from v, for callers that have no Log. The caller may keep the data. It returns ErrNotFound if the
+// entry is not in the log.
 func ReadEntryData(v View, g raftcore.GroupID, gen uint64, i raftcore.Index) (raftcore.Position, []byte, error) {
 	value, err := v.Get(appendEntryKey(make([]byte, 0, entryKeyBytes), generationDataKey(g, gen, keyKindEntry), i))
 	if errors.Is(err, ErrNotFound) {
@@ -111,9 +112,10 @@ type prefetcher interface {
 	prefetch(lo, hi []byte, bytesMax int) error
 }
 
-// PrefetchEntries starts to load a group's entries from first to last, inclusive, into the page
-// cache. It stops after about bytesMax. The entries of all groups are interleaved in the journal,
-// so the kernel's read-ahead does not find them, and each read would wait for the disk in turn.
+// PrefetchEntries starts to load a Raft group's entries in [first, last] into the page cache. It
+// stops after about bytesMax bytes. The kernel's read-ahead cannot do this, because the entries of
+// all Raft groups are interleaved in the journal. Without prefetching, each read would wait for the
+// disk in turn.
 func PrefetchEntries(v View, g raftcore.GroupID, gen uint64, first, last raftcore.Index, bytesMax int) error {
 	p, ok := v.(prefetcher)
 	if !ok {

@@ -28,7 +28,7 @@ var (
 
 // Errors returned when reading a Raft group's data.
 var (
-	// ErrNoGroup means that the store holds no replica of the group.
+	// ErrNoGroup means that the store holds no replica of the Raft group.
 	ErrNoGroup = errors.New("store: no such Raft group")
 	// ErrTombstone means that the replica was deleted and only its tombstone remains.
 	ErrTombstone = errors.New("store: the replica was deleted from this node")

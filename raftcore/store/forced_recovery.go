@@ -9,14 +9,14 @@ import (
 )
 
 // This file deliberately violates Raft's safety guarantees. It is for offline disaster recovery, on
-// the store of a stopped node, after a group has permanently lost a majority of its disks.
+// the store of a stopped node, after a Raft group has permanently lost a majority of its disks.
 
 // recoveryReadBytesMax limits how many bytes of entries EachUnappliedEntry reads at a time.
 const recoveryReadBytesMax = 16 << 20
 
 // ForceSoleVoter adds operations to b that make this replica, on the given node, the only member of
-// its Raft group. term must be higher than any term that the group has used. The Log must not be
-// used afterwards.
+// its Raft group. term must be higher than any term that the Raft group has used. The Log must not
+// be used afterwards.
 //
 // All entries in the log become committed. Unapplied membership changes become empty entries,
 // because they would bring back lost members. If finalEntryData is not nil, it is appended as one
@@ -75,7 +75,8 @@ func (l *Log) EachUnappliedEntry(f func(*raftpb.Entry) error) error {
 }
 
 // ResetToJoining adds operations to b that erase a replica's data but keep its ID, so that it joins
-// its Raft group like a new replica. Use it when the group was recovered from another replica.
+// its Raft group like a new replica. Use it when a disaster recovery continues the Raft group from
+// another replica.
 func ResetToJoining(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	b.DeleteRange(groupDataRange(g))
 	PutJoiningReplica(b, g, r)

@@ -255,8 +255,8 @@ func FuzzGroups(f *testing.F) {
 	})
 }
 
-// FuzzKeys checks that entry keys sort by group, generation and index, that the index can be
-// decoded again, and that a group's key range holds only its own keys.
+// FuzzKeys checks three properties of Raft entry keys. They sort by Raft group, generation and
+// index. The index can be decoded from the key. A Raft group's key range holds only its own keys.
 func FuzzKeys(f *testing.F) {
 	f.Add(uint64(1), uint64(1), uint64(2), uint64(1), uint64(1), uint64(255))
 	f.Add(uint64(255), uint64(math.MaxUint64), uint64(0), uint64(256), uint64(0), uint64(math.MaxUint64))

@@ -76,13 +76,14 @@ func loadReplicaIdentity(v View, g raftcore.GroupID) (StoredReplica, error) {
 }
 
 // CurrentKeyGeneration returns the generation that Raft group g currently uses. A generation is a
-// numbered copy of the group's data. It returns ErrNoGroup or ErrTombstone if there is no replica.
+// numbered copy of the Raft group's data. It returns ErrNoGroup or ErrTombstone if there is no
+// replica.
 func CurrentKeyGeneration(v View, g raftcore.GroupID) (uint64, error) {
 	s, err := loadReplicaIdentity(v, g)
 	return s.KeyGeneration, err
 }
 
-// Birth holds the initial state of one replica of a newly bootstrapped group.
+// Birth holds the initial state of one replica of a newly bootstrapped Raft group.
 type Birth struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID
@@ -91,20 +92,21 @@ type Birth struct {
 	Machine func(b *Batch, prefix []byte)
 }
 
-// bootstrapLogPosition is the log position at which every Raft group starts. The group behaves as
-// if entry 1 had set the initial membership and had then been compacted. Replaying membership
-// changes on an empty ConfState instead would make etcd/raft panic.
+// bootstrapLogPosition is the log position at which every Raft group starts. A new Raft group
+// behaves as if entry 1 had set the initial membership and had then been compacted. Starting from
+// an empty ConfState instead would not work: etcd/raft would panic when it replays the membership
+// changes.
 var bootstrapLogPosition = raftcore.Position{Index: 1, Term: 1}
 
 // PutBirth adds to b the records that bootstrap a new Raft group. They are the same on every
 // initial replica, except for the replica ID. Commit b with an fsync. The store must have no record
-// of the group, not even a tombstone.
+// of the Raft group, not even a tombstone.
 func PutBirth(b *Batch, birth Birth) {
 	PutBirthInTerm(b, birth, bootstrapLogPosition.Term)
 }
 
-// PutBirthInTerm is like PutBirth, but recreates a group that existed before. term must be
-// higher than any term that the group has used.
+// PutBirthInTerm is like PutBirth, but recreates a Raft group that existed before. term must be
+// higher than any term that the Raft group has used.
 func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 	voters := slices.Sorted(maps.Keys(birth.Members))
 	cs := &raftpb.ConfState{}
@@ -125,10 +127,10 @@ func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 }
 
 // PutJoiningReplica adds to b the records of a new replica that joins an existing Raft group. The
-// replica has an empty log and no membership. It does not campaign until it receives a snapshot,
-// which it always needs because every group starts with a compacted log.
+// replica has an empty log and no membership, and does not campaign until it receives a snapshot.
+// It always needs a snapshot, because even a new Raft group's log starts after a compacted entry.
 //
-// Commit b with an fsync. The store must have no record of the group, not even a tombstone.
+// Commit b with an fsync. The store must have no record of the Raft group, not even a tombstone.
 func PutJoiningReplica(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	putJoiningReplicaKeys(b, g, r, firstKeyGeneration)
 }
@@ -167,7 +169,8 @@ type ReplicaSummary struct {
 	StoredReplica
 	Term, Vote                                           uint64
 	CommitIndex, AppliedIndex, TruncatedIndex, LastIndex raftcore.Index
-	// True if data of a replaced replica or of a partial snapshot remains.
+	// HasStaleGenerations is true if the store still holds data of a replaced replica or of a
+	// partly received snapshot.
 	HasStaleGenerations bool
 }
 

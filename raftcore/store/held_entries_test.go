@@ -20,12 +20,14 @@ func truncateHolding(t *testing.T, kv KV, l *Log, v raftcore.Version, through ra
 	must(t, kv.Commit(b, true))
 }
 
-// wantStoredEntries checks which entries kv has, and that Raft sees only those from first on.
+// wantStoredEntries checks that kv holds exactly the wanted entry indexes, and that the log which
+// Raft sees starts at the given first index.
 func wantStoredEntries(t *testing.T, kv KV, first uint64, want ...uint64) {
 	t.Helper()
 	l, v := openLog(t, kv, 0), viewOf(t, kv)
 	var got []uint64
-	for key := range keyValuesOfGeneration(t, v, l.KeyGeneration()) { // the order is restored below
+	// Map order does not matter: got is sorted below.
+	for key := range keyValuesOfGeneration(t, v, l.KeyGeneration()) {
 		if key[0] == keyKindEntry {
 			got = append(got, binary.BigEndian.Uint64([]byte(key[1:])))
 		}
@@ -45,7 +47,8 @@ func TestHeldEntriesOutliveTruncation(t *testing.T) {
 		l := createLogForSnapshot(t, kv, 10, 10, 1, 8)
 		truncateHolding(t, kv, l, raftcore.Version8, 6, HeldEntries{Held: []raftcore.Index{2, 3, 6, 8, 9}})
 		wantStoredEntries(t, kv, 7, 2, 3, 6, 7, 8, 9, 10)
-		// Raft still needs entry 8, although it is released.
+		// The state machine releases entry 8, but it must stay in the store because the log is
+		// truncated only through entry 6.
 		truncateHolding(t, kv, l, raftcore.Version8, 6, HeldEntries{Held: []raftcore.Index{2, 9}, Released: []raftcore.Index{3, 6, 8}})
 		wantStoredEntries(t, kv, 7, 2, 7, 8, 9, 10)
 		truncateHolding(t, kv, l, raftcore.Version8, 10, HeldEntries{Held: []raftcore.Index{2, 9}})

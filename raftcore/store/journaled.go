@@ -118,8 +118,8 @@ func (k *JournaledKV) View() (View, error) {
 	return k.newView()
 }
 
-// newView pins the journal's segments before it reads the index. Every value that the view points
-// to therefore stays readable.
+// newView returns a view of the store. It pins the journal's segments before it reads the index, so
+// garbage collection cannot delete a value that the view points to.
 func (k *JournaledKV) newView() (*journaledView, error) {
 	pin := k.journal.Pin()
 	v, err := k.index.View()

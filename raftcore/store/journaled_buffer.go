@@ -7,16 +7,16 @@ import (
 	"sync"
 )
 
-// indexBufferBytesMax limits the buffered keys and values to about 4,000 operations, which Pebble
-// applies in a few milliseconds.
+// indexBufferBytesMax limits the total size of the keys and values in an indexBuffer. It
+// corresponds to about 4,000 operations, which Pebble applies in a few milliseconds.
 const indexBufferBytesMax = 256 << 10
 
 // indexBuffer buffers commits to a JournalIndex until the index is read or the buffer is full. This
 // is safe because durability comes from the journal, so only readers need the index to be current.
 //
 // The buffer writes only the last value of each key, in key order. This saves CPU time, because
-// each write costs Pebble a skiplist search, and most keys are overwritten soon: five of the seven
-// that a log entry sets.
+// each write costs Pebble a skiplist search, and most keys are overwritten soon. Of the seven keys
+// that one Raft entry sets, five are overwritten again.
 //
 // Invariant: the index receives whole commits, in commit order.
 type indexBuffer struct {
@@ -26,7 +26,8 @@ type indexBuffer struct {
 	ops           []bufferedOp
 	keyValueBytes []byte // keys and values of ops
 	sortedBatch   Batch
-	failure       error // first error from the index, which then lacks a commit and must not be read
+	// First error from the index; after it, the index is missing a commit and must not be read.
+	failure error
 }
 
 // bufferedOp is a buffered Set or Delete. Its offsets refer to indexBuffer.keyValueBytes.
@@ -36,7 +37,7 @@ type bufferedOp struct {
 }
 
 // bufferCommit buffers one commit, or applies it to the index if it cannot be buffered. The caller
-// may reuse the slices in b as soon as add returns.
+// may reuse the slices in b as soon as bufferCommit returns.
 func (g *indexBuffer) bufferCommit(b *Batch) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

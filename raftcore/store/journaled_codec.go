@@ -34,9 +34,9 @@ const (
 	opSetUncached Kind = 4
 )
 
-// takeNextValueSpan removes the location of the next large value from spans, and returns it with
-// the remaining locations. It takes from the end of spans if uncached is set, and otherwise from
-// the front.
+// takeNextValueSpan returns the journal location of a frame's next large value, and the locations
+// that remain. A frame stores values that may bypass the page cache last, in reverse order. So if
+// uncached is set, the location is taken from the end of spans, and otherwise from the front.
 func takeNextValueSpan(spans []journal.ValueSpan, uncached bool) (journal.ValueSpan, []journal.ValueSpan) {
 	if last := len(spans) - 1; uncached {
 		return spans[last], spans[:last]

@@ -21,8 +21,8 @@ const (
 // gcScanResult is the result of one garbage collection scan of the index.
 type gcScanResult struct {
 	commitsWithDeletes uint64
-	activeSegment      uint32           // the segment that was being appended to
-	liveBytesBySegment map[uint32]int64 // live bytes, by segment number
+	activeSegment      uint32 // the segment that was being appended to
+	liveBytesBySegment map[uint32]int64
 	// hasSparseSegment is true if some segment holds little live data. Freeing that segment takes
 	// two more scans: one to copy its live values out, and one to drop it.
 	hasSparseSegment bool
@@ -50,8 +50,9 @@ func (k *JournaledKV) Flush() error {
 	return nil
 }
 
-// WriteSyncMarker fsyncs the journal and records on disk how far it is synced. The next start can
-// then detect the loss of the last commits. Call it when nothing has been committed for a while.
+// WriteSyncMarker fsyncs the journal and records on disk how far it is synced. When the journal is
+// next opened, it can then detect corruption in the last commits, which would otherwise look like a
+// torn write. Call it when nothing has been committed for a while.
 func (k *JournaledKV) WriteSyncMarker() error {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
@@ -95,8 +96,9 @@ func (k *JournaledKV) CollectGarbage(throttle func(bytes int) bool) error {
 	return k.deleteDroppedThenRelocate(sparse, throttle)
 }
 
-// dropDeadAndFindSparse scans the index, drops the segments without live values, and returns the
-// segments whose values should be relocated.
+// dropDeadAndFindSparse scans the index and drops the journal segments that hold no live values. It
+// returns the sparse (mostly empty) segments, whose live values should be copied to the end of the
+// journal.
 func (k *JournaledKV) dropDeadAndFindSparse() (sparse []uint32, err error) {
 	seen := gcScanResult{commitsWithDeletes: k.commitsWithDeletes.Load()}
 	end, err := k.advanceReplayPosition()
@@ -104,7 +106,9 @@ func (k *JournaledKV) dropDeadAndFindSparse() (sparse []uint32, err error) {
 		return nil, err
 	}
 	seen.activeSegment = end.Segment()
-	if err := k.Flush(); err != nil { // crash recovery must not need any segment dropped below
+	if err := k.Flush(); err != nil {
+		// Flush first, so that crash recovery does not need to replay any segment that is dropped
+		// below.
 		return nil, err
 	}
 	if seen.liveBytesBySegment, err = k.liveBytesBySegment(); err != nil {
@@ -121,9 +125,10 @@ func (k *JournaledKV) dropDeadAndFindSparse() (sparse []uint32, err error) {
 	return sparse, nil
 }
 
-// advanceReplayPosition records the end of the journal in the index as the position at which crash
-// recovery starts, and returns it. Normally only a commit moves that position. After a restart or a
-// sync marker, it may therefore still be in an earlier segment.
+// advanceReplayPosition stores the current end of the journal in the index, as the position at
+// which crash recovery starts. It returns that position. Normally only a commit advances the stored
+// position. A restart or WriteSyncMarker can start a new segment without a commit, which leaves the
+// position in an earlier segment.
 func (k *JournaledKV) advanceReplayPosition() (journal.Position, error) {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
@@ -195,7 +200,8 @@ func scanSmallValues(v View, f func(key, value []byte) bool) error {
 	return v.Scan(nil, bytes.Repeat([]byte{0xff}, entryKeyBytes+1), false, f)
 }
 
-// valueToRelocate identifies a journal value that is to be relocated.
+// valueToRelocate identifies a live value that garbage collection will copy to the end of the
+// journal.
 type valueToRelocate struct {
 	key  []byte
 	span journal.ValueSpan

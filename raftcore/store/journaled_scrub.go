@@ -8,8 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// Scrub counts each journal value and each index key as at least this many bytes toward its limit.
-// This accounts for the fixed cost of a disk read and of an iterator step.
+// Scrub verifies a limited number of bytes per call. It counts each journal value and each index
+// key as at least this many bytes, to account for the fixed cost of a disk read and of an iterator
+// step.
 const (
 	scrubValueCostMin = 4 << 10
 	scrubKeyCostMin   = 512

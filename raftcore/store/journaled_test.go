@@ -15,12 +15,13 @@ import (
 // journaledFixture is a JournaledKV on a crashable in-memory disk, with a model of its expected
 // contents.
 type journaledFixture struct {
-	t                       *testing.T
-	rnd                     *rand.Rand
-	fs                      *journal.MemFS
-	index                   *MemKV
-	kv                      *JournaledKV
-	validContentsAfterCrash [][]string // after the last synced commit and after each later one
+	t     *testing.T
+	rnd   *rand.Rand
+	fs    *journal.MemFS
+	index *MemKV
+	kv    *JournaledKV
+	// The contents as of the last synced commit, and as of each later commit.
+	validContentsAfterCrash [][]string
 	model                   *kvModel
 }
 
@@ -280,8 +281,9 @@ func TestGCDoesNotCopyChangedValues(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
-// Garbage collection must keep the segment in which crash recovery would start. That can be an old
-// segment, because each restart begins a new segment without a commit.
+// Garbage collection must keep the journal segment in which crash recovery would start to replay.
+// That need not be the newest segment: each restart opens a new segment, but leaves the replay
+// position in the old one.
 func TestGCKeepsSegmentNeededForReplay(t *testing.T) {
 	r := newJournaledFixture(t, 1)
 	b := new(Batch)

@@ -95,8 +95,8 @@ func (v *journaledView) Close() error {
 	return v.View.Close()
 }
 
-// copyLiveValue adds a write to b that stores value m again, so that it moves to the end of the
-// journal. It skips a value that is corrupt, or that was overwritten or deleted.
+// copyLiveValue adds to b a write of the value that m identifies. Committing b then moves the value
+// to the end of the journal. copyLiveValue skips a value that is corrupt, overwritten or deleted.
 func (v *journaledView) copyLiveValue(b *Batch, m valueToRelocate) error {
 	value, err := v.View.Get(m.key)
 	if errors.Is(err, ErrNotFound) {

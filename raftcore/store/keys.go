@@ -15,13 +15,14 @@ const (
 
 // Key kinds, which identify the type of record within a key space.
 const (
-	keyKindFormat           byte = 'F' // the first five kinds are in keySpaceNode
+	keyKindFormat           byte = 'F' // this kind and the next four are in keySpaceNode
 	keyKindNode             byte = 'N'
 	keyKindBootIDs          byte = 'S'
 	keyKindSupportedVersion byte = 'K'
 	keyKindRecovery         byte = 'R'
-	keyKindHardState        byte = 'H' // kinds in keySpaceGroups, stored after the Raft group ID
-	keyKindIdentity         byte = 'I'
+	// This kind and the next are in keySpaceGroups, and follow the Raft group ID in the key.
+	keyKindHardState byte = 'H'
+	keyKindIdentity  byte = 'I'
 	// Kinds in keySpaceData, stored after the Raft group ID and the generation number.
 	keyKindAppliedState byte = 'A'
 	keyKindEntry        byte = 'L'
@@ -29,18 +30,20 @@ const (
 )
 
 const (
-	groupKeyBytes    = 1 + 8 + 1         // key space, Raft group ID, kind
-	dataKeyBytes     = 1 + 8 + 8 + 1     // key space, Raft group ID, generation, kind
-	entryKeyBytes    = dataKeyBytes + 8  // data key followed by the entry index
-	generationOffset = groupKeyBytes - 1 // offset of the generation in a data key
+	groupKeyBytes = 1 + 8 + 1        // key space, Raft group ID, kind
+	dataKeyBytes  = 1 + 8 + 8 + 1    // key space, Raft group ID, generation, kind
+	entryKeyBytes = dataKeyBytes + 8 // data key followed by the entry index
+	// Byte offset of the generation number in a keySpaceData key.
+	generationOffset = groupKeyBytes - 1
 )
 
 // raftLogIndexMax is the highest valid log index. raftcore applies the same limit to messages from
 // peers. It is low enough that index arithmetic cannot overflow.
 const raftLogIndexMax = 1 << 62
 
-// firstKeyGeneration is the generation number in the keys of a new replica. Each snapshot that the
-// replica receives is written under the next number.
+// firstKeyGeneration is the generation of a new replica. The generation is a number in the keys of
+// the replica's data. Each snapshot that the replica receives is written under the next generation,
+// so it does not overwrite the current data.
 const firstKeyGeneration = 1
 
 func nodeRecordKey(kind byte) []byte { return []byte{keySpaceNode, kind} }
@@ -66,8 +69,8 @@ func appendEntryKey(dst, prefix []byte, i raftcore.Index) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, prefix...), uint64(i))
 }
 
-// RaftGroupOfKey returns the Raft group that key belongs to, and whether it is the key of that
-// group's hard state. ok is false if the key belongs to no group.
+// RaftGroupOfKey returns the Raft group that key belongs to, and whether it is the key of that Raft
+// group's hard state. ok is false if the key belongs to no Raft group.
 func RaftGroupOfKey(key []byte) (g raftcore.GroupID, isHardState, ok bool) {
 	if len(key) < groupKeyBytes || key[0] != keySpaceGroups && key[0] != keySpaceData {
 		return 0, false, false
@@ -101,7 +104,8 @@ func prefixUpperBound(prefix []byte) []byte {
 	return nil
 }
 
-// StateMachineKeyPrefix returns the prefix under which the state machine of g keeps its keys.
+// StateMachineKeyPrefix returns the prefix under which the state machine of Raft group g keeps its
+// keys. gen is the generation (the numbered copy of the replica's data).
 func StateMachineKeyPrefix(g raftcore.GroupID, gen uint64) []byte {
 	return generationDataKey(g, gen, keyKindStateMachine)
 }

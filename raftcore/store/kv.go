@@ -41,9 +41,8 @@ type View interface {
 	Close() error
 }
 
-// SpaceRetainingView is a View that can report whether it prevents disk space from being freed.
-// Data that is deleted after a view was opened stays on disk until the view is closed, whichever
-// Raft group it belongs to.
+// SpaceRetainingView is a View that can report whether it prevents disk space from being freed. An
+// open view keeps on disk all data that was deleted after it was opened, in any Raft group.
 type SpaceRetainingView interface {
 	KeepsSpace() bool
 }
@@ -58,7 +57,7 @@ const (
 	DeleteRange             // deletes the keys in [Key, Value)
 )
 
-// Op is one operation of a Batch. The value of a Set is Head followed by Value.
+// Op is one operation of a Batch. A Set operation stores the concatenation of Head and Value.
 type Op struct {
 	Kind       Kind
 	Cold       bool // hint that the value will not be read soon
@@ -80,7 +79,8 @@ func (b *Batch) Require(v raftcore.Version) {
 	b.requiredClusterVersion = max(b.requiredClusterVersion, v)
 }
 
-// Requires returns the highest version passed to Require, or 0 if any build can read b.
+// Requires returns the cluster version that a build must support to read the data in b. That is the
+// highest version passed to Require, or 0 if any build can read b.
 func (b *Batch) Requires() raftcore.Version { return b.requiredClusterVersion }
 
 // Grow reserves capacity for the given number of additional operations.

@@ -18,16 +18,17 @@ import (
 // Append and PutAppliedState take effect in the Log immediately, but become durable only when the
 // batch is committed. This is safe for two reasons:
 //   - etcd/raft reads an entry from storage only after it knows that the entry is stable.
-//   - A group's batches are committed in the order they were built, so a crash preserves a prefix.
+//   - A Log's batches are committed in the order they were built, so a crash preserves a prefix.
 //
-// The caller must commit every batch. If a commit fails, it must discard the Log and its Core. A
-// violated invariant causes a panic, which stops this replica but not the other groups.
+// The caller must commit every batch. If a commit fails, it must discard the Log and the
+// raftcore.Core that uses it. A violated invariant causes a panic, which stops this replica but not
+// those of other Raft groups.
 //
 // Invariant: appliedState.LastTruncated.Index <= appliedState.AppliedIndex <= lastIndex.
 //
 // Invariant: the entries (appliedState.LastTruncated.Index, lastIndex] are contiguous, and each is
-// either stored or being written. Earlier entries are stored only while the state machine holds
-// them (see PutAppliedStateHolding).
+// either stored or being written. Earlier entries are stored only while the state machine needs
+// them (see HeldEntries).
 type Log struct {
 	kv            KV
 	group         raftcore.GroupID
@@ -43,8 +44,9 @@ type Log struct {
 	stagedSnapshot *StagedSnapshot // the snapshot being received, or nil
 	// hasPartialSnapshot is true if the store held a partly received snapshot when the log was
 	// opened.
-	hasPartialSnapshot     bool
-	hasReplacedReplicaData bool // the store still holds data of the replica that this one replaces
+	hasPartialSnapshot bool
+	// The store still holds data of a corrupt replica that this replica replaces.
+	hasReplacedReplicaData bool
 
 	hardStateKey, appliedStateKey, entryKeyPrefix []byte
 }
@@ -171,16 +173,16 @@ func (l *Log) entryKeyAt(i raftcore.Index) []byte {
 // Replica returns the ID of this replica.
 func (l *Log) Replica() raftcore.ReplicaID { return l.replica }
 
-// KeyGeneration returns the number of the current copy of the group's data. Installing a snapshot
-// increments it.
+// KeyGeneration returns the number of the current copy of the Raft group's data. That number is
+// part of the data's keys. Installing a snapshot increments it.
 func (l *Log) KeyGeneration() uint64 { return l.keyGeneration }
 
 // AppliedState returns the most recently loaded or stored state. It belongs to the Log, so Clone it
 // before changing it.
 func (l *Log) AppliedState() *State { return &l.appliedState }
 
-// DropCache frees all cached entries, for example when the group is quiesced. The term of the last
-// entry is remembered, because every election needs it.
+// DropCache frees all cached entries, for example when the Raft group is quiesced. The term of the
+// last entry is remembered, because every election needs it.
 func (l *Log) DropCache() {
 	if n := len(l.cache.ents); n > 0 {
 		l.lastTermLookup = raftcore.Position{Index: l.lastIndex, Term: l.cache.ents[n-1].GetTerm()}

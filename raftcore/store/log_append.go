@@ -31,7 +31,7 @@ func (l *Log) Append(b *Batch, m *raftpb.Message) {
 		meta := m.GetSnapshot().GetMetadata()
 		l.activateSnapshot(b, raftcore.Position{Index: raftcore.Index(meta.GetIndex()), Term: meta.GetTerm()})
 	}
-	// All zero if m has no hard state.
+	// Term, Vote and Commit are all zero if m carries no hard state.
 	if m.GetTerm() != 0 || m.GetVote() != 0 || m.GetCommit() != 0 {
 		l.hardState = &raftpb.HardState{Term: new(m.GetTerm()), Vote: new(m.GetVote()), Commit: new(m.GetCommit())}
 		b.Set(l.hardStateKey, encodeHardState(m.GetTerm(), m.GetVote(), m.GetCommit()))
@@ -83,19 +83,22 @@ func (l *Log) addEntriesToBatch(b *Batch, ents []*raftpb.Entry) {
 // keeps references to s.ConfState and s.Members, so the caller must not modify them afterwards.
 func (l *Log) PutAppliedState(b *Batch, s State) { l.PutAppliedStateHolding(b, s, HeldEntries{}) }
 
-// HeldEntries lists the entries that a state machine needs even after the log is truncated past
-// them. Raft no longer sees such an entry, but it keeps its key, so reads, repair and snapshots
-// treat it like any other.
+// HeldEntries lists the Raft entries that a state machine needs even after the log is truncated
+// past them, such as entries of compacted records. Raft no longer sees such an entry. It stays in
+// the store under the same key, so reads, repair and snapshots treat it like any other entry.
 type HeldEntries struct {
-	Held     []raftcore.Index // ascending
-	Released []raftcore.Index // held when the applied state was last stored, but no longer
+	Held []raftcore.Index // entries that must be kept, in ascending order
+	// Released lists the entries that the state machine has stopped needing since the applied state
+	// was last stored.
+	Released []raftcore.Index
 }
 
-// PutAppliedStateHolding is like PutAppliedState, but does not delete the held entries. It also
-// deletes the released entries that an earlier truncation has left in the store.
+// PutAppliedStateHolding is like PutAppliedState, but log truncation skips entries.Held, which the
+// state machine still needs. It also deletes those of entries.Released that an earlier truncation
+// skipped.
 //
-// Replicas truncate their logs at different times, so these deletions must not be part of the state
-// machine's hash.
+// Replicas truncate their logs at different times, so these deletions must not be included in
+// State.StateMachineHash.
 func (l *Log) PutAppliedStateHolding(b *Batch, s State, entries HeldEntries) {
 	old := l.appliedState
 	if s.AppliedIndex < old.AppliedIndex || s.AppliedIndex > l.lastIndex || s.LastTruncated.Index < old.LastTruncated.Index || s.LastTruncated.Index > s.AppliedIndex {

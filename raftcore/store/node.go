@@ -35,28 +35,29 @@ type Node struct {
 	// cluster metadata. Contacts is empty on a node that bootstrapped the cluster.
 	Contacts string
 	// BootID is a random ID that the node generates each time it starts. EarlierBootIDs holds the
-	// IDs of its previous starts. See package lineage.
+	// boot IDs of its previous startups. Package lineage explains how they are used.
 	BootID         []byte
 	EarlierBootIDs [][]byte
-	Known          Known // the highest cluster version that the build supports
+	Known          Known // the highest cluster version that the node's binary supports
 	// Recovery is the number of the last disaster recovery that this store took part in; 0 means
 	// none.
 	Recovery uint64
 }
 
-// Known records the highest cluster version that the node's build supports. Since is the time from
-// which the node has run only builds that support that version.
+// Known records the highest cluster version that the node's build supports. Every build that the
+// node has run since the time in the Since field has supported that version.
 type Known struct {
 	Version raftcore.Version
 	Since   int64 // Unix time in seconds; 0 means unknown
 }
 
-// LatestStart returns the number and boot IDs of the node's latest start.
+// LatestStart returns the node's start count, the random boot ID of its latest startup, and the
+// boot IDs of earlier startups.
 func (n *Node) LatestStart() lineage.Start {
 	return lineage.Start{Number: n.Start, ID: n.BootID, Earlier: n.EarlierBootIDs}
 }
 
-// SetStart records s as the node's latest start.
+// SetStart stores the start count and boot IDs of s, which describes the node's latest startup.
 func (n *Node) SetStart(s lineage.Start) {
 	n.Start, n.BootID, n.EarlierBootIDs = s.Number, s.ID, s.Earlier
 }
@@ -77,13 +78,13 @@ func PutNodeRecord(b *Batch, n Node) {
 		v = appendLengthPrefixed(v, n.Contacts)
 	}
 	b.Set(nodeRecordKey(keyKindNode), v)
-	if len(n.BootID) > 0 { // a separate record, which older builds ignore
+	if len(n.BootID) > 0 { // boot IDs go in a separate record, which older builds ignore
 		ids := slices.Concat(append([][]byte{n.BootID}, n.EarlierBootIDs...)...)
 		b.Set(nodeRecordKey(keyKindBootIDs), appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(len(ids)+2*binary.MaxVarintLen64), n.Start), string(ids)))
 	}
-	// Store the supported cluster version together with the node's start count. If an older build
-	// starts the node, it raises the count without updating this record. LoadNodeRecord then
-	// ignores the record.
+	// Store the supported cluster version together with the node's start count. An older build
+	// increments the start count but does not update this record. If LoadNodeRecord finds that the
+	// two counts differ, an older build has run, so it ignores the record.
 	if n.Known.Since > 0 {
 		v := binary.AppendUvarint(newBufferWithVersion(4*binary.MaxVarintLen64), n.Start)
 		v = binary.AppendUvarint(v, uint64(n.Known.Version))
@@ -155,8 +156,9 @@ func (n *Node) loadSupportedClusterVersion(v View) error {
 	return d.err()
 }
 
-// loadBootIDs reads the random IDs of the node's recent starts. It ignores them if the node has
-// started since they were written, which happens if an older build without boot IDs ran in between.
+// loadBootIDs reads the boot IDs, the random IDs that the node generated at its recent startups. It
+// ignores them if they were stored with a different start count. That happens when an older build,
+// which has no boot IDs, has run since.
 func (n *Node) loadBootIDs(v View) error {
 	value, err := v.Get(nodeRecordKey(keyKindBootIDs))
 	if errors.Is(err, ErrNotFound) {

@@ -240,10 +240,10 @@ func (k *pebbleKV) buildPebbleBatch(b *Batch) error {
 	return nil
 }
 
-// addWALSyncMarker starts the Pebble batch with a record of how far the WAL is fsynced. checkWAL
-// uses that record to detect corruption.
+// addWALSyncMarker starts the Pebble batch with a sync marker, which records how much of the WAL
+// has been fsynced. checkWAL uses the marker to detect corruption.
 //
-// The record also ensures that the batch is never empty. Pebble would skip the fsync for an empty
+// The marker also ensures that the batch is never empty. Pebble would skip the fsync for an empty
 // batch, which would leave earlier commits unsynced.
 func (k *pebbleKV) addWALSyncMarker() error {
 	var buf [syncMarkerBytes]byte
@@ -282,8 +282,8 @@ func (k *pebbleKV) DiskBytes() uint64 {
 	return k.db.Metrics().DiskSpaceUsage()
 }
 
-// Close implements KV. It waits for calls in progress, and all views must already be closed. A
-// failed store is left open.
+// Close implements KV. It waits for calls in progress. All views must already be closed. If the
+// store has failed, Pebble is left open.
 func (k *pebbleKV) Close() error {
 	k.stopReclaimer()
 	if k.openCompleted.Load() {

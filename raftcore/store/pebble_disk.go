@@ -13,9 +13,10 @@ import (
 const (
 	maintenanceInterval = time.Second
 	gcInterval          = 20 * time.Second
-	// A collection starts before gcInterval has passed if data was deleted and the journal has
-	// grown by 1/gcGrowthDivisor, and by at least gcGrowthBytesMin. Otherwise a small, busy
-	// partition would be a fraction of its own garbage.
+	// Garbage collection starts before gcInterval has passed if data was deleted and the journal
+	// has grown enough. It must have grown by 1/gcGrowthDivisor and by at least gcGrowthBytesMin.
+	// Otherwise a small partition with heavy writes could accumulate many times its own size in
+	// garbage.
 	gcGrowthDivisor  = 8
 	gcGrowthBytesMin = 32 << 20
 	// Garbage collection may spend at most 1/scanTimeDivisor of the time on scanning the index.
@@ -26,7 +27,7 @@ const (
 	relocateTimeMax = 15 * time.Second
 	// The index is flushed once crash recovery would have to replay more than this many bytes.
 	unflushedBytesMax     = 256 << 20
-	scrubBytesPerInterval = 4 << 20 // checksums about one terabyte in three days
+	scrubBytesPerInterval = 4 << 20 // at this rate, verifying one terabyte takes about three days
 )
 
 // journaledPebble is an on-disk JournaledKV that uses Pebble as its index. It runs the store's
@@ -61,7 +62,9 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 		if k := opened.Load(); k != nil {
 			return k.journal.Sync()
 		}
-		return nil // the journal is still being replayed, and those frames are already durable
+		// The store is still opening, so the index holds only replayed journal frames, which are
+		// already durable.
+		return nil
 	}
 	index, err := openPebble(o)
 	if err != nil {
@@ -129,7 +132,9 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 // gcSchedule determines when the next garbage collection starts.
 type gcSchedule struct {
 	earliest, regular time.Time
-	earlyAtBytes      int64 // journal size at which a collection starts before the regular time
+	// Journal size at which garbage collection starts early, without waiting for the time in
+	// regular.
+	earlyAtBytes int64
 }
 
 // newGCSchedule returns the schedule after a collection that began at the given time, scanned the

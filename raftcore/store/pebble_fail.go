@@ -108,7 +108,9 @@ func classifyOpenError(err error) error {
 	var path *fs.PathError
 	held := errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EACCES) || strings.Contains(err.Error(), "lock held by current process")
 	switch {
-	case held && !errors.As(err, &path): // a PathError means that creating the LOCK file failed
+	case held && !errors.As(err, &path):
+		// A PathError is excluded because it means that the LOCK file could not be created, not
+		// that another process holds it.
 		return fmt.Errorf("%w: %w", ErrLocked, err)
 	case strings.Contains(err.Error(), "comparer name from"):
 		return fmt.Errorf("%w: %w", ErrForeignDirectory, err)

@@ -65,7 +65,7 @@ type diskKV interface {
 }
 
 // journalMigratingKV is a store that starts with Pebble alone and later adds a journal. It migrates
-// as soon as its storage format allows a journal, if it is small and has no open views.
+// as soon as its storage format allows a journal, provided that it is small and has no open views.
 type journalMigratingKV struct {
 	opts           PebbleOptions
 	preMigrationKV *pebbleKV

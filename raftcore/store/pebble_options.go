@@ -56,8 +56,9 @@ const (
 	blockCacheBytes = 64 << 20
 	// Values of this size or more go to blob files, which compaction does not rewrite.
 	blobValueBytesMin = 512
-	// The commit buffer is reused if it is at most 1/batchRetainedDivisor of a memtable. Reuse
-	// avoids the repeated copying that growing a new buffer costs.
+	// The pebble.Batch of a commit is kept for the next commit if its size is at most
+	// 1/batchRetainedDivisor of a memtable. Reuse avoids growing a new buffer, which copies the
+	// data repeatedly.
 	batchRetainedDivisor = 2
 	memtablesMax         = 4 // with this many memtables, writes stall until one is flushed
 	// With this many L0 sublevels, writes stall until compaction catches up. The limit is high
@@ -66,8 +67,9 @@ const (
 	blobReferenceDepthMax = 10
 	blobGarbageRatio      = 0.20
 	compactionsMax        = 2
-	// A journal's index holds no large values, so it has smaller memtables. With a divisor of 16, the
-	// frequent flushes raise the p99 latency of small unbatched records by a fifth.
+	// When Pebble is the journal's index, it holds no large values, so its memtable size is divided
+	// by indexMemtableDivisor. A divisor of 16 would be too high: the more frequent flushes raise
+	// the p99 latency of small unbatched records by a fifth.
 	indexMemtableDivisor  = 8
 	indexMemtableBytesMin = 2 << 20
 	blobRewriteAge        = 5 * time.Minute

@@ -166,7 +166,8 @@ func (f *overlayFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCatego
 	return f.Create(newname, c)
 }
 
-// copyToMemory copies a file into the in-memory layer. from and to may be the same.
+// copyToMemory copies a file into the in-memory layer. The source and destination names may be
+// equal.
 func (f *overlayFS) copyToMemory(from, to string) (err error) {
 	open := f.FS.Open
 	if f.inMemory(from) {

@@ -10,8 +10,8 @@ import (
 
 // Pebble frees the data under a range deletion only when it compacts the SSTables that hold it. It
 // soon drops a table that the deletion covers completely. But when many Raft groups write, each
-// table holds keys of several groups, and an idle store never compacts those tables. In one
-// measurement, 48 groups were truncated to a tenth of their size, yet all 280 MiB remained after
+// table holds keys of several Raft groups, and an idle store never compacts those tables. In one
+// measurement, 48 Raft logs were truncated to a tenth of their size, yet all 280 MiB remained after
 // seven minutes. Compacting for 0.3 s then freed 250 MiB.
 //
 // diskSpaceReclaimer therefore compacts deleted ranges explicitly, after a delay and a few at a

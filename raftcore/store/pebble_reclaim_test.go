@@ -41,7 +41,7 @@ func sstableAndBlobBytes(t *testing.T, dir string) (bytes int64) {
 	return bytes
 }
 
-// createGroupWithData creates a group and fills its log with applied entries of incompressible
+// createGroupWithData creates a Raft group and fills its log with applied entries of incompressible
 // data.
 func createGroupWithData(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 	t.Helper()
@@ -88,8 +88,8 @@ func awaitTableBytesAtMost(t *testing.T, dir string, before, want int64) {
 	t.Logf("%d MiB before, %d MiB %v after the deletion", before>>20, sstableAndBlobBytes(t, dir)>>20, time.Since(began).Round(100*time.Millisecond))
 }
 
-// Groups that write concurrently share tables, so no single deletion covers a whole table. The
-// space must still be reclaimed.
+// Raft groups that write concurrently share SSTables, so deleting one Raft group's entries never
+// covers a whole SSTable. The space must still be reclaimed.
 func TestReclaimSpaceInSharedSSTables(t *testing.T) {
 	const groups, entries, entryBytes = 24, 1024, 4 << 10
 	dir := filepath.Join(t.TempDir(), "store")
@@ -117,7 +117,7 @@ func TestReclaimSpaceInSharedSSTables(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := sstableAndBlobBytes(t, dir)
-	for g := range raftcore.GroupID(groups) { // one commit per group, as replicas would do
+	for g := range raftcore.GroupID(groups) { // one commit per Raft group, as replicas would do
 		b := new(Batch)
 		b.DeleteRange(key(g+2, 0), key(g+2, entries*3/4))
 		if err := kv.Commit(b, false); err != nil {

@@ -102,7 +102,7 @@ func TestWALWriteErrorFailsStore(t *testing.T) {
 	kv, f := openWithFatalRecorder(t, fs)
 	arm()
 	b := new(Batch)
-	// Each commit rotates the WAL while the memtable is still small.
+	// While the memtable is still small, a 1 MiB value makes each commit start a new WAL file.
 	b.Set([]byte("b"), make([]byte, 1<<20))
 	var err error
 	for range 100 {
@@ -223,7 +223,7 @@ func TestOpenDiscardsTornWALTail(t *testing.T) {
 	if n := flipBit(t, after, "damage-me"); n != 1 {
 		t.Fatalf("the record is in %d log files", n)
 	}
-	for range 2 { // reopen twice, because the torn WAL file may survive the first time
+	for range 2 { // Open twice, because the first open may leave the torn WAL file on disk.
 		kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: after})
 		must(t, err)
 		wantDump(t, dumpAll(t, kv), "a=1")

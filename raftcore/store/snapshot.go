@@ -11,25 +11,27 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// A snapshot of a group consists of the stored records of one generation, in key order: the applied
-// state, the log entries up to the applied index, and the state machine's data. It never includes
-// the hard state, because a copied vote would be a double vote. Each record is encoded as
+// A snapshot of a Raft group consists of the replica's current stored records, in key order: the
+// applied state, the log entries up to the applied index, and the state machine's data. It never
+// includes the hard state, because a replica that copied another's vote could vote twice in one
+// term. Each record is encoded as
 //
 //	uvarint(len(suffix)) suffix uvarint(len(value)) value
 //
-// where suffix is the part of the key after the generation, starting with the kind. The
+// where suffix is the key without its prefix (key space, Raft group ID and generation number). The
 // concatenated records are split into chunks at arbitrary points, even within a record.
 
 // Size limits for one record in a snapshot.
 const (
 	snapshotKeyBytesMax   = 1 << 10
-	snapshotValueBytesMax = 16 << 20 // the transport's limit, which also bounds an entry
+	snapshotValueBytesMax = 16 << 20 // the transport's size limit, so no Raft entry is larger
 )
 
-// Snapshot reads the snapshot of one group from one view, which it does not close.
+// Snapshot reads the data of one Raft group from a View, in chunks to send to another replica. The
+// caller must close the View.
 type Snapshot struct {
 	view          View
-	keyPrefix     []byte // key prefix of the group's current generation
+	keyPrefix     []byte // key prefix of the Raft group's current data
 	State         State
 	SourceReplica raftcore.ReplicaID // the replica that the snapshot is read from
 }
@@ -37,12 +39,13 @@ type Snapshot struct {
 // SnapshotCursor marks the start of a chunk in a snapshot. The zero value is the start of the
 // snapshot. A cursor is valid as long as the view is open, so a chunk can be read again.
 type SnapshotCursor struct {
-	keySuffix              []byte // key suffix at which the scan resumes
-	recordBytesAlreadyRead int    // bytes of the record at keySuffix that earlier chunks have returned
+	// Key at which the scan resumes, without the Raft group's key prefix.
+	keySuffix              []byte
+	recordBytesAlreadyRead int // bytes of the record at keySuffix that earlier chunks have returned
 }
 
-// OpenSnapshot returns the snapshot of g as of v. It may return ErrNoGroup, ErrTombstone or
-// ErrDamaged.
+// OpenSnapshot returns a snapshot of Raft group g that reads from the view v. It may return
+// ErrNoGroup, ErrTombstone or ErrDamaged.
 func OpenSnapshot(v View, g raftcore.GroupID) (*Snapshot, error) {
 	id, err := loadReplicaIdentity(v, g)
 	if err != nil {
@@ -138,8 +141,9 @@ func snapshotRecordHeader(suffix []byte, valueBytes int) []byte {
 }
 
 // Snapshot implements raft.Storage. It returns only the index, term and membership of the applied
-// state, without data. The snapshot sender reads the data later from its own view of the store.
-// That view may be at another index, and the sender announces that index to the follower.
+// state, without data. The snapshot sender reads the data later, from its own view of the store.
+// That view may have a different applied index, so the sender gives the follower the view's index
+// instead of this one.
 func (l *Log) Snapshot() (*raftpb.Snapshot, error) {
 	if l.appliedState.AppliedIndex == 0 { // no data yet; any other error would make etcd/raft panic
 		return nil, raft.ErrSnapshotTemporarilyUnavailable

@@ -19,9 +19,9 @@ const laggingReplica raftcore.ReplicaID = 9
 
 var snapshotMembers = map[raftcore.ReplicaID]raftcore.NodeID{1: 11, 2: 12, 3: 13, laggingReplica: 19}
 
-// createLogForSnapshot creates testGroup in kv, to take snapshots from. The log has entries 2 to
-// last, in term 3, and the given applied and truncated indexes. The state machine has one key per
-// applied entry.
+// createLogForSnapshot creates testGroup in kv, as the source of a snapshot. Its log has the
+// entries [2, last], all in term 3, and the given applied and truncated indexes. The state machine
+// has one key per applied entry.
 func createLogForSnapshot(t rapid.TB, kv KV, last, applied, truncated uint64, dataBytes int) *Log {
 	t.Helper()
 	bootstrapGroup(t, kv)
@@ -82,7 +82,8 @@ func newSnapshotAppendMsg(s *Snapshot, entries ...*raftpb.Entry) *raftpb.Message
 	return m
 }
 
-// openJoiningReplica creates an empty joining replica in kv and opens its log.
+// openJoiningReplica creates an empty replica in kv, like one that is being added to an existing
+// Raft group, and opens its log.
 func openJoiningReplica(t rapid.TB, kv KV) *Log {
 	t.Helper()
 	b := new(Batch)

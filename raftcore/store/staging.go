@@ -12,15 +12,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// StagedSnapshot writes an incoming snapshot to the store, next to the Raft group's current data,
-// under the next generation number. The staged data has no effect and cannot be read until
-// Log.Append installs the snapshot. Only a Log's most recent StagedSnapshot is usable.
+// StagedSnapshot writes an incoming snapshot to the store without touching the Raft group's current
+// data. The snapshot's keys contain the next generation number, which keeps the two copies apart.
+// The staged data has no effect and cannot be read until Log.Append installs the snapshot. Only a
+// Log's most recent StagedSnapshot is usable.
 //
 // A snapshot that is never installed is deleted by DropStagedSnapshot, by the next StageSnapshot,
 // or by DropStaleGenerations after a restart.
 //
-// StagedSnapshot checks that the data is one applied state with its log, and that it matches the
-// announced position and membership. It cannot verify that the leader's data is correct.
+// StagedSnapshot checks that the data consists of one applied state and the log that belongs to it.
+// It also checks that the data matches the position and membership that the sender announced. It
+// cannot verify that the leader's data is correct.
 type StagedSnapshot struct {
 	log       *Log
 	position  raftcore.Position
@@ -30,15 +32,16 @@ type StagedSnapshot struct {
 	// nextEntryIndex is the index of the next expected log entry. It is 0 until the snapshot's
 	// first record, the applied state, has arrived.
 	nextEntryIndex raftcore.Index
-	lastKeySuffix  []byte // key suffix of the previous record; keys must ascend
-	lastTerm       uint64 // term of the previous entry
-	partialRecord  []byte // start of a record that continues in the next chunk
-	complete       bool
+	// Key of the previous record, without the Raft group's key prefix; keys must ascend.
+	lastKeySuffix []byte
+	lastTerm      uint64 // term of the previous entry
+	partialRecord []byte // start of a record that continues in the next chunk
+	complete      bool
 }
 
 // StageSnapshot starts receiving the snapshot with the given position and membership. It adds to b
-// the deletion of any previously staged snapshot. The caller must commit the resulting batches in
-// order, as it does all batches of the Log.
+// the deletion of any previously staged snapshot. The caller must commit b and the batches passed
+// to AddChunk in the order in which they were built, like all batches of the Log.
 func (l *Log) StageSnapshot(b *Batch, at raftcore.Position, conf *raftpb.ConfState) *StagedSnapshot {
 	l.DropStagedSnapshot(b)
 	l.stagedSnapshot = &StagedSnapshot{log: l, position: at, confState: conf}
@@ -66,8 +69,8 @@ func (l *Log) DropStaleGenerations(b *Batch) bool {
 }
 
 // dropReplacedReplicaData deletes the data of the corrupt replica that this replica replaces. It
-// waits until this replica is a voter, because only then is this replica sure to have every entry
-// that the old one acknowledged.
+// does nothing until this replica is a voter. Only then is this replica sure to have every entry
+// that the corrupt one acknowledged.
 func (l *Log) dropReplacedReplicaData(b *Batch) bool {
 	if !l.hasReplacedReplicaData || !slices.Contains(l.appliedState.ConfState.GetVoters(), uint64(l.replica)) {
 		return false
@@ -77,26 +80,30 @@ func (l *Log) dropReplacedReplicaData(b *Batch) bool {
 	return true
 }
 
-// findOtherGenerations reports whether g has keys in generations before gen, and in generations
-// after it.
+// findOtherGenerations reports whether Raft group g has data in generations before gen, and whether
+// it has data in generations after gen. A generation is a numbered copy of a replica's data.
 func findOtherGenerations(v View, g raftcore.GroupID, gen uint64) (before, after bool, err error) {
 	lo, hi := olderGenerationsRange(g, gen)
 	earlier, errBefore := findFirstOrLastKey(v, lo, hi, false)
 	lo, hi = newerGenerationsRange(g, gen)
 	later, errAfter := findFirstOrLastKey(v, lo, hi, false)
-	if AsCorruptionError(g, errBefore) != nil { // ignore corruption in a replaced replica's data
+	if AsCorruptionError(g, errBefore) != nil {
+		// The older generations hold data that a snapshot has replaced, so corruption in them is
+		// harmless.
 		return true, later != nil, errAfter
 	}
 	return earlier != nil, later != nil, errors.Join(errBefore, errAfter)
 }
 
-// olderGenerationsRange returns the key range of all generations of g before gen.
+// olderGenerationsRange returns the key range of all generations of Raft group g before gen. A
+// generation is one complete copy of the replica's data; each snapshot creates a new one.
 func olderGenerationsRange(g raftcore.GroupID, gen uint64) (lo, hi []byte) {
 	lo, _ = groupDataRange(g)
 	return lo, generationDataKey(g, gen, 0)[:dataKeyBytes-1]
 }
 
-// newerGenerationsRange returns the key range of all generations of g after gen.
+// newerGenerationsRange returns the key range of all generations of Raft group g after gen. A
+// generation is one complete copy of the replica's data; each snapshot creates a new one.
 func newerGenerationsRange(g raftcore.GroupID, gen uint64) (lo, hi []byte) {
 	_, hi = groupDataRange(g)
 	return generationDataKey(g, gen+1, 0)[:dataKeyBytes-1], hi
@@ -232,7 +239,8 @@ func (s *StagedSnapshot) validateEntry(suffix, value []byte) error {
 	return nil
 }
 
-// checkComplete checks that the snapshot is complete.
+// checkComplete returns an error unless the whole snapshot has been received. On success it sets
+// s.complete.
 func (s *StagedSnapshot) checkComplete() error {
 	switch {
 	case len(s.partialRecord) > 0:

@@ -16,18 +16,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// State is a group's applied state, excluding the state machine's own data. It is stored in the
-// same batch as the state machine's writes, so the two are always consistent.
+// State is a Raft group's applied state, excluding the state machine's own data. It is stored in
+// the same batch as the state machine's writes, so the two are always consistent.
 type State struct {
-	AppliedIndex       raftcore.Index
-	AppliedTerm        uint64
-	AppliedEntriesHash uint64            // raftcore.ExtendEntriesHash of the entries up to AppliedIndex
+	AppliedIndex raftcore.Index
+	AppliedTerm  uint64
+	// Running hash (raftcore.ExtendEntriesHash) of the entries up to AppliedIndex.
+	AppliedEntriesHash uint64
 	LastTruncated      raftcore.Position // last entry removed from the log; at most AppliedIndex
 	ConfState          *raftpb.ConfState
 	Members            map[raftcore.ReplicaID]raftcore.NodeID
-	// LastAppliedAssignmentID identifies the last replica assignment for which this Raft group
-	// applied a membership change; 0 means none. The cluster metadata issues these assignments,
-	// which it calls targets.
+	// LastAppliedAssignmentID identifies the replica assignment that caused this Raft group's last
+	// applied membership change; 0 means none. An assignment is the set of replicas that the Raft
+	// group should have. The cluster metadata issues assignments, and calls them targets.
 	LastAppliedAssignmentID uint64
 	// ClusterVersion is the cluster version of the last applied entry. The state machine follows
 	// the rules of that version from then on. 0 means a version before raftcore.Version3.
@@ -38,7 +39,8 @@ type State struct {
 	StateMachineHash uint64
 }
 
-// mayHoldEntries reports whether the store may have entries at or before s.LastTruncated.
+// mayHoldEntries reports whether the store may keep entries that were truncated from the Raft log
+// (see HeldEntries). That happens only at cluster versions with Kafka log compaction.
 func (s *State) mayHoldEntries() bool { return s.ClusterVersion.Has(raftcore.FeatureCompaction) }
 
 // Clone returns a deep copy of s.
@@ -55,7 +57,8 @@ func (s *State) Clone() State {
 // and Members in ascending order.
 //
 // Before cluster version 3, the record ends with LastAppliedAssignmentID, which is omitted if it is
-// 0. From version 3 on, the last three fields are always written.
+// 0. From version 3 on, LastAppliedAssignmentID, ClusterVersion and StateMachineHash are always
+// written.
 func (s *State) encode() []byte {
 	ids := make([]raftcore.ReplicaID, 0, 8)
 	for id := range s.Members { // map order does not matter: ids is sorted below
@@ -106,7 +109,8 @@ func decodeState(value []byte) (State, error) {
 	s.Members = d.readMembers()
 	if !d.invalid && len(d.remaining) > 0 {
 		s.LastAppliedAssignmentID = d.readUvarint()
-		// encode omits a trailing zero, so reading one means corruption.
+		// encode never writes a zero LastAppliedAssignmentID as the last field, so finding one
+		// means that the value is corrupt.
 		d.invalid = d.invalid || s.LastAppliedAssignmentID == 0 && len(d.remaining) == 0
 	}
 	if !d.invalid && len(d.remaining) > 0 {
@@ -115,7 +119,8 @@ func decodeState(value []byte) (State, error) {
 			return State{}, &raftcore.NewerVersionError{Operation: "reading this Raft group's stored state", RequiredVersion: s.ClusterVersion}
 		}
 		s.StateMachineHash = d.readUint64()
-		// A version before FeatureVersionedState is never written, so reading one means corruption.
+		// encode writes ClusterVersion only if that version has FeatureVersionedState. An earlier
+		// version here means that the value is corrupt.
 		d.invalid = d.invalid || !s.ClusterVersion.Has(raftcore.FeatureVersionedState)
 	}
 	if err := d.err(); err != nil {
@@ -160,7 +165,8 @@ func (d *decoder) readReplicaIDs() []uint64 {
 	return list
 }
 
-// LoadAppliedState reads the applied state of g in generation gen.
+// LoadAppliedState reads the applied state of Raft group g. gen selects the generation (the
+// numbered copy of the replica's data).
 func LoadAppliedState(v View, g raftcore.GroupID, gen uint64) (State, error) {
 	value, err := v.Get(generationDataKey(g, gen, keyKindAppliedState))
 	if errors.Is(err, ErrNotFound) {

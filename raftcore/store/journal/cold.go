@@ -12,17 +12,17 @@ const (
 	// trackedRangesMax is the number of recent uncached writes that the journal remembers, so that
 	// it can detect reads of their data.
 	trackedRangesMax = 64
-	// If data is read soon after it bypassed the page cache, later writes use the cache again for a
-	// while. Each byte read sends bypassPauseFactor bytes through the cache. The total is capped at
-	// bypassPauseBytesMax.
+	// If data is read soon after it bypassed the page cache, the bypass is paused. For each byte
+	// read, the next bypassPauseFactor bytes are written through the cache. A pause lasts for at
+	// most bypassPauseBytesMax bytes.
 	bypassPauseFactor   = 64
 	bypassPauseBytesMax = 1 << 30
 )
 
 // UncachedWriter is a File that can write without going through the page cache.
 type UncachedWriter interface {
-	// WriteCold writes the cached parts and then the uncached parts, starting at offset at. The
-	// uncached parts may bypass the page cache.
+	// WriteCold writes the buffers in cached and then those in uncached, starting at the given file
+	// offset. The uncached buffers may bypass the page cache.
 	WriteCold(cached, uncached [][]byte, at int64) error
 }
 
@@ -56,8 +56,8 @@ func (b *pageCacheBypassPolicy) shouldBypass(r uncachedRange) bool {
 	return true
 }
 
-// recordRead records that the value at s was read. If that value recently bypassed the page cache,
-// later writes go through the cache for a while.
+// recordRead notes that the value at s was read. If that value was recently written without the
+// page cache, recordRead pauses the bypass, so that the next writes go through the cache.
 func (b *pageCacheBypassPolicy) recordRead(s ValueSpan) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -52,7 +52,8 @@ func appendSegmentEndFrame(dst []byte, at, synced Position) []byte {
 }
 
 // frameHeaderSize returns the length of the frame header at the start of b. It returns 0 if b does
-// not start with a header, or if the header records a position other than at.
+// not start with a header, or if the journal position stored in the header differs from the given
+// one.
 func frameHeaderSize(b []byte, at Position) int {
 	if len(b) < frameHeaderBytes || binary.LittleEndian.Uint32(b) != frameMagic || Position(binary.LittleEndian.Uint64(b[16:])) != at {
 		return 0
