@@ -23,7 +23,7 @@ var (
 	// ErrInvalidReports means that the nodes' recovery reports are missing or inconsistent, for
 	// example because they are from different clusters or recoveries.
 	ErrInvalidReports = errors.New("invalid set of recovery reports")
-	// ErrNoMetadata means that no surviving disk has a replica of the metadata group.
+	// ErrNoMetadata means that no surviving disk has a replica of the metadata Raft group.
 	ErrNoMetadata = errors.New("no surviving node has a replica of the cluster metadata")
 	// ErrNotMember means that a node is missing from the surviving cluster metadata. The node was
 	// removed, or it joined after that copy of the metadata was written.
@@ -34,33 +34,35 @@ var (
 
 // Plan describes how to recover a cluster. Every surviving node computes the same Plan.
 type Plan struct {
-	ClusterID          string
-	RecoveryNumber     RecoveryNumber
-	NewTerm            uint64          // new term of the recovered Raft groups
-	SoleMetadataVoter  raftcore.NodeID // node that becomes the only voter of the metadata group
-	SurvivingNodes     []Node          // surviving nodes: those that supplied a recovery report
-	DeclaredLostNodes  []Node          // nodes that the operator declared lost
-	NodesWithoutReport []Node          // nodes that have no report and were not declared lost
+	ClusterID      string
+	RecoveryNumber RecoveryNumber
+	NewTerm        uint64 // new term of the recovered Raft groups
+	// Node that becomes the only voter of the metadata Raft group.
+	SoleMetadataVoter  raftcore.NodeID
+	SurvivingNodes     []Node // surviving nodes: those that supplied a recovery report
+	DeclaredLostNodes  []Node // nodes that the operator declared lost
+	NodesWithoutReport []Node // nodes that have no report and were not declared lost
 	// NonMemberNodes lists the nodes that supplied a recovery report but are not cluster members in
 	// the newest surviving metadata. The recovery ignores their disks.
-	NonMemberNodes         []raftcore.NodeID
-	GroupRecoveries        []GroupRecovery // Raft groups to recover, sorted by ID (metadata group first)
-	HealthyGroupCount      int             // number of Raft groups that need no recovery
-	ConsumerOffsetResets   []OffsetReset   // committed consumer offsets to reset, sorted by coordinator
-	previousRecoveryNumber RecoveryNumber  // the last recovery that all surviving nodes took part in
+	NonMemberNodes       []raftcore.NodeID
+	GroupRecoveries      []GroupRecovery // Raft groups to recover, sorted by ID (metadata group first)
+	HealthyGroupCount    int             // number of Raft groups that need no recovery
+	ConsumerOffsetResets []OffsetReset   // committed consumer offsets to reset, sorted by coordinator
+	// The previous recovery, which all surviving nodes took part in.
+	previousRecoveryNumber RecoveryNumber
 }
 
-// GroupRecovery describes how one Raft group is recovered. The group is reduced to a single member,
-// which the SoleVoterNode and SoleVoterReplica fields identify.
+// GroupRecovery describes how one Raft group is recovered. The Raft group is reduced to a single
+// member, which the SoleVoterNode and SoleVoterReplica fields identify.
 type GroupRecovery struct {
 	Partition
 	SoleVoterNode    raftcore.NodeID
 	SoleVoterReplica raftcore.ReplicaID
-	// RecreateEmpty is true if no replica survived, so the group is recreated empty on
+	// RecreateEmpty is true if no replica survived, so the Raft group is recreated empty on
 	// SoleVoterNode.
 	RecreateEmpty bool
-	// CorruptReplicaNode is a node that holds a corrupt replica of the Raft group, or 0. The
-	// corrupt replica never runs again, but records can be salvaged from it.
+	// CorruptReplicaNode is a node that holds a corrupt replica of the Raft group, or 0 if there is
+	// none. The corrupt replica never runs again, but records can be salvaged from it.
 	CorruptReplicaNode raftcore.NodeID
 	// MajoritySurvived means that the Raft group has lost no data.
 	MajoritySurvived bool
@@ -70,7 +72,8 @@ type GroupRecovery struct {
 	//   - KnownEndBeforeLoss: records below this offset are known to have existed. It is 0 if
 	//     there is no evidence of records beyond EndOffsetAfterRecovery.
 	SurvivingRecordsEnd, EndOffsetAfterRecovery, KnownEndBeforeLoss raftcore.Offset
-	// transactions is the command that aborts a coordinator's affected transactions, or nil.
+	// transactions is the command that makes a coordinator abort the open transactions that may
+	// have lost data. It is nil if there is no such command for this Raft group.
 	transactions *coordinatorv1.RecoverTransactions
 }
 
@@ -99,8 +102,8 @@ type survivingReplica struct {
 // BuildPlan computes the recovery plan from the reports of the surviving nodes. lost lists the
 // nodes that the operator declared lost; they must never be started again.
 //
-// Nodes that are in neither list go in Plan.NodesWithoutReport. If there are any, the plan is only
-// a preview, which treats them as lost too.
+// A node that has no report and is not in lost is added to Plan.NodesWithoutReport. If there is
+// such a node, the plan is only a preview, which treats that node as lost too.
 func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	d := &recoveryPlanner{reports: slices.Clone(reports), replicasByGroup: map[raftcore.GroupID][]survivingReplica{}, recoveryIndexByGroup: map[raftcore.GroupID]int{}, partitionByGroup: map[raftcore.GroupID]Partition{}}
 	slices.SortFunc(d.reports, func(a, b *Report) int { return cmp.Compare(a.Node, b.Node) })
@@ -159,8 +162,8 @@ func (d *recoveryPlanner) indexReplicasByGroup() {
 	}
 }
 
-// dropNonMemberReports discards the recovery reports of nodes that the newest surviving metadata
-// does not list as members.
+// dropNonMemberReports discards a node's recovery report if the newest surviving metadata does not
+// list that node as a cluster member.
 func (d *recoveryPlanner) dropNonMemberReports(meta *Metadata) {
 	nonMember := func(r *Report) bool {
 		return !slices.ContainsFunc(meta.Nodes, func(n Node) bool { return n.ID == r.Node })
@@ -181,7 +184,8 @@ func (d *recoveryPlanner) reportOf(n raftcore.NodeID) *Report {
 }
 
 // mostUpToDateReplica returns the surviving replica of Raft group g with the most up-to-date log,
-// or nil if none survived. The group ID breaks ties, which spreads the groups across nodes.
+// or nil if none survived. Among equally up-to-date replicas, the choice depends on g, so that the
+// Raft groups are spread across nodes.
 func (d *recoveryPlanner) mostUpToDateReplica(g raftcore.GroupID) *survivingReplica {
 	all := d.replicasByGroup[g]
 	if len(all) == 0 {
@@ -205,7 +209,8 @@ func (d *recoveryPlanner) termAfterRecovery() uint64 {
 	return top + RecoveryTermIncrement
 }
 
-// classifySurvivorsAndLost sorts the cluster's nodes into surviving, lost and missing.
+// classifySurvivorsAndLost adds each of the cluster's nodes to one of the plan's lists:
+// SurvivingNodes, DeclaredLostNodes or NodesWithoutReport.
 func (d *recoveryPlanner) classifySurvivorsAndLost(meta *Metadata, lost []raftcore.NodeID) error {
 	for _, n := range meta.Nodes {
 		survived := slices.ContainsFunc(d.reports, func(r *Report) bool { return r.Node == n.ID })
@@ -229,7 +234,7 @@ func (d *recoveryPlanner) classifySurvivorsAndLost(meta *Metadata, lost []raftco
 	return nil
 }
 
-// planPartitionRecoveries plans the recovery of all groups except the metadata group.
+// planPartitionRecoveries plans the recovery of all Raft groups except the metadata Raft group.
 func (d *recoveryPlanner) planPartitionRecoveries(meta *Metadata) {
 	for _, p := range meta.Partitions {
 		d.partitionByGroup[p.Group] = p
@@ -263,8 +268,9 @@ func (d *recoveryPlanner) hasQuorum(p Partition) bool {
 	return true
 }
 
-// planGroupRecovery adds a Raft group to the plan. The group continues from its newest surviving
-// replica. If no replica survived, the group is recreated empty on a node chosen by its ID.
+// planGroupRecovery adds a Raft group to the plan. The Raft group continues from its most
+// up-to-date surviving replica. If no replica survived, the Raft group is recreated empty, and its
+// group ID selects the node that hosts it.
 func (d *recoveryPlanner) planGroupRecovery(p Partition) {
 	next := GroupRecovery{Partition: p}
 	if best := d.mostUpToDateReplica(p.Group); best != nil {
@@ -331,8 +337,8 @@ func (d *recoveryPlanner) planOffsetResets() {
 	}
 }
 
-// includeCoordinator adds a coordinator to the plan, so that the recovery can append commands to its
-// log. The result is valid until the next group is added.
+// includeCoordinator adds a coordinator to the plan, so that the recovery can append commands to
+// its log. The returned pointer is valid until another Raft group is added to the plan.
 func (d *recoveryPlanner) includeCoordinator(g raftcore.GroupID) *GroupRecovery {
 	if _, known := d.recoveryIndexByGroup[g]; !known {
 		d.planGroupRecovery(d.partitionByGroup[g])
@@ -348,16 +354,19 @@ func (d *recoveryPlanner) mayHaveLostEntries(g raftcore.GroupID) bool {
 	return isRecovered && !d.plan.GroupRecoveries[i].MajoritySurvived
 }
 
-// planTransactionAborts plans the abort of each open transaction whose coordinator or participant
-// may have lost entries. It skips a coordinator whose newest replica has no transactional IDs, so a
-// cluster without raftcore.FeatureTransactions never gets the command.
+// planTransactionAborts plans the abort of each open transaction that may have lost data. That is
+// the case if its coordinator, or a Raft group that it wrote to, may have lost entries.
+//
+// It skips a coordinator whose newest replica has no transactional IDs. A cluster that lacks
+// raftcore.FeatureTransactions therefore never gets an abort command.
 func (d *recoveryPlanner) planTransactionAborts(meta *Metadata) {
 	for _, p := range meta.Partitions {
 		if newest := d.mostUpToDateReplica(p.Group); newest == nil || newest.TransactionalIDs == 0 {
 			continue
 		}
 		c := &coordinatorv1.RecoverTransactions{CoordinatorTruncated: d.mayHaveLostEntries(p.Group)}
-		// A coordinator that is left out of the plan may elect a replica other than the newest.
+		// Collect the transactions' partitions from every replica of the coordinator. If the plan
+		// omits this coordinator, it holds a normal election, which any of its replicas may win.
 		for _, r := range d.replicasByGroup[p.Group] {
 			for _, g := range r.TransactionParticipants {
 				if d.mayHaveLostEntries(g) {
@@ -372,8 +381,8 @@ func (d *recoveryPlanner) planTransactionAborts(meta *Metadata) {
 	}
 }
 
-// planMetadataGroupRecovery adds the metadata group to the plan if it lost its majority, or if any
-// other Raft group is being recovered.
+// planMetadataGroupRecovery adds the metadata Raft group to the plan if it lost its majority, or if
+// any other Raft group is being recovered.
 func (d *recoveryPlanner) planMetadataGroupRecovery(newest *survivingReplica) {
 	p := Partition{Group: raftcore.MetadataGroup}
 	for _, s := range d.replicasByGroup[p.Group] {
@@ -388,8 +397,8 @@ func (d *recoveryPlanner) planMetadataGroupRecovery(newest *survivingReplica) {
 	slices.SortFunc(d.plan.GroupRecoveries, func(a, b GroupRecovery) int { return cmp.Compare(a.Group, b.Group) })
 }
 
-// assignRecoveryNumber derives the recovery number from the reports and the lost nodes, so that
-// nodes with the same inputs get the same number.
+// assignRecoveryNumber sets the plan's RecoveryNumber, which identifies this recovery. It includes
+// a hash of the reports and the lost nodes, so nodes with the same inputs get the same number.
 func (d *recoveryPlanner) assignRecoveryNumber(lost []raftcore.NodeID) error {
 	inputs, err := json.Marshal(struct {
 		Reports []*Report

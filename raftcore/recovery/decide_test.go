@@ -174,11 +174,13 @@ func TestPlanSkipsAndListsCorruptReplica(t *testing.T) {
 	}
 }
 
-// A coordinator that has kept its majority is recovered only if a transaction of it has to abort.
+// A coordinator that has kept its majority is included in the recovery only if one of its
+// transactions must be aborted.
 func TestPlanAbortsAffectedTransactions(t *testing.T) {
 	for _, c := range []struct {
-		name         string
-		participants []raftcore.GroupID // as the older replica of the coordinator reports them
+		name string
+		// Raft groups in open transactions, according to the coordinator's older replica.
+		participants []raftcore.GroupID
 		want         []uint64
 	}{{"healthy participant", []raftcore.GroupID{4}, nil}, {"truncated participant", []raftcore.GroupID{3, 4}, []uint64{3}}} {
 		newer, older := newReplica(2, 4, 9, 0, 0), newReplica(2, 4, 8, 0, 0)
@@ -195,7 +197,8 @@ func TestPlanAbortsAffectedTransactions(t *testing.T) {
 	}
 }
 
-// Nodes of an earlier cluster version cannot apply the command that aborts transactions.
+// If a coordinator has no transactional IDs, the plan must omit the command that aborts
+// transactions. The cluster may be at a version whose nodes cannot apply that command.
 func TestPlanOmitsCommandWithoutTransactions(t *testing.T) {
 	for ids, want := range []bool{false, true} {
 		coordinator := newReplica(2, 4, 9, 0, 0)
@@ -207,7 +210,8 @@ func TestPlanOmitsCommandWithoutTransactions(t *testing.T) {
 	}
 }
 
-// A pending offset must not become a committed one, because its transaction may abort.
+// A consumer offset that is pending in a transaction must stay pending when the recovery resets it,
+// because the transaction may abort.
 func TestPlanKeepsResetOffsetPending(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 8))
 	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "g", PartitionRaftGroup: 3, Offset: 12, PendingFor: &Producer{7, 1}}}

@@ -6,35 +6,36 @@
 //	the list of lost nodes ------------------------+
 //
 // The surviving nodes must reach the same decision without a network. A Plan is therefore a pure
-// function of the reports and the list of lost nodes, and the recovery number contains a digest of
-// both. Nodes with different recovery numbers reject each other.
+// function of the reports and the list of lost nodes. Its RecoveryNumber contains a hash of both.
+// Nodes with different recovery numbers reject each other.
 //
 // # What survives
 //
-// A group's newest replica is the surviving one with the highest last log term, and then the
+// A Raft group's newest replica is the surviving one with the highest last log term, and then the
 // longest log. By leader completeness and log matching, it has every entry that any survivor knows
 // to be committed. All records below the highest offset that a survivor knows to be committed are
 // therefore safe.
 //
-// Writes that only the lost majority acknowledged are generally undetectable. A consumer group's
-// committed offset beyond the end of the log proves that records were lost. So would a replica that
-// knows of more committed records than the newest one has, but that cannot happen unless a disk
-// loses synced data.
+// A write that only the lost nodes stored usually leaves no trace. There are two kinds of evidence
+// that records were lost. One is a consumer group's committed offset beyond the end of the log. The
+// other is a replica that knows of more committed records than the newest replica has, which can
+// happen only if a disk loses synced data.
 //
-// # How groups are recovered
+// # How Raft groups are recovered
 //
-// A group that lost its majority continues from its newest replica, which becomes its only member
-// and keeps its whole log. A group with no surviving replica is recreated empty, starting at the
-// highest committed consumer offset. Terms rise by RecoveryTermIncrement, above any that was in
-// use, which lets Kafka clients detect the truncation. Committed offsets beyond the new end of the
-// log are reset to it, and so are offsets that are pending in a transaction.
+// A Raft group that lost its majority continues from its newest replica, which becomes its only
+// member and keeps its whole log. A Raft group with no surviving replica is recreated empty,
+// starting at the highest committed consumer offset. Terms rise by RecoveryTermIncrement, above any
+// that was in use, which lets Kafka clients detect the truncation. A consumer offset beyond the new
+// end of the log is reset to that end, whether it is committed or pending in a transaction.
 //
-// An open transaction is aborted if its coordinator or one of its participants has lost its
-// majority. Such a coordinator also fences all its producers.
+// An open transaction is aborted if its coordinator, or a Raft group that it wrote to, has lost its
+// majority. A coordinator that has lost its majority also fences all its producers.
 //
-// The metadata group is recovered whenever another group is, because it must learn of the recovery
-// first. So is a coordinator that has offsets to reset or transactions to abort. Neither loses data
-// if a majority of its replicas survived. All other groups are unchanged.
+// The metadata Raft group is recovered whenever another Raft group is, because it must learn of the
+// recovery first. A coordinator is also recovered if it has offsets to reset or transactions to
+// abort. Neither loses data if a majority of its replicas survived. All other Raft groups are
+// unchanged.
 //
 // The package uses no clock, files or network. It deliberately breaks Raft's safety guarantees: no
 // node may use the store during a recovery, and a disk that was declared lost must never be used

@@ -16,7 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// ErrRecoveryNotNeeded means that no group needs recovery.
+// ErrRecoveryNotNeeded means that no Raft group needs recovery.
 var ErrRecoveryNotNeeded = errors.New("no recovery is needed: every Raft group still has a majority of its replicas, so no data is lost; start the nodes normally")
 
 // AddWritesToBatch adds to b the writes that apply the recovery plan to this node's store. The
@@ -39,8 +39,8 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 			p.recreateEmptyGroup(g, b)
 		case g.SoleVoterNode == self.NodeID:
 			err = p.makeReplicaSoleVoter(kv, g, nowMillis, b)
-		// Every other node rejoins the metadata group with an empty replica. In that group, a
-		// replica's ID equals its node's ID.
+		// Every other node rejoins the metadata Raft group with an empty replica. In that Raft
+		// group, a replica's ID equals its node's ID.
 		case g.Group == raftcore.MetadataGroup:
 			store.ResetToJoining(b, g.Group, raftcore.ReplicaID(self.NodeID))
 		}
@@ -55,7 +55,7 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 	return nil
 }
 
-// recreateEmptyGroup recreates a group that has no surviving replica.
+// recreateEmptyGroup recreates a Raft group that has no surviving replica.
 func (p *Plan) recreateEmptyGroup(g *GroupRecovery, b *store.Batch) {
 	birth := store.Birth{Group: g.Group, Replica: g.SoleVoterReplica, Members: map[raftcore.ReplicaID]raftcore.NodeID{g.SoleVoterReplica: g.SoleVoterNode}}
 	if g.TopicID == 0 {
@@ -90,7 +90,7 @@ func (p *Plan) makeReplicaSoleVoter(kv store.KV, g *GroupRecovery, nowMillis int
 	return log.ForceSoleVoter(b, g.SoleVoterNode, p.NewTerm, finalEntryData)
 }
 
-// newRecoverCommand returns the metadata command that records the lost nodes and the recovered
+// newRecoverCommand returns the metadata command that records the lost nodes and the recovered Raft
 // groups.
 func (p *Plan) newRecoverCommand() *metav1.Command {
 	c := &metav1.Recover{Recovery: uint64(p.RecoveryNumber), Voter: uint64(p.SoleMetadataVoter)}
@@ -120,7 +120,9 @@ func (p *Plan) offsetResetCommands(g raftcore.GroupID) (payloads [][]byte) {
 		commit := &coordinatorv1.Commit{Group: back.ConsumerGroup, Offsets: []*coordinatorv1.Committed{{TopicId: back.Partition.TopicID, Partition: back.Partition.PartitionIndex,
 			Offset: int64(back.NewOffset), LeaderEpoch: -1, Metadata: back.OffsetMetadata}}}
 		command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
-		if w := back.PendingFor; w != nil { // the offset stays pending, because its transaction may abort
+		if w := back.PendingFor; w != nil {
+			// The offset belongs to an open transaction, which may still abort, so reset it within
+			// that transaction.
 			command.Command = &coordinatorv1.Command_TransactionalCommit{TransactionalCommit: &coordinatorv1.TransactionalCommit{
 				Producer: &coordinatorv1.ProducerIdentity{Id: w.ID, Epoch: w.Epoch}, Commit: commit}}
 		}

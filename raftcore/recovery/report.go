@@ -19,14 +19,15 @@ type Report struct {
 	CorruptReplicas []Replica `json:"damaged,omitempty"`
 	// Metadata is this node's copy of the cluster metadata, or nil if it never had one.
 	Metadata *Metadata `json:"metadata,omitempty"`
-	// ConsumerOffsets lists the committed consumer offsets that may be beyond the end of the
-	// surviving log. An offset is omitted if this node has committed records up to it.
+	// ConsumerOffsets lists the committed consumer offsets that may be beyond the end of their
+	// partition's surviving log. An offset is omitted if this node's replica of the partition has
+	// committed records up to that offset.
 	ConsumerOffsets []CommittedOffset `json:"positions,omitempty"`
 }
 
 const reportFormatVersion = 1
 
-// Replica describes one surviving replica of a group.
+// Replica describes one surviving replica of a Raft group.
 type Replica struct {
 	Group     raftcore.GroupID   `json:"group"`
 	ReplicaID raftcore.ReplicaID `json:"replica"`
@@ -39,8 +40,9 @@ type Replica struct {
 	// Records below CommittedEndOffset are known to be committed.
 	CommittedEndOffset raftcore.Offset `json:"sure"`
 	EndOffset          raftcore.Offset `json:"end"` // offset after the last record in the log
-	// TransactionalIDs is the number of transactional IDs that a coordinator stores.
-	// TransactionParticipants lists the Raft groups in their open transactions, in ascending order.
+	// TransactionalIDs is the number of transactional IDs that this replica stores, if it belongs
+	// to a coordinator. TransactionParticipants lists the Raft groups that take part in the
+	// coordinator's open transactions, in ascending order.
 	TransactionalIDs        int                `json:"transactional_ids,omitempty"`
 	TransactionParticipants []raftcore.GroupID `json:"transaction_participants,omitempty"`
 }
@@ -70,7 +72,7 @@ type Partition struct {
 	TopicID        uint64           `json:"topic,omitempty"` // 0 for a consumer group coordinator
 	TopicName      string           `json:"name"`
 	PartitionIndex uint32           `json:"number"`
-	// Offset of the partition's first record.
+	// FirstOffset is the offset at which the partition began when it was created.
 	FirstOffset raftcore.Offset `json:"begin,omitempty"`
 	// AssignedReplicas lists the replicas that the metadata assigns to the Raft group, except those
 	// that are about to be deleted or replaced.
@@ -78,7 +80,7 @@ type Partition struct {
 	NextReplicaID    raftcore.ReplicaID   `json:"next_replica"`
 }
 
-// String returns a human-readable name for the group.
+// String returns a human-readable name for the Raft group.
 func (p *Partition) String() string {
 	switch {
 	case p.Group == raftcore.MetadataGroup:
@@ -95,9 +97,10 @@ type CommittedOffset struct {
 	ConsumerGroup        string           `json:"consumers"`
 	PartitionRaftGroup   raftcore.GroupID `json:"group"` // the partition's Raft group
 	Offset               raftcore.Offset  `json:"offset"`
-	// Metadata string that the client committed with the offset.
+	// OffsetMetadata is the metadata string that the client committed with the offset.
 	OffsetMetadata string `json:"note,omitempty"`
-	// PendingFor is set if the offset is in an open transaction of that producer.
+	// PendingFor is nil unless the offset is pending in an open transaction. It then identifies
+	// that transaction's producer.
 	PendingFor *Producer `json:"pending_for,omitempty"`
 }
 
@@ -116,5 +119,6 @@ const recoveryNumberHashBits = 32
 // RecoveryCount returns the number of recoveries up to and including this one.
 func (n RecoveryNumber) RecoveryCount() uint64 { return uint64(n) >> recoveryNumberHashBits }
 
-// String formats n as count-hash. Operators compare this text between nodes.
+// String formats n as the recovery count and the hash, such as "2-0badcafe". Operators compare this
+// text between nodes.
 func (n RecoveryNumber) String() string { return fmt.Sprintf("%d-%08x", n.RecoveryCount(), uint32(n)) }

@@ -136,7 +136,7 @@ func openStateMachine(v store.View, g store.StoredReplica, limits partition.Limi
 }
 
 // replayLog applies the log's unapplied entries to state machine m, without writing to the store.
-// It returns the replica's entry for the recovery report.
+// It returns a description of the replica for the recovery report.
 func replayLog(log *store.Log, m stateMachine) (*Replica, error) {
 	hard, conf, err := log.InitialState()
 	if err != nil {
@@ -231,9 +231,12 @@ func summarizeMetadata(s *metadata.State) *Metadata {
 	return m
 }
 
-// addConsumerOffsets adds committed and pending consumer offsets to the report. It omits an offset
-// if this node's replica of the partition has committed records up to that offset. Pending offsets
-// come last, because resetting a committed offset discards the pending offsets of its partition.
+// addConsumerOffsets adds consumer offsets to the report, both committed ones and those pending in
+// an open transaction. It omits an offset that cannot need a reset, because this node's replica of
+// the partition has committed records up to it.
+//
+// Pending offsets come last, so that they are reset last. Resetting a committed offset discards the
+// pending offsets of the same partition.
 func (s *reportBuilder) addConsumerOffsets() {
 	if s.clusterMetadata == nil {
 		return

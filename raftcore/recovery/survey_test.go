@@ -23,7 +23,8 @@ import (
 const (
 	coordinatorGroup raftcore.GroupID = 2
 	topicGroup       raftcore.GroupID = 3
-	// Topic IDs start at 1, because the test applies no RaiseVersion command.
+	// Topic IDs start at 1 here. A RaiseVersion command can set another starting ID, but the test
+	// applies none.
 	firstTopicID = 1
 )
 
@@ -167,7 +168,7 @@ func TestAppliedPlanRecoversStore(t *testing.T) {
 	}
 }
 
-// corruptKV is a store in which reading one group's hard state fails with a corruption error.
+// corruptKV is a store in which reading one Raft group's hard state fails with a corruption error.
 type corruptKV struct {
 	store.KV
 	group raftcore.GroupID
