@@ -15,8 +15,9 @@ const (
 	// diskMoveGapMin emptier.
 	diskMoveUsageMin = 0.70
 	diskMoveGapMin   = 0.20
-	// A count move may fill a disk up to countMoveUsageMax, or up to countMoveGapMax above the
-	// emptiest disk.
+	// A move that balances replica counts may fill its destination disk up to countMoveUsageMax. It
+	// may also fill it up to the usage of the emptiest disk plus countMoveGapMax, if that is
+	// higher.
 	countMoveUsageMax = 0.60
 	countMoveGapMax   = 0.10
 	// No move fills a disk beyond usageMax.
@@ -27,26 +28,28 @@ const (
 type Node struct {
 	ID        raftcore.NodeID
 	DiskBytes uint64 // size of the disk; 0 if unknown
-	// UsedBytes includes the replicas that are moving to the node.
+	// UsedBytes is the disk space in use, including that of replicas that are moving to the node.
 	UsedBytes uint64
 	// LeavingBytes is the part of UsedBytes that belongs to replicas which are moving away or have
-	// just done so. Their space is freed with a delay.
+	// just moved away. Their space is freed only after a delay.
 	LeavingBytes uint64
 	// RefusesReplicas is true if the node must not get replicas, for example because its disk has
 	// stalled.
 	RefusesReplicas bool
 }
 
-// Group is a Raft group with its placement after any move in progress.
+// Group describes a Raft group to the planner. If a replica is being moved, Nodes lists the
+// placement that the move will produce.
 type Group struct {
 	ID    raftcore.GroupID
 	Nodes []raftcore.NodeID
 	Bytes uint64 // size of one replica
-	// Fixed is true if the group must not move. Its replicas still count toward their nodes' load.
+	// Fixed is true if the Raft group's replicas must not move. They still count toward their
+	// nodes' load.
 	Fixed bool
 }
 
-// Move replaces a group's replica on node From with a new one on node To.
+// Move replaces a Raft group's replica on node From with a new one on node To.
 type Move struct {
 	Group    raftcore.GroupID
 	From, To raftcore.NodeID
@@ -55,8 +58,8 @@ type Move struct {
 }
 
 // Plan returns the moves that balance the cluster, in the order in which they should start. It
-// updates the Nodes of each group to the planned placement. A group with a replica on a node that
-// is not in nodes does not move.
+// updates the Nodes field of each Raft group to the planned placement. If a Raft group has a
+// replica on a node that the nodes argument does not list, none of its replicas move.
 func Plan(racks metadata.RackLayout, nodes []Node, groups []Group) []Move {
 	p := &planner{racks: racks, nodeByID: make(map[raftcore.NodeID]*plannedNode, len(nodes))}
 	for _, n := range nodes {
@@ -89,8 +92,8 @@ type planner struct {
 type plannedNode struct {
 	Node
 	replicaCount int
-	// candidates lists the groups that may move off the node. It is not updated by planned moves, so
-	// a plan never moves the same replica twice.
+	// candidates lists the Raft groups whose replica may move off this node. Planned moves do not
+	// update it, so a plan never moves the same replica twice.
 	candidates []*Group
 }
 
@@ -98,7 +101,8 @@ type plannedNode struct {
 // space is freed in the meantime.
 func (n *plannedNode) usageWith(bytes uint64) float64 { return n.fractionOfDisk(n.UsedBytes + bytes) }
 
-// usageWithout returns the disk usage after the given bytes and all leaving replicas are freed.
+// usageWithout returns the fraction of the disk that would be in use after freeing LeavingBytes and
+// the given bytes.
 func (n *plannedNode) usageWithout(bytes uint64) float64 {
 	return n.fractionOfDisk(n.UsedBytes - min(n.UsedBytes, n.LeavingBytes+bytes))
 }
@@ -114,7 +118,8 @@ func compareReplicaCounts(a, b *plannedNode) int {
 	return cmp.Or(cmp.Compare(a.replicaCount, b.replicaCount), cmp.Compare(a.ID, b.ID))
 }
 
-// addGroup adds a group's replicas to their nodes, and reports whether the group may move.
+// addGroup counts a Raft group's replicas toward their nodes' load, and reports whether those
+// replicas may be moved.
 func (p *planner) addGroup(g *Group) bool {
 	movable := !g.Fixed && !slices.ContainsFunc(g.Nodes, func(id raftcore.NodeID) bool { return p.nodeByID[id] == nil })
 	for _, id := range g.Nodes {
@@ -128,7 +133,8 @@ func (p *planner) addGroup(g *Group) bool {
 	return movable
 }
 
-// canMove reports whether a move meets the conditions that apply in every phase.
+// canMove reports whether a replica of g may move between the two nodes. It checks the conditions
+// shared by all kinds of move: for rack spread, disk usage and replica count.
 func (p *planner) canMove(g *Group, from, to *plannedNode) bool {
 	return !to.RefusesReplicas && slices.Contains(g.Nodes, from.ID) && !slices.Contains(g.Nodes, to.ID) &&
 		to.usageWith(g.Bytes) <= usageMax && p.racks.SpreadGain(g.Nodes, from.ID, to.ID) >= 0
@@ -141,16 +147,18 @@ func (p *planner) addMove(g *Group, from, to *plannedNode, reason metav1.MoveRea
 	p.moves = append(p.moves, Move{g.ID, from.ID, to.ID, g.Bytes, reason})
 }
 
-// planRackMove moves one replica out of the group's critical rack, and reports whether it did. It
-// takes the replica from the node with the most replicas, which saves a count move later. The
-// destination is in the rack with the fewest of the group's replicas.
+// planRackMove moves one replica of g out of a rack whose failure would cost g its majority, and
+// reports whether it did. Within that rack, it picks the node with the most replicas, which saves a
+// later move to balance replica counts. The destination is in the rack with the fewest replicas of
+// g.
 func (p *planner) planRackMove(g *Group) bool {
 	if !p.racks.Repairable(g.Nodes) {
 		return false
 	}
 	rack, _ := p.racks.CriticalRack(g.Nodes)
 	var from, to *plannedNode
-	for _, id := range g.Nodes { // on a tie the later node wins, because the first is the preferred leader
+	// On a tie, move the later replica in g.Nodes, because the first one is the preferred leader.
+	for _, id := range g.Nodes {
 		if n := p.nodeByID[id]; p.racks.Rack(id) == rack && (from == nil || n.replicaCount >= from.replicaCount) {
 			from = n
 		}
@@ -189,7 +197,8 @@ func (p *planner) planDiskMoves() {
 	}
 }
 
-// emptiestDiskFor returns the destination for a disk move, or nil if no disk is empty enough.
+// emptiestDiskFor returns the node with the emptiest disk that can take the replica of g from a
+// full disk. It returns nil if no disk is empty enough.
 func (p *planner) emptiestDiskFor(g *Group, from *plannedNode) (best *plannedNode) {
 	for _, n := range p.nodes {
 		emptyEnough := n.DiskBytes > 0 && n.usageWith(0)+diskMoveGapMin <= from.usageWithout(0) && n.usageWith(g.Bytes) <= from.usageWithout(g.Bytes)
@@ -200,19 +209,22 @@ func (p *planner) emptiestDiskFor(g *Group, from *plannedNode) (best *plannedNod
 	return best
 }
 
-// planCountMoves evens out the number of replicas per node. It takes each node's replicas in a
-// fixed pseudo-random order, so that every topic contributes its share.
+// planCountMoves evens out the number of replicas per node. It picks the replicas to move in a
+// fixed pseudo-random order, so that the moves are spread over all topics.
 func (p *planner) planCountMoves() {
 	for _, n := range p.nodes {
 		slices.SortFunc(n.candidates, func(a, b *Group) int { return cmp.Compare(shuffleKey(a.ID, n.ID), shuffleKey(b.ID, n.ID)) })
 	}
-	// Each pair of nodes passes over the source's candidates once, which bounds the cost of a plan.
+	// For each pair of source and destination nodes, examined counts the source's candidates that
+	// were already considered. No candidate is considered twice for the same pair, which bounds the
+	// cost of a plan.
 	examined := map[[2]raftcore.NodeID]int{}
 	for p.planCountMove(examined) {
 	}
 }
 
-// planCountMove plans one count move, and reports whether there was one.
+// planCountMove plans one move from a node with more replicas to a node with fewer, and reports
+// whether it found one.
 func (p *planner) planCountMove(examined map[[2]raftcore.NodeID]int) bool {
 	slices.SortFunc(p.nodes, compareReplicaCounts)
 	emptiest := p.lowestDiskUsage()
@@ -249,7 +261,8 @@ func (p *planner) lowestDiskUsage() float64 {
 	return lowest
 }
 
-// shuffleKey returns a pseudo-random number that is unique per group on a node.
+// shuffleKey returns a pseudo-random sort key for Raft group g on node n. Different Raft groups on
+// the same node get different keys.
 func shuffleKey(g raftcore.GroupID, n raftcore.NodeID) uint64 {
 	const odd = 0x9e3779b97f4a7c15 // multiplying by an odd number permutes the 64-bit integers
 	x := (uint64(g) + uint64(n)<<32) * odd

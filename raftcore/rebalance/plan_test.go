@@ -15,7 +15,8 @@ import (
 
 func init() { testkit.SetRapidDefaultSeed() }
 
-// testCluster models a cluster whose disks hold only its replicas and otherBytes.
+// testCluster models a cluster. Each node's disk holds the node's replicas, plus the amount of
+// unrelated data in otherBytes.
 type testCluster struct {
 	racks      metadata.RackLayout
 	nodes      []Node
@@ -93,7 +94,8 @@ func TestGrowthMovesOnlyNecessaryReplicas(t *testing.T) {
 		if got := countReplicas(cluster.groups, len(c.racks)); !slices.Equal(got, c.want) || len(moves) != necessary || len(cluster.plan()) > 0 {
 			t.Errorf("racks %s: %d moves gave %v, want %d moves and %v", c.racks, len(moves), got, necessary, c.want)
 		}
-		// Consecutive groups belong to one topic, whose load must reach the new nodes too.
+		// Each run of 100 consecutive Raft groups stands for one topic. Every topic must get its
+		// share of replicas on the new nodes.
 		for topic := range slices.Chunk(cluster.groups, 100) {
 			if got, even := countReplicas(topic, len(c.racks))[3], c.want[3]/3; got < even*3/4 || got > even*5/4 {
 				t.Errorf("racks %s: node 4 has %d replicas of one topic, want about %d", c.racks, got, even)
@@ -150,7 +152,8 @@ func TestFullDiskShedsLargestReplica(t *testing.T) {
 	}
 }
 
-// Nodes that share a file system report the same usage, however high it is.
+// Replica counts must be balanced even if all disks are equally and nearly full. That is the
+// situation of nodes that share one file system.
 func TestEquallyFullDisksStillBalanceCounts(t *testing.T) {
 	c := newTestCluster("--", 1e6)
 	c.addGroups(10, 1, 1)
@@ -175,7 +178,8 @@ func drawCluster(t *rapid.T) *testCluster {
 	return c
 }
 
-// The controller plans again after any part of a plan. The moves must still come to an end.
+// The controller may carry out only the first few moves of a plan and then plan again. Even so, it
+// must eventually run out of moves.
 func TestMovesStopAndNeverWorsenSpread(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := drawCluster(t)

@@ -2,12 +2,14 @@ package rebalance
 
 import "github.com/multiraftd/multiraftd/raftcore"
 
-// Status is the controller's latest plan and its progress. It is immutable once published.
+// Status is the controller's latest rebalancing plan and its progress. It is immutable once
+// published.
 type Status struct {
-	// WaitTicks is the time until automatic moves may start, if the nodes stay as they are.
+	// WaitTicks is the number of ticks until automatic moves may start, provided that the set of
+	// running nodes does not change.
 	WaitTicks int
-	// WaitingFor lists the nodes that have only just become unreachable. No move starts until they
-	// are back or count as down.
+	// WaitingFor lists the nodes that have only just become unreachable. No move starts until each
+	// is reachable again or has been unreachable long enough to count as down.
 	WaitingFor []raftcore.NodeID
 	Running    []Move
 	Planned    []Move // in the order in which they will start
