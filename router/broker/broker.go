@@ -56,7 +56,7 @@ type Config struct {
 	Tracer                 actors.Tracer // nil disables tracing
 	TraceFromRecordHeaders bool          // search record headers for trace contexts
 
-	// These fields describe this node in its status responses.
+	// The next fields are included in this node's status responses.
 	ClusterID                               string
 	DisasterRecoveryNumber, NodeStartNumber uint64
 	AcceptsPlaintext                        bool
@@ -149,16 +149,16 @@ func New(cfg Config) *Broker {
 	return b
 }
 
-// Close rejects new calls and waits briefly for those in flight. Appends that remain end with an
-// unknown outcome. Close must be called only once.
+// Close rejects new calls and waits briefly for the calls in flight. Appends that are still pending
+// then fail with OUTCOME_UNKNOWN. Close must be called only once.
 func (b *Broker) Close() {
 	b.CallTracker.Drain(b.deps.cfg.ReplicasFailed)
 	b.Admission.AbandonAllProposals()
 	b.backgroundLoops.Wait()
 }
 
-// OpenResponseBufferShare returns an empty share of the node's response buffer, from which a call
-// or a connection reserves memory for its responses. ctx identifies the client.
+// OpenResponseBufferShare opens an account with the node's response buffer. A call or a connection
+// uses the account to reserve memory for its responses. ctx identifies the client.
 func (b *Broker) OpenResponseBufferShare(ctx context.Context) *flow.BufferShare {
 	return openBufferShare(ctx, b.ResponseBuffer)
 }

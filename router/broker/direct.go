@@ -75,16 +75,17 @@ func (d *Direct) InitProducer(ctx context.Context) (int64, error) {
 	return resp.GetProducerId(), err
 }
 
-// PartitionWatch notifies a consumer of the next change to a partition's local replica. See
-// actors.Watch for the changes that it reports. It is not safe for concurrent use.
+// PartitionWatch notifies a consumer of the next change to a partition's local replica: a write, a
+// change of leader or in-sync status, a failure or a stop (see actors.Watch). It is not safe for
+// concurrent use.
 type PartitionWatch struct {
 	watch   actors.Watch
 	replica *dispatch.Hosted // nil if the watch is not in use
 	session *SessionActivity // the fetch session that was last passed to FetchedInSession
 }
 
-// WatchedReplica is the state of a partition's local replica when a watch began. It is the zero
-// value if this node has no running replica.
+// WatchedReplica is the state of a partition's local replica at the time of a WatchPartition call.
+// It is the zero value if this node has no running replica.
 type WatchedReplica struct {
 	Led      *Led   // nil unless the replica is the leader and is ready to serve reads
 	Term     uint64 // the replica's Raft term
@@ -131,18 +132,21 @@ func (w *PartitionWatch) Stop() {
 	w.replica, w.session = nil, nil
 }
 
-// Share tracks the memory that one connection has reserved in the node's request buffer or response
-// buffer. When a buffer is full, client hosts are served round-robin.
+// Share is one connection's account with the node's request buffer or response buffer. It tracks
+// the memory that the connection has reserved there. When the buffer is full, waiting client hosts
+// get space in round-robin order.
 type Share struct{ share *flow.BufferShare }
 
-// Inflow returns a connection's share of the buffer for incoming requests. ctx must identify the
-// connection (see guard.ContextWithConn).
+// Inflow opens a connection's account with the node's request buffer, through which the connection
+// reserves memory for incoming requests. ctx must identify the connection (see
+// guard.ContextWithConn).
 func (d *Direct) Inflow(ctx context.Context) Share {
 	return Share{openBufferShare(ctx, d.requestBuffer)}
 }
 
-// Outflow returns a connection's share of the buffer for outgoing responses. A client that stops
-// reading is disconnected if other clients are waiting for buffer space.
+// Outflow opens a connection's account with the node's response buffer, through which the
+// connection reserves memory for its responses. A client that stops reading is disconnected if
+// other clients are waiting for buffer space.
 func (d *Direct) Outflow(ctx context.Context) Share {
 	return Share{d.broker.OpenResponseBufferShare(ctx)}
 }
@@ -156,19 +160,19 @@ func (s Share) TakeSpare(n, keepFree int) bool {
 	return s.share.HasSpace(int64(n+keepFree)) && s.share.TryTake(int64(n))
 }
 
-// Give releases n bytes that Take reserved.
+// Give releases n bytes of buffer space that Take reserved.
 func (s Share) Give(n int) { s.share.Give(int64(n)) }
 
-// During calls send, which must write a response to the client. It measures how long send blocks,
-// in order to detect a client that has stopped reading.
+// During runs the send function, which must write a response to the client. It measures how long
+// that function blocks, in order to detect a client that has stopped reading.
 func (s Share) During(send func() error) error { return s.share.TrackSend(send) }
 
-// Close releases all bytes that the share holds.
+// Close releases all buffer space that the connection has reserved through s.
 func (s Share) Close() { s.share.Close() }
 
-// Confirm runs ReadIndex on the given partitions concurrently, to confirm that this node still
-// leads them. It skips nil elements. Calling Confirm is optional: without it, each partition runs
-// ReadIndex on its own when it first needs the log end offset.
+// Confirm runs a Raft ReadIndex on the given partitions concurrently, to confirm that this node
+// still leads them. It skips nil elements. Calling Confirm is optional: without it, each partition
+// runs its own ReadIndex when it first needs the log end offset.
 func (d *Direct) Confirm(ctx context.Context, partitions ...*Led) {
 	d.deps.proposer.confirmLeadership(ctx, partitions...)
 }

@@ -41,8 +41,9 @@ type TopicSpec struct {
 	Partitions, ReplicationFactor uint32
 	Retention                     *metav1.TopicConfig
 	Settings                      []*metav1.TopicSetting // Kafka topic configs
-	// AutoCreate marks a topic that a client has only used, without asking to create it. Creating
-	// such a topic fails with reason.InvalidArgument if its name is blocked.
+	// AutoCreate is true if a client only referred to the topic, and did not explicitly ask to
+	// create it. The creation then fails with reason.InvalidArgument if auto-creation is blocked
+	// for the topic's name.
 	AutoCreate bool
 }
 
@@ -61,9 +62,10 @@ func (d *Direct) CreateTopicFromSpec(ctx context.Context, t TopicSpec) (topicID 
 	return resp.GetTopicId(), err
 }
 
-// BlockAutoCreate blocks the auto-creation of topics on all nodes. It shortens each reason to the
-// stored limit, and replaces its unprintable characters. overflowed is true if the cluster's list
-// of blocks has overflowed, so that every name is blocked.
+// BlockAutoCreate blocks the auto-creation of the given topic names on all nodes. It shortens each
+// block's reason text to the stored limit, and replaces its unprintable characters. overflowed is
+// true if the cluster's list of blocked names has overflowed, in which case auto-creation is
+// blocked for every name.
 //
 // The caller must have checked that the client may create these topics.
 func (d *Direct) BlockAutoCreate(ctx context.Context, blocks []*metav1.AutoCreateBlock) (overflowed bool, err error) {
@@ -103,7 +105,8 @@ func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*met
 		return proto.Equal(retentionToAPI(c), resp.GetRetention()) &&
 			slices.EqualFunc(toAPISettings(c.GetSettings()), resp.GetSettings(), func(a, b *multiraftv1.TopicSetting) bool { return proto.Equal(a, b) })
 	}
-	d.deps.callTracker.PollUntil(ctx, func() bool { // wait so that the client's next request sees the change
+	// Wait until the change is visible on this node, so that the client's next request sees it.
+	d.deps.callTracker.PollUntil(ctx, func() bool {
 		now, ok := d.Table().Meta.Topic(t.GetTopicId())
 		return !ok || hasResult(now.GetConfig()) || !proto.Equal(now.GetConfig(), t.GetConfig())
 	})
@@ -159,9 +162,12 @@ func (d *Direct) Partition(p *metav1.Partition) Partition {
 	return describePlacement(g, d.deps.backend.Leader(g.ID))
 }
 
-// describePlacement does not show an automatic move as a move. Otherwise kafka-reassign-partitions
-// would refuse to start while the cluster rebalances, and monitoring tools would count the partition
-// as under-replicated. The replicas are the old ones until the move ends or the new replica leads.
+// describePlacement returns the leader and replicas of Raft group g as Kafka clients see them.
+//
+// It hides automatic moves. Otherwise kafka-reassign-partitions would refuse to start while the
+// cluster rebalances, and monitoring tools would count the partition as under-replicated. During an
+// automatic move it lists the old replicas, until the move ends or a new replica becomes the
+// leader.
 func describePlacement(g metadata.Group, leader dispatch.Leader) Partition {
 	v := Partition{Leader: leader, Moving: g.Moving && !g.Open.Automatic()}
 	for _, m := range g.Current {
@@ -220,8 +226,8 @@ func (d *Direct) RecordBytes(p *metav1.Partition) (int64, bool) {
 func (d *Direct) DiskBytes() (free, total uint64) { return d.deps.cfg.DiskSpace.Bytes() }
 
 // The user and ACL operations below are forwarded to the metadata leader. The leader authorizes
-// each change again, using the client's identity. It does not authorize listings, which are sent
-// with this node's identity, so the caller must authorize them.
+// each change again, using the client's identity. Requests that only list users or ACLs are sent
+// with this node's identity instead, so the caller must authorize them.
 
 // Users lists all users, without their credentials.
 func (d *Direct) Users(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {

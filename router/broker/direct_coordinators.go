@@ -44,8 +44,8 @@ func (d *Direct) CoordinateAll(newRequest func() coordinator.Request) (n int) {
 }
 
 // CoordinatorNode returns the node that coordinates a consumer group, without querying other nodes.
-// During an election it waits until a live node has won or ctx ends. Some clients give up if they
-// receive an error or the address of a dead node.
+// During an election it waits until a live node has won or ctx ends, because some clients give up
+// if they receive an error or the address of a dead node.
 func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raftcore.NodeID, err error) {
 	meta := d.Table().Meta
 	p, ok := meta.CoordinatorOf(group)

@@ -25,8 +25,8 @@ import (
 // replica.
 const replicaCatchUpTimeout = 5 * time.Second
 
-// Reader is the broker's fetch path. Both gRPC and Kafka clients get their records from
-// [readCursor.readChunk].
+// Reader is the broker's fetch path: it reads records for both gRPC and Kafka clients. All reads go
+// through [readCursor.readChunk].
 type Reader struct {
 	*sharedDeps
 	lastWaitReadableID atomic.Uint64
@@ -44,8 +44,8 @@ func (c *RackCounters) Each(f func(name, label, value, help string, v uint64)) {
 	f("log_rack_read_bytes_total", "rack", "other", help, c.otherRackBytes.Load())
 }
 
-// countRackBytes adds batches to the RackCounters. As for Kafka clients, a node without a rack counts
-// nothing.
+// countRackBytes adds the size of batches to the same-rack or other-rack counter. If this node has
+// no rack, it counts nothing, which matches the counters for Kafka clients.
 func (r *readCursor) countRackBytes(batches [][]byte) {
 	if !r.usesRack() {
 		return
@@ -77,22 +77,23 @@ type readCursor struct {
 	chunkBytesMax         int
 	acceptsCompressed     bool   // the client can decompress, so batches are sent as stored
 	acceptsLogAppendTime  bool   // the client can read batches of the timestamp type LogAppendTime
-	acceptsGaps           bool   // the client can read offsets that have no record
-	committedOnly         bool   // see partition.ReadOptions
-	withMarkers           bool   // see partition.ReadOptions
-	endMayMove            bool   // endOffset follows the compaction horizon
+	acceptsGaps           bool   // the client accepts gaps: offsets without a record
+	committedOnly         bool   // stop at the last stable offset and omit aborted records
+	withMarkers           bool   // include transaction markers in the result
+	endMayMove            bool   // compaction may raise endOffset, so no key is missed
 	wantsAppendTimes      bool   // the client asked for each batch's log append time
 	memberID              string // consumer group member ID, or "" if there is none
 	// clientRack is the rack of a gRPC client that accepts redirects, or "". The node sends no
 	// redirect before redirectNotBefore.
 	clientRack        string
 	redirectNotBefore time.Time
-	// Bytes charged to the read quota in advance: the size of the previous chunk.
+	// prechargedQuotaBytes is the estimated size of the next chunk of batches, which is charged to
+	// the read quota in advance. The estimate is the size of the previous chunk.
 	prechargedQuotaBytes int
-	// highWatermarkAtStart is the high watermark when the read began. It distinguishes a lagging
-	// replica, which lacks a lower offset, from records that have not been written yet.
+	// highWatermarkAtStart is the high watermark when the read began. If the local replica lacks an
+	// offset below it, the replica is lagging. Higher offsets may simply not have been written yet.
 	highWatermarkAtStart raftcore.Offset
-	lastStableAtStart    raftcore.Offset // serves the same purpose in a wait for committed records
+	lastStableAtStart    raftcore.Offset // like highWatermarkAtStart, for the last stable offset
 }
 
 // Records holds record batches in pooled memory. The caller may release the memory when it no
@@ -149,7 +150,8 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 		})
 		return err
 	})
-	// If a write has begun since the version was taken, no later read uses this key.
+	// Caching is safe even if a write has begun meanwhile. The key contains the replica's version
+	// from before this read, and the write changes that version, so no later read uses the key.
 	if cacheable && err == nil {
 		r.reader.tailCache.Put(key, r.nextOffset, c.Chunk)
 	}
@@ -172,8 +174,8 @@ func (r *readCursor) trimToEndOffset(c *partition.Chunk) error {
 	return nil
 }
 
-// withStoreView calls f with a read view of the store. If f returns a corruption error, withView
-// also notifies the replica.
+// withStoreView calls f with a read view of the store. If f returns a corruption error,
+// withStoreView also notifies the replica.
 func (r *readCursor) withStoreView(f func(v store.View, prefix []byte, generation uint64) error) error {
 	v, err := r.reader.backend.View()
 	if err != nil {
@@ -228,8 +230,8 @@ func (r *readCursor) offsetForTimestamp(millis int64) (o raftcore.Offset, err er
 // stays leaderless, so that the client can try another replica.
 func (r *readCursor) awaitReadable(o raftcore.Offset) error { return r.awaitOffset(o, false) }
 
-// awaitOffset is like awaitReadable. If stable is true, it also waits until the last stable offset
-// has passed o.
+// awaitOffset waits until offset o can be read from the local replica. If stable is true, it also
+// waits until the last stable offset has passed o.
 func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 	if err := r.checkInSync(); err != nil {
 		return err

@@ -37,8 +37,9 @@ func (s ReplicaSelector) FollowersInRack(l *Led, rack string) []*metav1.Node {
 	return followersInRack(l.replica.Board.Load(), rack, func(id raftcore.NodeID) *metav1.Node { return stableNode(b, id) })
 }
 
-// followersInRack returns the redirect targets in a rack for both Kafka and gRPC clients. It returns
-// none unless st is a leader's status. lookUp returns nil for a node that must not be a target.
+// followersInRack returns the nodes in a rack to which a Kafka or gRPC consumer may be redirected.
+// It returns no nodes unless st is a leader's status. The lookUp function returns nil for a node
+// that must not receive consumers.
 func followersInRack(st *actors.Status, rack string, lookUp func(raftcore.NodeID) *metav1.Node) (nodes []*metav1.Node) {
 	for _, p := range st.Progress {
 		n := lookUp(p.Node)
@@ -58,8 +59,9 @@ func stableNode(b Backend, id raftcore.NodeID) *metav1.Node {
 	return nil
 }
 
-// OtherLeader returns the node that leads a partition, or 0 if it is unknown or is this node. With
-// orLastKnown, it falls back to the last leader that the local replica had.
+// OtherLeader returns the node that leads a partition, or 0 if the leader is unknown or is this
+// node. If there is no current leader and orLastKnown is true, it uses the last leader that the
+// local replica knew.
 func (s ReplicaSelector) OtherLeader(p *metav1.Partition, orLastKnown bool) raftcore.NodeID {
 	backend, g := s.direct.deps.backend, raftcore.GroupID(p.GetGroupId())
 	leader := backend.Leader(g).Node
@@ -75,8 +77,9 @@ func (s ReplicaSelector) OtherLeader(p *metav1.Partition, orLastKnown bool) raft
 }
 
 // Follower returns a handle for the replica that w watches, or nil unless that replica is an
-// in-sync follower. The watch reports when that changes. With uncommitted, reads end at the high
-// watermark and include aborted records. Reads always include the markers of transactions.
+// in-sync follower. w notifies the caller when the replica's in-sync status changes. If uncommitted
+// is true, reads end at the high watermark and include aborted records. Reads always include
+// transaction markers.
 func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, uncommitted bool) *Follower {
 	if w.replica == nil || !w.replica.ServesFollowerReads(s.direct.deps.backend.Version()) {
 		return nil
@@ -93,9 +96,10 @@ type Follower struct {
 	local Led // used only for its methods that read the local store
 }
 
-// AwaitOffset waits until the follower has every record before offset from, or until the deadline.
-// A consumer that comes from the leader can be slightly ahead of the follower. The next read
-// reports an offset that is still missing.
+// AwaitOffset waits until the follower has every record before the given offset, or until the
+// deadline. The wait is needed because a consumer that was redirected from the leader can be
+// slightly ahead of the follower. If records are still missing afterward, the next read returns an
+// error.
 func (f *Follower) AwaitOffset(ctx context.Context, from raftcore.Offset, deadline time.Time) {
 	if from <= f.local.replica.Board.StoredBounds().HighWatermark || !time.Now().Before(deadline) {
 		return
@@ -127,8 +131,9 @@ func (f *Follower) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Re
 	return Records{Chunk: partition.Chunk{Next: from, LastStable: b.LastStable, HighWatermark: b.HighWatermark, LogStart: b.LogStart}}, err
 }
 
-// CheckLastRecord returns an error unless the follower contains a consumer's last record, which
-// precedes offset from and has the given term. Only the leader reports a divergence.
+// CheckLastRecord checks that the follower has the last record that a consumer read. That record
+// comes just before the consumer's fetch offset (from), and has the given term. On a mismatch it
+// returns partition.ErrFetchFromLeader, because only the leader may report a log divergence.
 func (f *Follower) CheckLastRecord(ctx context.Context, term uint64, from raftcore.Offset) error {
 	r, err := f.local.newCursor(ctx)
 	if err != nil {

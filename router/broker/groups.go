@@ -80,8 +80,8 @@ func (s *ConsumerGroups) listGroupsOfCoordinator(ctx context.Context, coordinato
 		})
 }
 
-// CommitOffsets commits offsets for a group member. A request without a member ID is allowed only
-// while the group has no members.
+// CommitOffsets commits offsets for a consumer group member. A request without a member ID is
+// allowed only while the consumer group has no members.
 func (s *ConsumerGroups) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffsetsRequest) (*multiraftv1.CommitOffsetsResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
@@ -147,8 +147,8 @@ func (s *ConsumerGroups) coordinatorRaftGroup(group string) (raftcore.GroupID, e
 }
 
 // runAtCoordinator runs a request on a consumer group's coordinator and returns only its error. If
-// this node is the coordinator, it runs the request that newRequest builds. Otherwise it forwards
-// req.
+// this node leads the coordinator, it runs the request that newRequest builds. Otherwise it
+// forwards req to the leader.
 func (s *ConsumerGroups) runAtCoordinator(ctx context.Context, group string, req proto.Message, resp any, newRequest func(reply func(error)) coordinator.Request) error {
 	g, err := s.coordinatorRaftGroup(group)
 	if err != nil {

@@ -25,7 +25,8 @@ var consumerGroupStateToAPI = map[coordinator.GroupState]multiraftv1.ConsumerGro
 	coordinator.Reconciling:         multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING,
 }
 
-// DescribeConsumerGroup returns a group's members, their assignments, and its offsets and lag.
+// DescribeConsumerGroup returns a consumer group's members and their assignments, its committed
+// offsets and its lag.
 func (s *ConsumerGroups) DescribeConsumerGroup(ctx context.Context, req *multiraftv1.DescribeConsumerGroupRequest) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
@@ -89,7 +90,8 @@ func classicMemberPartitions(meta *metadata.State, protocolType string, m *coord
 	}
 	assigned, err := consumerprotocol.ParseAssignment(m.GetAssignment())
 	if err != nil {
-		return nil // the group leader wrote a custom format that only the members understand
+		// The consumer group's leader wrote a custom format that only the members understand.
+		return nil
 	}
 	for _, t := range assigned {
 		topic, _ := meta.TopicByName(t.Topic)
@@ -113,7 +115,8 @@ func kip848MemberPartitions(meta *metadata.State, m *coordinatorv1.Consumer) (al
 }
 
 // consumerPositions lists a consumer group's partitions, each with its committed offset and
-// assigned member. It includes every partition that has either, except those of deleted topics.
+// assigned member. It includes every partition that has a committed offset or an assigned member,
+// unless the topic is deleted.
 func consumerPositions(meta *metadata.State, members []*multiraftv1.ConsumerGroupMember, committed []*coordinatorv1.Committed) (all []*multiraftv1.ConsumerPosition) {
 	at := map[coordinator.Partition]*multiraftv1.ConsumerPosition{}
 	position := func(p coordinator.Partition) *multiraftv1.ConsumerPosition {
@@ -142,8 +145,8 @@ func consumerPositions(meta *metadata.State, members []*multiraftv1.ConsumerGrou
 	return all
 }
 
-// MeasureLag returns the data for computing consumer lag on the local replicas that req lists: each
-// log end offset, and the consumer's latest fetch.
+// MeasureLag returns the data for computing consumer lag. For each local replica that req lists,
+// the data is the log end offset and the consumer's latest fetch.
 func (s *ConsumerGroups) MeasureLag(_ context.Context, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
@@ -172,7 +175,7 @@ func (s lagMonitorCluster) CoordinatedGroups(ctx context.Context, offsetsMax int
 		}
 		surveyed, err := s.fetchGroupOffsets(ctx, h, offsetsMax)
 		if err != nil {
-			continue // the coordinator has moved to another node, which now measures its groups
+			continue // another node now leads the coordinator and measures its consumer groups' lag
 		}
 		skippedGroups += surveyed.OmittedGroupCount
 		for _, g := range surveyed.Groups {
@@ -204,8 +207,8 @@ func (s lagMonitorCluster) MeasureLagOnNode(ctx context.Context, n raftcore.Node
 }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates.
-// skippedGroups counts the groups that were not measured, because the node monitors only a limited
-// number of committed offsets.
+// skippedGroups counts the consumer groups that were not measured, because the node monitors only a
+// limited number of committed offsets.
 func (s *ConsumerGroups) ConsumerLag() (all []lag.TopicLag, skippedGroups int) {
 	return s.lagTracker.ConsumerLag()
 }

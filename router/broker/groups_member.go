@@ -13,11 +13,13 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// unstableOffsetsPollMillis is the heartbeat interval of a member that waits for a transaction to
-// commit or abort the offset of a newly assigned partition.
+// unstableOffsetsPollMillis is the heartbeat interval of a consumer group member that cannot start
+// reading a newly assigned partition yet, because an open transaction may still change the
+// partition's committed offset.
 const unstableOffsetsPollMillis = 200
 
-// ConsumerHeartbeat processes a group member's heartbeat and returns its partition assignment.
+// ConsumerHeartbeat processes a consumer group member's heartbeat and returns its partition
+// assignment.
 func (s *ConsumerGroups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
@@ -70,8 +72,9 @@ func (s *ConsumerGroups) heartbeatAsCoordinator(ctx context.Context, h *dispatch
 			// Kafka's tools expect a member's host to start with a slash.
 			ClientID: req.GetClientId(), ClientHost: "/" + req.GetHost(),
 			RebalanceTimeoutMillis: int64(req.GetReleaseTimeoutMs()), SubscribedTopics: req.GetTopics(), OwnedPartitions: reads,
-			// The gRPC API has no patterns. Clear any pattern that this member ID has set through the
-			// Kafka protocol, because it would otherwise match topics regardless of the ACLs.
+			// The gRPC API cannot subscribe to a topic pattern. Clear any pattern that this member
+			// ID has set through the Kafka protocol, because the pattern would otherwise match
+			// topics regardless of the ACLs.
 			TopicPattern: new(string),
 			Reply:        func(a coordinator.ConsumerHeartbeatResponse, err error) { reply(a, mapGroupMemberError(err)) }}
 	})
@@ -82,8 +85,9 @@ func (s *ConsumerGroups) heartbeatAsCoordinator(ctx context.Context, h *dispatch
 	if err != nil {
 		return nil, err
 	}
-	// Withhold the partitions whose offsets are unstable. An error would also stop the member from
-	// reading and releasing its other partitions.
+	// Leave out the partitions whose committed offsets an open transaction may still change.
+	// Returning an error instead would also stop the member from reading and releasing its other
+	// partitions.
 	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.MemberEpoch, HeartbeatIntervalMs: uint32(assigned.HeartbeatIntervalMillis),
 		Reads: partitionsByTopic(s.backend.Table().Meta, subtractPartitions(assigned.Assignment, unstable)), Committed: committed, AwaitsStableOffsets: len(unstable) > 0}
 	if resp.GetAwaitsStableOffsets() {
@@ -132,14 +136,15 @@ func partitionsByTopic(meta *metadata.State, all []coordinator.Partition) (topic
 	return topics
 }
 
-// stableOffsets returns a group's committed offsets for the given partitions. It returns separately
-// the partitions whose offsets an open transaction may still change, which the caller must withhold
-// from the member.
+// stableOffsets returns a consumer group's committed offsets for the given partitions. The second
+// result lists the partitions whose offsets an open transaction may still change. The caller must
+// not give those partitions to the member yet.
 func (s *ConsumerGroups) stableOffsets(ctx context.Context, h *dispatch.Hosted, group, memberID string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, []coordinator.Partition, error) {
 	if len(partitions) == 0 {
 		return nil, nil, nil
 	}
-	var unstable []coordinator.Partition // the coordinator's actor owns it until the reply
+	// Written by the coordinator's actor; read it only after the reply.
+	var unstable []coordinator.Partition
 	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 		return &coordinator.OffsetFetchRequest{Group: group, Partitions: partitions, Reply: reply,
 			RequireStable: true, WithholdFrom: memberID, OnUnstable: func(p coordinator.Partition) { unstable = append(unstable, p) }}

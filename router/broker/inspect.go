@@ -166,7 +166,8 @@ var raftProgressStateToAPI = map[raftcore.MemberState]multiraftv1.MemberState{
 	raftcore.MemberSnapshot:  multiraftv1.MemberState_MEMBER_STATE_SNAPSHOT,
 }
 
-// Standing is a status summary of one Raft group, small enough to list for thousands of groups.
+// Standing is a status summary of one Raft group, small enough to list for thousands of Raft
+// groups.
 type Standing struct {
 	Group      raftcore.GroupID
 	Leader     raftcore.NodeID // 0 if no leader is known

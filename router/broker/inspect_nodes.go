@@ -81,8 +81,9 @@ func (s *statusCollector) relayStatusQuery(ctx context.Context, n raftcore.NodeI
 	return resp, toClientError(s.backend, err)
 }
 
-// retryUnresponsiveViaRelay queries the nodes that did not respond again, and adds their status to
-// responses. It sends each query through a node that did respond and can reach the missing node.
+// retryUnresponsiveViaRelay repeats a status query for the nodes that did not respond, and adds the
+// results to responses. It sends each query through a node that did respond and can reach the
+// missing node.
 func (s *statusCollector) retryUnresponsiveViaRelay(ctx context.Context, responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse, nodes []raftcore.NodeID, req *multiraftv1.NodeStatusRequest) {
 	through := map[raftcore.NodeID]raftcore.NodeID{}
 	var unanswered []raftcore.NodeID
@@ -170,7 +171,7 @@ type QuorumMember struct {
 // authorization.
 func (d *Direct) MetadataQuorum(ctx context.Context) (q Quorum, err error) {
 	req := &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(raftcore.MetadataGroup)}, Detail: true}
-	var queryErr error // the most recent failed query, if any
+	var queryErr error // the error of the most recent failed query, if any
 	if d.deps.callTracker.PollUntil(ctx, func() (found bool) {
 		leader := d.deps.backend.Leader(raftcore.MetadataGroup).Node
 		if leader == 0 {
@@ -192,8 +193,8 @@ func (d *Direct) MetadataQuorum(ctx context.Context) (q Quorum, err error) {
 	return q, reason.Errorf(reason.NoLeader, "the metadata Raft group has no leader that node %d can reach", d.Node())
 }
 
-// quorumFromLeaderStatus converts a node's detailed status of one Raft group. It returns false if
-// the node does not lead that group.
+// quorumFromLeaderStatus builds a Quorum from a node's detailed status of one Raft group. It
+// returns false if the node does not lead that Raft group.
 func quorumFromLeaderStatus(status *multiraftv1.NodeStatusResponse) (Quorum, bool) {
 	if len(status.GetReplicas()) != 1 {
 		return Quorum{}, false
@@ -203,8 +204,8 @@ func quorumFromLeaderStatus(status *multiraftv1.NodeStatusResponse) (Quorum, boo
 	for _, m := range st.GetDetail().GetMembers() {
 		member := QuorumMember{Node: raftcore.NodeID(m.GetNodeId()), Voter: m.GetVoter(), LastIndex: raftcore.Index(m.GetMatch()), Reachable: slices.Contains(status.GetHears(), m.GetNodeId())}
 		if member.Node == q.Leader {
-			// The leader's match index excludes the entries that it has not yet fsynced, so it can be
-			// lower than a follower's.
+			// Use the leader's last index instead of its match index. The match index excludes
+			// entries that the leader has not fsynced yet, so it can be lower than a follower's.
 			member.LastIndex, member.Reachable = raftcore.Index(st.GetLastIndex()), true
 		}
 		q.Members = append(q.Members, member)

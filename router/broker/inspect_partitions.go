@@ -38,7 +38,8 @@ func (s *statusCollector) localPartitionInfos(topic *metav1.Topic, partitions []
 			infos[i].Replicas = append(infos[i].Replicas, uint64(m.Node))
 		}
 		if st := s.localReplicaStatus(t, raftcore.GroupID(placed.GetGroupId())); st != nil && st.GetFailure() == "" {
-			mergeReplicaStatus(infos[i], st) // a running local replica is recent enough
+			// Use the running local replica's status without querying peers.
+			mergeReplicaStatus(infos[i], st)
 		} else {
 			unresolved[placed.GetGroupId()] = infos[i]
 		}

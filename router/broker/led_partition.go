@@ -27,14 +27,16 @@ type Led struct {
 	partition uint32
 	// Term is the Raft term of the leader, which Kafka calls the leader epoch.
 	Term uint64
-	// By default, reads end at the last stable offset, and omit aborted records and the markers of
-	// transactions. Uncommitted and WithMarkers change that (see partition.ReadOptions).
+	// By default, reads end at the last stable offset, and omit aborted records and transaction
+	// markers. With Uncommitted, reads end at the high watermark and include aborted records. With
+	// WithMarkers, they include the markers (see partition.ReadOptions).
 	Uncommitted, WithMarkers bool
 
 	linearizableBounds *logBounds // cached ReadIndex result; nil until first needed
 }
 
-// Led looks up a partition. It returns an error unless this node is the partition's leader.
+// Led returns the handle for a partition that this node leads. It returns an error if this node is
+// not the partition's leader.
 func (d *Direct) Led(topic string, partitionNumber int32) (*Led, error) {
 	t, err := d.Topic(topic)
 	if err != nil {
@@ -43,7 +45,8 @@ func (d *Direct) Led(topic string, partitionNumber int32) (*Led, error) {
 	return d.LedByID(t.GetTopicId(), partitionNumber)
 }
 
-// LedByID is like Led, but identifies the topic by its ID.
+// LedByID returns the handle for a partition that this node leads. It is like Direct.Led, but
+// identifies the topic by its ID.
 func (d *Direct) LedByID(topicID uint64, partitionNumber int32) (*Led, error) {
 	table := d.Table()
 	// A negative partition number becomes a huge uint32, which the lookup rejects.
@@ -58,7 +61,7 @@ func (d *Direct) LedByID(topicID uint64, partitionNumber int32) (*Led, error) {
 	return &Led{reader: d.broker.Reader, appender: d.broker.Appender, replica: r.LocalReplica, topicID: topicID, partition: uint32(partitionNumber), Term: r.LocalReplica.Board.Load().Term}, nil
 }
 
-// Appending is an admitted append whose result is pending.
+// Appending is an append that has passed admission control and whose result is pending.
 type Appending struct {
 	leaderPartition *Led
 	inFlight        InFlightAppend
@@ -67,10 +70,12 @@ type Appending struct {
 
 // AppendOptions holds the optional properties of an append.
 type AppendOptions struct {
-	// OldestUnacked makes the partition accept any sequence number if it has no state for the
-	// batch's producer. See partition.MarkAsOldestUnacked for what the caller must ensure.
+	// OldestUnacked marks the batch as its producer's oldest unacknowledged batch. A partition that
+	// has no state for the producer then accepts any sequence number. The caller must be sure that
+	// the producer will not resend an earlier batch.
 	OldestUnacked bool
-	// Transaction is required for a transactional batch. Its Producer is set from the batch.
+	// Transaction identifies the transaction of a transactional batch, and is required for such a
+	// batch. The broker sets its Producer field from the batch header.
 	Transaction *transaction.Writer
 }
 
@@ -160,14 +165,15 @@ func (l *Led) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records
 	return Records{Chunk: partition.Chunk{Next: from, LastStable: b.LastStable, HighWatermark: b.HighWatermark, LogStart: b.LogStart}}, toClientError(l.reader.backend, err)
 }
 
-// MayHaveRecords returns false if the store has no records at or after offset from. It does not
-// read the store.
+// MayHaveRecords reports whether a read at the given offset might return records. A false result is
+// certain, but a true result is not. It uses cached offsets and does not read the store.
 func (l *Led) MayHaveRecords(from raftcore.Offset) bool {
 	b := l.replica.Board.StoredBounds()
 	return !b.Current || from < l.ReadableEnd(b.LastStable, b.HighWatermark)
 }
 
-// ReadableEnd returns the one of the two offsets at which l's reads end.
+// ReadableEnd returns the offset at which reads end: highWatermark if l.Uncommitted is set, and
+// otherwise lastStable.
 func (l *Led) ReadableEnd(lastStable, highWatermark raftcore.Offset) raftcore.Offset {
 	if l.Uncommitted {
 		return highWatermark
@@ -187,14 +193,17 @@ func (l *Led) AwaitAcknowledged(ctx context.Context, deadline time.Time) {
 	_ = r.awaitReadable(actors.AllAppliedRecords) // the caller's next read reports a failed replica
 }
 
-// Divergence is the point from which a consumer's records differ from the partition's.
+// Divergence is the position at which the records that a consumer has read stop matching the
+// partition's log.
 type Divergence struct {
 	Term      uint64          // the latest term that the consumer and the partition have in common
 	EndOffset raftcore.Offset // the offset after that term's last record
 }
 
-// FindDivergence checks that the partition contains a consumer's last record, which precedes offset
-// from and has the given term. It returns nil if it does. The term must not exceed l.Term.
+// FindDivergence checks that the partition has the last record that a consumer read. That record
+// comes just before the consumer's fetch offset (from), and has the given term. The result is nil
+// if the record exists, and otherwise the position at which the logs diverge. The term must not
+// exceed l.Term.
 func (l *Led) FindDivergence(ctx context.Context, term uint64, from raftcore.Offset) (*Divergence, error) {
 	r, err := l.newCursor(ctx)
 	if err != nil {
@@ -202,7 +211,8 @@ func (l *Led) FindDivergence(ctx context.Context, term uint64, from raftcore.Off
 	}
 	d, err := l.findDivergenceInStore(r, term, from)
 	if d != nil {
-		// The store can lag behind acknowledged appends, so check again after a ReadIndex.
+		// The store can lag behind acknowledged appends, so the divergence may be false. Check
+		// again after a Raft ReadIndex.
 		if r, err = l.newLinearizableCursor(ctx); err == nil {
 			d, err = l.findDivergenceInStore(r, term, from)
 		}
@@ -283,8 +293,9 @@ func (l *Led) FetchedBy(fetcher Fetcher, from raftcore.Offset) {
 	lag.RecordFetch(l.replica, l.reader.cfg.Tracer, fetcher, nil, from)
 }
 
-// FetchedInSession is like FetchedBy, for a watched partition. If session is not nil, its later
-// requests count as fetches too, until w stops.
+// FetchedInSession records a consumer's fetch for lag monitoring, like FetchedBy, for a partition
+// that w watches. If session is not nil, every later request in that Kafka fetch session also
+// counts as a fetch of this partition, until w is stopped.
 func (l *Led) FetchedInSession(fetcher Fetcher, session *SessionActivity, w *PartitionWatch, from raftcore.Offset) {
 	w.session = session
 	lag.RecordFetch(l.replica, l.reader.cfg.Tracer, fetcher, session, from)

@@ -15,7 +15,8 @@ import (
 const (
 	// timeIndexBuildTimeout limits how long one timestamp lookup spends indexing old records,
 	// because other requests wait behind the lookup. A retried lookup continues the indexing. The
-	// limit is not shorter because librdkafka retries only twice.
+	// limit cannot be much shorter: librdkafka retries only twice, and would give up before the
+	// index is complete.
 	timeIndexBuildTimeout = 5 * time.Second
 	// storePollInterval is how often proposeAndAwait checks whether its entry has been applied to
 	// the store. That normally takes a single store write.
@@ -72,8 +73,9 @@ func (l *Led) FirstSince(ctx context.Context, millis int64) (partition.Timed, bo
 	})
 }
 
-// Latest returns the first record that has the largest timestamp. It fails with the retriable
-// partition.ErrTimeIndexIncomplete while old records are still being indexed.
+// Latest returns the record with the largest timestamp, or the first such record if there are
+// several. It fails with the retriable partition.ErrTimeIndexIncomplete while old records are still
+// being indexed.
 func (l *Led) Latest(ctx context.Context) (partition.Timed, bool, error) {
 	return l.findByTime(ctx, partition.FindMaxTimestamp)
 }
@@ -102,9 +104,9 @@ func (l *Led) findByTime(ctx context.Context, find func(store.View, []byte, part
 	}
 }
 
-// buildNextTimeIndexBlock extends the partition's time index by one block of old records. It reads
-// the records, and proposes their maximum timestamp to the Raft group. It stops early when indexCtx
-// ends.
+// buildNextTimeIndexBlock extends the partition's time index (used to look up offsets by timestamp)
+// by one block of old records. It reads the records, and proposes their maximum timestamp to the
+// Raft group. It stops early when indexCtx ends.
 func (l *Led) buildNextTimeIndexBlock(ctx, indexCtx context.Context, r *readCursor) error {
 	select {
 	case timeIndexSemaphore <- struct{}{}:
@@ -157,7 +159,7 @@ func (l *Led) proposeAndAwait(ctx context.Context, r *readCursor, payload []byte
 // offset. Pass OffsetHighWatermark to delete all records.
 func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
 	ctx, call := l.reader.routeFinder.startAuditedCall(ctx, &audit.DeleteRecordsRequest{TopicID: l.topicID, Partition: l.partition, Before: int64(before)})
-	audit.SetUnchanged(ctx, true) // unless a truncation is proposed
+	audit.SetUnchanged(ctx, true) // deleteRecords overwrites this if it proposes a truncation
 	start, err := l.deleteRecords(ctx, before)
 	err = toClientError(l.reader.backend, err)
 	call.Executed(nil, err)

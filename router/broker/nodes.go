@@ -163,7 +163,7 @@ func (s *NodeAdmin) drainAsLeader(ctx context.Context, h *dispatch.Hosted, req *
 	}
 	// Clients repeat the request to poll for progress, so propose only if the state changes.
 	n, known := s.backend.Table().Meta.Node(raftcore.NodeID(req.GetNodeId()))
-	audit.SetUnchanged(ctx, true) // unless a command is proposed
+	audit.SetUnchanged(ctx, true) // proposeCommand overwrites this if a command is needed
 	if !known || n.GetState() != want {
 		if _, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
 			NodeId: req.GetNodeId(), State: want}}}); err != nil {
@@ -185,7 +185,8 @@ func (s *NodeAdmin) drainProgress(ctx context.Context, n raftcore.NodeID) *multi
 	t, _ := meta.Target(raftcore.MetadataGroup)
 	h, hosted := s.backend.Table().Hosted(raftcore.MetadataGroup)
 	resp.Votes = slices.Contains(t.Nodes(), n)
-	// The node may still be a voter although the desired membership excludes it.
+	// The node may still be a voter of the metadata Raft group although the desired membership
+	// excludes it, so also check the actual membership.
 	if hosted && h.Board.Load() != nil {
 		resp.Votes = resp.Votes || slices.Contains(h.Board.Load().Voters, n) || h.Board.Load().Joint
 	}
@@ -253,8 +254,9 @@ func errNeedsUpgrade(core Backend, featureName string, f raftcore.Feature) error
 }
 
 // checkReplicationChangeSupported rejects a replication factor change unless every node's build
-// supports it. A metadata leader on an older build would silently ignore the change. The cluster
-// version is checked later by the leader, because this node's copy may be stale.
+// supports it. A metadata leader on an older build would silently ignore the change. This function
+// does not check the cluster version, because the local value may be stale. The metadata leader
+// checks it later.
 func (s *TopicAdmin) checkReplicationChangeSupported(req *multiraftv1.AlterTopicRequest) error {
 	if known, _ := s.backend.Table().Meta.KnownByAll(); req.Replicas != nil && !known.Has(raftcore.FeatureAlterReplicationFactor) {
 		return errNeedsUpgrade(s.backend, featureNameAlterReplication, raftcore.FeatureAlterReplicationFactor)
@@ -310,7 +312,9 @@ func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hos
 	// Propose the version even if the local metadata already has it. The local metadata may be
 	// stale, and the proposal makes a majority confirm the version.
 	_, err := s.proposer.proposeCommand(ctx, h, metadata.NewRaiseVersionCommand(known, s.cfg.ClusterID))
-	// The placement controller may have proposed the version first, in response to Raise.
+	// Decide whether this request changed anything from the metadata that was read at the start.
+	// The proposal's result does not show that, because the Raise call can make the placement
+	// controller propose the same version first.
 	audit.SetUnchanged(ctx, known <= meta.Version())
 	return known, err
 }

@@ -73,7 +73,10 @@ func (s *PlacementAdmin) moveAsLeader(ctx context.Context, h *dispatch.Hosted, r
 		if !s.awaitMoveApplied(ctx, g, id) {
 			return &multiraftv1.MovePartitionResponse{TargetId: id}, nil
 		}
-		if s.backend.Version().Has(raftcore.FeatureRebalancing) { // pinning a partition in place keeps its move ID
+		if s.backend.Version().Has(raftcore.FeatureRebalancing) {
+			// A request for the partition's current nodes only pins the partition, and creates no
+			// new move ID. The wait above then returns too early, so also wait until the pin is
+			// visible.
 			awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
 				group, exists := meta.Group(g)
 				return !exists || group.Pinned
@@ -96,9 +99,9 @@ func (s *PlacementAdmin) checkMove(g raftcore.GroupID, nodes []uint64) error {
 // buildCancelMoveCommand returns the command that cancels a partition move, by making the original
 // nodes the desired replica set again. It returns nil if Raft group g is not moving.
 //
-// A new replica that is still a learner is simply dropped. A group that is already in joint
-// consensus first completes its membership change, and the original nodes then rejoin as learners.
-// They keep their data until a move completes.
+// A new replica that is still a learner is simply dropped. If the Raft group is already in joint
+// consensus, it first completes that membership change, and the original nodes then rejoin as
+// learners. Those nodes still have their data, because it is deleted only when a move completes.
 func (s *PlacementAdmin) buildCancelMoveCommand(g raftcore.GroupID) *metav1.SetTarget {
 	group, _ := s.backend.Table().Meta.Group(g)
 	if !group.Moving {
@@ -226,9 +229,12 @@ func (t leaderTransferReply) Transferred(to raftcore.NodeID, err error) {
 // transferTargetWaitMax is how long a leadership transfer waits for its target to become eligible.
 const transferTargetWaitMax = 2 * time.Second
 
-// transferWhenEligible transfers leadership to node to. If that node is a voter but not eligible, it
-// waits briefly: a leader learns with a delay that a follower has restarted or caught up, and two
-// late heartbeats are enough to make a healthy node look unresponsive. Appends continue meanwhile.
+// transferWhenEligible transfers leadership to the given node. If that node is a voter but is not
+// eligible to lead, it retries briefly, and appends continue meanwhile.
+//
+// A healthy node can look ineligible for a moment. The leader learns only after a delay that a
+// follower has restarted or caught up. Also, two late heartbeats are enough to make a node look
+// unresponsive.
 func (s *PlacementAdmin) transferWhenEligible(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (leader raftcore.NodeID, err error) {
 	wait := transferTargetWaitMax
 	if deadline, ok := ctx.Deadline(); ok {
@@ -266,8 +272,9 @@ const featureNameRebalancing = "automatic rebalancing"
 // rebalancingListMax limits each list of moves or partitions in a DescribeRebalancing response.
 const rebalancingListMax = 1000
 
-// rebalanceStatusSource is implemented by dispatch.Core. It is separate from Backend, which is a
-// released interface and cannot get new methods.
+// rebalanceStatusSource provides the plan of automatic replica moves. dispatch.Core implements it.
+// The method is not in Backend, because Backend is public API and adding a method would break
+// compatibility.
 type rebalanceStatusSource interface{ RebalanceStatus() *rebalance.Status }
 
 var _ rebalanceStatusSource = (*dispatch.Core)(nil)
@@ -333,8 +340,9 @@ func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraf
 	return list
 }
 
-// changeRebalancing runs change on the metadata leader, if the cluster supports rebalancing. It
-// checks the nodes' builds first, so that the request cannot reach a leader that lacks the RPC.
+// changeRebalancing runs the change function on the metadata leader, if the cluster supports
+// replica rebalancing. It first checks that every node's build supports rebalancing, so that the
+// request cannot reach a leader that lacks the RPC.
 func changeRebalancing[T any](ctx context.Context, s *PlacementAdmin, req proto.Message, change func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
@@ -356,7 +364,8 @@ func changeRebalancing[T any](ctx context.Context, s *PlacementAdmin, req proto.
 // SetRebalancing turns automatic replica moves on or off.
 func (s *PlacementAdmin) SetRebalancing(ctx context.Context, req *multiraftv1.SetRebalancingRequest) (*multiraftv1.SetRebalancingResponse, error) {
 	return changeRebalancing(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
-		// A new cluster turns rebalancing on when it records its version, which must not undo this call.
+		// A new cluster turns rebalancing on when it first records its cluster version. Record the
+		// version now, so that this step cannot later overwrite the client's setting.
 		if err := (&TopicAdmin{s.sharedDeps}).raiseClusterVersion(ctx, h); err != nil {
 			return nil, err
 		}
@@ -376,7 +385,8 @@ func (s *PlacementAdmin) UnpinPartitions(ctx context.Context, req *multiraftv1.U
 		if err != nil {
 			return nil, err
 		}
-		topic, _, _ := s.backend.Table().Meta.Partition(g) // if it was just deleted, the command is rejected
+		// If the topic was just deleted, the state machine rejects the command.
+		topic, _, _ := s.backend.Table().Meta.Partition(g)
 		c := &metav1.UnpinPartitions{TopicId: topic.GetTopicId(), Partition: req.Partition}
 		o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_UnpinPartitions{UnpinPartitions: c}})
 		if err != nil {

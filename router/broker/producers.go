@@ -26,8 +26,8 @@ type ProducerIDAllocator struct {
 	reservedIDs producerIDRange
 }
 
-// producerIDRange is the range of IDs that this node has reserved from the metadata group. IDs that
-// are unused when the node stops are never assigned.
+// producerIDRange is the range of producer IDs that this node has reserved from the metadata Raft
+// group. IDs that are unused when the node stops are never assigned.
 type producerIDRange struct {
 	semaphore              chan struct{} // one-slot semaphore that guards nextID and endIDExclusive
 	nextID, endIDExclusive int64
@@ -72,15 +72,17 @@ func (s *ProducerIDAllocator) nextProducerID(ctx context.Context, h *dispatch.Ho
 	return p.nextID - 1, nil
 }
 
-// TransactionalProducers serves the transactional producers of the gRPC API, in version 2 of the
-// transaction protocol. It forwards each request to its coordinator.
+// TransactionalProducers serves the transactional producers of the gRPC API, using version 2 of
+// Kafka's transaction protocol. It forwards each request to the node that leads the responsible
+// coordinator.
 type TransactionalProducers struct {
 	*sharedDeps
 	local  *LocalTransactions
 	groups *ConsumerGroups
 }
 
-// InitTransactions registers a producer with a transactional ID, and fences the previous one.
+// InitTransactions registers a producer with a transactional ID, and fences the previous producer
+// with that ID.
 func (s *TransactionalProducers) InitTransactions(ctx context.Context, req *multiraftv1.InitTransactionsRequest) (*multiraftv1.InitTransactionsResponse, error) {
 	return runForProducer(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.InitTransactionsResponse, error) {
 		next, err := s.local.Init(ctx, transaction.InitRequest{ID: req.GetTransactionalId(), TimeoutMillis: req.GetTimeoutMs(), Producer: p})
@@ -91,7 +93,7 @@ func (s *TransactionalProducers) InitTransactions(ctx context.Context, req *mult
 	})
 }
 
-// CommitTransactionOffsets adds a group member's offsets to a transaction.
+// CommitTransactionOffsets adds a consumer group member's offsets to a transaction.
 func (s *TransactionalProducers) CommitTransactionOffsets(ctx context.Context, req *multiraftv1.CommitTransactionOffsetsRequest) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
 	commit := req.GetCommit()
 	return runForProducer(ctx, s, req, commit.GetGroup(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
@@ -102,7 +104,8 @@ func (s *TransactionalProducers) CommitTransactionOffsets(ctx context.Context, r
 		if err != nil {
 			return nil, err
 		}
-		// Without OnOffsetRejected, the coordinator accepts all offsets or none.
+		// The request sets no OnOffsetRejected callback, so the coordinator accepts either all
+		// offsets or none.
 		_, err = callCoordinatorOf(ctx, s.local, commit.GetGroup(), func(reply func(struct{}, error)) any {
 			return &actors.TransactionalOffsetCommit{
 				Writer: transaction.Writer{ID: req.GetTransactionalId(), Producer: p, AddsParticipant: true}, ProducerTrace: SpanFromContext(ctx).At(),
@@ -114,8 +117,8 @@ func (s *TransactionalProducers) CommitTransactionOffsets(ctx context.Context, r
 	})
 }
 
-// EndTransaction commits or aborts a transaction, and waits until its participants have stored the
-// result.
+// EndTransaction commits or aborts a transaction. It waits until all partitions and consumer group
+// coordinators in the transaction have stored the result.
 func (s *TransactionalProducers) EndTransaction(ctx context.Context, req *multiraftv1.EndTransactionRequest) (*multiraftv1.EndTransactionResponse, error) {
 	return runForProducer(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.EndTransactionResponse, error) {
 		next, err := s.local.End(ctx, transaction.EndRequest{ID: req.GetTransactionalId(), Producer: p, Commit: req.GetCommit(), RaiseEpoch: true, AwaitParticipants: true})
@@ -126,9 +129,10 @@ func (s *TransactionalProducers) EndTransaction(ctx context.Context, req *multir
 	})
 }
 
-// mayFollowDecision reports whether a request to end a transaction can fail with err although the
-// coordinator has stored the result. While the request waits for the participants, even a leader
-// change does not mean that it had no effect.
+// mayFollowDecision reports whether a request to end a transaction may have taken effect although
+// it failed with err. The coordinator first stores its decision to commit or abort, and then waits
+// for the transaction's partitions. An error during that wait, even a leader change, does not undo
+// the decision.
 func mayFollowDecision(err error) bool {
 	if rejection, ok := errors.AsType[transaction.Error](err); ok {
 		return rejection == transaction.ErrPreviousStillEnding
@@ -165,8 +169,8 @@ func runForProducer[T any](ctx context.Context, s *TransactionalProducers, req p
 		return nil, err
 	}
 	return runAtLeader(ctx, s.routeFinder, g, connLossOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
-		// The coordinator may ask the metadata leader for a producer ID. The hops of the client's
-		// request must not count against that call.
+		// Reset the forwarding hop count. The coordinator may have to ask the metadata leader for a
+		// producer ID, and that call needs its own hops.
 		return serve(WithOrigin(ctx, RequestOrigin{}), producer)
 	})
 }

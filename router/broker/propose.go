@@ -94,11 +94,11 @@ func (s *proposer) proposeCommand(ctx context.Context, h *dispatch.Hosted, c *me
 	return res.Outcome, nil
 }
 
-// logBounds holds a partition's log start offset and high watermark, and the term of the leader
-// that reported them. err is set if the lookup failed.
+// logBounds holds a partition's log start offset, last stable offset and high watermark, and the
+// term of the leader that reported them. err is set if the lookup failed.
 type logBounds struct {
 	logStart, lastStable, highWatermark raftcore.Offset
-	cleanEnd                            raftcore.Offset // see partition.CompactionState
+	cleanEnd                            raftcore.Offset // compaction is complete up to this offset
 	term                                uint64
 	err                                 error
 }
@@ -157,8 +157,8 @@ func (s *proposer) linearizableLogBounds(ctx context.Context, reloadSettings boo
 	return all, nil
 }
 
-// confirmLeadership runs ReadIndex on the partitions concurrently, and caches each result in
-// Led.linearizableBounds. It skips partitions that already have a result.
+// confirmLeadership runs a Raft ReadIndex on the partitions concurrently, and caches the resulting
+// offsets in each partition's linearizableBounds. It skips partitions that already have a result.
 func (s *proposer) confirmLeadership(ctx context.Context, partitions ...*Led) {
 	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool { return l == nil || l.linearizableBounds != nil })
 	if len(partitions) == 0 {

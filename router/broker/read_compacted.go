@@ -11,9 +11,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// awaitCleanEnd waits until the local replica is compacted up to the leader's clean end, and
-// returns its bounds. A replica that lags further could serve an old value, and then catch up past
-// the removal of that key's tombstone. The client would never learn of the deletion.
+// awaitCleanEnd waits until the local replica has caught up with the leader's compaction, and
+// returns the replica's bounds. cleanEnd is the offset up to which the leader has compacted the
+// log.
+//
+// Without the wait, a lagging replica could serve a key's old value. It could then catch up to a
+// state in which compaction has removed that key's tombstone. The client would never learn that the
+// key was deleted.
 func (r *readCursor) awaitCleanEnd(cleanEnd raftcore.Offset) (local logBounds, err error) {
 	ctx, cancel := context.WithTimeout(r.ctx, replicaCatchUpTimeout)
 	defer cancel()
@@ -26,9 +30,10 @@ func (r *readCursor) awaitCleanEnd(cleanEnd raftcore.Offset) (local logBounds, e
 	return local, err
 }
 
-// trimAtFirstGap keeps only the leading batches of c that have no gaps and are not transactional,
-// because older clients accept neither. It returns an error if there is no such batch. The error
-// must not be OFFSET_OUT_OF_RANGE, which older clients attribute to retention and skip.
+// trimAtFirstGap cuts c before the first batch that is transactional or has an offset gap, because
+// older clients accept neither. It returns an error if the read cannot advance at all. That error
+// must not be OFFSET_OUT_OF_RANGE, because older clients would assume that retention deleted the
+// records, and skip them.
 func (r *readCursor) trimAtFirstGap(c *partition.Chunk) error {
 	next, n := r.nextOffset, 0
 	for ; n < len(c.Batches); n++ {

@@ -56,8 +56,8 @@ type backendAtVersion struct {
 
 func (b backendAtVersion) Version() raftcore.Version { return b.version }
 
-// A replica that is not in sync refuses to wait only if the read names a rack and the cluster
-// version supports racks.
+// A read fails instead of waiting for records on an out-of-sync replica, but only if the client
+// specifies its rack and the cluster version supports rack-aware reads.
 func TestReadWithRackNeedsReplicaInSync(t *testing.T) {
 	t.Parallel()
 	reader := newBroker(t, Config{}).Reader

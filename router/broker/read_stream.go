@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	ReadBytesDefault = 1 << 20 // batch bytes per response, unless the client sets a size
+	ReadBytesDefault = 1 << 20 // bytes of batches per read response, unless the client sets a size
 	readBytesMax     = 8 << 20
 	// readQuotaWaitMax is the longest that a Read waits for its user's quota. It is longer than the
 	// limit for appends, because restarting a read is expensive and the wait delays no
@@ -31,7 +31,8 @@ const (
 	readQuotaWaitMax = 30 * time.Second
 )
 
-// ReadSink receives the responses of a streaming read and accounts for the memory that they hold.
+// ReadSink receives the responses of a streaming read, and tracks the memory that those responses
+// use.
 type ReadSink interface {
 	// Reserve waits for buffer space for a response of n bytes. Give releases reserved space that
 	// was not used.
@@ -124,7 +125,8 @@ func (s *Reader) relayRead(ctx context.Context, t *dispatch.Table, g raftcore.Gr
 }
 
 // resolveOffsetRange determines the start and end offsets of a read and returns the first response.
-// It queries the leader only if the offsets depend on the end of the log, or the topic is compacted.
+// It queries the leader if the local offsets may be too stale (see needsLeaderLogBounds), or if the
+// topic is compacted.
 func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraftv1.ReadResponse, error) {
 	local, err := r.localLogBounds()
 	if err != nil {
@@ -151,8 +153,9 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 	}
 	localEnd, latestEnd := r.readableEnd(local), r.readableEnd(end)
 	if !r.acceptsGaps {
-		// Older clients take the end of a read for the end of the log. They must get an error at an
-		// open transaction, not an earlier end.
+		// A client that does not accept gaps is an older one, which assumes that a read ends at the
+		// high watermark. Stopping at the last stable offset would look like the end of the log, so
+		// the read runs into the open transaction and fails there.
 		localEnd, latestEnd = local.highWatermark, end.highWatermark
 	}
 	r.endOffset = latestEnd
@@ -171,7 +174,8 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		Recovery: &r.reader.cfg.DisasterRecoveryNumber}, nil
 }
 
-// readableEnd returns the offset in b at which the read's records end.
+// readableEnd returns the offset at which the read ends: b's last stable offset for a read of
+// committed records only, and otherwise b's high watermark.
 func (r *readCursor) readableEnd(b logBounds) raftcore.Offset {
 	if r.committedOnly {
 		return b.lastStable
@@ -180,7 +184,8 @@ func (r *readCursor) readableEnd(b logBounds) raftcore.Offset {
 }
 
 // needsLeaderLogBounds reports whether a read needs the log start or end offset from the partition
-// leader, because the local replica's offsets may be stale. localEnd is that replica's readableEnd.
+// leader, because the local replica's offsets may be stale. localEnd is the offset up to which the
+// local replica can serve this read.
 func needsLeaderLogBounds(req *multiraftv1.ReadRequest, localEnd raftcore.Offset) bool {
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_TimestampMs:
@@ -208,8 +213,8 @@ func (r *readCursor) resolveStartOffset(req *multiraftv1.ReadRequest, local, lat
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_Offset:
 		o := raftcore.Offset(from.Offset)
-		// If the requested offset is above the local high watermark, the caller has put the
-		// leader's high watermark in latest.
+		// If the requested offset is above the local high watermark, the caller has already queried
+		// the leader. latest.highWatermark is then the leader's value.
 		return o, partition.CheckFetchOffset(o, local.logStart, local.highWatermark, latest.highWatermark)
 	case *multiraftv1.ReadRequest_TimestampMs:
 		if err := r.awaitReadable(latest.highWatermark - 1); err != nil {
@@ -221,8 +226,8 @@ func (r *readCursor) resolveStartOffset(req *multiraftv1.ReadRequest, local, lat
 			return r.readableEnd(latest), nil
 		}
 	}
-	// Start at the later of the local and the leader's log start offsets, because a lagging replica
-	// may skip ahead to the leader's when it receives a snapshot.
+	// Start at the local or the leader's log start offset, whichever is higher. A lagging replica
+	// may receive a snapshot during the read, which moves its log start offset up to the leader's.
 	return max(local.logStart, latest.logStart), nil
 }
 
@@ -237,7 +242,7 @@ func (r *readCursor) streamChunks() error {
 		if err := r.awaitReadQuota(); err != nil {
 			return err
 		}
-		// The permission may have been revoked since the last chunk.
+		// Check the ACLs before every chunk, because the permission can be revoked during a read.
 		if err := authorizeTopic(r.ctx, r.reader.sharedDeps, acl.Read, r.topic.GetTopicId()); err != nil {
 			return err
 		}
@@ -277,18 +282,20 @@ func (r *readCursor) streamChunks() error {
 			return err
 		}
 	}
-	// Wait until the client has read the responses, because their buffer space is released when the
-	// call returns.
+	// Wait until the client has read the responses. Returning earlier would release their buffer
+	// space while they still use memory.
 	return r.sink.Flush()
 }
 
-// usesRack reports whether the read names a rack, and the cluster version supports that.
+// usesRack reports whether the client has specified its rack and the cluster version supports
+// rack-aware reads.
 func (r *readCursor) usesRack() bool {
 	return r.clientRack != "" && r.reader.backend.Version().Has(raftcore.FeatureFollowerFetch)
 }
 
 // buildRedirect returns the response that sends the client to a nearer replica, or nil if this node
-// continues the read. A relayed read is redirected even to this node, to remove the extra hop.
+// continues the read. If another node relays the read and this node is the nearest, the client is
+// redirected to this node, which removes the extra hop.
 func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 	if !r.usesRack() || time.Now().Before(r.redirectNotBefore) {
 		return nil
@@ -302,9 +309,13 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 		Redirect: &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), Rack: n.GetRack()}}
 }
 
-// nearestReplica returns the node that should serve a client in rack, or nil if there is no usable
-// leader. st is the status of the replica on node self. liveNode returns nil for an unstable node.
-// A follower in another rack returns the leader, because only the leader knows which followers lag.
+// nearestReplica returns the node that should serve a client in the given rack. It prefers node
+// self, then an in-sync follower in that rack, then the leader. The result is nil if it needs the
+// leader and none is usable. Only the leader knows which followers are in sync, so a follower never
+// selects another follower.
+//
+// st is the status of the replica on node self. liveNode returns nil for a node that must not
+// receive clients.
 func nearestReplica(self raftcore.NodeID, st *actors.Status, rack string, liveNode func(raftcore.NodeID) *metav1.Node) *metav1.Node {
 	if n := liveNode(self); n.GetRack() == rack {
 		return n
@@ -315,9 +326,9 @@ func nearestReplica(self raftcore.NodeID, st *actors.Status, rack string, liveNo
 	return liveNode(st.Leader)
 }
 
-// checkInSync returns an error if a read that names a rack must not wait for records on this replica.
-// On a stale follower, the partition would look idle. The records that such a follower already has
-// are committed, so it still serves them, as it does without a rack.
+// checkInSync returns an error if the client has specified its rack and the local replica is a
+// follower that is out of sync. The read must not wait for new records there, because the partition
+// would look idle. Records that the follower already has are committed, so it still serves them.
 func (r *readCursor) checkInSync() error {
 	if !r.usesRack() {
 		return nil
@@ -335,8 +346,8 @@ func (r *readCursor) fetchLeaderLogBounds() (logBounds, error) {
 	return r.reader.fetchLeaderLogBounds(ctx, r.replica.Group, r.topic, r.partition)
 }
 
-// awaitReadQuota waits until the user's read quota allows another chunk. The size of the previous
-// chunk serves as the estimate. Pending responses are flushed before the wait.
+// awaitReadQuota waits until the user's read quota allows another chunk of batches. It assumes that
+// the chunk will be as large as the previous one. Pending responses are flushed before the wait.
 func (r *readCursor) awaitReadQuota() error {
 	wait, err := r.reader.cfg.Quotas.Take(r.ctx, access.Reads, r.prechargedQuotaBytes, readQuotaWaitMax)
 	if err != nil || wait == 0 {
@@ -357,9 +368,10 @@ func (r *readCursor) adjustQuotaCharge(actualBytes int64) {
 	r.prechargedQuotaBytes = int(actualBytes)
 }
 
-// convertForClient converts the batches that the client cannot read as they are stored: compressed
-// batches and batches of the timestamp type LogAppendTime. The converted batches are uncompressed.
-// It drops the batches that no longer fit in reservedBytes; the next chunk reads them again.
+// convertForClient converts stored batches to a format that the client can read. If the client
+// lacks support, it decompresses batches, and changes the timestamp type LogAppendTime to
+// CreateTime. Every converted batch is uncompressed. Batches that then exceed reservedBytes are
+// dropped from c, and the next chunk reads them again.
 func (r *readCursor) convertForClient(c *partition.Chunk, reservedBytes int64) error {
 	for i, b := range c.Batches {
 		info, err := recordbatch.ParseStoredHeader(b)
@@ -449,8 +461,9 @@ func (r *readCursor) rewindAfterDisasterRecovery(req *multiraftv1.ReadRequest, l
 func offsetAfterTruncations(offset, logStart int64, lastSeenRecovery uint64, truncations []*metav1.Cut) int64 {
 	for _, c := range truncations {
 		if c.GetRecovery() > lastSeenRecovery {
-			// Resume at the first offset whose record may have changed (c.Sure). The exception is a
-			// partition that lost all its replicas: its log now starts at c.End, so resume there.
+			// The recovery kept all records below c.Sure intact, so rewind to that offset. The
+			// exception is a partition that lost all its replicas: its log now starts at c.End, so
+			// rewind only that far.
 			offset = min(offset, max(c.GetSure(), min(logStart, c.GetEnd())))
 		}
 	}

@@ -47,7 +47,8 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 	}
 }
 
-// A reader that waits for an open transaction must not be sent to another replica.
+// A read of committed records keeps waiting on an up-to-date replica, however long a transaction
+// stays open. It fails, so that the client tries another replica, only if the local replica lags.
 func TestCommittedReadWaitsForTransaction(t *testing.T) {
 	t.Parallel()
 	r := &readCursor{reader: newBroker(t, Config{}).Reader, replica: &dispatch.Hosted{}, lastStableAtStart: 3, highWatermarkAtStart: 5}
@@ -90,5 +91,6 @@ func TestLogBoundsFailForUnknownRaftGroup(t *testing.T) {
 	wantReason(t, err, reason.NotLeader)
 }
 
-// Programs may write an api.Standing without field names, so its fields must not change.
+// This fails to compile if the fields of Standing change. They must not change, because external
+// programs may use struct literals without field names.
 var _ = Standing{1, 1, 0, 0, 0}

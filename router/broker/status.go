@@ -36,7 +36,7 @@ func (s *StatusReporter) NodeStatus(ctx context.Context, req *multiraftv1.NodeSt
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
 	slices.Sort(req.GetGroupIds())
-	req.GroupIds = slices.Compact(req.GetGroupIds()) // describe each group only once
+	req.GroupIds = slices.Compact(req.GetGroupIds()) // describe each Raft group only once
 	if n := raftcore.NodeID(req.GetNodeId()); n != 0 && n != s.backend.Node() {
 		return s.statusCollector.relayStatusQuery(ctx, n, req)
 	}

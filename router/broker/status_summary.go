@@ -97,9 +97,10 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 	return found
 }
 
-// outOfSyncNodes returns the members of g that have no replica in running, or that the leader
-// reports as lagging. The leader with the highest term counts, because a deposed leader may not
-// have stepped down yet.
+// outOfSyncNodes returns the member nodes of Raft group g that run no replica, or that the leader
+// reports as lagging. The running argument holds the status of each running replica. If several
+// replicas report that they lead, it uses the one with the highest term, because a deposed leader
+// may not have stepped down yet.
 func outOfSyncNodes(g metadata.Group, running []*multiraftv1.ReplicaStatus) (nodes []raftcore.NodeID) {
 	var leader *multiraftv1.ReplicaStatus
 	for _, st := range running {
@@ -116,8 +117,8 @@ func outOfSyncNodes(g metadata.Group, running []*multiraftv1.ReplicaStatus) (nod
 	return nodes
 }
 
-// mergeRaftGroupSummaries keeps one summary per Raft group, choosing the replica with the largest
-// high watermark.
+// mergeRaftGroupSummaries merges two lists of replica summaries. For each Raft group, it keeps the
+// summary with the largest high watermark.
 func mergeRaftGroupSummaries(local, remote []Standing) []Standing {
 	all := append(local, remote...)
 	slices.SortFunc(all, func(a, b Standing) int { return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(b.End, a.End)) })

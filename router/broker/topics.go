@@ -74,7 +74,8 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 	case len(req.GetSettings()) == 0 && !req.GetCompacting():
 		return config, nil
 	case req.GetCompacting() && !s.backend.Version().Has(raftcore.FeatureCompaction):
-		// The command must not be proposed. Older builds would ignore the field and create the topic.
+		// Do not propose the command. Nodes on older builds would ignore the compaction field and
+		// create a topic without compaction.
 		return nil, errNeedsUpgrade(s.backend, "log compaction", raftcore.FeatureCompaction)
 	case !s.backend.Version().Has(raftcore.FeatureTopicSettings):
 		return nil, errNeedsUpgrade(s.backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
@@ -83,7 +84,8 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 	if err != nil {
 		return nil, err
 	}
-	// A Kafka setting overrides the retention field, and is accepted with any cleanup policy.
+	// Check only the limits that come from the request's retention field. A Kafka config such as
+	// retention.ms overrides that field, and is accepted with any cleanup policy.
 	limitWithoutSetting := func(name string, limit int64) int64 {
 		if _, set := metadata.LookupSetting(config, name); set {
 			return 0
@@ -132,8 +134,7 @@ func (s *TopicAdmin) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool
 	})
 }
 
-// removePartitionsWithLeader deletes the Raft groups that now have a leader from the leaderless
-// map.
+// removePartitionsWithLeader deletes from the leaderless map the partitions that now have a leader.
 func (s *TopicAdmin) removePartitionsWithLeader(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
 	t := s.backend.Table()
 	unknown := map[uint64]*multiraftv1.PartitionInfo{}

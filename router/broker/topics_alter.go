@@ -21,8 +21,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// retentionToAPI returns the retention limits that apply to a topic. Limits that its cleanup policy
-// ignores appear only in its Kafka settings.
+// retentionToAPI returns the retention limits that are in effect for a topic. The result is empty
+// unless the topic's cleanup policy includes "delete". Ignored limits are visible only in the
+// topic's Kafka configs.
 func retentionToAPI(c *metav1.TopicConfig) *multiraftv1.Retention {
 	if !metadata.CleanupPolicyOf(c).Delete {
 		return &multiraftv1.Retention{}
@@ -55,13 +56,14 @@ func toMetadataSettings(list []*multiraftv1.TopicSetting) (all []*metav1.TopicSe
 
 // topicProperties returns the properties against which the settings of a topic are validated.
 func topicProperties(s *sharedDeps, c *metav1.TopicConfig, replicas uint32) settings.TopicProperties {
-	// Either of the two versions can briefly lag behind the other while the version is raised.
+	// While the cluster version is being raised, the version in the local store and the version in
+	// the metadata can briefly differ. Use the higher one.
 	version := max(s.backend.Version(), s.backend.Table().Meta.Version())
 	return settings.TopicProperties{Config: c, ReplicationFactor: int(replicas), RecordBytesMax: s.cfg.RecordBytesMax, ClusterVersion: version}
 }
 
-// applySettings validates changes to a topic's Kafka configs. It returns the resulting config and
-// the changes to replicate.
+// applySettings validates changes to a topic's Kafka configs. It returns the resulting topic
+// config, and the changes in the normalized form that is proposed to the metadata Raft group.
 func applySettings(s *sharedDeps, c *metav1.TopicConfig, replicas uint32, changes []*metav1.TopicSetting) (*metav1.TopicConfig, []*metav1.TopicSetting, error) {
 	next, normalized, err := settings.ApplyChanges(topicProperties(s, c, replicas), changes)
 	if invalid, ok := errors.AsType[*settings.InvalidSettingError](err); ok && invalid.NeedsUpgrade {
@@ -140,7 +142,8 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 	c := &metav1.AlterTopic{TopicId: id, RetentionMs: req.RetentionMs, RetentionBytes: req.RetentionBytes, Replicas: req.Replicas, Compacting: req.Compacting, Settings: toMetadataSettings(req.GetSettings())}
 	topic, ok := s.backend.Table().Meta.Topic(id)
 	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
-		// The state machine validates everything else.
+		// No Kafka configs need validation. Check only the retention fields, and leave the rest of
+		// the request to the metadata state machine.
 		return c, checkRetentionApplies(topic.GetConfig(), req.GetRetentionMs(), req.GetRetentionBytes())
 	}
 	if len(req.GetSettings()) > 0 && !s.backend.Version().Has(raftcore.FeatureTopicSettings) {
@@ -161,9 +164,9 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 	return c, checkRetentionApplies(next, req.GetRetentionMs(), req.GetRetentionBytes())
 }
 
-// checkRetentionApplies rejects the retention fields of a request if they set a limit that a topic
-// with config c would ignore. Kafka's retention settings are not rejected, because Kafka accepts
-// them with any cleanup policy.
+// checkRetentionApplies returns an error if a request sets a retention limit (millis or bytes) that
+// the cleanup policy in c would ignore. It does not check Kafka configs such as retention.ms,
+// because Kafka accepts those with any cleanup policy.
 func checkRetentionApplies(c *metav1.TopicConfig, millis, bytes int64) error {
 	if metadata.CleanupPolicyOf(c).Delete || millis <= 0 && bytes <= 0 {
 		return nil
@@ -171,8 +174,9 @@ func checkRetentionApplies(c *metav1.TopicConfig, millis, bytes int64) error {
 	return reason.InvalidField("settings", "a retention limit has no effect unless %s includes %s: remove the limit, or set %[1]s=compact,delete", metadata.CleanupPolicy, metadata.DeletePolicy)
 }
 
-// reloadSettingsOnLeaders makes every partition leader of a topic reload the topic's settings
-// before it deletes more records. The error lists the partitions that did not confirm in time.
+// reloadSettingsOnLeaders makes every partition leader of a topic load the topic's new settings, so
+// that no leader deletes records under the old retention. The error lists the partitions whose
+// leaders did not confirm in time.
 //
 // A leader on an older build does not reload on request, and only confirms its leadership. It uses
 // the new settings as soon as its node has applied the change.
@@ -196,8 +200,9 @@ func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.
 }
 
 // reloadTimeout limits how long AlterTopic waits for partition leaders to reload their settings. It
-// allows for an election with the default election timeout, and for a busy leader with a shorter
-// one. It is shorter than a client's request timeout, so that the client receives the error.
+// is long enough for one election at the default election timeout. It is a fixed time, so that a
+// busy leader can respond even if the election timeout is shorter. It is below a client's request
+// timeout, so that the client receives the error.
 const reloadTimeout = 3 * time.Second
 
 // requestSettingsReload asks each partition leader once to reload the topic's settings, and returns

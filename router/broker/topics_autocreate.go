@@ -12,13 +12,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// This file manages the topic names that must not be auto-created. metadata.AutoCreateBlocks
-// explains their purpose.
+// This file manages the list of topic names that must not be auto-created.
+// metadata.AutoCreateBlocks explains why a name is blocked.
 
 const featureNameAutoCreateBlocks = "blocking and unblocking topic auto-creation"
 
-// checkAutoCreateBlocksSupported returns an error unless every node's build supports blocks.
-// Otherwise the request could reach a metadata leader that lacks the RPC.
+// checkAutoCreateBlocksSupported returns an error unless every node's build supports blocking topic
+// auto-creation. Without this check, a request could reach a metadata leader that lacks the RPC.
 func checkAutoCreateBlocksSupported(core Backend) error {
 	if known, _ := core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAutoCreateBlocks) {
 		return errNeedsUpgrade(core, featureNameAutoCreateBlocks, raftcore.FeatureAutoCreateBlocks)
@@ -26,8 +26,8 @@ func checkAutoCreateBlocksSupported(core Backend) error {
 	return nil
 }
 
-// proposeBlockChange proposes a command that adds or removes blocks, if the cluster version allows
-// it.
+// proposeBlockChange proposes a command that blocks or unblocks the auto-creation of topic names.
+// It fails if the cluster version does not support such commands.
 func (s *TopicAdmin) proposeBlockChange(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) (raftcore.Outcome, error) {
 	if !s.backend.Version().Has(raftcore.FeatureAutoCreateBlocks) {
 		return raftcore.Outcome{}, errNeedsUpgrade(s.backend, featureNameAutoCreateBlocks, raftcore.FeatureAutoCreateBlocks)
@@ -45,7 +45,8 @@ func (s *TopicAdmin) BlockAutoCreate(ctx context.Context, req *multiraftv1.Block
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	var blocks []*metav1.AutoCreateBlock
-	// One block above the limit is enough for the validation to fail.
+	// Copy at most one name more than the limit. That is enough for the validation below to reject
+	// an oversized request.
 	for _, b := range req.GetBlocks()[:min(len(req.GetBlocks()), metadata.AutoCreateBlocksPerCommandMax+1)] {
 		blocks = append(blocks, &metav1.AutoCreateBlock{Name: b.GetName(), Reason: b.GetReason()})
 	}
@@ -118,7 +119,8 @@ func (s *TopicAdmin) ListAutoCreateBlocks(ctx context.Context, req *multiraftv1.
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	// A metadata leader on an older build lacks this RPC. The local list is then correctly empty.
+	// If the query fails, use the local metadata. That is also correct if the metadata leader's
+	// build is too old for this RPC, because no name can be blocked in such a cluster.
 	if resp, ok := queryMetadataLeader[multiraftv1.ListAutoCreateBlocksResponse](ctx, s.routeFinder, req); ok {
 		return resp, nil
 	}

@@ -51,8 +51,8 @@ func (s *TopicAdmin) deleteTopicAsLeader(ctx context.Context, h *dispatch.Hosted
 	if err != nil {
 		return nil, err
 	}
-	// The next request to purge this topic is built from the local metadata, which must therefore
-	// show the deletion.
+	// Wait until the local metadata shows the deletion. The client may next ask to delete the topic
+	// permanently, and this function chooses the command for that request from the local metadata.
 	awaitTopicDeleted(ctx, s.sharedDeps, id)
 	resp.WasDeleted = o.Verdict == raftcore.Duplicate
 	return resp, nil
@@ -202,8 +202,8 @@ func (s *TopicAdmin) ListDeletedTopics(ctx context.Context, req *multiraftv1.Lis
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	// Until every node supports undeletion, deleted topics are not kept, so the list is empty. The
-	// metadata leader may also lack this RPC.
+	// Until every node supports undeletion, deleted topics are not kept, so the list is empty. Do
+	// not query the metadata leader, whose build may lack this RPC.
 	if s.checkUndeleteSupported() != nil {
 		return &multiraftv1.ListDeletedTopicsResponse{}, nil
 	}

@@ -19,9 +19,9 @@ const (
 	messagingSystem = "multiraft"
 )
 
-// StartSpan starts the span of an append, or returns nil if the append is not sampled. The item's
-// own trace context decides on sampling. Without one, a trace context in the record headers
-// decides, and otherwise this node's tracer.
+// StartSpan starts the trace span of an append, or returns nil if the append is not sampled. The
+// sampling decision comes from the item's trace context. If the item has none, it comes from a
+// trace context in the record headers, and otherwise from this node's tracer.
 func (s *Appender) StartSpan(it *multiraftv1.AppendItem) *trace.Span {
 	parent, decision := trace.Parse(it.GetTraceparent())
 	var links []trace.Context
@@ -120,7 +120,7 @@ func traceContextsInHeaders(it *multiraftv1.AppendItem) (parent trace.Context, l
 	return parent, links, d
 }
 
-// ReceiptAttrs returns the span attributes that describe an acknowledgement.
+// ReceiptAttrs returns the span attributes that describe the acknowledgment of an append.
 func ReceiptAttrs(r *multiraftv1.Receipt) []trace.Attr {
 	attrs := []trace.Attr{
 		trace.Number(trace.AttrTerm, r.GetTerm()), trace.Number(trace.AttrIndex, r.GetIndex()),

@@ -41,7 +41,7 @@ func (s *LocalTransactions) CoordinatorGroup(id string) (raftcore.GroupID, error
 	return raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId()), nil
 }
 
-// Init registers a producer with a transactional ID, and fences the previous one.
+// Init registers a producer with a transactional ID, and fences the previous producer with that ID.
 func (s *LocalTransactions) Init(ctx context.Context, r transaction.InitRequest) (transaction.Producer, error) {
 	return s.callWithSpareID(ctx, r.ID, r.Producer == transaction.NoProducer, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
 		attempt := r
@@ -50,7 +50,7 @@ func (s *LocalTransactions) Init(ctx context.Context, r transaction.InitRequest)
 	})
 }
 
-// Add adds participants to a producer's transaction.
+// Add adds participants (partitions or consumer group coordinators) to a producer's transaction.
 func (s *LocalTransactions) Add(ctx context.Context, r transaction.AddRequest) error {
 	_, err := callCoordinatorOf(ctx, s, r.ID, func(reply func(struct{}, error)) any {
 		r.Reply = func(err error) { reply(struct{}{}, err) }
@@ -68,9 +68,10 @@ func (s *LocalTransactions) End(ctx context.Context, r transaction.EndRequest) (
 	})
 }
 
-// CommitOffsets adds offsets to a transaction. This node must lead the coordinator of the consumer
-// group, not that of the transactional ID. It returns the errors of the offsets that were rejected
-// individually, by their index, and the result for the other offsets.
+// CommitOffsets adds consumer group offsets to a transaction. This node must lead the consumer
+// group's coordinator, but need not lead the coordinator of the transactional ID. The returned map
+// holds an error for each offset that was rejected individually, keyed by its index in the request.
+// The returned error applies to all other offsets.
 func (s *LocalTransactions) CommitOffsets(ctx context.Context, c *actors.TransactionalOffsetCommit) (map[int]error, error) {
 	return callCoordinatorOf(ctx, s, c.Request.Group, func(reply func(map[int]error, error)) any {
 		rejected := map[int]error{}
@@ -80,8 +81,9 @@ func (s *LocalTransactions) CommitOffsets(ctx context.Context, c *actors.Transac
 	})
 }
 
-// callWithSpareID sends a request that may need a new producer ID. Unless that is likely, it
-// allocates one only after the coordinator has asked for it.
+// callWithSpareID sends a transaction coordinator a request that may need a new producer ID. If
+// isLikely is true, it allocates the ID in advance. Otherwise it first sends the request without an
+// ID, and allocates one only if the coordinator returns ErrNeedsProducerID.
 func (s *LocalTransactions) callWithSpareID(ctx context.Context, id string, isLikely bool, build func(spare *int64, reply func(transaction.Producer, error)) transaction.Request) (transaction.Producer, error) {
 	call := func(spare *int64) (transaction.Producer, error) {
 		p, err := callCoordinatorOf(ctx, s, id, func(reply func(transaction.Producer, error)) any {
@@ -104,8 +106,8 @@ func (s *LocalTransactions) callWithSpareID(ctx context.Context, id string, isLi
 	return call(new(allocated.GetProducerId()))
 }
 
-// callCoordinatorOf sends the message that build returns to the local coordinator of id, and waits
-// for the reply.
+// callCoordinatorOf sends the message that build returns to the local replica of a coordinator, and
+// waits for the reply. id is the transactional ID or consumer group that selects the coordinator.
 func callCoordinatorOf[T any](ctx context.Context, s *LocalTransactions, id string, build func(reply func(T, error)) any) (none T, err error) {
 	g, err := s.CoordinatorGroup(id)
 	if err == nil {
@@ -138,8 +140,8 @@ func callReplica[T any](ctx context.Context, d *sharedDeps, g raftcore.GroupID, 
 	}
 }
 
-// transactionErrorReasons classifies the errors of package transaction. The missing ones are
-// temporary.
+// transactionErrorReasons maps the errors of package transaction to the reasons that clients
+// receive. An error that is not listed here is temporary.
 var transactionErrorReasons = map[transaction.Error]reason.Reason{
 	transaction.ErrFenced:              reason.ProducerFenced,
 	transaction.ErrUnknownProducer:     reason.UnknownTransactionalID,
@@ -148,7 +150,8 @@ var transactionErrorReasons = map[transaction.Error]reason.Reason{
 	transaction.ErrInvalidID:           reason.InvalidArgument,
 	transaction.ErrInvalidTimeout:      reason.InvalidArgument,
 	transaction.ErrTooManyParticipants: reason.InvalidBatch,
-	transaction.ErrNotEnabled:          reason.NoLeader, // the metadata is ahead of the node's store
+	// Transactions are enabled in the metadata, but not yet in the local store.
+	transaction.ErrNotEnabled: reason.NoLeader,
 }
 
 func classifyTransactionError(err transaction.Error) *reason.Error {
@@ -159,8 +162,9 @@ func classifyTransactionError(err transaction.Error) *reason.Error {
 	return reason.Errorf(r, "%v", err)
 }
 
-// identifyWriter completes w, which is nil unless the client has named a transaction, from the
-// header of a batch. It returns an error if the two do not match.
+// identifyWriter copies the producer ID and epoch from a batch's header into w. w is nil if the
+// append is not part of a transaction. It returns an error for a control batch, and if the batch's
+// transactional flag does not match whether w is set.
 func identifyWriter(w *transaction.Writer, b *validatedBatch) error {
 	switch {
 	case b.info.Control:

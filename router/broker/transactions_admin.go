@@ -21,7 +21,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Producers returns the partition's producers. See partition.LoadProducers for othersMax.
+// Producers returns the state of the partition's producers. It includes every producer that has
+// records in an open transaction, and at most othersMax other producers.
 func (l *Led) Producers(ctx context.Context, othersMax int) (producers []partition.ProducerState, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err == nil {
@@ -34,8 +35,8 @@ func (l *Led) Producers(ctx context.Context, othersMax int) (producers []partiti
 }
 
 // List returns the transactional IDs that filter selects, from all coordinators that this node
-// leads. It fails while a coordinator with a replica on this node has no leader, because no node
-// would list that coordinator's IDs. See transaction.ListRequest for filter.
+// leads. It fails if a coordinator has a replica on this node but no leader, because no node would
+// list that coordinator's IDs. filter runs on the replica's goroutine, so it must be fast.
 func (s *LocalTransactions) List(ctx context.Context, filter func(transaction.Summary) bool) (all []transaction.Summary, err error) {
 	if !s.Enabled() {
 		return nil, nil
@@ -94,15 +95,15 @@ func (s *LocalTransactions) Describe(ctx context.Context, id string) (*multiraft
 	return describeTransaction(ctx, s.sharedDeps, g, id)
 }
 
-// Abort aborts a transaction on whichever node leads its coordinator. See
-// multiraftv1.AbortTransactionRequest for sequence.
+// Abort aborts a transaction on whichever node leads its coordinator. If sequence is not 0, the
+// open transaction is aborted only if DescribeTransaction would report that sequence number for it.
 func (s *LocalTransactions) Abort(ctx context.Context, id string, sequence uint64) error {
 	_, err := (&TransactionAdmin{s.sharedDeps}).AbortTransaction(ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: id, Sequence: sequence})
 	return err
 }
 
-// describeTransaction describes id, whose coordinator g this node leads. It omits the topics that
-// the caller may not describe.
+// describeTransaction describes the transactional ID id. This node must lead its coordinator, Raft
+// group g. The result omits the topics for which the caller lacks the Describe permission.
 func describeTransaction(ctx context.Context, d *sharedDeps, g raftcore.GroupID, id string) (*multiraftv1.DescribeTransactionResponse, error) {
 	states, err := callReplica(ctx, d, g, func(reply func([]*coordinatorv1.TransactionalState, error)) any {
 		return &actors.TransactionRequest{Request: &transaction.DescribeRequest{IDs: []string{id}, Reply: reply}}
@@ -147,11 +148,13 @@ func oldestTransactionToAPI(st *actors.Status) *multiraftv1.OldestTransaction {
 	return &multiraftv1.OldestTransaction{TransactionalId: t.GetCommand().GetId(), LastStableOffset: int64(st.LastStable), StartMs: t.GetTimeMs(), TimeoutMs: t.GetCommand().GetTimeoutMs()}
 }
 
-// TransactionAdmin lists, describes and aborts transactions on whichever node coordinates them. It
-// omits the transactional IDs and topics that the caller may not describe from its responses.
+// TransactionAdmin lists, describes and aborts transactions, on whichever node coordinates them.
+// Its responses omit the transactional IDs and topics for which the caller lacks the Describe
+// permission.
 type TransactionAdmin struct{ *sharedDeps }
 
-// listedTransactionsMax keeps a list of the longest IDs within gRPC's default message size.
+// listedTransactionsMax limits the entries in a ListTransactions response. The response then fits
+// in gRPC's default message size, even if every transactional ID has the maximum length.
 const listedTransactionsMax = 2000
 
 // beginCall registers a call, and returns its context and the function that ends it.
@@ -221,8 +224,9 @@ func (s *TransactionAdmin) listOneCoordinator(ctx context.Context, req *multiraf
 	})
 }
 
-// sortAndLimitTransactions puts the oldest transactions first and the idle IDs last, and counts the
-// entries beyond listedTransactionsMax as omitted.
+// sortAndLimitTransactions sorts the list with the oldest transactions first, and the transactional
+// IDs without a transaction last. It drops the entries beyond listedTransactionsMax and counts them
+// as omitted.
 func sortAndLimitTransactions(resp *multiraftv1.ListTransactionsResponse) {
 	start := func(t *multiraftv1.TransactionSummary) int64 { return cmp.Or(t.GetStartMs(), math.MaxInt64) }
 	slices.SortFunc(resp.Transactions, func(a, b *multiraftv1.TransactionSummary) int {

@@ -20,13 +20,14 @@ type batchValidator struct {
 	backend Backend
 }
 
-// validatedBatch is a record batch that every client can read.
+// validatedBatch is a record batch that has passed validation, so consumers will be able to parse
+// it.
 type validatedBatch struct {
 	asSent           []byte
 	codec            recordbatch.Codec // the codec of asSent
-	decompressed     []byte            // the same as asSent if that is not compressed
-	info             recordbatch.Info  // the header of decompressed
-	keepsOffsets     bool              // see AppendItem.keep_offsets
+	decompressed     []byte            // the uncompressed batch; equals asSent if it was sent uncompressed
+	info             recordbatch.Info  // the parsed header of the decompressed batch
+	keepsOffsets     bool              // store the batch at its own base offset, as a restore does
 	baseOffsetAsSent raftcore.Offset
 }
 
@@ -36,7 +37,9 @@ func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *s
 	switch c := it.GetContent().(type) {
 	case *multiraftv1.AppendItem_Batch:
 		if b.asSent = c.Batch; it.GetKeepOffsets() {
-			b.asSent = slices.Clone(c.Batch) // the item needs its base offset if it is forwarded
+			// Work on a copy, so that the item keeps its original base offset in case it is
+			// forwarded.
+			b.asSent = slices.Clone(c.Batch)
 		}
 	case *multiraftv1.AppendItem_Records:
 		if b.asSent, err = encodeRecords(c.Records.GetRecords(), time.Now().UnixMilli()); err != nil {
@@ -66,9 +69,10 @@ func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *s
 	return b, nil
 }
 
-// encodeForForwarding replaces an item's list of records with the equivalent record batch. A node
-// limits the protobuf elements in each message that it receives, and each record of a list counts
-// as one. A forwarded list could therefore fail although the leader would accept it from a client.
+// encodeForForwarding replaces an item's list of records with the equivalent record batch, before
+// the item is forwarded to the leader. A node limits the number of protobuf elements in each
+// message that it receives, and each record of a list is one element. The leader could therefore
+// reject a forwarded list that it would accept directly from a client.
 func (s *batchValidator) encodeForForwarding(it *multiraftv1.AppendItem) error {
 	list, ok := it.GetContent().(*multiraftv1.AppendItem_Records)
 	if !ok {
@@ -79,7 +83,8 @@ func (s *batchValidator) encodeForForwarding(it *multiraftv1.AppendItem) error {
 		it.Content = &multiraftv1.AppendItem_Batch{Batch: batch}
 		return nil
 	}
-	// An oversized batch may not fit in a message, so return the leader's error from this node.
+	// Do not forward a batch that is invalid or too large, because it may not fit in a message.
+	// Return the error that the leader would have returned.
 	rules := s.appendRules(it.GetTopicId())
 	if err == nil {
 		_, err = recordbatch.Validate(batch, s.sizeLimits(&rules))
@@ -112,7 +117,8 @@ func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *setting
 	}
 	err = b.validateRecords(recordbatch.Limits{RecordBytesMax: min(s.cfg.RecordBytesMax, rules.DecompressedRecordBytesMax), BatchBytesMax: recordbatch.InflatedBytesMax})
 	if errors.Is(err, recordbatch.ErrRecordTooLarge) && rules.DecompressedRecordBytesMax < s.cfg.RecordBytesMax {
-		// Kafka reports an invalid record for this limit, so that producers do not split the batch.
+		// Return InvalidBatch instead of a size error, as Kafka does for this limit. After a size
+		// error, producers would split the batch and retry.
 		return reason.Errorf(reason.InvalidBatch, "%v; the topic's %s sets this limit", err, settings.MaxDecompressedMessageBytes)
 	}
 	return err
@@ -126,7 +132,8 @@ func (s *batchValidator) clusterSupportsCompression() bool {
 
 // appendRules returns the settings of a topic that affect an append.
 func (s *batchValidator) appendRules(topic uint64) settings.AppendRules {
-	t, _ := s.backend.Table().Meta.Topic(topic) // an unknown topic has the default rules
+	// An unknown topic is nil and gets the default settings.
+	t, _ := s.backend.Table().Meta.Topic(topic)
 	return settings.AppendRulesOf(t.GetConfig())
 }
 
