@@ -52,7 +52,8 @@ func (c majorityClock) majorityAgreedTime(voters []raftcore.NodeID) actors.Time 
 		return actors.Time{Millis: own, Known: true, Agreed: true, Final: true}
 	}
 	live, steady := c.publishedState.liveness.Load(), c.localClock.SteadyMillis()
-	// The local clock has jumped. The time is unknown until the next tick updates the offsets.
+	// No clock offsets are published yet, or the local clock has jumped since they were. The time
+	// is unknown until the next tick updates the offsets.
 	if live == nil || exceedsClockSkew(own-steady, live.clockOffsets.localOffsetMillis) {
 		return actors.Time{}
 	}
@@ -72,8 +73,8 @@ func (c majorityClock) majorityAgreedTime(voters []raftcore.NodeID) actors.Time 
 }
 
 // medianClockReading returns the median of the voters' clock readings, or an unknown time if fewer
-// than a majority have a reading. If a majority of the clocks agree, the median is one of them.
-// With an even number of readings, it takes the later of the middle two.
+// than a majority have a reading. If a majority of the clocks agree, the median comes from one of
+// those clocks. With an even number of readings, it takes the later of the middle two.
 func medianClockReading(readings []int64, voters int) actors.Time {
 	quorum := voters/2 + 1
 	if len(readings) < quorum {
@@ -87,8 +88,9 @@ func medianClockReading(readings []int64, voters int) actors.Time {
 	return t
 }
 
-// recordPeerClock stores a peer's clock reading. The first reading from a peer is published
-// immediately, because a leader may be waiting for it.
+// recordPeerClock stores a peer's wall clock reading. The first reading from a peer is published to
+// the replicas immediately, because a leader may be waiting to learn the time from a majority of
+// its voters.
 func (h *livenessTracker) recordPeerClock(n raftcore.NodeID, millis int64) {
 	if millis <= 0 { // the peer did not send its time
 		return
@@ -102,11 +104,13 @@ func (h *livenessTracker) recordPeerClock(n raftcore.NodeID, millis int64) {
 	}
 }
 
-// currentClockOffsets returns the known offsets of the peers' clocks.
+// currentClockOffsets returns the known offsets of the peers' wall clocks from the local monotonic
+// clock.
 //
 // A jump of the local wall clock may mean that the machine was suspended, which makes the stored
-// offsets wrong. For half an election timeout after a jump, older readings are therefore omitted.
-// This fails no append, because leaders wait longer than that for a usable time.
+// offsets wrong. For half an election timeout after a jump, the result therefore omits readings
+// from before the jump. No append fails because of this, since leaders wait longer than that for a
+// usable time.
 func (h *livenessTracker) currentClockOffsets() wallClockOffsets {
 	own := h.cfg.monotonicClock
 	c := wallClockOffsets{own.NowMillis() - own.SteadyMillis(), make(map[raftcore.NodeID]int64, len(h.peerClocks))}

@@ -112,7 +112,8 @@ func TestClockOffsetsRelearnedAfterRestart(t *testing.T) {
 }
 
 // After a machine was suspended for a weekend, its wall clock has advanced but its monotonic clock
-// has not, so the stored offsets are wrong.
+// has not. The peers' clocks are stored as offsets from the monotonic clock, so those offsets are
+// now wrong.
 func TestClockOffsetsDiscardedAfterSuspend(t *testing.T) {
 	r := newClockFixture(t)
 	r.receivePeerClock(2, todayMillis)

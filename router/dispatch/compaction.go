@@ -29,7 +29,8 @@ func (r *routerState) sendToCleaner(ctx actor.Context, job *actors.CompactionJob
 func (r *routerState) hasSpaceForRecords(voters []raftcore.NodeID) bool {
 	unusable := slices.Clone(r.cfg.Tables.Load().Full)
 	for _, n := range voters {
-		// Without a full disk, Raft itself makes the leader step down if too many voters are down.
+		// Count a voter that is down only if some disk is full. Otherwise no check is needed,
+		// because Raft makes the leader step down if too many voters are down.
 		if len(unusable) > 0 && n != r.cfg.Replica.Node && r.isPresumedDown(n) {
 			unusable = append(unusable, n)
 		}

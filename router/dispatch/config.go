@@ -43,12 +43,12 @@ type Config struct {
 	// additional options for all replicas except the metadata replica. Both are applied after
 	// Props.
 	WriterProps, PartitionProps []actor.PropsOption
-	// KnownSince is when this node was upgraded, in Unix seconds: the time when it first ran a
-	// build that supports this build's newest cluster version. It is used to finalize an upgrade
-	// automatically. If it is 0, the node does not report it.
+	// KnownSince is when this node was upgraded, in Unix seconds. More exactly, it is when the node
+	// first ran a build that supports the running build's highest cluster version. It is used to
+	// finalize an upgrade automatically. If it is 0, the node does not report it.
 	KnownSince int64
-	// MetadataKeep is how much applied log the metadata group retains. Zero means 4096 entries or
-	// 16 MiB.
+	// MetadataKeep limits the applied entries that the metadata Raft group retains in its log. Zero
+	// means 4096 entries or 16 MiB.
 	MetadataKeep actors.Keep
 	Limits       Limits
 	// InformedMax is how long the local metadata counts as current after the metadata leader last
@@ -56,18 +56,19 @@ type Config struct {
 	InformedMax time.Duration
 	Cleaner     cleaner.Limits
 	Partitions  partition.Limits // must be the same on all nodes
-	// OpenMachine opens the state machine of a group; nil selects the built-in ones. The machine of
-	// the metadata group must implement MetadataStateReader.
+	// OpenMachine opens the state machine of a Raft group. If it is nil, the built-in state
+	// machines are used. The state machine of the metadata Raft group must implement
+	// MetadataStateReader.
 	OpenMachine func(g raftcore.GroupID, v store.View, prefix []byte) (actors.Machine, error)
 
 	monotonicClock  actors.SteadyClock // monotonic view of Replica.Clock
 	onActorsStopped func()             // called once, after the last of the Router's children has stopped
 }
 
-// MetadataStateReader gives read access to the state machine of the metadata group.
+// MetadataStateReader gives read access to the state machine of the metadata Raft group.
 type MetadataStateReader interface{ State() *metadata.State }
 
-// openBuiltInStateMachine opens the built-in state machine of group g.
+// openBuiltInStateMachine opens the built-in state machine of Raft group g.
 func (c *Config) openBuiltInStateMachine(g raftcore.GroupID, v store.View, prefix []byte) (actors.Machine, error) {
 	if g == raftcore.MetadataGroup {
 		return metadata.Open(v, prefix)
@@ -95,9 +96,9 @@ type Limits struct {
 	// LedPerReportMax limits how many of the Raft groups that this node leads are listed in one
 	// status report. The default is 1000.
 	LedPerReportMax     int
-	FailedPerReportMax  int // failed replicas per status report; default 1000
-	DeletedPerReportMax int // deleted replicas per status report; default 1000
-	LeadsToldMax        int // newly won leaderships announced to peers per round; default 2000
+	FailedPerReportMax  int // limit on the failed replicas in one status report; default 1000
+	DeletedPerReportMax int // limit on the deleted replicas in one status report; default 1000
+	LeadsToldMax        int // limit on new leaderships per announcement to peers; default 2000
 }
 
 func (l Limits) withDefaults() Limits {

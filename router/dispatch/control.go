@@ -38,7 +38,7 @@ func (r *statusReporter) tickController(ctx actor.Context, live *Liveness) {
 	ctx.Send(r.controller, w)
 }
 
-// forwardTransferRequest forwards a leadership transfer request to the group's current leader.
+// forwardTransferRequest forwards a leadership transfer request to the Raft group's current leader.
 func (r *Router) forwardTransferRequest(ctx actor.Context, m *controller.LeaderTransferRequest) {
 	if m.LeaderNode != r.cfg.Replica.Node {
 		r.cfg.Sender.SendControl(m.LeaderNode, &raftv1.Control{
@@ -50,9 +50,11 @@ func (r *Router) forwardTransferRequest(ctx actor.Context, m *controller.LeaderT
 	}
 }
 
-// handleControlMessage handles a node-level control message from a peer. A report that a peer's
-// replica is missing or has failed needs little action, because Raft already treats that replica as
-// unreachable. A failure only has to wake the Raft group if it is quiesced.
+// handleControlMessage handles a node-level control message from a peer.
+//
+// If the peer reports that its replica is missing or has failed, little action is needed, because
+// Raft already treats that replica as unreachable. After a failure, the Router only wakes the local
+// replica, in case the Raft group is quiesced.
 func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c *raftv1.Control) {
 	switch c.GetKind() {
 	case raftv1.Control_KIND_GROUP_UNKNOWN:

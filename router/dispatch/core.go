@@ -58,7 +58,7 @@ func (c *Core) Table() *Table { return c.cfg.Tables.Load() }
 // Liveness returns the latest published liveness of the cluster's nodes.
 func (c *Core) Liveness() *Liveness { return c.cfg.Tables.Liveness() }
 
-// Leader returns the leader of group g according to local knowledge, which may be stale.
+// Leader returns the leader of Raft group g as this node knows it, which may be stale.
 func (c *Core) Leader(g raftcore.GroupID) Leader { return c.cfg.Tables.Leader(g) }
 
 // LogPace returns the recent write throughput of the log while it was busy, in bytes per second, or
@@ -85,7 +85,7 @@ func (c *Core) Version() raftcore.Version { return c.cfg.Replica.Gate.Version() 
 func (c *Core) Findings() []actors.Finding { return c.cfg.Tables.Findings.Load() }
 
 // RebalanceStatus returns the Controller's plan of automatic replica moves. It is nil unless this
-// node leads the metadata group and has made a plan.
+// node leads the metadata Raft group and has made a plan.
 func (c *Core) RebalanceStatus() *rebalance.Status { return c.cfg.Tables.Findings.Rebalancing.Load() }
 
 // View returns a read view of the store, for reading records.
@@ -103,9 +103,9 @@ func (c *Core) Tick() {
 // Frame delivers a frame, a batch of Raft and control messages from a peer. It never blocks.
 func (c *Core) Frame(from uint64, f *raftv1.Frame) { c.FrameThen(from, f, nil) }
 
-// FrameThen delivers a frame from a peer, and calls done once the actors have taken all its
-// messages from their mailboxes. Mailboxes are unbounded, so callers use done to apply
-// backpressure.
+// FrameThen delivers a frame (a batch of messages from a peer). It calls done once the actors have
+// taken all of those messages from their mailboxes. Mailboxes are unbounded, so callers use done to
+// apply backpressure.
 func (c *Core) FrameThen(from uint64, f *raftv1.Frame, done func()) {
 	m := &InboundFrame{From: raftcore.NodeID(from), Frame: f, OnProcessed: done}
 	if tracer := c.cfg.Replica.Tracing.Tracer; tracer != nil && len(f.GetTraces()) > 0 {
@@ -114,8 +114,8 @@ func (c *Core) FrameThen(from uint64, f *raftv1.Frame, done func()) {
 	c.system.Root.Send(c.routerPID, m)
 }
 
-// Lost notifies the Router that the transport dropped Raft append messages of the given groups on
-// their way to a node. It never blocks.
+// Lost notifies the Router that the transport dropped Raft append messages that the given Raft
+// groups had sent to a node. It never blocks.
 func (c *Core) Lost(node uint64, groups []uint64) {
 	c.system.Root.Send(c.routerPID, &AppendsDropped{raftcore.NodeID(node), groups})
 }

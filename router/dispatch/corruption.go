@@ -25,21 +25,23 @@ import (
 // corruptionDetectedMsg notifies the Router of corruption that the store has detected.
 type corruptionDetectedMsg struct{ *store.CorruptionError }
 
-// corruptionMarkSyncedMsg notifies the Router that a corruption mark has been fsynced.
+// corruptionMarkSyncedMsg notifies the Router that a corruption mark (the stored record that a
+// replica is corrupt and must never run again) has been fsynced.
 type corruptionMarkSyncedMsg struct{ store.Mark }
 
-// handleCorruption routes a corruption report from the store. A corrupt log entry goes to the
-// Repairer, and other corruption to the affected replica. Corruption of shared data stops the node.
+// handleCorruption routes a corruption report from the store. A corrupt log entry is reported to
+// the Repairer actor, and other corruption to the affected replica. If the corrupt data belongs to
+// no Raft group, the node stops.
 func (b *replicaReconciler) handleCorruption(ctx actor.Context, d *store.CorruptionError) {
 	h := b.replicasByGroup[d.Group]
 	switch {
 	case d.Group == 0:
 		b.cfg.Writer.OnFailure(d)
 	case b.requestRepair(ctx, d):
-	// Ignore the report if the replica was deleted or is already known to be corrupt. The store
-	// reports the corruption again if the data is read again.
+	// Ignore the report if the replica was deleted or is already known to be corrupt. Nothing is
+	// lost, because the store reports the corruption on every read of that data.
 	case h == nil || h.corruption != nil || h.corruptionAwaitingRepair != nil:
-	case h.actorStopped: // the replica had already failed
+	case h.actorStopped: // the replica's actor stopped before this report arrived
 		b.recordCorruptReplica(h, d)
 		b.writeCorruptionMark(ctx, h)
 	// Notify the replica, unless it is already waiting to be replaced. Such a replica could reread
@@ -60,7 +62,7 @@ func (b *replicaReconciler) recordCorruptReplica(h *Hosted, d *store.CorruptionE
 	b.cfg.Replica.Logger.Error("replica is corrupt; it was stopped and must be replaced", "group", h.Group, "what", b.raftGroupDisplayName(h.Group), "file", d.File, "err", d)
 }
 
-// raftGroupDisplayName describes a group for log messages.
+// raftGroupDisplayName describes a Raft group for log messages.
 func (r *routerState) raftGroupDisplayName(g raftcore.GroupID) string {
 	t, partition, ok := r.meta.Partition(g)
 	switch {
@@ -88,7 +90,8 @@ func (b *replicaReconciler) handleCorruptionMarkSynced(m store.Mark) {
 	switch {
 	case m.Group == raftcore.MetadataGroup:
 		b.cfg.Writer.OnFailure(fmt.Errorf("the metadata Raft group: %w", h.corruption))
-	case h != nil && h.Replica == m.Replica: // skip the mark if the replica has since been deleted
+	case h != nil && h.Replica == m.Replica:
+		// The marked replica has not been deleted in the meantime.
 		h.Board.Mark(m, b.cfg.Replica.Node)
 	}
 }

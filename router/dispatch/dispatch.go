@@ -29,8 +29,8 @@ func (r *Router) deliverToReplicas(ctx actor.Context, items []Routed) {
 }
 
 // handleFrame splits a frame (a batch of messages from a peer) by Raft group, and sends each
-// replica its part. The parts are sent in the order in which their groups first appear in the
-// frame.
+// replica its messages. The replicas are served in the order in which their Raft groups first
+// appear in the frame.
 func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 	_, member := r.meta.Node(m.From)
 	if member {
@@ -85,8 +85,9 @@ func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 	}
 }
 
-// inboundBatchForGroup returns the batch that collects one Raft group's messages from the current
-// frame. If the group has no local replica, it notifies the sending node and returns nil.
+// inboundBatchForGroup returns the batch that collects one Raft group's messages from the frame (a
+// batch of messages from a peer) that is being handled. If the Raft group has no local replica, it
+// notifies the sending node and returns nil.
 func (r *Router) inboundBatchForGroup(ctx actor.Context, from raftcore.NodeID, group uint64) *actors.InboundMessages {
 	g := raftcore.GroupID(group)
 	if in, ok := r.inboundByGroup[g]; ok {
@@ -129,8 +130,8 @@ func (r *Router) handleDroppedAppends(ctx actor.Context, m *AppendsDropped) {
 }
 
 // handleNodeExit handles the exit of node n's process. It immediately notifies the replicas whose
-// leader was on n, in ascending order of group ID. It also treats n as having been silent for a
-// full election timeout, so that local leaders stop waiting for their followers on n.
+// leader was on n, in ascending order of Raft group ID. It also treats n as having been silent for
+// a full election timeout, so that local leaders stop waiting for their followers on n.
 func (h *livenessTracker) handleNodeExit(ctx actor.Context, n raftcore.NodeID) {
 	h.backdateLastSeen(n, h.electionTicks())
 	h.publishUnavailableNodes()

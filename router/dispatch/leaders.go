@@ -12,11 +12,12 @@ import (
 // These constants limit how many Raft groups a node lists when it announces its leaderships to its
 // peers. They keep one announcement from filling a peer's queue of control messages.
 const (
-	newAnnouncementsMax      = 2000 // newly won leaderships; the default of Limits.LeadsToldMax
-	repeatedAnnouncementsMax = 50   // leaderships announced again in case a message was lost
+	// Limit on first-time announcements; the default of Limits.LeadsToldMax.
+	newAnnouncementsMax      = 2000
+	repeatedAnnouncementsMax = 50 // limit on announcements that are repeated in case they were lost
 )
 
-// Leader identifies the leader of a group and its term. Node is 0 if there is no known leader.
+// Leader identifies the leader of a Raft group and its term. Node is 0 if there is no known leader.
 type Leader struct {
 	Node raftcore.NodeID
 	Term uint64
@@ -29,8 +30,9 @@ type Leaders struct {
 }
 
 // recordLeader caches the leader that a peer has announced for Raft group g. It ignores an
-// announcement with an older term, because announcements can arrive out of order. The group need
-// not be in the local metadata yet, but such groups are evicted when the cache is full.
+// announcement with an older term, because announcements can arrive out of order. It accepts a Raft
+// group that is not in the local metadata yet, but evicts all such Raft groups when the cache is
+// full.
 func (l *Leaders) recordLeader(g raftcore.GroupID, leader Leader, meta *metadata.State) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -71,7 +73,7 @@ type leaderAnnouncement struct {
 	announcementRound int
 }
 
-// leaderAnnouncer announces to all other nodes which groups this node leads.
+// leaderAnnouncer announces to all other nodes which Raft groups this node leads.
 type leaderAnnouncer struct {
 	*routerState
 	liveness          *livenessTracker
@@ -84,9 +86,9 @@ type leaderAnnouncer struct {
 	lastReannouncedIndex int
 }
 
-// announceLeaderships sends all peers the leaderships that this node has newly won, and repeats
-// some older ones in case they were lost. It is called on every tick, but sends only
-// reportsPerElectionTimeout times per election timeout.
+// announceLeaderships sends every peer the Raft groups of which this node has just become the
+// leader. It also repeats some older announcements, in case they were lost. It is called on every
+// tick, but sends only reportsPerElectionTimeout times per election timeout.
 func (l *leaderAnnouncer) announceLeaderships() {
 	if l.liveness.currentTick%max(1, l.electionTicks()/reportsPerElectionTimeout) != 0 || len(l.meta.Nodes()) < 2 {
 		return
@@ -127,9 +129,10 @@ func (l *leaderAnnouncer) reannounceIfPeerRecovered() {
 	}
 }
 
-// appendRepeatedAnnouncements adds announcements of older leaderships, in case the first ones were
-// lost. Each call covers the next repeatedAnnouncementsMax local Raft groups. The starting group
-// changes on every call, because a full send queue drops the last messages.
+// appendRepeatedAnnouncements adds announcements of leaderships that were announced before, in case
+// those messages were lost. Each call covers the next repeatedAnnouncementsMax local Raft groups. A
+// full send queue drops the last messages, so each call starts at a different Raft group to keep
+// the same ones from always being dropped.
 func (l *leaderAnnouncer) appendRepeatedAnnouncements(announcements []*raftv1.Control) []*raftv1.Control {
 	if len(l.groupIDs) <= repeatedAnnouncementsMax {
 		l.lastReannouncedIndex++

@@ -9,7 +9,7 @@ import (
 )
 
 // countLeaderAnnouncements runs the given number of ticks and counts the leadership announcements
-// for each group.
+// for each Raft group.
 func (r *coreFixture) countLeaderAnnouncements(ticks int) map[uint64]int {
 	r.sentControlMessages = nil
 	r.tick(ticks)
@@ -25,7 +25,7 @@ func (r *coreFixture) countLeaderAnnouncements(ticks int) map[uint64]int {
 func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 	r := newCoreFixture(t)
 	r.addSecondNode(t)
-	r.createTopic("t", 6*repeatedAnnouncementsMax) // half of them are placed on node 2
+	r.createTopic("t", 6*repeatedAnnouncementsMax) // half of the partitions are placed on node 2
 	r.tick(4 * electionTicksDefault)
 	groups := len(r.core.Table().Groups()) - 1
 	r.core.Frame(2, newFrame(2, 1).Frame)
@@ -33,8 +33,8 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 	if told := r.countLeaderAnnouncements(turn); len(told) != groups || told[1] != 0 {
 		t.Errorf("announced %d groups to a new node, want %d", len(told), groups)
 	}
-	// Allow one announcement too few: the rotation includes the metadata group, which is never
-	// announced.
+	// Allow one announcement fewer than the limit. The repeated announcements cycle through all
+	// local Raft groups, but skip the metadata Raft group.
 	if told := r.countLeaderAnnouncements(turn); len(told) > repeatedAnnouncementsMax || len(told) < repeatedAnnouncementsMax-1 {
 		t.Errorf("announced %d groups in the next round, want %d", len(told), repeatedAnnouncementsMax)
 	}

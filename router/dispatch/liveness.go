@@ -19,13 +19,14 @@ import (
 // transferred to a node that is stopping or may be down. Such a transfer could block appends for a
 // whole election timeout.
 
-// halfElectionTimeoutsUntilDead is how long a node must be silent to count as dead: 1.5 election
-// timeouts. A failure must become visible within two election timeouts.
+// halfElectionTimeoutsUntilDead is how long a node must be silent to count as dead, in halves of an
+// election timeout. The value of 1.5 election timeouts ensures that a failure becomes visible
+// within two.
 const halfElectionTimeoutsUntilDead = 3
 
-// ticksUntilPeerSuspected is the number of ticks without a message after which a node may be down,
-// and no longer receives leadership transfers. A responsive node is at 1, so 3 means two missed
-// heartbeats.
+// ticksUntilPeerSuspected is the number of ticks without a message after which a node is suspected
+// to be down, and no longer receives leadership transfers. The count is 1 for a node that sends a
+// heartbeat at every tick, so 3 means two missed heartbeats.
 const ticksUntilPeerSuspected = 3
 
 // Liveness records how long each node of the cluster has been silent. It is immutable once
@@ -59,8 +60,8 @@ func (l *Liveness) Silence(n raftcore.NodeID) (ticks int, known bool) {
 	return ticks, known
 }
 
-// Alive reports whether node n has sent a message within the last 1.5 election timeouts. This node
-// and unknown nodes count as alive.
+// Alive reports whether node n has sent a message within the last 1.5 election timeouts. It returns
+// true for the local node and for unknown nodes.
 func (l *Liveness) Alive(n raftcore.NodeID) bool {
 	ticks, known := l.Silence(n)
 	return !known || ticks < l.deadAfterTicks
@@ -109,7 +110,7 @@ type livenessTracker struct {
 	lastSeenTick           map[raftcore.NodeID]int
 	peerRestartCounts      map[raftcore.NodeID]uint64 // each node's restart count, from its latest frame
 	lastShutdownNoticeTick map[raftcore.NodeID]int    // when each node last announced that it is stopping
-	// When each node restarted or resumed sending messages.
+	// recoveredAtTick holds the tick at which each node last restarted or resumed sending messages.
 	recoveredAtTick           map[raftcore.NodeID]int
 	peersWithoutMetadataQuery map[raftcore.NodeID]bool // nodes whose build is too old for metadata queries
 
@@ -159,8 +160,8 @@ func (h *livenessTracker) unresponsiveNodes() (nodes []raftcore.NodeID) {
 	return nodes
 }
 
-// recentlyRecoveredNodes returns the nodes that came back within the given number of ticks, and
-// drops older entries.
+// recentlyRecoveredNodes returns the nodes that restarted or resumed sending messages within the
+// given number of ticks. It removes earlier recoveries from recoveredAtTick.
 func (h *livenessTracker) recentlyRecoveredNodes(ticks int) []raftcore.NodeID {
 	maps.DeleteFunc(h.recoveredAtTick, func(_ raftcore.NodeID, since int) bool { return h.currentTick-since >= ticks })
 	return slices.Sorted(maps.Keys(h.recoveredAtTick))
@@ -205,7 +206,8 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 	r.statusReporter.tickController(ctx, live)
 }
 
-// sendHeartbeat sends n a heartbeat, which also shows whether this node is about to stop.
+// sendHeartbeat sends node n a heartbeat. The heartbeat's kind shows whether this node is about to
+// stop.
 func (h *livenessTracker) sendHeartbeat(n raftcore.NodeID) {
 	kind := raftv1.Control_KIND_ALIVE
 	if _, leaving := h.lastShutdownNoticeTick[h.cfg.Replica.Node]; leaving {
@@ -248,8 +250,8 @@ func (h *livenessTracker) publishUnavailableNodes() {
 	}
 }
 
-// stoppingNodes returns the nodes that are about to stop. A peer is no longer listed once it has
-// not sent a stopping notice for an election timeout.
+// stoppingNodes returns the nodes that are about to stop. A peer drops off the list one election
+// timeout after its last KIND_STOPPING heartbeat.
 func (h *livenessTracker) stoppingNodes() []raftcore.NodeID {
 	maps.DeleteFunc(h.lastShutdownNoticeTick, func(n raftcore.NodeID, announcedAt int) bool {
 		return n != h.cfg.Replica.Node && h.currentTick-announcedAt >= h.electionTicks()
@@ -264,5 +266,6 @@ func (r *routerState) electionTicks() int {
 	return electionTicksDefault
 }
 
-// electionTicksDefault must match the default that replicas use.
+// electionTicksDefault is the default election timeout in ticks. It must match the default that
+// replicas use.
 const electionTicksDefault = 10

@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// ErrNotHosted means that the group has no replica on this node.
+// ErrNotHosted means that the Raft group has no replica on this node.
 var ErrNotHosted = errors.New("the Raft group has no replica on this node")
 
 // InboundFrame carries a batch of messages from an authenticated peer to the Router. OnProcessed is
@@ -36,8 +36,8 @@ func (p *frameCompletionTracker) markPartProcessed() {
 	}
 }
 
-// AppendsDropped notifies the Router that the transport dropped Raft append messages of these
-// groups on their way to a node.
+// AppendsDropped notifies the Router that the transport dropped Raft append messages that the
+// listed Raft groups had sent to a node.
 type AppendsDropped struct {
 	Node   raftcore.NodeID
 	Groups []uint64
@@ -51,8 +51,8 @@ type PeerProcessExited struct{ Node raftcore.NodeID }
 type DispatchBatch struct{ Items []Routed }
 
 // Routed is a message addressed to the local replica of a Raft group. Msg is a request from package
-// actors: *Propose, *ReadEnd, *WaitReadable, *CancelWaitReadable or *Unary. If the group has no local
-// replica, the request fails with ErrNotHosted.
+// actors, such as *Propose, *ReadEndOffset, *WaitReadable or *CancelWaitReadable. If the Raft group
+// has no local replica, the request fails with ErrNotHosted.
 type Routed struct {
 	Group raftcore.GroupID
 	Msg   any
@@ -61,8 +61,8 @@ type Routed struct {
 // MetadataApplied notifies the Router that the local metadata replica has applied entries.
 type MetadataApplied struct{ State *metadata.State }
 
-// publishRoutingTableMsg is a message from the Router to itself. It publishes the routing table
-// after replicas were added or removed.
+// publishRoutingTableMsg is a message that the Router sends to itself after replicas were added or
+// removed. The Router then publishes the routing table.
 type publishRoutingTableMsg struct{}
 
 // announceShutdownMsg notifies the Router that this node is about to stop.

@@ -16,20 +16,23 @@ import (
 // (actors.RetentionSettingsConfirmed). One query serves all waiting replicas. The node also runs the check
 // periodically, because it trusts its ACLs only while they are known to be current (Core.Informed).
 
-// topicSettingsCheckRequest is a replica's request to confirm that its topic settings are current.
+// topicSettingsCheckRequest is a replica's request that the Router confirm, with the metadata
+// leader, that the replica has the latest topic settings.
 type topicSettingsCheckRequest struct {
 	group     raftcore.GroupID
 	requestID uint64
 }
 
 // metadataCaughtUpMsg reports that this node has applied the commit index that the metadata leader
-// returned. The Router sends this message to itself, so that it first handles the queued
-// MetadataApplied message with the new metadata.
+// returned. The Router sends this message to itself instead of acting immediately. The
+// MetadataApplied message with the new metadata is already in the Router's mailbox, and is thus
+// handled first.
 type metadataCaughtUpMsg struct{ queryID uint64 }
 
-// metadataFreshnessChecker confirms that the local metadata is current, by asking the metadata
-// leader for its commit index. A replica's request that arrives during a query waits for the next
-// query, because the response may predate the request.
+// metadataFreshnessChecker confirms that the local metadata is current, by querying the metadata
+// leader for its commit index. If a replica requests a check while a query is in flight, the
+// replica waits for the next query. The leader may have responded to the current query before the
+// replica asked.
 type metadataFreshnessChecker struct {
 	*routerState
 	liveness *livenessTracker
@@ -143,8 +146,9 @@ func (q *metadataFreshnessChecker) handleResponse(c *raftv1.Control) {
 	}
 }
 
-// completeQuery completes a metadata query, and confirms to the waiting replicas that their topic
-// settings are current. Any changed settings have already been sent to them.
+// completeQuery ends the current query to the metadata leader, and confirms to the waiting replicas
+// that their topic settings are current. The Router has already sent those replicas any settings
+// that changed.
 func (q *metadataFreshnessChecker) completeQuery(ctx actor.Context, queryID uint64) {
 	if queryID != q.currentQueryID || !q.queryInFlight {
 		return

@@ -17,9 +17,10 @@ import (
 // 2. A fake replica of Raft group 7 records which of its settings checks were confirmed.
 type metadataQueryFixture struct {
 	*peerFailureFixture
-	metadataReplicaFixture    *coreFixture // hosts the local metadata replica
-	lastMetadataLogIndex      uint64       // last index of the metadata log
-	confirmedSettingsCheckIDs []uint64     // IDs of the settings checks that the fake replica saw confirmed
+	metadataReplicaFixture *coreFixture // hosts the local metadata replica
+	lastMetadataLogIndex   uint64       // last index of the metadata log
+	// IDs of the fake replica's topic settings checks that the Router confirmed.
+	confirmedSettingsCheckIDs []uint64
 }
 
 func newMetadataQueryFixture(t *testing.T) *metadataQueryFixture {

@@ -20,7 +20,8 @@ const (
 	// startingReplicasMax limits how many leaderless replicas may campaign at the same time after a
 	// node starts. Each of them holds one "startup slot".
 	startingReplicasMax = 500
-	// How long a replica waits for a leader before it queues for a startup slot.
+	// leaderWaitElectionTimeouts is how long a replica waits for a leader to appear before it
+	// competes for a startup slot.
 	leaderWaitElectionTimeouts = 1
 	slotHoldElectionTimeouts   = 3 // how long a leaderless replica may hold a startup slot
 	busyLeaderElectionTimeouts = 1 // how long a leader that does not quiesce may hold a startup slot
@@ -30,16 +31,17 @@ const (
 	electionsPerTick = 400 // elections that this node starts per tick after another node fails
 )
 
-// startupQueue limits how many replicas campaign at the same time after a node starts. A replica
-// must hold one of a limited number of startup slots to receive ticks. A waiting replica still
-// responds to peers, so it can vote for a candidate on another node.
+// startupQueue limits how many replicas campaign at the same time after a node starts. A leaderless
+// replica receives ticks, and so can campaign, only while it holds one of a limited number of
+// startup slots. A waiting replica still responds to peers, so it can vote for a candidate on
+// another node.
 //
 // A replica that finds no leader in time gives up its slot and waits again. A replica that becomes
 // a follower frees its slot.
 //
 // A replica that becomes the leader keeps its slot until its Raft group quiesces, for at most an
-// election timeout. Freeing the slot right after the election would soon leave all groups active,
-// and overload the CPUs.
+// election timeout. If slots were freed right after the election, all Raft groups would soon be
+// active together and overload the CPUs.
 type startupQueue struct {
 	waitingToCampaign []startingReplica
 	campaigning       []startingReplica
@@ -48,7 +50,8 @@ type startupQueue struct {
 // startingReplica is an entry in the startupQueue: a replica that has not found a leader yet.
 type startingReplica struct {
 	*Hosted
-	queuedOrStartedAtTick int // tick when it last joined the queue or took a slot; initially 0
+	// Tick when the replica last took a startup slot or lost one; initially 0.
+	queuedOrStartedAtTick int
 }
 
 // replicaThrottler spreads work over several ticks to avoid CPU spikes. It starts replicas in
@@ -61,18 +64,19 @@ type replicaThrottler struct {
 }
 
 // mayAddLoad reports whether more replicas may be woken or start campaigning at this tick. An
-// overloaded node first finishes the work that it has begun. It still takes one batch per election
-// timeout, because the load may come from clients and never end.
+// overloaded node first finishes the work that it has begun. It is still allowed one tick per
+// election timeout, because the overload may come from clients and never end.
 func (p *replicaThrottler) mayAddLoad() bool {
 	return !p.cfg.Replica.Backlog.Overloaded() || p.liveness.currentTick%p.electionTicks() == 0
 }
 
-// startNextReplicas starts sending ticks to the waiting replicas that have found a leader. It gives
-// free startup slots to leaderless replicas, so that they can campaign.
+// startNextReplicas starts queued replicas after the node has started, by sending them ticks. A
+// replica that has found a leader starts immediately. A leaderless replica needs one of the
+// Limits.StartingMax startup slots, which allows it to campaign.
 //
 // The first voter in a Raft group's voter list gets a slot first and campaigns immediately, which
-// avoids competing candidates. It gets this priority only once, because groups without a quorum
-// would otherwise hold all slots forever.
+// avoids competing candidates. It gets this priority only once, because Raft groups without a
+// quorum would otherwise hold all slots forever.
 func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 	s, now := &p.startupQueue, p.liveness.currentTick
 	if len(s.waitingToCampaign)+len(s.campaigning) == 0 {
@@ -141,8 +145,8 @@ func (p *replicaThrottler) startTickingReplica(ctx actor.Context, h *Hosted) {
 	ctx.Send(p.clockActor, &actors.SubscribeTicks{PID: h.PID, Ticks: h.tickCounter})
 }
 
-// pendingPeerEvent is a queued notification that a peer has failed or come back. It is delivered
-// gradually to the replicas whose leader is on some other node.
+// pendingPeerEvent is a queued notification that a peer has failed or come back. It is delivered to
+// a few replicas per tick. Replicas whose leader is on that peer are notified immediately instead.
 type pendingPeerEvent struct {
 	peer           raftcore.NodeID
 	groupsToNotify []raftcore.GroupID // Raft groups still to notify; never empty
@@ -150,10 +154,10 @@ type pendingPeerEvent struct {
 }
 
 // notifyAllReplicas notifies every replica that node n has failed or come back, in ascending order
-// of group ID. It skips none, because a replica's published leader may be out of date.
+// of Raft group ID. It skips no replica, because a replica's published leader may be out of date.
 //
-// Replicas whose leader is on n or is unknown are notified immediately. Their elections are
-// staggered with a delay, because too many concurrent elections would time out. The other replicas
+// Replicas whose leader is on n or is unknown are notified immediately. They get different delays
+// before they campaign, because too many concurrent elections would time out. The other replicas
 // are notified in batches, one batch per tick.
 func (p *replicaThrottler) notifyAllReplicas(ctx actor.Context, n raftcore.NodeID, newMessage func(campaignAfterTicks int) any) {
 	var later []raftcore.GroupID
@@ -171,9 +175,10 @@ func (p *replicaThrottler) notifyAllReplicas(ctx actor.Context, n raftcore.NodeI
 	p.sendQueuedPeerEvents(ctx)
 }
 
-// queuePeerEvent queues a notice about a peer for delivery to the replicas. It replaces any queued
-// notice about the same peer, and resumes at the Raft group where that notice stopped. A peer that
-// crashes repeatedly thus cannot grow the queue or starve the last groups.
+// queuePeerEvent queues a notification about a peer for delivery to the replicas. It replaces any
+// queued notification about the same peer, and delivery resumes at the Raft group where the old one
+// stopped. A peer that crashes repeatedly thus cannot grow the queue, or keep the last Raft groups
+// from ever being notified.
 func (p *replicaThrottler) queuePeerEvent(m pendingPeerEvent) {
 	if i := slices.IndexFunc(p.pendingPeerEvents, func(old pendingPeerEvent) bool { return old.peer == m.peer }); i >= 0 {
 		next, _ := slices.BinarySearch(m.groupsToNotify, p.pendingPeerEvents[i].groupsToNotify[0])

@@ -30,7 +30,7 @@ func TestStartupLimitsConcurrentElections(t *testing.T) {
 		groups = append(groups, g+2)
 	}
 	r := newCoreFixture(t, groups...)
-	r.spawnCore() // restart with all replicas stored
+	r.spawnCore() // restart the node, with all its replicas already in the store
 	r.runUntilIdle()
 	for i, want := range []int{startingReplicasMax, 2 * startingReplicasMax, len(groups)} {
 		r.core.Tick()
@@ -81,7 +81,8 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 	r := newCoreFixture(t)
 	b := new(store.Batch)
-	for g := range raftcore.GroupID(startingReplicasMax + 100) { // groups whose other members do not exist
+	// The other members of these Raft groups do not exist.
+	for g := range raftcore.GroupID(startingReplicasMax + 100) {
 		store.PutBirth(b, store.Birth{Group: g + 2, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
 	}
 	must(t, r.kv.Commit(b, true))
@@ -98,16 +99,17 @@ func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
-	// The first replicas gave up their startup slots but are still candidates, so the count now
-	// includes all replicas.
+	// The first startingReplicasMax replicas have given up their startup slots to the remaining
+	// 100. They are still candidates, so the count now includes all replicas.
 	if _, n := r.countLeadersAndCandidates(); n != startingReplicasMax+100 {
 		t.Errorf("%d have campaigned after the first had their turn", n)
 	}
 }
 
-// Raft groups without a quorum must not hold all startup slots forever. In this test, two of five
-// nodes are down, and this node is the first voter of more quorum-less groups than it has slots. It
-// must still get to campaign in another group, which has a quorum.
+// Raft groups without a quorum must not block the other Raft groups at startup, when only a limited
+// number of replicas may campaign at a time. In this test, two of five nodes are down, and the Raft
+// groups without a quorum exceed that limit. This node is their first voter, which gives them
+// priority. The node must still campaign in another Raft group, which has a quorum.
 func TestQuorumlessGroupsDoNotBlockStartup(t *testing.T) {
 	r := newCoreFixture(t)
 	b := new(store.Batch)
@@ -138,8 +140,8 @@ func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 		w.routerActor.registerReplica(&Hosted{Group: 100 + g, PID: actor.NewPID(replica.Address, replica.Id), Board: led.Board})
 	}
 	w.sendToRouter(newFrame(2, 1))
-	// The replica of group 7 has no known leader, so it is notified immediately, in addition to the
-	// first batch.
+	// The first wakesPerTick replicas are notified immediately. So is the replica of Raft group 7,
+	// because it has no known leader.
 	if n := len(w.sendToRouter(newFrame(2, 2))); n != 1+wakesPerTick {
 		t.Fatalf("%d replicas notified immediately", n)
 	}

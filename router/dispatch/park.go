@@ -21,15 +21,16 @@ import (
 //
 // A failed replica is not parked. It is already inactive, and is still failed after an undelete.
 
-// proposalIDRangeSize is the size of the range of proposal sequence numbers that a replica gets
-// each time its actor restarts. Separate ranges keep the numbers unique. A range lasts twelve days
+// proposalIDRangeSize is how many proposal sequence numbers a replica may use per start of its
+// actor. Each restart gets a new range, which keeps the numbers unique. A range lasts twelve days
 // at a million proposals per second.
 const proposalIDRangeSize = 1 << 40
 
-// deletedTopicReplica is a replica that has local data but no running actor.
+// deletedTopicReplica is a replica of a deleted topic. It keeps its local data but has no running
+// actor.
 type deletedTopicReplica struct {
 	replica       raftcore.ReplicaID
-	writesFlushed bool // all its writes are stored, so it can be restarted
+	writesFlushed bool // all of the replica's writes are stored, so it can be restarted
 }
 
 // stoppedReplicaFlushedMsg notifies the Router that all writes of a parked replica (a stopped
@@ -86,9 +87,10 @@ func (b *replicaReconciler) handleStoppedReplicaFlushed(ctx actor.Context, m *st
 	}
 }
 
-// restartIfUndeleted restarts the local replica of g if it was stopped for a topic that has since
-// been undeleted. The group's first replica campaigns immediately. The result is false if the
-// restart must wait for the replica's earlier writes.
+// restartIfUndeleted restarts the local replica of Raft group g if the replica was stopped because
+// its topic was deleted, and the topic has been undeleted. The replica campaigns immediately if it
+// is first in the member list. The result is false if the restart must wait until the stopped
+// replica's writes are stored.
 func (b *replicaReconciler) restartIfUndeleted(ctx actor.Context, g metadata.Group) bool {
 	r, isParked := b.deletedTopicReplicas[g.ID]
 	if !isParked {

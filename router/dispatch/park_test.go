@@ -89,7 +89,8 @@ func TestPurgingDeletedTopicRemovesReplica(t *testing.T) {
 	}
 }
 
-// lastLogIndexes returns the last index of the group's log in the running replica and in the store.
+// lastLogIndexes returns the last index of the Raft group's log in the running replica and in the
+// store.
 func (r *undeleteFixture) lastLogIndexes() (inReplica, inStore raftcore.Index) {
 	r.t.Helper()
 	v, err := r.kv.View()

@@ -12,9 +12,9 @@ import (
 // 31 in docs/invariants.md). It suspects a node that has restarted, has been silent for an election
 // timeout, or refuses connections (handleNodeExit).
 //
-// Leaders do not wait for followers on silent nodes, and are notified when such a node comes back.
-// A node announces the failure of a local replica repeatedly, because a quiesced group would not
-// notice it otherwise.
+// A leader does not wait for a follower on a silent node to catch up, and is notified when that
+// node comes back. A node announces the failure of a local replica repeatedly, because a quiesced
+// Raft group would not notice it otherwise.
 
 // suspectNode notifies every replica that node n may have failed.
 func (h *livenessTracker) suspectNode(ctx actor.Context, n raftcore.NodeID) {

@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// peerFailureFixture is a Router on node 1 of a two-node cluster, with a fake replica of group 7
-// that records the messages it receives.
+// peerFailureFixture is a Router on node 1 of a two-node cluster. A fake replica of Raft group 7
+// records the messages that it receives.
 type peerFailureFixture struct {
 	*coreFixture
 	routerActor           *Router
@@ -151,8 +151,8 @@ func TestQuiesceAndWakeReachReplica(t *testing.T) {
 	}
 }
 
-// A replica's failure must be announced repeatedly, because the other members of a quiesced group
-// send no messages and would not notice it.
+// A replica's failure must be announced repeatedly, because the other members of a quiesced Raft
+// group send no messages and would not notice it.
 func TestFailedReplicaAnnouncedRepeatedly(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	other := &coreFixture{t: t, kv: &commitCountingKV{KV: store.NewMem()}}

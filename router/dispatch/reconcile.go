@@ -21,15 +21,17 @@ import (
 // see every change.
 //
 //   - A newly assigned replica is spawned after its initial state is fsynced.
-//   - A replica receives its group's desired membership, and applies it while it is the leader.
-//   - A deleted replica is stopped and tombstoned. The node then reports the deletion until the
-//     metadata confirms it.
+//   - A replica receives its Raft group's desired membership, and applies it while it is the
+//     leader.
+//   - A deleted replica is stopped, and a tombstone in the store records its deletion. The node
+//     then reports the deletion until the metadata confirms it.
 //   - A replaced replica is stopped, and its replacement is created without deleting the old data.
 //
 // Invariant: a replica is deleted only if the metadata explicitly requests it, never because the
 // metadata does not mention the replica.
 
-// tombstoneSyncedMsg notifies the Router that a replica's tombstone has been fsynced.
+// tombstoneSyncedMsg notifies the Router that a replica's tombstone (the stored record of its
+// deletion) has been fsynced.
 type tombstoneSyncedMsg struct{ metadata.Removal }
 
 // removalPhase is the progress of a replica's deletion.
@@ -37,8 +39,8 @@ type removalPhase uint8
 
 const (
 	phaseStopping    removalPhase = iota // the actor is stopping and may still write
-	phaseTombstoning                     // the tombstone is being written
-	phaseDeleted                         // deleted, but not yet confirmed in the metadata
+	phaseTombstoning                     // the record of the deletion is being written to the store
+	phaseDeleted                         // deleted locally, but the metadata has not confirmed the deletion yet
 )
 
 // pendingRemoval is a replica deletion in progress.
@@ -52,7 +54,8 @@ type replicaReconciler struct {
 	*routerState
 	replicaThrottler *replicaThrottler
 
-	groupsBeingCreated map[raftcore.GroupID]bool // groups whose initial state is being written
+	// Raft groups whose local replica's initial state is being written.
+	groupsBeingCreated map[raftcore.GroupID]bool
 	// lastDeletedReplica holds the ID of each Raft group's most recently deleted local replica. A
 	// deleted replica must never be recreated, because it could vote twice in one term.
 	lastDeletedReplica map[raftcore.GroupID]raftcore.ReplicaID
@@ -60,7 +63,8 @@ type replicaReconciler struct {
 	// deletedTopicReplicas holds the stopped replicas of deleted topics that can still be
 	// undeleted.
 	deletedTopicReplicas map[raftcore.GroupID]deletedTopicReplica
-	// How often each replica was restarted after an undelete.
+	// restartsAfterUndelete counts how often each replica was restarted after its topic was
+	// undeleted.
 	restartsAfterUndelete map[raftcore.GroupID]uint64
 	replicaSpawnCount     uint64
 }
@@ -116,9 +120,9 @@ func forEachChangedPartitionInTopic(before, after *metav1.Topic, f func(*metav1.
 }
 
 // reconcilePartition creates the local replica of partition p if the metadata assigns one to this
-// node. It also sends an existing replica its Raft group's desired membership. A new group's
-// replicas start with the initial membership. Replicas added later start empty and receive a
-// snapshot.
+// node. If the replica already exists, it sends the replica the desired membership of its Raft
+// group. The replicas of a new Raft group start with the initial membership. Replicas added later
+// start empty and receive a snapshot.
 func (b *replicaReconciler) reconcilePartition(ctx actor.Context, p *metav1.Partition) {
 	g := metadata.RaftGroupOfPartition(p)
 	if !b.restartIfUndeleted(ctx, g) {
@@ -131,7 +135,8 @@ func (b *replicaReconciler) reconcilePartition(ctx actor.Context, p *metav1.Part
 	here := func(m metadata.Member) bool { return m.Node == b.cfg.Replica.Node }
 	wanted := slices.Concat(g.Open.Voters, g.Current)
 	i := slices.IndexFunc(wanted, here)
-	// Not assigned to this node, or already deleted.
+	// Stop if the metadata assigns no replica to this node, or if the assigned replica was already
+	// deleted.
 	if i < 0 || wanted[i].ID <= b.lastDeletedReplica[g.ID] {
 		return
 	}
@@ -156,8 +161,9 @@ func (b *replicaReconciler) reconcilePartition(ctx actor.Context, p *metav1.Part
 }
 
 // InitialStateWriter returns a function that writes the initial state of a Raft group's state
-// machine, or nil if that state is empty. Only consumer group coordinators and partitions that
-// start at a nonzero offset have an initial state. It is the same whenever a replica is created.
+// machine, or nil if that state is empty. Only two kinds of Raft group have an initial state:
+// coordinators, and partitions that start at a nonzero offset. Every replica gets the same state,
+// regardless of when it is created.
 func InitialStateWriter(meta *metadata.State, g raftcore.GroupID) func(*store.Batch, []byte) {
 	t, n, ok := meta.Partition(g)
 	switch first := metadata.PartitionInitialOffset(t, n); {
@@ -214,8 +220,8 @@ func nodesByReplicaID(members []metadata.Member) map[raftcore.ReplicaID]raftcore
 }
 
 // removeReplica starts deleting a replica as the metadata requests, unless the deletion is already
-// in progress. It writes a tombstone even if the replica does not exist yet, which prevents its
-// later creation.
+// in progress. It writes a tombstone (a stored record of the deletion) even if the replica does not
+// exist yet, so that the replica cannot be created later.
 func (b *replicaReconciler) removeReplica(ctx actor.Context, removal metadata.Removal) {
 	if b.pendingRemovals[removal.Group] != nil || b.groupsBeingCreated[removal.Group] {
 		return
@@ -225,7 +231,8 @@ func (b *replicaReconciler) removeReplica(ctx actor.Context, removal metadata.Re
 	if h != nil && h.replacementReplicaID != 0 {
 		return
 	}
-	// The replica has already been deleted or replaced, so only report the deletion as done.
+	// The replica has already been deleted, or replaced by a newer one. Record the deletion as
+	// complete, so that it is reported to the Controller.
 	if removal.Replica <= b.lastDeletedReplica[removal.Group] || removal.Replica < here {
 		b.pendingRemovals[removal.Group] = &pendingRemoval{removal, phaseDeleted}
 		b.scheduleTablePublish(ctx)
@@ -259,7 +266,7 @@ func (b *replicaReconciler) handleReplicaStopped(ctx actor.Context, h *Hosted) {
 		return
 	}
 	rm := b.pendingRemovals[h.Group]
-	// Durably mark a corrupt replica, unless this same replica is being deleted anyway.
+	// Record in the store that the replica is corrupt, unless the replica is being deleted anyway.
 	if h.corruption != nil && (rm == nil || rm.Replica != h.Replica) {
 		b.writeCorruptionMark(ctx, h)
 	}
@@ -303,7 +310,7 @@ func (b *replicaReconciler) handleTombstoneSynced(ctx actor.Context, m *tombston
 }
 
 // unconfirmedDeletions returns the replicas whose deletion is durable but not yet confirmed in the
-// metadata, sorted by group.
+// metadata, sorted by Raft group ID.
 func (b *replicaReconciler) unconfirmedDeletions() (all []metadata.Removal) {
 	for _, rm := range b.pendingRemovals { // sorted below, so map order does not matter
 		if rm.phase == phaseDeleted {

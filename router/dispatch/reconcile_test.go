@@ -38,8 +38,8 @@ func (r *clusterFixture) mustApplyMetadataCommand(c *metav1.Command) {
 	}
 }
 
-// createPartition creates a partition with one replica and returns its group. The least loaded node
-// gets the replica, starting with this one.
+// createPartition creates a partition with one replica and returns its Raft group. The replica is
+// placed on the least loaded node, so the first call places it on this node.
 func (r *clusterFixture) createPartition(name string) raftcore.GroupID {
 	r.t.Helper()
 	r.createTopic(name, 1)
@@ -152,7 +152,7 @@ func TestDeletionResumesAfterPowerLoss(t *testing.T) {
 			r.runnableActors = r.runnableActors[1:]
 			f()
 		}
-		all := done < steps // nothing was left to run, so this is the last crash point
+		all := done < steps // the actors ran out of work, so this is the last crash point to test
 		if id, _ := r.readStoredGroup(g); !id.IsTombstone {
 			unfinished++
 		}
@@ -230,13 +230,13 @@ func TestDeletedReplicaIgnoresStaleAssignment(t *testing.T) {
 	moved := r.startMove(g, 2)
 	r.completeMove(g, moved)
 	r.confirmDeletion(metadata.Removal{Group: g, Replica: 1})
-	target := r.startMove(g, 3, 1) // node 1 gets a new replica and loses it before creating it
+	target := r.startMove(g, 3, 1) // assigns node 1 a new replica, which the next move takes away
 	placed := r.core.Table().Meta
 	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{3}, Supersede: true}}})
 	latest, _ := r.core.Table().Meta.Target(g)
 	r.completeMove(g, latest)
 	ordered := r.core.Table().Meta
-	r2 := newCoreFixture(t) // node 1 as if it had been down the whole time
+	r2 := newCoreFixture(t) // simulates node 1 after it missed all the changes above
 	r2.core.system.Root.Send(r2.core.routerPID, &MetadataApplied{ordered})
 	r2.runUntilIdle()
 	id := target.Voters[1].ID

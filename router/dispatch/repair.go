@@ -29,8 +29,9 @@ func (r *routerState) sendToRepairer(ctx actor.Context, msg any) {
 }
 
 // repairSources returns the live peers from which a corrupt log entry of a Raft group can be
-// fetched. allAvailable is false if a suitable peer is down or the group is unknown. The function
-// runs in the Repairer's goroutine, so it reads only published state.
+// fetched. allAvailable is false if a peer that could supply the entry is down, or if the Raft
+// group is unknown. The function runs in the Repairer's goroutine, so it reads only the immutable
+// state that the Router publishes.
 func (r *routerState) repairSources(id raftcore.GroupID) (sources []raftcore.NodeID, allAvailable bool) {
 	meta := r.cfg.Tables.Load().Meta
 	nodes := registeredNodeIDs(meta)
@@ -66,7 +67,7 @@ func (r *routerState) requestRepair(ctx actor.Context, d *store.CorruptionError)
 
 // suspendForRepair marks a replica that failed on a corrupt log entry as waiting for the repair. It
 // returns false for other kinds of corruption. It also returns false for the metadata replica,
-// without which the node does not know its peers.
+// because the node needs that replica to find the peers that could supply the entry.
 func (b *replicaReconciler) suspendForRepair(h *Hosted, d *store.CorruptionError) bool {
 	if _, ok := d.CorruptEntryRef(); !ok || h.Group == raftcore.MetadataGroup {
 		return false
@@ -85,7 +86,8 @@ func (b *replicaReconciler) handleRepairStatus(ctx actor.Context, m *actors.Repa
 		b.unregisterAndFlushReplica(ctx, h)
 	case h.actorStopped && h.corruptionAwaitingRepair != nil:
 		h.Board.ShowRepair(*m)
-	// Forward the status only if it has changed, because every message wakes a quiesced replica.
+	// Forward the repair status to the replica only if it has changed, because every message wakes
+	// a quiesced replica.
 	case h.repairStatus.State != m.State || h.repairStatus.Generation != m.Generation:
 		h.repairStatus = *m
 		ctx.Send(h.PID, m)

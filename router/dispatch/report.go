@@ -12,7 +12,7 @@ import (
 )
 
 // These constants set the frequency and size of the status reports that a node sends to the
-// Controller. Config.Limits can override the three limits per report.
+// Controller. Config.Limits can override the three size limits.
 const (
 	reportsPerElectionTimeout   = 5
 	ledGroupsPerReportMax       = 1000 // limit on the listed Raft groups that this node leads
@@ -26,11 +26,11 @@ const (
 type statusReporter struct {
 	*routerState
 	liveness *livenessTracker
-	// controller is nil after the local Controller has failed. The node keeps running, and another
-	// node's Controller takes over when metadata leadership moves.
+	// controller is the local Controller actor, or nil after that actor has failed. The node then
+	// keeps running, and another node's Controller takes over when metadata leadership moves.
 	controller *actor.PID
-	// A status report lists only some of the leader, failed and corrupt replicas. These cursors
-	// mark where each list continues in the next report.
+	// One status report lists only some of the local replicas that lead, have failed or are
+	// corrupt. These indexes mark where each of the three lists continues in the next report.
 	nextLeaderReplicaIndex, nextFailedReplicaIndex, nextCorruptReplicaIndex int
 	nodeStartedAtMillis                                                     int64 // node start time in milliseconds of the monotonic clock
 }
@@ -92,7 +92,8 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 	rep.DiskFreeBytes, rep.DiskBytes = r.cfg.Replica.Space.Bytes()
 	if since := r.cfg.KnownSince; since > 0 {
 		// An upgrade is finalized automatically after the nodes have run the new build for long
-		// enough. Count only uptime toward that.
+		// enough. Report at most the uptime, so that time during which the node was stopped does
+		// not count.
 		uptime := (r.cfg.monotonicClock.SteadyMillis() - r.nodeStartedAtMillis) / 1000
 		rep.KnownSeconds = uint64(max(0, min(uptime, r.cfg.Replica.Clock.NowMillis()/1000-since)))
 	}
@@ -123,7 +124,9 @@ func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 		GroupId: uint64(st.Group), Term: st.Term, LeaderId: uint64(st.Replica), Waits: st.Waits.String(), Bytes: uint64(max(0, st.Bytes)),
 		ConfState: &raftv1.ConfState{Voters: replicaIDsToUint64(st.VoterIDs), Learners: replicaIDsToUint64(st.LearnerIDs), VotersOutgoing: replicaIDsToUint64(st.OutgoingIDs)},
 	}
-	if st.Told { // report the membership change only after a majority knows the new membership
+	if st.Told {
+		// Report the desired membership as reached only after a majority of the members have
+		// durably recorded it.
 		g.TargetId = st.FollowedTarget
 	}
 	for _, p := range st.Progress {

@@ -12,7 +12,9 @@ import (
 )
 
 func retentionOf(t *metav1.Topic) partition.Retention {
-	if !metadata.CleanupPolicyOf(t.GetConfig()).Delete { // as in Kafka, the limits are stored but unused
+	if !metadata.CleanupPolicyOf(t.GetConfig()).Delete {
+		// As in Kafka, retention limits are stored but ignored unless the cleanup policy includes
+		// "delete".
 		return partition.Retention{}
 	}
 	r := partition.Retention{Millis: t.GetConfig().GetRetentionMs(), Bytes: t.GetConfig().GetRetentionBytes()}
@@ -34,9 +36,9 @@ func policiesOf(t *metav1.Topic) actors.SetRetention {
 	return actors.SetRetention{Retention: retentionOf(t), Compaction: compactionOf(t)}
 }
 
-// sendRetentionChanges sends the retention and compaction policies to the replicas of each topic
-// whose policies differ from the previous metadata. At startup this includes every topic that has
-// either, because replicas are spawned before the metadata is loaded.
+// sendRetentionChanges sends a topic's retention and compaction policies to its local replicas, if
+// the policies differ from those in the previous metadata. At startup it sends them for every topic
+// that has such a policy, because replicas are spawned before the metadata is loaded.
 func (b *replicaReconciler) sendRetentionChanges(ctx actor.Context, previous *metadata.State) {
 	for _, t := range b.meta.Topics() {
 		was, _ := previous.Topic(t.GetTopicId())

@@ -178,8 +178,8 @@ func (r *Router) loadStoredReplicas() (groups []store.StoredReplica, marks []sto
 	return groups, marks, parked, errors.Join(errGroups, errMarks, errParked, v.Close())
 }
 
-// handleChildPanic handles a panic in a child. A replica that violated an invariant is marked as
-// failed, and the other groups keep running.
+// handleChildPanic handles a panic in one of the Router's child actors. A replica that violated an
+// invariant is marked as failed, and the other replicas keep running.
 func (r *Router) handleChildPanic(child *actor.PID, reason any) {
 	if r.statusReporter.controller != nil && child.Id == r.statusReporter.controller.Id {
 		r.statusReporter.controller = nil
@@ -187,13 +187,14 @@ func (r *Router) handleChildPanic(child *actor.PID, reason any) {
 		return
 	}
 	h, ok := r.replicasByPID[child.Id]
-	if !ok { // the LogWriter, the Clock, the Repairer or the cleaner: the node needs them all
+	if !ok {
+		// The child is not a replica, and the node cannot run without any of the other children.
 		r.cfg.Writer.OnFailure(fmt.Errorf("actor %s failed: %v", child.Id, reason))
 		return
 	}
 	err, _ := reason.(error)
 	switch d := store.AsCorruptionError(h.Group, err); {
-	case d != nil && d.Group == 0: // corruption of data that all groups share
+	case d != nil && d.Group == 0: // corruption of data that all Raft groups share
 		r.cfg.Writer.OnFailure(d)
 	case d != nil && r.reconciler.suspendForRepair(h, d):
 	case d != nil:

@@ -73,7 +73,7 @@ func (r *coreFixture) NowMillis() int64 {
 
 func (r *coreFixture) SteadyMillis() int64 { return r.monotonicMillis }
 
-// commitCountingKV counts commits, and fails them if err is set.
+// commitCountingKV counts commits, and fails them if injectedCommitErr is set.
 type commitCountingKV struct {
 	store.KV
 	commits           int
@@ -91,7 +91,8 @@ func (k *commitCountingKV) Commit(b *store.Batch, sync bool) error {
 	return k.KV.Commit(b, sync)
 }
 
-// newCoreFixture starts a Core with the metadata group and the given groups, each with one member.
+// newCoreFixture starts a Core with the metadata Raft group and the given Raft groups, each with
+// one member.
 func newCoreFixture(t *testing.T, groups ...raftcore.GroupID) *coreFixture {
 	t.Helper()
 	r := &coreFixture{t: t, kv: &commitCountingKV{KV: store.NewMem()}}
@@ -106,7 +107,7 @@ func newCoreFixture(t *testing.T, groups ...raftcore.GroupID) *coreFixture {
 
 func (r *coreFixture) startCoreAndElect() {
 	r.spawnCore()
-	for range 3 * 10 { // every group elects its only member
+	for range 3 * 10 { // enough ticks for every Raft group to elect its only member
 		r.runUntilIdle()
 		r.core.Tick()
 	}
@@ -123,7 +124,7 @@ func (r *coreFixture) spawnCore() {
 	})
 }
 
-// propose proposes payload to group g and returns the result, or nil if there is none yet.
+// propose proposes payload to Raft group g and returns the result, or nil if there is none yet.
 func (r *coreFixture) propose(g raftcore.GroupID, payload []byte) *actors.ProposeResult {
 	end := make(proposeResultChan, 1)
 	r.core.Dispatch(Routed{g, &actors.Propose{Payload: payload, Reply: end}})
@@ -261,7 +262,7 @@ func TestDeletedReplicaNeverRecreated(t *testing.T) {
 	b := new(store.Batch)
 	store.PutTombstone(b, g, 1)
 	must(t, r.kv.Commit(b, true))
-	r.startCoreAndElect() // the metadata still assigns the group to this node
+	r.startCoreAndElect() // the metadata still assigns the Raft group to this node
 	if got := r.core.Table().Groups(); len(got) != 1 {
 		t.Fatalf("groups %v", got)
 	}
@@ -315,7 +316,7 @@ func TestReplicaOpenFailureReported(t *testing.T) {
 		store.PutBirth(b, store.Birth{Group: g, Replica: id, Members: map[raftcore.ReplicaID]raftcore.NodeID{id: 1}})
 	}
 	prefix := store.StateMachineKeyPrefix(2, 1)
-	// Erase the state of group 2.
+	// Erase the stored state of Raft group 2.
 	b.DeleteRange(prefix[:len(prefix)-9], append(prefix[:len(prefix)-1:len(prefix)-1], 0xff))
 	must(t, gone.Commit(b, true))
 	r.kv = gone
@@ -382,7 +383,7 @@ func TestPeerErrorNoticesLeaveReplicaRunning(t *testing.T) {
 func TestFrameDoneCalledOnce(t *testing.T) {
 	r := newCoreFixture(t, 2, 3)
 	r.panicOnClockRead = true
-	r.propose(2, []byte("x")) // makes group 2 fail
+	r.propose(2, []byte("x")) // makes the replica of Raft group 2 fail
 	r.panicOnClockRead = false
 	done := 0
 	of := func(groups ...uint64) *raftv1.Frame {

@@ -15,8 +15,8 @@ import (
 // timeout.
 func (r *routerState) diskFullExpiryTicks() int { return cmp.Or(r.cfg.Replica.ElectionTicks, 10) }
 
-// refreshDiskFullStatus notifies all peers if the local disk has no space for appends, and expires
-// old reports from peers.
+// refreshDiskFullStatus notifies all peers if the local disk has no space for appends. It also
+// expires old disk-full reports that peers have sent.
 func (r *routerState) refreshDiskFullStatus() {
 	if r.cfg.Replica.Space.Level() != actors.SpaceEnough {
 		for _, n := range r.meta.Nodes() {
@@ -48,8 +48,8 @@ func (r *routerState) markPeerDiskFull(n raftcore.NodeID) {
 // no check, because they are small and some of them free space.
 //
 // If only the local disk is full, RoomFor also starts a leadership transfer to a node with free
-// space. A full disk therefore blocks a partition only briefly, and idle partitions keep their
-// leader.
+// space. A full disk therefore blocks a partition only briefly. Only an append triggers the
+// transfer, so idle partitions keep their leader.
 func (c *Core) RoomFor(h *Hosted) error {
 	level, voters, full := c.cfg.Replica.Space.Level(), h.Board.Load().Voters, c.Table().Full
 	if level != actors.SpaceEnough {

@@ -39,7 +39,7 @@ type routerState struct {
 	replicaSetChanged, tablePublishScheduled bool
 }
 
-// registerReplica adds a replica to the table.
+// registerReplica adds a replica to the Router's set of local replicas.
 func (r *routerState) registerReplica(h *Hosted) {
 	if i, ok := slices.BinarySearch(r.groupIDs, h.Group); !ok {
 		r.groupIDs = slices.Insert(r.groupIDs, i, h.Group)
@@ -47,7 +47,7 @@ func (r *routerState) registerReplica(h *Hosted) {
 	r.replicasByGroup[h.Group], r.replicasByPID[h.PID.Id], r.replicaSetChanged, r.replicaSummary.needsRebuild = h, h, true, true
 }
 
-// unregisterReplica removes a replica from the table.
+// unregisterReplica removes a replica from the Router's set of local replicas.
 func (r *routerState) unregisterReplica(h *Hosted) {
 	if i, ok := slices.BinarySearch(r.groupIDs, h.Group); ok {
 		r.groupIDs = slices.Delete(r.groupIDs, i, i+1)
@@ -84,9 +84,9 @@ func (r *routerState) isTopicPermanentlyDeleted(id uint64) bool {
 	return !ok && !waits && id < meta.Allocators().Topic
 }
 
-// topicUnreadableUntil returns when a deleted topic was undeleted, in Unix milliseconds. It returns
-// 0 if the topic was never undeleted, and math.MaxInt64 if it is currently deleted but can still be
-// undeleted.
+// topicUnreadableUntil returns when a topic last became readable again after a deletion, which is
+// the time of the undelete in Unix milliseconds. It returns 0 if the topic was never undeleted, and
+// math.MaxInt64 if it is currently deleted but can still be undeleted.
 func (r *routerState) topicUnreadableUntil(id uint64) int64 {
 	meta := r.cfg.Tables.Load().Meta
 	if _, waits := meta.DeletedTopic(id); waits {

@@ -6,8 +6,8 @@ import (
 )
 
 // replicaSummary caches which local replicas lead, have failed or are corrupt, in ascending order
-// of group ID. The Router needs this several times a second, so the summary is rebuilt only after a
-// replica's published status has changed.
+// of Raft group ID. The Router needs these lists several times a second, so it rebuilds them only
+// after a replica's published status has changed.
 type replicaSummary struct {
 	statusChanges *actors.Changes // status changes of all local replicas
 	needsRebuild  bool            // a replica was added or removed, or nothing is cached yet
@@ -18,15 +18,15 @@ type replicaSummary struct {
 	diskStalled     bool
 }
 
-// leaderReplica is a local replica that leads its group, with its term.
+// leaderReplica is a local replica that leads its Raft group, with its term.
 type leaderReplica struct {
 	*Hosted
 	term uint64
 }
 
-// summarizeReplicas returns the cached lists of leader, failed and corrupt replicas, and rebuilds
-// them if necessary. A replica's status can change at any time, so load it from Hosted.Board if the
-// latest value is needed.
+// summarizeReplicas returns the cached lists of the local replicas that lead, have failed or are
+// corrupt. It rebuilds the lists if necessary. A replica's status can change at any time, so load
+// it from Hosted.Board if the latest value is needed.
 func (r *routerState) summarizeReplicas() *replicaSummary {
 	c := &r.replicaSummary
 	if changed := c.statusChanges.Take(); len(changed) == 0 && !c.needsRebuild {

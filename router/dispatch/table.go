@@ -37,13 +37,14 @@ type Hosted struct {
 	corruptionAwaitingRepair *store.CorruptionError
 	repairStatus             actors.RepairStatus // the last repair status sent to the replica
 	replacementReplicaID     raftcore.ReplicaID  // the replica to start once this one has stopped; 0 if none
-	peersWithFailedReplica   []raftcore.NodeID   // nodes that have reported their replica of the group as failed
+	peersWithFailedReplica   []raftcore.NodeID   // nodes that have reported a failed replica of this Raft group
 	lastLeaderAnnouncement   leaderAnnouncement
 }
 
 // ServesFollowerReads reports whether the replica is a follower that is in sync, and may therefore
-// serve consumers without contacting the leader. v is this node's cluster version: before
-// FeatureFollowerFetch, a follower cannot detect that it lags. An actors.Watch reports changes.
+// serve consumers without contacting the leader. The result is false unless cluster version v has
+// FeatureFollowerFetch, because a follower cannot otherwise detect that it lags. Use an
+// actors.Watch to be notified when the result changes.
 func (h *Hosted) ServesFollowerReads(v raftcore.Version) bool {
 	st := h.Board.Load()
 	return v.Has(raftcore.FeatureFollowerFetch) && st != nil && st.InSync && !h.Board.Stopped()
@@ -63,19 +64,19 @@ type Table struct {
 	Full []raftcore.NodeID // peers that recently reported a full disk
 	// Meta is the cluster's metadata as this node has applied it; never nil.
 	Meta *metadata.State
-	// Deleted lists the replicas that this node has durably deleted and whose deletion the metadata
-	// has not confirmed yet.
+	// Deleted lists the replicas that this node has durably deleted. A replica stays in the list
+	// until the cluster metadata confirms its deletion.
 	Deleted []metadata.Removal
 }
 
-// Hosted returns this node's replica of a group.
+// Hosted returns this node's replica of Raft group g, or false if it has none.
 func (t *Table) Hosted(g raftcore.GroupID) (*Hosted, bool) {
 	h, ok := t.replicasByGroup[g]
 	return h, ok
 }
 
-// Groups returns the groups with a local replica, in ascending order. The caller must not modify
-// the slice.
+// Groups returns the Raft groups that have a local replica, in ascending order. The caller must not
+// modify the slice.
 func (t *Table) Groups() []raftcore.GroupID { return t.groupIDs }
 
 // SameGroups reports whether t and o have the same local replicas. Both tables must come from the
@@ -96,7 +97,7 @@ type Tables struct {
 	Leaders Leaders
 }
 
-// NewTables returns a Tables that holds an empty table.
+// NewTables returns a Tables with an empty routing table.
 func NewTables() *Tables {
 	t := &Tables{}
 	t.routingTable.Store(&Table{Meta: metadata.EmptyState()})
@@ -106,5 +107,5 @@ func NewTables() *Tables {
 // Liveness returns the liveness of the cluster's nodes as of the last tick.
 func (t *Tables) Liveness() *Liveness { return t.liveness.Load() }
 
-// Load returns the latest table.
+// Load returns the latest published routing table.
 func (t *Tables) Load() *Table { return t.routingTable.Load() }

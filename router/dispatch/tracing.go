@@ -34,8 +34,9 @@ func startReceiveSpans(tracer actors.Tracer, from uint64, contexts []*raftv1.Tra
 	return all
 }
 
-// endReceiveSpans ends the spans that cover the receipt of a peer's frame. For each entry that goes
-// on to a local replica, it starts a span for the wait in that replica's mailbox.
+// endReceiveSpans ends the trace spans that measure the receipt of Raft entries from a peer. If an
+// entry has a local replica, it starts another span that measures the entry's wait in that
+// replica's mailbox.
 func (r *Router) endReceiveSpans(all []entryReceiveSpan) {
 	for _, rec := range all {
 		in, ok := r.inboundByGroup[rec.group]

@@ -11,28 +11,29 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// transactionCluster routes the messages between transaction coordinators and participants. Its
-// methods run on the replicas' goroutines, so they read only published state.
+// transactionCluster routes the messages between transaction coordinators and the other Raft groups
+// that take part in their transactions. Its methods run on the replicas' goroutines, so they read
+// only the immutable state that the Router publishes.
 type transactionCluster struct {
 	cfg  *Config
 	root *actor.RootContext
 }
 
-// Send implements transaction.Cluster. A retry goes to every replica of the group, because this node
-// may not have learned of a new leader.
+// Send implements transaction.Cluster. A retry goes to every replica of the destination Raft group,
+// because this node may not have learned of a new leader.
 func (c transactionCluster) Send(to raftcore.GroupID, m *coordinatorv1.TransactionMessage, isRetry bool) {
 	if leader := c.cfg.Tables.Leader(to).Node; leader != 0 && !isRetry {
 		c.Respond(transaction.Address{Node: leader, Group: to}, m)
 		return
 	}
-	g, _ := c.cfg.Tables.Load().Meta.Group(to) // an unknown group has no replicas
+	g, _ := c.cfg.Tables.Load().Meta.Group(to) // an unknown Raft group has no replicas
 	for _, replica := range g.Placed() {
 		c.Respond(transaction.Address{Node: replica.Node, Group: to}, m)
 	}
 }
 
-// Respond implements transaction.Cluster. It also encodes a message to this node, so that two
-// replicas never share memory.
+// Respond implements transaction.Cluster. It serializes the message even if the destination is on
+// this node, so that two replicas never share memory.
 func (c transactionCluster) Respond(to transaction.Address, m *coordinatorv1.TransactionMessage) {
 	encoded, err := proto.Marshal(m)
 	if err != nil {
@@ -47,8 +48,9 @@ func (c transactionCluster) Respond(to transaction.Address, m *coordinatorv1.Tra
 	c.cfg.Sender.Send(to.Node, e)
 }
 
-// deliver passes a message to the local replica of its group if that is the leader. A follower
-// would only be woken by it.
+// deliver passes a transaction message to the local replica of the destination Raft group, if that
+// replica is the leader. Otherwise it drops the message, which would only wake a quiesced follower
+// for nothing.
 func (c transactionCluster) deliver(from raftcore.NodeID, e *raftv1.Envelope) {
 	h, ok := c.cfg.Tables.Load().Hosted(raftcore.GroupID(e.GetGroupId()))
 	if !ok || h.Board.Load().Standing().Leads == 0 {
@@ -72,7 +74,9 @@ func (c transactionCluster) CoordinatorOf(id string) (raftcore.GroupID, bool) {
 	return raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId()), true
 }
 
-// GroupStatus implements transaction.Cluster. Group IDs are allocated in order and never reused.
+// GroupStatus implements transaction.Cluster. Raft group IDs are allocated in order and never
+// reused. An ID beyond the last allocated one therefore belongs to a Raft group that is newer than
+// the local metadata, not to a deleted one.
 func (c transactionCluster) GroupStatus(g raftcore.GroupID) transaction.GroupStatus {
 	meta := c.cfg.Tables.Load().Meta
 	switch _, _, exists := meta.Partition(g); {
