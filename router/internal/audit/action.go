@@ -12,7 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// The operations of the audit log. Programs match these names, so they must not change.
+// These are the operation names in the audit log. External programs match them, so they must not
+// change.
 const (
 	CreateTopic       = "create-topic"
 	AutoCreateTopic   = "auto-create-topic"
@@ -35,7 +36,8 @@ const (
 	CancelDrain       = "cancel-drain"
 	RemoveNode        = "remove-node"
 	FinalizeUpgrade   = "finalize-upgrade"
-	AlterConfigs      = "alter-configs" // of a Kafka resource other than a topic
+	// Changes the configs of a Kafka resource other than a topic.
+	AlterConfigs      = "alter-configs"
 	ResetOffsets      = "reset-offsets"
 	DeleteOffsets     = "delete-offsets"
 	DeleteGroup       = "delete-group"
@@ -50,13 +52,14 @@ const (
 	SetAuthorization  = "set-authorization"
 )
 
-// Cluster is the target of an action that affects the whole cluster.
+// Cluster is the audit target of an action that affects the whole cluster.
 const Cluster = "cluster"
 
-// Topic returns the target for a topic. It equals the topic's form in ACLs.
+// Topic returns the audit target for a topic, such as "topic:orders". ACLs use the same notation.
 func Topic(name string) string { return "topic:" + shorten(name) }
 
-// TopicByID returns the target for a topic, which has the ID only if the name is unknown.
+// TopicByID returns the audit target for a topic: "topic:NAME", or "topic-id:ID" if meta does not
+// know the topic.
 func TopicByID(meta *metadata.State, id uint64) string {
 	if t, ok := meta.Known(id); ok {
 		return Topic(t.GetName())
@@ -64,25 +67,28 @@ func TopicByID(meta *metadata.State, id uint64) string {
 	return fmt.Sprint("topic-id:", id)
 }
 
-// Partition returns the target for a partition. topic is the target for its topic.
+// Partition returns the audit target for a partition, such as "topic:orders/3". The topic argument
+// is a result of Topic or TopicByID.
 func Partition[N int32 | uint32](topic string, number N) string {
 	return fmt.Sprintf("%s/%d", topic, number)
 }
 
-// Group returns the target for a consumer group. It equals the group's form in ACLs.
+// Group returns the audit target for a consumer group, such as "group:billing". ACLs use the same
+// notation.
 func Group(name string) string { return "group:" + shorten(name) }
 
-// TransactionalID returns the target for a transactional ID. It equals the ID's form in ACLs.
+// TransactionalID returns the audit target for a transactional ID, such as "transactional-id:app".
+// ACLs use the same notation.
 func TransactionalID(id string) string { return "transactional-id:" + shorten(id) }
 
-// User returns the target for a user.
+// User returns the audit target for a user, such as "user:alice".
 func User(name string) string { return "user:" + shorten(name) }
 
-// ACL returns the target for an ACL.
+// ACL returns the audit target for an ACL: "acl:" followed by the ACL's text.
 func ACL(r acl.Rule) string { return "acl:" + r.String() }
 
-// nameBytesMax limits a name in a target, because one request can repeat a name in many actions.
-// No valid name is longer.
+// nameBytesMax limits the length of a name in an audit target, because one request can repeat a
+// name in many log lines. Only invalid names are longer.
 const nameBytesMax = 1024
 
 func shorten(name string) string {
@@ -101,11 +107,11 @@ type Action struct {
 	details           []string // each has the form NAME=VALUE
 }
 
-// New returns an action without details.
+// New returns an audited action that has an operation and a target, but no further details.
 func New(operation, target string) Action { return Action{Operation: operation, Target: target} }
 
-// With returns a copy of a with one more detail. It quotes a name or value that could be mistaken
-// for several details.
+// With returns a copy of the action with the added detail name=value. It quotes a name or value
+// that could be mistaken for several details.
 func (a Action) With(name string, value any) Action {
 	a.details = append(slices.Clip(a.details), quoteIfNeeded(name)+"="+quoteIfNeeded(fmt.Sprint(value)))
 	return a
@@ -119,15 +125,17 @@ func (a Action) WithFlag(name string, isSet bool) Action {
 	return a
 }
 
-// WithTopic adds a topic as a detail. topic is the target for that topic.
+// WithTopic adds a topic to the action's details. The argument is a result of Topic or TopicByID,
+// such as "topic:orders", which becomes the detail topic=orders.
 func (a Action) WithTopic(topic string) Action {
 	kind, name, _ := strings.Cut(topic, ":")
 	return a.With(kind, name)
 }
 
-// WithSetting adds a Kafka config as a detail. A nil value means the default. Only the values of
-// topic settings are shown, because a client may send a secret such as ssl.key.password. Configs
-// beyond the number that a topic can have are omitted.
+// WithSetting adds a Kafka config to the action's details. A nil value is logged as "(default)".
+// The value is hidden unless the config is a known topic setting, because a client may send a
+// secret such as ssl.key.password. The config is omitted if the action already has more details
+// than a topic can have settings.
 func (a Action) WithSetting(name string, value *string) Action {
 	switch _, isTopicSetting := settings.FindByName(name); {
 	case len(a.details) > metadata.SettingsMax:
@@ -147,7 +155,7 @@ func quoteIfNeeded(text string) string {
 	return text
 }
 
-// List formats items as one detail value.
+// List joins items with commas, for use as the value of one Action detail.
 func List[T any](items []T) string {
 	texts := make([]string, len(items))
 	for i, item := range items {

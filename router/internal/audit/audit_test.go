@@ -20,7 +20,7 @@ func newOrigin(lines *[]string) Origin {
 	}})}
 }
 
-// An item gets one line, however many calls the adapter makes for it.
+// An Item produces one audit log line, however many broker calls are made for it.
 func TestItemHasOneLineForAllCalls(t *testing.T) {
 	failed := reason.Errorf(reason.NoSuccessor, "no replica has caught up")
 	for want, errs := range map[string][]error{ // order does not matter

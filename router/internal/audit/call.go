@@ -20,11 +20,12 @@ type Origin struct {
 	Gate      *access.Gate
 	Node      uint64 // this node's ID
 	Meta      *metadata.State
-	Forwarded bool // the request has a hop count
+	Forwarded bool // another node has forwarded the request
 }
 
 // caller returns the caller in ctx, or this node if there is none. isNode is true if a node sent
-// the request on its own behalf. A node without a certificate is recognized by the hop count.
+// the request on its own behalf. A node without a certificate cannot be identified, so isNode is
+// also true for a forwarded request that carries no client's identity.
 func (o Origin) caller(ctx context.Context) (who access.Caller, isNode bool) {
 	who, isExternal := access.CallerFromContext(ctx)
 	if !isExternal {
@@ -33,14 +34,16 @@ func (o Origin) caller(ctx context.Context) (who access.Caller, isNode bool) {
 	return who, who.Node != 0 || o.Forwarded && !who.PassedOn
 }
 
-// Call is one administrative call of the broker. It is not safe for concurrent use.
+// Call tracks the execution of one administrative request in the broker, in order to write its
+// audit log lines. It is not safe for concurrent use.
 type Call struct {
 	gate    *access.Gate
 	who     access.Caller
 	actions iter.Seq[Action]
-	request *Request // nil unless the call is part of a batch request to this node
-	// isRoutine marks a request that a node sends in normal operation. Such a request is logged
-	// only if it changes users, ACLs or the authorization setting.
+	request *Request // the client's Request; nil unless StartBatchRequest ran on this node
+	// isRoutine marks a request that a node sends on its own in normal operation, such as its
+	// registration. Such a request is logged only if it changes users, ACLs or the authorization
+	// setting.
 	isRoutine bool
 
 	unchanged    bool
@@ -67,14 +70,16 @@ func StartCall(ctx context.Context, o Origin, req any) (context.Context, *Call) 
 	return context.WithValue(ctx, callContextKey{}, c), c
 }
 
-// SetUnchanged records whether the call in ctx left everything as it was. The last value counts.
+// SetUnchanged records, for the audit log, whether the Call in ctx changed nothing. A later
+// SetUnchanged overrides an earlier one.
 func SetUnchanged(ctx context.Context, unchanged bool) {
 	if c, ok := ctx.Value(callContextKey{}).(*Call); ok {
 		c.unchanged = unchanged
 	}
 }
 
-// SetAccessChange records that the call in ctx has applied change to the state before.
+// SetAccessChange records, for the audit log, that the Call in ctx has changed users, ACLs or
+// related settings. The before argument is the state before the change.
 func SetAccessChange(ctx context.Context, before *metadata.Access, change *metav1.ChangeAccess) {
 	if c, ok := ctx.Value(callContextKey{}).(*Call); ok {
 		c.accessBefore, c.accessChange = before, change
@@ -84,8 +89,8 @@ func SetAccessChange(ctx context.Context, before *metadata.Access, change *metav
 // appliedKey is the error metadata key with which MarkApplied marks an error.
 const appliedKey = "applied"
 
-// MarkApplied marks the error of a request that made its change and then failed in a later step.
-// The mark reaches the nodes that forwarded the request, and the client.
+// MarkApplied marks err to show that the request made its change and failed only in a later step.
+// The mark travels with the error to the client, and to any nodes that forwarded the request.
 func MarkApplied(err *reason.Error) *reason.Error {
 	if err.Metadata == nil {
 		err.Metadata = map[string]string{}
@@ -94,13 +99,14 @@ func MarkApplied(err *reason.Error) *reason.Error {
 	return err
 }
 
-// succeeded reports whether an action that ended with err was executed.
+// succeeded reports whether an action took effect: err is nil, or was marked with MarkApplied.
 func succeeded(err error) bool {
 	e, ok := errors.AsType[*reason.Error](err)
 	return err == nil || ok && e.Metadata[appliedKey] != ""
 }
 
-// Executed logs the actions if they succeeded. Call it on the node that has executed them.
+// Executed logs the call's actions if they succeeded. Only the node that executed the actions may
+// call it.
 func (c *Call) Executed(resp any, err error) {
 	switch {
 	case c == nil || !succeeded(err):
@@ -113,15 +119,16 @@ func (c *Call) Executed(resp any, err error) {
 	}
 }
 
-// End passes the call's result to the client's Request, whichever node has executed the call.
+// End passes the call's result to the Request that audits the client's request, if there is one. It
+// does so even if another node executed the call.
 func (c *Call) End(err error) {
 	if c != nil && c.request != nil && !c.isRoutine {
 		c.request.addResult(c.actions, err)
 	}
 }
 
-// log writes the line for a successful action. If the action changed something and doneText is not
-// empty, doneText is the event's description.
+// log writes the audit log line for a successful action. If the action changed something, a
+// non-empty doneText replaces the line's default description.
 func (c *Call) log(a Action, changed bool, doneText string, err error) {
 	e := a.event(c.who, access.Unchanged, err)
 	if changed {
@@ -134,8 +141,8 @@ func (c *Call) log(a Action, changed bool, doneText string, err error) {
 	c.gate.Note(e)
 }
 
-// logAccessChange writes a line for each user, ACL and setting in the change. Programs match the
-// descriptions of these lines, so they must not change.
+// logAccessChange writes an audit log line for each user, ACL and setting in c.accessChange.
+// External programs match the text of these lines, so the text must not change.
 func (c *Call) logAccessChange() {
 	var requested Action
 	for requested = range c.actions {
@@ -147,7 +154,9 @@ func (c *Call) logAccessChange() {
 	}
 	for _, u := range change.GetUsers() {
 		a := requested
-		if a.Target != User(u.GetName()) { // the first user of a new cluster
+		if a.Target != User(u.GetName()) {
+			// The request targets something else, and creates the cluster's first user as a side
+			// effect.
 			a = New(CreateUser, User(u.GetName()))
 		}
 		known, _ := before.User(u.GetName())
@@ -191,8 +200,9 @@ func (c *Call) logACLChanges() {
 	apply(AddACL, "add rule: ", c.accessChange.GetRules())
 }
 
-// logOmittedACLs logs as unchanged the requested ACLs that the broker left out of the change. It
-// writes no more lines than are missing, because the change may spell an ACL differently.
+// logOmittedACLs logs the requested ACLs that the broker left out of the applied change, with the
+// outcome "unchanged". An applied ACL may be spelled differently from the requested one, and so
+// look omitted. The number of lines is therefore limited to the requested ACLs minus loggedCount.
 func (c *Call) logOmittedACLs(operation string, loggedCount int, loggedTargets map[string]bool) {
 	var omitted []Action
 	missing := -loggedCount

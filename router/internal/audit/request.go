@@ -13,13 +13,15 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// linesPerRequestMax limits the lines that one Request writes for actions that changed nothing. It
-// allows for a user with the maximum number of ACLs.
+// linesPerRequestMax limits the audit log lines that one Request writes for actions that changed
+// nothing. It is large enough for a request that creates a user with the maximum number of ACLs:
+// one line for the user and one per ACL.
 const linesPerRequestMax = metadata.RulesMax + 1
 
-// Request is one administrative request on the node that the client is connected to. It collects
-// the ACL denials and the results of the broker's calls, so that each action gets exactly one line.
-// The calls may run concurrently, but must have ended before any method of Request is called.
+// Request audits one administrative request on the node that the client is connected to. It
+// collects the ACL denials and the results of the broker's calls, so that each action gets exactly
+// one audit log line. The calls may run concurrently, but must have ended before any method of
+// Request is called.
 type Request struct {
 	gate *access.Gate
 	who  access.Caller
@@ -40,31 +42,32 @@ type denial struct {
 
 type actionKey struct{ operation, target string }
 
-// result sums up the broker's calls for one operation and target.
+// result summarizes the outcomes of the broker calls that have the same operation and target.
 type result struct {
-	successes int   // the executing node has logged these
-	err       error // of the last unsuccessful call, or of any call with an unknown outcome
+	successes int   // successful calls, which the executing node has already logged
+	err       error // the first error with an unknown outcome, or else the latest error
 }
 
 type requestContextKey struct{}
 
-// StartRequest returns a Request whose actions share one result, and the context in which to serve
-// it. The caller must call LogResult and then End.
+// StartRequest starts auditing a client request whose actions all succeed or fail together. It
+// returns the Request and the context in which to serve the request. The caller must call LogResult
+// and then End.
 func StartRequest(ctx context.Context, gate *access.Gate) (context.Context, *Request) {
 	r := &Request{gate: gate, denialByResource: map[acl.Resource]*denial{}, results: map[actionKey]result{}}
 	r.who, _ = access.CallerFromContext(ctx)
 	return access.ContextWithDenialHandler(ctx, r.addDenial), r
 }
 
-// StartBatchRequest is like StartRequest, for a request that has a separate result for each action.
-// The caller must call LogItem for each action and then End.
+// StartBatchRequest is like StartRequest, but for a client request in which each action succeeds or
+// fails separately. The caller must call LogItem for each action and then End.
 func StartBatchRequest(ctx context.Context, gate *access.Gate) (context.Context, *Request) {
 	ctx, r := StartRequest(ctx, gate)
 	return context.WithValue(ctx, requestContextKey{}, r), r
 }
 
-// IsFromClient reports whether a client has sent req directly to this node. Only such a request
-// needs a Request.
+// IsFromClient reports whether a client has sent req directly to this node. Only then must the
+// caller start a [Request] to audit it.
 func (o Origin) IsFromClient(ctx context.Context, req any) bool {
 	who, isNode := o.caller(ctx)
 	return !o.Forwarded && !who.PassedOn && !(isNode && isSentByNodes(req))
@@ -74,7 +77,8 @@ func (r *Request) addDenial(on acl.Resource, e access.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.denialByResource[on] == nil {
-		e.Why = errors.New(e.Why.Error()) // format the message once for all denied actions
+		// Format the error once, instead of once per denied action.
+		e.Why = errors.New(e.Why.Error())
 		r.denialByResource[on] = &denial{event: e}
 		r.denials = append(r.denials, r.denialByResource[on])
 	}
@@ -95,8 +99,9 @@ func (r *Request) addResult(actions iter.Seq[Action], err error) {
 	}
 }
 
-// decisionFor returns the outcome of an action that ended with a broker error. An error without a
-// reason comes from a timeout, a cancellation or a connection, so the action may have taken effect.
+// decisionFor returns the audit outcome of an action that ended with a broker error. An error that
+// has no reason.Reason comes from a timeout, a cancellation or a failed connection. The action may
+// then have taken effect, so the outcome is unknown.
 func decisionFor(err error) access.Decision {
 	switch reason.FromError(err) {
 	case reason.NotAllowed, reason.LoginFailed:
@@ -107,7 +112,8 @@ func decisionFor(err error) access.Decision {
 	return access.Failed
 }
 
-// LogResult logs the actions unless they succeeded. err must be nil or a reason.Error.
+// LogResult logs the actions if the request failed. Successful actions are logged by the node that
+// executed them. err must be nil or a reason.Error.
 func (r *Request) LogResult(actions iter.Seq[Action], err error) {
 	if succeeded(err) {
 		return
@@ -125,23 +131,27 @@ func (r *Request) LogResult(actions iter.Seq[Action], err error) {
 	}
 }
 
-// Item is one action of a request that has a separate result for each action.
+// Item is one action within a client request whose actions succeed or fail separately, such as one
+// topic of a Kafka CreateTopics request.
 type Item struct {
 	Action
-	// Resources lists the ACL resources, apart from the cluster, on which the action needs a
-	// permission.
+	// Resources lists the ACL resources on which the action needs a permission. The cluster
+	// resource is implied and need not be listed.
 	Resources []acl.Resource
 	// Err is the error that the client receives, or nil.
 	Err error
-	// Decision is the outcome, unless the action was denied or a Call has a result for it.
+	// Decision is the outcome to log. It is ignored if an ACL denied the action, or if the result
+	// of a broker call (see Call) determines the outcome.
 	Decision access.Decision
 }
 
-// LogItem logs the outcome of an item, unless the node that executed it has done so.
+// LogItem logs the outcome of one action of the request. It skips a successful action that the
+// executing node has already logged.
 func (r *Request) LogItem(item Item) {
-	// A client can receive an error for a successful call, such as Kafka's timeout error for a
-	// request with a timeout of 0. But if the request repeats the target, the successful call may
-	// belong to a later item.
+	// The client receives an error, but a broker call for the same operation and target has
+	// succeeded. That call may belong to this item: Kafka returns a timeout error if the request's
+	// timeout is 0. It may also belong to a later item with the same target. Postpone the item
+	// until End, so that the later items are matched first.
 	if item.Err != nil && r.results[actionKey{item.Operation, item.Target}].successes > 0 {
 		r.postponedItems = append(r.postponedItems, item)
 		return
@@ -158,8 +168,9 @@ func (r *Request) logItemNow(item Item) {
 		r.results[key] = got
 	case d != nil:
 		r.logDenial(item.Action, d)
-	// The client can receive a success although the call failed, as when two clients auto-create
-	// the same topic.
+	// Log the broker call's error only if the client also receives an error, or if the outcome is
+	// unknown. The client can receive a success although the call failed, as when two clients
+	// auto-create the same topic.
 	case got.err != nil && (item.Err != nil || decisionFor(got.err) == access.Unknown):
 		r.log(item.event(r.who, decisionFor(got.err), got.err))
 	default:
@@ -179,8 +190,8 @@ func (r *Request) denialOf(item Item) *denial {
 	return nil
 }
 
-// logDenial writes the line for a denied action. Its description is the missing permission, as for
-// every other denial.
+// logDenial writes the audit log line for an action that an ACL denied. The line's text names the
+// missing permission, like the lines for all other denials.
 func (r *Request) logDenial(a Action, d *denial) {
 	e := a.event(r.who, access.Refused, d.event.Why)
 	e.Act, d.logged = d.event.Act, true
@@ -196,7 +207,8 @@ func (r *Request) log(e access.Event) {
 	r.gate.Note(e)
 }
 
-// End writes the remaining lines, including the denials that belong to no action.
+// End writes the remaining audit log lines: those of postponed items, and those of ACL denials that
+// matched no action.
 func (r *Request) End() {
 	for _, item := range r.postponedItems {
 		r.logItemNow(item)

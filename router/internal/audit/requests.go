@@ -11,7 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// DeleteRecordsRequest stands for a deletion of records, for which the gRPC API has no message.
+// DeleteRecordsRequest describes a deletion of records for the audit log. Other actions are
+// described by their gRPC request, but the gRPC API has no request for this one.
 type DeleteRecordsRequest struct {
 	TopicID   uint64
 	Partition uint32
@@ -21,12 +22,12 @@ type DeleteRecordsRequest struct {
 // Actions returns the actions that a request consists of, or nil if the request is not
 // administrative. meta is used to look up the names of topics.
 //
-// It runs for every unary gRPC call, so it must stay cheap for the other requests.
+// It runs for every unary gRPC call, so it must stay cheap for non-administrative requests.
 func Actions(meta *metadata.State, req any) iter.Seq[Action] {
 	switch r := req.(type) {
 	case *multiraftv1.CommitOffsetsRequest:
 		if r.GetMemberId() != "" && r.GetMemberEpoch() >= 0 {
-			return nil // a member's commit
+			return nil // a consumer group member's own commit is not administrative
 		}
 		return resetOffsets(meta, r)
 	case *multiraftv1.DeleteConsumerGroupRequest:
@@ -45,7 +46,8 @@ func Actions(meta *metadata.State, req any) iter.Seq[Action] {
 		}
 		return withACLs(nil, r.GetRemove(), r.GetAdd())
 	case *multiraftv1.SetAuthorizationRequest:
-		if r.AuthenticationRequired != nil { // the other fields are then ignored
+		if r.AuthenticationRequired != nil {
+			// Such a request changes only the authentication setting.
 			return one(New(SetAuthentication, Cluster).With("required", r.GetAuthenticationRequired()))
 		}
 		return one(New(SetAuthorization, Cluster).With("on", r.GetOn() || r.First != nil))
@@ -92,8 +94,8 @@ func topicAction(meta *metadata.State, req any) Action {
 	return Action{}
 }
 
-// placementAction describes a request that changes nodes, replicas or leaders. It returns the zero
-// Action for any other.
+// placementAction returns the audit action for a request that changes nodes, replicas or leaders.
+// It returns the zero Action for any other request.
 func placementAction(req any) Action {
 	switch r := req.(type) {
 	case *multiraftv1.MovePartitionRequest:
@@ -133,7 +135,8 @@ func placementAction(req any) Action {
 	return Action{}
 }
 
-// withResponse adds the facts that only the response to a successful action has.
+// withResponse adds details from the response of a successful action, such as the ID that a joining
+// node was assigned.
 func withResponse(a Action, resp any) Action {
 	switch r := resp.(type) {
 	case *multiraftv1.JoinNodeResponse:
@@ -222,7 +225,7 @@ func blockAutoCreate(r *multiraftv1.BlockAutoCreateRequest) iter.Seq[Action] {
 	}
 }
 
-// resetOffsets returns one action for each topic in r.
+// resetOffsets returns one reset-offsets audit action for each topic in r.
 func resetOffsets(meta *metadata.State, r *multiraftv1.CommitOffsetsRequest) iter.Seq[Action] {
 	if len(r.GetOffsets()) == 0 {
 		return one(New(ResetOffsets, Group(r.GetGroup())))
@@ -263,10 +266,12 @@ func alterUser(r *multiraftv1.AlterUserRequest) Action {
 	return withQuota(a, r.GetQuota(), r.GetPartly())
 }
 
-// scramMechanismCount is the number of credentials that a user can have.
+// scramMechanismCount is the number of supported SCRAM mechanisms. A user can have one credential
+// for each.
 const scramMechanismCount = 2
 
-// withQuota adds the limits of q. In a partial update, a limit of 0 is left as it is.
+// withQuota adds the limits of quota q to the action's details. If isPartial is true, a limit of 0
+// means "unchanged" and is omitted.
 func withQuota(a Action, q *multiraftv1.UserQuota, isPartial bool) Action {
 	add := func(name string, bytes uint64, usesDefault bool) {
 		if usesDefault {
@@ -280,7 +285,7 @@ func withQuota(a Action, q *multiraftv1.UserQuota, isPartial bool) Action {
 	return a
 }
 
-// withACLs returns the given actions, followed by one for each ACL to remove and to add.
+// withACLs returns the actions in first, followed by one action for each ACL in remove and in add.
 func withACLs(first []Action, remove, add []*multiraftv1.AccessRule) iter.Seq[Action] {
 	return func(yield func(Action) bool) {
 		for _, a := range first {
@@ -301,7 +306,8 @@ func withACLs(first []Action, remove, add []*multiraftv1.AccessRule) iter.Seq[Ac
 	}
 }
 
-// requestedACL describes an action on an ACL that has not been validated.
+// requestedACL returns the audit action for adding or removing an ACL. The ACL comes straight from
+// the client's request, so it may be invalid.
 func requestedACL(operation string, r *multiraftv1.AccessRule) Action {
 	kind, kindOK := acl.ParseKind(r.GetKind())
 	aclOperation, operationOK := acl.ParseOperation(r.GetOperation())

@@ -163,7 +163,7 @@ type Proposal struct {
 	NodeAdmission  *Admission
 	Bytes          int64
 	admittedAt     time.Time
-	// How long the user's quota delays the append, counted from admittedAt.
+	// QuotaDelay is how long the user's quota delays the append, counted from admittedAt.
 	QuotaDelay time.Duration
 
 	resultDelivered  atomic.Bool
@@ -173,12 +173,14 @@ type Proposal struct {
 	prev, next *Proposal
 }
 
-// These are the stages in the life of a proposal. Only appends that pass through the disk queue
-// enter stageDispatched; metadata commands and forwarded appends skip it.
+// These are the stages in the life of a proposal. Only appends that pass through the
+// diskBackpressureQueue enter stageDispatched. Metadata commands and forwarded appends skip that
+// stage.
 const (
 	stageAdmitted int32 = iota
 	stageDispatched
-	stageAwaitingCoordinator // a transactional append that will return to stageDispatched
+	// A transactional append that waits for its coordinator, then returns to stageDispatched.
+	stageAwaitingCoordinator
 	stageReleased
 )
 
@@ -218,8 +220,9 @@ func (p *Proposal) Proposed(res actors.ProposeResult) {
 
 var _ actors.CoordinatorWaitObserver = (*Proposal)(nil)
 
-// BeginCoordinatorWait implements actors.CoordinatorWaitObserver. It removes the append from the
-// dispatch window, where it would delay the appends to all other partitions.
+// BeginCoordinatorWait implements actors.CoordinatorWaitObserver. While the append waits for its
+// transaction coordinator, it does not count against the dispatch window (the limit on bytes sent
+// to replicas at one time). Otherwise it would delay the appends to all other partitions.
 func (p *Proposal) BeginCoordinatorWait() error {
 	a := p.NodeAdmission
 	if waiting := a.awaitingCoordinatorBytes.Add(p.Bytes); waiting > max(p.Bytes, a.nodeInFlightBytesMax/awaitingCoordinatorDivisor) {
@@ -228,20 +231,21 @@ func (p *Proposal) BeginCoordinatorWait() error {
 	}
 	if p.lifecycleStage.CompareAndSwap(stageDispatched, stageAwaitingCoordinator) {
 		a.backpressureQueue.onProposalReleased(p)
-	} else { // the append was abandoned
+	} else { // the proposal has already been released
 		a.awaitingCoordinatorBytes.Add(-p.Bytes)
 	}
 	return nil
 }
 
 // EndCoordinatorWait implements actors.CoordinatorWaitObserver. The append counts against the
-// dispatch window again, even if it does not fit.
+// dispatch window (the limit on bytes sent to replicas at one time) again, even if that exceeds the
+// limit.
 func (p *Proposal) EndCoordinatorWait() {
 	q := &p.NodeAdmission.backpressureQueue
 	q.dispatchedBytes.Add(p.Bytes)
 	if p.lifecycleStage.CompareAndSwap(stageAwaitingCoordinator, stageDispatched) {
 		p.NodeAdmission.awaitingCoordinatorBytes.Add(-p.Bytes)
-	} else { // the append was abandoned
+	} else { // the proposal has already been released
 		q.onProposalReleased(p)
 	}
 }
@@ -252,7 +256,8 @@ func (p *Proposal) deliverResult(res actors.ProposeResult) {
 	}
 }
 
-// Release returns the capacity that the proposal reserved. Only the first call has an effect.
+// Release frees the in-flight capacity that the proposal reserved. Only the first call has an
+// effect.
 func (p *Proposal) Release() {
 	stage := p.lifecycleStage.Swap(stageReleased)
 	if stage == stageReleased {
