@@ -76,8 +76,8 @@ func (a *applier) apply(m *raftpb.Message) {
 	}
 }
 
-// putAppliedState adds the applied state to b, and the deletion of the Raft entries that are no
-// longer needed.
+// putAppliedState adds two things to the batch b: the applied state, and deletes for the Raft
+// entries that are no longer needed.
 func (a *applier) putAppliedState(b *store.Batch) {
 	var entries store.HeldEntries
 	if records, ok := a.stateMachine.(CompactedStateMachine); ok {
@@ -123,8 +123,8 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 }
 
 // applyAtClusterVersion applies an entry to the state machine, and adds the resulting writes to the
-// state machine's hash. The entry is interpreted at the highest cluster version found in the Raft
-// group's entries so far.
+// state machine's hash. The state machine follows the rules of the highest cluster version that any
+// applied entry of this Raft group has carried.
 func (a *applier) applyAtClusterVersion(e *raftcore.Entry, at raftcore.Position, b *store.Batch) []raftcore.Outcome {
 	if e.Version > a.appliedState.ClusterVersion {
 		a.appliedState.ClusterVersion, a.appliedState.StateMachineHash = e.Version, 0

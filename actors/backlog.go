@@ -2,9 +2,9 @@ package actors
 
 import "sync/atomic"
 
-// Backlog measures how long a node's Raft log writes wait for the disk, in ticks, and how many of its
-// replicas wait for a CPU. It keeps its own tick count, because a busy replica processes its ticks
-// late. A nil Backlog reports no delay.
+// Backlog measures a node's overload in two ways: how many ticks its Raft log writes wait for the
+// disk, and how many of its replicas wait for a CPU. It keeps its own tick count, because a busy
+// replica processes its ticks late. A nil Backlog reports no delay.
 type Backlog struct {
 	// Clock is used to measure write throughput. If it is nil, throughput is unknown.
 	Clock SteadyClock
@@ -56,8 +56,8 @@ func (b *Backlog) Tick() {
 }
 
 // Log returns the number of ticks that the oldest pending log write has waited. This estimates how
-// long it would take to persist a vote. Writes left over from the previous batch are ignored,
-// because the LogWriter writes votes ahead of them.
+// long it would take to persist a vote. Time spent waiting for earlier LogWriter batches does not
+// count, because the LogWriter moves votes ahead of the writes that did not fit into those batches.
 func (b *Backlog) Log() int {
 	if b == nil || b.pendingWrites.Load() == 0 {
 		return 0

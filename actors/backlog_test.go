@@ -62,7 +62,8 @@ func TestResponseWaitsForEarlierSyncedWrite(t *testing.T) {
 	r.diskStalled = true
 	r.queueForReplica(newInboundMessages(2, voteRequest(voteMsgType, 2, 7)))
 	first := r.runUntilIdle()
-	r.queueForReplica(newInboundMessages(2, voteRequest(voteMsgType, 2, 7))) // not durable yet
+	// A repeated request, while the vote is not durable yet.
+	r.queueForReplica(newInboundMessages(2, voteRequest(voteMsgType, 2, 7)))
 	r.queueForReplica(newInboundMessages(3, voteRequest(voteMsgType, 3, 7)))
 	if out := slices.Concat(first, r.runUntilIdle()); countMessagesOfType(out, voteRespMsgType) != 0 || len(r.heldWrites) != 1 {
 		t.Fatalf("before the vote is durable: %v, and %d writes", out, len(r.heldWrites))

@@ -24,10 +24,11 @@ const overloadSlowdown = 3
 // campaigner starts early campaigns, which are elections that do not wait for the election timeout.
 type campaigner struct {
 	*sharedState
-	campaignAttemptsLeft   int                // attempts left before the election timeout
-	ticksUntilCampaign     int                // ticks until the next attempt
-	exitedLeader           raftcore.ReplicaID // the leader whose exit triggered the campaigns, or 0
-	ticksIgnoredInOverload int                // since the last tick that counted
+	campaignAttemptsLeft int // attempts left before the election timeout
+	ticksUntilCampaign   int // ticks until the next attempt
+	// The exited leader that this replica campaigns to replace, or 0.
+	exitedLeader           raftcore.ReplicaID
+	ticksIgnoredInOverload int // ticks withheld from Raft since the last tick that it received
 }
 
 // advanceTicks ticks Raft, which may start an election, and then starts a scheduled campaign if one
@@ -42,12 +43,16 @@ func (c *campaigner) advanceTicks(ticks int) {
 	}
 }
 
-// ticksToCount returns how many of a loop iteration's ticks count for heartbeats and elections.
+// ticksToCount returns how many of the ticks in one loop iteration are passed to Raft, which uses
+// them for heartbeats and election timeouts.
 //
-// At most one does. If the replica had to wait for a CPU, its peers' messages are probably late too,
-// so timeouts must grow with the delay. On an overloaded node, a round trip takes several such delays,
-// and the clock slows down further. Heartbeats and repeated campaigns would otherwise use the CPU time
-// that the elections in progress need. The metadata group's leader keeps its heartbeat interval.
+// At most one tick is passed. Several ticks mean that the replica had to wait for a CPU. Its peers'
+// messages are then probably late too, so timeouts must grow with the delay.
+//
+// On an overloaded node, only one in overloadSlowdown ticks is passed, because a round trip
+// includes several such waits. Heartbeats and repeated campaigns would otherwise use the CPU time
+// that the elections in progress need. The leader of the metadata Raft group is exempt, and keeps
+// its heartbeat interval.
 func (c *campaigner) ticksToCount(ticks int) int {
 	isMetadataLeader := c.cfg.Group == raftcore.MetadataGroup && c.leaderTerm != 0
 	if ticks == 0 || !c.cfg.Backlog.Overloaded() || isMetadataLeader {
@@ -75,9 +80,10 @@ func (c *campaigner) isEarlyCampaignPending() bool {
 	return st.Leader == 0 && st.Role != raftcore.Candidate
 }
 
-// isDiskBacklogged reports whether this non-leader's log writes lag by more than an election
-// timeout. Its own vote, and its first entry as leader, would become durable too late to be useful.
-// It therefore pauses its election timeout and does not campaign, even for a leadership transfer.
+// isDiskBacklogged reports whether this replica is not the leader and the node's log writes lag by
+// more than an election timeout. The replica's own vote, and its first entry as leader, would
+// become durable too late to be useful. The replica therefore pauses its election timeout and does
+// not campaign, even for a leadership transfer.
 func (c *campaigner) isDiskBacklogged() bool {
 	return c.leaderTerm == 0 && c.cfg.Backlog.Log() > c.cfg.ElectionTicks
 }
@@ -108,14 +114,14 @@ func (c *campaigner) campaignIfDue(ticks int) {
 // onVoteRequest adjusts this replica's scheduled campaign when a vote or pre-vote request arrives
 // and there is no leader.
 //
-// If this replica's log is more up to date than the candidate's, the candidate was rejected, and
-// this replica campaigns instead. When a node fails under load, that happens in about half of the
+// If this replica's log is more up to date than the candidate's, this replica has rejected the
+// candidate and campaigns instead. When a node fails under load, that happens in about half of the
 // Raft groups. It also happens after a full cluster restart, if the first voter to campaign was
 // down before the restart.
 //
-// Otherwise this replica postpones its own campaign. With thousands of concurrent elections, an
-// election can take longer than campaignStaggerTicks. A second candidate would then split the vote
-// until the election timeouts expire.
+// Otherwise this replica postpones its own campaign, so that the candidate can finish. With
+// thousands of concurrent elections, an election can take longer than campaignStaggerTicks. A
+// second candidate would then split the vote until the election timeouts expire.
 func (c *campaigner) onVoteRequest(m *raftpb.Message) {
 	if t := m.GetType(); t != raftpb.MsgPreVote && t != raftpb.MsgVote || c.raftCore.Status().Leader != 0 {
 		return
@@ -132,18 +138,19 @@ func (c *campaigner) onVoteRequest(m *raftpb.Message) {
 	case term > m.GetLogTerm() || term == m.GetLogTerm() && last > m.GetIndex():
 		c.campaignAfterLaggingCandidate(m.GetFrom())
 	case m.GetType() == raftpb.MsgVote:
-		c.campaignAttemptsLeft = 0 // granting the vote restarts the election timeout
+		// Cancel the scheduled campaign. Granting the vote restarts the election timeout.
+		c.campaignAttemptsLeft = 0
 	default:
 		c.ticksUntilCampaign = max(c.ticksUntilCampaign, campaignStaggerTicks)
 	}
 }
 
-// campaignAfterLaggingCandidate schedules a campaign because the candidate's log is too old to win
-// the election. Other voters may do the same, so each uses a different delay to avoid repeated
-// split votes (simulator seed 340013316).
+// campaignAfterLaggingCandidate schedules this replica's own campaign after a vote request from a
+// candidate whose log is too old to win. Other voters may do the same, so each voter uses a
+// different delay to avoid repeated split votes (simulator seed 340013316).
 //
-// Each repeated vote request shortens the delay by one tick, because a replica may not receive
-// ticks yet while its node is starting.
+// Each repeated vote request shortens the delay by one tick. The delay might otherwise never
+// expire, because a replica may not receive ticks yet while its node is starting.
 func (c *campaigner) campaignAfterLaggingCandidate(candidate uint64) {
 	lost := uint64(c.exitedLeader)
 	if c.campaignAttemptsLeft == 0 {

@@ -80,9 +80,9 @@ func TestCampaignDeferredAfterGrantingPreVote(t *testing.T) {
 	}
 }
 
-// After a full restart, the first voter to campaign lacks an entry because its node was down. A
-// voter that has the entry must become leader, although it has no campaign scheduled and receives
-// no ticks yet.
+// After a full cluster restart, the first voter to campaign lacks an entry because its node was
+// down. A voter that has the entry must become leader instead, although that voter has no campaign
+// scheduled and receives no ticks yet.
 func TestElectionSucceedsIfFirstCandidateLags(t *testing.T) {
 	for _, c := range []struct {
 		away raftcore.NodeID // node that stays down, or 0
@@ -109,8 +109,9 @@ func TestElectionSucceedsIfFirstCandidateLags(t *testing.T) {
 	}
 }
 
-// A follower that always runs five ticks late needs as many loop iterations to time out as one that
-// runs on time.
+// Ticks that a follower processes late must not make it time out sooner. A follower that receives
+// five ticks per loop iteration needs as many iterations to time out as a follower that receives
+// one.
 func TestLateTicksStretchElectionTimeout(t *testing.T) {
 	r := newFollowerFixture(t, nil)
 	for iteration := 1; iteration <= 2*ElectionTicksDefault; iteration++ {

@@ -21,7 +21,8 @@ func (t *TickCount) addTick() bool {
 	return t.pendingTicks.Add(1) == max(1, t.notifyThresholdTicks.Load())
 }
 
-// isLate reports whether the replica has not run since it was notified at an earlier tick.
+// isLate reports whether the replica is running late: it was notified of an earlier tick and has
+// not processed that tick yet.
 func (t *TickCount) isLate() bool {
 	return t.pendingTicks.Load() > max(1, t.notifyThresholdTicks.Load())
 }
@@ -45,8 +46,9 @@ type tickDistributor struct {
 	backlog     *Backlog
 }
 
-// ClockProps returns the Props for spawning the clock actor. The caller must send it ClockTick. The
-// actor records in backlog, which may be nil, how many replicas run late.
+// ClockProps returns the Props for spawning the clock actor. The caller must send the actor a
+// ClockTick for every tick. If backlog is not nil, the actor records in it how many replicas
+// process their ticks late.
 func ClockProps(backlog *Backlog, opts ...actor.PropsOption) *actor.Props {
 	return actor.PropsFromProducer(func() actor.Actor { return &tickDistributor{backlog: backlog} }, opts...)
 }

@@ -17,33 +17,35 @@ type CompactedStateMachine interface {
 	Machine
 	Summary() partition.Summary
 	HasTombstonesToExpire() bool
-	// TakeHeldEntries returns the Raft entries that log truncation must keep, and those that the
-	// machine has released since the previous call.
+	// TakeHeldEntries returns the Raft entries that log truncation must keep, because they hold
+	// compacted records. It also returns the entries that the state machine has stopped needing
+	// since the previous call.
 	TakeHeldEntries() store.HeldEntries
 }
 
 // CompactionJob asks the node's cleaner (internal/cleaner) to run one compaction pass over a
-// partition, if a pass is due. The job ends through shared flags instead of messages, so that a
-// quiesced Raft group does not wake when there is nothing to do.
+// partition, if a pass is due. The cleaner reports the end of the job through atomic flags instead
+// of a message. A message would wake a quiesced Raft group even when there was nothing to compact.
 type CompactionJob struct {
 	Group     raftcore.GroupID
 	Replica   *actor.PID
 	Voters    []raftcore.NodeID
 	Policy    compaction.Policy // the replica cancels the job if the policy changes
-	NowMillis int64             // the voters' agreed time when the job was created
+	NowMillis int64             // the time from the voters' clocks when the job was created
 
 	canceled, finished, failed atomic.Bool
 	recheckAtMillis            atomic.Int64
 }
 
-// Cancel abandons the job. The cleaner drops it at its next message.
+// Cancel abandons the job. The cleaner (the actor that runs compaction) drops the job when it
+// handles its next message.
 func (j *CompactionJob) Cancel() { j.canceled.Store(true) }
 
 // Canceled reports whether the replica has abandoned the job.
 func (j *CompactionJob) Canceled() bool { return j.canceled.Load() }
 
-// Finish ends the job. The replica creates its next job at recheckAtMillis, or earlier if the
-// partition grows.
+// Finish ends the compaction job. The replica creates its next job at the time recheckAtMillis, or
+// earlier if the partition grows.
 func (j *CompactionJob) Finish(recheckAtMillis int64) {
 	j.recheckAtMillis.Store(recheckAtMillis)
 	j.finished.Store(true)
@@ -61,28 +63,30 @@ func (j *CompactionJob) Result() (recheckAtMillis int64, finished bool) {
 	return j.recheckAtMillis.Load(), finished
 }
 
-// ProposeReplacement asks the leader to propose the next commands of a job. The leader either
-// responds to Cleaner with ReplacementStored, or cancels the job.
+// ProposeReplacement asks a partition's leader to propose the next commands of a compaction job.
+// Each command replaces a range of records with the compacted records. The leader either sends
+// ReplacementStored to the Cleaner actor, or cancels the job.
 type ProposeReplacement struct {
 	Job      *CompactionJob
 	Payloads [][]byte
 	Cleaner  *actor.PID
 }
 
-// ReplacementStored reports that views of the store show the results of a ProposeReplacement.
+// ReplacementStored notifies the cleaner that the compaction commands in a ProposeReplacement have
+// finished, and that their results can be read from the store.
 type ReplacementStored struct {
 	Job *CompactionJob
-	// Accepted is the number of leading commands that took effect. The others were refused, because
-	// the partition had changed or the leader was overloaded.
+	// Accepted is the number of commands that took effect, counted from the first. The remaining
+	// commands were rejected, because the partition had changed or the leader was overloaded.
 	Accepted int
 }
 
-// CompactionCounters holds the metrics of a node's cleaner.
+// CompactionCounters holds a node's log compaction metrics.
 type CompactionCounters struct {
 	Passes, Failures                        atomic.Uint64
 	BytesRead, BytesWritten, RecordsRemoved atomic.Uint64
-	// PartitionsDue counts the partitions whose pass is waiting or running. DelaySeconds is the
-	// time since the oldest of these passes became due.
+	// PartitionsDue counts the partitions whose compaction pass is waiting or running. DelaySeconds
+	// is the time since the oldest of these passes became due.
 	PartitionsDue, DelaySeconds atomic.Int64
 }
 
@@ -103,26 +107,33 @@ type compactionScheduler struct {
 	settingsChecker *retentionSettingsChecker
 
 	ticksUntilCheck int
-	job             *CompactionJob // the latest job, or nil if it was canceled
+	job             *CompactionJob // the latest compaction job, or nil if it was canceled
 	rowBytesAtJob   int64          // the partition's uncompacted bytes when job was created
 
-	// inPass is set from a job's first command until the check after its last. It keeps the Raft
-	// group awake, so that a pass that follows immediately does not wait for a quiesced leader.
+	// inPass is set while a compaction pass is in progress: from the job's first command until
+	// advanceTicks finds that the job has ended. It keeps the Raft group awake, so that a pass that
+	// follows immediately does not have to wait for a quiesced leader.
 	inPass bool
 
-	// unconfirmed holds commands that wait until the leader has confirmed its settings. The pass
-	// pauses instead of ending, because a tool may send the same settings more often than a pass
-	// can complete.
+	// unconfirmed holds compaction commands that wait until the leader has confirmed that its topic
+	// settings are current. The compaction pass pauses for the confirmation instead of ending.
+	// Otherwise it might never complete, because a tool such as MirrorMaker can resend unchanged
+	// settings periodically.
 	unconfirmed *ProposeReplacement
 
-	pending            *ProposeReplacement // the commands in progress, or nil
-	answered, accepted int                 // how many of them have a result, and took effect
-	lastAppliedAt      raftcore.Index      // the last of their entries that was applied, or 0
-	storedIndex        raftcore.Index      // the applied index that views of the store show
+	pending *ProposeReplacement // the compaction commands in progress, or nil
+	// answered counts the commands in pending that have a result. accepted counts the commands that
+	// took effect.
+	answered, accepted int
+	// Index of the last applied entry of the commands in pending, or 0.
+	lastAppliedAt raftcore.Index
+	// Applied index of the latest state that can be read from the store.
+	storedIndex raftcore.Index
 }
 
-// advanceTicks creates a job if the partition may need a pass. It checks once per election timeout,
-// because a busy partition can grow by hundreds of megabytes between two retention checks.
+// advanceTicks creates a compaction job if the partition may need a compaction pass. It checks once
+// per election timeout. The retention check interval would be too long, because a busy partition
+// can grow by hundreds of megabytes in that time.
 func (c *compactionScheduler) advanceTicks(ticks int) {
 	if c.ticksUntilCheck -= ticks; c.ticksUntilCheck > 0 {
 		return
@@ -156,8 +167,8 @@ func (c *compactionScheduler) needsNewJob(rowBytes, nowMillis int64) bool {
 	return finished && (nowMillis >= recheckAtMillis || !c.job.failed.Load() && rowBytes-c.rowBytesAtJob >= c.cfg.Compaction.RecheckBytes())
 }
 
-// cancelJob abandons the current job, because the leadership or the policy has changed. A
-// command that is already proposed still completes.
+// cancelJob abandons the current compaction job, for example because the leader or the compaction
+// policy has changed. A command that is already proposed still completes.
 func (c *compactionScheduler) cancelJob() {
 	if c.job != nil {
 		c.job.Cancel()
@@ -179,13 +190,15 @@ func (c *compactionScheduler) propose(m *ProposeReplacement) {
 	}
 }
 
-// proposeIfConfirmed proposes the waiting commands, unless the job's policy may be out of date.
+// proposeIfConfirmed proposes the waiting compaction commands, but only if the leader has confirmed
+// that its topic settings are current.
 func (c *compactionScheduler) proposeIfConfirmed() {
 	m := c.unconfirmed
 	if m == nil || !c.settingsChecker.checkOrRequestConfirmation() {
 		return
 	}
-	// The timestamp of the entry that completes a pass starts the retention of tombstones.
+	// Compaction needs a reliable time, because tombstone retention is measured from the timestamp
+	// of the pass's last entry. Cancel the job if the voters' clocks disagree.
 	if !c.timeFromVoterClocks().Agreed {
 		c.cancelJob()
 		return
@@ -203,7 +216,7 @@ func (c *compactionScheduler) Proposed(res ProposeResult) {
 		c.accepted, c.lastAppliedAt = c.accepted+1, res.EntryPosition.Index
 	case res.Err == nil && v == raftcore.Refused:
 		c.lastAppliedAt = res.EntryPosition.Index
-	case errors.Is(res.Err, ErrOverloaded): // the cleaner repeats the command
+	case errors.Is(res.Err, ErrOverloaded): // the leader was overloaded; the cleaner will retry
 	case res.Err == nil || errors.Is(res.Err, ErrPayloadTooLarge):
 		c.cfg.Counters.Compaction.Failures.Add(1)
 		c.cfg.Logger.Error("compaction command was rejected", "group", c.cfg.Group, "at", res.EntryPosition.Index, "err", res.Err)
@@ -216,7 +229,9 @@ func (c *compactionScheduler) Proposed(res ProposeResult) {
 	c.onStateStored(c.storedIndex)
 }
 
-// onStateStored lets the cleaner continue once the store shows the results of its commands.
+// onStateStored records the applied index that has been written to the store. Once the store holds
+// the results of all pending compaction commands, it notifies the cleaner, which then continues its
+// pass.
 func (c *compactionScheduler) onStateStored(appliedIndex raftcore.Index) {
 	c.storedIndex = appliedIndex
 	if c.pending != nil && c.answered == len(c.pending.Payloads) && appliedIndex >= c.lastAppliedAt {

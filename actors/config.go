@@ -24,9 +24,9 @@ type Sender interface {
 	SendControl(to raftcore.NodeID, c *raftv1.Control)
 }
 
-// Machine is a group's state machine. Apply validates each payload of a committed entry, updates
-// the in-memory state, adds the writes to b, and returns one outcome per payload. Bounds returns
-// the log start offset and the high watermark, or 0, 0 if the machine has no records.
+// Machine is a Raft group's state machine. Apply validates each payload of a committed entry,
+// updates the in-memory state, adds the writes to b, and returns one outcome per payload. Bounds
+// returns the log start offset and the high watermark, or 0, 0 if the state machine has no records.
 type Machine interface {
 	Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome
 	Bounds() (logStart, highWatermark raftcore.Offset)
@@ -51,11 +51,11 @@ type ReplicaConfig struct {
 	Group raftcore.GroupID
 	Node  raftcore.NodeID
 	Start uint64 // counts the node's restarts; part of each proposal's unique ID
-	// FirstProposal is the sequence number of the replica's first proposal. Sequence numbers must
-	// not repeat until the node restarts. A replica that is spawned again must therefore start
-	// above every number that it has used.
+	// FirstProposal is the sequence number of the replica's first proposal. A sequence number must
+	// not be reused while the node runs. If a replica's actor is spawned again, FirstProposal must
+	// therefore exceed every number that the earlier actor used.
 	FirstProposal uint64
-	// ActorIncarnation is unique for each replica actor that the process spawns. It lets the actor
+	// Incarnation is unique for each replica actor that the process spawns. It lets the actor
 	// ignore write completions meant for an earlier actor.
 	Incarnation uint64
 
@@ -71,13 +71,14 @@ type ReplicaConfig struct {
 	Time func(voters []raftcore.NodeID) Time
 	// Tracing records spans. The zero value disables tracing.
 	Tracing Tracing
-	// Vouch reports whether the cluster metadata lists the replica on the node. If so, messages
-	// from that replica are accepted even though it is missing from the local Raft configuration.
-	// If Vouch is nil, only messages from members are accepted.
+	// Vouch reports whether the cluster metadata lists the given replica on the given node.
+	// Messages from a listed replica are accepted even if the local Raft configuration does not
+	// include that replica. If Vouch is nil, only messages from members are accepted.
 	Vouch func(raftcore.ReplicaID, raftcore.NodeID) bool
-	// Gone reports whether a node has sent nothing for an election timeout. A leader does not wait
-	// for members on such a node before it quiesces (stops ticking). The replica must be sent a
-	// NodeReachable message when the node returns. If Gone is nil, a leader waits for all members.
+	// Gone reports whether a node has sent nothing for an election timeout. A leader may quiesce
+	// (stop ticking) even if members on such a node lag. The caller must send the replica a
+	// NodeReachable message when the node returns. If Gone is nil, a leader quiesces only once all
+	// members have caught up.
 	Gone func(raftcore.NodeID) bool
 	// Leaving reports whether a node is about to stop and should not get leadership. It may be nil.
 	Leaving func(raftcore.NodeID) bool
@@ -91,12 +92,13 @@ type ReplicaConfig struct {
 	// OnApplied, if set, runs on the replica's goroutine at startup and after entries are applied.
 	OnApplied func(Machine)
 	// Campaign makes the replica campaign immediately instead of after an election timeout. It is
-	// set on the preferred leader of a new group.
+	// set on the preferred leader of a new Raft group.
 	Campaign bool
 	// Retention is the partition's retention policy, until a SetRetention message replaces it.
 	Retention partition.Retention
 	// Compaction is the partition's compaction policy, until a SetRetention message replaces it.
-	// Compact passes a job to the node's cleaner. If Compact is nil, nothing is compacted.
+	// Compact passes a compaction job to the cleaner, the actor that compacts the node's
+	// partitions. If Compact is nil, nothing is compacted.
 	Compaction compaction.Policy
 	Compact    func(*CompactionJob)
 	// AskSettings starts a check that Retention and Compaction match the cluster metadata. Its
@@ -109,15 +111,17 @@ type ReplicaConfig struct {
 	// TopicDeleted reports whether a topic was deleted, so that its committed offsets can be
 	// dropped. If TopicDeleted is nil, no consumer group state expires.
 	//
-	// TopicMissedTo returns the end of the period in which a topic was deleted and later undeleted.
-	// Consumers could not read the topic then, so the period does not count toward offset expiry.
+	// TopicMissedTo returns the time until which a topic was unreadable, for a topic that was
+	// deleted and later undeleted. The time in which consumers could not read the topic does not
+	// count toward offset expiry.
 	Coordinator   coordinator.Limits
 	TopicDeleted  func(topic uint64) bool
 	TopicMissedTo func(topic uint64) int64
-	// Topics returns the topics that consumer group members may read. If it is nil, there are none.
+	// Topics returns the topics that consumer group members may read. If Topics is nil, there are
+	// no topics.
 	Topics func() coordinator.Topics
-	// TransactionCluster reaches the other Raft groups of a transaction. If it is nil, transactional
-	// requests fail.
+	// TransactionCluster sends messages to the other Raft groups that take part in a transaction.
+	// If it is nil, transactional requests fail.
 	TransactionCluster transaction.Cluster
 	Transactions       transaction.Limits
 	// Space reports the free disk space. If it is nil, there is always enough.
@@ -126,7 +130,7 @@ type ReplicaConfig struct {
 	// assumed to be 0.
 	Backlog *Backlog
 	// Gate holds the highest cluster version that the replica may use in proposals. If Gate is nil,
-	// the replica uses Version2.
+	// the replica uses the lowest version, Version2.
 	Gate *Gate
 
 	ElectionTicks int // election timeout; default 10
@@ -138,9 +142,9 @@ type ReplicaConfig struct {
 	ChunkBytes int // size of outgoing snapshot chunks; default 256 KiB
 	// GoesQuiet enables quiescence: an idle Raft group stops its heartbeats and election timers.
 	GoesQuiet bool
-	// TurnMessagesMax limits the number of mailbox messages handled between two flushes. It also
-	// limits the payloads merged into one entry. The default is 1024. All replicas of a Raft group
-	// need the same value, because it affects the maximum entry size.
+	// TurnMessagesMax limits the number of mailbox messages handled in one iteration of the
+	// replica's event loop. It also limits the payloads merged into one entry. The default is 1024.
+	// All replicas of a Raft group need the same value, because it affects the maximum entry size.
 	TurnMessagesMax int
 	// ShortEntriesBytesMax is the size of the largest append that a follower accepts while its disk
 	// is nearly full. The default is 4 KiB.

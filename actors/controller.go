@@ -16,12 +16,12 @@ import (
 // work waits for later rounds. A zero field selects the default.
 type PlanLimits struct {
 	TargetsOpen int // concurrent replica moves, each of which sends a snapshot; default 8
-	Commands    int // metadata commands per plan; default 32
-	// Confirmations limits the metadata commands per round that record a replica as deleted. They
-	// do not count toward Commands. The default is 256.
+	Commands    int // metadata commands per round; default 32
+	// Confirmations limits the metadata commands per round that confirm the deletion of a replica.
+	// These commands do not count toward the Commands limit. The default is 256.
 	Confirmations int
-	Transfers     int // leadership transfers per plan; default 32
-	Balance       int // leadership transfers that only balance leaders; default 4
+	Transfers     int // leadership transfers per round; default 32
+	Balance       int // leadership transfers per round for load balancing; default 4
 }
 
 // ControllerConfig configures the cluster controller.
@@ -47,8 +47,8 @@ type ControllerConfig struct {
 	Coordinators int
 	Plan         PlanLimits
 
-	// LedPerReportMax limits the number of Raft groups in one status report from a node. The report
-	// lists Raft groups that the node leads, and later reports list the rest. The default is 1000.
+	// LedPerReportMax limits how many of the Raft groups that a node leads are listed in one status
+	// report from that node. Later reports list the rest. The default is 1000.
 	LedPerReportMax int
 
 	Node          raftcore.NodeID
@@ -65,15 +65,16 @@ type Finding struct {
 	What, Why, Try string // the problem, its cause and a suggested fix
 }
 
-// FindingBoard holds what the cluster controller publishes: the problems that it cannot fix, and
-// the status of rebalancing.
+// FindingBoard holds the reports that the cluster controller publishes: the problems that it cannot
+// fix (findings), and the status of replica rebalancing.
 type FindingBoard struct {
 	latestFindings atomic.Pointer[[]Finding]
 	// Rebalancing is nil unless this node's controller is active and has made a plan.
 	Rebalancing atomic.Pointer[rebalance.Status]
 }
 
-// Load returns the latest findings. There are none unless this node leads the metadata group.
+// Load returns the latest problems that the controller cannot fix. The list is empty unless this
+// node leads the metadata Raft group.
 func (b *FindingBoard) Load() []Finding {
 	if f := b.latestFindings.Load(); f != nil {
 		return *f

@@ -33,22 +33,24 @@ func (m *sharedState) recordCorruption(err error) {
 	if damage == nil || m.corruption != nil {
 		return
 	}
-	if damage.Group == 0 { // corruption in data that all groups share stops the node
+	if damage.Group == 0 { // corruption in data that all Raft groups share stops the node
 		panic(damage)
 	}
 	if _, repairable := damage.CorruptEntryRef(); repairable {
 		return
 	}
 	if generation, known := damage.KeyGeneration(); known && generation != m.log.KeyGeneration() {
-		return // the data belongs to a replaced replica or an uninstalled snapshot
+		// The corrupt data belongs to a replaced replica, or to a snapshot that is not installed.
+		return
 	}
 	m.cfg.Logger.Error("replica is corrupt and keeps running until the controller can safely replace it", "group", m.cfg.Group, "file", damage.File, "err", damage)
 	m.corruption = damage
 }
 
 // repairStatus returns the state of the repair of this replica's corrupt log entries. It ignores a
-// report about an earlier replica of the same Raft group on this node, which has a different store
-// generation. Such a report must not cause this replica to be replaced.
+// report about an earlier replica of the same Raft group on this node, because such a report must
+// not cause this replica to be replaced. The earlier replica's data has a different generation (key
+// prefix in the store).
 func (m *sharedState) repairStatus() RepairStatus {
 	if m.latestRepairStatus.State == NoRepair || m.latestRepairStatus.Generation != m.log.KeyGeneration() {
 		return RepairStatus{}
@@ -59,11 +61,11 @@ func (m *sharedState) repairStatus() RepairStatus {
 // stopAfterRollback permanently stops a replica whose disk was rolled back to an earlier state. The
 // replica has lost entries that it acknowledged, so it must not vote after a restart.
 //
-// The replica is marked as corrupt, with two exceptions:
+// The replica is also marked as corrupt, so that it is replaced. In two cases it is only stopped:
 //
-//   - Marking a metadata replica would stop the whole node.
-//   - In a group of two voters, the other voter has every committed entry but no quorum to replace
-//     this one.
+//   - It belongs to the metadata Raft group. Marking it would stop the whole node.
+//   - Its Raft group has two voters. The other voter has every committed entry, but lacks the
+//     quorum that is needed to replace this replica.
 func (r *Replica) stopAfterRollback() {
 	if r.cfg.Group == raftcore.MetadataGroup || len(r.appliedState.ConfState.GetVoters()) == 2 {
 		r.fail(ErrQuarantined)
@@ -86,11 +88,12 @@ type raftStorage struct {
 	lastReadCorrupt bool // the latest read hit a corrupt entry
 }
 
-// toRaftError returns the error for etcd/raft after a read of entry i has failed.
+// toRaftError converts the error from a failed read of entry i into the error to return to
+// etcd/raft.
 func (l *raftStorage) toRaftError(i uint64, err error) error {
 	damage := store.AsCorruptionError(l.replicaState.cfg.Group, err)
-	// A missing entry is not corruption while writes are pending. A vote message can advance the
-	// commit index to an entry that is not on disk yet.
+	// A missing entry is not corruption while writes are pending, because a vote message can
+	// advance the commit index to an entry that is not on disk yet.
 	if damage == nil || errors.Is(err, store.ErrNoEntry) && l.disk.hasPendingWork() {
 		return err
 	}
@@ -102,8 +105,8 @@ func (l *raftStorage) toRaftError(i uint64, err error) error {
 	return raft.ErrCompacted
 }
 
-// LastEntries implements raft.Storage. It returns the entries before a corrupt one, if there are
-// any.
+// Entries implements raft.Storage. If the range contains a corrupt entry, Entries returns the
+// entries that precede it, if there are any.
 func (l *raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	entries, err := l.Log.Entries(lo, hi, maxSize)
 	if err == nil || len(entries) > 0 && errors.Is(err, store.ErrDamaged) && !errors.Is(err, store.ErrNoEntry) {
@@ -139,7 +142,8 @@ func (b *Board) Mark(m store.Mark, n raftcore.NodeID) {
 	b.publish(&s)
 }
 
-// ShowRepair publishes the repair state of a failed replica that is waiting for the repair.
+// ShowRepair publishes the repair state of a replica that has failed and is waiting for its corrupt
+// log entries to be repaired.
 func (b *Board) ShowRepair(r RepairStatus) {
 	s := *b.latestStatus.Load()
 	s.Damage, s.Repair = r.File, r.State
@@ -160,12 +164,14 @@ const (
 	RepairStalled
 )
 
-// RepairStatus is the Repairer's report on one group. The Router passes it on to the replica.
+// RepairStatus is the Repairer's report on the corrupt log entries of one Raft group. The Router
+// passes it on to the replica.
 type RepairStatus struct {
 	Group raftcore.GroupID
 	State RepairState
-	// File and Generation are the file name and the store generation of a corrupt entry. They are
-	// zero if State is NoRepair.
+	// File is the name of the file with the corrupt entry. Generation identifies the key prefix
+	// under which the entry is stored. The prefix changes when the replica is replaced or installs
+	// a snapshot. Both fields are zero if State is NoRepair.
 	File       string
 	Generation uint64
 }

@@ -88,7 +88,8 @@ func (c *Counters) observeSince(d *measure.Durations, startNanos int64) {
 	}
 }
 
-// updateQueueGauges updates the queue gauges when a write is queued (n = 1) or finished (n = -1).
+// updateQueueGauges updates the queue gauges when a write is queued (delta = 1) or finished (delta
+// = -1).
 func (c *Counters) updateQueueGauges(w *WriteRequest, delta int64) {
 	c.QueueWrites.Add(delta)
 	c.QueueBytes.Add(delta * int64(w.Batch.Bytes()))

@@ -32,7 +32,8 @@ type diskTracker struct {
 }
 
 // submitStorageAppend submits Raft's MsgStorageAppend to the LogWriter, along with the responses to
-// send after the write is durable. It reports whether those include the response to the RPC u.
+// send after the write is durable. answered reports whether one of those responses is for the RPC
+// u.
 func (d *diskTracker) submitStorageAppend(effects *raftcore.Effects, u *UnaryRPC) (answered bool) {
 	m := effects.StorageAppend
 	w := d.newWrite()
@@ -77,9 +78,10 @@ func (d *diskTracker) submitStorageAppend(effects *raftcore.Effects, u *UnaryRPC
 	return answered
 }
 
-// isRedundantAck reports whether the append response resp can be dropped, and remembers it for the
-// next call. A response is redundant if it repeats the previous one and the write only advances the
-// commit index. Such duplicates would be a quarter of all messages per entry.
+// isRedundantAck reports whether the append response resp can be dropped, and remembers resp for
+// the next call. A response is redundant if it repeats the previous response and the write only
+// advances the commit index. Such duplicates would make up a quarter of the messages sent for each
+// entry.
 //
 // Dropping is safe even if the previous response was lost. The leader resends its append after the
 // next heartbeat. That append does not change the commit index, so its response is sent.
@@ -119,8 +121,9 @@ func (d *diskTracker) hasPendingWork() bool { return d.pendingWrites > 0 }
 func (d *diskTracker) shutdown() {}
 
 // updateStallTicks counts how long a pending write has waited while the disk made no progress at
-// all. Time spent behind other Raft groups' writes does not count. It is no reason to give up
-// leadership, and the next leader would have to write everything again.
+// all. Time spent queued behind other Raft groups' writes does not count. A disk that is merely
+// busy is no reason to transfer leadership, and the next leader would have to write everything
+// again.
 func (d *diskTracker) updateStallTicks(ticks int) {
 	before := d.stallTicks
 	if d.stallTicks += ticks; d.cfg.Backlog != nil {
@@ -180,8 +183,9 @@ func (d *diskTracker) lacksSpaceFor(m *raftpb.Message) bool {
 // commit index or a term. A commit index may safely be lost, and a term is fsynced before the next
 // response (see mustSync in raftcore).
 type fsyncBarrier struct {
-	mu                                     sync.Mutex
-	submittedWriteCount, durableWriteCount uint64 // this replica's writes that need an fsync
+	mu sync.Mutex
+	// Both count only this replica's writes that need an fsync.
+	submittedWriteCount, durableWriteCount uint64
 	heldWrites                             []*WriteRequest
 }
 
@@ -287,7 +291,7 @@ type Space struct {
 	freeBytes, totalBytes atomic.Uint64
 }
 
-// Set publishes the level.
+// Set publishes the disk's current free space level.
 func (s *Space) Set(l SpaceLevel) { s.level.Store(int32(l)) }
 
 // SetBytes publishes the free and total bytes. They are for display only.
@@ -296,7 +300,8 @@ func (s *Space) SetBytes(free, total uint64) {
 	s.totalBytes.Store(total)
 }
 
-// Bytes returns the values from SetBytes, or 0, 0 for a nil Space.
+// Bytes returns the disk's free and total bytes, as last passed to SetBytes. It returns 0, 0 for a
+// nil Space.
 func (s *Space) Bytes() (free, total uint64) {
 	if s == nil {
 		return 0, 0

@@ -50,7 +50,8 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 		}
 		return n
 	}
-	const both = 2 * 5 * ElectionTicksDefault // heartbeats to both followers
+	// One heartbeat per tick to each of two followers, for five timeouts.
+	const both = 2 * 5 * ElectionTicksDefault
 	if n := beats(5*ElectionTicksDefault, true); n != both || r.status().Stalled || r.counters.StallHandovers.Load() != 0 {
 		t.Fatalf("%d heartbeats in %d ticks, %d handovers, stalled: %v", n, both/2, r.counters.StallHandovers.Load(), r.status().Stalled)
 	}

@@ -10,7 +10,7 @@ import (
 // Errors of a leadership transfer, in addition to *NotLeaderError and ErrStopped.
 var (
 	// ErrNoEligibleNewLeader means that the requested new leader is lagging or unreachable. If the
-	// request named no replica, all other voters are.
+	// request named no replica, it means that every other voter is lagging or unreachable.
 	ErrNoEligibleNewLeader = errors.New("cannot transfer leadership: no eligible voter is reachable and caught up with the leader")
 	// ErrTransferTimeout means that no replica took over within an election timeout. The old leader
 	// continues, or an election is in progress.
@@ -24,8 +24,8 @@ var (
 	// ErrOutcomeUnknown means that leadership was lost after the payload entered the log. It may
 	// still be committed. A retry with the same producer sequence is safe.
 	ErrOutcomeUnknown = errors.New("leadership was lost while the append was in flight: it may or may not be stored")
-	// ErrOverloaded means that the group has reached its limit of uncommitted data. Nothing was
-	// stored.
+	// ErrOverloaded means that the Raft group has reached its limit of uncommitted data. Nothing
+	// was stored.
 	ErrOverloaded = errors.New("the Raft group is overloaded: its log has too many uncommitted bytes")
 	// ErrDiskStalled means that the leader's disk has not synced for an election timeout. Nothing
 	// was stored.
@@ -35,8 +35,8 @@ var (
 	ErrVoterClocksUnknown = errors.New("the leader cannot accept appends yet: it cannot timestamp records until a majority of the voters have reported their clock time")
 	// ErrPayloadTooLarge means that the payload does not fit into an entry. Nothing was stored.
 	ErrPayloadTooLarge = errors.New("payload exceeds the maximum size of a Raft log entry")
-	// ErrStopped means that the replica has stopped or failed. A proposed payload did not enter the
-	// log.
+	// ErrStopped means that the replica has stopped or failed. If a proposal fails with ErrStopped,
+	// its payload did not enter the log.
 	ErrStopped = errors.New("the replica has stopped")
 	// ErrQuarantined means that this replica's log lacks entries that it had acknowledged.
 	ErrQuarantined = errors.New("the replica is quarantined: its log is missing entries that it had acknowledged")

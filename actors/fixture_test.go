@@ -70,8 +70,8 @@ type fixture struct {
 	panics              []any
 }
 
-// testGroupID must be even. The campaign order depends on the group ID, and with an even ID the
-// lower of two remaining voters campaigns first.
+// testGroupID must be even, because the campaign order depends on the Raft group ID. With an even
+// ID, the surviving voter with the lower replica ID campaigns first after the leader fails.
 const testGroupID raftcore.GroupID = 8
 
 // payloadListMachine keeps payloads in memory. It panics on the payload "panic".

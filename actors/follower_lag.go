@@ -24,15 +24,18 @@ import (
 // A quiesced follower can miss an election, if it is cut off from the new leader's node but not
 // from the old one's. A deposed leader therefore sends KIND_BEHIND with the new term.
 
-// deposedNoticesMax is how often a deposed leader announces the new term, in case a message is lost.
+// deposedNoticesMax is the number of times that a deposed leader announces the new term. It repeats
+// the announcement in case a message is lost.
 const deposedNoticesMax = 3
 
-// unconfirmedElectionTimeouts is how long a follower that has regained contact waits for the
-// leader's commit index. If the follower lagged, it would receive KIND_BEHIND within that time.
+// unconfirmedElectionTimeouts is the number of election timeouts for which a follower stays out of
+// sync after it regains contact with the leader, unless it learns the leader's commit index sooner.
+// A lagging follower would receive a lag notice (KIND_BEHIND) within that time.
 const unconfirmedElectionTimeouts = 2
 
-// FollowerBehind notifies a follower that the Raft group has reached Term. If Commit is not 0, the
-// leader of Term has committed its log up to Commit, and the follower is lagging.
+// FollowerBehind notifies a follower that it may be out of sync, because the Raft group has reached
+// Term. If Commit is not 0, it is the commit index of that term's leader, and the follower has not
+// caught up to it.
 type FollowerBehind struct {
 	Term   uint64
 	Commit raftcore.Index
@@ -45,7 +48,8 @@ type followerLagTracker struct {
 	membershipChanger *membershipChanger
 
 	// A lag check runs once per election timeout. checkedCommit is the commit index at the latest
-	// check, and overdueCommit the one at the check before.
+	// check. overdueCommit is the commit index at the previous check, and a follower that has not
+	// reached it is lagging.
 	ticksSinceCheck              int
 	checkedCommit, overdueCommit raftcore.Index
 
@@ -54,15 +58,17 @@ type followerLagTracker struct {
 
 	contactTerm       uint64 // the term of the latest message from a leader
 	ticksSinceContact int
-	// unconfirmedTicksLeft is positive while a follower that has regained contact does not know the
-	// leader's commit index.
+	// unconfirmedTicksLeft counts down the ticks for which a follower stays out of sync after it
+	// regains contact with the leader. It drops to 0 early if the follower learns the leader's
+	// commit index.
 	unconfirmedTicksLeft int
 	// The follower is out of sync until it has reached requiredTerm and applied requiredIndex.
 	requiredTerm  uint64
 	requiredIndex raftcore.Index
 }
 
-// onRaftMessage records contact with the leader. Raft must have accepted m.
+// onRaftMessage records contact with the leader if m is an append or a heartbeat. Call it only for
+// messages that Raft has accepted.
 func (t *followerLagTracker) onRaftMessage(m *raftpb.Message) {
 	kind := m.GetType()
 	if kind != raftpb.MsgApp && kind != raftpb.MsgHeartbeat || m.GetTerm() < t.contactTerm {
@@ -73,7 +79,9 @@ func (t *followerLagTracker) onRaftMessage(m *raftpb.Message) {
 		t.loseContact()
 	}
 	t.ticksSinceContact = 0
-	if kind == raftpb.MsgApp && t.unconfirmedTicksLeft > 0 { // unlike a heartbeat's, its commit index is not capped
+	if kind == raftpb.MsgApp && t.unconfirmedTicksLeft > 0 {
+		// Only an append carries the leader's real commit index. A heartbeat's commit index is
+		// capped at the last entry that this follower has acknowledged.
 		t.requiredIndex, t.unconfirmedTicksLeft = max(t.requiredIndex, raftcore.Index(m.GetCommit())), 0
 	}
 }
@@ -89,9 +97,10 @@ func (t *followerLagTracker) onBehind(m FollowerBehind) {
 	}
 }
 
-// onLeaderQuiesced handles the leader's last message before it becomes idle. The leader does not
-// wait for a follower on a silent node, so the follower may lack entries. A follower that has them
-// all stays in sync, although the final commit index may still be in flight.
+// onLeaderQuiesced updates the follower's in-sync state when the leader quiesces. The leader does
+// not wait for a follower on an unresponsive node before it quiesces, so this follower may lack
+// entries. A follower that has all entries stays in sync, even if the final commit index update is
+// still in flight.
 func (t *followerLagTracker) onLeaderQuiesced(m *LeaderQuiesced) {
 	if m.Term == t.contactTerm {
 		t.ticksSinceContact = 0
@@ -101,10 +110,12 @@ func (t *followerLagTracker) onLeaderQuiesced(m *LeaderQuiesced) {
 	}
 }
 
-// isInSync computes Status.InSync. It runs at the end of every loop iteration.
+// isInSync reports whether this replica is a voting follower that is in contact with the leader and
+// is not known to lag (Status.InSync). It runs at the end of every loop iteration.
 func (t *followerLagTracker) isInSync(st raftcore.Status, quiesced bool) bool {
-	// A follower quiesces only with the leader's whole log. It then receives no heartbeats and counts
-	// no ticks, so a loss of contact that was recorded earlier would never expire.
+	// A quiesced follower has the leader's whole log, so clear any earlier loss of contact. The
+	// follower receives no heartbeats and counts no ticks, so these counters would never reset by
+	// themselves.
 	if quiesced {
 		t.ticksSinceContact, t.unconfirmedTicksLeft = 0, 0
 	}
@@ -139,7 +150,8 @@ func (t *followerLagTracker) advanceTicks(ticks int) {
 	}
 }
 
-// notifyLaggingVoters sends KIND_BEHIND to the voters that have not acknowledged the given index.
+// notifyLaggingVoters sends a lag notice (KIND_BEHIND) to each voter that has not acknowledged the
+// given index.
 func (t *followerLagTracker) notifyLaggingVoters(index raftcore.Index) {
 	for _, p := range t.membershipChanger.memberProgress {
 		if p.Voter && p.Match < index {
@@ -172,8 +184,9 @@ func (t *followerLagTracker) hasPendingWork() bool { return false }
 
 func (t *followerLagTracker) shutdown() {}
 
-// IsInSyncVoter reports whether, in the view of this leader, the member p is a voter that responds
-// and has every entry that was committed more than two election timeouts ago.
+// IsInSyncVoter reports whether the leader with the status s considers the member p an in-sync
+// voter. Such a voter responds to the leader, and has every entry that was committed more than two
+// election timeouts ago.
 func (s *Status) IsInSyncVoter(p raftcore.Progress) bool {
 	return p.Active && p.Match > 0 && p.Match >= s.overdueCommit && slices.Contains(s.VoterIDs, p.Replica)
 }

@@ -9,7 +9,8 @@ import (
 
 const staleTicksMax = 4 * ElectionTicksDefault
 
-// newFollowerFetchGroup returns a group with FeatureFollowerFetch whose followers are in sync.
+// newFollowerFetchGroup returns a Raft group whose followers are in sync, at a cluster version that
+// lets consumers fetch from followers (FeatureFollowerFetch).
 func newFollowerFetchGroup(t *testing.T, quiesces bool) *testRaftGroup {
 	t.Helper()
 	g := newGroupWithQuiescence(t, Keep{}, quiesces)
@@ -33,7 +34,8 @@ func (g *testRaftGroup) wantInSync(want ...bool) {
 
 func isAppend(e *raftv1.Envelope) bool { return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND }
 
-// A follower that receives heartbeats but lacks a single entry must refuse.
+// A follower that receives heartbeats but lacks even one entry must be out of sync, so that it does
+// not serve consumers.
 func TestFollowerWithoutAppendsIsOutOfSync(t *testing.T) {
 	g := newFollowerFetchGroup(t, true)
 	g.nodes[3].dropsIncoming = isAppend
@@ -54,7 +56,8 @@ func TestFollowerLagIsNotSentBeforeItsFeature(t *testing.T) {
 	g.nodes[3].dropsIncoming = isAppend
 	g.propose("two")
 	g.tick(staleTicksMax)
-	g.wantInSync(false, true, true) // KIND_BEHIND would have cleared the flag
+	// Node 3 stays in sync, because no lag notice (KIND_BEHIND) is sent.
+	g.wantInSync(false, true, true)
 }
 
 func TestFollowerWithoutLeaderIsOutOfSync(t *testing.T) {
@@ -68,7 +71,8 @@ func TestFollowerWithoutLeaderIsOutOfSync(t *testing.T) {
 	}
 }
 
-// A heartbeat does not show a restarted follower what it has missed.
+// A restarted follower must not count as in sync while it receives only heartbeats. A heartbeat
+// does not reveal that the follower has missed entries.
 func TestRestartedFollowerWaitsForCommitIndex(t *testing.T) {
 	g := newFollowerFetchGroup(t, false)
 	g.nodes[3].dropsIncoming = isAppend
@@ -80,7 +84,8 @@ func TestRestartedFollowerWaitsForCommitIndex(t *testing.T) {
 	}
 }
 
-// The leader receives nothing from node 3, and quiesces without waiting for it.
+// A follower must be out of sync if the leader quiesces without it. Here the leader receives
+// nothing from node 3, and so does not wait for it.
 func TestQuiescedFollowerOnOneWayLinkIsOutOfSync(t *testing.T) {
 	for _, quiesceLost := range []bool{false, true} {
 		g := newFollowerFetchGroup(t, true)
@@ -101,7 +106,8 @@ func TestQuiescedFollowerOnOneWayLinkIsOutOfSync(t *testing.T) {
 	}
 }
 
-// Node 3 is quiesced and receives no Raft messages, so it misses the election.
+// A deposed leader must notify a quiesced follower of the new term. Here node 3 is quiesced and
+// receives no Raft messages, so it misses the election.
 func TestDeposedLeaderNotifiesQuiescedFollower(t *testing.T) {
 	g := newFollowerFetchGroup(t, true)
 	g.tickUntil("all are quiesced", g.allQuiesced)
@@ -136,7 +142,8 @@ func TestIdleFollowerStaysInSyncWithoutMessages(t *testing.T) {
 	}
 }
 
-// Node 3 stalls for almost an election timeout while it applies the last entry, and then quiesces.
+// A follower must be in sync after it quiesces, even if it quiesces late. Here node 3 stalls for
+// almost an election timeout while it applies the last entry.
 func TestFollowerIsInSyncAfterLateQuiescing(t *testing.T) {
 	g := newFollowerFetchGroup(t, true)
 	g.tickUntil("all are quiesced", g.allQuiesced)

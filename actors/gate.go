@@ -24,14 +24,16 @@ type Gate struct {
 	version atomic.Uint32
 }
 
-// NewGate returns a Gate for a store at version v, with blockOlderBuilds as its Close function.
+// NewGate returns a Gate for a store whose cluster version is v. blockOlderBuilds becomes the
+// Gate's Close function, which locks older builds out of the node before the version rises.
 func NewGate(v raftcore.Version, blockOlderBuilds func(raftcore.Version) error) *Gate {
 	g := &Gate{Close: blockOlderBuilds}
 	g.version.Store(uint32(v))
 	return g
 }
 
-// Version returns the highest version that may be used. For a nil Gate that is Version2.
+// Version returns the highest cluster version that this node may use. It returns Version2, the
+// lowest version, if g is nil.
 func (g *Gate) Version() raftcore.Version {
 	if g == nil {
 		return raftcore.Version2

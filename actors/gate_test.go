@@ -38,8 +38,8 @@ func newClusterVersion2Fixture(t *testing.T, blockOlderBuilds func(raftcore.Vers
 	return r, gate
 }
 
-// appendFromLeader returns a message in which node 2, the leader in term 5, appends and commits e
-// after the given position.
+// appendFromLeader returns an append message from node 2, the leader in term 5. The message adds
+// the entry e behind the given log position, and commits it.
 func appendFromLeader(after raftcore.Position, e *raftcore.Entry) *InboundMessages {
 	next := uint64(after.Index) + 1
 	return newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: uint64(after.Index), LogTerm: after.Term,

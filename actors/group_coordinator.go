@@ -27,23 +27,26 @@ type groupCoordinator struct {
 
 	activeCoordinator          *coordinator.Coordinator // nil unless serving as leader
 	requestsAwaitingActivation []*ConsumerGroupRequest
-	// Results whose callbacks runCommandCallbacks has not run yet.
+	// undeliveredCommandResults holds the command results whose callbacks have not run yet.
+	// runCommandCallbacks runs them.
 	undeliveredCommandResults []coordinatorCommandResult
 	// Ticks until the next check for expired consumer group state.
 	ticksUntilExpiryCheck int
-	// The number of this term's consumer group rebalances that are already counted in the metrics.
+	// rebalancesAlreadyCounted is the number of consumer group rebalances in this term that the
+	// metrics already include.
 	rebalancesAlreadyCounted int
 
 	clock            SteadyClock
-	lastActiveMillis int64 // when the coordinator last ran
-	// The time at which the process resumed after a long pause, such as a frozen VM. It is reset to
-	// 0 once a quorum has confirmed that this replica is still the leader.
+	lastActiveMillis int64 // monotonic time of the last check for a process pause
+	// processResumedAtMillis is the time at which the process resumed after a long pause, such as a
+	// frozen VM. It is reset to 0 once a quorum has confirmed that this replica is still the
+	// leader.
 	processResumedAtMillis int64
 }
 
-// coordinatorLogLimits limits the size of a consumer group coordinator's Raft log. Unlike a
-// partition's log, it is not truncated by retention. Transactions can add thousands of entries per
-// second.
+// coordinatorLogLimits limits the size of a coordinator's Raft log. The limit is needed because
+// retention truncates only the logs of partitions, and transactions can add thousands of
+// coordinator entries per second.
 var coordinatorLogLimits = Keep{Entries: 65536, Bytes: 8 << 20}
 
 const offsetExpiryCheckMinutes = 10
@@ -94,8 +97,9 @@ func (c *groupCoordinator) mayHaveBeenDeposed() bool {
 	return c.processResumedAtMillis != 0
 }
 
-// onLeadershipConfirmed records the result of a ReadIndex request that began when
-// processResumedAtMillis had the given value.
+// onLeadershipConfirmed records that a quorum has confirmed this leader after a process pause. The
+// argument is the value of c.processResumedAtMillis when the ReadIndex request began. If the
+// process has paused again since then, the confirmation is ignored.
 func (c *groupCoordinator) onLeadershipConfirmed(processResumedAtMillis int64) {
 	if c.processResumedAtMillis == processResumedAtMillis {
 		c.processResumedAtMillis = 0
@@ -138,9 +142,9 @@ func (c *groupCoordinator) activateIfLeader() {
 	}
 }
 
-// blocksLeaderTransfer reports whether the leadership transfer m must be rejected. It rejects a
-// transfer that only balances load while a consumer group is rebalancing. The next leader would not
-// know the joining members, and they would get an error. The Controller retries the transfer later.
+// blocksLeaderTransfer reports whether the leadership transfer m must be rejected. A transfer for
+// load balancing is rejected during a consumer group rebalance. The next leader would not know the
+// joining members, and those members would get an error. The Controller retries the transfer later.
 func (c *groupCoordinator) blocksLeaderTransfer(m *TransferLeadership) bool {
 	return m.Term != 0 && m.ToReplica != 0 && c.activeCoordinator != nil && c.activeCoordinator.IsRebalancing()
 }
@@ -170,8 +174,8 @@ func (c *groupCoordinator) queueCallback(callback func(error), err error) {
 }
 
 // runCommandCallbacks runs the callbacks of finished coordinator commands. Do not call it from
-// within another component of the replica. Commands that the callbacks queue are proposed in the
-// next loop iteration.
+// within another component of the replica. If a callback queues a new command, that command is
+// proposed in the next loop iteration.
 func (c *groupCoordinator) runCommandCallbacks() {
 	before := len(c.proposer.queuedProposals) + len(c.linearizableReads.pendingReads)
 	for len(c.undeliveredCommandResults) > 0 {
@@ -186,7 +190,8 @@ func (c *groupCoordinator) runCommandCallbacks() {
 	}
 }
 
-// deactivate stops serving at the end of a term, and fails waiting requests with err.
+// deactivate stops serving consumer groups when this replica's leadership ends, and fails the
+// waiting requests with err.
 func (c *groupCoordinator) deactivate(err error) {
 	c.runCommandCallbacks()
 	if c.activeCoordinator != nil {
@@ -226,8 +231,8 @@ func (c *groupCoordinator) fillStatus(s *Status) {
 	c.rebalancesAlreadyCounted = rebalances
 }
 
-// hasPendingWork also returns true while a consumer group has members. Their session timeouts need
-// ticks, so the Raft group must not quiesce.
+// hasPendingWork reports whether requests or callbacks are waiting, or a consumer group has
+// members. The members' session timeouts need ticks, so the Raft group must not quiesce.
 func (c *groupCoordinator) hasPendingWork() bool {
 	return c.activeCoordinator != nil && c.activeCoordinator.HasActiveGroups() || len(c.requestsAwaitingActivation) > 0 || len(c.undeliveredCommandResults) > 0
 }

@@ -94,7 +94,8 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	}
 	r.nowMillis += 5000
 	r.ticks.addTick()
-	r.queueForReplica(ticksPending{}) // a tick that precedes the request must not hide the pause
+	// The pause must be detected even if a tick arrives before the request.
+	r.queueForReplica(ticksPending{})
 	r.runUntilIdle()
 	surveyed := false
 	r.queueForReplica(&ConsumerGroupRequest{Request: &coordinator.GroupOffsetsRequest{Reply: func(coordinator.GroupOffsetsResponse, error) { surveyed = true }}})

@@ -55,15 +55,17 @@ func (m *persistentMachine) Bounds() (raftcore.Offset, raftcore.Offset) {
 // testRaftGroup is a whole Raft group with a fake network. Replica i is on node i. The actors run
 // only when the test calls runUntilIdle.
 type testRaftGroup struct {
-	t                     *testing.T
-	dispatcher            *queueDispatcher
-	system                *actor.ActorSystem
-	nodes                 map[raftcore.NodeID]*testNode
-	isolatedNodes         map[raftcore.NodeID]bool // nodes that send and receive nothing
-	dropControlMessagesTo map[raftcore.NodeID]bool // nodes that receive no control messages
+	t             *testing.T
+	dispatcher    *queueDispatcher
+	system        *actor.ActorSystem
+	nodes         map[raftcore.NodeID]*testNode
+	isolatedNodes map[raftcore.NodeID]bool // nodes that send and receive nothing
+	// Nodes that receive no control messages, such as KIND_QUIESCE.
+	dropControlMessagesTo map[raftcore.NodeID]bool
 	downNodes             map[raftcore.NodeID]bool // nodes that ReplicaConfig.Gone reports as down
 	delayCommitUpdatesTo  map[raftcore.NodeID]bool // nodes whose commit index updates are held back
-	// Each function delivers one delayed commit index update.
+	// delayedCommitUpdates holds one function per held-back commit index update. Calling the
+	// function delivers the update.
 	delayedCommitUpdates []func()
 	sentMessageCount     int // count of Raft and control messages
 	quiescenceEnabled    bool

@@ -20,8 +20,9 @@ type leaderTransfer struct {
 //  1. Wait up to half an election timeout for the proposals in the log to commit.
 //  2. Call TransferLeader, and wait up to an election timeout for the new leader.
 //
-// New proposals are held during the transfer. If it fails, they are proposed. If it succeeds, they
-// are rejected with a hint to the new leader. Either way, no append has an unknown outcome.
+// New proposals stay queued during the transfer. If the transfer fails, this leader proposes them.
+// If the transfer succeeds, they are rejected with an error that names the new leader. Either way,
+// no append has an unknown outcome.
 type transferState struct {
 	newLeader           raftcore.ReplicaID // the intended leader; 0 if no transfer is in progress
 	term                uint64             // this leader's term

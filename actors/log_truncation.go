@@ -20,10 +20,12 @@ type Keep struct {
 // Keep.Bytes. Entries applied before a restart or a snapshot have unknown sizes, so only
 // Keep.Entries limits them.
 type appliedEntrySizes struct {
-	lastIndex        raftcore.Index
-	entrySizes       []int // sizes of consecutive entries, ending at lastIndex
-	totalBytes       int
-	reachedLogLimits bool // entrySizes was cut to the limits; older entries may be truncated
+	lastIndex  raftcore.Index
+	entrySizes []int // sizes of consecutive entries, ending at lastIndex
+	totalBytes int
+	// reachedLogLimits is set once entrySizes has been trimmed to the limits in Keep. The entries
+	// that precede entrySizes may then be truncated from the Raft log.
+	reachedLogLimits bool
 }
 
 // recordAppliedEntries records the sizes of newly applied entries. When the tracked entries exceed
@@ -50,8 +52,9 @@ func (t *appliedEntrySizes) recordAppliedEntries(keep Keep, applied []*raftpb.En
 	t.entrySizes, t.reachedLogLimits = t.entrySizes[n:], true
 }
 
-// highestTruncatableIndex returns the highest index up to which the Raft log can be truncated under
-// the limits in keep, or 0 if nothing can. truncatedIndex is the last index truncated so far.
+// highestTruncatableIndex returns the highest index up to which the limits in keep allow the Raft
+// log to be truncated. It returns 0 if no entry can be truncated. truncatedIndex is the last index
+// truncated so far.
 func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex raftcore.Index) raftcore.Index {
 	switch {
 	case keep.Entries == 0:
@@ -65,11 +68,11 @@ func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex ra
 	}
 }
 
-// truncateLog advances the start of the Raft log as far as is safe, and reports whether it moved.
-// The entries are deleted by the next batch that stores the applied state. Truncation keeps:
+// truncateLog advances the start of the Raft log as far as is safe, and reports whether the start
+// moved. The entries are deleted by the next batch that stores the applied state. Truncation keeps:
 //
-//   - Entries that hold records which retention has not deleted. If ReplicaConfig.Keep is set, it
-//     keeps the entries within those limits.
+//   - Entries that hold records which retention has not deleted. If ReplicaConfig.Keep is set,
+//     truncation keeps the entries within the limits in Keep.
 //   - Entries after Raft's own applied index. Raft scans them before it campaigns, and panics if
 //     they are missing.
 //   - Entries after a snapshot that is being sent, because the follower needs them next. On a
@@ -106,30 +109,34 @@ func (a *applier) truncateLog() bool {
 	return true
 }
 
-// The leader of a compacted partition keeps entries for a member for catchUpMinutesMax. It keeps as
-// many bytes as the partition has, and at least catchUpBytesMin.
+// The leader of a compacted partition postpones log truncation for a lagging member, within two
+// limits. It waits for at most catchUpMinutesMax. It also stops waiting once it has applied more
+// bytes than the partition's size or catchUpBytesMin, whichever is larger.
 const (
 	catchUpMinutesMax = 10
 	catchUpBytesMin   = 1 << 20
 )
 
-// catchUpWindow tracks how long a leader has kept Raft entries for a lagging member. Retention
-// discards entries that are days old, but compaction discards them after seconds. Without this
-// window, every restart of a node would cost a snapshot of each compacted partition.
+// catchUpWindow tracks how long a leader has postponed Raft log truncation for a lagging member.
+// Retention truncates entries that are days old, but compaction makes entries obsolete within
+// seconds. Without this delay, a restarted node would need a snapshot of each compacted partition.
 type catchUpWindow struct {
-	nowTicks, appliedBytes int64 // totals since the replica started
+	nowTicks, appliedBytes int64 // elapsed ticks and applied bytes since the replica started
 
-	// The window opened at sinceTick and sinceBytes, when the log could have been truncated up to
-	// awaitedIndex. It closes when all members have that entry.
+	// awaitedIndex is the entry that all members must have before the leader stops waiting. It is
+	// the index up to which the log could have been truncated when the wait began. sinceTick and
+	// sinceBytes are the values of nowTicks and appliedBytes at that time.
 	awaitedIndex          raftcore.Index
 	sinceTick, sinceBytes int64
 }
 
-// limitForLaggingMembers returns the index, at most to, up to which the log may be truncated. The
-// leader stops waiting for a member once a snapshot is cheaper than the missed entries.
+// limitForLaggingMembers lowers the given truncation index so that the log keeps the entries which
+// a lagging member still needs. The leader stops waiting for a member once a snapshot is cheaper
+// than the missed entries.
 //
-// It also does not wait while one of its entries is corrupt. The followers may have truncated that
-// entry already, so it could not be repaired, and it would block both appends and snapshots.
+// The leader also does not wait while one of its own entries is corrupt. The followers may have
+// truncated that entry already, so it could not be repaired. Keeping the entry would then block
+// both appends and snapshots.
 func (a *applier) limitForLaggingMembers(to raftcore.Index) raftcore.Index {
 	records, ok := a.stateMachine.(CompactedStateMachine)
 	if !ok || a.leaderTerm == 0 {
@@ -154,12 +161,13 @@ func (a *applier) limitForLaggingMembers(to raftcore.Index) raftcore.Index {
 
 // termOfLastTruncated returns the term to store for entry i, the last truncated entry.
 //
-// If entry i is corrupt, it returns the term of entry i+1. Peers have truncated entry i too, so it
-// cannot be repaired. The substitute term is safe:
+// If entry i is corrupt, it returns the term of entry i+1 instead. Entry i cannot be repaired,
+// because the peers have truncated it too. The substitute term is safe:
 //
-//   - If a follower's entry i has that term, it came from the leader that wrote entry i+1, so it
-//     matches this log.
-//   - If the term is too high, no follower matches, and the leader sends a snapshot.
+//   - If a follower's entry i has that term, the leader that wrote entry i+1 also wrote the
+//     follower's entry. The follower's log therefore matches this log.
+//   - If the substitute term is too high, no follower's entry matches, and the leader sends a
+//     snapshot.
 func (a *applier) termOfLastTruncated(i raftcore.Index) (uint64, error) {
 	term, err := a.log.Term(uint64(i))
 	if errors.Is(err, store.ErrDamaged) && i < a.appliedState.AppliedIndex {

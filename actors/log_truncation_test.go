@@ -15,7 +15,8 @@ func (compactedOnceMachine) Summary() partition.Summary {
 	return partition.Summary{CompactionState: partition.CompactionState{Revision: 1}}
 }
 
-// A leader keeps entries for a lagging member, unless one of its entries is corrupt.
+// A leader postpones log truncation for a lagging member, unless the leader's own log has a corrupt
+// entry.
 func TestCatchUpWindowEndsOnCorruption(t *testing.T) {
 	t.Parallel()
 	const matched, discarded = 10, 50

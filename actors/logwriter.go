@@ -123,8 +123,8 @@ func (l *LogWriter) commitNextBatch(ctx actor.Context) {
 	}
 }
 
-// moveVotesFirst moves term and vote writes ahead of other groups' writes. Each group's own writes
-// keep their order.
+// moveVotesFirst moves the writes that hold only Raft hard state, such as votes, ahead of other
+// Raft groups' writes. Each Raft group's own writes keep their order.
 func moveVotesFirst(ws []*WriteRequest) {
 	records := make(map[*actor.PID]bool)
 	var later []*WriteRequest

@@ -47,7 +47,8 @@ func TestLogWriterAcksNothingAfterFailure(t *testing.T) {
 			app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 			r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, Term: app.Term + 1, Index: 9, LogTerm: app.Term}))
 			r.runUntilIdle()
-			kv.commitsBeforeFailure = 1 << 30 // the LogWriter must not trust a disk that recovers
+			// The disk recovers, but the LogWriter must not write again.
+			kv.commitsBeforeFailure = 1 << 30
 			ms, more := newProposals(t, "b")
 			r.queueForReplica(ms...)
 			r.runUntilIdle()

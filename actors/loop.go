@@ -9,13 +9,13 @@ import (
 // runLoopIteration runs one iteration of the replica's event loop. It processes the work that
 // messages have queued since the last iteration, in this order:
 //
-//  1. Pending ticks. Raft messages were already stepped on arrival, so a heartbeat that waited
-//     in the mailbox resets the election timeout before these ticks can expire it.
+//  1. Pending ticks. Raft messages were already stepped on arrival, so a heartbeat that waited in
+//     the mailbox resets the election timeout before these ticks can expire it.
 //  2. A leadership transfer, because proposals wait for it to end.
-//  3. Proposals and reads, so that one flush covers them all.
-//  4. The flush (processRaftReady), which passes Raft's output to the disk, the peers and the
-//     state machine.
-//  5. Snapshots and unary RPCs. Each gets its own flush, so that its response can be identified.
+//  3. Proposals and reads, so that one Raft Ready covers them all.
+//  4. Raft's output (processRaftReady), which goes to the disk, the peers and the state machine.
+//  5. Snapshots and unary RPCs. processRaftReady runs again after each one, so that Raft's response
+//     can be matched to the request.
 //  6. Quiescing a follower, now that all earlier work is stored or in progress.
 //  7. Publishing the status.
 func (r *Replica) runLoopIteration() {
@@ -42,8 +42,8 @@ func (r *Replica) runLoopIteration() {
 }
 
 // processPendingTicks passes the pending ticks to the replica's components. It passes at most
-// ElectionTicks-1, so that a single delay cannot expire a whole timeout. Raft itself receives only
-// one of them (see campaigner.advanceTicks).
+// ElectionTicks-1 ticks, so that a single delay cannot expire a whole timeout. Raft itself receives
+// at most one of these ticks (see campaigner.advanceTicks).
 func (r *Replica) processPendingTicks() {
 	n := r.cfg.Ticks.takePendingTicks()
 	if r.quiescence.quiesced {
@@ -72,7 +72,9 @@ func (r *Replica) processPendingTicks() {
 // tickQuiesced handles the ticks that a quiesced (idle) leader receives every RetentionTicks. It
 // runs the retention and expiry checks, and wakes the Raft group if a check proposes a command.
 func (r *Replica) tickQuiesced(ticks int) {
-	if ticks >= r.cfg.RetentionTicks { // a follower on a silent node may have missed KIND_QUIESCE
+	if ticks >= r.cfg.RetentionTicks {
+		// Notify the voters that lack entries. A follower on an unresponsive node may have missed
+		// the quiesce message (KIND_QUIESCE), and so may not know that it lags.
 		r.followerLag.notifyLaggingVoters(r.appliedState.AppliedIndex)
 	}
 	if r.advanceExpiryTimers(ticks); len(r.proposer.queuedProposals) > 0 || r.transactions.hasPendingWork() {
@@ -80,7 +82,7 @@ func (r *Replica) tickQuiesced(ticks int) {
 	}
 }
 
-// advanceExpiryTimers advances the timers that run even while a group is quiesced: retention,
+// advanceExpiryTimers advances the timers that run even while a Raft group is quiesced: retention,
 // compaction, and the expiry of producers, transactions and consumer groups.
 func (r *Replica) advanceExpiryTimers(ticks int) {
 	if ticks > 0 {
@@ -93,7 +95,7 @@ func (r *Replica) advanceExpiryTimers(ticks int) {
 	}
 }
 
-// hasPendingWork reports whether any component has work in progress.
+// hasPendingWork reports whether any component of the replica has work in progress.
 func (r *Replica) hasPendingWork() bool {
 	for _, p := range r.components() {
 		if p.hasPendingWork() {
@@ -104,8 +106,8 @@ func (r *Replica) hasPendingWork() bool {
 }
 
 // processRaftReady processes Raft's Ready structs until none is left. If u is not nil, Raft's
-// response to that RPC goes to u.Reply instead of the network, and the result reports whether there
-// was a response.
+// response to the RPC u goes to u.Reply instead of the network. answered reports whether Raft
+// responded to u.
 func (r *Replica) processRaftReady(u *UnaryRPC) (answered bool) {
 	for {
 		eff, ok := r.raftCore.Effects()
@@ -119,9 +121,9 @@ func (r *Replica) processRaftReady(u *UnaryRPC) (answered bool) {
 		if r.traces.pendingProposals != nil || r.traces.confChangeSpan != nil {
 			r.traces.matchProposalsToEntries(eff.StorageAppend)
 		}
-		// Submit the disk write first and send to peers last. The Go scheduler runs the most
-		// recently woken goroutine first, so replication starts sooner. Replication is slower than
-		// the local write.
+		// Submit the disk write first and send to peers last. Replication takes longer than the
+		// local write, so it should start first, and the Go scheduler runs the most recently woken
+		// goroutine first.
 		if eff.StorageAppend != nil {
 			if r.disk.submitStorageAppend(&eff, u) {
 				u, answered = nil, true

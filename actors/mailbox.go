@@ -10,11 +10,12 @@ import (
 )
 
 // mailboxDrained is delivered to an actor when its mailbox is empty, or after batchMessagesMax
-// messages. The actor then flushes the work that those messages queued.
+// messages. The actor then processes, as one batch, the work that those messages queued.
 type mailboxDrained struct{}
 
-// iterationMessagesMax is the default limit on the messages handled before a flush. A limit is
-// needed because the mailbox never becomes empty under sustained load.
+// iterationMessagesMax is the default limit on the messages that an actor receives before it
+// processes their work as one batch. A limit is needed because the mailbox never becomes empty
+// under sustained load.
 const iterationMessagesMax = 1024
 
 // batchingMailbox is a protoactor Mailbox that lets an actor batch its work. After each batch of
@@ -32,7 +33,8 @@ type batchingMailbox struct {
 	systemMessageCount atomic.Int64
 	running            atomic.Bool // set while runUntilEmpty is scheduled or running
 
-	// Only the goroutine that runs the actor uses these three fields.
+	// Only the goroutine that runs the actor uses currentBatch, nextIndexInBatch and
+	// deliveredSinceLastDrain.
 	currentBatch            []any
 	nextIndexInBatch        int
 	deliveredSinceLastDrain int // messages since the last mailboxDrained
@@ -94,8 +96,8 @@ func (b *batchingMailbox) scheduleIfIdle() {
 }
 
 // runUntilEmpty runs the actor until the mailbox is empty. After clearing the running flag, it
-// checks for messages once more. A sender that posted just before saw the flag set, and did not
-// schedule a run.
+// checks for messages once more. A sender may have posted a message while the flag was still set,
+// and such a sender does not schedule a run.
 func (b *batchingMailbox) runUntilEmpty() {
 	for {
 		b.deliverQueuedMessages()

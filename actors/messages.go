@@ -23,8 +23,8 @@ type Propose struct {
 	// AdmittedAtNanos is the monotonic time (Counters.Nanos) at which the node accepted the append,
 	// or 0 if latency is not measured.
 	AdmittedAtNanos int64
-	// FirstSentAgoMillis is how long ago the client first sent this batch. It is set for retries,
-	// which may already be stored, and is 0 if unknown.
+	// FirstSentAgoMillis is how long ago the client first sent this batch, or 0 if that is unknown.
+	// It is set for a retried batch, whose first attempt may already be stored.
 	FirstSentAgoMillis int64
 	// Term, if not 0, is the only term in which the payload may be proposed.
 	Term uint64
@@ -95,7 +95,7 @@ type UnaryRPC struct {
 	// Trace is the caller's trace context, or zero if the call is not traced.
 	Trace trace.Context
 
-	raftMessage *raftpb.Message // the equivalent Raft message, set when the request is stepped
+	raftMessage *raftpb.Message // the request as a Raft message; set when it is passed to Raft
 }
 
 // UnaryReply receives the result of a UnaryRPC. It must not block.
@@ -158,9 +158,11 @@ const AllAppliedRecords raftcore.Offset = -1
 type WaitReadable struct {
 	ID     uint64
 	Offset raftcore.Offset
-	// Stable waits until Offset is below the last stable offset. Offset must not be AllAppliedRecords.
+	// Stable makes the request wait until Offset is below the last stable offset. If Stable is set,
+	// Offset must not be AllAppliedRecords.
 	Stable bool
-	Reply  chan<- error // needs capacity 1; gets nil when readable, or ErrStopped
+	// Reply receives nil once the offset is readable, or ErrStopped. It needs a capacity of 1.
+	Reply chan<- error
 }
 
 // CancelWaitReadable cancels the WaitReadable with the same ID.
@@ -172,7 +174,7 @@ type SetRetention struct {
 	Compaction compaction.Policy
 }
 
-// PeerUnreachable reports that an append to a node was lost.
+// PeerUnreachable reports that a Raft append message to Node was lost.
 type PeerUnreachable struct{ Node raftcore.NodeID }
 
 // NodeGone reports that a node's process has exited: its connections broke and its port refuses new
@@ -199,7 +201,8 @@ type SuspectNode struct {
 	CampaignAfterTicks int
 }
 
-// NodeReachable reports that a node is reachable again after an election timeout of silence.
+// NodeReachable reports that a node is reachable again, after it had sent nothing for an election
+// timeout.
 type NodeReachable struct{ Node raftcore.NodeID }
 
 // StartCampaign asks the replica to start an election without waiting for the election timeout. It
@@ -210,8 +213,9 @@ type StartCampaign struct{}
 type WakeReplica struct{}
 
 // SetTargetMembership sets the voters and learners that the Raft group should have according to the
-// cluster metadata. The leader makes one membership change at a time until the group matches. The
-// message replaces any previous target. A target without voters clears it.
+// cluster metadata. The leader makes one membership change at a time until the Raft group matches
+// this target. The message replaces any previous target. A Target without voters means that no
+// change is wanted.
 type SetTargetMembership struct{ Target raftcore.TargetMembership }
 
 // TransferLeadership asks the leader to transfer leadership to a caught-up voter. ToReplica or
@@ -258,10 +262,10 @@ type WriteRequest struct {
 	entryCount       int // number of Raft entries in the batch
 	heldRPCResponses []heldRPCResponse
 	traceState       *writeRequestTrace // nil if no part of the write is traced
-	queuedAtTick     int64              // tick (see Backlog) at which the write was queued
+	queuedAtTick     int64              // value of the Backlog's tick count when the write was queued
 	hardStateOnly    bool               // holds only a term, a vote or a commit index
-	// barrier, if set, holds back the replica's later Raft responses until this write is durable.
-	// fsyncBarrierSeq orders this write among the replica's other writes.
+	// fsyncBarrier, if set, holds back the replica's later Raft responses until this write is
+	// durable. fsyncBarrierSeq orders this write among the replica's other writes.
 	fsyncBarrier    *fsyncBarrier
 	fsyncBarrierSeq uint64
 }
@@ -282,7 +286,7 @@ type heldRPCResponse struct {
 
 // Messages to the clock actor.
 
-// ClockTick is one tick of the node's clock for every tracked replica.
+// ClockTick makes the clock actor add one tick for every subscribed replica.
 type ClockTick struct{}
 
 // SubscribeTicks starts ticks for a replica.

@@ -13,13 +13,13 @@ type ProducerStateMachine interface {
 	// IdleMillis is how long a producer must be idle before its state may expire.
 	IdleMillis() int64
 	// Forgetting returns the command that expires the state of idle producers. It returns false if
-	// the partition is within its limit on producers. The argument is the high watermark as it was
-	// at least IdleMillis ago.
+	// the partition is within its limit on producers. oldHighWatermark is the high watermark as it
+	// was at least IdleMillis ago, so a producer whose last write is below it counts as idle.
 	Forgetting(oldHighWatermark raftcore.Offset) (partition.ProducerExpiry, bool)
 }
 
-// retryDelayMarginDivisor sets the time that a retried batch is assumed to need to reach the
-// leader. That safety margin is the producer idle timeout (IdleMillis) divided by this value.
+// retryDelayMarginDivisor sets a safety margin for the time that a retried batch needs to reach the
+// leader. The margin is the producer idle timeout (IdleMillis) divided by this value.
 const retryDelayMarginDivisor = 5
 
 // producerExpiry proposes to expire the state of idle producers when a partition has too many.
@@ -28,13 +28,13 @@ type producerExpiry struct {
 	proposer *proposer
 
 	highWatermarkHistory  watermarkHistory
-	ticksUntilExpiryCheck int  // ticks until the next check of the producer count
-	expiryInFlight        bool // an expiry command is in flight
+	ticksUntilExpiryCheck int // ticks until the next check of the producer count
+	expiryInFlight        bool
 }
 
 // advanceTicks records the current high watermark. On the leader, it also proposes to expire idle
-// producers if the partition has too many. Idle time is measured in ticks, so a wall-clock jump
-// cannot expire a producer that is about to retry a batch.
+// producers if the partition has too many producers. Idle time is measured in ticks, so a
+// wall-clock jump cannot expire a producer that is about to retry a batch.
 func (p *producerExpiry) advanceTicks(ticks int) {
 	p.highWatermarkHistory.nowTicks += int64(ticks)
 	if p.ticksUntilExpiryCheck -= ticks; p.ticksUntilExpiryCheck > 0 {
@@ -63,8 +63,8 @@ func (p *producerExpiry) hasPendingWork() bool { return p.expiryInFlight }
 
 func (p *producerExpiry) shutdown() {}
 
-// producerExpiryReply receives the result of an expiry command. If the command was lost, the
-// current leader proposes it again.
+// producerExpiryReply receives the result of a command that expires idle producers. If the command
+// was lost, the current leader proposes it again.
 type producerExpiryReply struct{ expiry *producerExpiry }
 
 // Proposed implements ProposeReply.
@@ -75,10 +75,10 @@ func (e producerExpiryReply) Proposed(res ProposeResult) {
 	}
 }
 
-// addRetryOffsetBound adds to a retried batch the lowest offset at which its first attempt could
-// have been stored. With that offset, the partition can detect that the producer's state may have
-// expired after the first attempt. A retry within IdleMillis is left unchanged, because no producer
-// expires that soon.
+// addRetryOffsetBound marks a retried batch with the lowest offset at which its first attempt could
+// have been stored. From that offset, the partition can detect that it may have stored the first
+// attempt and then expired the producer's state. A retry within IdleMillis is left unchanged,
+// because no producer expires that soon.
 func (p *producerExpiry) addRetryOffsetBound(m *Propose) {
 	producers, ok := p.stateMachine.(ProducerStateMachine)
 	if !ok {
@@ -103,8 +103,9 @@ type watermarkSample struct {
 	highWatermark raftcore.Offset
 }
 
-// sampleAgeToGapRatio controls how many old high watermark samples are kept. The gap between two
-// samples may grow to their age divided by this value, so a few dozen samples cover a week.
+// sampleAgeToGapRatio controls how many old high watermark samples are kept. Older samples may be
+// further apart: the time between two samples may reach their age divided by this value. A few
+// dozen samples therefore cover a week.
 const sampleAgeToGapRatio = 8
 
 // record adds a sample if the high watermark has changed. It also drops old samples that are too

@@ -12,7 +12,8 @@ import (
 // testProducerIdleTicks is how long a producer must be idle to expire in newProducerExpiryFixture.
 const testProducerIdleTicks = 60
 
-// newProducerExpiryFixture returns a leader with capacity for two producer sessions.
+// newProducerExpiryFixture returns a partition leader that expires idle producers when it has more
+// than two.
 func newProducerExpiryFixture(t *testing.T) *fixture {
 	t.Helper()
 	r := newPartitionFixture(t, func(c *ReplicaConfig) {
@@ -58,7 +59,8 @@ func TestProducerExpiryIgnoresClockJumps(t *testing.T) {
 	r.tickWithFollowerAcks(testProducerIdleTicks - 1)
 	r.wantFirstBatchResult(0, 0, raftcore.Duplicate)
 	r.tickWithFollowerAcks(2 * testRetentionCheckTicks)
-	r.wantFirstBatchResult(99, 0, raftcore.Accepted) // this entry removes the expired producers
+	// Applying this batch removes the expired producers.
+	r.wantFirstBatchResult(99, 0, raftcore.Accepted)
 	r.wantFirstBatchResult(0, testProducerIdleTicks+2*testRetentionCheckTicks, raftcore.UnknownProducer)
 	r.wantFirstBatchResult(99, 0, raftcore.Duplicate)
 }
@@ -70,8 +72,8 @@ func TestProducerExpiryAcceptsRecentRetry(t *testing.T) {
 	}
 	r.tickWithFollowerAcks(2 * testProducerIdleTicks)
 	r.wantFirstBatchResult(10, 1, raftcore.Accepted)
-	// Producer 11's retry is accepted. It cannot be a duplicate, because all expired producers last
-	// wrote before its first attempt.
+	// Producer 11's retry is accepted. Its first attempt cannot have been stored and then expired,
+	// because that attempt is more recent than the last write of every expired producer.
 	r.wantFirstBatchResult(11, testProducerIdleTicks, raftcore.Accepted)
 	r.wantFirstBatchResult(12, 3*testProducerIdleTicks, raftcore.UnknownProducer)
 }

@@ -95,7 +95,8 @@ func (a *proposer) timestampForNewEntries() (millis int64, ok bool) {
 	return t.Millis, t.Known
 }
 
-// advanceTicks counts how long proposals have waited for the voters' clocks.
+// advanceTicks counts how long proposals have waited for the voters to report their clock times,
+// from which entries get their timestamps.
 func (a *proposer) advanceTicks(ticks int) {
 	if a.awaitingVoterClocks {
 		a.ticksAwaitingVoterClocks += ticks
@@ -124,7 +125,9 @@ func (a *proposer) completeProposals(e *raftcore.Entry, at raftcore.Position, ou
 			settled, proposed = settled+1, w.proposedAtNanos
 		}
 	}
-	if a.cfg.Counters.Nanos != nil && settled > 0 { // an entry's proposals were made together
+	if a.cfg.Counters.Nanos != nil && settled > 0 {
+		// Record the latencies. All proposals in an entry were proposed at the same time, so one
+		// start time serves for all of them.
 		a.cfg.Counters.StageCommit.ObserveN(committedAtNanos-proposed, settled)
 		a.cfg.Counters.StageApply.ObserveN(now-committedAtNanos, settled)
 	}
@@ -146,8 +149,9 @@ func (a *proposer) rejectInvalidProposals() {
 	})
 }
 
-// payloadBytesMax returns the size limit for p. A compaction command may exceed EntryBytesMax by
-// its header, because it must be able to carry the largest batch.
+// payloadBytesMax returns the size limit for the payload of p. A compaction command may exceed
+// EntryBytesMax by the size of its header, because it must be able to carry a record batch of the
+// maximum size.
 func (a *proposer) payloadBytesMax(p *Propose) int {
 	if p.isReplacement {
 		return a.cfg.EntryBytesMax + partition.ReplacementOverheadMax
@@ -224,7 +228,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 // ordered by sequence number. The numbers are contiguous, because one leader assigns them within
 // one term.
 type proposalWaiterQueue struct {
-	firstSeq  uint64 // sequence number of replies[head]
+	firstSeq  uint64 // sequence number of waiters[headIndex]
 	waiters   []proposalWaiter
 	headIndex int
 }
@@ -243,8 +247,9 @@ func (q *proposalWaiterQueue) push(seq uint64, r proposalWaiter) {
 	q.waiters = append(q.waiters, r)
 }
 
-// popAndFailEarlier removes and returns the waiter for seq, if there is one. Earlier waiters fail
-// with ErrOutcomeUnknown, because the log skipped their proposals and they may have been lost.
+// popAndFailEarlier removes and returns the waiter with the sequence number seq, if there is one.
+// It fails all waiters with lower numbers with ErrOutcomeUnknown. Their proposals did not appear in
+// the log in sequence, so they may have been lost.
 func (q *proposalWaiterQueue) popAndFailEarlier(seq uint64) (w proposalWaiter, ok bool) {
 	if seq < q.firstSeq {
 		return w, false

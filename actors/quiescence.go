@@ -41,21 +41,23 @@ type quiescence struct {
 	campaigner        *campaigner
 	membershipChanger *membershipChanger
 
-	// quiesced is set while the replica does not tick. No component has pending work then.
-	quiesced                  bool
-	quiesceRequest            *LeaderQuiesced // kept until this follower has caught up
-	ticksSinceQuiesceRequest  int             // ticks since quiesceRequest arrived
-	ticksSkippedWhileQuiesced int             // not processed yet
-	// mustTickBeforeQuiescing prevents quiescing until the next tick. It is set by events that the
-	// components must process first, such as a leader change. lastStateChangeTick is Raft's tick
+	// quiesced is set while the replica is idle and does not tick. A quiesced replica has no
+	// pending work.
+	quiesced bool
+	// The leader's request to quiesce; kept until this follower catches up.
+	quiesceRequest            *LeaderQuiesced
+	ticksSinceQuiesceRequest  int // ticks since quiesceRequest arrived
+	ticksSkippedWhileQuiesced int // ticks that passed while quiesced and are not processed yet
+	// mustTickBeforeQuiescing prevents quiescing until the next tick. It is set after an event that
+	// the replica must process first, such as a leader change. lastStateChangeTick is Raft's tick
 	// count when mustTickBeforeQuiescing was last cleared.
 	mustTickBeforeQuiescing bool
 	lastStateChangeTick     int
 }
 
-// tryQuiesceLeader quiesces the leader if the Raft group is idle, and sends KIND_QUIESCE to the
-// members. It must run before Raft is ticked, because a heartbeat sent after KIND_QUIESCE would
-// wake the members again.
+// tryQuiesceLeader quiesces the leader if the Raft group is idle, and sends the members a request
+// to quiesce (KIND_QUIESCE). It must run before Raft is ticked, because a heartbeat sent after that
+// request would wake the members again.
 func (q *quiescence) tryQuiesceLeader(hasPendingWork func() bool) bool {
 	if !q.cfg.GoesQuiet || q.leaderTerm == 0 || q.mustTickBeforeQuiescing || hasPendingWork() || q.membershipChanger.isLearnerPromotionPending() || !q.raftCore.CanQuiesceLeader(q.lastStateChangeTick, q.cfg.Gone) {
 		return false
@@ -80,9 +82,9 @@ func (q *quiescence) tryQuiesceLeader(hasPendingWork func() bool) bool {
 // election.
 const quiesceCommitTimeoutTicks = 3
 
-// tryQuiesceFollower handles the leader's pending request to quiesce. The follower quiesces once it
-// has stored and applied the leader's whole log. It may have to wait for the final commit index
-// update, which can arrive after KIND_QUIESCE.
+// tryQuiesceFollower handles the leader's pending request to quiesce (KIND_QUIESCE). The follower
+// quiesces once it has stored and applied the leader's whole log. It may have to wait for the final
+// commit index update, which can arrive after the request.
 func (q *quiescence) tryQuiesceFollower(hasPendingWork func() bool) {
 	m := q.quiesceRequest
 	if m == nil {
@@ -110,8 +112,11 @@ func (q *quiescence) quiesce(notifyAfterTicks int32) {
 }
 
 // wakesReplica reports whether msg wakes a quiesced (idle) replica. Ticks, status queries and
-// requests that wait for new records do not. Neither does a report of lost appends: a broken connection
-// reports thousands of groups, and the Router wakes their leaders in batches.
+// requests that wait for new records do not wake it.
+//
+// PeerUnreachable, which reports a lost append, does not wake it either. One broken connection
+// causes that message in thousands of Raft groups, so the Router wakes their leaders in batches
+// instead.
 func wakesReplica(msg any) bool {
 	switch m := msg.(type) {
 	case *ConsumerGroupRequest:
@@ -122,9 +127,9 @@ func wakesReplica(msg any) bool {
 	return true
 }
 
-// isLateResponse reports whether msg holds only responses to messages that this leader sent before
-// it quiesced. The sender must also have the whole log. Such responses must not wake the Raft
-// group.
+// isLateResponse reports whether msg is a late response, which must not wake the quiesced leader. A
+// late response comes from a follower that has the whole log, and only responds to messages that
+// the leader sent before it quiesced.
 //
 // Late responses are common, because a read waits only for a majority, and one loop iteration can
 // send several heartbeats.
@@ -165,9 +170,9 @@ func (q *quiescence) onSuspectNode(n raftcore.NodeID, delayTicks int) {
 	}
 }
 
-// onNodeReachable handles a report that node n is reachable again. A quiesced leader with a member
-// on node n wakes, to replicate the missed entries. A leader that is awake stays awake for one more
-// tick, because its information about node n is stale.
+// onNodeReachable handles a report that node n is reachable again. If this replica is a quiesced
+// leader with a member on node n, it wakes to replicate the missed entries. A leader that is
+// already awake stays awake for one more tick, because its information about node n is stale.
 func (q *quiescence) onNodeReachable(n raftcore.NodeID) {
 	q.mustTickBeforeQuiescing = true
 	if q.quiesced && q.leaderTerm != 0 && q.hasMemberOnNode(n) {
@@ -175,9 +180,9 @@ func (q *quiescence) onNodeReachable(n raftcore.NodeID) {
 	}
 }
 
-// wakeForMessage wakes the replica to handle msg. After a client request, the group can quiesce
-// again as soon as the request is served. After any other message, it stays awake for at least one
-// tick.
+// wakeForMessage wakes the replica to handle msg. If msg is a client request, the Raft group can
+// quiesce again as soon as the request is served. After any other message, the replica stays awake
+// for at least one tick.
 func (q *quiescence) wakeForMessage(msg any) {
 	leaderAwake := q.leaderAwaitsResponse(msg)
 	q.wake()
@@ -191,8 +196,9 @@ func (q *quiescence) wakeForMessage(msg any) {
 	}
 }
 
-// leaderAwaitsResponse reports whether msg is a new entry or a ReadIndex heartbeat from the leader.
-// The leader is then already awake and needs no KIND_WAKE.
+// leaderAwaitsResponse reports whether msg carries a new entry or a ReadIndex heartbeat from the
+// leader. If so, the leader is already awake, and the follower need not send it a wake message
+// (KIND_WAKE).
 func (q *quiescence) leaderAwaitsResponse(msg any) bool {
 	in, ok := msg.(*InboundMessages)
 	st := q.raftCore.Status()
@@ -207,7 +213,7 @@ func (q *quiescence) leaderAwaitsResponse(msg any) bool {
 	})
 }
 
-// wake resumes ticking.
+// wake ends quiescence: the replica receives and processes ticks again.
 func (q *quiescence) wake() {
 	q.quiesced = false
 	q.ticksSkippedWhileQuiesced += q.cfg.Ticks.setNotifyThreshold(0)

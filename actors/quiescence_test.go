@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// newQuiescedGroup returns a group that has committed one payload and quiesced.
+// newQuiescedGroup returns a Raft group that has committed one payload and quiesced.
 func newQuiescedGroup(t *testing.T) *testRaftGroup {
 	t.Helper()
 	g := newGroupWithQuiescence(t, Keep{}, true)
@@ -62,7 +62,7 @@ func TestAppendToQuiescedGroupNeedsNoHeartbeat(t *testing.T) {
 			t.Fatal("awake after a tick without anything to do")
 		}
 		// Each follower accounts for four messages: the append, its acknowledgment, the commit
-		// update and KIND_QUIESCE.
+		// index update and the request to quiesce.
 		if n := g.sentMessageCount - before; n != 8 {
 			t.Errorf("%d messages", n)
 		}
@@ -340,7 +340,8 @@ func TestQuiesceCyclesDoNotDelayRetention(t *testing.T) {
 	}
 }
 
-// newQuiescedPartition returns a quiesced partition with two records that have since expired.
+// newQuiescedPartition returns the quiesced leader of a partition. The partition holds two records
+// that have exceeded its retention time but are not deleted yet.
 func newQuiescedPartition(t *testing.T) *fixture {
 	t.Helper()
 	r := newPartitionFixture(t, func(c *ReplicaConfig) {

@@ -29,7 +29,9 @@ func (c *cleanEndResult) ReadSummary(s partition.Summary, _ uint64) {
 	c.cleanEnd = s.CleanEnd
 }
 
-// The entry is applied in the same loop iteration that completes the read.
+// A linearizable read must return the current CleanEnd (the offset up to which compaction is
+// complete). In this test, an entry advances CleanEnd in the same loop iteration that completes the
+// read.
 func TestLinearizableReadReturnsCleanEnd(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()

@@ -14,7 +14,7 @@ const readAttemptsMax = 3
 // readIndexQueue serves linearizable reads. All reads of one loop iteration share one ReadIndex.
 type readIndexQueue struct {
 	*sharedState
-	pendingReads    []EndOffsetReply // reads that arrived in this iteration
+	pendingReads    []EndOffsetReply // reads that arrived in this loop iteration
 	rounds          []readIndexRound
 	lastReadContext uint64
 }
@@ -22,7 +22,7 @@ type readIndexQueue struct {
 // readIndexRound is one ReadIndex request and the linearizable reads that wait for its result.
 type readIndexRound struct {
 	readContext         uint64
-	readIndex           raftcore.Index // valid when confirmed
+	readIndex           raftcore.Index // valid once leadershipConfirmed is set
 	leadershipConfirmed bool
 	ticksSinceAttempt   int
 	attempts            int
@@ -73,9 +73,9 @@ func (r *readIndexQueue) confirmRounds(states []raftcore.ReadState) {
 	}
 }
 
-// SummaryReply is an EndOffsetReply that needs all offsets of the partition. After a successful
-// read, the replica calls ReadSummary instead of ReadEnd. The Status is no substitute, because it is
-// published after the reply.
+// SummaryReply is an EndOffsetReply that needs all offsets of the partition (a partition.Summary).
+// After a successful read, the replica calls ReadSummary instead of ReadEnd. The caller cannot take
+// the offsets from the replica's Status, because the Status is updated only after the reply.
 type SummaryReply interface {
 	EndOffsetReply
 	ReadSummary(s partition.Summary, term uint64)

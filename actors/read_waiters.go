@@ -57,12 +57,12 @@ func (r *readWaiters) shutdown() {
 
 // Watcher receives the notifications of a [Watch].
 type Watcher interface {
-	// ReplicaChanged runs on the goroutine that changed the replica. It must not block or call
-	// the Board.
+	// ReplicaChanged notifies the watcher of a change. It runs on the goroutine that changed the
+	// replica. It must not block or call methods of the Board.
 	//
 	// If visible is false, the replica is about to apply entries, and may acknowledge them before
-	// they can be read from the store. Otherwise a reader can now observe the change, and the watch
-	// has ended.
+	// they can be read from the store. If visible is true, a reader can now observe the change, and
+	// the watch has ended.
 	ReplicaChanged(visible bool)
 }
 
@@ -83,18 +83,20 @@ type Watch struct {
 // StoredBounds is the range of offsets that can be read from a replica's store.
 type StoredBounds struct {
 	LogStart, LastStable, HighWatermark raftcore.Offset
-	// Current is false while a state machine write is in flight. The store may then hold newer
-	// bounds.
+	// Current is true if the bounds are up to date. It is false while a state machine write is in
+	// flight, because the store may already hold newer bounds.
 	Current bool
 }
 
-// StoreVersion identifies one state of a replica's stored records, among all replicas of the node.
+// StoreVersion identifies one state of a replica's stored records. It changes with every write, and
+// no two replicas on a node have the same value.
 type StoreVersion struct {
 	incarnation uint64 // see ReplicaConfig.Incarnation
 	changeCount uint64
 }
 
-// watchList holds a replica's watches, and the part of the watched state that is not in Status.
+// watchList holds the watches (change subscriptions) on a replica. It also holds the watched state
+// that Status lacks, such as the offsets that can be read from the store.
 type watchList struct {
 	mu             sync.Mutex
 	first          *Watch
@@ -130,7 +132,7 @@ func (b *Board) Unwatch(w *Watch) {
 	}
 }
 
-// StoredBounds returns the bounds as of the last completed state machine write.
+// StoredBounds returns the range of readable offsets as of the last completed state machine write.
 func (b *Board) StoredBounds() StoredBounds {
 	l := &b.watches
 	l.mu.Lock()
@@ -140,8 +142,8 @@ func (b *Board) StoredBounds() StoredBounds {
 	return bounds
 }
 
-// StoreVersion returns the version of the replica's stored records. ok is false if the version is
-// unknown, because a write is in flight or the replica is not running.
+// StoreVersion returns a value that changes whenever the replica's stored records change. ok is
+// false if the value is unknown, because a write is in flight or the replica is not running.
 func (b *Board) StoreVersion() (v StoreVersion, ok bool) {
 	l := &b.watches
 	l.mu.Lock()
@@ -162,7 +164,8 @@ func (l *watchList) count() int {
 	return l.length
 }
 
-// beginWrite records that the replica is about to apply entries. Call it before acknowledging them.
+// beginWrite records that the replica is about to apply entries. Call it before replying to the
+// proposals in those entries.
 func (l *watchList) beginWrite() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -182,7 +185,7 @@ func (l *watchList) endWrite(b StoredBounds) {
 	l.notifyAndRemoveAll()
 }
 
-// resetBounds records the bounds of a state machine that was loaded from the store.
+// resetBounds records the readable offset range of a state machine that was loaded from the store.
 func (l *watchList) resetBounds(b StoredBounds, incarnation uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -197,8 +200,8 @@ func (l *watchList) markStopped() {
 	l.notifyAndRemoveAll()
 }
 
-// notifyIfLeadershipChanged ends all watches if the two statuses differ in whether, or in which
-// term, the replica can serve consumers.
+// notifyIfLeadershipChanged ends all watches if the new status affects the replica's ability to
+// serve consumers. That is the case if Leader, Term, AppliedTerm, Failure or InSync has changed.
 func (l *watchList) notifyIfLeadershipChanged(before, after *Status) {
 	if before != nil && before.Leader == after.Leader && before.Term == after.Term && before.AppliedTerm == after.AppliedTerm && before.Failure == after.Failure && before.InSync == after.InSync {
 		return

@@ -7,7 +7,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// recordingWatcher records the visible argument of each notification.
+// recordingWatcher records the argument of each ReplicaChanged call.
 type recordingWatcher struct{ notifications []bool }
 
 func (w *recordingWatcher) ReplicaChanged(visible bool) {

@@ -23,8 +23,8 @@ type membershipChanger struct {
 }
 
 // advanceTicks proposes at most one membership change toward the replica set in the cluster
-// metadata. If the metadata requests no change, it only leaves a joint configuration. It acts only
-// on the leader, after a tick, and not during a leadership transfer.
+// metadata. If the metadata requests no change, the only change that it proposes is to exit a joint
+// configuration. It acts only on the leader, after a tick, and not during a leadership transfer.
 func (s *membershipChanger) advanceTicks(ticks int) {
 	if ticks == 0 {
 		return
@@ -65,7 +65,7 @@ func (s *membershipChanger) hasPendingWork() bool {
 func (s *membershipChanger) shutdown() {}
 
 // isLearnerPromotionPending reports whether a learner on a live node still has to be promoted to
-// voter. The group must not quiesce then, because the promotion needs another tick.
+// voter. The Raft group must not quiesce then, because the promotion needs another tick.
 func (s *membershipChanger) isLearnerPromotionPending() bool {
 	return slices.ContainsFunc(s.memberProgress, func(p raftcore.Progress) bool {
 		_, wanted := s.targetMembership.Voters[p.Replica]
@@ -73,8 +73,8 @@ func (s *membershipChanger) isLearnerPromotionPending() bool {
 	})
 }
 
-// updateMemberProgress refreshes the members' progress for the Status. It allocates only on a
-// change.
+// updateMemberProgress refreshes the members' replication progress for the published Status. It
+// allocates only if the progress has changed.
 func (s *membershipChanger) updateMemberProgress() {
 	if s.leaderTerm == 0 {
 		s.memberProgress = nil

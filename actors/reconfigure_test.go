@@ -302,8 +302,8 @@ func (r *fixture) applyConfChange(changes ...*raftpb.ConfChangeSingle) {
 	}
 }
 
-// wantNoCampaign fails the test if NodeGone, election timeouts or TimeoutNow make the replica
-// request votes.
+// wantNoCampaign tries to start an election with a NodeGone message, election timeouts and
+// TimeoutNow. It fails the test if the replica requests votes.
 func (r *fixture) wantNoCampaign() {
 	r.t.Helper()
 	r.queueForReplica(&NodeGone{Node: 2})

@@ -45,7 +45,7 @@ type Replica struct {
 	rpcLoggingEnabled bool // log every RPC
 }
 
-// ReplicaProps returns the Props for spawning a Replica. Constructing the actor has no side
+// ReplicaProps returns the Props for spawning a Replica. Constructing the actor must have no side
 // effects, because protoactor constructs it before checking that the actor's name is free.
 func ReplicaProps(cfg ReplicaConfig, opts ...actor.PropsOption) *actor.Props {
 	opts = append(opts, actor.WithMailbox(func() actor.Mailbox {
@@ -100,7 +100,8 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.reportUnreachable(m.Node)
 	case *NodeGone:
 		r.campaigner.onNodeGone(m.Node, m.CampaignAfterTicks)
-	case *SetTargetMembership: // a tick must act on the new membership before quiescing
+	case *SetTargetMembership:
+		// Stay awake until the next tick, which starts the membership change.
 		r.membershipChanger.targetMembership, r.quiescence.mustTickBeforeQuiescing = m.Target, true
 	case *TransferLeadership:
 		r.startLeaderTransfer(m)
@@ -185,7 +186,7 @@ func (r *Replica) start(ctx actor.Context) {
 	r.cfg.Board.watches.resetBounds(r.bounds(), r.cfg.Incarnation)
 	r.disk.leaderTransferThresholdTicks = r.cfg.ElectionTicks
 	r.metrics.role, r.metrics.term = raftcore.Follower, r.raftCore.Status().Term
-	// Spread the groups' retention checks over different ticks.
+	// Spread the retention checks of the node's Raft groups over different ticks.
 	r.retention.ticksUntilRetentionCheck = int(uint64(r.cfg.Group) % uint64(r.cfg.RetentionTicks))
 	r.publishStatus()
 	if r.cfg.OnApplied != nil {
@@ -270,12 +271,14 @@ func (r *Replica) fail(err error) {
 }
 
 // replicaComponent is a part of a replica that handles one concern, such as proposals or snapshots.
-// All of a replica's pending work must belong to a component.
+// All of a replica's pending work must belong to a component, so that shutdown and quiescence take
+// it into account.
 type replicaComponent interface {
-	// advanceTicks runs the component's timers. It is called in every iteration, usually with 0
-	// ticks.
+	// advanceTicks advances the component's timers. It is called in every iteration of the
+	// replica's event loop, usually with 0 ticks.
 	advanceTicks(ticks int)
-	// hasPendingWork reports whether work is in progress, which keeps the group from quiescing.
+	// hasPendingWork reports whether work is in progress. Such work keeps the Raft group from
+	// quiescing.
 	hasPendingWork() bool
 	// shutdown fails all pending requests. The component does no further work.
 	shutdown()

@@ -13,8 +13,9 @@ type replicaMetrics struct {
 	*sharedState
 	proposalsAwaitingLogWrite int // proposed appends not yet submitted to the LogWriter
 	appendsBeingTimed         []timedAppend
-	role                      raftcore.Role // role and term at the last call of recordRole
-	term                      uint64
+	// role and term are the values at the last call of recordRole.
+	role raftcore.Role
+	term uint64
 	// leaderlessSinceNanos is the monotonic time at which the replica last lost its leader.
 	leaderlessSinceNanos int64
 }
@@ -28,7 +29,7 @@ type timedAppend struct {
 }
 
 // recordProposed records how long each proposal was queued before it was proposed to Raft.
-// Consecutive proposals that the node accepted at the same time are recorded in one call.
+// Consecutive proposals with the same AdmittedAtNanos share one histogram update.
 func (t *replicaMetrics) recordProposed(proposals []*Propose, nowNanos int64) {
 	t.proposalsAwaitingLogWrite += len(proposals)
 	since, same := int64(0), 0

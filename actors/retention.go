@@ -11,10 +11,12 @@ import (
 // RecordStateMachine is a Machine that stores records which are subject to retention.
 type RecordStateMachine interface {
 	Machine
-	Bytes() int64              // size of the stored records
-	Discarded() raftcore.Index // last entry whose records a committed truncation has deleted
-	// Empty returns a command that truncates Raft log entries which hold no records, up to the
-	// given index. The caller guarantees that they hold none. Empty returns false if there are too
+	Bytes() int64 // size of the stored records
+	// Discarded returns the index of the last Raft entry whose records a committed truncation has
+	// deleted.
+	Discarded() raftcore.Index
+	// Empty returns a command that truncates the Raft log up to the given index. The caller
+	// guarantees that the truncated entries hold no records. Empty returns false if there are too
 	// few entries to be worth a command.
 	Empty(raftcore.Index) (partition.Truncation, bool)
 }
@@ -33,9 +35,9 @@ type retentionEnforcer struct {
 	proposer        *proposer
 	settingsChecker *retentionSettingsChecker
 
-	ticksUntilRetentionCheck int              // ticks until the next retention check
+	ticksUntilRetentionCheck int
 	oldestRecord             partition.Oldest // the oldest record at the latest check
-	truncationInFlight       bool             // a truncation command is in flight
+	truncationInFlight       bool
 }
 
 // advanceTicks proposes to delete old records if retention requires it. Only the leader decides,
@@ -101,7 +103,8 @@ func (r *retentionEnforcer) buildTruncationIfDue(records RecordStateMachine) (t 
 		return t, false, err
 	}
 	if r.oldestRecord.Offset != start || !keep.Due(r.oldestRecord, records.Bytes(), now) {
-		return t, false, nil // the store may not show the previous truncation yet
+		// Nothing is due, or the previous truncation has not been written to the store yet.
+		return t, false, nil
 	}
 	return keep.Truncation(v, prefix, entries, now)
 }
@@ -117,7 +120,8 @@ func (r *retentionEnforcer) effectiveRetention() (retention partition.Retention,
 }
 
 // indexBeforeOldestRecord returns the index of the last Raft entry before the partition's oldest
-// record, or 0 if it is unknown. It uses the oldest record found by the latest retention check.
+// record, or 0 if that index is unknown. It uses the oldest record found by the latest retention
+// check.
 func (r *retentionEnforcer) indexBeforeOldestRecord(records RecordStateMachine) raftcore.Index {
 	switch start, high := records.Bounds(); {
 	case start == high:

@@ -130,8 +130,8 @@ func TestRetentionTruncatesExpiredRecords(t *testing.T) {
 	}
 }
 
-// Raft entries that hold only rejected batches are truncated even if no record expires. Otherwise
-// an expired producer that keeps retrying would fill the disks.
+// Raft entries that hold only rejected batches are truncated even if no record expires. Otherwise a
+// producer whose state has expired could fill the disks by retrying forever.
 func TestRetentionTruncatesRejectedBatches(t *testing.T) {
 	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Retention = partition.Retention{Millis: 1000} })
 	r.electAsLeader()
@@ -315,7 +315,7 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 }
 
 func TestDiskStallTransfersLeadership(t *testing.T) {
-	for phase := range 11 { // stall at each tick of the CheckQuorum cycle
+	for phase := range 11 { // start the stall at each tick of the CheckQuorum cycle in turn
 		r := newFixture(t, nil)
 		r.electAsLeader()
 		asked := 0
@@ -366,7 +366,7 @@ func (m *fixedTruncationMachine) Empty(raftcore.Index) (partition.Truncation, bo
 }
 
 func TestOpenRejectsTruncationPastAppliedIndex(t *testing.T) {
-	// A new group starts with entry 1 applied.
+	// A new Raft group starts with entry 1 applied, so a truncation up to entry 2 is invalid.
 	for to, opens := range map[raftcore.Index]bool{1: true, 2: false} {
 		r := newFixtureWith(t, nil, func(c *ReplicaConfig) {
 			c.OpenMachine = func(store.View, []byte) (Machine, error) { return &fixedTruncationMachine{truncatedIndex: to}, nil }

@@ -61,8 +61,8 @@ func (r *Replica) stepRaftMessage(from raftcore.NodeID, m *raftpb.Message) {
 }
 
 // stepUnaryRPCs passes the queued unary RPCs to Raft. It passes at most one per peer in each loop
-// iteration, so that each Raft response can be matched to its request. The caller must flush Raft's
-// earlier output first.
+// iteration, so that each Raft response can be matched to its request. The caller must first call
+// processRaftReady, so that Raft has no earlier output pending.
 func (r *Replica) stepUnaryRPCs() {
 	if len(r.unaryRPCs.queuedRPCs) == 0 {
 		return
@@ -109,8 +109,8 @@ func (r *Replica) stepUnaryRPC(u *UnaryRPC) {
 	}
 }
 
-// installSnapshots passes the fully received snapshots to Raft. The caller must flush Raft's
-// earlier output first.
+// installSnapshots passes the fully received snapshots to Raft. The caller must first call
+// processRaftReady, so that Raft has no earlier output pending.
 func (r *Replica) installSnapshots() {
 	waiting := r.snapshotReceiver.readyToInstall
 	r.snapshotReceiver.readyToInstall = nil
@@ -142,8 +142,8 @@ func (r *Replica) installSnapshot(u *UnaryRPC) {
 	}
 }
 
-// onSnapshotTransferEnded handles the result of a snapshot transfer. A failure is reported to Raft
-// after a delay, because Raft would retry immediately.
+// onSnapshotTransferEnded handles the result of a snapshot transfer. It delays reporting a failure
+// to Raft, because Raft starts a new transfer as soon as it receives the report.
 func (r *Replica) onSnapshotTransferEnded(m *snapshotTransferEnded) {
 	i := slices.IndexFunc(r.outgoingSnapshots.transfers, func(s *outgoingSnapshot) bool { return s.source == m.source })
 	if i < 0 || r.fatalErr != nil {
@@ -203,15 +203,15 @@ func (r *Replica) logRPC(from raftcore.NodeID, m *raftpb.Message, err error) {
 	r.cfg.Logger.Debug(name, append(args, r.traces.traceIDLogArgs(m)...)...)
 }
 
-// unaryRPCQueue holds the unary RPCs (AppendEntries, RequestVote, InstallSnapshot) that wait to be
-// stepped.
+// unaryRPCQueue holds the unary RPCs (AppendEntries, RequestVote, InstallSnapshot) that have not
+// been passed to Raft yet.
 type unaryRPCQueue struct {
 	*sharedState
 	queuedRPCs []*UnaryRPC
 }
 
-// advanceTicks does nothing, because queued RPCs are served within a few iterations and need no
-// timeout.
+// advanceTicks does nothing, because queued RPCs are served within a few iterations of the event
+// loop and need no timeout.
 func (c *unaryRPCQueue) advanceTicks(int) {}
 
 func (c *unaryRPCQueue) hasPendingWork() bool { return len(c.queuedRPCs) > 0 }

@@ -26,14 +26,14 @@ type retentionSettingsChecker struct {
 	retention         *retentionEnforcer
 	compaction        *compactionScheduler
 
-	settingsConfirmed bool   // the settings are confirmed to be up to date
-	requestInFlight   bool   // AskSettings was called and has not been answered
-	requestID         uint64 // number of the latest request; responses to earlier ones are stale
+	settingsConfirmed bool
+	requestInFlight   bool   // AskSettings was called, and no response has arrived
+	requestID         uint64 // ID of the latest request; responses to earlier requests are stale
 	pendingRechecks   []EndOffsetReply
 }
 
-// RetentionSettingsConfirmed is the response to AskSettings. It confirms that the replica has all
-// metadata that was committed before the request.
+// RetentionSettingsConfirmed is the response to ReplicaConfig.AskSettings. It confirms that the
+// replica's topic settings include every metadata change that was committed before the request.
 type RetentionSettingsConfirmed struct{ RequestID uint64 }
 
 // RecheckRetentionSettings makes a leader confirm its topic's retention settings again before it
@@ -92,12 +92,16 @@ func (s *retentionSettingsChecker) onSettingsConfirmed(requestID uint64) {
 func (s *retentionSettingsChecker) requestRecheck(reply EndOffsetReply) {
 	s.invalidate()
 	s.pendingRechecks = append(s.pendingRechecks, reply)
-	s.compaction.proposeIfConfirmed() // repeats the request if commands are waiting for it
+	// If compaction commands are waiting for confirmed settings, this call requests a new
+	// confirmation.
+	s.compaction.proposeIfConfirmed()
 }
 
 // queueRechecksForReadIndex queues the pending RecheckRetentionSettings requests as linearizable
-// reads, once no truncation or compaction command is in flight. The read confirms leadership: a
-// newer leader might exist that did not receive the request.
+// reads. It does nothing while a truncation or a compaction command is in flight.
+//
+// The read confirms that this replica is still the leader. Otherwise a newer leader, which never
+// received the request, could still be using the old settings.
 func (s *retentionSettingsChecker) queueRechecksForReadIndex() {
 	if !s.retention.truncationInFlight && s.compaction.pending == nil {
 		s.linearizableReads.pendingReads = append(s.linearizableReads.pendingReads, s.pendingRechecks...)

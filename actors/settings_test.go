@@ -90,8 +90,8 @@ func TestSettingsRecheckWaitsForTruncation(t *testing.T) {
 	}
 }
 
-// MirrorMaker sends a topic's settings periodically. A pass must pause for each such request, and
-// end only if the settings have changed.
+// MirrorMaker resends a topic's settings periodically. A compaction pass must pause for each such
+// request, and must be canceled only if the settings have changed.
 func TestSettingsRecheckPausesCompaction(t *testing.T) {
 	for _, changed := range []bool{false, true} {
 		var requestID uint64

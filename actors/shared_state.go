@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// sharedState is the state that all components of a replica share: its role in the group, its log
-// and its state machine.
+// sharedState is the state that all components of a replica share: the replica's role in the Raft
+// group, its log and its state machine.
 type sharedState struct {
 	cfg            ReplicaConfig
 	selfPID        *actor.PID
@@ -26,8 +26,8 @@ type sharedState struct {
 	// reloaded from that snapshot.
 	reloadingSnapshot bool
 
-	// leaderTerm is the term in which this replica is leader, or 0 if it is not. Invariant: when it
-	// is 0, there are no waiters for appends or reads.
+	// leaderTerm is the term in which this replica is leader, or 0 if it is not the leader.
+	// Invariant: while leaderTerm is 0, no append or read is waiting for a result.
 	leaderTerm         uint64
 	fatalErr           error
 	corruption         *store.CorruptionError // if set, the replica must be replaced
@@ -39,14 +39,15 @@ type sharedState struct {
 	// membersChanged is set if the lists of voters and learners in the published Status must be
 	// recomputed.
 	membersChanged bool
-	// nonMemberPeers holds the nodes of replicas that sent messages but are missing from the local
-	// Raft configuration. ReplicaConfig.Vouch has accepted these replicas. The map lets a lagging
-	// follower respond to a leader that joined the group later. Each membership change clears the
-	// map, so it stays small.
+	// nonMemberPeers maps replica IDs to nodes, for replicas that sent messages but are missing
+	// from the local Raft configuration. ReplicaConfig.Vouch has confirmed that the cluster
+	// metadata lists these replicas. The map lets a lagging follower respond to a leader that
+	// joined the Raft group later. Each membership change clears the map, so it stays small.
 	nonMemberPeers map[raftcore.ReplicaID]raftcore.NodeID
 }
 
-// summary returns the offsets of the state machine. They are 0 if it has no records.
+// summary returns the partition's offsets, such as the log start offset and the high watermark.
+// They are 0 if the state machine stores no records.
 func (m *sharedState) summary() (s partition.Summary) {
 	if records, ok := m.stateMachine.(CompactedStateMachine); ok {
 		return records.Summary()
@@ -56,7 +57,8 @@ func (m *sharedState) summary() (s partition.Summary) {
 	return s
 }
 
-// bounds returns what the store will show once the entries applied so far are written.
+// bounds returns the range of offsets that will be readable from the store once the entries applied
+// so far are written.
 func (m *sharedState) bounds() StoredBounds {
 	s := m.summary()
 	return StoredBounds{LogStart: s.LogStart, LastStable: s.LastStable, HighWatermark: s.HighWatermark}

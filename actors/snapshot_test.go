@@ -57,8 +57,9 @@ func (g *testRaftGroup) wantCaughtUp(id raftcore.NodeID) {
 	}
 }
 
-// wantSingleStoreGeneration checks that the replica's store generation is want, and that no keys of
-// the previous or next generation remain. Each installed snapshot starts a new generation.
+// wantSingleStoreGeneration checks the replica's generation, the number in its key prefix that each
+// installed snapshot increments. The generation must equal want, and no keys of the previous or
+// next generation may remain.
 func (m *testNode) wantSingleStoreGeneration(want uint64) {
 	m.group.t.Helper()
 	v, err := m.kv.View()

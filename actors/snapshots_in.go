@@ -18,7 +18,7 @@ type snapshotReceiver struct {
 	traces *traces
 
 	incoming       *incomingSnapshot // nil if no snapshot is being received
-	readyToInstall []*UnaryRPC       // snapshots whose last chunk was stored in this iteration
+	readyToInstall []*UnaryRPC       // last chunks of the snapshots completed in this loop iteration
 }
 
 // incomingSnapshot is a snapshot that is being received. Its data goes under a new key prefix in

@@ -142,8 +142,9 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 	return data, last, nil
 }
 
-// blocksFreeingSpace reports whether the disk is nearly full and this snapshot's view of the store
-// keeps deleted data from being freed. The transfer must then restart with a new view.
+// blocksFreeingSpace reports whether this snapshot keeps a nearly full disk from freeing space.
+// That happens if the snapshot's read view of the store still refers to deleted data. The transfer
+// must then restart with a new view.
 func (s *SnapshotSource) blocksFreeingSpace() bool {
 	v, ok := s.storeView.(store.SpaceRetainingView)
 	return ok && s.diskSpace.Level() == SpaceShort && v.KeepsSpace()
@@ -163,8 +164,10 @@ func (s *SnapshotSource) Ended(resp *raftv1.InstallSnapshotResponse, err error) 
 }
 
 const (
-	snapshotIdleElectionTimeouts = 30 // time without a chunk before a transfer is abandoned
-	snapshotRetryTicks           = 5  // delay after a failure before Raft may try again
+	// Election timeouts without a chunk before a transfer is abandoned.
+	snapshotIdleElectionTimeouts = 30
+	// Delay before a failed transfer is reported to Raft, which retries.
+	snapshotRetryTicks = 5
 )
 
 // outgoingSnapshots tracks the snapshots that a leader is sending to followers.
@@ -188,11 +191,11 @@ type outgoingSnapshot struct {
 }
 
 // startSnapshotTransfer starts the snapshot transfer that Raft's MsgSnap requests. The MsgSnap
-// itself is not sent: the follower builds its own once it has the data.
+// itself is not sent. The follower builds its own MsgSnap once it has received the data.
 //
 // Each transfer of the current term stays in o.transfers until its result is reported to Raft,
-// which happens exactly once. If the follower still has an earlier transfer, that transfer is
-// dropped without a report, because Raft has already abandoned it.
+// which happens exactly once. An earlier transfer to the same follower is dropped without a report,
+// because Raft has already abandoned it.
 func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 	to := raftcore.ReplicaID(m.GetTo())
 	o.transfers = slices.DeleteFunc(o.transfers, func(s *outgoingSnapshot) bool {

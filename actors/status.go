@@ -22,29 +22,31 @@ type Status struct {
 	Applied     raftcore.Index
 	AppliedTerm uint64 // term of the entry at Applied
 	Hash        uint64 // running hash of the applied entries
-	// Version is the cluster version that the state machine uses. It is 0 for versions before
-	// Version3.
+	// Version is the cluster version that the state machine uses. It is 0 if that version is lower
+	// than Version3.
 	Version       raftcore.Version
 	MachineHash   uint64 // hash of the state machine's writes; see store.State
 	LogStart      raftcore.Offset
 	HighWatermark raftcore.Offset
-	LastStable    raftcore.Offset   // first offset of OldestTransaction, or the high watermark
-	CleanEnd      raftcore.Offset   // compaction has left no key twice before this offset
-	Bytes         int64             // size of the stored records, if the machine has any
-	FirstIndex    raftcore.Index    // first index of the Raft log
-	Stalled       bool              // a pending write has made no progress for an election timeout
-	Quiet         bool              // the idle Raft group has stopped its heartbeats and timers
-	Voters        []raftcore.NodeID // node IDs, ascending
-	Learners      []raftcore.NodeID // node IDs, ascending
-	Failure       string            // why the replica has stopped; empty while it runs
+	// Last stable offset; the high watermark if OldestTransaction is nil.
+	LastStable raftcore.Offset
+	CleanEnd   raftcore.Offset   // compaction is complete before this offset: no key occurs twice
+	Bytes      int64             // size of the stored records; 0 if the state machine has none
+	FirstIndex raftcore.Index    // first index of the Raft log
+	Stalled    bool              // a pending write has made no progress for an election timeout
+	Quiet      bool              // quiesced: the idle Raft group has stopped its heartbeats and timers
+	Voters     []raftcore.NodeID // node IDs, ascending
+	Learners   []raftcore.NodeID // node IDs, ascending
+	Failure    string            // why the replica has stopped; empty while it runs
 	// Damage names the file in which the replica has corrupt data, or is empty.
 	Damage string
 	// Repair is the state of the repair of corrupt log entries from peers. It is NoRepair if there
 	// is no corruption, or if the replica must be replaced instead.
 	Repair RepairState
 
-	// Joint is set during a joint configuration. VoterIDs are then the incoming voters, and
-	// OutgoingIDs the outgoing ones. All three lists are in ascending order.
+	// Joint is set during a joint configuration. VoterIDs then lists the incoming voters, and
+	// OutgoingIDs lists the outgoing voters. VoterIDs, LearnerIDs and OutgoingIDs are in ascending
+	// order.
 	Joint                             bool
 	VoterIDs, LearnerIDs, OutgoingIDs []raftcore.ReplicaID
 	// FollowedTarget is the ID of the desired replica set (see SetTargetMembership) that caused the
@@ -68,18 +70,22 @@ type Status struct {
 	// ConsumerGroups counts the non-empty consumer groups that a coordinator serves, and Consumers
 	// counts their members.
 	ConsumerGroups, Consumers int
-	// TransactionalIDs and OpenTransactions are set on the leader of a coordinator group.
+	// TransactionalIDs and OpenTransactions count a transaction coordinator's transactional IDs and
+	// open transactions. They are set only on the leader of the coordinator's Raft group.
 	TransactionalIDs, OpenTransactions int
-	// OldestTransaction is the open transaction that holds back a partition's LastStable, or nil.
+	// OldestTransaction is the partition's oldest open transaction that has records, or nil. Its
+	// first offset is the last stable offset (LastStable).
 	OldestTransaction *coordinatorv1.ParticipantState
-	// InSync is set on a voting follower that is in contact with the leader and is not known to lag.
-	// A follower clears it within four election timeouts of falling behind (follower_lag.go). It is
-	// reliable only at a cluster version with raftcore.FeatureFollowerFetch.
+	// InSync is set on a voting follower that is in contact with the leader and is not known to
+	// lag. A follower that starts to lag clears InSync within four election timeouts (see
+	// follower_lag.go). InSync is reliable only if the cluster version has
+	// raftcore.FeatureFollowerFetch.
 	InSync bool
 	// LastLeader is the latest value of Leader that was not 0.
 	LastLeader raftcore.NodeID
 
-	overdueCommit raftcore.Index // on a leader, the commit index of one to two election timeouts ago
+	// On a leader, the commit index as it was 1 to 2 election timeouts ago.
+	overdueCommit raftcore.Index
 }
 
 // Board holds a replica's published Status. Any goroutine can read it, or watch it for changes.
@@ -169,8 +175,8 @@ func (r *Replica) publishStatus() {
 	}
 }
 
-// Lag returns how many entries the slowest member was behind at the leader's last tick. It is 0 on
-// followers.
+// Lag returns the number of entries by which the slowest member lagged at the leader's last tick.
+// It is 0 on followers.
 func (s *Status) Lag() (maxLag raftcore.Index) {
 	for _, p := range s.Progress {
 		if p.Match < s.Last {
@@ -218,7 +224,8 @@ func (r *Replica) fillMembership(s, last *Status) {
 	}
 }
 
-// membershipRole returns the replica's role in its group's membership, for logging.
+// membershipRole returns the replica's role in its Raft group, such as "voter" or "learner", for
+// logging.
 func (s *Status) membershipRole() string {
 	switch {
 	case slices.Contains(s.VoterIDs, s.Replica):
@@ -249,8 +256,8 @@ func (m *sharedState) nodesOf(ids []uint64) []raftcore.NodeID {
 	return nodes
 }
 
-// Standing is a status summary: the Status fields that the router tracks for every replica. It
-// rarely changes.
+// Standing is a summary of a replica's Status. It holds the few fields that the router tracks for
+// every replica, and it rarely changes.
 type Standing struct {
 	Leads   uint64 // the term in which the replica is leader, or 0
 	Failed  bool
@@ -280,7 +287,7 @@ type Changes struct {
 }
 
 // Take returns the IDs of the changed Raft groups, possibly with duplicates, and clears the list.
-// Each group's published Status already includes the change.
+// The published Status of each returned Raft group already includes the change.
 func (c *Changes) Take() []raftcore.GroupID {
 	c.mu.Lock()
 	defer c.mu.Unlock()

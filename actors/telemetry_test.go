@@ -116,7 +116,7 @@ func TestMetricsTrackWriteQueue(t *testing.T) {
 		t.Errorf("%d writes in the queue of a disk that was given none", n)
 	}
 	w := r.heldWrites[0].(*WriteRequest)
-	r.system.Root.Send(r.logWriterPID, w) // the LogWriter does not run yet
+	r.system.Root.Send(r.logWriterPID, w) // the write stays queued until runUntilIdle
 	if n, b := r.counters.QueueWrites.Load(), r.counters.QueueBytes.Load(); n != 1 || b != int64(w.Batch.Bytes()) || b == 0 {
 		t.Errorf("%d writes of %d bytes in the queue, want one of %d", n, b, w.Batch.Bytes())
 	}

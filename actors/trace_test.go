@@ -111,7 +111,7 @@ func TestTraceEndsIfFollowerNeverAcks(t *testing.T) {
 	r.queueForReplica(p)
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
-	// The term's no-op entry is traced too.
+	// There are two commit spans, because the no-op entry that starts the term is traced too.
 	if f := rec.failuresOf(trace.SpanCommit); !slices.Equal(f, []string{"", ""}) {
 		t.Fatalf("commits ended as %q", f)
 	}

@@ -26,10 +26,10 @@ type eventTraces struct {
 
 	wonElectionTraceID  string // trace of the election that this replica last won
 	election            *electionTrace
-	confChangeSpan      *trace.Span // the proposed membership change
+	confChangeSpan      *trace.Span // span of the proposed membership change
 	replicaMove         *replicaMoveTrace
 	leaderTransferSpan  *trace.Span
-	snapshotInstallSpan *trace.Span // the snapshot that is being installed
+	snapshotInstallSpan *trace.Span // span of the snapshot that is being installed
 }
 
 // electionTrace covers a campaign, from the first pre-vote request until the replica becomes leader
@@ -158,7 +158,8 @@ func (t *eventTraces) startConfChangeSpan(change *raftpb.ConfChangeV2) {
 			t.replicaMove = &replicaMoveTrace{t.membershipChanger.targetMembership.ID, s.Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)), trace.Number(trace.AttrTarget, t.membershipChanger.targetMembership.ID))}
 		}
 	}
-	t.confChangeSpan.Fail(ErrOutcomeUnknown) // Raft silently dropped the previous change, if any
+	// If the span of an earlier change is still open, Raft has silently dropped that change.
+	t.confChangeSpan.Fail(ErrOutcomeUnknown)
 	t.confChangeSpan.End()
 	t.confChangeSpan = t.cfg.Tracing.startSpan(trace.SpanMembership, parent).Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)),
 		trace.Number(trace.AttrTarget, t.membershipChanger.targetMembership.ID), trace.Text(trace.AttrChange, raftpb.ConfChangesToString(change.GetChanges())))
@@ -186,8 +187,8 @@ func (t *eventTraces) endFinishedReplicaMoveSpan() {
 }
 
 // endReplicaMoveSpan stops tracing the current replica move, if any, and fails its span with cause.
-// If the cause is a leadership change, the span is not reported, because the next leader will
-// report it.
+// If the cause is a leadership change, the span is not exported, because the next leader will
+// export it.
 func (t *eventTraces) endReplicaMoveSpan(cause error) {
 	if t.replicaMove == nil {
 		return
@@ -242,8 +243,8 @@ func (s *outgoingSnapshot) failSpan(cause error) {
 	s.span.End()
 }
 
-// startSnapshotReceiveSpan starts the span for receiving a snapshot. It is used only if the leader
-// traces the transfer.
+// startSnapshotReceiveSpan starts the span for receiving a snapshot. It is called only if the
+// leader traces the transfer.
 func (t *eventTraces) startSnapshotReceiveSpan(in *incomingSnapshot, u *UnaryRPC) {
 	in.span = t.cfg.Tracing.startSpan(trace.SpanSnapshotIn, u.Trace).Set(trace.Number(trace.AttrFrom, uint64(u.From)), trace.Number(trace.AttrSnapshot, in.key.snapshotID)).Set(t.groupSpanAttrs(in.key.lastIncluded)...)
 }

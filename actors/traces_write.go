@@ -14,11 +14,12 @@ import (
 
 // Limits on one replica's tracing state. Writes beyond them proceed untraced.
 const (
-	tracedEntriesMax = 256 // traced entries that still wait for an acknowledgment
+	tracedEntriesMax = 256 // maximum number of traced entries that wait for an acknowledgment
 	// tracedWritesMax limits the traced writes in one entry. On a follower, it also limits the
 	// traced writes received in one loop iteration.
-	tracedWritesMax             = 64
-	traceExpiryElectionTimeouts = 2 // how long a committed entry waits for acknowledgments
+	tracedWritesMax = 64
+	// Election timeouts for which a committed entry's spans wait for acks.
+	traceExpiryElectionTimeouts = 2
 )
 
 var (
@@ -36,10 +37,11 @@ var (
 // While nothing is sampled, all fields are empty and callers skip the tracing work.
 type writeTraces struct {
 	*sharedState
-	pendingProposals      []pendingProposalTrace // proposed in this iteration, index not yet known
-	tracedEntries         []*tracedEntry         // ascending by index; nil if empty
-	incomingWrites        []incomingWriteTrace   // received from the leader in this iteration
-	spansEndingAfterReady []*trace.Span          // propose spans that end with the current flush
+	// Proposed in this loop iteration; log index not yet known.
+	pendingProposals      []pendingProposalTrace
+	tracedEntries         []*tracedEntry       // ascending by index; nil if empty
+	incomingWrites        []incomingWriteTrace // received from the leader in this loop iteration
+	spansEndingAfterReady []*trace.Span        // propose spans that end with the current Raft Ready
 }
 
 type pendingProposalTrace struct {
@@ -85,7 +87,8 @@ func (t *writeTraces) addPendingProposal(seq uint64, proposeSpan *trace.Span) {
 	t.pendingProposals = append(t.pendingProposals, pendingProposalTrace{seq, proposeSpan})
 }
 
-// traceEntry traces an entry that belongs to a single operation, such as a membership change.
+// traceEntry starts tracing a Raft entry that holds no client appends, such as a membership change.
+// The entry's spans become children of parent.
 func (t *writeTraces) traceEntry(e *raftpb.Entry, parent trace.Context) {
 	placed := &tracedEntry{position: raftcore.Position{Index: raftcore.Index(e.GetIndex()), Term: e.GetTerm()}}
 	if t.findEntry(placed.position.Index) == nil {
@@ -113,8 +116,8 @@ func (t *writeTraces) addEntry(e *tracedEntry) {
 	t.tracedEntries = append(t.tracedEntries, e)
 }
 
-// endProposeSpans ends the propose spans of the entries that the flush has sent to the disk and the
-// peers.
+// endProposeSpans ends the propose spans of the entries in the current Raft Ready. Call it after
+// those entries have been sent to the LogWriter and to the peers.
 func (t *writeTraces) endProposeSpans() {
 	if t.spansEndingAfterReady == nil {
 		return

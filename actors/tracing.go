@@ -39,17 +39,20 @@ func (t Tracing) startSpan(name string, parent trace.Context) *trace.Span {
 	return t.Tracer.Start(name, parent)
 }
 
-// writeRequestTrace is the tracing state of a WriteRequest. The spans end when the write is
-// durable. responseSpanParents holds the parent contexts for the spans of the responses, ascending
-// by index.
+// writeRequestTrace is the tracing state of a WriteRequest. The spans in spans end when the write
+// is durable. responseSpanParents holds the parent context for the span of each response, in
+// ascending order of log index.
 type writeRequestTrace struct {
 	spans               []*trace.Span
 	responseSpanParents []incomingWriteTrace
 }
 
-// startFsyncSpan returns the fsync span of a commit, and starts it if fsync is nil. The span is a
-// sibling of the first traced write's span, not a child. It links to the write's span, and Jaeger
-// shows a span that links to its own parent as having no parent.
+// startFsyncSpan returns the span for the fsync of a store commit. It starts that span if fsync is
+// nil.
+//
+// The fsync span is a sibling of the first traced write's span, not its child. The fsync span links
+// to the write's span, and Jaeger would show a span that links to its own parent as having no
+// parent.
 func (l *LogWriter) startFsyncSpan(fsync *trace.Span, w *writeRequestTrace) *trace.Span {
 	if fsync == nil {
 		fsync = l.cfg.Tracing.startSpan(trace.SpanFsync, w.spans[0].Above())
@@ -79,10 +82,10 @@ func endFsyncSpan(fsync *trace.Span, ws []*WriteRequest, appends uint64) {
 	}
 }
 
-// startResponseSpans starts a response span for each traced write or vote that env acknowledges for
-// the first time.
+// startResponseSpans starts a response span for each traced write or vote that the outgoing
+// response env acknowledges. It skips the writes that an earlier response has acknowledged.
 func (t Tracing) startResponseSpans(w *writeRequestTrace, env *raftv1.Envelope) (contexts []trace.Carried) {
-	upTo := uint64(0) // votes are recorded under index 0
+	upTo := uint64(0) // a vote has no log index, so its span parent is stored with index 0
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		if upTo = env.GetIndex(); env.GetReject() {
@@ -112,14 +115,15 @@ func (t *traces) setDependencies(m *sharedState, s *membershipChanger) {
 	t.eventTraces = eventTraces{sharedState: m, writes: &t.writeTraces, membershipChanger: s}
 }
 
-// hasOpenTraces reports whether Raft messages must be inspected for tracing.
+// hasOpenTraces reports whether an entry, an election or a leadership transfer is being traced.
+// Raft messages need to be inspected for tracing only in that case.
 func (t *traces) hasOpenTraces() bool {
 	return t.tracedEntries != nil || t.election != nil || t.leaderTransferSpan != nil
 }
 
 // matchProposalsToEntries finds the Raft entry into which each traced proposal was merged, and
-// starts tracing that entry. An entry's index is not known until it appears in the storage append
-// m.
+// starts tracing that entry. It searches the MsgStorageAppend m, because that message is the first
+// to carry an entry's log index.
 func (t *traces) matchProposalsToEntries(m *raftpb.Message) {
 	for _, e := range m.GetEntries() {
 		if e.GetType() != raftpb.EntryNormal && t.confChangeSpan != nil {

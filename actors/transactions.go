@@ -14,28 +14,31 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// TransactionRequest carries a client's request to the coordinator of its transactional ID. As with
-// ConsumerGroupRequest, the reply normally runs on the replica's goroutine.
+// TransactionRequest carries a client's request to the transaction coordinator for the request's
+// transactional ID. The reply callback runs on the replica's goroutine, unless the message cannot
+// be delivered.
 type TransactionRequest struct{ Request transaction.Request }
 
 // TransactionalOffsetCommit carries Kafka's TxnOffsetCommit to the consumer group's coordinator.
-// Request.Producer must be Writer.Producer.
+// Request.Producer must equal Writer.Producer.
 type TransactionalOffsetCommit struct {
 	Writer     transaction.Writer
 	Connection transaction.Connection
 	Request    *coordinator.OffsetCommitRequest
 
-	ProducerTrace trace.Context // see Propose
+	ProducerTrace trace.Context // see Propose.ProducerTrace
 }
 
-// TransactionMessage is a message between the leaders of a coordinator and a participant.
+// TransactionMessage carries a message between a transaction coordinator and a participant (a Raft
+// group that the transaction writes to). The sender and the receiver are both Raft leaders.
 type TransactionMessage struct {
 	From    transaction.Address
 	Message *coordinatorv1.TransactionMessage
 }
 
-// CoordinatorWaitObserver is an optional interface of a ProposeReply. It reports the time in which a
-// transactional append waits for its coordinator, and not for the disk. Its methods must not block.
+// CoordinatorWaitObserver is an optional interface that a ProposeReply can implement. The replica
+// calls it when a transactional append starts and stops waiting for its transaction coordinator.
+// The caller can then distinguish that wait from a wait for the disk. The methods must not block.
 type CoordinatorWaitObserver interface {
 	// BeginCoordinatorWait returns an error if the append must fail instead of waiting.
 	BeginCoordinatorWait() error
@@ -50,24 +53,31 @@ type TransactionalStateMachine interface {
 	Transactions() *transaction.ParticipantState
 }
 
-// transactionLeader runs a leader's roles in transactions. A partition is a participant. A
-// coordinator group is both a coordinator and, for the offsets of its consumer groups, a
-// participant. The roles start on first use, after all entries of earlier terms are applied.
+// transactionLeader handles Kafka transactions on a Raft leader, in up to two roles. The
+// coordinator role decides the outcome of transactions. The participant role accepts a
+// transaction's writes.
+//
+// A partition has only the participant role. A coordinator's Raft group has both roles, because
+// transactions also write consumer group offsets to it. A role starts on first use, after all
+// entries of earlier terms are applied.
 type transactionLeader struct {
 	*sharedState
 	proposer          *proposer
 	linearizableReads *readIndexQueue
-	groupCoordinator  *groupCoordinator // runs the callbacks, and detects pauses of the process
+	// groupCoordinator runs the callbacks of finished transaction commands, and detects pauses of
+	// the process.
+	groupCoordinator *groupCoordinator
 
-	coordinator        *transaction.Coordinator // nil unless active
-	participant        *transaction.Participant // nil unless active
-	traces             *transaction.Traces      // nil unless active and tracing is enabled
+	coordinator        *transaction.Coordinator // nil until the transaction coordinator role starts
+	participant        *transaction.Participant // nil until the transaction participant role starts
+	traces             *transaction.Traces      // nil until a role starts, and if tracing is disabled
 	awaitingActivation []any
 
 	ticksUntilOrphanCheck, ticksUntilIDExpiry int
 }
 
-// receive handles a transactional Propose, or one of the messages in this file.
+// receive handles a transactional Propose, a TransactionRequest, a TransactionalOffsetCommit or a
+// TransactionMessage.
 func (t *transactionLeader) receive(msg any) {
 	switch {
 	case t.leaderTerm == 0 || t.fatalErr != nil:
@@ -81,7 +91,8 @@ func (t *transactionLeader) receive(msg any) {
 	}
 }
 
-// failTransactionRequest fails a message that transactionLeader.receive accepts.
+// failTransactionRequest fails msg with err. msg is a transactional Propose or another message that
+// transactionLeader.receive handles.
 func failTransactionRequest(msg any, err error) {
 	if p, ok := msg.(*Propose); ok {
 		p.reject(err)
@@ -113,7 +124,8 @@ func (t *transactionLeader) serve(msg any) {
 	}
 }
 
-// tracedWriteReply ends the span of an append in its transaction's trace.
+// tracedWriteReply wraps the reply of a transactional append. When the result arrives, it ends the
+// span that represents the append in the transaction's trace.
 type tracedWriteReply struct {
 	ProposeReply
 	span *trace.Span
@@ -153,8 +165,9 @@ func (t *transactionLeader) admitAppend(m *Propose) {
 	})
 }
 
-// commitOffsets checks the consumer's membership only once the transaction has begun here. The
-// group could otherwise rebalance between the check and the proposal.
+// commitOffsets commits a consumer group's offsets in a transaction. It first waits until the
+// transaction has begun in this Raft group, and only then checks that the consumer is a member. In
+// the opposite order, the consumer group could rebalance between the check and the proposal.
 func (t *transactionLeader) commitOffsets(m *TransactionalOffsetCommit) {
 	if err := t.participant.CheckConnection(m.Writer, m.Connection); err != nil {
 		m.Request.Refuse(err)
@@ -170,9 +183,12 @@ func (t *transactionLeader) commitOffsets(m *TransactionalOffsetCommit) {
 	})
 }
 
-// deliverToCoordinator passes on a participant's message. After a pause of the process, it first
-// confirms leadership: the coordinator could allow a transaction that ended so long ago that the
-// participant has forgotten it.
+// deliverToCoordinator passes a participant's message to the transaction coordinator.
+//
+// If the process has been paused, a request to begin a transaction first waits until a quorum
+// confirms this leader. A deposed coordinator could otherwise approve a transaction that has
+// already ended. If it ended long ago, the participant has no record of it and cannot detect the
+// mistake.
 func (t *transactionLeader) deliverToCoordinator(m *TransactionMessage) {
 	c := t.coordinator
 	if c == nil {
@@ -188,15 +204,18 @@ func (t *transactionLeader) deliverToCoordinator(m *TransactionMessage) {
 	}
 	resumedAt := t.groupCoordinator.processResumedAtMillis
 	t.ConfirmLeadership(func(err error) {
-		if err == nil && c == t.coordinator { // otherwise the participant asks again
+		if err == nil && c == t.coordinator {
+			// Drop the message unless this replica is still the coordinator. The participant then
+			// repeats its request.
 			t.groupCoordinator.onLeadershipConfirmed(resumedAt)
 			deliver()
 		}
 	})
 }
 
-// activateIfLeader starts the coordinator's role at the beginning of a term, and serves the messages
-// that have waited for that.
+// activateIfLeader does nothing until this replica is leader and has applied an entry of its term.
+// It then starts the transaction coordinator, if this Raft group has one, and serves the messages
+// that arrived in the meantime.
 func (t *transactionLeader) activateIfLeader() {
 	if t.leaderTerm == 0 || t.appliedState.AppliedTerm != t.leaderTerm {
 		return
@@ -235,7 +254,8 @@ func (t *transactionLeader) activate() {
 	}
 }
 
-// deactivate ends both roles at the end of a term, and fails the waiting requests with err.
+// deactivate stops the transaction coordinator and participant roles when this replica's leadership
+// ends. It fails the waiting requests with err.
 func (t *transactionLeader) deactivate(err error) {
 	if t.coordinator != nil {
 		t.coordinator.Shutdown(err)
@@ -269,8 +289,9 @@ func (t *transactionLeader) ProposeParticipant(c *coordinatorv1.ParticipantComma
 	proposeTransactionCommand(t, payload, err, span, then)
 }
 
-// proposeTransactionCommand proposes payload unless encodeErr is set. The callback gets the
-// outcome's Value. span is nil unless the command is traced.
+// proposeTransactionCommand proposes payload, and passes the state machine's result (Outcome.Value)
+// to the callback. If encodeErr is not nil, it proposes nothing and the callback receives
+// encodeErr. span is nil unless the command is traced.
 func proposeTransactionCommand[T any](t *transactionLeader, payload []byte, encodeErr error, span *trace.Span, then func(T, error)) {
 	reply := transactionCommandReply[T]{t.groupCoordinator, then}
 	if encodeErr != nil {
@@ -293,7 +314,7 @@ var errInvalidTransactionCommand = errors.New("the state machine cannot apply th
 
 // Proposed implements ProposeReply.
 func (r transactionCommandReply[T]) Proposed(res ProposeResult) {
-	value, _ := res.Outcome.Value.(T) // the zero value, unless the command was accepted
+	value, _ := res.Outcome.Value.(T) // value is the zero value unless the command was accepted
 	rejection, _ := res.Outcome.Value.(error)
 	if res.Outcome.Verdict == raftcore.Invalid {
 		rejection = errInvalidTransactionCommand
@@ -323,8 +344,9 @@ func (t *transactionLeader) advanceTicks(ticks int) {
 	t.advanceExpiryTimers(ticks)
 }
 
-// advanceExpiryTimers advances the timers that also run while the group is quiesced. The timeouts of
-// waiting writes are not among them: a write that wakes the group has not waited for those ticks.
+// advanceExpiryTimers advances the transaction timers that keep running while the Raft group is
+// quiesced. It does not advance the timeouts of waiting writes. A write that wakes the Raft group
+// has only just arrived, so the ticks that passed earlier must not count against it.
 func (t *transactionLeader) advanceExpiryTimers(ticks int) {
 	if ticks == 0 || t.leaderTerm == 0 || t.appliedState.AppliedTerm != t.leaderTerm || t.cfg.TransactionCluster == nil {
 		return
@@ -361,8 +383,10 @@ func (t *transactionLeader) fillStatus(s *Status) {
 	}
 }
 
-// hasPendingWork returns true while a coordinator has an open transaction, because its timeout needs
-// ticks. A participant may quiesce during a transaction.
+// hasPendingWork reports whether transactional work keeps the Raft group from quiescing. A
+// transaction coordinator stays awake while a transaction is open, because the transaction's
+// timeout needs ticks. A participant (a Raft group that the transaction writes to) may quiesce
+// while the transaction is open.
 func (t *transactionLeader) hasPendingWork() bool {
 	return t.coordinator != nil && t.coordinator.IsBusy() || t.participant != nil && t.participant.IsBusy() || len(t.awaitingActivation) > 0
 }

@@ -23,7 +23,9 @@ func (c *fakeTransactionCluster) Send(_ raftcore.GroupID, m *coordinatorv1.Trans
 	c.sent = append(c.sent, m)
 }
 
-// observedAppend is the reply of a transactional append. It refuses to wait if waitErr is set.
+// observedAppend records the result of a transactional append, and whether the append is waiting
+// for its transaction coordinator. If waitErr is set, the append fails with waitErr instead of
+// waiting.
 type observedAppend struct {
 	proposalResult
 	waitErr   error
