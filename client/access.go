@@ -94,8 +94,8 @@ func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRe
 }
 
 // callNonIdempotent makes an AccessService call such as CreateUser, with retries. maybeApplied
-// reports whether an attempt that failed may have taken effect anyway, because only its response
-// was lost.
+// reports whether a failed attempt may have taken effect anyway. That happens if the request
+// arrived and only its response was lost.
 func (c *rpcClient) callNonIdempotent(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient, ...grpc.CallOption) error) (maybeApplied bool, err error) {
 	err = c.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		var p peer.Peer
@@ -208,12 +208,15 @@ const (
 )
 
 // requireClusterVersion returns an UpgradeIncomplete error if the cluster version is below
-// minVersion. Nodes on an earlier build would ignore the new fields of a request and report success.
+// minVersion. The client must check this itself, because a node on an earlier build would ignore
+// the new fields of a request and report success.
 func requireClusterVersion(ctx context.Context, c *Client, op, feature string, minVersion uint32) error {
 	users, err := c.ListUsers(ctx)
 	switch {
 	case errors.Is(err, NotAllowed):
-		return nil // the request itself gets the error that names the permission that it needs
+		// The caller may not read the cluster version, so skip the check. The actual request then
+		// fails with an error that names the required permission.
+		return nil
 	case err != nil || users.GetVersion() >= minVersion:
 		return err
 	}
@@ -265,8 +268,8 @@ func (c *Client) SetAuthenticationRequired(ctx context.Context, required bool) e
 		return err
 	}
 	return c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-		// Nodes ignore On here. It is set so that an earlier build can never read the request as one
-		// to disable authorization.
+		// Current builds ignore On when AuthenticationRequired is set. An earlier build reads only
+		// On, and would disable authorization if On were false.
 		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: true, AuthenticationRequired: &required})
 		return err
 	})
