@@ -204,9 +204,9 @@ func (t *transactionLeader) deliverToCoordinator(m *TransactionMessage) {
 	}
 	resumedAt := t.groupCoordinator.processResumedAtMillis
 	t.ConfirmLeadership(func(err error) {
+		// Deliver the message only if this replica is still the coordinator. Otherwise the message
+		// is dropped, and the participant repeats its request.
 		if err == nil && c == t.coordinator {
-			// Drop the message unless this replica is still the coordinator. The participant then
-			// repeats its request.
 			t.groupCoordinator.onLeadershipConfirmed(resumedAt)
 			deliver()
 		}
