@@ -16,8 +16,8 @@ type FS interface {
 type File interface {
 	// At the end of the file, ReadAt returns the available bytes and io.EOF.
 	io.ReaderAt
-	// WriteParts writes the buffers in parts consecutively, starting at offset at. It may reslice
-	// the elements of parts, but does not change their bytes.
+	// WriteParts writes the buffers in parts consecutively, starting at the given file offset. It
+	// may reslice the elements of parts, but does not change their bytes.
 	WriteParts(parts [][]byte, at int64) error
 	// Sync makes all earlier writes durable.
 	Sync() error

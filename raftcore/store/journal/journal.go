@@ -12,14 +12,15 @@ import (
 
 const (
 	segmentBytesDefault = 64 << 20
-	// After a small frame, the journal zero-fills enough file space for preallocatedFrames more
-	// frames of that size. Those frames then overwrite allocated blocks, so their fsyncs need not
-	// write file system metadata.
+	// preallocatedFrames sets how much file space the journal fills with zeros after a small frame:
+	// enough for this many more frames of the same size. Those frames then overwrite allocated
+	// blocks, so their fsyncs need not write file system metadata.
 	//
 	// Zero-filling writes each byte twice. It is therefore done only while the average frame fits
-	// in one disk block, which is the least that an fsync writes anyway.
+	// in one disk block, because an fsync writes at least a whole block anyway.
 	preallocatedFrames = 32
-	// Number of recent frames that the average frame size covers, roughly.
+	// frameSizeAverageWindow is roughly the number of recent frames in the moving average of the
+	// frame size.
 	frameSizeAverageWindow = 16
 	smallFrameBytes        = 16 << 10
 	blockBytes             = 4 << 10
@@ -32,12 +33,13 @@ type Options struct {
 	// SegmentBytes is the size at which a new segment is started; 0 means 64 MiB. Disk space is
 	// reclaimed one segment at a time.
 	SegmentBytes int64
-	// OnTornTail, if not nil, is called by Open when the last segment was not closed cleanly. end
-	// is the position at which its valid frames end.
+	// OnTornTail, if not nil, is called by Open when the last segment was not closed cleanly. Its
+	// argument is the position just after the segment's last valid frame.
 	OnTornTail func(end Position)
 }
 
-// Journal is an append-only log of committed batches, stored in segment files.
+// Journal is an append-only log that is stored in segment files. Each of its frames holds one batch
+// of changes to the node's store.
 type Journal struct {
 	segmentRegistry
 	segmentBytes    int64
@@ -64,8 +66,9 @@ type Journal struct {
 // EndPosition returns the position just after the last appended frame.
 func (j *Journal) EndPosition() Position { return Position(j.endPosition.Load()) }
 
-// Append writes one commit as a frame and returns the locations of its values. The returned slice
-// is valid until the next call. The frame is not durable until Sync.
+// Append writes one batch of store changes (encoded operations and their values) as one frame, and
+// returns the locations of the values. The returned slice is valid until the next call. The frame
+// is not durable until Sync.
 func (j *Journal) Append(ops []byte, values []Value) ([]ValueSpan, error) {
 	if err := j.failureErr(); err != nil {
 		return nil, err
@@ -92,9 +95,9 @@ func (j *Journal) Append(ops []byte, values []Value) ([]ValueSpan, error) {
 	return j.valueSpans, j.writeFrame(end.Offset(), j.countUncachedBuffers(values, end))
 }
 
-// preallocateZeros allocates file space by queuing zeros to be written after the current frame,
-// which ends at offset end. It does so only for small frames, and only if that space is not
-// allocated yet.
+// preallocateZeros allocates file space by adding zeros to the pending write, after the current
+// frame. The end argument is the file offset at which that frame ends. Zeros are added only after
+// small frames, and only if the space is not allocated yet.
 func (j *Journal) preallocateZeros(end int64) {
 	bytes := end - j.writeOffset
 	j.avgFrameBytes += (bytes - j.avgFrameBytes) / frameSizeAverageWindow
@@ -121,11 +124,12 @@ func (j *Journal) writeFrame(end int64, uncachedParts int) error {
 var zeroFillBuffer = make([]byte, preallocatedFrames*smallFrameBytes+blockBytes)
 
 // WriteSyncMarker records on disk how far the journal is fsynced. A later Open can then distinguish
-// lost frames from a torn tail. Like Append, it must be called by one goroutine at a time.
+// the loss of fsynced frames from an incomplete last write. Like Append, WriteSyncMarker must be
+// called by one goroutine at a time.
 //
 // The marker is an empty frame at the start of the next disk block. A disk loses or tears whole
-// blocks, so a marker in the last block would be lost with the frames. Later frames overwrite the
-// marker.
+// blocks, so a marker that shared a block with the last frames would be lost together with them.
+// Later frames overwrite the marker.
 func (j *Journal) WriteSyncMarker() error {
 	if j.lastSyncMarkerPosition >= j.EndPosition() {
 		return j.failureErr()
@@ -214,12 +218,14 @@ func (j *Journal) startSegment(id uint32) error {
 	j.currentSegment, j.currentFile, j.writeOffset, j.preallocatedEnd = s, s.file, 0, 0
 	j.endPosition.Store(uint64(PositionAt(id, 0)))
 	j.syncedPosition.Store(uint64(PositionAt(id, 0)))
-	j.lastSyncMarkerPosition = PositionAt(id, 0) // the previous segment was closed cleanly, so it needs no marker
+	// No sync marker is needed yet, because the previous segment was sealed and fsynced.
+	j.lastSyncMarkerPosition = PositionAt(id, 0)
 	return nil
 }
 
-// ReadValueInto reads the value at s and appends it to dst. The segment must be pinned. It returns
-// ErrDamaged if the value differs from what was written.
+// ReadValueInto reads the value that s locates and appends it to dst. The caller must have called
+// Pin, so that the value's segment file is not deleted. ReadValueInto returns ErrDamaged if the
+// value differs from what was written.
 func (j *Journal) ReadValueInto(dst []byte, s ValueSpan) ([]byte, error) {
 	j.pageCacheBypass.recordRead(s)
 	return j.ReadValueForMaintenance(dst, s)
@@ -242,8 +248,9 @@ func (j *Journal) ReadValueForMaintenance(dst []byte, s ValueSpan) ([]byte, erro
 	return dst[:end], nil
 }
 
-// Prefetch starts to read the value at s into the page cache. The segment must be pinned. Prefetch
-// is only a hint: it ignores failures, which a read of the value reports.
+// Prefetch starts to read the value that s locates into the page cache. The caller must have called
+// Pin, so that the value's segment file is not deleted. Prefetch ignores errors, because a later
+// read of the value reports them.
 func (j *Journal) Prefetch(s ValueSpan) {
 	segment, err := j.acquireSegment(s.Position.Segment())
 	if err != nil {

@@ -54,7 +54,8 @@ func appendCommit(t testing.TB, j *Journal, ops string, values ...string) append
 	return appendedCommit{ops, values, slices.Clone(spans), j.EndPosition()}
 }
 
-// openAndReplay opens a journal and returns the replayed commits, including their values.
+// openAndReplay opens a journal and returns the contents of each replayed frame, including its
+// values.
 func openAndReplay(o Options, from Position) (j *Journal, replayed []appendedCommit, err error) {
 	j, err = Open(o, from, func(f *Frame) error {
 		if len(f.EncodedOps) > 0 {
@@ -112,7 +113,9 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 					synced = len(want)
 				}
 			}
-			if synced > 0 && rnd.IntN(2) == 0 { // advance the replay start, as an index flush would
+			if synced > 0 && rnd.IntN(2) == 0 {
+				// Sometimes start the replay after the synced commits. The store does this once it
+				// has flushed its index to disk.
 				from, want, synced = want[synced-1].end, want[synced:], 0
 			}
 			if rnd.IntN(5) == 0 {
@@ -133,7 +136,8 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 	}
 }
 
-// A flipped bit in a synced journal is either detected or leaves all commits unchanged.
+// After one bit of an fsynced journal is flipped, Open must either report corruption or replay all
+// data unchanged.
 func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 	for seed := range uint64(700) {
 		rnd := rand.New(rand.NewPCG(seed, 2))

@@ -50,8 +50,8 @@ func (m *MemFS) InjectWriteError(err error) {
 }
 
 // Crash returns a copy of the directory as a power loss would leave it. It calls the keep callback
-// for each unsynced write, file by file. The callback returns how many bytes of that write reached
-// the disk.
+// for each write that was not fsynced, file by file. The callback returns how many bytes of that
+// write reached the disk.
 func (m *MemFS) Crash(keep func(write uint64, bytes int) int) *MemFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()

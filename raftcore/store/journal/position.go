@@ -41,8 +41,9 @@ type ValueSpan struct {
 // Value is a value to be written to the journal. Its bytes are Header followed by Data.
 type Value struct {
 	Header, Data []byte
-	// SkipPageCache is a hint that the value will not be read soon. The journal honors the hint
-	// only for values at the end of a frame.
+	// SkipPageCache is a hint that the value will not be read soon, and so need not stay in the
+	// page cache. The journal honors the hint only for the trailing values of a Journal.Append
+	// call.
 	SkipPageCache bool
 }
 

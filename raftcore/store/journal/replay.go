@@ -36,8 +36,8 @@ func (j *Journal) replayFrames(start Position, replay func(*Frame) error) (next 
 	if err != nil {
 		return 0, err
 	}
-	// Replay begins in the segment that contains start. Older segments are needed only for their
-	// values, and may have been deleted.
+	// Replay begins in the segment that contains start. Older segments are not replayed and may
+	// have been deleted. They are kept only while the store still reads values from them.
 	next = max(start.Segment(), 1)
 	for i, id := range ids {
 		if id < next {
@@ -95,8 +95,8 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 	return writeSegmentEndFrame(s.file, end)
 }
 
-// writeSegmentEndFrame writes and fsyncs an end-of-segment frame at position end. Any data after
-// that frame is ignored from then on.
+// writeSegmentEndFrame writes and fsyncs an end-of-segment frame at the given position. Replay
+// ignores any data after that frame.
 func writeSegmentEndFrame(file File, end Position) error {
 	if err := file.WriteParts([][]byte{appendSegmentEndFrame(nil, end, end)}, end.Offset()); err != nil {
 		return err
@@ -128,8 +128,8 @@ type segmentReader struct {
 	valueSpanBuf []ValueSpan
 }
 
-// readBytes returns n bytes starting at offset at, or fewer at the end of the file. The slice is
-// valid until the next call.
+// readBytes returns n bytes from the given file offset, or fewer at the end of the file. The slice
+// is valid until the next call.
 func (r *segmentReader) readBytes(at int64, n int) ([]byte, error) {
 	if at < r.bufOffset || at+int64(n) > r.bufOffset+int64(len(r.buf)) {
 		buf := r.buf[:cap(r.buf)]
@@ -182,11 +182,12 @@ func (r *segmentReader) walkFrames(start Position, f func(*Frame) (bool, error))
 	}
 }
 
-// findSyncedPosition returns the highest position known to have been fsynced. Each frame header
-// records such a position, and start is one too.
+// findSyncedPosition returns the highest position that is known to have been fsynced. Each frame
+// header records how far the journal was fsynced when the frame was written. The start position
+// also counts as fsynced.
 //
-// It fsyncs the file first, because after a process crash, readable data may exist only in the page
-// cache.
+// findSyncedPosition fsyncs the file first, because after a process crash, readable data may exist
+// only in the page cache.
 func (r *segmentReader) findSyncedPosition(start Position) (synced Position, err error) {
 	if err := r.file.Sync(); err != nil {
 		return 0, err
@@ -210,9 +211,9 @@ func (r *segmentReader) findSyncedPosition(start Position) (synced Position, err
 	return max(synced, beyond), err
 }
 
-// scanForSyncedPosition searches the file from the given offset for valid frame headers, and
-// returns the highest fsynced position that they record. It tries every byte offset, because the
-// frame boundaries after a corrupt header are unknown.
+// scanForSyncedPosition searches the file from the given offset for valid frame headers. Each
+// header records how far the journal was fsynced, and the highest such position is returned. The
+// search tries every byte offset, because the frame boundaries after a corrupt header are unknown.
 func (r *segmentReader) scanForSyncedPosition(offset int64) (synced Position, err error) {
 	magic := binary.LittleEndian.AppendUint32(nil, frameMagic)
 	buf := make([]byte, ReplayReadBufferBytes)

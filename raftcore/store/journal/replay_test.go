@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// Once WriteSyncMarker has run, Open must report the loss of the last disk block as corruption. It
-// must not discard the block as a torn tail.
+// Once WriteSyncMarker has run, Open must report the loss of the last disk block of data as
+// corruption. It must not treat the loss as an incomplete last write and discard the block.
 func TestOpenDetectsLostLastBlock(t *testing.T) {
 	m := NewMemFS()
 	j, _, err := openAndReplay(Options{FS: m}, 0)

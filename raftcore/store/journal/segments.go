@@ -35,9 +35,9 @@ type segmentRegistry struct {
 	newestPin     *SegmentPin
 }
 
-// SegmentPin keeps segments readable for a reader, even if they are dropped after the pin was
-// taken. Pins form a linked list from oldest to newest. Each call of Drop starts a new SegmentPin,
-// which all readers share until the next call.
+// SegmentPin keeps segments readable for a reader, even if Drop is called for them after the pin
+// was taken. Pins form a linked list from oldest to newest. Each Drop call adds a new SegmentPin to
+// the list, and all Pin calls return that pin until the next Drop call.
 type SegmentPin struct {
 	holderCount     int
 	droppedSegments []uint32 // segments dropped while this was the newest pin
@@ -192,8 +192,8 @@ func (s *segmentRegistry) Unpin(p *SegmentPin) {
 	p.holderCount--
 }
 
-// Drop marks segments as no longer needed. Existing pins keep them readable. DeleteDropped deletes
-// them once those pins are released.
+// Drop marks segments as no longer needed. A caller that has already called Pin can still read
+// them. DeleteDropped deletes the segments once all such callers have called Unpin.
 func (s *segmentRegistry) Drop(ids ...uint32) {
 	if len(ids) == 0 {
 		return
