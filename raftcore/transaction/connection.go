@@ -1,44 +1,51 @@
 package transaction
 
-// Connection identifies the client connection of a request in version 1 of Kafka's transaction
-// protocol. It is zero in version 2.
+// Connection identifies the client connection that a request arrived on. It is used to detect
+// delayed requests in version 1 of Kafka's transaction protocol, and is zero in version 2.
 //
-// In version 1, all transactions of a producer have the same epoch. A request that the network has
-// delayed could thus end the next transaction, or add old offsets to it. The client has abandoned
-// the connection of such a request, and will not repeat the request there. A request on an older
-// connection is therefore rejected once with ErrRepeatRequest.
+// In version 1, all transactions of a producer have the same epoch. A request that the network
+// delayed could therefore end the next transaction, or add old offsets to it. A request on an older
+// connection is thus rejected once with ErrRepeatRequest. A client that still uses the connection
+// repeats the request, and then succeeds. A delayed request is never repeated on its connection,
+// because the client has abandoned that connection.
 type Connection struct {
-	// ID is the position of the connection among those that the node has accepted, from 1.
+	// ID numbers the connections in the order in which the node accepted them, starting at 1.
 	ID uint64
-	// NewestID is the highest ID on the node when the request arrived.
+	// NewestID is the ID of the newest connection that the node had accepted when the request
+	// arrived.
 	NewestID uint64
 }
 
-// connectionsPerGenerationMax bounds the memory of a connectionHistory.
+// connectionsPerGenerationMax limits the entries in each of the two maps of a connectionHistory.
+// When the recent map is full, it replaces the older map.
 const connectionsPerGenerationMax = 20_000
 
-// connectionHistory remembers the connection of the last request of recently used transactional
-// IDs. It lasts for one term. The zero value is ready to use.
+// connectionHistory maps each recently used transactional ID to the client connection that its last
+// request arrived on. A Raft leader keeps it for one term. The zero value is ready to use.
 type connectionHistory struct {
 	recent, older map[string]lastRequest
-	// newestAtStart is Connection.NewestID at a time after all requests that are not in the maps.
+	// newestAtStart is the node's highest connection ID at the time when the recent map was
+	// created. For a transactional ID that is in neither map, it replaces the NewestID of the last
+	// request.
 	newestAtStart uint64
 }
 
 type lastRequest struct {
 	Connection
-	rejectedID uint64 // the connection whose request was last rejected with a retriable error, or 0
+	rejectedID uint64 // the ID of the connection that last got ErrRepeatRequest, or 0
 }
 
-// record notes that a request is executed.
+// record saves c as the connection of the latest executed request for a transactional ID.
 func (h *connectionHistory) record(id string, c Connection) {
 	if c.ID != 0 {
 		h.put(id, lastRequest{Connection: c}, c)
 	}
 }
 
-// check returns ErrRepeatRequest if a request may have been overtaken by a later one, and records
-// it otherwise. hadRequests reports whether a request that is not in the history could matter.
+// check returns ErrRepeatRequest if a request on connection c may be older than a request that was
+// already executed for the transactional ID. Otherwise it records the request.
+//
+// hadRequests is true if the ID may have had earlier requests that the history does not contain.
 func (h *connectionHistory) check(id string, c Connection, hadRequests bool) error {
 	if c.ID == 0 {
 		return nil

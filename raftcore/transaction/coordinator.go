@@ -12,28 +12,29 @@ import (
 // expiriesPerCallMax limits how many transactional IDs one call of ExpireIDs deletes.
 const expiriesPerCallMax = 2000
 
-// graceTermsMax is for how many terms a transaction gets Limits.GraceMillis from each new leader.
-// Without a limit, frequent leader changes would keep an abandoned transaction open forever.
+// graceTermsMax limits how many Raft terms can extend an open transaction's deadline. Each new
+// leader gives the transaction at least Limits.GraceMillis, so without this limit, frequent leader
+// changes would keep an abandoned transaction open forever.
 const graceTermsMax = 10
 
-// Coordinator serves transactional IDs on the leader of a coordinator group, for one Raft term. It
-// holds the timeouts, the waiting requests and the progress of sending end commands. The next leader
-// rebuilds all of that from the CoordinatorState.
+// Coordinator runs the transactions of one coordinator Raft group on its leader, for one term. It
+// holds the transaction timeouts and the waiting requests, and tracks which participants still need
+// the result of a transaction. The next leader rebuilds its Coordinator from the CoordinatorState.
 type Coordinator struct {
 	cfg         Config
 	state       *CoordinatorState
 	nowMillis   int64 // time since the term began, advanced by ticks
 	connections connectionHistory
-	// active holds the IDs that have an unfinished transaction. activeInOrder has the same elements,
-	// in the order in which they were added.
+	// active holds the transactional IDs that have a transaction that is open or still ending.
+	// activeInOrder has the same elements, in the order in which they were added.
 	active        map[string]*activeID
 	activeInOrder []*activeID
 	isBusy        bool
 	shutdownErr   error // set once the term has ended
 }
 
-// NewCoordinator returns the Coordinator for a new leader's term. unixMillis is the time according
-// to a majority of the replicas, or 0 if their clocks disagree.
+// NewCoordinator returns the Coordinator for a new leader's term. unixMillis is the current time on
+// which the clocks of a majority of the replicas agree, or 0 if they disagree.
 func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordinator {
 	cfg.Limits = cfg.Limits.withDefaults()
 	c := &Coordinator{cfg: cfg, state: s, active: map[string]*activeID{}}
@@ -57,7 +58,8 @@ func (c *Coordinator) Stats() (ids, open int) { return len(c.state.byID), c.stat
 // IsBusy reports whether AdvanceClock must be called regularly. Otherwise occasional calls suffice.
 func (c *Coordinator) IsBusy() bool { return c.isBusy }
 
-// AdvanceClock aborts the transactions that have timed out, and repeats unanswered messages.
+// AdvanceClock advances the coordinator's clock by millis. It aborts the transactions that have
+// timed out, and resends the messages that have had no response.
 func (c *Coordinator) AdvanceClock(millis int64) {
 	c.nowMillis, c.isBusy = c.nowMillis+millis, false
 	for _, a := range c.activeInOrder {
@@ -85,7 +87,8 @@ func (c *Coordinator) Shutdown(err error) {
 	}
 }
 
-// propose replicates a command, together with the confirmations that no other command carries.
+// propose replicates a command. It attaches the participants' confirmations of ended transactions
+// that have not been proposed yet, so that they need no command of their own.
 func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then func(Result, error)) {
 	a := c.active[command.GetId()]
 	command.EpochLimit, command.Confirmations = c.cfg.Limits.Epoch, a.takeConfirmations()
@@ -104,7 +107,9 @@ func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then fu
 	})
 }
 
-// proposeAndReply proposes a command, and replies with the producer's identity after it.
+// proposeAndReply proposes a command, and replies with the resulting producer ID and epoch. If
+// awaitParticipants is set, it first waits until the participants have confirmed all ended
+// transactions.
 func (c *Coordinator) proposeAndReply(command *coordinatorv1.TransactionCommand, awaitParticipants bool, reply func(Producer, error)) {
 	c.propose(command, func(r Result, err error) {
 		finish := func(err error) {
@@ -125,7 +130,8 @@ func (c *Coordinator) afterConfirmingLeadership(then func(error)) {
 	c.cfg.Replica.ConfirmLeadership(func(err error) { then(cmp.Or(err, c.shutdownErr)) })
 }
 
-// addParticipants adds groups, which must be distinct, to the transaction of p.
+// addParticipants adds the given Raft groups, which must be distinct, to the transaction of
+// producer p.
 func (c *Coordinator) addParticipants(id string, p *coordinatorv1.ProducerIdentity, groups []uint64, then func(error)) {
 	if c.checkLimits(id, p, groups) == nil {
 		c.proposeAdd(id, p, groups, then)
@@ -148,8 +154,9 @@ func (c *Coordinator) proposeAdd(id string, p *coordinatorv1.ProducerIdentity, g
 	c.propose(&coordinatorv1.TransactionCommand{Id: id, Operation: op}, func(_ Result, err error) { then(err) })
 }
 
-// checkLimits returns an error if adding groups would exceed a limit. It does not count the commands
-// in flight, so a limit can be exceeded by those.
+// checkLimits returns an error if adding groups as participants would exceed the limit on
+// participants or on open transactions. It ignores commands that are proposed but not yet applied,
+// so concurrent requests can exceed a limit.
 func (c *Coordinator) checkLimits(id string, p *coordinatorv1.ProducerIdentity, groups []uint64) error {
 	t := c.state.byID[id]
 	count := len(t.GetOpen().GetParticipants())
@@ -161,7 +168,8 @@ func (c *Coordinator) checkLimits(id string, p *coordinatorv1.ProducerIdentity, 
 	switch {
 	case len(groups) > c.cfg.Limits.Participants:
 		return ErrTooManyParticipants
-	case !isSameProducer(t.GetProducer(), p): // the state machine rejects the command
+	case !isSameProducer(t.GetProducer(), p):
+		// p is not the current producer. Let the state machine reject the command.
 		return nil
 	case count > max(c.cfg.Limits.Participants, len(t.GetOpen().GetParticipants())):
 		return ErrTooManyParticipants
@@ -177,10 +185,12 @@ func (c *Coordinator) abortIfTimedOut(a *activeID) {
 		return
 	}
 	a.isAborting = true
-	c.forceAbort(t, &c.cfg.Counters.TimedOut, func(error) { a.isAborting = false }) // the next tick retries
+	// If the abort fails, the next AdvanceClock call retries it.
+	c.forceAbort(t, &c.cfg.Counters.TimedOut, func(error) { a.isAborting = false })
 }
 
-// forceAbort aborts the open transaction of t, unless it ends first.
+// forceAbort proposes to abort the open transaction of t. The command has no effect if the
+// transaction ends before the command is applied.
 func (c *Coordinator) forceAbort(t *coordinatorv1.TransactionalState, counter *atomic.Uint64, then func(error)) {
 	op := &coordinatorv1.TransactionCommand_ForceAbort{ForceAbort: t.GetOpen().GetNumber()}
 	c.propose(&coordinatorv1.TransactionCommand{Id: t.GetId(), Operation: op}, func(_ Result, err error) {
@@ -192,7 +202,7 @@ func (c *Coordinator) forceAbort(t *coordinatorv1.TransactionalState, counter *a
 }
 
 // ExpireIDs deletes the transactional IDs that have been unused for too long. unixMillis is the
-// time according to a majority of the replicas.
+// current time on which the clocks of a majority of the replicas agree.
 func (c *Coordinator) ExpireIDs(unixMillis int64) {
 	idleMillis, excess := c.cfg.Limits.IDIdleMillis, len(c.state.byID)-c.cfg.Limits.IDs/2
 	var candidates []*coordinatorv1.TransactionalState
@@ -210,7 +220,8 @@ func (c *Coordinator) ExpireIDs(unixMillis int64) {
 		}
 		op := &coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs{ExpireIfUpdatedByMs: t.GetUpdatedMs()}
 		c.propose(&coordinatorv1.TransactionCommand{Id: t.GetId(), Operation: op}, func(_ Result, err error) {
-			if err == nil { // otherwise the ID is in use again, or the next call retries
+			if err == nil {
+				// After an error, either the ID is in use again or the next ExpireIDs call retries.
 				c.cfg.Counters.ExpiredIDs.Add(1)
 			}
 		})
@@ -226,7 +237,8 @@ func (c *Coordinator) Receive(from Address, m *coordinatorv1.TransactionMessage)
 		c.recordConfirmation(m.EndResponse, uint64(from.Group))
 	case *coordinatorv1.TransactionMessage_OrphanCheck:
 		c.afterConfirmingLeadership(func(err error) {
-			if err == nil { // otherwise the participant asks again
+			if err == nil {
+				// After an error, send no response. The participant repeats its check later.
 				c.abortIfOrphaned(from, m.OrphanCheck)
 			}
 		})
@@ -259,8 +271,9 @@ func (c *Coordinator) serveBeginRequest(from Address, r *coordinatorv1.Transacti
 	}
 }
 
-// respondToBegin sends the begin command, or the reason for a definite rejection. In all other
-// cases it sends nothing, and the participant repeats its request.
+// respondToBegin responds to a participant's BeginRequest. It sends the begin command if the
+// transaction is open at that participant, or the error code if the request is definitely rejected.
+// Otherwise it sends nothing, and the participant repeats its request.
 func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMessage_BeginRequest, err error) {
 	response, t := &coordinatorv1.TransactionMessage_BeginResponse{Request: r}, c.state.byID[r.GetId()]
 	switch code, isDefinite := errors.AsType[Error](err); {
@@ -274,7 +287,9 @@ func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMes
 	c.cfg.Cluster.Respond(to, &coordinatorv1.TransactionMessage{FromGroup: uint64(c.cfg.Group), Message: &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: response}})
 }
 
-// abortIfOrphaned sends a participant an abort for a transaction that would otherwise never end.
+// abortIfOrphaned handles a participant's query about an open transaction. If the coordinator has
+// no record of that transaction at that participant, the transaction would never end, so the
+// coordinator responds with an abort command.
 func (c *Coordinator) abortIfOrphaned(participant Address, begin *coordinatorv1.ParticipantCommand) {
 	t := c.state.byID[begin.GetId()]
 	includesParticipant := func(known *coordinatorv1.Transaction) bool {

@@ -7,9 +7,10 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// stateUpdate applies one command to the state of a transactional ID. The state is nil if the ID
-// does not exist. A method that returns an error has changed nothing. Producer identities are
-// shared between fields, so they are replaced and never modified.
+// stateUpdate applies one command to the state of a transactional ID. The embedded state is nil if
+// the ID does not exist. A method that returns an error has changed nothing. Several fields of the
+// state can point to the same ProducerIdentity, so methods replace a ProducerIdentity and never
+// modify it.
 type stateUpdate struct {
 	*coordinatorv1.TransactionalState
 	command   *coordinatorv1.TransactionCommand
@@ -62,7 +63,9 @@ func isIdle(t *coordinatorv1.TransactionalState) bool {
 
 // applyInit gives a producer a new epoch, and aborts the open transaction.
 func (u *stateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) error {
-	if u.TransactionalState == nil { // as in Kafka, the producer of an expired ID starts afresh
+	if u.TransactionalState == nil {
+		// The transactional ID is new or has expired. As in Kafka, its producer gets a new producer
+		// ID.
 		if u.command.SpareProducerId == nil {
 			return ErrNeedsProducerID
 		}
@@ -70,7 +73,8 @@ func (u *stateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) error 
 		u.TransactionalState, u.isChanged = &coordinatorv1.TransactionalState{Id: u.command.GetId(), Producer: p, TimeoutMs: c.GetTimeoutMs()}, true
 		return nil
 	}
-	if isSameProducer(c.GetProducer(), u.GetPreviousProducer()) { // a retry, or the first request after a timeout
+	if isSameProducer(c.GetProducer(), u.GetPreviousProducer()) {
+		// The request is a retry, or the producer's first request after its transaction timed out.
 		return u.replaceReservedEpoch()
 	}
 	if c.GetProducer() != nil && u.checkProducer(c.GetProducer()) != nil {
@@ -90,8 +94,9 @@ func (u *stateUpdate) checkProducer(p *coordinatorv1.ProducerIdentity) error {
 	return checkCurrentProducer(u.TransactionalState, p, u.command.GetEpochLimit())
 }
 
-// usableProducer returns the current producer ID with the given epoch, or the spare producer ID if
-// that epoch is reserved for fencing.
+// usableProducer returns the current producer ID paired with the given epoch. If that epoch has
+// reached the epoch limit, it returns the command's spare (unused) producer ID with epoch 0
+// instead. The highest epoch is reserved for fencing.
 func (u *stateUpdate) usableProducer(epoch int32) (*coordinatorv1.ProducerIdentity, error) {
 	switch {
 	case epoch < cmp.Or(u.command.GetEpochLimit(), epochLimitDefault):
@@ -102,8 +107,9 @@ func (u *stateUpdate) usableProducer(epoch int32) (*coordinatorv1.ProducerIdenti
 	return &coordinatorv1.ProducerIdentity{Id: u.command.GetSpareProducerId()}, nil
 }
 
-// replaceReservedEpoch makes the current identity fit to be given to a producer. A forced abort may
-// have raised the epoch to the reserved value.
+// replaceReservedEpoch switches to the spare producer ID if the current epoch is the highest one,
+// which is reserved for fencing and must not be given to a producer. A forced abort can raise the
+// epoch to that value.
 func (u *stateUpdate) replaceReservedEpoch() error {
 	next, err := u.usableProducer(u.GetProducer().GetEpoch())
 	if err == nil && !isSameProducer(next, u.GetProducer()) {
@@ -133,9 +139,12 @@ func (u *stateUpdate) applyAdd(c *coordinatorv1.TransactionCommand_Add) error {
 	return nil
 }
 
-// mustWaitForEnd reports whether participant g cannot join a transaction until it has confirmed an
-// earlier one. One unconfirmed transaction of another epoch is allowed, so that ending it overlaps
-// with opening the next. The participant does not mistake writes of a new epoch for the old one.
+// mustWaitForEnd reports whether participant g must confirm the end of an earlier transaction
+// before it can be added to the current one.
+//
+// g may have one unconfirmed transaction with a different producer epoch, so that the next
+// transaction can open while that one ends. This is safe because the epoch identifies the
+// transaction that a write belongs to.
 func (u *stateUpdate) mustWaitForEnd(g uint64) bool {
 	unconfirmed := 0
 	for _, t := range u.GetEnding() {
@@ -154,7 +163,8 @@ func (u *stateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error {
 		result = Committed
 	}
 	notCurrent := u.checkProducer(c.GetProducer())
-	// In version 2 of the protocol, a producer also aborts to get a new epoch after a failed write.
+	// In version 2 of Kafka's transaction protocol, a producer may abort even when no transaction
+	// is open. It does so to get a new epoch after a failed write.
 	canEnd := notCurrent == nil && (u.GetOpen() != nil || c.GetRaiseEpoch() && !c.GetCommit())
 	switch {
 	case canEnd:
@@ -177,10 +187,13 @@ func (u *stateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error {
 	return nil
 }
 
-// repeatEnd handles a request to end the transaction that has ended last.
+// repeatEnd handles an EndTxn for a transaction that has already ended, such as a retry. It returns
+// an error if the requested result conflicts with the recorded one.
 func (u *stateUpdate) repeatEnd(result coordinatorv1.TransactionResult, returnsProducer bool) error {
 	switch last := u.GetLastResult(); {
-	case last == ForcedAbort && !returnsProducer: // the producer has no way to learn the new epoch
+	case last == ForcedAbort && !returnsProducer:
+		// In version 1 of Kafka's transaction protocol, the response cannot carry the epoch that
+		// the forced abort assigned, so the producer is fenced.
 		return ErrFenced
 	case (last == Committed) != (result == Committed):
 		return ErrInvalidState
@@ -190,8 +203,9 @@ func (u *stateUpdate) repeatEnd(result coordinatorv1.TransactionResult, returnsP
 	return nil
 }
 
-// forceAbort aborts the open transaction without a request from its producer. It raises the epoch,
-// or the producer's remaining writes would open a new transaction that it could commit.
+// forceAbort aborts the open transaction without a request from its producer. It also raises the
+// epoch to fence the producer. Otherwise the producer's remaining writes would open a new
+// transaction, and the producer could commit that partial transaction.
 func (u *stateUpdate) forceAbort() {
 	p := u.GetProducer()
 	u.endOpenTransaction(ForcedAbort)

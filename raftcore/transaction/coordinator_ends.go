@@ -12,24 +12,32 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// This file sends end commands to participants, and holds the requests that wait for them.
+// This file sends the commit or abort of each transaction to its participants. It also holds the
+// client requests that wait for the participants to confirm.
 
 // activeID is the leader's state for a transactional ID that has an unfinished transaction.
 type activeID struct {
 	id string
 
-	timed          *coordinatorv1.TransactionNumber // the transaction that deadlineMillis is for
+	// The number of the transaction that deadlineMillis applies to.
+	timed          *coordinatorv1.TransactionNumber
 	deadlineMillis int64
 	isAborting     bool
 
-	// unconfirmed holds the end commands that each participant has not confirmed, oldest first.
+	// unconfirmed maps a participant's Raft group ID to the commit and abort commands that the
+	// participant has not confirmed yet, oldest first.
 	unconfirmed map[uint64][]*pendingEnd
-	newestEnded *coordinatorv1.TransactionNumber // the last transaction added to unconfirmed
-	// hasRunningParticipant is false if unconfirmed had only suspended groups when last checked.
+	// newestEnded is the number of the last transaction that was added to the unconfirmed map.
+	newestEnded *coordinatorv1.TransactionNumber
+	// hasRunningParticipant is true if, at the last check, some participant in unconfirmed was in
+	// service. It is false if all of them were partitions of deleted topics.
 	hasRunningParticipant bool
-	// confirmed holds the confirmations that are not proposed yet, and storing those in flight.
+	// confirmed holds the participants' confirmations of end commands that have not been proposed
+	// to the Raft log yet. storing holds those that are proposed but not yet applied.
 	confirmed, storing []*coordinatorv1.TransactionCommand_Confirmation
-	waiters            map[uint64][]confirmationWaiter // by the first of their groups
+	// waiters holds the waiting requests, keyed by the participant that each is currently waiting
+	// for.
+	waiters map[uint64][]confirmationWaiter
 }
 
 type pendingEnd struct {
@@ -37,16 +45,18 @@ type pendingEnd struct {
 	resend  resendTimer
 }
 
-// confirmationWaiter is a request that waits until participants have confirmed all end commands.
+// confirmationWaiter is a client request that waits until participants have confirmed storing the
+// results of ended transactions.
 type confirmationWaiter struct {
-	groups         []uint64 // the participants that are left to check
+	groups         []uint64 // the participants that may not have confirmed yet
 	skipsSuspended bool
 	deadlineMillis int64
 	then           func(error)
 }
 
-// track brings the leader's state of an ID up to date with its replicated state. It returns nil if
-// the ID is not active.
+// track updates the leader's in-memory state for a transactional ID from the replicated state, and
+// sends any new end commands. It returns nil if the ID has no unfinished transaction and is not in
+// c.active.
 func (c *Coordinator) track(id string) *activeID {
 	t, a := c.state.byID[id], c.active[id]
 	if a == nil && isIdle(t) {
@@ -56,7 +66,8 @@ func (c *Coordinator) track(id string) *activeID {
 		a = &activeID{id: id, unconfirmed: map[uint64][]*pendingEnd{}, waiters: map[uint64][]confirmationWaiter{}}
 		c.active[id], c.activeInOrder = a, append(c.activeInOrder, a)
 	}
-	if t == nil { // the ID has expired, so its numbers start again
+	if t == nil {
+		// The transactional ID has expired. If it is used again, its transaction numbers restart.
 		a.timed, a.newestEnded = nil, nil
 	}
 	if open := t.GetOpen(); open != nil && compareNumbers(open.GetNumber(), a.timed) != 0 {
@@ -79,7 +90,8 @@ func (c *Coordinator) track(id string) *activeID {
 	return a
 }
 
-// sendEnds sends each participant its oldest unconfirmed end command, if an attempt is due.
+// sendEnds sends each participant the oldest commit or abort command that it has not confirmed, if
+// the command's resend timer is due.
 func (c *Coordinator) sendEnds(a *activeID) {
 	a.hasRunningParticipant = false
 	for _, g := range slices.Sorted(maps.Keys(a.unconfirmed)) {
@@ -106,7 +118,8 @@ func (c *Coordinator) newEndRequest(end *coordinatorv1.ParticipantCommand) *coor
 	return &coordinatorv1.TransactionMessage{FromGroup: uint64(c.cfg.Group), Message: &coordinatorv1.TransactionMessage_EndRequest{EndRequest: end}}
 }
 
-// recordConfirmation handles the report that participant g has committed an end command.
+// recordConfirmation handles participant g's confirmation that it has stored the commit or abort of
+// a transaction.
 func (c *Coordinator) recordConfirmation(end *coordinatorv1.ParticipantCommand, g uint64) {
 	a := c.active[end.GetId()]
 	if a == nil || len(a.unconfirmed[g]) == 0 {
@@ -136,8 +149,9 @@ func (a *activeID) confirmOldestEnd(g uint64) {
 	a.confirmed[i].Participants = append(a.confirmed[i].Participants, g)
 }
 
-// takeConfirmations returns the confirmations to include in a command. Only one command carries each
-// confirmation, because a transaction can add thousands of participants concurrently. a may be nil.
+// takeConfirmations returns the participants' confirmations that have not been proposed yet, and
+// marks them as in flight. Each confirmation is attached to only one command, because a transaction
+// can have thousands of commands in flight when it adds participants. The receiver may be nil.
 func (a *activeID) takeConfirmations() (taken []*coordinatorv1.TransactionCommand_Confirmation) {
 	if a != nil {
 		taken, a.confirmed, a.storing = a.confirmed, nil, append(a.storing, a.confirmed...)
@@ -145,7 +159,8 @@ func (a *activeID) takeConfirmations() (taken []*coordinatorv1.TransactionComman
 	return taken
 }
 
-// finishStoring handles the result of the command that carried the given confirmations.
+// finishStoring handles the result of a proposed command that included the confirmations in taken.
+// If the command may not have been applied, the confirmations are queued to be proposed again.
 func (a *activeID) finishStoring(taken []*coordinatorv1.TransactionCommand_Confirmation, err error) {
 	if len(taken) == 0 {
 		return
@@ -156,14 +171,18 @@ func (a *activeID) finishStoring(taken []*coordinatorv1.TransactionCommand_Confi
 	}
 }
 
-// storeConfirmations proposes the confirmations that no other command has carried.
+// storeConfirmations proposes a command that only records which participants have confirmed the end
+// of a transaction. It does nothing if other commands already include all such confirmations.
 func (c *Coordinator) storeConfirmations(a *activeID) {
 	if len(a.confirmed) > 0 {
-		c.propose(&coordinatorv1.TransactionCommand{Id: a.id}, func(Result, error) {}) // the next tick retries
+		// If the proposal fails, the next AdvanceClock call retries it.
+		c.propose(&coordinatorv1.TransactionCommand{Id: a.id}, func(Result, error) {})
 	}
 }
 
-// withoutConfirmed returns t, which may be nil, as it will be once all confirmations are stored.
+// withoutConfirmed returns t without the participants that have already confirmed the end of a
+// transaction, even if their confirmations are not replicated yet. t is not modified, and may be
+// nil.
 func (c *Coordinator) withoutConfirmed(t *coordinatorv1.TransactionalState) *coordinatorv1.TransactionalState {
 	a := c.active[t.GetId()]
 	if a == nil || len(a.confirmed)+len(a.storing) == 0 {
@@ -174,14 +193,16 @@ func (c *Coordinator) withoutConfirmed(t *coordinatorv1.TransactionalState) *coo
 	return u.TransactionalState
 }
 
-// awaitConfirmations calls then once the given participants have confirmed all ended transactions
-// of an ID. If groups is nil, it waits for all participants whose topics are not deleted.
+// awaitConfirmations waits until the participants in groups have confirmed storing the result of
+// every ended transaction of the transactional ID. It then runs the callback. If groups is nil, it
+// waits for all participants except the partitions of deleted topics.
 func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(error)) {
 	if c.shutdownErr != nil {
 		then(c.shutdownErr)
 		return
 	}
-	// The callback of a command that has just ended a transaction may not have run yet.
+	// Call track instead of reading c.active. A command may have just ended a transaction, and its
+	// callback, which updates c.active, may not have run yet.
 	a := c.track(id)
 	if a == nil {
 		then(nil)
@@ -194,7 +215,9 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 	c.continueWaiter(a, w)
 }
 
-// continueWaiter completes a request, or makes it wait for its next unconfirmed participant.
+// continueWaiter completes the waiting request w if all its participants have confirmed the end of
+// the transaction. It fails w if the deadline has passed or the Raft term has ended. Otherwise w
+// waits for the next participant that has not confirmed.
 func (c *Coordinator) continueWaiter(a *activeID, w confirmationWaiter) {
 	next := slices.IndexFunc(w.groups, func(g uint64) bool {
 		return len(a.unconfirmed[g]) > 0 && (!w.skipsSuspended || c.cfg.Cluster.GroupStatus(raftcore.GroupID(g)) == GroupRunning)
@@ -210,7 +233,8 @@ func (c *Coordinator) continueWaiter(a *activeID, w confirmationWaiter) {
 	}
 }
 
-// runWaiters completes the waiting requests that can continue or have waited too long.
+// runWaiters rechecks each request that waits for participants' confirmations. It completes the
+// requests that have all their confirmations, and fails those that have timed out.
 func (c *Coordinator) runWaiters(a *activeID) {
 	for _, g := range slices.Sorted(maps.Keys(a.waiters)) {
 		c.runWaitersOf(a, g)

@@ -39,8 +39,9 @@ func (s *CoordinatorState) All() []*coordinatorv1.TransactionalState {
 	return slices.SortedFunc(maps.Values(s.byID), func(a, b *coordinatorv1.TransactionalState) int { return cmp.Compare(a.GetId(), b.GetId()) })
 }
 
-// Flush adds the changes of the commands applied so far to b. Call it at the end of each Raft entry,
-// so that an entry with many commands for one ID stores its state once.
+// Flush adds the store writes for the commands applied so far to b. Call it once at the end of each
+// Raft entry. The state of a transactional ID is then written only once, even if the entry has many
+// commands for that ID.
 func (s *CoordinatorState) Flush(b *store.Batch) {
 	slices.Sort(s.changedIDs)
 	for _, id := range slices.Compact(s.changedIDs) {
@@ -53,15 +54,17 @@ func (s *CoordinatorState) Flush(b *store.Batch) {
 	s.changedIDs = nil
 }
 
-// Result is the Value of the outcome of an accepted command.
+// Result is the result of a coordinator command that succeeded. It is returned in
+// raftcore.Outcome.Value.
 type Result struct {
-	Producer Producer // the transactional ID's producer after the command
-	// Ended is the result of the transaction that the command has ended, or NotEnded.
+	Producer Producer // the current producer ID and epoch after the command
+	// Ended is the result (commit or abort) of the transaction that the command ended. It is
+	// NotEnded if the command ended no transaction.
 	Ended coordinatorv1.TransactionResult
 }
 
-// Apply applies a command of an entry with the given term and time. The outcome's Value is a Result
-// or an Error.
+// Apply applies one command. term and nowMillis are the term and time of the command's Raft entry.
+// The outcome's Value is a Result or an Error.
 func (s *CoordinatorState) Apply(c *coordinatorv1.TransactionCommand, term uint64, nowMillis int64) raftcore.Outcome {
 	if !IsValidID(c.GetId()) || c.GetSpareProducerId() < 0 || c.GetEpochLimit() < 0 || c.GetEpochLimit() > epochLimitDefault {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
@@ -77,7 +80,8 @@ func (s *CoordinatorState) Apply(c *coordinatorv1.TransactionCommand, term uint6
 	return raftcore.Outcome{Value: Result{ProducerOf(u.GetProducer()), u.ended}}
 }
 
-// record makes a finished update part of the state.
+// record stores the result of u as the state of transactional ID id, and updates the count of open
+// transactions.
 func (s *CoordinatorState) record(id string, u *stateUpdate, wasOpen bool) {
 	if !u.isChanged {
 		return
@@ -105,7 +109,9 @@ func (s *CoordinatorState) ApplyRecovery(c *coordinatorv1.RecoverTransactions, n
 			u.forceAbort()
 		}
 		if c.GetCoordinatorTruncated() {
-			// The lost entries may have given out any later epoch, or ended a later transaction.
+			// The coordinator's lost Raft entries may have issued any higher epoch, or ended a
+			// later transaction. Move to the highest epoch, which fences every producer, and clear
+			// the last result.
 			t.Producer, t.PreviousProducer = &coordinatorv1.ProducerIdentity{Id: t.GetProducer().GetId(), Epoch: epochLimitDefault}, nil
 			t.LastProducer, t.LastResult, u.isChanged = nil, NotEnded, true
 		}
@@ -118,7 +124,8 @@ func containsSorted(groups []uint64, g uint64) bool {
 	return found
 }
 
-// checkCurrentProducer returns an error unless p may open a transaction in t, which may be nil.
+// checkCurrentProducer returns an error unless p is the current producer of the transactional ID,
+// and its epoch is below the epoch limit. t is the ID's state, or nil if the ID does not exist.
 func checkCurrentProducer(t *coordinatorv1.TransactionalState, p *coordinatorv1.ProducerIdentity, epochLimit int32) error {
 	switch {
 	case isSameProducer(t.GetProducer(), p) && p.GetEpoch() < cmp.Or(epochLimit, epochLimitDefault):
@@ -129,7 +136,8 @@ func checkCurrentProducer(t *coordinatorv1.TransactionalState, p *coordinatorv1.
 	return ErrUnknownProducer
 }
 
-// isOpenAt reports whether p has an open transaction in t that includes the participant g.
+// isOpenAt reports whether the open transaction of t belongs to producer p and includes Raft group
+// g as a participant.
 func isOpenAt(t *coordinatorv1.TransactionalState, p *coordinatorv1.ProducerIdentity, g uint64) bool {
 	return isSameProducer(t.GetOpen().GetProducer(), p) && containsSorted(t.GetOpen().GetParticipants(), g)
 }

@@ -28,7 +28,8 @@ func TestCoordinatorCommitsAndAbortsV1(t *testing.T) {
 	}
 }
 
-// Each transaction has its own epoch, and a retry gets the same response across a new producer ID.
+// In version 2 of Kafka's transaction protocol, each transaction gets a new epoch. A retried EndTxn
+// must get the same response, even when the epochs have run out and the producer ID changes.
 func TestCoordinatorRaisesEpochV2(t *testing.T) {
 	f := newFixture(t, Limits{Epoch: 2})
 	p := f.newProducer()
@@ -111,7 +112,8 @@ func TestFrequentLeaderChangesDoNotKeepTransactionOpen(t *testing.T) {
 	f.wantResults(groupA, "A")
 }
 
-// The next transaction waits for the previous end command, which a new leader sends again.
+// A new transaction must wait until the participants have stored the result of the previous one. A
+// new leader of the coordinator resends that result.
 func TestNewLeaderResendsEnds(t *testing.T) {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()
@@ -146,7 +148,8 @@ func TestEndAwaitsAllParticipants(t *testing.T) {
 	f.want(waiting, nil)
 }
 
-// An end command for a deleted topic is kept until the topic is undeleted or purged.
+// If a transaction wrote to a topic that is now deleted, the coordinator keeps the transaction's
+// result until the topic is undeleted or purged.
 func TestEndWaitsForDeletedTopic(t *testing.T) {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()
@@ -177,8 +180,9 @@ func TestConfirmationSurvivesFailedCommand(t *testing.T) {
 	f.want(f.add(p, groupA), nil)
 }
 
-// In version 2, each participant is added by its own command. Those commands must not each repeat
-// the confirmations of the previous transaction.
+// In version 2 of Kafka's transaction protocol, each participant is added by its own command. The
+// participants' confirmations of the previous transaction must be sent in only one of those
+// commands, or the total size would grow quadratically.
 func TestCommandsGrowLinearlyWithParticipants(t *testing.T) {
 	const participants = 300
 	f := newFixture(t, Limits{})
@@ -196,7 +200,8 @@ func TestCommandsGrowLinearlyWithParticipants(t *testing.T) {
 	}
 }
 
-// A deposed leader must not reject a request because of its outdated state.
+// A deposed leader's state may be out of date, so that leader must not use the state to reject a
+// request.
 func TestDeposedLeaderRejectsNothing(t *testing.T) {
 	f := newFixture(t, Limits{Participants: 1})
 	p := f.newProducer()
@@ -270,7 +275,8 @@ func TestOperatorAbortsTransaction(t *testing.T) {
 	}
 }
 
-// A version 1 EndTxn that arrives on an older connection is executed only if it is repeated.
+// In version 1 of Kafka's transaction protocol, an EndTxn on an older connection may be a delayed
+// request. The coordinator executes it only if the client repeats it.
 func TestDelayedEndIsRejectedOnce(t *testing.T) {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()
@@ -278,7 +284,9 @@ func TestDelayedEndIsRejectedOnce(t *testing.T) {
 		return EndRequest{Commit: true, Connection: Connection{ID: id, NewestID: 2}}
 	}
 	f.want(f.add(p, groupA), nil)
-	f.want(f.end(p, on(2)), ErrRepeatRequest) // the leader has seen no request of the producer
+	// The coordinator has recorded no connection for this producer yet, so it rejects the first
+	// request.
+	f.want(f.end(p, on(2)), ErrRepeatRequest)
 	f.want(f.end(p, on(2)), nil)
 	f.want(f.add(p, groupA), nil)
 	f.want(f.end(p, on(1)), ErrRepeatRequest)

@@ -6,8 +6,8 @@ import (
 )
 
 // Error is a reason for rejecting a transactional request. The values are sent between nodes, so
-// they must not change. Any other error means that the result is unknown and the client should
-// retry.
+// they must not change. An error of any other type means that the request's outcome is unknown, and
+// the client should retry.
 type Error uint32
 
 // Errors after which a retry is pointless.
@@ -28,14 +28,18 @@ const (
 
 // Errors after which the client should retry.
 const (
-	// ErrPreviousStillEnding means that a participant has not confirmed an earlier transaction.
+	// ErrPreviousStillEnding means that a participant (such as a partition) has not yet confirmed
+	// that it stored the commit or abort of an earlier transaction.
 	ErrPreviousStillEnding Error = 8
-	// ErrRepeatRequest rejects a request that may have been delayed (see Connection).
+	// ErrRepeatRequest rejects a request that arrived on an older connection of the client, because
+	// it may be a delayed request from an earlier transaction (see Connection).
 	ErrRepeatRequest Error = 9
-	// ErrNeedsProducerID means that the request must be repeated with a spare producer ID.
+	// ErrNeedsProducerID means that the transactional ID needs a new producer ID. The caller must
+	// repeat the request with an unused ID in SpareProducerID.
 	ErrNeedsProducerID Error = 10
-	// ErrNotBegun rejects a write whose transaction is not open at the participant. The coordinator
-	// did not respond in time, or the transaction ended before the write was applied.
+	// ErrNotBegun rejects a write whose transaction is not open in the Raft group that receives the
+	// write. Either the coordinator did not respond in time, or the transaction ended before the
+	// write was applied.
 	ErrNotBegun    Error = 11
 	ErrTooManyIDs  Error = 12
 	ErrTooManyOpen Error = 13

@@ -91,7 +91,8 @@ func participantPrefix(g raftcore.GroupID) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{2}, uint64(g)), 0)
 }
 
-// participant returns the leader of g. Delete it from f.participants to restart it.
+// participant returns the Participant of Raft group g, and creates it if needed. To simulate a
+// restart, delete the entry from f.participants.
 func (f *fixture) participant(g raftcore.GroupID) *Participant {
 	if f.participants[g] == nil {
 		f.participants[g] = NewParticipant(must(load(f, LoadParticipantState, participantPrefix(g))), f.config(g))
@@ -168,7 +169,8 @@ func (f *fixture) add(p Producer, groups ...raftcore.GroupID) *reply {
 	})
 }
 
-// end sends request for p, with the fields that identify it filled in.
+// end sends an EndRequest for producer p. It fills in the transactional ID, the producer, a spare
+// producer ID and the reply callback.
 func (f *fixture) end(p Producer, request EndRequest) *reply {
 	return f.serve(func(r *reply) Request {
 		request.ID, request.Producer, request.SpareProducerID, request.Reply = testID, p, f.spareID(), r.set
@@ -176,13 +178,14 @@ func (f *fixture) end(p Producer, request EndRequest) *reply {
 	})
 }
 
-// The EndTxn requests of both protocol versions.
+// These are the commit and abort requests in versions 1 and 2 of Kafka's transaction protocol.
 var (
 	commitV1, abortV1 = EndRequest{Commit: true}, EndRequest{}
 	commitV2, abortV2 = EndRequest{Commit: true, RaiseEpoch: true}, EndRequest{RaiseEpoch: true}
 )
 
-// startWrite submits a write without running the queue. Its result is that of the state machine.
+// startWrite submits a transactional write to participant g, but does not run f.queue. Once the
+// queue has run, the reply reports whether the write was accepted.
 func (f *fixture) startWrite(g raftcore.GroupID, p Producer, addsParticipant bool) *reply {
 	r := &reply{err: errNoReply}
 	f.participant(g).Admit(Writer{testID, p, addsParticipant}, func(err error) {
@@ -205,7 +208,7 @@ func (f *fixture) writeV2(g raftcore.GroupID, p Producer) *reply {
 	return f.startWrite(g, p, true)
 }
 
-// host is the Replica and Cluster of one Raft group in a fixture.
+// host implements the Replica and Cluster interfaces for one Raft group of a fixture.
 type host struct {
 	*fixture
 	group raftcore.GroupID

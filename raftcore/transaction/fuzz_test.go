@@ -97,8 +97,8 @@ func FuzzCommand(f *testing.F) {
 	})
 }
 
-// FuzzStoredValue checks that any stored value loads or is reported as corrupt, and that the leaders
-// can run on a value that has loaded.
+// FuzzStoredValue checks that any stored value either loads or is reported as corrupt. If the value
+// loads, a Coordinator or Participant must be able to run on the resulting state.
 func FuzzStoredValue(f *testing.F) {
 	seed := newBusyFixture(f)
 	f.Add(encodeValue(seed.coordinator.state.byID[testID]))

@@ -8,22 +8,23 @@ import (
 )
 
 // Replica is the Raft leader on which a Coordinator or a Participant runs, for one term. It calls
-// each callback exactly once, and never before the method that received it has returned. It does
-// not keep the commands.
+// each callback exactly once, after the method that took the callback has returned. It does not
+// retain the commands that are passed to it.
 type Replica interface {
 	// ProposeTransaction and ProposeParticipant replicate a command. If the callback receives an
-	// error other than an Error, the command may still be applied.
+	// error that is not of type Error, the outcome is unknown and the command may still be applied.
 	ProposeTransaction(c *coordinatorv1.TransactionCommand, then func(Result, error))
 	ProposeParticipant(c *coordinatorv1.ParticipantCommand, then func(Effect, error))
-	// ConfirmLeadership calls then once the state includes all commands that were committed before
-	// the call.
+	// ConfirmLeadership runs the callback once the replica has applied all commands that were
+	// committed before the call.
 	ConfirmLeadership(then func(error))
 }
 
-// Cluster gives access to the other Raft groups. Its methods must not block or keep a message.
+// Cluster gives access to the other Raft groups. Its methods must not block, and must not retain a
+// message after they return.
 type Cluster interface {
-	// Send sends m to the leader of a Raft group, and may drop it. If isRetry is set, the known
-	// leader may be wrong.
+	// Send sends m to the leader of a Raft group, and may drop it. isRetry is true if an earlier
+	// attempt got no response, so this node may be wrong about which node leads the Raft group.
 	Send(to raftcore.GroupID, m *coordinatorv1.TransactionMessage, isRetry bool)
 	// Respond sends m to the sender of a message, and may drop it.
 	Respond(to Address, m *coordinatorv1.TransactionMessage)
@@ -42,11 +43,12 @@ type Address struct {
 type GroupStatus uint8
 
 const (
-	// GroupRunning also covers a group that is too new for the local metadata.
+	// GroupRunning means that the Raft group is in service, or is so new that this node's metadata
+	// does not list it yet.
 	GroupRunning GroupStatus = iota
-	// GroupSuspended means that the group's topic is deleted, but can be undeleted.
+	// GroupSuspended means that the Raft group's topic is deleted, but can still be undeleted.
 	GroupSuspended
-	// GroupDeleted means that the group will never run again.
+	// GroupDeleted means that the Raft group will never run again.
 	GroupDeleted
 )
 
@@ -65,9 +67,10 @@ type Counters struct {
 	Committed, Aborted atomic.Uint64
 	TimedOut           atomic.Uint64
 	AbortedByOperator  atomic.Uint64
-	Orphaned           atomic.Uint64 // transactions that a participant aborted on its own
-	ExpiredIDs         atomic.Uint64
-	RejectedByLimit    atomic.Uint64 // requests that exceeded Limits.IDs, Open or Participants
+	// Transactions aborted because their coordinator had no record of them.
+	Orphaned        atomic.Uint64
+	ExpiredIDs      atomic.Uint64
+	RejectedByLimit atomic.Uint64 // requests that exceeded Limits.IDs, Open or Participants
 }
 
 // Each calls f for every counter.
@@ -82,17 +85,20 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("transaction_requests_over_limit_total", "", "", "Requests that this node rejected because of a limit on transactional IDs, open transactions or partitions per transaction.", c.RejectedByLimit.Load())
 }
 
-// Intervals between the attempts to send a message. The first is longer than a tick, so that a
-// message that was sent just before the tick is not repeated.
+// resendMillisMin and resendMillisMax bound the interval between attempts to send a message. The
+// minimum is longer than a clock tick, so that a message sent just before a tick is not resent on
+// that tick.
 const resendMillisMin, resendMillisMax = 150, 1000
 
-// resendTimer schedules the attempts to send one message. The zero value is due.
+// resendTimer schedules the attempts to send one message. With the zero value, the first attempt is
+// due immediately.
 type resendTimer struct {
 	dueMillis int64
 	attempts  int
 }
 
-// takeAttempt reports whether an attempt is due, and schedules the next one.
+// takeAttempt reports whether an attempt to send is due. If so, it counts the attempt and schedules
+// the next one.
 func (t *resendTimer) takeAttempt(nowMillis int64) (isDue, isRetry bool) {
 	if nowMillis < t.dueMillis {
 		return false, false

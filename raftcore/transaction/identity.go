@@ -16,7 +16,7 @@ type Producer struct {
 // NoProducer stands for a producer that has no ID yet.
 var NoProducer = Producer{ID: -1, Epoch: -1}
 
-// ProducerOf converts a stored producer. It returns NoProducer for nil.
+// ProducerOf converts a protobuf ProducerIdentity to a Producer. It returns NoProducer for nil.
 func ProducerOf(p *coordinatorv1.ProducerIdentity) Producer {
 	if p == nil {
 		return NoProducer
@@ -41,7 +41,8 @@ func isSameProducer(a, b *coordinatorv1.ProducerIdentity) bool {
 	return a != nil && b != nil && a.GetId() == b.GetId() && a.GetEpoch() == b.GetEpoch()
 }
 
-// compareNumbers orders two transactions of one transactional ID. nil precedes every number.
+// compareNumbers compares the numbers of two transactions of one transactional ID. A later
+// transaction has a greater number, and nil sorts first.
 func compareNumbers(a, b *coordinatorv1.TransactionNumber) int {
 	return cmp.Or(cmp.Compare(a.GetTerm(), b.GetTerm()), cmp.Compare(a.GetSequence(), b.GetSequence()))
 }

@@ -11,7 +11,8 @@ const IDBytesMax = 1024
 
 // Defaults of Limits.
 const (
-	// TimeoutMillisMax is Flink's default timeout, which Kafka's maximum of 15 minutes rejects.
+	// TimeoutMillisMax is the default limit on transaction timeouts. It is one hour, so that
+	// Flink's default timeout is accepted. Kafka's limit of 15 minutes rejects that timeout.
 	TimeoutMillisMax = 3600 * 1000
 	IDsMax           = 100_000
 	OpenMax          = 20_000
@@ -19,32 +20,36 @@ const (
 	IDIdleMillisMax  = 7 * 24 * 3600 * 1000
 )
 
-// epochLimitDefault is the epoch that no producer is given, so that every producer can be fenced.
+// epochLimitDefault is the default upper bound on producer epochs. No producer receives this epoch,
+// so the coordinator can always fence a producer by raising the epoch by one.
 const epochLimitDefault = math.MaxInt16
 
-// endedStateMillisMax is how long a participant remembers an ended transaction, in log time. It is
-// far longer than a begin command can be delayed. It is part of the replicated state machines.
+// endedStateMillisMax is how long a participant remembers an ended transaction, so that it can
+// reject a delayed begin command. No such delay comes close to this time. The time is measured with
+// the timestamps in the Raft log, and all replicas must use the same value.
 const endedStateMillisMax = 3600 * 1000
 
-// Limits configures the leaders of coordinators and participants. A zero field selects its default.
-// Replicas need not use the same values.
+// Limits holds the limits and timeouts that Raft leaders apply to transactions. A zero field
+// selects its default. The replicas of a Raft group need not use the same values.
 type Limits struct {
 	TimeoutMillis int64 // longest transaction timeout that a producer may request
-	// IDs and Open are the maximum numbers of transactional IDs and of open transactions per
-	// coordinator. Participants is the maximum per transaction.
+	// IDs limits the transactional IDs per coordinator. Open limits the open transactions per
+	// coordinator. Participants limits the Raft groups (such as partitions) per transaction.
 	IDs, Open, Participants int
-	// IDIdleMillis is how long an unused transactional ID is kept. A coordinator that has more than
-	// half the maximum number of IDs keeps the oldest for only a seventh of that time.
+	// IDIdleMillis is how long an unused transactional ID is kept. While a coordinator holds more
+	// than IDs/2 transactional IDs, it expires the oldest ones after only IDIdleMillis/7.
 	IDIdleMillis int64
-	// GraceMillis is the least time that a new leader gives an open transaction, so that its
-	// producer can still commit after an outage. The default is 10 s.
+	// GraceMillis is the minimum time that a new leader waits before it times out an open
+	// transaction, so that the producer can still commit after an outage. The default is 10 s.
 	GraceMillis int64
-	// EndWaitMillis is how long a request waits for participants to confirm an earlier transaction.
-	// The default is 1 s.
+	// EndWaitMillis is how long a request waits for participants to confirm that they stored the
+	// result of an ended transaction. The default is 1 s.
 	EndWaitMillis int64
-	// BeginWaitMillis is how long a write waits for the coordinator. The default is 5 s.
+	// BeginWaitMillis is how long a write waits for the coordinator to confirm that its transaction
+	// is open. The default is 5 s.
 	BeginWaitMillis int64
-	// Epoch is the epoch at which a transactional ID gets a new producer ID. The default is 32767.
+	// Epoch is the producer epoch limit. When a transactional ID reaches it, the ID gets a new
+	// producer ID. The default is 32767.
 	Epoch int32
 }
 
@@ -53,7 +58,8 @@ func (l Limits) withDefaults() Limits {
 		TimeoutMillis: cmp.Or(l.TimeoutMillis, TimeoutMillisMax), IDs: cmp.Or(l.IDs, IDsMax), Open: cmp.Or(l.Open, OpenMax),
 		Participants: cmp.Or(l.Participants, ParticipantsMax), IDIdleMillis: cmp.Or(l.IDIdleMillis, IDIdleMillisMax),
 		GraceMillis: cmp.Or(l.GraceMillis, 10_000), EndWaitMillis: cmp.Or(l.EndWaitMillis, 1000), BeginWaitMillis: cmp.Or(l.BeginWaitMillis, 5000),
-		Epoch: l.Epoch, // the state machine knows the default, which keeps it out of every command
+		// Leave 0 as it is. The state machine applies the default, so commands need not carry it.
+		Epoch: l.Epoch,
 	}
 }
 

@@ -11,13 +11,13 @@ import (
 type Writer struct {
 	ID       string // the transactional ID
 	Producer Producer
-	// AddsParticipant selects version 2 of the protocol, in which a write adds the participant to
-	// the transaction.
+	// AddsParticipant is true in version 2 of Kafka's transaction protocol (KIP-890). In that
+	// version, a write implicitly adds its Raft group (such as a partition) to the transaction.
 	AddsParticipant bool
 }
 
-// Participant admits transactional writes and ends transactions on the leader of a participant,
-// for one Raft term.
+// Participant admits transactional writes and ends transactions in a Raft group that transactions
+// write to, such as a partition. It runs on that Raft group's leader, for one term.
 type Participant struct {
 	cfg           Config
 	state         *ParticipantState
@@ -25,21 +25,25 @@ type Participant struct {
 	lastRequestID uint64
 	connections   connectionHistory
 	queues        map[int64]*writeQueue // by producer ID
-	// beginning holds the begin commands that are proposed and not yet applied, by producer ID.
+	// beginning holds, by producer ID, the commands that begin a transaction and are proposed but
+	// not yet applied.
 	beginning map[int64]*coordinatorv1.ParticipantCommand
-	// unverified holds the producer IDs whose open transaction is from an earlier term. A disaster
-	// recovery may have lost its end command. In version 1 of the protocol, the writes of the next
-	// transaction would then join it, so the first write asks the coordinator again.
+	// unverified holds the producer IDs whose open transaction began in an earlier Raft term. The
+	// next write of such a producer is checked with the coordinator again, because a disaster
+	// recovery may have lost the command that ended the transaction. In version 1 of Kafka's
+	// transaction protocol, the writes of the next transaction would then join the old one.
 	unverified map[int64]bool
 }
 
 // writeQueue holds the writes of one producer ID while the first of them waits for the coordinator.
 // Later writes wait too, or their sequence numbers would be out of order.
 type writeQueue struct {
-	writes  []queuedWrite
-	request *coordinatorv1.TransactionMessage_BeginRequest // for writes[0]
-	// writesAtRequest is how many of the writes are older than the request. A rejection does not
-	// apply to the others, because their transaction may have been opened since.
+	writes []queuedWrite
+	// The request to the coordinator for writes[0].
+	request *coordinatorv1.TransactionMessage_BeginRequest
+	// writesAtRequest is the number of writes that were queued when the request was created. If the
+	// coordinator rejects the request, only those writes can fail. The transaction may have been
+	// opened before the later writes arrived.
 	writesAtRequest int
 	resend          resendTimer
 }
@@ -60,14 +64,16 @@ func NewParticipant(s *ParticipantState, cfg Config) *Participant {
 	return p
 }
 
-// CheckConnection returns ErrRepeatRequest if a write that has no sequence number may be a delayed
-// copy from an earlier transaction.
+// CheckConnection returns ErrRepeatRequest if a write arrived on an older connection, and so may be
+// a delayed request from an earlier transaction. It is for offset commits, which have no sequence
+// number to reveal such a delay.
 func (p *Participant) CheckConnection(w Writer, c Connection) error {
 	return p.connections.check(w.ID, c, p.state.Open(w.Producer.ID) != nil || p.state.ended.find(w.Producer.ID) != nil)
 }
 
-// Admit calls then with nil when the caller must propose a write, or with an error if it must not.
-// The calls for one producer ID keep their order. The state machine can still reject the write.
+// Admit decides whether a transactional write may be proposed. It passes nil to the callback if the
+// caller must propose the write, and an error if the caller must not. Callbacks for one producer ID
+// run in the order of the Admit calls. The state machine can still reject an admitted write.
 func (p *Participant) Admit(w Writer, then func(error)) {
 	q := p.queues[w.Producer.ID]
 	switch {
@@ -99,7 +105,8 @@ func (p *Participant) hasBegun(w Writer) bool {
 	return begin.GetId() == w.ID && ProducerOf(begin.GetProducer()) == w.Producer
 }
 
-// startRequest asks the coordinator about the first write of q.
+// startRequest sends a BeginRequest to the coordinator, to ask whether the first write in q belongs
+// to an open transaction.
 func (p *Participant) startRequest(q *writeQueue) {
 	p.lastRequestID++
 	w := q.writes[0]
@@ -131,7 +138,8 @@ func (p *Participant) Receive(from Address, m *coordinatorv1.TransactionMessage)
 			return
 		}
 		p.propose(m.EndRequest, func(err error) {
-			if err == nil { // otherwise the coordinator repeats the request
+			if err == nil {
+				// After an error, send no response. The coordinator resends the request.
 				p.cfg.Cluster.Respond(from, &coordinatorv1.TransactionMessage{FromGroup: uint64(p.cfg.Group), Message: &coordinatorv1.TransactionMessage_EndResponse{EndResponse: m.EndRequest}})
 			}
 		})
@@ -161,11 +169,14 @@ func (p *Participant) handleBeginResponse(r *coordinatorv1.TransactionMessage_Be
 		for n := q.writesAtRequest; n > 0 && q.writes[0].Writer == first; n-- {
 			q.completeFirst(Error(r.GetError()))
 		}
-	case p.state.isOutdated(begin): // the response is late, or its sender is no longer the leader
+	case p.state.isOutdated(begin):
+		// Ignore the response. It is late, or comes from a deposed leader of the coordinator.
 		return
 	default:
 		p.beginning[id] = begin
-		p.propose(begin, func(error) { // if the command fails, so do the writes that follow it
+		// The error can be ignored. If the begin command fails, the state machine rejects the
+		// writes that follow it.
+		p.propose(begin, func(error) {
 			if p.beginning[id] == begin {
 				delete(p.beginning, id)
 			}
@@ -180,7 +191,8 @@ func (q *writeQueue) completeFirst(err error) {
 	w.then(err)
 }
 
-// continueQueue admits the leading writes whose transaction has begun, and asks about the next.
+// continueQueue admits the writes at the front of q whose transaction has begun. If writes remain,
+// it sends the coordinator a BeginRequest for the first of them.
 func (p *Participant) continueQueue(producerID int64, q *writeQueue) {
 	for len(q.writes) > 0 && p.hasBegun(q.writes[0].Writer) {
 		q.completeFirst(nil)
@@ -195,12 +207,14 @@ func (p *Participant) continueQueue(producerID int64, q *writeQueue) {
 // IsBusy reports whether writes are waiting, in which case AdvanceClock must be called regularly.
 func (p *Participant) IsBusy() bool { return len(p.queues) > 0 }
 
-// AdvanceClock repeats unanswered requests, and fails the writes that have waited too long.
+// AdvanceClock advances the participant's clock by millis. It resends the requests that the
+// coordinator has not responded to, and fails the writes that have waited too long.
 func (p *Participant) AdvanceClock(millis int64) {
 	p.nowMillis += millis
 	for _, id := range slices.Sorted(maps.Keys(p.queues)) {
 		if q := p.queues[id]; p.nowMillis > q.writes[0].deadlineMillis {
-			p.failQueue(id, ErrNotBegun) // the later writes would be out of sequence
+			// Fail all queued writes. Without the first, the later ones would have a sequence gap.
+			p.failQueue(id, ErrNotBegun)
 		} else {
 			p.sendRequestIfDue(q)
 		}
@@ -215,11 +229,14 @@ func (p *Participant) failQueue(producerID int64, err error) {
 	}
 }
 
-// CheckForOrphans asks the coordinators about the transactions that are open beyond their timeout,
-// or that are from an earlier term and have had no write since.
+// CheckForOrphans asks the coordinator of each suspicious open transaction whether it still knows
+// that transaction. A transaction is suspicious if it has exceeded its timeout, or if it began in
+// an earlier Raft term and has had no write in this term.
 func (p *Participant) CheckForOrphans(unixMillis int64) {
 	for _, t := range p.state.AllOpen() {
-		// The log time can be ahead of the clock, and must not postpone the check indefinitely.
+		// The transaction's start time comes from the Raft log, and can be ahead of this clock.
+		// Also check a transaction that starts far in the future, because otherwise its check could
+		// be postponed indefinitely.
 		if age, timeout := unixMillis-t.GetTimeMs(), int64(t.GetCommand().GetTimeoutMs()); age > timeout || age < -timeout || p.unverified[producerIDOf(t)] {
 			p.sendToCoordinator(t.GetCommand().GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_OrphanCheck{OrphanCheck: t.GetCommand()}}, true)
 		}

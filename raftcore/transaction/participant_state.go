@@ -15,17 +15,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// expiriesPerCommandMax limits how many ended transactions one command removes. A command adds at
-// most one.
+// expiriesPerCommandMax limits how many expired records of ended transactions one command deletes.
+// A command adds at most one such record, so the deletions keep up.
 const expiriesPerCommandMax = 16
 
-// ParticipantState is the replicated state of a participant: the latest transaction of each
-// producer ID. The messages that it returns must not be modified.
+// ParticipantState is the replicated state of a Raft group that transactions write to, such as a
+// partition. It holds the latest transaction of each producer ID. Callers must not modify the
+// protobuf messages that its methods return.
 type ParticipantState struct {
-	keyPrefix   []byte
-	open        map[int64]*coordinatorv1.ParticipantState // by producer ID
-	ended       endedTransactions
-	withRecords []*coordinatorv1.ParticipantState // the open transactions that have records, by first offset
+	keyPrefix []byte
+	open      map[int64]*coordinatorv1.ParticipantState // by producer ID
+	ended     endedTransactions
+	// Open transactions that have records, sorted by first offset.
+	withRecords []*coordinatorv1.ParticipantState
 }
 
 // LoadParticipantState loads the state that is stored under keyPrefix.
@@ -86,7 +88,8 @@ func (s *ParticipantState) Accepts(p Producer) bool {
 	return t != nil && ProducerOf(t.GetCommand().GetProducer()) == p
 }
 
-// isOutdated reports whether c is for a transaction that has ended or has a successor.
+// isOutdated reports whether command c belongs to a transaction that has already ended here, or
+// that is older than the producer's latest transaction.
 func (s *ParticipantState) isOutdated(c *coordinatorv1.ParticipantCommand) bool {
 	id := c.GetProducer().GetId()
 	if t := s.ended.find(id); t != nil {
@@ -95,17 +98,19 @@ func (s *ParticipantState) isOutdated(c *coordinatorv1.ParticipantCommand) bool 
 	return compareNumbers(c.GetNumber(), s.open[id].GetCommand().GetNumber()) < 0
 }
 
-// Effect describes what a participant command has done to the open transaction of its producer.
+// Effect describes how a begin or end command changed the producer's open transaction.
 type Effect struct {
 	// Closed is the transaction that the command has closed, or nil.
 	Closed    *coordinatorv1.ParticipantState
 	Committed bool
-	// Orphaned is set if Closed was aborted because its coordinator had forgotten it.
+	// Orphaned is set if the Closed transaction was aborted because its coordinator has no record
+	// of it.
 	Orphaned bool
 }
 
-// Apply applies a begin or end command at log time nowMillis, and adds the writes to b. The
-// outcome's Value is the Effect, or ErrNotBegun for an outdated begin command.
+// Apply applies a command that begins or ends a transaction, and adds the resulting store writes to
+// b. nowMillis is the time recorded in the Raft log. The outcome's Value is the Effect, or
+// ErrNotBegun for an outdated begin command.
 func (s *ParticipantState) Apply(c *coordinatorv1.ParticipantCommand, nowMillis int64, b *store.Batch) (raftcore.Outcome, Effect) {
 	if !isValidCommand(c) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}, Effect{}
@@ -128,8 +133,8 @@ func (s *ParticipantState) Apply(c *coordinatorv1.ParticipantCommand, nowMillis 
 	return raftcore.Outcome{Offset: -1, Value: effect}, effect
 }
 
-// RecordWrite notes that the open transaction of a producer ID has a record at offset, which must
-// be higher than all offsets so far.
+// RecordWrite sets the first offset of a producer's open transaction, unless the transaction
+// already has records. offset must be higher than the offsets of all earlier calls.
 func (s *ParticipantState) RecordWrite(producerID int64, offset raftcore.Offset, b *store.Batch) {
 	before := s.open[producerID]
 	if before.FirstOffset != nil {
@@ -169,8 +174,8 @@ func (s *ParticipantState) expireEnded(nowMillis int64, b *store.Batch) {
 	}
 }
 
-// endedTransactions is a heap of ended transactions, oldest first. The order is total, so a
-// restarted replica expires the same transactions as the others.
+// endedTransactions is a heap of ended transactions, oldest first. Ties are broken by producer ID,
+// so a restarted replica expires the same transactions as the other replicas.
 type endedTransactions struct {
 	all               []*coordinatorv1.ParticipantState
 	indexByProducerID map[int64]int

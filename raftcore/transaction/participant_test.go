@@ -13,7 +13,8 @@ func participantCommand(producerID int64, sequence uint64, result coordinatorv1.
 	return &coordinatorv1.ParticipantCommand{Id: testID, Producer: Producer{ID: producerID}.Proto(), Number: &coordinatorv1.TransactionNumber{Term: 1, Sequence: sequence}, Result: result}
 }
 
-// applyAndRestart applies a command to the stored state of groupA.
+// applyAndRestart applies and stores a command in participant groupA. It then discards the
+// participant's in-memory state, so that the next use reloads it from the store.
 func (f *fixture) applyAndRestart(c *coordinatorv1.ParticipantCommand) (raftcore.Outcome, Effect) {
 	var b store.Batch
 	o, e := f.participant(groupA).state.Apply(c, f.nowMillis, &b)
@@ -32,7 +33,7 @@ func TestParticipantOrdersCommandsByNumber(t *testing.T) {
 	}{
 		{sequence: 0, want: raftcore.Invalid},
 		{sequence: 1, result: Aborted},
-		{sequence: 1, want: raftcore.Refused}, // the end command has overtaken it
+		{sequence: 1, want: raftcore.Refused}, // a begin command that arrives after its end command
 		{sequence: 2},
 		{sequence: 2, want: raftcore.Duplicate},
 		{sequence: 1, result: Committed, want: raftcore.Duplicate},
@@ -93,8 +94,8 @@ func TestAdmitFailsWithoutCoordinator(t *testing.T) {
 	f.want(third, errDeposed)
 }
 
-// loseEndCommand commits a version 1 transaction, and then returns groupA to the state before its
-// end command, as a disaster recovery can.
+// loseEndCommand commits a transaction with version 1 of Kafka's transaction protocol. It then
+// rolls participant groupA back to before the commit, as a disaster recovery can.
 func (f *fixture) loseEndCommand(p Producer) {
 	f.t.Helper()
 	f.want(f.add(p, groupA), nil)
@@ -109,7 +110,9 @@ func (f *fixture) loseEndCommand(p Producer) {
 	clear(f.results)
 }
 
-// The next transaction has the same epoch, but its writes must not join the orphaned one.
+// A disaster recovery loses the command that ended a transaction, so that transaction stays open in
+// the partition. The producer's next transaction has the same epoch, but its writes must not join
+// the old transaction.
 func TestWriteDoesNotJoinOrphan(t *testing.T) {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()

@@ -18,19 +18,23 @@ type Request interface {
 }
 
 // InitRequest is Kafka's InitProducerId with a transactional ID. It aborts the open transaction and
-// fences earlier producers. The reply comes when all participants have confirmed that.
+// fences earlier producers. The coordinator replies once all participants (such as partitions) have
+// stored the abort.
 type InitRequest struct {
 	ID            string
 	TimeoutMillis int32
-	// Producer is the identity of a producer that wants to continue (KIP-360), or NoProducer.
+	// Producer is the current ID and epoch of a producer that re-initializes to get a new epoch
+	// (KIP-360). It is NoProducer for a new producer.
 	Producer Producer
-	// SpareProducerID is an unused producer ID, or nil. See ErrNeedsProducerID.
+	// SpareProducerID is an unused producer ID that the coordinator may assign. If it is nil and
+	// the coordinator needs one, the request fails with ErrNeedsProducerID.
 	SpareProducerID *int64
 	Connection      Connection
 	Reply           func(Producer, error)
 }
 
-// AddRequest is Kafka's AddPartitionsToTxn or AddOffsetsToTxn. It adds all participants or none.
+// AddRequest is Kafka's AddPartitionsToTxn or AddOffsetsToTxn. It adds the Raft groups in
+// Participants to the transaction, either all of them or none.
 type AddRequest struct {
 	ID           string
 	Producer     Producer
@@ -39,34 +43,35 @@ type AddRequest struct {
 	Reply        func(error)
 }
 
-// EndRequest is Kafka's EndTxn. The reply has the producer's identity for its next transaction.
+// EndRequest is Kafka's EndTxn. The reply has the producer ID and epoch for the next transaction.
 type EndRequest struct {
 	ID       string
 	Producer Producer
 	Commit   bool
-	// RaiseEpoch selects version 2 of the protocol.
+	// RaiseEpoch gives the producer a new epoch when the transaction ends, as in version 2 of
+	// Kafka's transaction protocol (KIP-890).
 	RaiseEpoch bool
 	// AwaitParticipants delays the reply until all participants have stored the result. If that
 	// takes too long, the error is ErrPreviousStillEnding, and the request can be repeated.
 	AwaitParticipants bool
-	SpareProducerID   *int64 // see InitRequest
+	SpareProducerID   *int64 // an unused producer ID in case the epochs run out, or nil
 	Connection        Connection
 	Reply             func(Producer, error)
 }
 
-// AbortRequest is an operator's request to abort the open transaction of an ID. The error is
-// ErrInvalidState if there is none.
+// AbortRequest is an operator's request to abort the open transaction of a transactional ID. It
+// fails with ErrInvalidState if no transaction is open.
 type AbortRequest struct {
 	ID string
-	// Producer is the producer that the transaction must have, or NoProducer for any.
+	// Producer, unless it is NoProducer, restricts the abort to a transaction of this producer.
 	Producer Producer
-	// Sequence is the sequence that the transaction's number must have, or 0 for any.
+	// Sequence, if not 0, restricts the abort to the transaction with this sequence number.
 	Sequence uint64
 	Reply    func(error)
 }
 
 // DescribeRequest asks for the state of the given transactional IDs, or of all if IDs is nil. The
-// reply omits unknown IDs, and belongs to the caller.
+// reply omits unknown IDs. It holds copies, which the caller may keep and modify.
 type DescribeRequest struct {
 	IDs []string
 	// Filter, if set, selects the states to return. It runs on the replica's goroutine, so it must

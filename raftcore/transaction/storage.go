@@ -13,7 +13,8 @@ import (
 // valueFormat is the first byte of each stored value. A protobuf message follows it.
 const valueFormat = 1
 
-// mustAppend appends the encoding of m, whose strings must be valid UTF-8, to dst.
+// mustAppend appends the protobuf encoding of m to dst. It panics if a string in m is not valid
+// UTF-8.
 func mustAppend(dst []byte, m proto.Message) []byte {
 	dst, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, m)
 	if err != nil {
@@ -24,8 +25,9 @@ func mustAppend(dst []byte, m proto.Message) []byte {
 
 func encodeValue(m proto.Message) []byte { return mustAppend([]byte{valueFormat}, m) }
 
-// loadValues decodes each value whose key begins with prefix, and passes it to add with its key.
-// The last byte of prefix must not be 0xff. add reports whether the value is valid.
+// loadValues decodes each stored value whose key begins with prefix, and passes the key and value
+// to the add callback. If the callback returns false, loadValues returns ErrCorrupt. The last byte
+// of prefix must not be 0xff.
 func loadValues[T any, M interface {
 	*T
 	proto.Message

@@ -11,7 +11,8 @@ type State string
 const (
 	StateEmpty   State = "Empty" // the producer has not opened a transaction yet
 	StateOngoing State = "Ongoing"
-	// In these two states the result is decided, but some participants have not confirmed it.
+	// In StatePrepareCommit and StatePrepareAbort, the result is decided, but some participants
+	// (such as partitions) have not confirmed storing it.
 	StatePrepareCommit State = "PrepareCommit"
 	StatePrepareAbort  State = "PrepareAbort"
 
@@ -25,13 +26,13 @@ type Summary struct {
 	Producer      Producer
 	State         State
 	TimeoutMillis int32
-	// StartMillis is when the unfinished transaction was opened, in Unix milliseconds, or -1 if there
-	// is none.
+	// StartMillis is the start time, in Unix milliseconds, of the transaction that is open or still
+	// ending. It is -1 if there is no such transaction.
 	StartMillis int64
 }
 
-// Unfinished returns the open transaction of t, or else the latest one that some participants have
-// not confirmed, or nil.
+// Unfinished returns the open transaction of t. If none is open, it returns the latest ended
+// transaction whose result some participants have not confirmed. Otherwise it returns nil.
 func Unfinished(t *coordinatorv1.TransactionalState) *coordinatorv1.Transaction {
 	if ending := t.GetEnding(); t.GetOpen() == nil && len(ending) > 0 {
 		return ending[len(ending)-1]
@@ -64,7 +65,8 @@ func Summarize(t *coordinatorv1.TransactionalState) Summary {
 }
 
 // ListRequest asks for the summaries of all transactional IDs of a coordinator, in no particular
-// order. It blocks the replica for less time than a DescribeRequest for all IDs.
+// order. It is cheaper for the replica's goroutine than a DescribeRequest for all transactional
+// IDs.
 type ListRequest struct {
 	// Filter selects the summaries to return. It runs on the replica's goroutine, so it must be fast.
 	Filter func(Summary) bool

@@ -8,39 +8,46 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// tracedTransactionsMax limits how many transactions one leader traces in each of its roles.
+// tracedTransactionsMax limits how many transactions one Raft leader traces at a time. The limit
+// applies separately to transactions that it coordinates and to transactions that write to it.
 const tracedTransactionsMax = 256
 
 var errNotOpened = errors.New("the coordinator did not open the transaction")
 
-// Traces records the spans of sampled transactions on one leader, for one Raft term. It only
-// observes the commands and messages of a Coordinator and a Participant. It stores nothing, so a
-// trace ends when the coordinator's leader changes. The methods of a nil *Traces do nothing.
+// Traces records the spans of sampled transactions on one Raft leader, for one term. It observes
+// the commands and messages of a Coordinator and a Participant, but does not affect them. It
+// persists nothing, so a trace ends when the coordinator's leader changes. The methods of a nil
+// *Traces do nothing.
 //
-// The coordinator makes the sampling decision. It joins the trace of a producer that has sampled a
-// write, and otherwise asks its tracer when the transaction opens. Its messages then carry the trace
-// context to the participants.
+// The coordinator decides whether a transaction is sampled. If the producer has sampled a write,
+// the transaction joins that write's trace. Otherwise the coordinator's tracer decides when the
+// transaction opens. The coordinator's messages carry the trace context to the participants.
 type Traces struct {
 	cfg       Config
-	state     *CoordinatorState // nil in a partition
+	state     *CoordinatorState // nil unless the Raft group is a coordinator
 	startSpan func(name string, parent trace.Context) *trace.Span
 
 	coordinated map[string]*tracedTransaction // by transactional ID
-	begun       map[string]trace.Context      // the transactions that are open at this participant
+	// begun holds the trace contexts of the sampled transactions that are open in this Raft group,
+	// by transactional ID.
+	begun map[string]trace.Context
 
 	lastWriter      Writer
-	lastWriterTrace trace.Context // the context that lastWriter sent, if any
-	receivedTrace   trace.Context // the context of the message that is being handled
+	lastWriterTrace trace.Context // the trace context that lastWriter sent, if any
+	receivedTrace   trace.Context // the trace context of the message that is being handled
 }
 
 type tracedTransaction struct {
 	span             *trace.Span
 	commandsInFlight int
-	endedNumber      *coordinatorv1.TransactionNumber // set once the result is committed
+	// endedNumber is the transaction's number. It is nil until the coordinator has applied the
+	// commit or abort.
+	endedNumber *coordinatorv1.TransactionNumber
 }
 
-// NewTraces returns the Traces for a new leader's term. The caller must use the returned Cluster in
-// place of cfg.Cluster. state is nil unless the Raft group is a coordinator.
+// NewTraces returns the Traces for a new leader's term. It also returns a Cluster that adds trace
+// contexts to messages, which the caller must use in place of cfg.Cluster. state is nil unless the
+// Raft group is a coordinator.
 func NewTraces(cfg Config, state *CoordinatorState, startSpan func(name string, parent trace.Context) *trace.Span) (*Traces, Cluster) {
 	t := &Traces{cfg: cfg, state: state, startSpan: startSpan, coordinated: map[string]*tracedTransaction{}, begun: map[string]trace.Context{}}
 	return t, tracedCluster{cfg.Cluster, t}
@@ -54,23 +61,26 @@ func (t *Traces) start(name string, parent trace.Context, id string) *trace.Span
 	return span.Set(trace.Text(trace.AttrTransactionalID, id), trace.Number(trace.AttrGroup, uint64(t.cfg.Group)))
 }
 
-// BeforeAdmit must be called before Participant.Admit, with the producer's trace context if it has
-// sent one.
+// BeforeAdmit saves the producer's trace context, if any, so that it can be sent to the
+// coordinator. Call it before Participant.Admit.
 func (t *Traces) BeforeAdmit(w Writer, producerTrace trace.Context) {
 	if t != nil {
 		t.lastWriter, t.lastWriterTrace = w, producerTrace
 	}
 }
 
-// BeforeReceive must be called just before Participant.Receive.
+// BeforeReceive saves the trace context of m, so that a command proposed for m joins that trace.
+// Call it just before Participant.Receive.
 func (t *Traces) BeforeReceive(m *coordinatorv1.TransactionMessage) {
 	if t != nil {
-		t.receivedTrace, _ = trace.Parse(m.GetTraceparent()) // the context is invalid unless it is sampled
+		// An unsampled or missing traceparent yields an invalid context, which disables tracing.
+		t.receivedTrace, _ = trace.Parse(m.GetTraceparent())
 	}
 }
 
-// BeforeCoordinatorReceive must be called just before Coordinator.Receive. If DropFinished ran in
-// between, it would drop the trace of a transaction that is about to open.
+// BeforeCoordinatorReceive starts tracing a transaction if m is a BeginRequest with a sampled trace
+// context. Call it immediately before Coordinator.Receive. If DropFinished ran between the two
+// calls, it would drop the trace, because the transaction is not open yet.
 func (t *Traces) BeforeCoordinatorReceive(m *coordinatorv1.TransactionMessage) {
 	if r := m.GetBeginRequest(); t != nil && IsValidID(r.GetId()) {
 		if parent, _ := trace.Parse(m.GetTraceparent()); parent.Valid() {
@@ -79,7 +89,8 @@ func (t *Traces) BeforeCoordinatorReceive(m *coordinatorv1.TransactionMessage) {
 	}
 }
 
-// startTransaction starts the coordinator's span, unless the transaction has one or is not sampled.
+// startTransaction starts the coordinator's span for a transaction. It does nothing if the
+// transaction already has a span or is not sampled, or if tracedTransactionsMax is reached.
 func (t *Traces) startTransaction(id string, parent trace.Context) {
 	if t.undecided(id) != nil || len(t.coordinated) >= tracedTransactionsMax && t.coordinated[id] == nil {
 		return
@@ -96,8 +107,8 @@ func (t *Traces) undecided(id string) *tracedTransaction {
 	return nil
 }
 
-// TraceCoordinatorCommand starts the span of a command, or returns nil if the command is not
-// traced. The caller must use the returned callback in place of then.
+// TraceCoordinatorCommand starts the span of a coordinator command. The span is nil if the command
+// is not traced. The caller must use the returned callback in place of the then argument.
 func (t *Traces) TraceCoordinatorCommand(c *coordinatorv1.TransactionCommand, then func(Result, error)) (*trace.Span, func(Result, error)) {
 	if t == nil || c.GetOperation() == nil {
 		return nil, then
@@ -127,7 +138,9 @@ func (t *Traces) TraceCoordinatorCommand(c *coordinatorv1.TransactionCommand, th
 	}
 }
 
-// TraceParticipantCommand is like TraceCoordinatorCommand, for a begin or end command.
+// TraceParticipantCommand starts the span of a command that begins or ends a transaction at a
+// participant. The span is nil if the command is not traced. The caller must use the returned
+// callback in place of the then argument.
 func (t *Traces) TraceParticipantCommand(c *coordinatorv1.ParticipantCommand, then func(Effect, error)) (*trace.Span, func(Effect, error)) {
 	if t == nil {
 		return nil, then
@@ -149,9 +162,10 @@ func (t *Traces) TraceParticipantCommand(c *coordinatorv1.ParticipantCommand, th
 	}
 }
 
-// StartWriteSpan starts the span that represents an admitted append in its transaction's trace.
-// appendSpan is the append's own span, if it is sampled. The result is nil if the transaction is not
-// sampled, or the append is already in the same trace.
+// StartWriteSpan starts a span for an admitted append in the trace of the append's transaction. id
+// is the transactional ID. appendSpan identifies the append's own span, if the append is sampled.
+// StartWriteSpan returns nil if the transaction is not sampled, or if appendSpan is already part of
+// the transaction's trace.
 func (t *Traces) StartWriteSpan(id string, appendSpan trace.Context) *trace.Span {
 	if t == nil {
 		return nil
@@ -173,14 +187,16 @@ func (t *Traces) DropFinished() {
 	for id, traced := range t.coordinated { // the entries are independent, so order does not matter
 		state := t.state.byID[id]
 		if traced.endedNumber != nil && len(state.GetEnding()) == 0 || traced.endedNumber == nil && traced.commandsInFlight == 0 && state.GetOpen() == nil {
-			traced.span.Fail(errNotOpened) // has no effect if the decision has ended the span
+			// Fail has no effect if a commit or abort has already ended the span.
+			traced.span.Fail(errNotOpened)
 			traced.span.End()
 			delete(t.coordinated, id)
 		}
 	}
 }
 
-// Shutdown fails the spans of the undecided transactions with err when the Raft term ends.
+// Shutdown ends the spans of transactions that have not committed or aborted, and marks them as
+// failed with err. Call it when the Raft term ends.
 func (t *Traces) Shutdown(err error) {
 	if t == nil {
 		return
@@ -198,7 +214,8 @@ func resultAttr(r coordinatorv1.TransactionResult) trace.Attr {
 	return trace.Text(trace.AttrResult, "aborted")
 }
 
-// contextFor returns the trace context to send with m, which is invalid if there is none.
+// contextFor returns the trace context to send with m. It returns the zero Context if m is not
+// traced.
 func (t *Traces) contextFor(m *coordinatorv1.TransactionMessage) trace.Context {
 	if r := m.GetBeginRequest(); r != nil && r.GetId() == t.lastWriter.ID && ProducerOf(r.GetProducer()) == t.lastWriter.Producer {
 		return t.lastWriterTrace

@@ -9,7 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// tracesFixture is the Traces of a coordinator, with a tracer that samples all new traces or none.
+// tracesFixture wraps a coordinator's Traces and collects the ended spans. Its tracer samples
+// either all new traces or none.
 type tracesFixture struct {
 	*Traces
 	ended []*trace.Span
