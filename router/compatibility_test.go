@@ -6,8 +6,9 @@ import (
 	"github.com/multiraftd/multiraftd/router"
 )
 
-// A program can reach these methods through router.Services without importing the package that
-// declares them. This function does not compile if one of their released signatures changes.
+// This function is a compile-time check that the methods reachable through router.Services keep
+// their released signatures. A program can call these methods without importing the packages that
+// declare them.
 func _(ctx context.Context, s *router.Services) (int, []any) {
 	d := s.Direct(0)
 	l, errLed := d.Led("topic", 0)

@@ -44,8 +44,8 @@ type (
 
 // These types make up the actor system that executes the requests of the gRPC services.
 type (
-	// Core is the actor system of a node, which is deterministic. It consists of the Router actor
-	// and its children, including the log writer, the clock and one actor per replica.
+	// Core is the deterministic actor system of a node. It consists of the Router actor and its
+	// children, including the log writer, the clock and one actor per replica.
 	Core = dispatch.Core
 	// Config holds the dependencies and settings of a [Core].
 	Config = dispatch.Config

@@ -19,13 +19,14 @@ type Caller struct {
 	Host string
 	// Node is the caller's node ID if it is a node of this cluster, and otherwise 0.
 	Node uint64
-	// Login is the user's record as of the password login. It is nil for other methods, such as a
-	// certificate. The login becomes invalid if the password is changed or removed.
+	// Login is the user's metadata record at the time of the password login. It is nil for other
+	// authentication methods, such as a certificate. The login becomes invalid if the password is
+	// changed or removed.
 	Login *metav1.User
 	// PassedOn is set if another node has already authorized the request and forwarded it.
 	PassedOn bool
-	// PassedOnPassword is set if the caller logged in with a password on the node that forwarded the
-	// request. Nodes before cluster version 8 do not report this.
+	// PassedOnPassword is set if the caller logged in with a password on the node that forwarded
+	// the request. Builds that predate cluster version 8 do not send this flag.
 	PassedOnPassword bool
 }
 

@@ -28,8 +28,8 @@ type DeniedError struct {
 // deniedNameBytesMax is the length of the longest valid resource name.
 const deniedNameBytesMax = 1024
 
-// Error escapes control characters and shortens an overlong resource name, because the client
-// chooses that name.
+// Error returns the denial message. It escapes control characters and truncates an overlong
+// resource name, because that name comes from the client.
 func (d *DeniedError) Error() string {
 	shown := *d
 	if len(d.Resource.Name) > deniedNameBytesMax {
@@ -58,7 +58,8 @@ func (d *DeniedError) message() string {
 		return fmt.Sprintf("%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %s %s:NAME",
 			d.Principal, d.Operation, d.Resource.Kind, quote.Word(d.Principal), d.Operation, d.Resource.Kind)
 	}
-	// A client can choose a name that the command would read as a prefix.
+	// Suggest no mrctl command if the client-chosen name ends in "*". The command would treat the
+	// name as a prefix, and would grant access to more resources than this one.
 	if strings.HasSuffix(d.Resource.Name, "*") && d.Resource.Name != acl.AnyName {
 		return what + ": no ACL allows it"
 	}

@@ -54,9 +54,9 @@ func (g *Gate) Audits() bool { return g != nil && g.cfg.Noted != nil }
 
 type denialHandlerContextKey struct{}
 
-// ContextWithDenialHandler returns a context for which the Gate passes the audit event of a denial
-// to handle, instead of writing it. The caller can then add the denied action to the event, and
-// must write it with Gate.Note.
+// ContextWithDenialHandler returns a context that intercepts the audit events of denials. The Gate
+// passes each such event to the handle callback instead of writing it. The callback's owner can add
+// the denied action to the event, and must write the event with Gate.Note.
 func ContextWithDenialHandler(ctx context.Context, handle func(acl.Resource, Event)) context.Context {
 	return context.WithValue(ctx, denialHandlerContextKey{}, handle)
 }

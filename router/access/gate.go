@@ -70,14 +70,16 @@ func (g *Gate) CheckAuthenticated(ctx context.Context) error {
 	return d
 }
 
-// State identifies the inputs of authorization decisions, apart from the request and its caller. A
-// decision stays valid while the State is equal.
+// State is a comparable value that changes when the ACLs, their freshness or the authorization
+// switch change. A cached decision for the same caller and request stays valid while the State is
+// unchanged.
 type State struct {
 	on, informed bool
 	revision     uint64
 }
 
-// State returns the current State. To cache a decision, call State before making the decision.
+// State returns a value that changes whenever authorization decisions may change. A caller that
+// caches a decision must call State before making that decision.
 func (g *Gate) State() State {
 	if !g.On() {
 		return State{}
@@ -126,8 +128,8 @@ func (g *Gate) Sees(ctx context.Context, resource acl.Resource) bool {
 }
 
 // CheckCurrent returns a *DeniedError for the resource if the caller's login is no longer valid or
-// the node's ACLs may be stale. Allows then returns false for everything, so a list that it has
-// filtered is incomplete and must not be returned.
+// the node's ACLs may be stale. In both cases Allows returns false for every resource. A list that
+// was filtered with Allows is then incomplete, and must not be sent to the client.
 func (g *Gate) CheckCurrent(ctx context.Context, resource acl.Resource) error {
 	return g.authorize(ctx, acl.Describe, resource, func(*acl.Rules, acl.Caller) acl.Decision { return acl.Decision{Allowed: true} })
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// LocksOut reports whether applying change to before would take away the last administrator who can
-// log in while authorization is enabled. An administrator is listed in Config.Admins or has the
-// alter permission on the cluster.
+// LocksOut reports whether a change to the users and ACLs would remove the last administrator who
+// can log in while authorization is enabled. The before argument is the state without the change.
+// An administrator is listed in Config.Admins or has the alter permission on the cluster.
 //
 // The cluster does not know which certificates and tokens exist. An administrator therefore counts
 // only if it has a password, or if it is the caller in ctx and did not use a password. ACLs are
@@ -28,7 +28,9 @@ func (g *Gate) LocksOut(ctx context.Context, before *metadata.Access, change *me
 	if g.hasAdmin(caller, usersAfter(before, change), clusterACLsAfter(before, change)) {
 		return false
 	}
-	// If no administrator counted before the change either, users can still change their passwords.
+	// The change leaves no administrator who can log in. That is a lockout only if the change
+	// enables authorization or there was such an administrator before. Otherwise, users must still
+	// be able to make changes, such as to their passwords.
 	return enabledAfter && !enabledBefore || g.hasAdmin(caller, before.Users(), before.Rules())
 }
 
@@ -55,9 +57,9 @@ func usersAfter(before *metadata.Access, change *metav1.ChangeAccess) []*metav1.
 	return append(kept, change.GetUsers()...)
 }
 
-// clusterACLsAfter returns the ACLs after the change, in which only those on the cluster resource
-// are up to date. Like the metadata state machine, it applies removals before additions, and
-// removes a deleted user's ACLs.
+// clusterACLsAfter returns the ACLs with the change applied to the cluster resource only. ACLs on
+// other resources stay as they were. Like the metadata state machine, it applies removals before
+// additions, and removes a deleted user's ACLs.
 func clusterACLsAfter(before *metadata.Access, change *metav1.ChangeAccess) *acl.Rules {
 	rules := before.Rules()
 	var removed []acl.Rule
@@ -73,7 +75,8 @@ func clusterACLsAfter(before *metadata.Access, change *metav1.ChangeAccess) *acl
 		}
 	}
 	for _, added := range change.GetRules() {
-		// The state machine rejects a change that exceeds the limit, so stop copying there.
+		// Stop adding at metadata.RulesMax. The state machine rejects a change that exceeds that
+		// limit anyway.
 		if r := metadata.RuleFromProto(added); r.Kind == acl.Cluster && !rules.Has(r) && rules.Len() < metadata.RulesMax {
 			rules = rules.With(r)
 		}

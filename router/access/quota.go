@@ -14,19 +14,20 @@ import (
 
 // Limits of quota enforcement.
 const (
-	// burstAllowance lets an idle user save up unused quota: at most the bytes that its quota
-	// allows in this time. A client that sends its next request slightly late therefore loses no
+	// burstAllowance limits how much unused quota an idle user can save up: 200 ms worth of its
+	// byte rate. The saved quota lets a client send its next request slightly late without losing
 	// throughput.
 	burstAllowance = 200 * time.Millisecond
 	// ThrottleWaitMax is the longest throttle delay. An append that would wait longer is rejected.
-	// The limit is low enough that a throttled append, including its longest wait for the disk,
-	// ends before the client's request timeout.
+	// The throttle delay plus the longest wait for the disk must stay below the client's request
+	// timeout.
 	ThrottleWaitMax = 4 * time.Second
-	// retrySpreadWindow is the time window over which the retries of a user's rejected requests are
-	// spread. The window starts before the user's throttle time ends, so that no quota goes unused.
-	// Once the window is full, retries are scheduled from its start again.
+	// retrySpreadWindow is the period over which the suggested retry times of a user's rejected
+	// requests are staggered. The period starts shortly before the user's throttling ends, so that
+	// no quota goes unused. When the retry times reach the end of the period, they wrap around to
+	// its start.
 	retrySpreadWindow = 3 * time.Second
-	// Idle usage meters are evicted only when there are at least evictionThresholdMin meters.
+	// evictionThresholdMin is the number of usage meters below which idle meters are not evicted.
 	evictionThresholdMin = 64
 )
 
@@ -66,15 +67,16 @@ func (e *QuotaExceededError) Error() string {
 
 // Quotas enforces each user's byte rate on this node, across all of its clients and protocols.
 //
-//	throttledUntil    now        new throttledUntil
-//	    |---------|--------------|      A request advances throttledUntil by bytes / rate.
-//	    <-credit-> <--- wait --->       The next request waits until then.
+// A user's requests must wait until the user's throttledUntil time. Each request moves that time
+// forward by bytes / rate. The time can be up to burstAllowance in the past, which gives an idle
+// user some credit.
 //
 // A request is never cut short. A user within its quota may transfer any amount, and then waits for
 // as long as that amount takes at its rate. As in Kafka, the rate holds in the long run, and a
 // batch larger than one second's quota still gets through.
 //
-// Users without a quota take no lock, and the check is nearly free while no user has a quota.
+// Requests of users without a quota take no lock, and the check is nearly free while no user has a
+// quota.
 type Quotas struct {
 	clusterMetadata func() *metadata.State
 	now             func() time.Time
@@ -137,8 +139,8 @@ func (q *Quotas) Take(ctx context.Context, use Use, bytes int, maxWait time.Dura
 	return wait, nil
 }
 
-// Count charges bytes that are already being transferred to the caller's quota. It returns how long
-// the caller must wait before transferring more.
+// Count charges the caller's quota for bytes whose transfer has already started. It returns how
+// long the caller must wait before transferring more.
 func (q *Quotas) Count(ctx context.Context, use Use, bytes int) (wait time.Duration) {
 	who, rate := q.callerRateLimit(ctx, use)
 	if rate == 0 {
@@ -178,8 +180,9 @@ func (q *Quotas) Owed(ctx context.Context, use Use) time.Duration {
 	return max(0, q.meterFor(meterKey{who, use}, rate, now).throttledUntil.Sub(now))
 }
 
-// AtOnce limits the size of one response for a caller that has a quota, and returns the limited
-// byte count. Small responses let the clients of one user share its quota fairly.
+// AtOnce returns how many of the requested bytes one response may carry. It caps the size for a
+// caller that has a quota, because small responses let the clients of one user share the quota
+// fairly.
 func (q *Quotas) AtOnce(ctx context.Context, use Use, bytes int) int {
 	_, rate := q.callerRateLimit(ctx, use)
 	if share := rate / uint64(time.Second/burstAllowance); rate > 0 && share < uint64(bytes) {

@@ -30,7 +30,7 @@ type forwardStream struct {
 	wakeSender   chan struct{}
 
 	mu                    sync.Mutex
-	unsentItems           []*multiraftv1.AppendItem     // items not sent yet, renumbered for this stream
+	unsentItems           []*multiraftv1.AppendItem     // unsent items, with new request IDs for this stream
 	pendingByRequestID    map[uint64]*pendingAppendItem // items without a result, by their new request ID
 	lastSentRequestID     uint64                        // the highest request ID that was passed to gRPC
 	lastAssignedRequestID uint64
@@ -213,7 +213,8 @@ func (f *forwardStream) failPendingItems(err error) {
 	if rpcErrorFromStatus(err).reason == reason.WrongCluster {
 		maybeStored = 0
 	}
-	for _, id := range ids { // no lock is needed: no other goroutine uses a broken stream's items
+	// No lock is needed, because no other goroutine uses the items of a failed stream.
+	for _, id := range ids {
 		pi := f.pendingByRequestID[id]
 		pi.Release()
 		if id <= maybeStored {

@@ -22,7 +22,8 @@ import (
 
 const (
 	streamItemsMax = 8192 // limit per Append stream on items whose result is not sent yet
-	// Results per response; more would make gRPC allocate a 1 MiB buffer.
+	// responseItemsMax limits the results in one AppendResponse. A larger response would make gRPC
+	// allocate a 1 MiB buffer.
 	responseItemsMax       = 128
 	reservedBytesPerResult = 512 // response buffer space reserved for each append result
 	// anonymousStreamCheckInterval is how often an idle stream of an anonymous client checks whether
@@ -36,10 +37,10 @@ const (
 //	           Items for partitions that another node leads go to a forwardStream.
 //	writeLoop: wait for results, then send all that are ready.
 //
-// The handler's goroutine writes. Reading needs its own goroutine, because only the handler's
-// return can interrupt a Recv. Replica actors and forwardStreams deliver results under mu, which is
-// never held while blocking. If the client stops receiving results, the stream stops reading
-// requests.
+// writeLoop runs on the gRPC handler's goroutine. readLoop needs its own goroutine, because a
+// blocked Recv is interrupted only when the handler returns. Replica actors and forwardStreams
+// deliver results while holding mu, and no goroutine blocks while it holds mu. If the client stops
+// receiving results, the stream stops reading requests.
 //
 // Within a partition, results are sent in the order of the items (see partitionQueue). Every item
 // gets exactly one result, unless the client disconnects first.
@@ -65,7 +66,7 @@ type appendStream struct {
 	closed               bool // set when the Append handler is about to return
 
 	forwardStreams    map[raftcore.NodeID]*forwardStream
-	forwardGoroutines sync.WaitGroup // the goroutines of the forwardStreams
+	forwardGoroutines sync.WaitGroup // the goroutines that forward items to other nodes
 }
 
 // appendServerStream is the subset of the gRPC server stream that appendStream uses.
@@ -121,7 +122,8 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 	return s.toRPCErrorOrNil(err)
 }
 
-// markClosed prevents new forwardStreams and ends the spans of results that were not sent.
+// markClosed stops the stream from starting new forwardStreams, and ends the trace spans of results
+// that were not sent.
 func (st *appendStream) markClosed() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -174,8 +176,8 @@ func (st *appendStream) readOneRequest() error {
 	return nil
 }
 
-// waitBelowItemLimit blocks while the stream has streamItemsMax or more pending items and unsent
-// results.
+// waitBelowItemLimit blocks until the stream's pending items and unsent results together number
+// fewer than streamItemsMax.
 func (st *appendStream) waitBelowItemLimit() error {
 	for {
 		st.mu.Lock()
@@ -336,7 +338,8 @@ func (st *appendStream) writeLoop() error {
 	}
 }
 
-// sendResults sends results to the client, and then ends the trace spans in replies.
+// sendResults sends results to the client. It then ends the trace spans of the sampled results,
+// which the caller passes in replies.
 func (st *appendStream) sendResults(results []*multiraftv1.AppendResult, replies []appendTraceSpans) (err error) {
 	for len(results) > 0 && err == nil {
 		n := min(len(results), responseItemsMax)
@@ -390,8 +393,8 @@ func (st *appendStream) takeReadyResults() (results []*multiraftv1.AppendResult,
 	case st.service.broker.CallTracker.DrainStartedCtx.Err() != nil:
 		return results, replies, true, shuttingDownError()
 	default:
-		// Clients assume that a stream that ends with LOGIN_FAILED stored no item that lacks a
-		// result, so this check must wait until no item is pending.
+		// Check authentication only when no item is pending. If a stream ends with LOGIN_FAILED,
+		// clients assume that the items without a result were not stored.
 		err = st.service.cfg.Gate.CheckAuthenticated(st.ctx)
 		return results, replies, err != nil, err
 	}

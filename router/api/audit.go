@@ -8,9 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/audit"
 )
 
-// auditUnary authorizes and runs an authenticated call. If the call is administrative and does not
-// succeed, it logs the outcome. The broker logs a success, on the node that executes the call.
-// audit.Actions defines which calls are administrative.
+// auditUnary authorizes and runs an authenticated call. If an administrative call is denied or
+// fails, auditUnary writes the audit event. Successful calls are audited by the broker on the node
+// that executes them. audit.Actions defines which calls are administrative.
 func (ai authInterceptor) auditUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	cfg := ai.deps.cfg
 	if !cfg.Gate.Audits() {

@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// autoCreateBlockCalls returns a call for each RPC that blocks or unblocks the name. These RPCs
-// require cluster version 8.
+// autoCreateBlockCalls returns a call for each RPC that blocks or unblocks the automatic creation
+// of the named topic. These RPCs require cluster version 8.
 func (r *rpcErrorFixture) autoCreateBlockCalls(name string) map[string]func() error {
 	return map[string]func() error{
 		"AdminService.BlockAutoCreate": func() error {
@@ -54,8 +54,9 @@ func (n *testNode) raiseToAutoCreateBlocks() {
 	testkit.Eventually(n.t, "the version has risen", func() bool { return n.core.Version().Has(raftcore.FeatureAutoCreateBlocks) })
 }
 
-// A node whose metadata lacks a block sends CreateTopic to the leader, which must reject it. The
-// list must show a caller only the names that the caller may describe.
+// The metadata leader must reject the automatic creation of a blocked topic name, because the node
+// that sends the request may not know of the block yet. ListAutoCreateBlocks must return only the
+// names that the caller may describe.
 func TestAutoCreateBlockIsEnforcedAndHidden(t *testing.T) {
 	t.Parallel()
 	g := newAuthFixture(t)

@@ -17,7 +17,7 @@ const KafkaAddrsMax = broker.KafkaAddrsMax
 
 // These aliases name the broker types that the methods of [Services] return.
 type (
-	Direct   = broker.Direct   // the broker handle of the Kafka protocol server
+	Direct   = broker.Direct   // the API through which the Kafka protocol server calls the broker
 	Standing = broker.Standing // the status summary of a Raft group
 	Survey   = broker.Survey   // the status of every live node and every Raft group
 	TopicLag = lag.TopicLag
@@ -33,15 +33,16 @@ func (s *Services) Direct(requestBytesMax int) *Direct {
 // Admitted returns the number and total size of the proposals in flight on this node.
 func (s *Services) Admitted() (items, bytes int64) { return s.broker.Admission.InFlight() }
 
-// RackCounters returns the counters of the reads that name a rack.
+// RackCounters returns the counters of bytes read by gRPC clients in this node's rack and in other
+// racks.
 func (s *Services) RackCounters() *broker.RackCounters { return &s.broker.Reader.RackCounters }
 
 // HeldBytes returns the total size of the responses that clients have not read yet.
 func (s *Services) HeldBytes() int64 { return s.broker.ResponseBuffer.Usage().ReservedBytes }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates, by
-// group and topic. The number of monitored groups is limited, and skippedGroups is the number over
-// that limit.
+// consumer group and topic. The node monitors a limited number of consumer groups. skippedGroups is
+// the number that it skipped because of that limit.
 func (s *Services) ConsumerLag() (lags []TopicLag, skippedGroups int) {
 	return s.broker.ConsumerGroups.ConsumerLag()
 }

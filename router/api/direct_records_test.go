@@ -65,8 +65,8 @@ func TestTimestampLookupWorksAcrossUpgrade(t *testing.T) {
 	}
 }
 
-// applyDelayingKV delays the writes that apply Raft entries, which are the commits without an
-// fsync. They block until the channel in unblockCommits is closed.
+// applyDelayingKV delays the applying of Raft entries to the store. It blocks each Commit call that
+// requests no fsync, until the channel in unblockCommits is closed.
 type applyDelayingKV struct {
 	store.KV
 	unblockCommits atomic.Pointer[chan struct{}]

@@ -5,16 +5,17 @@
 //	Services         implements the services of package multiraft.v1
 //	authInterceptor  authenticates each call and checks its ACLs (permissions.go)
 //	forwarder        forwards calls to other nodes, for the broker and for Append and Read streams
-//	Peers            handles the Raft RPCs for a single group, for the node's transport
+//	Peers            handles the Raft RPCs that the transport receives from other nodes
 //
 // [Services] creates and closes the node's broker, because programs that assemble a node with
-// package router construct only Services. Kafka gets the same broker from [Services.Direct].
+// package router construct only Services. The Kafka protocol server gets the same broker from
+// [Services.Direct].
 //
 // # Cluster identity
 //
 // A server sends its cluster's ID in every response, and rejects a call for another cluster before
-// a handler sees it (serve_cluster.go). A forwarded call always names the cluster of the forwarding
-// node.
+// a handler sees it (serve_cluster.go). A forwarded call always carries the cluster ID of the
+// forwarding node.
 //
 // # Goroutines
 //

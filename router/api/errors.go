@@ -69,8 +69,8 @@ var statusByReason = [reason.Count]struct {
 	reason.RemovalPending:   {codes.Unavailable, 200 * time.Millisecond},
 	reason.NoSuccessor:      {codes.FailedPrecondition, 0},
 	reason.WrongCluster:     {codes.FailedPrecondition, 0},
-	// This error (OLD_BUILD) must be retriable. After a permanent error, a build that supports only
-	// cluster version 2 would advise the operator to remove the node.
+	// BuildTooOld must map to a retriable code. If a node that supports only cluster version 2
+	// received a permanent error, it would advise the operator to remove that node.
 	reason.BuildTooOld:       {codes.Unavailable, time.Second},
 	reason.UpgradeIncomplete: {codes.FailedPrecondition, 0},
 

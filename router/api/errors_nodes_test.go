@@ -88,8 +88,9 @@ func (r *rpcErrorFixture) addPartitionMoveCases() {
 	r.addCase("AdminService.TransferLeader", reason.NoSuccessor, r.withReplicaError(actors.ErrTransferTimeout, transfer("t", 0)))
 }
 
-// addUpgradeCases adds the error cases for cluster upgrades. These cases finalize the upgrade, so
-// cases that add a node with an older build must be added earlier.
+// addUpgradeCases adds the error cases for cluster upgrades. These cases finalize the upgrade, and
+// a node with an older build cannot join after that. Add any case that needs such a node before
+// calling addUpgradeCases.
 func (r *rpcErrorFixture) addUpgradeCases() {
 	finalize := func() error {
 		_, err := r.adminClient.FinalizeUpgrade(r.ctx, &multiraftv1.FinalizeUpgradeRequest{})
@@ -156,7 +157,8 @@ func (r *rpcErrorFixture) addRebalancingCasesBeforeUpgrade() {
 	})
 }
 
-// addRebalancingCases must follow the cases that raise the cluster version to 8.
+// addRebalancingCases adds the error cases for replica rebalancing. Call it after adding the cases
+// that raise the cluster version to 8.
 func (r *rpcErrorFixture) addRebalancingCases() {
 	r.addReplicaErrorCases("AdminService.SetRebalancing", r.setRebalancing)
 	r.addReplicaErrorCases("AdminService.UnpinPartitions", r.unpin("t", 0))

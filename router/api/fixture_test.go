@@ -90,7 +90,8 @@ func (n *testNode) SteadyMillis() int64 { return time.Since(testStartTime).Milli
 
 var testStartTime = time.Now()
 
-// interceptingCore wraps a real Core so that tests can intercept messages and freeze reads.
+// interceptingCore wraps a real Core so that tests can intercept messages, and serve reads from a
+// fixed view of the store.
 type interceptingCore struct {
 	*dispatch.Core
 	mu            sync.Mutex
@@ -156,7 +157,7 @@ type testCluster struct {
 	nodes map[raftcore.NodeID]*testNode
 }
 
-// newEmptyCluster returns a cluster without nodes. Add nodes with its start method.
+// newEmptyCluster returns a cluster without nodes. Add nodes with startNode.
 func newEmptyCluster(t *testing.T) *testCluster {
 	var mu sync.Mutex // guards random
 	random := testkit.Rand()
@@ -165,7 +166,7 @@ func newEmptyCluster(t *testing.T) *testCluster {
 		func(n uint64) uint64 { mu.Lock(); defer mu.Unlock(); return random.Uint64N(n) })}
 }
 
-// metadataMembers returns the initial members of the metadata group: nodes 1 to n.
+// metadataMembers returns the initial members of the metadata Raft group: nodes 1 to n.
 func (c *testCluster) metadataMembers(n int) map[raftcore.ReplicaID]raftcore.NodeID {
 	members := map[raftcore.ReplicaID]raftcore.NodeID{}
 	for id := 1; id <= n; id++ {
@@ -313,7 +314,6 @@ func (n *testNode) close() {
 	}
 }
 
-// inFlightProposalCount returns the number of proposals in flight.
 func (n *testNode) inFlightProposalCount() int64 {
 	items, _ := n.services.Admitted()
 	return items

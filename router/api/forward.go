@@ -17,7 +17,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// These gRPC metadata keys carry a call's hop count and its no-forward flag.
+// These gRPC metadata keys carry the number of times that a call has been forwarded, and a flag
+// that forbids forwarding it.
 const (
 	hopCountKey  = "multiraft-hops"
 	noForwardKey = "multiraft-no-forward"
@@ -60,8 +61,8 @@ func (r *forwarder) Call(ctx context.Context, n raftcore.NodeID, o broker.Reques
 // Failing implements broker.RemoteCaller.
 func (r *forwarder) Failing(n raftcore.NodeID) bool { return r.conns.isUnreachable(n) }
 
-// withRequestOrigin copies a gRPC call's hop count and no-forward flag into the context, for the
-// broker to read.
+// withRequestOrigin copies a gRPC call's forwarding metadata into the context, for the broker to
+// read: how often the call has been forwarded, and whether forwarding is forbidden.
 func withRequestOrigin(ctx context.Context) context.Context {
 	return broker.WithOrigin(ctx, requestOriginOf(ctx))
 }

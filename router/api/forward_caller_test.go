@@ -10,7 +10,8 @@ import (
 )
 
 func TestForwardIdentifiesOriginalCaller(t *testing.T) {
-	// Authorization is disabled on this node, but the receiving node may already have enabled it.
+	// The forwarding node must send the caller's identity even though its own authorization is
+	// disabled, because the receiving node may already have enabled authorization.
 	s := &forwarder{cfg: &ServicesConfig{Login: "Basic x", Gate: access.NewGate(access.Config{})}}
 	for name, tt := range map[string]struct {
 		who    *access.Caller

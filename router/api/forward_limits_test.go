@@ -11,8 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A list of records must get the same result from a follower as from the leader, even if the list
-// alone has more protobuf elements than a message of its size may hold.
+// A follower must return the same result as the leader for a list of records. This must hold even
+// if the list, forwarded on its own, would exceed the server's limit on nested protobuf messages
+// per request size.
 func TestForwardRecordListsLikeLeader(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
@@ -28,7 +29,9 @@ func TestForwardRecordListsLikeLeader(t *testing.T) {
 		_, err := inProcess.AppendOnce(access.ContextWithCaller(ctx, access.Caller{Host: "127.0.0.1"}), &multiraftv1.AppendOnceRequest{Item: list(0, tooMany, 0)})
 		wantReason(t, err, reason.BatchTooLarge)
 
-		// The first item makes the client's message large enough for the elements of the second.
+		// The server limits the number of nested protobuf messages in a request, relative to the
+		// request's size. The large first item raises that limit enough for the second item's many
+		// records.
 		rpc, err := n.logClient.Append(ctx)
 		must(t, err)
 		sendItems(t, rpc, list(1, 1, forwardedRequestBytesMax), list(2, tooMany, 0), list(3, 0, 0), list(4, 100, 1))

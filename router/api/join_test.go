@@ -28,7 +28,8 @@ func TestJoinFailsUntilLeaderRegisters(t *testing.T) {
 	s := NewServices(ServicesConfig{Core: core, Cluster: "test", Counters: &dispatch.Counters{}})
 	defer s.Close()
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // the node is no longer ticked, so a proposal would wait forever
+	// Cancel the context first. The node gets no more ticks, so a proposal would wait forever.
+	cancel()
 	if _, err := s.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "s", ClientAddr: "a:1", PeerAddr: "a:2"}); rpcErrorFromStatus(err).reason != reason.NoLeader ||
 		!strings.Contains(err.Error(), "has not registered") {
 		t.Errorf("%v, want a refusal that may be tried again", err)

@@ -7,8 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker"
 )
 
-// logService implements multiraftv1.LogServiceServer. Its two streams are in append_stream.go and
-// read_stream.go.
+// logService implements multiraftv1.LogServiceServer. Its two streaming RPCs are in
+// append_stream.go and read_stream.go.
 type logService struct {
 	*serviceDeps
 	decodeLimiter decodeLimiter

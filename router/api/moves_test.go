@@ -79,9 +79,9 @@ func TestMoveCancelWithTargetNodeDown(t *testing.T) {
 	c.cancelMoveAndVerify(ctx, topic)
 }
 
-// The test cancels a partition move that is stuck in joint consensus. To get it stuck, the test
-// isolates two of the three new voters. The move may finish before they are isolated, so the test
-// repeats it until that works.
+// The test cancels a partition move that is stuck in joint consensus. To get the move stuck, the
+// test isolates two of the three new voters. If the move finishes before they are isolated, the
+// test tries again.
 func TestMoveCancelDuringJointConsensus(t *testing.T) {
 	t.Parallel()
 	c, ctx, topic := newClusterForPartitionMove(t)

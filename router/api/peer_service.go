@@ -15,9 +15,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// Peers handles the standard Raft RPCs, each of which addresses one Raft group. The Router actor
-// passes each request to the replica, as it does with batched Raft messages. The transport
-// authenticates the sending node, and raftcore validates the sending replica.
+// Peers handles the standard Raft RPCs from other nodes. Each request addresses one Raft group, and
+// the Router actor passes it to the local replica. The transport authenticates the sending node,
+// and package raftcore validates the sending replica.
 type Peers struct{ deps *serviceDeps }
 
 // Peers returns the Raft RPC handler for the node's transport.

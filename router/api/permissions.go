@@ -120,7 +120,9 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	multiraftv1.AdminService_SetRebalancing_FullMethodName:      {authorizeRequest: requireClusterPermission(acl.Alter)},
 	multiraftv1.AdminService_UnpinPartitions_FullMethodName:     {authorizeRequest: requireClusterPermission(acl.Alter)},
 
-	// The broker filters these responses, because it must do so before it limits a list's length.
+	// The broker itself removes the transactional IDs and topics that the caller may not see from
+	// these responses. It must do so before it truncates a list, so a filter here would be too
+	// late.
 	multiraftv1.TransactionAdminService_ListTransactions_FullMethodName: {authorizeRequest: allowAnyCaller},
 	multiraftv1.TransactionAdminService_DescribeTransaction_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeTransactionRequest) error {
 		return a.deps.cfg.Gate.May(a.ctx, acl.Describe, acl.Resource{Kind: acl.TransactionalID, Name: r.GetTransactionalId()})
@@ -225,8 +227,8 @@ func requireClusterPermission(op acl.Operation) func(*authorizer, any) error {
 // authorizeDescribeAll requires the describe permission on the cluster, on all topics and on all
 // consumer groups.
 //
-// It allows every caller until the first node is registered. There is nothing to reveal before
-// then, and the operator needs the cluster status to debug the bootstrap.
+// It allows every caller while the cluster metadata lists no nodes. Such a cluster has no data to
+// reveal, and the operator needs the cluster status to debug the bootstrap.
 func authorizeDescribeAll(a *authorizer, _ any) error {
 	if len(a.deps.cfg.Core.Table().Meta.Nodes()) == 0 {
 		return nil

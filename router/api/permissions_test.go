@@ -66,7 +66,7 @@ func (g *authFixture) createUser(ctx context.Context, name string) {
 	must(g.t, err)
 }
 
-// parseACL parses text such as "read topic:orders" into an ACL for ada.
+// parseACL parses text such as "read topic:orders" into an ACL for the test user "ada".
 func parseACL(text string, deny bool) *multiraftv1.AccessRule {
 	op, on, _ := strings.Cut(text, " ")
 	kind, name, _ := strings.Cut(on, ":")
@@ -85,8 +85,8 @@ func (g *authFixture) changeACLs(add, remove []*multiraftv1.AccessRule) {
 	testkit.Eventually(g.t, "the rules are known", func() bool { return g.core.Table().Meta.Access().Revision() > before })
 }
 
-// permissionCase is an RPC call and the ACLs that it requires. A call that requires no ACL gets a
-// filtered response instead.
+// permissionCase is an RPC call and the ACLs that it requires. If requiredACLs is empty, every
+// caller may make the call, and the server filters the response instead.
 type permissionCase struct {
 	rpcName      string
 	requiredACLs []string
@@ -222,7 +222,7 @@ func (g *authFixture) checkPermissionCase(t *testing.T, a permissionCase) {
 var extraDocRowSuffixes = map[string]string{"AdminService.AlterTopic": " to change the replication factor", "AdminService.UndeleteTopic": " with a new name",
 	"LogService.Append": " in a transaction", "LogService.AppendOnce": " in a transaction"}
 
-// docResourceNameReplacer maps the resource names in some test calls to those that
+// docResourceNameReplacer replaces the resource names of some test calls with the names that
 // docs/permissions.md uses.
 var docResourceNameReplacer = strings.NewReplacer("topic:none", "topic:orders", "group:h", "group:g")
 
@@ -333,7 +333,8 @@ func TestPasswordChangeEndsOpenStreams(t *testing.T) {
 	follow.Follow = true
 	rpc, err := g.logClient.Read(g.contextAs("ada"), follow)
 	must(t, err)
-	for range 2 { // the first response has the start position, the second the record
+	// Receive two responses. The first reports the start position, and the second has the record.
+	for range 2 {
 		_, err := rpc.Recv()
 		must(t, err)
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// newItemAtOffset returns an append that keeps its offsets. Each character of values is the value
-// of one record, except that "." is a gap.
+// newItemAtOffset returns an append item that must be stored at offset base. Each character of
+// values is the value of one record, except that "." skips an offset.
 func newItemAtOffset(t *testing.T, topic uint64, p recordbatch.Producer, base int64, values string) *multiraftv1.AppendItem {
 	t.Helper()
 	b, err := recordbatch.Filter(encodeBatch(t, p, strings.Split(values, "")...), func(r recordbatch.KeyedRecord) bool { return values[r.Offset] != '.' })
@@ -47,11 +47,13 @@ func (r *rpcErrorFixture) addOffsetGapCases() {
 	r.addCase("LogService.AppendOnce", reason.OffsetInUse, func() error {
 		r.raiseVersionAndWait(raftcore.Version8)
 		item := newItemAtOffset(r.t, r.topicID, recordbatch.None, 0, "a")
-		item.KeepTimestamps = true // an earlier case has limited the topic's timestamps
+		// An earlier case restricted the timestamps that the topic accepts. Skip that check.
+		item.KeepTimestamps = true
 		return r.appendUnaryAndStreamed(item)
 	})
 	r.addCase("LogService.Read", reason.OffsetGap, func() error {
-		n := newSingleNode(r.t) // no case may store records on the fixture's node
+		// Use a separate node, because no case may store records on the fixture's shared node.
+		n := newSingleNode(r.t)
 		n.raiseVersionAndWait(raftcore.Version8)
 		topic := n.createTopic(r.ctx, "t", 1, 1)
 		_, err := n.appendItem(r.ctx, newItemAtOffset(r.t, topic, recordbatch.None, 1, "a"))
@@ -61,7 +63,8 @@ func (r *rpcErrorFixture) addOffsetGapCases() {
 	})
 }
 
-// A client that has not set takes_gaps receives the records up to the first gap, and then an error.
+// A gap is a range of offsets without records. A client that has not set takes_gaps receives the
+// records up to the first gap, and then an error.
 func TestReadGapRequiresOptIn(t *testing.T) {
 	t.Parallel()
 	n, ctx := newSingleNode(t), testkit.Context(t)
@@ -173,7 +176,8 @@ func (n *testNode) awaitCleanEnd(want raftcore.Offset) {
 	testkit.Eventually(n.t, "the partition is compacted", func() bool { return firstPartitionReplica(n).Board.Load().CleanEnd == want })
 }
 
-// pausingSink collects the responses of a read, and calls afterFirst once the end offset is known.
+// pausingSink collects the responses of a read. It calls afterFirst after the first response, which
+// reports the read's end offset.
 type pausingSink struct {
 	broker.ReadSink
 	afterFirst func()
@@ -204,7 +208,8 @@ func TestReadEndFollowsCompaction(t *testing.T) {
 	sink := &pausingSink{afterFirst: func() {
 		n.appendKeyedValues(ctx, topic, "b=new")
 		n.awaitCleanEnd(3)
-		_, err := n.readRecords(ctx, req) // waits until the store shows the result
+		// This read blocks until the compacted records are readable.
+		_, err := n.readRecords(ctx, req)
 		must(t, err)
 	}}
 	must(t, n.services.broker.Reader.Read(ctx, req, sink))
@@ -221,8 +226,9 @@ func TestReadEndFollowsCompaction(t *testing.T) {
 	}
 }
 
-// A follower whose store is compacted less than the leader's must not serve its old values. A node
-// without a replica relays gaps and their error unchanged.
+// If a follower has compacted less of its log than the leader, it must not serve values that the
+// leader has removed. A node without a replica must relay offset gaps, and the OFFSET_GAP error,
+// unchanged.
 func TestReadCompactedOnOtherNodes(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)

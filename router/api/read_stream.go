@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// trackedResponseBytesMin is the smallest response that still counts against the node's
-	// response buffer limit after it is sent. A smaller response cannot be tracked: gRPC buffers
-	// it, so the next Send does not block until the client has read it.
+	// trackedResponseBytesMin is the size below which a response stops counting against the node's
+	// response buffer limit as soon as it is sent. gRPC buffers such a small response without
+	// blocking the next Send, so the node cannot detect when the client has read it.
 	trackedResponseBytesMin = 32 << 10
-	// relaySendTimeout limits how long a slow client may block a Send while this node relays the
-	// client's read from another node.
+	// relaySendTimeout limits how long a slow client may block a Send when this node proxies the
+	// client's read to another node.
 	relaySendTimeout = 10 * time.Second
 )
 
@@ -58,8 +58,8 @@ type readSink struct {
 	// lastResponseReservedBytes is the response buffer space reserved for the last response sent.
 	// That response may still be in gRPC's send queue.
 	lastResponseReservedBytes int64
-	// If a Send blocks for blockedSendTimeout, the client's connection is closed, even if no other
-	// call needs the buffer space. 0 means no timeout.
+	// blockedSendTimeout is how long a Send may block before the node closes the client's
+	// connection. It applies even if the node has free response buffer space. 0 means no timeout.
 	blockedSendTimeout time.Duration
 }
 

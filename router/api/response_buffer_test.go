@@ -72,7 +72,7 @@ func newNodeWithRecords(t *testing.T, views *atomic.Int64, records int64) (n *te
 	return n, topic
 }
 
-const prefilledRecordCount = 3000 // 1000 bytes each
+const prefilledRecordCount = 3000 // each record has 1000 bytes
 
 func (n *testNode) fillTopic(ctx context.Context, topic uint64, records int64) {
 	n.t.Helper()
@@ -102,8 +102,8 @@ func (n *testNode) startSlowRead(ctx context.Context, topic uint64) grpc.ServerS
 	return rpc
 }
 
-// A blocked reader must hold no read view of the store, and is disconnected when another call needs
-// its buffer space.
+// A read whose client has stopped receiving must not keep a read view of the store open. The node
+// disconnects that client when another call needs the response buffer space.
 func TestSlowReaderIsDisconnected(t *testing.T) {
 	t.Parallel()
 	var views atomic.Int64

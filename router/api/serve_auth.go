@@ -22,7 +22,8 @@ const (
 	// client. The value is the user name and host, separated by a zero byte. With authorization
 	// enabled, the key is accepted only from nodes.
 	originalCallerKey = "multiraft-caller-bin"
-	// originalCallerPasswordKey accompanies originalCallerKey if the client logged in with a password.
+	// originalCallerPasswordKey is a gRPC metadata key of forwarded calls. The forwarding node sets
+	// it if the original client logged in with a password.
 	originalCallerPasswordKey = "multiraft-caller-uses-password"
 )
 
@@ -135,8 +136,8 @@ func remoteIP(ctx context.Context) string {
 	return host
 }
 
-// withoutHopCount removes the hop count from a call's metadata, because only nodes may forward
-// calls.
+// withoutHopCount removes the count of forwarding hops from a call's metadata. A client must not
+// set that count, because only nodes may forward calls.
 func withoutHopCount(ctx context.Context) context.Context {
 	md, _ := metadata.FromIncomingContext(ctx)
 	if len(md.Get(hopCountKey)) == 0 {

@@ -33,9 +33,9 @@ func IsWrongCluster(err error) bool {
 // disaster recovery. A request carries the highest number that the client has seen. A response
 // carries the node's own number. The key is absent if there was no recovery.
 //
-// A recovery rebuilds the cluster from a minority of its nodes. If the other nodes come back, they
-// can form a majority of their own. This key in a client's request is the only way for them to
-// detect that they are obsolete.
+// A recovery rebuilds the cluster from a minority of its nodes. If the nodes that were left out
+// restart, they can form a majority of their own. They can detect that they are obsolete only from
+// this key in a client's request.
 const recoveryNumberMetadataKey = "multiraft-recovery"
 
 // clusterIdentity holds a server's cluster ID and the number of its latest disaster recovery. Its

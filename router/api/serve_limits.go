@@ -19,32 +19,39 @@ import (
 // streams and two minutes for a handshake.
 const (
 	messageBytesMax = 32 << 20
-	// requestBytesMax is far above the batch size limit, so that an oversized batch is still
-	// rejected with a specific error reason.
+	// requestBytesMax limits the size of one request. It is far above the batch size limit, so that
+	// an oversized batch reaches the handler and gets a specific error instead of a generic gRPC
+	// one.
 	requestBytesMax        = 16 << 20
-	partialRequestBytesMax = 128 << 20 // partially received requests, across all connections
+	partialRequestBytesMax = 128 << 20 // limit on the total size of partially received requests
 	headerBytesMax         = 8 << 10
 	// decompressedBytesMax limits the total size of the decompressed requests in flight. One host
 	// may use half of it.
 	decompressedBytesMax = 128 << 20
 	connectionsMax       = 4096 // the default for ServerConfig.ConnectionsMax
-	// Connections above the limit, for AdminService and health checks.
+	// operatorConnsMax is the number of extra connections allowed beyond the connection limit, for
+	// AdminService calls and health checks.
 	operatorConnsMax = 64
-	// Connections above the limit, for calls that other nodes forward.
-	nodeConnsMax         = 64
-	connectionRetryDelay = 5 * time.Second // retry delay for clients above the connection limit
-	connectionsPerSecond = 100             // sustained rate of new connections per host
-	// streamResetsMax is the burst limit for canceled calls per host. If a node forwards a call and
-	// its client cancels it, that counts against the forwarding node's host.
+	// nodeConnsMax is the number of extra connections allowed beyond the connection limit, for
+	// calls that other nodes forward.
+	nodeConnsMax = 64
+	// connectionRetryDelay is the retry delay suggested to a client that exceeds the connection
+	// limit.
+	connectionRetryDelay = 5 * time.Second
+	connectionsPerSecond = 100 // sustained rate of new connections per host
+	// streamResetsMax is the burst limit on canceled calls per host. If a client cancels a call
+	// that another node forwarded, the cancellation counts against the forwarding node's host.
 	streamResetsMax             = 1000
 	streamResetsPerSecond       = 500
 	protocolViolationsMax       = 128 // burst limit for protocol violations per host
 	protocolViolationsPerSecond = 4
 	connStreamsMax              = 1000 // concurrent calls per connection, forwarded or not
 	streamsMax                  = 4096 // concurrent calls per node
-	// Calls per connection that are still allowed once the node has streamsMax calls.
+	// connStreamsGuaranteed is the number of concurrent calls that each connection may still make
+	// when the node has reached streamsMax.
 	connStreamsGuaranteed = 8
-	// Flow control window per stream; grows to fit a larger request.
+	// streamWindowBytes is the HTTP/2 flow control window of each stream. The window grows to fit a
+	// larger request.
 	streamWindowBytes = 64 << 10
 	connWindowBytes   = 4 << 20
 	handshakeTimeout  = 5 * time.Second
@@ -76,9 +83,9 @@ func (c ServerConfig) connectionLimitConfig(counters *guard.Counters) guard.Conf
 	}
 }
 
-// tooManyConnectionsError returns the error for calls on a connection above the connection limit.
-// It suggests a long retry delay, because clients that reconnect immediately would use up the
-// connections reserved for operators.
+// tooManyConnectionsError returns the error for calls on a connection that exceeds the connection
+// limit. It suggests a long retry delay. Clients that reconnected immediately would use up the
+// extra connections that are reserved for AdminService calls.
 func tooManyConnectionsError(limit int) error {
 	f := rpcErrorf(reason.Overloaded, "this node has too many connections: it allows %d (--client-connections-max), and one client host may use at most 75%% of them. Connections over the limit can make only AdminService calls", limit)
 	f.retryAfter = connectionRetryDelay

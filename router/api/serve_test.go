@@ -158,7 +158,8 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 	if again != 1 {
 		t.Fatalf("a second topic %d", again)
 	}
-	// This topic is never created, so its partitions never get leaders.
+	// The test never creates this topic. It waits for leaders of partitions that will never have
+	// any.
 	req := &multiraftv1.CreateTopicRequest{Name: "alone", Partitions: 2, Replicas: 3, RequestId: []byte("0123456789abcdef")}
 	var leader *testNode
 	testkit.Eventually(t, "the metadata leader is known", func() bool {

@@ -24,12 +24,12 @@ type Backend broker.Backend
 type ServicesConfig struct {
 	Core    Backend
 	Cluster string // the cluster's UUID
-	// Recovery is the number of the latest disaster recovery that the node's store took part in, or
-	// 0 if there was none.
+	// Recovery is the number of the latest disaster recovery that included this node's data, or 0
+	// if there was none.
 	Recovery uint64
-	Start    uint64 // the node's start number, which increases with every restart
-	// BootID is the random ID of this start of the node. It is sent in the response headers of Raft
-	// RPCs, and is optional.
+	Start    uint64 // a counter that increases each time the node starts
+	// BootID is a random ID that changes each time the node starts. The node sends it in the
+	// response headers of Raft RPCs. It is optional.
 	BootID   []byte
 	Counters *dispatch.Counters
 	Logger   *slog.Logger // nil disables logging
@@ -84,8 +84,8 @@ type ServicesConfig struct {
 }
 
 // Services implements a node's gRPC services for clients, such as LogService and AdminService, and
-// provides the Raft RPC handler for its transport. Each handler calls one operation of the broker
-// core and converts its error to a gRPC status.
+// provides the Raft RPC handler for its transport. Each handler calls one operation of package
+// broker and converts its error to a gRPC status.
 type Services struct {
 	*serviceDeps
 	unimplementedServers

@@ -9,8 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// The broker must reject the request itself. If it proposed the command, this build's state machine
-// would reject it and that of an older build would accept it.
+// Before cluster version 8, the broker must reject a CreateTopic with the Compacting field without
+// proposing it. Otherwise the replicas could diverge: this build's state machine would reject the
+// command, and an older build's would accept it.
 func TestCreateWithCompactingNeedsUpgrade(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)

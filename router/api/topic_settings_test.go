@@ -42,8 +42,8 @@ func (r *rpcErrorFixture) addTimestampCases() {
 	})
 }
 
-// The settings and the batches that a version 7 node would reject are refused until the cluster is
-// at version 8. After that, a reader receives only the batch formats that it asks for.
+// Until the cluster is at version 8, it rejects the topic settings and batches that a version 7
+// node does not support. At version 8, a reader receives only the batch formats that it requests.
 func TestTopicSettingsSupportOlderBuilds(t *testing.T) {
 	t.Parallel()
 	n, ctx := newSingleNode(t), testkit.Context(t)
@@ -61,7 +61,7 @@ func TestTopicSettingsSupportOlderBuilds(t *testing.T) {
 	n.raiseVersionAndWait(raftcore.Version8)
 	must(t, n.setTopicSetting(ctx, topic, "compression.type", "zstd"))
 	must(t, n.setTopicSetting(ctx, topic, "message.timestamp.type", "LogAppendTime"))
-	// A list of records is what the HTTP API sends.
+	// Append a list of plain records instead of an encoded batch, as the HTTP API does.
 	_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{TopicId: topic, Content: &multiraftv1.AppendItem_Records{
 		Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{{Value: []byte("a"), TimestampMs: 1}, {Value: []byte("b"), TimestampMs: 2}}}}}})
 	must(t, err)

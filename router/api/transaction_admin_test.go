@@ -36,7 +36,8 @@ func (r *rpcErrorFixture) addTransactionAdminCasesBeforeUpgrade() {
 	}
 }
 
-// addTransactionAdminCases must follow the cases that raise the cluster version to 8.
+// addTransactionAdminCases adds the error cases for TransactionAdminService. Call it after adding
+// the cases that raise the cluster version to 8.
 func (r *rpcErrorFixture) addTransactionAdminCases() {
 	r.addCase(abortTransactionRPC, reason.InvalidTransactionState, func() error {
 		r.initTransactionalID("idle")
@@ -68,7 +69,8 @@ func (n *testNode) raiseToTransactionACLs() {
 	})
 }
 
-// An ACL on a transactional ID needs cluster version 8, and then selects what a caller sees.
+// An ACL on a transactional ID requires cluster version 8. Such ACLs determine which transactions a
+// caller can list and describe.
 func TestTransactionalIDACLs(t *testing.T) {
 	t.Parallel()
 	g := newAuthFixture(t)

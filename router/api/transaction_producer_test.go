@@ -32,7 +32,8 @@ func (n *testNode) newProducerRequests(topicID uint64, id string) producerReques
 	batch := encodeBatch(n.t, recordbatch.Producer{ID: p.GetProducerId()}, "v")
 	recordbatch.SetTransactional(batch, true)
 	item := newAppendItem(0, topicID, 0, batch)
-	item.TransactionalId, item.KeepTimestamps = id, true // another case may have limited the topic's timestamps
+	// KeepTimestamps skips the timestamp restrictions that another case may have set on the topic.
+	item.TransactionalId, item.KeepTimestamps = id, true
 	return producerRequests{
 		init: &multiraftv1.InitTransactionsRequest{TransactionalId: id, TimeoutMs: 60_000},
 		offsets: &multiraftv1.CommitTransactionOffsetsRequest{TransactionalId: id, Producer: p,
@@ -42,7 +43,8 @@ func (n *testNode) newProducerRequests(topicID uint64, id string) producerReques
 	}
 }
 
-// producerCall returns a function that calls rpc, after change has modified the requests.
+// producerCall returns a function that calls the named RPC. The function builds valid requests, and
+// lets the change callback modify them before the call.
 func (r *rpcErrorFixture) producerCall(rpc string, change func(producerRequests)) func() error {
 	return func() error {
 		c, reqs := multiraftv1.NewTransactionServiceClient(r.clientConn), r.newProducerRequests(r.topicID, "producer")
@@ -97,7 +99,8 @@ func (r *rpcErrorFixture) addTransactionCases() {
 	r.addReplicaErrorCases(initTransactionsRPC, r.producerCall(initTransactionsRPC, nil))
 	r.addReplicaErrorCases(transactionOffsetRPC, r.producerCall(transactionOffsetRPC, nil))
 
-	// Only an error from routing shows that EndTransaction had no effect.
+	// EndTransaction reports NOT_LEADER or NO_LEADER only if routing the request failed, because
+	// only then is it certain that the request had no effect.
 	withError(endTransactionRPC, reason.NotLeader, reason.Errorf(reason.NotLeader, "routing"))
 	withError(endTransactionRPC, reason.NoLeader, reason.Errorf(reason.NoLeader, "routing"))
 	withError(endTransactionRPC, reason.OutcomeUnknown, transaction.ErrPreviousStillEnding)
@@ -113,7 +116,8 @@ func (r *rpcErrorFixture) addTransactionCases() {
 	r.addProducerCase(transactionOffsetRPC, reason.UnknownTopic, func(q producerRequests) { q.offsets.Commit.Offsets[0].TopicId = 99 })
 	r.addProducerCase(transactionOffsetRPC, reason.UnknownPartition, func(q producerRequests) { q.offsets.Commit.Offsets[0].Partition = 7 })
 
-	// A batch is never stored unless both it and its item belong to a transaction.
+	// An append is rejected if only the batch is marked as transactional, or only the item has a
+	// transactional ID.
 	r.addProducerCase(appendRPC, reason.InvalidBatch, func(q producerRequests) { q.item.TransactionalId = "" })
 	r.addProducerCase(appendRPC, reason.InvalidBatch, func(q producerRequests) { recordbatch.SetTransactional(q.item.GetBatch(), false) })
 	withError(appendRPC, reason.InvalidTransactionState, transaction.ErrInvalidState)
@@ -131,7 +135,9 @@ func (g *authFixture) transactionPermissionCases() []permissionCase {
 			sendItems(g.t, rpc, reqs.item)
 			result := recvAppendResults(g.t, rpc)[0]
 			must(g.t, rpc.CloseSend())
-			return rpcErrorFromAppendError(result.GetError()) // the producer is not registered
+			// The append fails even if it is authorized, because the coordinator does not know the
+			// producer.
+			return rpcErrorFromAppendError(result.GetError())
 		}},
 		{"LogService.AppendOnce", []string{id, "write topic:orders"}, bindUnaryCall(g.logClient.AppendOnce, &multiraftv1.AppendOnceRequest{Item: reqs.item})},
 		{initTransactionsRPC, []string{id}, bindUnaryCall(c.InitTransactions, reqs.init)},

@@ -30,7 +30,8 @@ func authorizeTransactionalProducer(a *authorizer, r transactionalRequest) error
 	return a.deps.cfg.Gate.May(a.ctx, acl.Write, acl.Resource{Kind: acl.TransactionalID, Name: r.GetTransactionalId()})
 }
 
-// authorizeTransactionOffsets also requires the permissions of a plain offset commit.
+// authorizeTransactionOffsets requires the write permission on the transactional ID, and the
+// permissions of a non-transactional offset commit.
 func authorizeTransactionOffsets(a *authorizer, r *multiraftv1.CommitTransactionOffsetsRequest) error {
 	if err := authorizeTransactionalProducer(a, r); err != nil {
 		return err

@@ -12,7 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A voter that has just restarted is not eligible until the leader has heard from it.
+// A voter that has just restarted cannot become the leader until the current leader has received a
+// message from it. TransferLeader must retry for such a voter, but must fail for a node that is not
+// a voter.
 func TestTransferLeaderWaitsOnlyForVoter(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)

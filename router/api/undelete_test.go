@@ -37,7 +37,7 @@ func (r *rpcErrorFixture) addUndeleteCases() {
 	undelete := calls["AdminService.UndeleteTopic"]
 	r.addCase("AdminService.UndeleteTopic", reason.UnknownTopic, func() error {
 		r.core.Raise(raftcore.Version6)
-		// An earlier case may have finalized the upgrade.
+		// Accept a higher version too, because an earlier case may have finalized the upgrade.
 		testkit.Eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version6 })
 		return undelete()
 	})

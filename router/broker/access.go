@@ -23,9 +23,9 @@ import (
 // AccessAdmin manages users, ACLs and quotas.
 type AccessAdmin struct{ *sharedDeps }
 
-// commitAccessChange commits a change to the users and ACLs, and returns their previous state.
-// build computes the change from the current state, and runs again if another change commits first.
-// h is this node's metadata replica, which must be the leader.
+// commitAccessChange commits a change to the users and ACLs, and returns their previous state. The
+// build callback computes the change from the current state, and runs again if another change
+// commits first. h is this node's replica of the metadata Raft group, and must be the leader.
 func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted, build func(*metadata.Access) (*metav1.ChangeAccess, error)) (*metadata.Access, error) {
 	if !s.backend.Version().Has(raftcore.FeatureAccessControl) {
 		return nil, errNeedsUpgrade(s.backend, featureNameAccessControl, raftcore.FeatureAccessControl)
@@ -36,8 +36,8 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 		if err != nil {
 			return nil, err
 		}
-		// The revision makes this check hold for concurrent changes too: the change applies only to
-		// the state that was checked.
+		// A concurrent change cannot invalidate this check. The command carries the revision of the
+		// checked state, and is rejected if that revision has changed.
 		if s.cfg.AccessGate.LocksOut(ctx, before, c) {
 			return nil, errLastAdmin()
 		}
@@ -134,9 +134,10 @@ func (s *AccessAdmin) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRu
 	})
 }
 
-// normalizeNewACLs returns the ACLs to add with their hosts in canonical form. It returns an error
-// for an ACL that would never match, unless the ACL is marked as verbatim. Call it before
-// forwarding a request, because a metadata leader on an earlier build accepts such ACLs.
+// normalizeNewACLs validates the ACLs that a request adds, and converts their hosts to canonical
+// form. It rejects an ACL that could never match, unless the ACL's Verbatim field is set. Call it
+// before forwarding the request, because a metadata leader that runs an older build would accept
+// such an ACL.
 func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*multiraftv1.AccessRule, err error) {
 	known, _ := backend.Table().Meta.KnownByAll()
 	for _, wanted := range list {
@@ -155,10 +156,14 @@ func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*m
 			return nil, errNeedsUpgrade(backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
 		case rule.HostRange.IsSet() && !known.Has(raftcore.FeatureACLHostRanges):
 			return nil, errNeedsUpgrade(backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
-		// An earlier mrctl restores an inactive range exactly as it adds a new one.
+		// Older builds stored CIDR ranges but never matched them. An older mrctl that restores such
+		// an ACL does not set host_is_range. Reject its request, so that the restore grants no
+		// access by accident.
 		case rule.HostRange.IsSet() && !rule.Deny && !wanted.GetHostIsRange():
 			return nil, reason.InvalidField("host_is_range", "cannot add an allow ACL for the CIDR range %s: the request must set host_is_range; if you use mrctl or the Go client, upgrade it", rule.Host)
-		// The same holds for an inactive address. Current clients send the canonical form.
+		// Older builds also never matched an address that is not in canonical form. Reject it in an
+		// allow ACL, so that restoring such an ACL grants no access by accident. Current clients
+		// send the canonical form.
 		case !rule.HostRange.IsSet() && !rule.Deny && rule.Host != parsed.GetHost():
 			return nil, reason.InvalidField("host", "cannot add an allow ACL for the host %.80q: write the address in its canonical form, %s", parsed.GetHost(), rule.Host)
 		}
@@ -184,8 +189,10 @@ func findACLsToRemove(a *metadata.Access, list []*multiraftv1.AccessRule) (found
 	return found, nil
 }
 
-// buildACLChange returns the command that adds and removes ACLs. An ACL with a working CIDR range
-// supersedes the same ACL with an inactive range, because the two would look alike in listings.
+// buildACLChange returns the command that adds and removes ACLs.
+//
+// Older builds stored a CIDR range as plain text that matches no client. Such an inactive ACL looks
+// the same in listings as an ACL with a working range, so only the working ACL is kept.
 func buildACLChange(a *metadata.Access, add, remove []*metav1.Rule) *metav1.ChangeAccess {
 	c, seen := &metav1.ChangeAccess{Lifted: slices.Clone(remove)}, map[acl.Rule]bool{}
 	for _, r := range add {
@@ -289,7 +296,8 @@ func (s *AccessAdmin) SetAuthorization(ctx context.Context, req *multiraftv1.Set
 // setAuthenticationRequired sets whether the cluster rejects unauthenticated clients.
 func (s *AccessAdmin) setAuthenticationRequired(ctx context.Context, req *multiraftv1.SetAuthorizationRequest) (*multiraftv1.SetAuthorizationResponse, error) {
 	const feature = raftcore.FeatureRequiredAuthentication
-	// A metadata leader on an earlier build would ignore the field and change authorization instead.
+	// Every node must support this feature. A metadata leader on an older build would ignore
+	// AuthenticationRequired, and would treat the request as one that switches authorization.
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(feature) {
 		return nil, errNeedsUpgrade(s.backend, featureNameRequiredAuthentication, feature)
 	}
@@ -363,7 +371,8 @@ func (s *AccessAdmin) checkCanEnableAuthorization(ctx context.Context) error {
 
 // nodesWithoutVerifiedCert returns the nodes that are not known to have a TLS certificate with
 // their node ID. With authorization enabled, other nodes would treat them as clients. A single-node
-// cluster needs no such certificate. running omits the nodes that do not respond.
+// cluster needs no such certificate. The second result is the subset of those nodes that responded
+// to a status request.
 func (s *AccessAdmin) nodesWithoutVerifiedCert(ctx context.Context) (all, running []raftcore.NodeID) {
 	nodes := s.backend.Table().Meta.Nodes()
 	if len(nodes) == 1 {
@@ -387,7 +396,8 @@ func authorizeTopic(ctx context.Context, s *sharedDeps, op acl.Operation, topicI
 	table := s.backend.Table()
 	t, ok := table.Meta.Known(topicID)
 	if !ok {
-		return nil // the caller's own topic lookup returns the unknown topic error
+		// The topic does not exist. The calling code reports that when it looks up the topic.
+		return nil
 	}
 	on := acl.Resource{Kind: acl.Topic, Name: t.GetName()}
 	err := s.cfg.AccessGate.May(ctx, op, on)

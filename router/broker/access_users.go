@@ -259,8 +259,8 @@ func putCredential(u *metav1.User, c *metav1.Credential) error {
 }
 
 // mergeQuota returns a copy of q with change applied. The append limit and the read limit are
-// merged separately. A limit is left alone unless change sets it to a positive value or to "use the
-// default quota".
+// merged separately. Each limit changes only if the change sets it to a positive value or to "use
+// the default quota".
 func mergeQuota(q *metav1.Quota, change *multiraftv1.UserQuota) *metav1.Quota {
 	next := &metav1.Quota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
 	if change.GetAppendsAsAll() || change.GetAppendBytes() > 0 {

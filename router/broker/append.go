@@ -30,9 +30,10 @@ type InFlightAppend struct {
 	flow.Proposal
 	Span *trace.Span // nil unless the append is sampled
 
-	admittedAtNanos int64 // start time for the latency metric; unset for streamed appends
-	oldestUnacked   bool  // see AppendOptions
-	outcomeValue    any   // the Value of the partition's outcome; set by BuildReceipt
+	admittedAtNanos int64 // start time for the latency metric; 0 for appends on a gRPC stream
+	oldestUnacked   bool  // see AppendOptions.OldestUnacked
+	// The state machine's extra result, such as the append time; set by BuildReceipt.
+	outcomeValue any
 }
 
 // backpressureMode selects what happens to an append when its user is over quota or the node is
@@ -40,9 +41,8 @@ type InFlightAppend struct {
 type backpressureMode uint8
 
 const (
-	// queueIfOverQuota delays an append that exceeds its user's quota in the stream's queue,
-	// without blocking the caller. An overloaded node rejects the append. gRPC streams use this
-	// mode.
+	// queueIfOverQuota holds an append in the stream's queue while its user is over quota, and does
+	// not block the caller. An overloaded node rejects the append. gRPC streams use this mode.
 	queueIfOverQuota backpressureMode = iota
 	// queueWithoutQuota is the mode for the gRPC streams of users that have no quota. It skips the
 	// quota check. An overloaded node rejects the append.
@@ -58,10 +58,12 @@ const (
 
 // validateAndAdmit checks free disk space, validates the item, applies the topic's settings,
 // charges the user's quota and reserves in-flight capacity. The caller must have set a.Replica and
-// a.ResultReceiver, and a.Msg.Transaction for an append in a Kafka client's transaction.
+// a.ResultReceiver. For an append in a Kafka client's transaction, it must also have set
+// a.Msg.Transaction.
 //
-// In the two modes for gRPC streams, the caller passes the item's arrival time, and must send the
-// append to the replica afterward. In the other modes, this method sends the append.
+// If mode is queueIfOverQuota or queueWithoutQuota (used by gRPC streams), the caller must pass the
+// item's arrival time, and must send the append to the replica afterward. In the other modes,
+// validateAndAdmit sends the append.
 func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, arrivedAt time.Time) error {
 	if err := s.backend.RoomFor(a.Replica); err != nil {
 		return err
@@ -77,7 +79,8 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 		if err := s.checkMayKeepOffsets(ctx, item); err != nil {
 			return err
 		}
-		// The topic accepted these records once, but recompression may have changed their size.
+		// An item that keeps its offsets is a restore of records that the topic accepted earlier,
+		// so the size and key checks are skipped. Recompression may have changed the batch's size.
 		rules.BatchBytesMax, rules.RequiresKeys = math.MaxInt, false
 	}
 	batch, err := s.validator.validateAppendItem(item, &rules)

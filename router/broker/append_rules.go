@@ -55,8 +55,9 @@ func (s *Appender) checkMayKeepOffsets(ctx context.Context, it *multiraftv1.Appe
 	return s.authorizeEveryBatch(ctx, acl.Alter, it.GetTopicId())
 }
 
-// authorizeEveryBatch checks an administrative permission that a restore needs for each batch. It
-// writes no audit event if the permission is granted.
+// authorizeEveryBatch checks that the caller may perform the administrative operation op on a
+// topic. A restore from backup needs this check for every batch, so a granted permission is not
+// written to the audit log.
 func (s *Appender) authorizeEveryBatch(ctx context.Context, op acl.Operation, topicID uint64) error {
 	t, _ := s.backend.Table().Meta.Topic(topicID)
 	if s.cfg.AccessGate.Allows(ctx, op, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
@@ -95,7 +96,8 @@ func (s *Appender) checkTimestamps(ctx context.Context, it *multiraftv1.AppendIt
 		if b.info.LogAppendTime && !s.backend.Version().Has(raftcore.FeatureLogAppendTime) {
 			return errNeedsUpgrade(s.backend, "appending a batch of the timestamp type LogAppendTime", raftcore.FeatureLogAppendTime)
 		}
-		// A caller with this permission could also turn the timestamp settings off.
+		// Skipping the timestamp checks requires the alter-configs permission, because a caller
+		// with that permission could also turn the topic's timestamp settings off.
 		return s.authorizeEveryBatch(ctx, acl.AlterConfigs, it.GetTopicId())
 	case b.info.LogAppendTime:
 		r := reason.InvalidBatch
@@ -103,7 +105,8 @@ func (s *Appender) checkTimestamps(ctx context.Context, it *multiraftv1.AppendIt
 			r = reason.InvalidTimestamp
 		}
 		return reason.Errorf(r, "the batch attributes have the timestamp type LogAppendTime, but a producer must use CreateTime")
-	case rules.LogAppendTime: // as in Kafka, the bounds do not apply to timestamps that are replaced
+	case rules.LogAppendTime:
+		// As in Kafka, skip the timestamp bounds, because the partition replaces the timestamps.
 		return nil
 	}
 	earliest, latest := rules.TimestampRange(time.Now().UnixMilli())
@@ -133,11 +136,12 @@ func checkTimestampRange(batch []byte, earliest, latest int64) error {
 	return err
 }
 
-// convertToTopicCodec returns the batch with the codec of the topic's compression.type.
+// convertToTopicCodec converts a batch to the codec that the topic's compression.type specifies.
 //
-// If the result exceeds the batch size limit, the batch is rejected, as in Kafka. There are two
-// exceptions, in which the batch is stored as it was sent: an uncompressed batch, which compression
-// has only made larger, and a restored batch, which the topic has accepted before.
+// If the converted batch exceeds the batch size limit, it is rejected, as in Kafka. In two cases
+// the original batch is stored instead:
+//   - The original is uncompressed, so compression only made it larger.
+//   - The batch is being restored from a backup, so the topic accepted it earlier.
 func (s *batchValidator) convertToTopicCodec(b *validatedBatch, rules *settings.AppendRules, isRestored bool) (converted []byte, err error) {
 	if !rules.HasCodec || rules.Codec == b.codec {
 		return b.asSent, nil
@@ -157,8 +161,9 @@ func (s *batchValidator) convertToTopicCodec(b *validatedBatch, rules *settings.
 	return nil, s.annotateSizeError(reason.Errorf(reason.BatchTooLarge, "the batch has %d bytes after conversion to the topic's compression.type", len(converted)), rules)
 }
 
-// fitsCompressedLimits reports whether a valid, uncompressed batch is within the limits that apply
-// only to compressed batches. Any other batch stays uncompressed, or it could not be restored.
+// fitsCompressedLimits reports whether a valid, uncompressed batch is within the size limits that
+// apply only to compressed batches. A batch that exceeds them must stay uncompressed. Otherwise a
+// later restore from backup would reject it.
 func fitsCompressedLimits(batch []byte, rules *settings.AppendRules) bool {
 	if len(batch) <= min(rules.DecompressedRecordBytesMax, recordbatch.InflatedBytesMax) {
 		return true
