@@ -31,7 +31,7 @@ type aclChecker struct {
 	rnd *rand.Rand
 	aclModel
 	aclStalenessMax       time.Duration
-	requireAuth           bool              // nodes enforce ACLs even if the metadata disables them
+	requireAuth           bool              // nodes enforce ACLs even if the metadata turns them off
 	topics                []string          // topics that the ACLs refer to
 	highestRevisionByNode map[uint64]uint64 // highest ACL revision seen, by node ID, across restarts
 }
@@ -81,7 +81,8 @@ func (a *aclChecker) proposeACLChangesLoop() {
 		return
 	}
 	c := a.randomUserOrACLChange()
-	// Make the change a compare-and-swap on the ACL revision that a random node has.
+	// In half of the cases, make the change conditional on the ACL revision (compare-and-swap). The
+	// expected revision comes from a random node.
 	if a.rnd.IntN(2) == 0 {
 		if n := a.sim.nodes[a.rnd.IntN(len(a.sim.nodes))]; n.up {
 			c.Revision = proto.Uint64(n.routerCore.Table().Meta.Access().Revision())
@@ -91,8 +92,8 @@ func (a *aclChecker) proposeACLChangesLoop() {
 	a.sim.eventLoop.scheduleAfter(time.Duration(a.rnd.Int64N(int64(electionTimeout/3))), a.proposeACLChangesLoop)
 }
 
-// randomUserOrACLChange returns a change of users or ACLs. Some are partly invalid and must be
-// rejected as a whole.
+// randomUserOrACLChange returns a random change of users or ACLs. Some changes have an invalid
+// part, and must then be rejected as a whole.
 func (a *aclChecker) randomUserOrACLChange() *metav1.ChangeAccess {
 	c := &metav1.ChangeAccess{}
 	switch name := userNames[a.rnd.IntN(len(userNames))]; a.rnd.IntN(12) {
@@ -141,8 +142,8 @@ func (a *aclChecker) randomExistingACLs() (subset []*metav1.Rule) {
 	return subset
 }
 
-// proposeACLChange sends a change to the metadata leader, and checks the result after the model has
-// applied the entry.
+// proposeACLChange sends a change of users or ACLs to the metadata leader. It checks the result in
+// a later event, when the ACL model has applied the change too.
 func (a *aclChecker) proposeACLChange(c *metav1.ChangeAccess) {
 	sim := a.sim
 	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}}, func(res actors.ProposeResult) {
@@ -246,7 +247,8 @@ const firstAuthClientID = 500
 // errDenied is the simulated response to an unauthorized request.
 var errDenied = errors.New("no rule allows it")
 
-// requestLoop reads or commits an offset at random intervals until the fault phase ends.
+// requestLoop sends requests at random intervals until the fault phase ends. Each request either
+// reads records or commits an offset.
 func (ac *authClient) requestLoop() {
 	sim := ac.checker.sim
 	if sim.faultPhaseOver {
@@ -322,8 +324,8 @@ func (ac *authClient) connect(n *node) bool {
 	return true
 }
 
-// checkLogoutWasJustified checks that a node ended a login only because the user was changed or
-// deleted.
+// checkLogoutWasJustified is called when a node has ended the client's login session. The node may
+// do that only if the user was changed or deleted.
 func (ac *authClient) checkLogoutWasJustified(n *node) {
 	if ac.checker.expectedACLsOn(n).accounts[ac.userName] == ac.sessionByNode[n.id].account {
 		ac.checker.sim.failf("a login ends", "node %d wrongly reports that user %s was deleted or has a new password", n.id, ac.userName)
@@ -355,9 +357,10 @@ func (ac *authClient) checkAuthzDecision(n *node, op acl.Operation, resource acl
 	}
 }
 
-// expectedACLsOn returns the users and ACLs that the node should have at its applied metadata
-// index. It returns nil if the node's metadata replica has not published a status yet. The result
-// is exact for a running node, because all of its pending messages have been processed.
+// expectedACLsOn returns the users and ACLs that node n should have, given how much of the metadata
+// log it has applied. It returns nil if the node's metadata replica has not published its status
+// yet. The result is exact for a running node, because the node has processed all of its pending
+// messages.
 func (a *aclChecker) expectedACLsOn(n *node) *aclState {
 	s := n.status(raftcore.MetadataGroup)
 	if s == nil {
@@ -366,8 +369,9 @@ func (a *aclChecker) expectedACLsOn(n *node) *aclState {
 	return a.stateByLogIndex[s.Applied]
 }
 
-// aclStalenessMax returns how long the node may keep using superseded ACLs, in true simulated
-// time. It adjusts aclStalenessMax for the node's clock drift and for rounding to milliseconds.
+// aclStalenessMax returns how long the node may keep using superseded ACLs, in true simulated time.
+// It is aclChecker.aclStalenessMax, adjusted for the node's clock drift and for rounding to
+// milliseconds.
 func (n *node) aclStalenessMax() time.Duration {
 	return time.Duration(float64(n.sim.aclChecker.aclStalenessMax)/n.clock.drift) + 2*time.Millisecond
 }

@@ -22,7 +22,7 @@ type aclState struct {
 	authEnabled  bool
 	accounts     map[string]userAccount // by user name
 	acls         map[acl.Rule]bool
-	supersededAt time.Duration // when the next revision replaced this one; 0 if latest
+	supersededAt time.Duration // when the next revision replaced this one; 0 if none has yet
 }
 
 // userAccount is a user. Deleting and recreating a user gives a different account.
@@ -31,13 +31,13 @@ type userAccount struct {
 	fakePassword    byte   // a single byte that stands in for the password
 }
 
-// apply returns the state after a change, or l itself if the change must be rejected.
+// apply returns the state that results from change c. It returns l itself if c must be rejected.
 func (l *aclState) apply(c *metav1.ChangeAccess) *aclState {
 	if c.Revision != nil && c.GetRevision() != l.revision || !l.isValid(c) {
 		return l
 	}
 	next := &aclState{revision: l.revision + 1, authEnabled: l.authEnabled, accounts: map[string]userAccount{}, acls: map[acl.Rule]bool{}}
-	// Accounts are copied independently, so map order does not matter.
+	// Each account is copied independently of the others, so map order does not matter.
 	for name, a := range l.accounts {
 		if !slices.Contains(c.GetGone(), name) {
 			next.accounts[name] = a
@@ -125,7 +125,7 @@ func newACLModel() aclModel {
 
 func (l *aclModel) latest() *aclState { return l.stateByRevision[len(l.stateByRevision)-1] }
 
-// onEntryApplied advances the ACL model if the entry belongs to the metadata group.
+// onEntryApplied advances the ACL model if the entry belongs to the metadata Raft group.
 func (a *aclChecker) onEntryApplied(g raftcore.GroupID, data []byte) {
 	if a != nil && g == raftcore.MetadataGroup {
 		a.applyEntry(data, a.sim.eventLoop.now)

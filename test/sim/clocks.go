@@ -39,8 +39,8 @@ func newWrongClockFault(sim *simulation, seed uint64, nodes int) wrongClockFault
 	return c
 }
 
-// toggleWrongClockLoop switches the node's clock between wrong and correct at random intervals.
-// Half of the time it starts out wrong.
+// toggleWrongClockLoop switches one node's clock between a wrong and the correct time at random
+// intervals. In half of the cases, the clock is wrong from the start.
 func (c *wrongClockFault) toggleWrongClockLoop() {
 	sim := c.sim
 	if c.nodeID == 0 {
@@ -65,8 +65,8 @@ func (c *wrongClockFault) isPlausibleTime(millis int64) bool {
 }
 
 // checkEntryTimes checks the timestamps that a leader writes into log entries. A timestamp must not
-// be years off if the leader could tell which clock is wrong. The leader can tell once it has
-// received the time of every voter, in a group of at least three voters.
+// be years off if the leader was able to identify the wrong clock. The leader can do so in a Raft
+// group of at least three voters, once it has received the time of every voter.
 func (c *wrongClockFault) checkEntryTimes(n *node, env *raftv1.Envelope) {
 	l := c.sim.recordChecker.partitionByGroup[raftcore.GroupID(env.GetGroupId())]
 	if l == nil || c.nodeID == 0 || l.retention.hasFutureTimestamps {
@@ -86,8 +86,9 @@ func (c *wrongClockFault) checkEntryTimes(n *node, env *raftv1.Envelope) {
 	}
 }
 
-// restartToErasePeerClocks restarts nodes so that they lose the correct times that they have
-// received from their peers. This tempts them to trust the wrong clock. It uses one of two faults:
+// restartToErasePeerClocks restarts nodes, so that they lose the correct clock readings that they
+// have received from their peers. This tests that they do not then trust the wrong clock. It
+// injects one of two faults:
 //   - All nodes restart, except the node with the wrong clock.
 //   - All nodes restart, and the outbound links of one node with a correct clock are cut.
 func (c *wrongClockFault) restartToErasePeerClocks() {
@@ -144,7 +145,8 @@ func (nc *nodeClock) SteadyMillis() int64 {
 	return int64(float64(nc.node.sim.eventLoop.now.Milliseconds()) * nc.drift)
 }
 
-// observePeerClock updates peerClockCorrectSince from the clock readings in a received frame.
+// observePeerClock records whether a peer's clock is correct, based on the clock readings in a
+// frame from that peer. It updates peerClockCorrectSince.
 func (nc *nodeClock) observePeerClock(from uint64, f *raftv1.Frame) {
 	for _, c := range f.GetControls() {
 		if c.GetTimeMs() == 0 {
@@ -159,8 +161,8 @@ func (nc *nodeClock) observePeerClock(from uint64, f *raftv1.Frame) {
 }
 
 // couldDetectWrongClock reports whether the node had enough information to detect a wrong clock at
-// the given time. That requires at least three voters, and a clock reading from every voter whose
-// clock is correct.
+// the given time. The Raft group must have at least three voters, and the node must have received a
+// clock reading from every voter with a correct clock.
 func (nc *nodeClock) couldDetectWrongClock(voters []raftcore.NodeID, at time.Duration) bool {
 	for _, v := range voters {
 		since, known := nc.peerClockCorrectSince[uint64(v)]

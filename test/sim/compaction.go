@@ -16,31 +16,38 @@ import (
 	"github.com/multiraftd/multiraftd/test/sim/compacted"
 )
 
-// compactionDriver runs a topic with keyed records whose cleanup settings keep changing. It passes
-// the topic's log entries, reads and replicas to the model in package compacted. The topic is
-// subject to the same faults as all others.
+// compactionDriver runs a topic with keyed records, and keeps changing the topic's cleanup
+// settings. It passes the topic's log entries, reads and replicas to package compacted, which
+// checks them against a model. The topic is subject to the same faults as all other topics.
 type compactionDriver struct {
 	sim       *simulation
 	rnd       *rand.Rand // nil if disabled
 	generator compacted.Generator
 
-	keyMapBytes, packBytes int   // the cleaners' limits; 0 means the production default
-	bytesPerSecond         int64 // the cleaners' write rate; 0 means the production default
-	writesGaps             bool  // a client appends batches at their own offsets, as a restore does
-	lastSparseRecordID     uint64
-	cleanerBytesRead       uint64 // by all cleaners, after the last mailbox run
+	// keyMapBytes and packBytes limit compaction's key map and the size of a pack (a Raft entry
+	// that holds compacted records). 0 means the production default.
+	keyMapBytes, packBytes int
+	bytesPerSecond         int64 // compaction's write rate limit; 0 means the production default
+	// writesGaps is true if a client appends batches that specify their own offsets and skip some,
+	// as a restore from a backup does.
+	writesGaps         bool
+	lastSparseRecordID uint64
+	// cleanerBytesRead is the total number of bytes that compaction had read on all nodes at the
+	// last call of maybeDisturbPass.
+	cleanerBytesRead uint64
 
-	topic        *trackedTopic // nil until the topic is requested
+	topic        *trackedTopic // nil until the topic's creation is requested
 	model        *compacted.Topic
 	modelByGroup map[raftcore.GroupID]*compacted.Partition
-	// version7Until is when a rolling upgrade may leave cluster version 7, or 0 if that is not
-	// known yet.
+	// version7Until is the time until which keepsVersion7 holds a rolling upgrade at cluster
+	// version 7. It is 0 until that time has been chosen.
 	version7Until time.Duration
 }
 
 const keyedTopicName = "keyed"
 
-// seedHasKeyedTopic enables the topic for half of the seeds.
+// seedHasKeyedTopic reports whether a seed's simulation has the topic with keyed records, which
+// tests compaction. Half of the seeds have it.
 func seedHasKeyedTopic(seed uint64) bool { return rand.New(rand.NewPCG(seed, 37)).IntN(2) == 1 }
 
 func newCompactionDriver(sim *simulation, seed uint64) compactionDriver {
@@ -49,12 +56,13 @@ func newCompactionDriver(sim *simulation, seed uint64) compactionDriver {
 	}
 	rnd := rand.New(rand.NewPCG(seed, 38))
 	d := compactionDriver{sim: sim, rnd: rnd, generator: compacted.Generator{Rand: rnd}, modelByGroup: map[raftcore.GroupID]*compacted.Partition{}, writesGaps: rnd.IntN(4) == 0}
-	// A pack must fit in a Raft entry, as it does with the production limits.
+	// A pack (a batch of compacted records) must fit in a Raft entry, as it does with the
+	// production limits.
 	if d.packBytes = 100 + rnd.IntN(1500); sim.config.entryBytesMax > 0 {
 		d.packBytes = min(d.packBytes, sim.config.entryBytesMax)
 	}
 	if rnd.IntN(2) == 0 {
-		d.keyMapBytes = 1 + rnd.IntN(400) // 1 to 20 keys
+		d.keyMapBytes = 1 + rnd.IntN(400) // enough for a key map of 1 to 20 keys
 	}
 	if rnd.IntN(3) == 0 {
 		d.bytesPerSecond = 2000 + rnd.Int64N(10_000)
@@ -62,7 +70,8 @@ func newCompactionDriver(sim *simulation, seed uint64) compactionDriver {
 	return d
 }
 
-// createTopicAndStartClients creates the topic before the fault phase.
+// createTopicAndStartClients creates the topic with keyed records and starts its clients. It runs
+// before the fault phase.
 func (d *compactionDriver) createTopicAndStartClients() {
 	sim := d.sim
 	if d.rnd == nil || sim.violation != nil {
@@ -70,7 +79,8 @@ func (d *compactionDriver) createTopicAndStartClients() {
 	}
 	var config *metav1.TopicConfig
 	if s := d.generator.Settings(); sim.upgrade.rnd != nil {
-		d.model, config = compacted.NewTopic(nil, false) // the previous build has no topic settings
+		// The version before the upgrade has no topic settings.
+		d.model, config = compacted.NewTopic(nil, false)
 	} else {
 		d.model, config = compacted.NewTopic(&s, s.Policy != compacted.Delete && d.rnd.IntN(8) > 0)
 	}
@@ -111,7 +121,8 @@ func (d *compactionDriver) report(n *node, g raftcore.GroupID, err error) {
 	}
 }
 
-// onEntryApplied passes an entry that node n has applied first to the model.
+// onEntryApplied passes an applied log entry to the compaction model. n is the first node that has
+// applied the entry.
 func (d *compactionDriver) onEntryApplied(n *node, g raftcore.GroupID, a *compacted.AppliedEntry) {
 	if d.topic == nil || a == nil {
 		return
@@ -145,8 +156,9 @@ func (d *compactionDriver) onEntryApplied(n *node, g raftcore.GroupID, a *compac
 	}
 }
 
-// latestLeaderMillis returns the latest time that a leader can have derived from the voters'
-// clocks. A leader whose own clock is wrong extrapolates its peers' clocks, which is less accurate.
+// latestLeaderMillis returns an upper bound on the current time as any leader computes it from the
+// voters' clocks, in Unix milliseconds. The bound is higher if a node has a wrong clock. As leader,
+// that node must extrapolate its peers' clocks, which is less accurate.
 func (d *compactionDriver) latestLeaderMillis() int64 {
 	latest := d.sim.eventLoop.now + clockSkewMax
 	if d.sim.wrongClockFault.nodeID != 0 {
@@ -155,8 +167,9 @@ func (d *compactionDriver) latestLeaderMillis() int64 {
 	return startUnixMillis + latest.Milliseconds()
 }
 
-// checkReplica checks which truncated entries a replica has kept and, if readsRecords is set, all
-// of its records. It does nothing for other topics.
+// checkReplica checks a replica of the compacted topic, and ignores other topics. In the truncated
+// part of its Raft log, the replica must keep exactly the entries that hold compacted records. If
+// readsRecords is set, checkReplica also compares all of the replica's records with the model.
 func (d *compactionDriver) checkReplica(n *node, v store.View, g raftcore.GroupID, generation uint64, lastTruncated raftcore.Index, readsRecords bool) {
 	model := d.modelByGroup[g]
 	if model == nil {
@@ -173,7 +186,8 @@ func (d *compactionDriver) checkReplica(n *node, v store.View, g raftcore.GroupI
 	}
 }
 
-// packEntries returns the Raft entries that hold the packs of group g.
+// packEntries returns the log indexes of the packs (Raft entries that hold compacted records) of
+// Raft group g.
 func (d *compactionDriver) packEntries(g raftcore.GroupID) (indexes []raftcore.Index) {
 	if model := d.modelByGroup[g]; model != nil {
 		var err error
@@ -183,7 +197,8 @@ func (d *compactionDriver) packEntries(g raftcore.GroupID) (indexes []raftcore.I
 	return indexes
 }
 
-// checkRecovered checks the acknowledged records before offset end after a disaster recovery.
+// checkRecovered checks a compacted partition after a disaster recovery. It compares the
+// acknowledged records below the offset `end` with the model.
 func (d *compactionDriver) checkRecovered(kv *store.MemKV, l *observedPartition, end raftcore.Offset) {
 	ackedEnd := l.firstOffset
 	for offset := range l.valueByOffset { // takes the maximum: the order does not matter
@@ -192,7 +207,8 @@ func (d *compactionDriver) checkRecovered(kv *store.MemKV, l *observedPartition,
 	d.report(nil, l.group, withSource(kv.View, l.group, func(s compacted.Source) error { return l.model.CheckRecovered(s, min(end, ackedEnd)) }))
 }
 
-// withSource calls f with the replica of group g in a new view of a store.
+// withSource opens a read view of a store, and calls f with a compacted.Source that reads the
+// replica of Raft group g from that view.
 func withSource(openView func() (store.View, error), g raftcore.GroupID, f func(compacted.Source) error) error {
 	v, err := openView()
 	if err != nil {
@@ -205,8 +221,9 @@ func withSource(openView func() (store.View, error), g raftcore.GroupID, f func(
 	return errors.Join(err, v.Close())
 }
 
-// uncompactedLog compares the acknowledgements with the model, and returns the log as it would be
-// without compaction. It returns false if the log has gaps, which package history does not support.
+// uncompactedLog returns a partition's log as it would be without compaction, taken from the model.
+// It also checks the acknowledged records against the model. isDense is false if the log may have
+// offset gaps, which package history cannot check.
 func (d *compactionDriver) uncompactedLog(l *observedPartition) (start raftcore.Offset, ids []uint64, isDense bool) {
 	s := l.model.Summary()
 	for offset, id := range l.model.IDs() {
@@ -236,8 +253,8 @@ func (d *compactionDriver) alterSettingsLoop() {
 	d.alter(c)
 }
 
-// alter proposes a change once. Like AlterTopic, it acknowledges the change after all partition
-// leaders have stopped using the old settings.
+// alter proposes a change of the topic's settings, without retrying. Like the AlterTopic RPC, it
+// acknowledges the change only after all partition leaders have stopped using the old settings.
 func (d *compactionDriver) alter(c compacted.Change) {
 	sim, command := d.sim, c.AlterCommand(d.topic.topicID)
 	d.model.Expect(marshalCommand(command), c)
@@ -247,8 +264,8 @@ func (d *compactionDriver) alter(c compacted.Change) {
 			return
 		}
 		d.topic.reloadConfigOnLeaders(func() {
-			// The leader responds before it publishes its status, so the model may lack its last
-			// entries.
+			// Acknowledge in a later event. The model learns of applied entries from the status
+			// that the leader publishes, and the leader responds before it publishes that status.
 			sim.eventLoop.scheduleAfter(0, func() {
 				d.model.Acknowledge(res.EntryPosition.Index)
 				sim.recordFault(cleanupSettingsAltered, "the settings of topic %d at index %d are acknowledged", d.topic.topicID, res.EntryPosition.Index)
@@ -257,8 +274,9 @@ func (d *compactionDriver) alter(c compacted.Change) {
 	})
 }
 
-// keepsVersion7 reports whether a rolling upgrade must stay at cluster version 7 for now. In that
-// time the topic gets the compact policy, which must not compact it, even after the upgrade.
+// keepsVersion7 reports whether a rolling upgrade must stay at cluster version 7, the last version
+// without compaction. While the upgrade waits, keepsVersion7 gives the topic the compact policy. A
+// policy that was set at version 7 must not start compaction, even after the upgrade.
 func (d *compactionDriver) keepsVersion7(current raftcore.Version) bool {
 	if d.topic == nil {
 		return false
@@ -276,8 +294,10 @@ func (d *compactionDriver) keepsVersion7(current raftcore.Version) bool {
 	return d.sim.eventLoop.now < d.version7Until
 }
 
-// maybeDisturbPass is called after each mailbox run on node n. If the node's cleaner has just
-// worked, it sometimes sends a request that races with the cleaner's next command.
+// maybeDisturbPass sometimes interferes with a compaction in progress. It is called each time an
+// actor on node n has run. If compaction has read data since the last call, it may repeat an old
+// compaction command or switch the topic to the delete policy. Either request races with the next
+// compaction command.
 func (d *compactionDriver) maybeDisturbPass(n *node) {
 	if d.topic == nil {
 		return
@@ -296,8 +316,8 @@ func (d *compactionDriver) maybeDisturbPass(n *node) {
 	}
 }
 
-// repeatOldCommand proposes an earlier compaction command again, if node n is the leader. The
-// repeat stands for the delayed command of a former leader, and must have no effect.
+// repeatOldCommand proposes an earlier compaction command again, if node n is the leader. This
+// simulates a delayed command from a former leader, which must have no effect.
 func (d *compactionDriver) repeatOldCommand(n *node) {
 	l := d.topic.partitions[d.rnd.IntN(len(d.topic.partitions))]
 	if old := l.model.AppliedCommands(); len(old) > 0 && n == d.sim.leaderOf(l.group) {
@@ -306,8 +326,9 @@ func (d *compactionDriver) repeatOldCommand(n *node) {
 	}
 }
 
-// appendSparseBatchLoop appends batches with gaps at their own offsets until the fault phase ends.
-// A producer may take the offsets first, so a batch can be refused.
+// appendSparseBatchLoop appends sparse batches until the fault phase ends. A sparse batch specifies
+// its own offsets and leaves gaps, as a restore from a backup does. The partition may refuse a
+// batch, because another producer may have used those offsets first.
 func (d *compactionDriver) appendSparseBatchLoop(l *observedPartition) {
 	sim := d.sim
 	if sim.faultPhaseOver {
@@ -338,27 +359,31 @@ func (d *compactionDriver) appendSparseBatchLoop(l *observedPartition) {
 }
 
 const (
-	// compactionPassTimeout is how long a healthy cluster may take to complete the next pass or to
-	// remove the last tombstones. A cleaner waits for a minute after an error.
+	// compactionPassTimeout is how long a healthy cluster may take to complete the next compaction
+	// pass or to remove the last tombstones. It allows for the minute that a node waits after a
+	// compaction error.
 	compactionPassTimeout = 120 * time.Second
-	// finalPassesMax bounds the work after the faults, because a tiny key map needs many passes.
+	// finalPassesMax limits how many compaction passes awaitCompacted waits for. A topic can need
+	// many passes if the cleaner's key map is configured to be tiny.
 	finalPassesMax = 8
 )
 
-// awaitCompacted checks that a healthy cluster compacts the idle topic completely. Afterwards the
-// topic needs no more passes, so that its Raft groups can quiesce.
+// awaitCompacted checks that a healthy cluster compacts the idle topic completely. Afterwards no
+// compaction work is left, so the topic's Raft groups can quiesce (stop sending heartbeats).
 func (d *compactionDriver) awaitCompacted() {
 	sim := d.sim
 	if d.topic == nil || sim.violation != nil {
 		return
 	}
 	s, isCompacting := d.model.Latest()
-	if s.Policy == compacted.Compact && !isCompacting { // setting the same policy again is no opt-in
+	if s.Policy == compacted.Compact && !isCompacting {
+		// Compaction is off although the policy is "compact". Check that setting the same policy
+		// again does not turn compaction on.
 		d.awaitAltered(compacted.Change{Settings: d.generator.ShortSettings()})
 		sim.eventLoop.runUntil(sim.eventLoop.now + 2*electionTimeout)
 	}
-	// New settings restart the cleaner. Keep the old ones sometimes, to check that it resumes by
-	// itself.
+	// New settings restart the cleaner, which compacts the topic. Sometimes keep the current
+	// settings, to check that the cleaner also resumes without a restart.
 	if !isCompacting || !s.CompactsEverything() || d.rnd.IntN(2) == 0 {
 		s = d.generator.ShortSettings()
 		d.awaitAltered(compacted.Change{Settings: s, Compacting: new(true)})
@@ -382,15 +407,15 @@ func (d *compactionDriver) isFullyCompacted() bool {
 	return !slices.ContainsFunc(d.model.Partitions, func(p *compacted.Partition) bool { return !p.IsFullyCompacted() })
 }
 
-// hasFutureLogTime reports whether a wrong clock has moved the log time of a partition years ahead.
-// Its records then never become old enough to be compacted.
+// hasFutureLogTime reports whether a wrong clock has given an entry of any partition a timestamp
+// that is years ahead. The partition's records then never become old enough to be compacted.
 func (d *compactionDriver) hasFutureLogTime() bool {
 	return slices.ContainsFunc(d.model.Partitions, func(p *compacted.Partition) bool {
 		return p.LogMillis() > d.latestLeaderMillis()+(year/2).Milliseconds()
 	})
 }
 
-// awaitAltered proposes a change until it is committed.
+// awaitAltered proposes a change of the topic's settings repeatedly, until the change is committed.
 func (d *compactionDriver) awaitAltered(c compacted.Change) {
 	for end := d.sim.eventLoop.now + convergeTimeout; d.sim.violation == nil; {
 		if d.alter(c); d.sim.eventLoop.await(electionTimeout, func() bool {

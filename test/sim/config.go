@@ -104,7 +104,8 @@ type snapshotConfig struct {
 	metadataCommandIntervalMax              time.Duration
 }
 
-// randomSnapshotConfig enables snapshots for half of the seeds.
+// randomSnapshotConfig returns a configuration that forces snapshots for half of the seeds, and the
+// zero value for the others.
 func randomSnapshotConfig(seed uint64) snapshotConfig {
 	rnd := rand.New(rand.NewPCG(seed, 3))
 	if rnd.IntN(2) == 0 {

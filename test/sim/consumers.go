@@ -27,7 +27,7 @@ type consumerGroup struct {
 	partitionsAddedAt    time.Duration
 	partitionOwners      [consumedPartitions]partitionOwner
 
-	leaderByGeneration map[int32]string // group leader by generation
+	leaderByGeneration map[int32]string // member ID of the consumer group's leader
 	// assignmentsByGeneration holds the group leader's assignment, by generation and member ID.
 	assignmentsByGeneration map[int32]map[string]string
 	// latestGeneration is the highest generation in which a member got its assignment.
@@ -57,7 +57,7 @@ func newConsumerGroup(sim *simulation, seed uint64) *consumerGroup {
 	return c
 }
 
-// start creates the coordinator and then the members.
+// start creates the coordinator's Raft group, and then starts the members of the consumer group.
 func (c *consumerGroup) start() {
 	if c == nil || c.coordinatorRaftGroup != 0 || c.sim.violation != nil {
 		return
@@ -95,9 +95,9 @@ func (c *consumerGroup) addMember() {
 	})
 }
 
-// fetchOffsetsLoop periodically fetches the committed offsets without joining the group, like an
-// admin tool. It asks any node that claims to lead the coordinator's Raft group, even a deposed
-// one.
+// fetchOffsetsLoop periodically fetches the committed offsets without joining the consumer group,
+// as an admin tool does. It asks any node that claims to lead the coordinator's Raft group, even a
+// deposed leader.
 func (c *consumerGroup) fetchOffsetsLoop() {
 	sim := c.sim
 	if c.stopped || sim.faultPhaseOver {
@@ -130,8 +130,8 @@ func (c *consumerGroup) checkJoinResponse(m *consumerMember, generation int32, l
 	c.leaderByGeneration[generation] = leader
 }
 
-// checkSyncResponse checks that a member receives exactly what the generation's leader assigned to
-// it.
+// checkSyncResponse checks that a member receives exactly the assignment that the consumer group's
+// leader computed for it in this generation.
 func (c *consumerGroup) checkSyncResponse(m *consumerMember, assignment string) {
 	if want := c.assignmentsByGeneration[m.generation][m.memberID]; want != assignment {
 		c.sim.failf("a consumer reads what it was not assigned", "generation %d: consumer %d reads %q, but its leader assigned %q", m.generation, m.consumerNumber, assignment, want)
@@ -168,8 +168,8 @@ func (c *consumerGroup) allMembersLeft() bool {
 	return !slices.ContainsFunc(c.members, func(m *consumerMember) bool { return !m.exited })
 }
 
-// describeAssignmentProblem describes an unstable member or a partition without exactly one
-// consumer, or returns "".
+// describeAssignmentProblem describes a member without a current assignment, or a partition without
+// exactly one consumer. It returns "" if there is neither.
 func (c *consumerGroup) describeAssignmentProblem() string {
 	if c.coordinatorRaftGroup == 0 {
 		return "there is no coordinator"
@@ -199,8 +199,8 @@ func (c *consumerGroup) describeAssignmentProblem() string {
 	return ""
 }
 
-// offsetCommitHistory records the offset commits of one partition. Each commit has a unique tag,
-// sent as its metadata.
+// offsetCommitHistory records the offset commits of one partition. Each commit is identified by a
+// unique string in its metadata field.
 type offsetCommitHistory struct{ commits []*offsetCommit }
 
 type offsetCommit struct {
@@ -211,9 +211,10 @@ type offsetCommit struct {
 	rejected        bool
 }
 
-// checkFetchedCommit checks the result of an OffsetFetch that was sent at sentAt and returned the
-// commit with the given tag. That commit must be the latest acknowledged one, or concurrent with
-// it. checkFetchedCommit returns a description of the violation, or "".
+// checkFetchedCommit checks the result of an OffsetFetch that was sent at sentAt. tag is the
+// metadata of the offset commit that the fetch returned. That commit must be the latest one
+// acknowledged before sentAt, or be concurrent with it. The result describes the violation, or is
+// "" if there is none.
 func (r *offsetCommitHistory) checkFetchedCommit(tag string, sentAt time.Duration) (problem string) {
 	i := slices.IndexFunc(r.commits, func(c *offsetCommit) bool { return c.uniqueMetadata == tag })
 	switch {

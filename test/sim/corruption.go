@@ -22,8 +22,8 @@ type corruptionInjector struct {
 	sim                 *simulation
 	rnd                 *rand.Rand          // nil if disabled
 	everCorruptReplicas map[replicaKey]bool // replicas that have had corrupt entries
-	// replicasAwaitingReplacement holds the corrupt replicas that must be replaced. Until then,
-	// their Raft group may still need them for a quorum.
+	// replicasAwaitingReplacement holds the corrupt replicas that must be replaced. Until they are
+	// replaced, their Raft group may still need them for a quorum.
 	replicasAwaitingReplacement map[replicaKey]bool
 	stoppedCorruptReplicas      map[replicaKey]bool // corrupt replicas that have stopped permanently
 }
@@ -36,7 +36,8 @@ func newCorruptionInjector(sim *simulation, seed uint64) corruptionInjector {
 	return corruptionInjector{sim: sim}
 }
 
-// corruptEntriesLoop corrupts entries of a random group at random intervals during the fault phase.
+// corruptEntriesLoop corrupts log entries of a random Raft group at random intervals during the
+// fault phase.
 func (cr *corruptionInjector) corruptEntriesLoop() {
 	sim := cr.sim
 	rnd := cr.rnd
@@ -50,27 +51,31 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	}
 	g := r.partitions[rnd.IntN(len(r.partitions))].group
 	l := sim.leaderOf(g)
-	// Skip a group that partialLeaveJointFault is targeting, because that fault will take its
-	// leader down.
+	// Skip a Raft group that partialLeaveJointFault is targeting, because that fault will make the
+	// leader unavailable.
 	if g == sim.partialLeaveJointFault.group && sim.partialLeaveJointFault.leaveJointIndex > 0 {
 		return
 	}
 	if l == nil || !l.routerCore.Table().Meta.Version().Has(raftcore.FeatureReplaceCorrupt) || len(l.status(g).Voters) < 3 {
 		return
 	}
-	// Completing or canceling a move must not leave the group with only the corrupt replica.
+	// Skip a Raft group with fewer than three replicas before or after its current move. Otherwise
+	// completing or canceling the move could leave only the corrupt replica.
 	if placed, _ := l.routerCore.Table().Meta.Group(g); len(placed.Current) < 3 || len(placed.DesiredNodes()) < 3 {
 		return
 	}
 	s := l.status(g)
-	// unavailableVoter is the one voter that may become unable to run; 0 means none.
+	// At most one voter, unavailableVoter, gets corruption that can stop its replica. 0 means that
+	// no voter does.
 	unavailableVoter := raftcore.NodeID(0)
 	if !cr.hasCorruptReplica(g) && rnd.IntN(2) == 0 && !cr.jointQuorumNeedsAllVoters(g) {
 		unavailableVoter = s.Voters[rnd.IntN(len(s.Voters))]
 	}
 	sharedIndex := s.FirstIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstIndex+2)))
 	if packs := sim.compaction.packEntries(g); len(packs) > 0 && rnd.IntN(2) == 0 {
-		sharedIndex = packs[rnd.IntN(len(packs))] // usually before the start of the Raft log
+		// Corrupt a pack (a Raft entry that holds compacted records). Packs usually precede the
+		// first index of the Raft log.
+		sharedIndex = packs[rnd.IntN(len(packs))]
 	}
 	if unavailableVoter != 0 && rnd.IntN(2) == 0 {
 		cr.corruptAllButOneVoter(s, sharedIndex, unavailableVoter)
@@ -97,7 +102,7 @@ func (cr *corruptionInjector) jointQuorumNeedsAllVoters(g raftcore.GroupID) bool
 	})
 }
 
-// corruptionSpec describes a run of entries to corrupt on one node.
+// corruptionSpec describes a range of log entries to corrupt on one node.
 type corruptionSpec struct {
 	firstIndex, lastIndex raftcore.Index
 	mayStopReplica        bool // also corrupt unapplied entries, which stops the replica
@@ -151,7 +156,8 @@ func (cr *corruptionInjector) applyCorruption(n *node, leader *actors.Status, c 
 	if err != nil || !slices.Contains(leader.VoterIDs, s.Replica) {
 		return
 	}
-	// Also check the unsynced state, in which the entries may already be deleted.
+	// An entry must also exist in the view that includes unsynced writes, because such a write may
+	// already have deleted it.
 	live := n.corruptValues.viewIncludingUnsyncedWrites()
 	defer live.Close()
 	hit := 0
@@ -175,8 +181,9 @@ func (cr *corruptionInjector) applyCorruption(n *node, leader *actors.Status, c 
 
 // isIntactOnOtherVoter reports whether log entry i has an intact copy on a voter other than n.
 //
-// If a membership change is possible, the entry must be intact on all other nodes. The change could
-// otherwise remove the only intact copy before the corruption is detected.
+// If the Raft group's membership may change, it also requires that no other node has a corrupt
+// copy. Otherwise a membership change could remove the only intact copy before the corruption is
+// detected.
 func (cr *corruptionInjector) isIntactOnOtherVoter(n *node, leader *actors.Status, i raftcore.Index) (kept bool) {
 	stable := cr.sim.reassigner.rnd == nil && cr.sim.rebalanceDriver.checker == nil && !leader.Joint && len(leader.Learners) == 0
 	for _, other := range cr.sim.nodes {
@@ -206,8 +213,8 @@ func (cr *corruptionInjector) isEntryRetained(key string) bool {
 	return ok && l != nil && !l.deleting && (indexOfKey(key) > records.Discarded() || slices.Contains(cr.sim.compaction.packEntries(l.group), indexOfKey(key)))
 }
 
-// isIntactOnOtherDisk reports whether the log entry stored under key on node n has another intact
-// copy on any disk.
+// isIntactOnOtherDisk reports whether any disk holds an intact copy of a log entry, not counting
+// the copy that node n stores under key.
 func (cr *corruptionInjector) isIntactOnOtherDisk(n *node, key string) (found bool) {
 	g := groupOfKey(key)
 	for _, other := range cr.sim.nodes {
@@ -269,7 +276,8 @@ func (cr *corruptionInjector) wasEverCorruptOn(n *node, g raftcore.GroupID) bool
 // marked as corrupt.
 func (cr *corruptionInjector) checkCorruptReplicaStaysDown(n *node, s *actors.Status) {
 	key := replicaKey{s.Group, s.Replica}
-	// The repair has stalled, so the controller may replace the replica at any time.
+	// If the repair of a corrupt replica has stalled, the controller may replace the replica at any
+	// time.
 	if s.Repair == actors.RepairStalled {
 		cr.replicasAwaitingReplacement[key] = true
 	}
@@ -284,8 +292,8 @@ func (cr *corruptionInjector) checkCorruptReplicaStaysDown(n *node, s *actors.St
 }
 
 // checkCorruptReplicasTombstoned checks that every replica that is marked corrupt on disk also has
-// a tombstone. Older builds ignore the corruption mark, so only the tombstone keeps them from
-// running the replica.
+// a tombstone (a marker that the replica is deleted). Older builds ignore the corruption mark, so
+// only the tombstone keeps them from running the replica.
 func (cr *corruptionInjector) checkCorruptReplicasTombstoned(n *node) {
 	v := n.memStore.SyncedView()
 	defer v.Close()
@@ -325,8 +333,8 @@ func (cr *corruptionInjector) handleReadError(n *node, g raftcore.GroupID, err e
 	return errors.Is(err, store.ErrTombstone) && cr.wasEverCorruptOn(n, g)
 }
 
-// describeRemainingCorruption describes a replica that has not been repaired or replaced; "" if
-// there is none.
+// describeRemainingCorruption describes a corrupt replica that has not been repaired or replaced.
+// It returns "" if there is none.
 func (cr *corruptionInjector) describeRemainingCorruption() string {
 	for _, g := range cr.sim.activeRaftGroups() {
 		for _, n := range cr.sim.nodes {

@@ -111,8 +111,8 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 	rc.restartLostNodes(lost)
 }
 
-// isolateSurvivors chooses at most half of the nodes as survivors and cuts them off for a while, so
-// that one side falls behind.
+// isolateSurvivors chooses the nodes whose disks will survive, which are at most half of all nodes.
+// It cuts them off from the other nodes for a while, so that one side of the split falls behind.
 func (ds *disasterScenario) isolateSurvivors() (survivors []*node) {
 	sim := ds.sim
 	order := sim.rnd.Perm(len(sim.nodes))
@@ -132,11 +132,11 @@ func (ds *disasterScenario) isolateSurvivors() (survivors []*node) {
 }
 
 // planRecovery returns the disaster recovery plan, or nil if there is nothing to recover. It builds
-// the plan twice. The first plan only finds out which nodes are missing according to the survivors'
-// metadata, which may not list every simulated node.
+// the plan twice. The first plan only provides the list of lost nodes. That list must come from the
+// survivors' metadata, which may not include every simulated node.
 func planRecovery(reports []*recovery.Report) (*recovery.Plan, error) {
 	plan, err := recovery.BuildPlan(reports, nil)
-	// The survivors joined too recently to have any metadata.
+	// There is nothing to recover if the surviving nodes joined too recently to have any metadata.
 	if errors.Is(err, recovery.ErrNoMetadata) {
 		return nil, nil
 	}
@@ -144,7 +144,8 @@ func planRecovery(reports []*recovery.Report) (*recovery.Plan, error) {
 		return nil, err
 	}
 	var lost []raftcore.NodeID
-	// This includes nodes that joined in the metadata but never got the response.
+	// NodesWithoutReport includes nodes that the metadata lists as joined, but that never received
+	// the response to their join request.
 	for _, n := range plan.NodesWithoutReport {
 		lost = append(lost, n.ID)
 	}
@@ -164,8 +165,8 @@ type recoveredCluster struct {
 	highestTerms map[raftcore.GroupID]uint64
 }
 
-// start applies the plan to the surviving disks, starts their nodes, and checks that all groups
-// work.
+// start applies the recovery plan to the surviving disks, starts their nodes, and checks that all
+// Raft groups work.
 func (rc *recoveredCluster) start(survivors []*node) {
 	sim := rc.sim
 	sim.faultInjector.stop()
@@ -209,8 +210,8 @@ func (rc *recoveredCluster) applyRecoveryPlan(n *node) error {
 	return n.memStore.Commit(b, true)
 }
 
-// describeLeaderlessGroup describes a Raft group without a leader, or returns "". It also checks
-// that no recovered group reuses a term from before the disaster.
+// describeLeaderlessGroup describes a Raft group without a leader, or returns "" if there is none.
+// It also checks that no recovered Raft group reuses a term from before the disaster.
 func (rc *recoveredCluster) describeLeaderlessGroup() string {
 	for _, d := range rc.recoveryPlan.GroupRecoveries {
 		l := rc.leader(d.Group)
@@ -221,7 +222,7 @@ func (rc *recoveredCluster) describeLeaderlessGroup() string {
 			rc.sim.failf("a term comes twice", "group %d: node %d leads it in term %d after a recovery, and there was a leader in term %d", d.Group, l.id, s.Term, rc.highestTerms[d.Group])
 		}
 	}
-	// Every group needs a leader, so map order does not matter.
+	// Every Raft group needs a leader, so map order does not matter.
 	for g, l := range rc.sim.recordChecker.partitionByGroup {
 		if !l.deleting && rc.isGroupInMetadata(g) && rc.leader(g) == nil {
 			return fmt.Sprintf("group %d, which needed no recovery, has no leader", g)
@@ -230,7 +231,8 @@ func (rc *recoveredCluster) describeLeaderlessGroup() string {
 	return ""
 }
 
-// isGroupInMetadata reports whether the recovered metadata includes partition g.
+// isGroupInMetadata reports whether the recovered metadata includes the partition whose Raft group
+// is g.
 func (rc *recoveredCluster) isGroupInMetadata(g raftcore.GroupID) bool {
 	l := rc.leader(raftcore.MetadataGroup)
 	if l == nil {
@@ -257,7 +259,8 @@ func (rc *recoveredCluster) checkRecoveredRecords() {
 			safeBelow[d.Group] = 1 << 60
 		}
 	}
-	for g, l := range rc.sim.recordChecker.partitionByGroup { // groups are independent: the order does not matter
+	// Raft groups are independent: the order does not matter.
+	for g, l := range rc.sim.recordChecker.partitionByGroup {
 		n := rc.leader(g)
 		if n == nil || l.deleting || rc.sim.violation != nil {
 			continue
@@ -341,7 +344,7 @@ func (rc *recoveredCluster) restartLostNodes(lost []raftcore.NodeID) {
 }
 
 // recoveredNode is a node that runs after the disaster recovery. It bypasses the simulation's
-// invariant checkers, because their state describes the cluster before the disaster.
+// invariant checkers, because the checkers' state describes the cluster before the disaster.
 type recoveredNode struct {
 	sim           *simulation
 	id            uint64

@@ -6,7 +6,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// disasterSeedCount is the number of disaster seeds per test run. Sweeps run more.
+// disasterSeedCount is the number of seeds for which `go test` runs the disaster scenario. `make
+// sim` can run more.
 var disasterSeedCount = testkit.QuickOrLong[uint64](12, 40)
 
 func TestDisasterRecoveryFencesLostDisks(t *testing.T) {

@@ -138,7 +138,8 @@ func (d *disk) Commit(b *store.Batch, sync bool) error {
 // Close implements store.KV.
 func (d *disk) Close() error { return nil }
 
-// scheduleAfterLatency runs f after the disk's latency, or parks it during a stall.
+// scheduleAfterLatency runs f after the disk's latency. If the disk is stalled, f is queued until
+// the stall ends.
 func (d *disk) scheduleAfterLatency(f func()) {
 	sim := d.node.sim
 	if d.stalledUntil > sim.eventLoop.now {
@@ -176,7 +177,8 @@ func (d *disk) endStall() {
 	}
 }
 
-// healthy reports whether the disk has been neither slow nor stalled for faultFreeTimeUntilHealthy.
+// healthy reports whether at least faultFreeTimeUntilHealthy has passed since the disk was last
+// slow or stalled.
 func (d *disk) healthy() bool {
 	return d.slowDiskLatencyMax == 0 && d.stalledUntil <= d.node.sim.eventLoop.now && d.node.sim.eventLoop.now-d.healthySince >= faultFreeTimeUntilHealthy
 }
@@ -184,8 +186,8 @@ func (d *disk) healthy() bool {
 // In many simulations the nodes' disks use the journal, as in production. Each node then also
 // writes to a plain MemKV, and both stores must have the same contents after every restart.
 
-// seedUsesJournal decides whether the disks use the journal. Simulations of a rolling upgrade
-// never do, because the cluster predates the journal.
+// seedUsesJournal decides whether the simulated disks store Raft entries in journal files.
+// Simulations of a rolling upgrade never do, because they start with a version that has no journal.
 func seedUsesJournal(seed uint64, u *rollingUpgrade) bool {
 	return u.rnd == nil && rand.New(rand.NewPCG(seed, 15)).IntN(3) > 0
 }
@@ -196,7 +198,8 @@ const (
 	journaledValueBytesMin = 32
 )
 
-// journaledDisk is an in-memory disk with a journal and an index.
+// journaledDisk is an in-memory disk that has a journal (append-only files of Raft entries) and a
+// key-value store that indexes the journal.
 type journaledDisk struct {
 	sim        *simulation
 	rnd        *rand.Rand // a separate random stream for this disk
@@ -228,7 +231,8 @@ func (n *node) openJournal() {
 		n.journaledDisk = j
 		return
 	}
-	// The process exited without a power loss: keep the files, but drop the unflushed index.
+	// If the process exited without a power loss, the journal files are intact, but the index loses
+	// its unflushed writes.
 	if !j.crashed {
 		j.indexStore = j.indexStore.Crash(nil)
 		j.open()
@@ -264,8 +268,8 @@ func (j *journaledDisk) commit(b *store.Batch, sync bool) {
 	}
 }
 
-// runRandomBackgroundTask runs one random background task of the journal: a sync marker, a flush or
-// garbage collection.
+// runRandomBackgroundTask runs one of the journal's background tasks at random. The tasks are
+// recording on disk how far the journal is fsynced, flushing, and garbage collection.
 func (j *journaledDisk) runRandomBackgroundTask() error {
 	switch j.rnd.IntN(4) {
 	case 0:
@@ -319,7 +323,7 @@ func (n *node) diskView() (store.View, error) {
 	return n.memStore.View()
 }
 
-// commitToDisk writes b to the MemKV and, if there is one, to the journal.
+// commitToDisk writes b to the node's memStore, and to its journaledDisk if it has one.
 func (n *node) commitToDisk(b *store.Batch, sync bool) error {
 	if n.journaledDisk != nil {
 		n.journaledDisk.commit(b, sync)
@@ -362,8 +366,8 @@ var errDiskFull = errors.New("the disk is nearly full")
 // spread load.
 const fillMostDisksPerMille = 500
 
-// fillDisks fills either n's disk or the disks of all other nodes for a while. A full disk rejects
-// client appends, and sometimes replication too.
+// fillDisks fills either n's disk or the disks of all other nodes for a while. A node with a full
+// disk rejects client appends, and sometimes also the entries that its leaders replicate to it.
 func (ds *diskFullInjector) fillDisks(n *node) {
 	sim := ds.sim
 	level, length := actors.SpaceLow, sim.randomDuration(100*time.Millisecond, 5*time.Second)
@@ -375,7 +379,8 @@ func (ds *diskFullInjector) fillDisks(n *node) {
 		return
 	}
 	length += diskFullReportDelayMax // Give n time to learn about all the full disks.
-	// Spare n, so that a leader with free space faces a full majority.
+	// Fill every disk except n's. If n is a leader, it then has free space while a majority of its
+	// voters has none.
 	for _, m := range sim.nodes {
 		if m != n {
 			ds.fillOneDisk(m, level, length)
@@ -418,25 +423,25 @@ func (ds *diskFullInjector) rejectsAppend(n *node, g raftcore.GroupID) bool {
 }
 
 // diskFullReportDelayMax is the longest time that connected peers need to learn that a node's disk
-// is full. The node sends its free space level on every tick, so at least one message arrives
+// is full. The node reports its free disk space on every tick, so at least one report arrives
 // within this time despite packet loss.
 const diskFullReportDelayMax = 2 * electionTimeout
 
-// hadTimeToReportDiskSpace reports whether the node has run long enough to exchange disk space
-// levels with its peers.
+// hadTimeToReportDiskSpace reports whether the node has run long enough to exchange reports of free
+// disk space with its peers.
 func (n *node) hadTimeToReportDiskSpace() bool {
 	return n.up && !n.paused && n.sim.eventLoop.now-n.healthySince >= diskFullReportDelayMax
 }
 
-// metadataListsNode reports whether n's metadata lists node m. n sends its free space level only to
-// the nodes in its metadata, which is still empty right after n has joined.
+// metadataListsNode reports whether n's metadata lists node m. A node reports its free disk space
+// only to the nodes in its metadata. Right after a node has joined, its metadata is still empty.
 func (n *node) metadataListsNode(m *node) bool {
 	_, ok := n.routerCore.Table().Meta.Node(raftcore.NodeID(m.id))
 	return ok
 }
 
-// checkAppendAdmission fails if a leader admits an append although it has had time to learn that a
-// majority of disks is nearly full.
+// checkAppendAdmission is called when a leader accepts an append. It fails the simulation if the
+// leader has had time to learn that a majority of the voters' disks is nearly full.
 func (ds *diskFullInjector) checkAppendAdmission(n *node, s *actors.Status) {
 	sim := ds.sim
 	if sim.network.hasBlockedLinks() || sim.eventLoop.now-sim.network.lastReconnectAt < diskFullReportDelayMax || !n.hadTimeToReportDiskSpace() {

@@ -15,7 +15,8 @@ import (
 
 // corruptValue describes one corrupt value.
 type corruptValue struct {
-	// The read error omits the key, as for a corrupt Pebble table, so repair is impossible.
+	// unrepairable makes the read error omit the key, as the error for a corrupt Pebble table does.
+	// Without the key, the node cannot repair the value.
 	unrepairable bool
 }
 
@@ -107,8 +108,8 @@ func (cv *corruptValueTracker) checkIntact(key string) error {
 	if !l.unrepairable {
 		damage.Key = []byte(key)
 	} else if !cv.isKeyInCurrentGeneration(key) {
-		// The value belongs to a deleted replica of this group. Skip the corruption callback: the
-		// error has no key, so the node would wrongly mark its current replica as corrupt.
+		// The value belongs to a deleted replica of this Raft group. Skip the corruption callback:
+		// the error has no key, so the node would wrongly mark its current replica as corrupt.
 		return damage
 	}
 	if cv.node.up && cv.node.disk.onCorruption != nil {
@@ -127,8 +128,8 @@ func (cv *corruptValueTracker) isKeyInCurrentGeneration(key string) bool {
 	return err == nil && key == entryKey(groupOfKey(key), generation, indexOfKey(key))
 }
 
-// scrubUntilRepaired reads a group's corrupt values once per election timeout, until there are
-// none.
+// scrubUntilRepaired simulates a background scrub. It reads a Raft group's corrupt values once per
+// election timeout, until none are left.
 func (cv *corruptValueTracker) scrubUntilRepaired(g raftcore.GroupID) {
 	keys := cv.keysOfGroup(g)
 	if len(keys) == 0 || cv.node.sim.violation != nil {
@@ -140,7 +141,7 @@ func (cv *corruptValueTracker) scrubUntilRepaired(g raftcore.GroupID) {
 	cv.node.sim.eventLoop.scheduleAfter(electionTimeout, func() { cv.scrubUntilRepaired(g) })
 }
 
-// keysOfGroup returns the sorted keys of a group's corrupt values.
+// keysOfGroup returns the sorted keys of a Raft group's corrupt values.
 func (cv *corruptValueTracker) keysOfGroup(g raftcore.GroupID) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(cv.byKey)), func(key string) bool { return groupOfKey(key) != g })
 }

@@ -94,7 +94,8 @@ func (dc *durabilityChecker) checkFsyncedBeforeResponse(env *raftv1.Envelope) {
 }
 
 // isSenderDeleted reports whether the replica that sent env has already been deleted from disk.
-// This happens when the deletion is in the same store commit as the write that env acknowledges.
+// This happens when a single store commit holds both the deletion and the write that env
+// acknowledges.
 func (dc *durabilityChecker) isSenderDeleted(env *raftv1.Envelope) bool {
 	return dc.isReplicaDeleted(raftcore.GroupID(env.GetGroupId()), raftcore.ReplicaID(env.GetFromReplica()))
 }
@@ -116,9 +117,10 @@ func (dc *durabilityChecker) checkOneVotePerTerm(env *raftv1.Envelope) {
 	n.sim.raftChecker.votes[at] = to
 }
 
-// checkStartNumberIncreases checks that each start of a node has a higher start number and a new
-// boot ID, and that the node remembers its previous boot ID. Peers use these values to detect a
-// disk that was restored from an older copy.
+// checkStartNumberIncreases checks the identity that a node stores each time it starts. The start
+// number (a count of the node's starts) must increase, the boot ID must be new, and the previous
+// boot ID must be kept. Peers use these values to detect a disk that was restored from an older
+// copy.
 func (dc *durabilityChecker) checkStartNumberIncreases(self store.Node) {
 	n := dc.node
 	last := n.storedIdentity
@@ -192,8 +194,9 @@ func (dc *durabilityChecker) checkSnapshotResponse(req *raftv1.InstallSnapshotRe
 	}
 }
 
-// checkVoteWasCast checks the vote on disk after a snapshot. It must be a vote that the replica has
-// sent, a vote for itself, or the vote that it had at node start.
+// checkVoteWasCast checks the Raft vote on a replica's disk after the replica has installed a
+// snapshot. The stored vote must be one that the replica has sent, a vote for itself, or the vote
+// that was on disk when the node started.
 func (dc *durabilityChecker) checkVoteWasCast(s store.ReplicaSummary) {
 	vote, before := raftcore.ReplicaID(s.Vote), dc.replicasOnDiskAtStart[s.Group]
 	sent := dc.node.sim.raftChecker.votes[groupTermKey{s.Group, s.Term, s.Replica}]

@@ -93,7 +93,7 @@ const (
 	sparseBatchAppended
 	tableRead
 	transactionMessageDelayed
-	firstTransactionEvent // one kind for each transactional.Event starts here
+	firstTransactionEvent // starts a range with one faultKind per transactional.Event
 	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventCount)
 	numFaultKinds         = firstRebalancingEvent + faultKind(rebalancing.EventCount)
 )
@@ -158,7 +158,8 @@ func (fi *faultInjector) stop() {
 	fi.enabled, sim.network.lossy = false, false
 	sim.network.fullHealCount++
 	sim.network.inProcessTransport.SetFaults(transport.Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
-	for at, n := range sim.network.blockCountByLink { // Heal sends nothing, so the order does not matter.
+	// RestoreLink sends no messages, so the order does not matter.
+	for at, n := range sim.network.blockCountByLink {
 		if n > 0 {
 			sim.network.inProcessTransport.RestoreLink(at[0], at[1])
 		}

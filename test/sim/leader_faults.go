@@ -17,7 +17,7 @@ type leaderFaultInjector struct {
 	deposeLeaderRand *rand.Rand // random stream for deposeLeaderDuringRead; nil disables that fault
 }
 
-// transferRandomLeadership asks the leader of a random group to transfer leadership.
+// transferRandomLeadership asks the leader of a random Raft group to transfer its leadership.
 func (lf *leaderFaultInjector) transferRandomLeadership() {
 	sim := lf.sim
 	groups := sim.activeRaftGroups()
@@ -70,7 +70,7 @@ func (lf *leaderFaultInjector) stopGracefully(n *node) {
 	})
 }
 
-// leaderTransferDelay is the wait before a leadership transfer, long enough for some reads to
+// leaderTransferDelay is the wait before a leadership transfer. It is long enough for some reads to
 // complete.
 const leaderTransferDelay = 200 * time.Millisecond
 
@@ -101,13 +101,13 @@ func (c *leaderTransferCall) Transferred(to raftcore.NodeID, err error) {
 	}
 }
 
-// staleLeaderFaultPerMille is the chance of injecting a fault that invites stale reads from an old
-// leader.
+// staleLeaderFaultPerMille is the chance of injecting a fault that tries to provoke a stale read
+// from a deposed leader.
 const staleLeaderFaultPerMille = 500
 
-// maybeReconnectStaleLeader tries to provoke a stale read after node n has been elected, while the
-// old leader still acts as leader. It reconnects the old leader to every node except n, and makes
-// readers ask the old leader for the end offset.
+// maybeReconnectStaleLeader is called when node n has been elected leader of g. If the old leader
+// still acts as leader, it sometimes tries to provoke a stale read. It reconnects the old leader to
+// every node except n, and makes readers ask the old leader for the end offset.
 func (lf *leaderFaultInjector) maybeReconnectStaleLeader(n *node, g raftcore.GroupID) {
 	sim := lf.sim
 	old := lf.findStaleLeader(n, g)
@@ -120,8 +120,8 @@ func (lf *leaderFaultInjector) maybeReconnectStaleLeader(n *node, g raftcore.Gro
 	sim.network.blockLink(n.id, old.id, reconnectAfter+electionTimeout)
 	epoch := sim.network.fullHealCount
 	sim.eventLoop.scheduleAfter(reconnectAfter, func() {
-		// Do nothing if all faults were healed in the meantime. The scenario may have isolated a
-		// node on purpose since then.
+		// Do nothing if all faults were healed in the meantime. The scenario may since have
+		// isolated a node on purpose, and reconnecting would undo that.
 		if epoch != sim.network.fullHealCount {
 			return
 		}
@@ -165,8 +165,8 @@ func (lf *leaderFaultInjector) findStaleLeader(n *node, g raftcore.GroupID) *nod
 	return nil
 }
 
-// newDeposeLeaderRand returns the random stream for deposeLeaderDuringRead, or nil for two thirds
-// of the seeds.
+// newDeposeLeaderRand returns the random stream for deposeLeaderDuringRead. For two thirds of the
+// seeds it returns nil, which disables that fault.
 func newDeposeLeaderRand(seed uint64) *rand.Rand {
 	if rnd := rand.New(rand.NewPCG(seed, 5)); rnd.IntN(3) == 0 {
 		return rnd
@@ -180,8 +180,8 @@ func (lf *leaderFaultInjector) scheduleDeposeLeader() {
 	}
 }
 
-// pickGroupToDepose returns a partition that has readers, or in the transaction scenario a
-// coordinator group.
+// pickGroupToDepose returns the Raft group whose leader deposeLeaderDuringRead will depose. That is
+// a partition that has readers or, in the transaction scenario, a coordinator's Raft group.
 func (lf *leaderFaultInjector) pickGroupToDepose() (raftcore.GroupID, bool) {
 	if t := lf.sim.transactions; t != nil {
 		return t.coordinatorGroups[lf.deposeLeaderRand.IntN(len(t.coordinatorGroups))], true
@@ -195,8 +195,8 @@ func (lf *leaderFaultInjector) pickGroupToDepose() (raftcore.GroupID, bool) {
 }
 
 // deposeLeaderDuringRead tries to provoke a stale linearizable read. It delays the responses to a
-// leader's ReadIndex round, and meanwhile makes the followers elect a new leader. The old leader
-// must not use those late responses to confirm later reads.
+// leader's ReadIndex heartbeats, and meanwhile makes the followers elect a new leader. The old
+// leader must not use those late responses to confirm later reads.
 func (lf *leaderFaultInjector) deposeLeaderDuringRead() {
 	sim := lf.sim
 	if !sim.faultInjector.enabled {
@@ -242,16 +242,19 @@ func (lf *leaderFaultInjector) forceElection(old *node, g raftcore.GroupID, d ti
 	})
 }
 
-// partialLeaveJointFault hides the end of a Raft membership change from the new members. Only the
-// outgoing members learn that the entry that leaves the joint configuration has committed. The
-// leader then becomes unavailable, so the new members must finish the change on their own.
+// partialLeaveJointFault hides the end of a Raft membership change from the new members. The change
+// ends when the leader commits the entry that leaves the joint configuration. Only the outgoing
+// members learn of that commit. The leader then becomes unavailable, so the new members must finish
+// the change on their own.
 type partialLeaveJointFault struct {
-	sim               *simulation
-	rnd               *rand.Rand // nil if disabled
-	group             raftcore.GroupID
-	leader            *node
-	leaveJointIndex   uint64 // log index of the entry that leaves the joint configuration; 0 if none
-	leaveJointApplied bool   // the leader has applied that entry, so the fault phase can end
+	sim             *simulation
+	rnd             *rand.Rand // nil if disabled
+	group           raftcore.GroupID
+	leader          *node
+	leaveJointIndex uint64 // log index of the entry that leaves the joint configuration; 0 if none
+	// leaveJointApplied is set shortly after the leader has applied the entry at leaveJointIndex.
+	// The scenario then ends the fault phase.
+	leaveJointApplied bool
 }
 
 // leaveJointTimeout is how long the leader has to commit the exit from the joint configuration.
@@ -266,9 +269,10 @@ func newPartialLeaveJointFault(sim *simulation, seed uint64) partialLeaveJointFa
 	return partialLeaveJointFault{sim: sim, rnd: rnd}
 }
 
-// onRaftMessageSent inspects an outgoing Raft message. Once a voter of the new configuration
-// acknowledges the entry that leaves the joint configuration, onRaftMessageSent cuts the leader's
-// link to that voter. Only the outgoing voters then learn that the entry has committed.
+// onRaftMessageSent inspects an outgoing Raft message, and watches for the entry that ends the
+// joint configuration. When a voter of the new configuration acknowledges that entry,
+// onRaftMessageSent cuts the link from the leader to that voter. As a result, only the outgoing
+// voters learn that the entry has committed.
 func (p *partialLeaveJointFault) onRaftMessageSent(n *node, to uint64, env *raftv1.Envelope) {
 	sim := p.sim
 	if p.rnd == nil || !sim.faultInjector.enabled {
@@ -277,7 +281,8 @@ func (p *partialLeaveJointFault) onRaftMessageSent(n *node, to uint64, env *raft
 	switch g := raftcore.GroupID(env.GetGroupId()); env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND:
 		index := uint64(leaveJointEntryIndex(n.status(g), env))
-		// Skip a group with a corrupt replica: it would have no majority once its leader is down.
+		// Skip a Raft group with a corrupt replica: it would have no majority once its leader is
+		// down.
 		if index == 0 || p.leaveJointIndex > 0 || p.rnd.IntN(2) == 0 || sim.corruptionInjector.hasCorruptReplica(g) {
 			return
 		}
@@ -296,8 +301,8 @@ func (p *partialLeaveJointFault) onRaftMessageSent(n *node, to uint64, env *raft
 }
 
 // onReplicaStatusChange ends the fault phase shortly after the leader has left the joint
-// configuration. It waits for the leader's messages to arrive. Half of the time it waits longer, so
-// that the outgoing replicas can be deleted first.
+// configuration. The delay lets the leader's messages arrive. In half of the cases the delay is
+// longer, so that the outgoing replicas can be deleted first.
 func (p *partialLeaveJointFault) onReplicaStatusChange(n *node, last, s *actors.Status) {
 	sim := p.sim
 	if p.leaveJointIndex == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !sim.faultInjector.enabled {
@@ -311,18 +316,19 @@ func (p *partialLeaveJointFault) onReplicaStatusChange(n *node, last, s *actors.
 	sim.eventLoop.scheduleAfter(sim.config.frameDelayMax+time.Duration(p.rnd.Int64N(int64(more))), func() { p.leaveJointApplied = true })
 }
 
-// delayedLeaveJointFault keeps Raft groups in a joint configuration for longer, by dropping the
-// messages that carry the entry that leaves it. Without this fault a joint configuration lasts one
-// tick, so the controller would never observe one.
+// delayedLeaveJointFault prolongs the joint configurations of Raft groups. For a while, it drops
+// every message that carries the entry that would end the joint configuration. Without this fault a
+// joint configuration lasts one tick, so the controller would never observe one.
 type delayedLeaveJointFault struct {
 	sim *simulation
-	// dropUntil holds, for each entry that leaves a joint configuration, the time until which it is
-	// dropped. It is nil if the fault is disabled.
+	// dropUntil maps each entry that ends a joint configuration to the time until which messages
+	// with that entry are dropped. The map is nil if the fault is disabled.
 	dropUntil map[groupIndexKey]time.Duration
 }
 
-// leaveJointDelay is how long a joint configuration is prolonged. It is long enough for the
-// controller to receive a node's report, plan a change and commit it.
+// leaveJointDelay is how long delayedLeaveJointFault keeps a Raft group in a joint configuration.
+// That gives the controller time to receive a node's report, plan another membership change and
+// commit it.
 const leaveJointDelay = 2 * electionTimeout
 
 // newDelayedLeaveJointFault enables delayedLeaveJointFault for a third of the seeds.
@@ -349,9 +355,9 @@ func (l *delayedLeaveJointFault) shouldDrop(n *node, env *raftv1.Envelope) bool 
 	return sim.eventLoop.now < l.dropUntil[end]
 }
 
-// leaveJointEntryIndex returns the index of the entry in env that leaves the leader's joint
-// configuration, or 0 if there is none. Raft allows one change at a time, so any unapplied
-// configuration change must be that entry.
+// leaveJointEntryIndex looks in env for the entry that ends the leader's joint configuration. It
+// returns the entry's index, or 0 if env has no such entry. Raft allows only one configuration
+// change at a time, so any unapplied change must be that entry.
 func leaveJointEntryIndex(leader *actors.Status, env *raftv1.Envelope) raftcore.Index {
 	if leader == nil || !leader.Joint {
 		return 0

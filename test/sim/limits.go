@@ -9,21 +9,22 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// loweredLimits holds lowered limits for queues, commits, entries, actor loop iterations, frames
-// and reads. A simulation's load is small, so it would never exercise the production limits. All
-// nodes use the same values, as in a real cluster. Zero means the production default.
+// loweredLimits holds lowered limits for queues, store commits, entries, actor loop iterations,
+// network frames and reads. A simulation's load is small, so it would never reach the production
+// limits. All nodes use the same values, as in a real cluster. Zero means the production default.
 //
-// simConfig and snapshotConfig set the sizes of entries, caches, chunks and the metadata log. The
-// following limits are not lowered:
+// simConfig and snapshotConfig set the sizes of entries, caches, snapshot chunks and the metadata
+// log. The following limits are not lowered:
 //
-//   - Limits that only a hostile peer reaches (raftcore's terms, voters and entries per message;
-//     the largest chunk, record and report). Fuzz targets and the hostile tests of package node
-//     cover them.
-//   - Limits of gRPC, connections, admission and tracing, which do not run here.
-//   - Retry counts, timeouts and lag thresholds, such as those of elections and transfers.
+//   - Limits that only a malicious peer reaches: raftcore's limits on terms, voters and entries per
+//     message, and the largest snapshot chunk, record and node report. Fuzz targets and the tests
+//     with malicious peers in package node cover them.
+//   - Limits of gRPC, connections, admission control and tracing, which the simulator does not run.
+//   - Retry counts, timeouts and lag thresholds, such as those of elections and leadership
+//     transfers.
 //   - Metadata validation limits (metadata/limits.go), which reject a request and never queue it.
-//   - Limits that must fit the largest entry (envelopes, BatchBytesMax). A test of package node
-//     sends such an entry through all of them.
+//   - Limits that must fit the largest entry (the size of a Raft message, BatchBytesMax). A test of
+//     package node sends such an entry through all of them.
 type loweredLimits struct {
 	storeCommitBytesMax    int
 	actorBatchMessagesMax  int // messages per loop iteration of a replica or log writer
@@ -37,9 +38,9 @@ type loweredLimits struct {
 	transportLimits        transport.OutboxLimits
 }
 
-// randomLimits lowers each limit independently, for a third of the seeds. If all limits were
-// lowered together, the first one would throttle the load and the later ones would never be
-// reached.
+// randomLimits returns the limits that a seed lowers. Each limit is lowered independently, with a
+// probability of one third. If all limits were lowered together, one limit would throttle the load,
+// and the load would never reach the others.
 func randomLimits(seed uint64) (l loweredLimits) {
 	rnd := rand.New(rand.NewPCG(seed, 7))
 	lower := func(to *int, lo, hi int) {
@@ -90,7 +91,8 @@ func randomLimits(seed uint64) (l loweredLimits) {
 	lower(&l.transportLimits.FrameTargetBytes, 1, 1000)
 	lower(&l.transportLimits.BulkEnvelopeBytesMin, 50, 500)
 	lower(&l.transportLimits.AssumedLostBytes, 2000, 10_000)
-	// About one control message for each Raft group that quiesces at the same time.
+	// Leave room for about one queued control message per Raft group, because several Raft groups
+	// may quiesce (stop their heartbeats) at the same time.
 	lower(&l.transportLimits.ControlMessagesMax, 5, 6)
 	lower(&l.concurrentSnapshotsMax, 1, 1)
 	lower(&l.peerSendDelayMillis, 1, 30)

@@ -14,7 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// livenessChecker reports what keeps the cluster from being idle, converged or quiesced.
+// livenessChecker finds the reasons why the cluster is not yet idle, converged or quiesced (no
+// longer sending heartbeats).
 type livenessChecker struct{ sim *simulation }
 
 func (lc *livenessChecker) allNodesRegistered() bool {
@@ -39,7 +40,8 @@ func (lc *livenessChecker) hasLeaders(r *trackedTopic) bool {
 
 func (lc *livenessChecker) hasNoPendingWork() bool { return lc.describePendingWork() == "" }
 
-// describePendingWork describes an unfinished request or a leaderless group, or returns "".
+// describePendingWork describes an unfinished request or a Raft group without a leader. It returns
+// "" if there is neither.
 func (lc *livenessChecker) describePendingWork() string {
 	sim := lc.sim
 	for _, p := range slices.Concat(sim.workload.producers, sim.singleBatchProducers.producers) {
@@ -71,7 +73,7 @@ func (lc *livenessChecker) describePendingWork() string {
 	return ""
 }
 
-// describeLeaderless describes the state of each replica of a group that has no leader.
+// describeLeaderless describes the state of each replica of a Raft group that has no leader.
 func (lc *livenessChecker) describeLeaderless(g raftcore.GroupID) string {
 	var all []string
 	for _, n := range lc.sim.nodes {
@@ -83,7 +85,7 @@ func (lc *livenessChecker) describeLeaderless(g raftcore.GroupID) string {
 }
 
 // describeUnconvergedReplica describes a replica that lags behind its leader, or a node that does
-// not know a group's current leader. It returns "" if all replicas have converged.
+// not know a Raft group's current leader. It returns "" if all replicas have converged.
 func (lc *livenessChecker) describeUnconvergedReplica() string {
 	sim := lc.sim
 	for _, g := range sim.activeRaftGroups() {
@@ -143,7 +145,8 @@ func (n *node) storedAppliedIndex(g raftcore.GroupID) raftcore.Index {
 	return s.AppliedIndex
 }
 
-// describePendingReassignment describes an unfinished move, repair or deletion, or returns "".
+// describePendingReassignment describes an unfinished move, repair or deletion of a replica. It
+// returns "" if there is none.
 func (lc *livenessChecker) describePendingReassignment() string {
 	sim := lc.sim
 	l := sim.leaderOf(raftcore.MetadataGroup)
@@ -188,8 +191,9 @@ func (lc *livenessChecker) describePendingReassignment() string {
 	return ""
 }
 
-// describeMissingReplicas describes how g's voters differ from the metadata or fall short of the
-// requested replication factor, or returns "".
+// describeMissingReplicas describes a problem with the voters of Raft group g: they differ from the
+// metadata, or are fewer than the requested replication factor. It returns "" if there is no such
+// problem.
 func (lc *livenessChecker) describeMissingReplicas(meta *metadata.State, g raftcore.GroupID) string {
 	l, requested := lc.sim.leaderOf(g), 0
 	if l == nil {
@@ -210,14 +214,15 @@ func (lc *livenessChecker) describeMissingReplicas(meta *metadata.State, g raftc
 	return ""
 }
 
-// hasWrongReplicaCount reports whether a group's replica count differs from its replication factor.
+// hasWrongReplicaCount reports whether a Raft group's replica count differs from its replication
+// factor.
 func hasWrongReplicaCount(meta *metadata.State, g raftcore.GroupID) bool {
 	p, ok := meta.Group(g)
 	return ok && p.Copies() != len(p.Current)
 }
 
-// describeLeftoverReplicaData describes a deleted replica that still has data on the disk, or
-// returns "".
+// describeLeftoverReplicaData describes a deleted replica that still has data on the node's disk.
+// It returns "" if there is none.
 func (n *node) describeLeftoverReplicaData() (description string) {
 	v, err := n.memStore.View()
 	if err != nil {
@@ -233,7 +238,8 @@ func (n *node) describeLeftoverReplicaData() (description string) {
 			continue
 		}
 		lo, hi := store.StateMachineKeyPrefix(g.Group, 0), store.StateMachineKeyPrefix(g.Group+1, 0)
-		// Shorten the key to the group prefix: drop the generation (8 bytes) and key type (1).
+		// Shorten the key to the prefix of the Raft group. Drop the key generation (8 bytes) and
+		// the key type (1 byte).
 		prefix := len(lo) - 9
 		err = v.Scan(lo[:prefix], hi[:prefix], false, func(_, _ []byte) bool {
 			description = fmt.Sprintf("node %d has data of the deleted replica %d of group %d", n.id, g.Replica, g.Group)
@@ -250,8 +256,8 @@ func (n *node) describeLeftoverReplicaData() (description string) {
 // once all nodes are up.
 const reassignTimeout = 120 * time.Second
 
-// leadersQuiesced reports whether all partition leaders are quiesced. It ignores followers, since
-// one may be absent.
+// leadersQuiesced reports whether all partition leaders are quiesced (idle and no longer sending
+// heartbeats). It ignores followers, because a follower's node may be unavailable.
 func (lc *livenessChecker) leadersQuiesced() bool {
 	return !slices.ContainsFunc(lc.sim.activeRaftGroups()[1:], func(g raftcore.GroupID) bool {
 		l := lc.sim.leaderOf(g)
@@ -259,7 +265,8 @@ func (lc *livenessChecker) leadersQuiesced() bool {
 	})
 }
 
-// describeUnquiescedReplica describes a partition replica that is not quiesced, or returns "".
+// describeUnquiescedReplica describes a partition replica that is not quiesced (idle, without
+// heartbeats). It returns "" if there is none.
 func (lc *livenessChecker) describeUnquiescedReplica() string {
 	for _, g := range lc.sim.activeRaftGroups() {
 		if g == raftcore.MetadataGroup {
@@ -274,7 +281,8 @@ func (lc *livenessChecker) describeUnquiescedReplica() string {
 				return fmt.Sprintf("group %d, led by node %d: node %d shows %+v", g, l.id, id, s)
 			}
 		}
-		// A quiesced leader would keep reporting under-replication forever.
+		// The leader must not be quiesced while it reports under-replication, because it would then
+		// report that forever.
 		if s := l.status(g); s.UnderReplicated() {
 			return fmt.Sprintf("group %d is quiet, and node %d, which leads it, shows a member as away: %+v", g, l.id, s.Progress)
 		}
@@ -322,8 +330,9 @@ func (lc *livenessChecker) blockedOnSnapshot(g raftcore.GroupID) bool {
 	return caughtUp < quorum && caughtUp+needSnapshot >= quorum
 }
 
-// matchIndex returns the leader's match index for a node. If acknowledgements were lost, it is
-// lower than the node's last index, and the leader may send a snapshot that the node does not need.
+// matchIndex returns the leader's match index for a node. If acknowledgements were lost, the match
+// index is lower than the node's last log index. The leader may then send a snapshot that the node
+// does not need.
 func matchIndex(status *actors.Status, id raftcore.NodeID) raftcore.Index {
 	i := slices.IndexFunc(status.Progress, func(p raftcore.Progress) bool { return p.Node == id })
 	if i < 0 {

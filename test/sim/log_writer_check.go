@@ -9,27 +9,31 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// This file checks that a busy log writer does not delay elections. Delayed elections would time
-// out and repeat, which adds more writes. The rules are:
+// This file checks that a busy log writer (the actor that writes all Raft logs of a node to disk)
+// does not delay elections. Delayed elections would time out and repeat, which adds more writes.
+// The invariants are:
 //   - The log writer commits everything that is queued, and commits votes first.
 //   - A response that needs no write does not wait for the log writer.
 //   - A replica does not start an election while the log writer lags.
 
-// logWriterLagMax is the longest that the log writer may lag while its node still starts elections.
-// It covers one election timeout on the slowest clock, plus a margin for tick rounding.
+// logWriterLagMax limits how long the log writer may have been waiting for the disk when its node
+// starts an election. The limit is one election timeout on the slowest clock, plus a margin for
+// tick rounding.
 const logWriterLagMax = 3 * electionTimeout / 2
 
-// logWriterState records the activity of a node's log writer. A run is one pass in which the log
-// writer processes its queued messages.
+// logWriterState records the activity of a node's log writer, the actor that writes the Raft logs
+// of all replicas to disk. In one run, the log writer processes the messages that are queued for
+// it.
 type logWriterState struct {
 	// When the log writer began to wait for the disk; valid if waitingForDisk.
-	waitingForDiskSince       time.Duration
-	waitingForDisk            bool
-	running                   bool
-	writesInCurrentRun        []raftGroupWrite   // writes of the current run
-	groupsThatAnsweredPreVote []raftcore.GroupID // groups that sent a pre-vote response in this run
-	unsyncedHardStates        []raftcore.GroupID // groups with a written but unsynced hard state
-	commitCount               int                // number of commits in the current run
+	waitingForDiskSince time.Duration
+	waitingForDisk      bool
+	running             bool
+	writesInCurrentRun  []raftGroupWrite // writes in the log writer's current run
+	// Raft groups that sent a pre-vote response during the log writer's current run.
+	groupsThatAnsweredPreVote []raftcore.GroupID
+	unsyncedHardStates        []raftcore.GroupID // Raft groups whose hard state is not fsynced yet
+	commitCount               int                // store commits in the log writer's current run
 	lastCommitBytes           int
 }
 
@@ -40,8 +44,8 @@ type raftGroupWrite struct {
 	hardStateOnly bool
 }
 
-// scheduleLogWriter calls f, one run of the log writer, after the disk's latency. It then checks
-// the pre-vote responses that the run sent.
+// scheduleLogWriter calls f after the disk's latency. f runs the log writer on its queued messages.
+// Afterwards, scheduleLogWriter checks the pre-vote responses that f sent.
 func (d *disk) scheduleLogWriter(f func()) {
 	d.logWriter.waitingForDiskSince, d.logWriter.waitingForDisk = d.node.sim.eventLoop.now, true
 	d.scheduleAfterLatency(func() {
@@ -63,8 +67,8 @@ func (d *disk) checkPreVotesNotDelayed() {
 	}
 }
 
-// checkWritesWereBatched records a commit, and checks that the log writer did not split writes that
-// fit into one commit.
+// checkWritesWereBatched records a store commit by the log writer. It fails the simulation if this
+// commit and the previous one should have been batched into a single commit.
 func (d *disk) checkWritesWereBatched(b *store.Batch, sync bool) {
 	wr, l := &d.logWriter, &d.node.sim.limits
 	if !wr.running {
@@ -111,8 +115,8 @@ func (d *disk) commitBytesMax() int {
 	return 16 << 20
 }
 
-// checkCampaignAndVoteTiming checks that a node does not campaign while its log writer lags, and
-// that its votes do not wait for other groups.
+// checkCampaignAndVoteTiming checks that a node does not start an election while its log writer
+// lags. It also checks that a vote response does not wait for the writes of other Raft groups.
 func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 	n := d.node
 	sim, wr, g := n.sim, &d.logWriter, raftcore.GroupID(env.GetGroupId())
@@ -121,7 +125,8 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		wr.countResponseAsWrite(g)
 	case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE:
-		// Exempt a node that was paused during the wait, because it could not observe the lag.
+		// Exempt a node that was paused while its log writer waited, because a paused node cannot
+		// notice the lag.
 		if wr.waitingForDisk && sim.eventLoop.now-wr.waitingForDiskSince > logWriterLagMax && n.healthySince <= wr.waitingForDiskSince {
 			sim.failf("a campaign while the log is behind", "node %d, group %d: its log has taken nothing for %v", n.id, g, sim.eventLoop.now-wr.waitingForDiskSince)
 		}
@@ -139,18 +144,19 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 	}
 }
 
-// countResponseAsWrite counts a Raft response as a write of group g, so that the checks allow later
-// responses of g to wait behind it. A response can wait for a commit that holds none of its data:
-// after a restart, the first response waits until the previous process's writes are fsynced.
+// countResponseAsWrite records a Raft response of Raft group g as if it were a write. Later
+// responses of g may then wait for the log writer without failing the checks. This is needed
+// because a response can wait although it writes nothing: after a restart, the first response waits
+// until the previous process's writes are fsynced.
 func (wr *logWriterState) countResponseAsWrite(g raftcore.GroupID) {
 	if wr.running {
 		wr.writesInCurrentRun = append(wr.writesInCurrentRun, raftGroupWrite{g, wr.commitCount, true})
 	}
 }
 
-// voteWaitedForOtherGroups reports whether the vote of Raft group g was needlessly delayed by other
-// groups. It returns true if the log writer committed other groups' log entries before the vote,
-// although g had no earlier write of its own to wait for.
+// voteWaitedForOtherGroups reports whether other Raft groups needlessly delayed the vote of Raft
+// group g. That is the case if the log writer committed their log entries before the vote, although
+// g had no earlier write of its own to wait for.
 func (wr *logWriterState) voteWaitedForOtherGroups(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(wr.writesInCurrentRun, func(t raftGroupWrite) bool { return t.commitNumber < wr.commitCount && !t.hardStateOnly }) &&
 		!slices.ContainsFunc(wr.writesInCurrentRun, func(t raftGroupWrite) bool {
@@ -169,7 +175,8 @@ func (d *disk) checkStalledLeader(env *raftv1.Envelope) {
 	if t := env.GetType(); t != raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT && t != raftv1.MessageType_MESSAGE_TYPE_APPEND || d.stalledUntil <= n.sim.eventLoop.now {
 		return
 	}
-	// Restart the timers after a pause, because a paused node misses its ticks.
+	// Restart the stall timers if the node has recently been paused, because a paused node misses
+	// its ticks and so cannot notice the stall.
 	if n.sim.eventLoop.now-n.healthySince < stalledLeaderTimeMax {
 		clear(d.leaderWritesStalledSince)
 	}

@@ -28,7 +28,9 @@ type options struct {
 	seed                                  uint64
 	verbose                               bool
 	runAsSweepWorker, runMutationSelfTest bool
-	overloadScenarioPartitions            int // partitions of the overload scenario; 0 runs the standard one
+	// overloadScenarioPartitions is the number of partitions in the overload scenario. With 0, the
+	// overload scenario does not run.
+	overloadScenarioPartitions int
 }
 
 func main() {

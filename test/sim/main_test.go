@@ -68,8 +68,8 @@ func TestSweepFindsNoViolation(t *testing.T) {
 	t.Logf("%s", &out)
 }
 
-// The checks of compaction pass trivially if nothing is compacted, so the first seeds that have a
-// topic with keyed records must reach each of these events.
+// The compaction checks pass trivially if nothing is compacted. This test therefore requires each
+// compaction event below to occur in at least one of the first seeds.
 func TestSeedsExerciseCompaction(t *testing.T) {
 	const seedsMax = 30
 	missing := []faultKind{compactionPassCompleted, recordSuperseded, tombstoneExpired, topicFullyCompacted, cleanupSettingsAltered, tableRead}
@@ -88,8 +88,8 @@ func TestSeedsExerciseCompaction(t *testing.T) {
 	}
 }
 
-// The checks of transactions pass trivially if no transaction commits, aborts or is fenced, so the
-// first seeds must reach each such event.
+// The transaction checks pass trivially if no transaction commits, aborts or is fenced. This test
+// therefore requires each such event to occur in at least one of the first seeds.
 func TestSeedsExerciseTransactions(t *testing.T) {
 	const seedsMax = 30
 	var missing []faultKind
@@ -108,8 +108,9 @@ func TestSeedsExerciseTransactions(t *testing.T) {
 	}
 }
 
-// The checks of rebalancing pass trivially if no replica moves, so the first seeds must reach each
-// kind of move and each interference. The quick run requires only the frequent events.
+// The rebalancing checks pass trivially if no replica moves. This test therefore requires every
+// rebalancing.Event to occur in at least one of the first seeds. A quick test run requires only the
+// frequent events.
 func TestSeedsExerciseRebalancing(t *testing.T) {
 	const seedsMax = 60
 	var missing []faultKind
@@ -136,16 +137,16 @@ func TestRackScenarioIsDeterministic(t *testing.T) {
 	}
 }
 
-// In this seed, a pause of rebalancing once added metadata voters, so that three of five were in
-// one rack.
+// This is a regression test. With seed 111, pausing replica rebalancing used to add voters to the
+// metadata Raft group, which left three of its five voters in one rack.
 func TestRebalancingPauseKeepsVoters(t *testing.T) {
 	if r := runRackScenario(111, nil); r.Violation != "" {
 		t.Error(r.Violation)
 	}
 }
 
-// In this seed, a compaction pass once looped forever while it mapped the keys of a partition that
-// has transactions.
+// This is a regression test. With seed 1165, compaction used to loop forever while it built the key
+// map of a partition that has transactions.
 func TestCompactionEndsWithTransactions(t *testing.T) {
 	if r := runTransactionScenario(1165, nil); r.Violation != "" {
 		t.Error(r.Violation)

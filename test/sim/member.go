@@ -99,7 +99,8 @@ func (m *consumerMember) callCoordinator(timeout time.Duration, request func(rep
 	})
 }
 
-// coordinator returns the cached coordinator node, or asks a random node for the leader.
+// coordinator returns the node that the member uses as its coordinator. If no running node is
+// cached, it asks a random node which node leads the coordinator's Raft group.
 func (m *consumerMember) coordinator() *node {
 	sim := m.group.sim
 	if m.coordinatorNode != nil && m.coordinatorNode.up {
@@ -246,7 +247,8 @@ func (m *consumerMember) fetchOffsets(partitions []int, onDone func(error)) {
 	})
 }
 
-// heartbeatLoop sends heartbeats while the member is stable in the given generation.
+// heartbeatLoop sends heartbeats for as long as the member has its assignment for the given
+// generation.
 func (m *consumerMember) heartbeatLoop(generation int32) {
 	m.group.sim.eventLoop.scheduleAfter(heartbeatInterval, func() {
 		if m.exited || !m.hasCurrentAssignment || m.generation != generation {
@@ -259,9 +261,9 @@ func (m *consumerMember) heartbeatLoop(generation int32) {
 	})
 }
 
-// handleHeartbeatOrCommitResponse handles a heartbeat or offset commit response. It reports a
-// violation if the coordinator has evicted a member that succeeded less than half a session timeout
-// ago.
+// handleHeartbeatOrCommitResponse handles a heartbeat or offset commit response. It fails the
+// simulation if the coordinator evicts the member within half a session timeout of the member's
+// last successful request.
 func (m *consumerMember) handleHeartbeatOrCommitResponse(generation int32, err error) {
 	if !m.hasCurrentAssignment || m.generation != generation {
 		return

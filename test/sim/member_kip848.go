@@ -19,10 +19,10 @@ import (
 // the committed offset before it reads a partition. It stops reading after half a session timeout
 // without a response.
 type kip848MemberState struct {
-	usesClassicProtocol bool  // uses the classic protocol in a KIP-848 group
+	usesClassicProtocol bool  // this member uses the classic protocol instead of KIP-848
 	assignedPartitions  []int // partitions from the latest assignment
-	// ownershipNumberByPartition maps each partition that the member consumes to its ownership
-	// number (partitionOwner.ownershipNumber).
+	// ownershipNumberByPartition holds, for each partition that the member consumes, the member's
+	// position in the partition's sequence of owners (partitionOwner.ownershipNumber).
 	ownershipNumberByPartition map[int]int
 	lastAckedRequestSentAt     time.Duration // send time of the last successful request
 	// The next heartbeat must include all fields, for example after a lost response.
@@ -119,7 +119,7 @@ func (m *consumerMember) sendDuplicateHeartbeat(r coordinator.ConsumerHeartbeatR
 	})
 }
 
-// resetMembership drops all partitions, so that the next heartbeat rejoins the group.
+// resetMembership drops all partitions, so that the next heartbeat rejoins the consumer group.
 func (m *consumerMember) resetMembership() {
 	if m.memberID == "" {
 		m.memberID = fmt.Sprintf("c%d-%d", m.consumerNumber, m.group.sim.eventLoop.now)
@@ -129,8 +129,10 @@ func (m *consumerMember) resetMembership() {
 
 func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeatRequest {
 	r := &coordinator.ConsumerHeartbeatRequest{Group: "readers", MemberID: m.memberID, MemberEpoch: m.generation}
-	// A real client acknowledges an assignment at once. This one may delay that, but not until it is
-	// evicted: after a rejoin, only the acknowledgment releases the partitions that it had before.
+	// A real client acknowledges an assignment immediately, with a full heartbeat. This member may
+	// delay the acknowledgment, but must send it before the rebalance timeout evicts the member.
+	// After a rejoin, the coordinator releases the member's previous partitions only on that
+	// acknowledgment.
 	now := m.group.sim.eventLoop.now
 	isAckOverdue := !m.assignmentReconciled && now-m.lastFullHeartbeatAt > rebalanceTimeout/4
 	if m.generation == coordinator.JoinEpoch || m.needsFullHeartbeat || m.group.rnd.IntN(4) == 0 || isAckOverdue {
@@ -156,8 +158,8 @@ func (m *consumerMember) handleHeartbeat(a coordinator.ConsumerHeartbeatResponse
 	var notLeader *actors.NotLeaderError
 	m.needsFullHeartbeat = err != nil
 	evicted := errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrFencedEpoch)
-	// Skip the eviction check once the group is stopped, because the member may have left on its
-	// own.
+	// Skip the eviction check once the consumer group is stopped, because the member may then have
+	// left voluntarily.
 	if sinceAck := m.group.sim.eventLoop.now - m.lastAckedRequestSentAt; evicted && m.assignmentReconciled && sinceAck < sessionTimeout/2 && !m.group.stopped {
 		m.group.sim.failf("a live consumer is evicted", "consumer %d of epoch %d, %v after its last acknowledged heartbeat: %v", m.consumerNumber, m.generation, sinceAck, err)
 	}
@@ -179,7 +181,8 @@ func (m *consumerMember) handleHeartbeat(a coordinator.ConsumerHeartbeatResponse
 	}
 }
 
-// applyAssignment records a new assignment, and releases revoked partitions after a final commit.
+// applyAssignment records a new assignment. If the assignment revokes partitions, the member
+// commits its offsets once more and then releases those partitions.
 func (m *consumerMember) applyAssignment(assignment []coordinator.Partition) {
 	m.assignedPartitions = nil
 	for _, p := range assignment {
@@ -238,19 +241,19 @@ func (c *consumerGroup) startReading(m *consumerMember, p int) {
 	m.ownershipNumberByPartition[p] = c.partitionOwners[p].setOwner(m)
 }
 
-// partitionOwner tracks which consumer owns a partition. Each new owner gets the next sequence
-// number. An offset commit by an earlier owner must never overwrite a commit by a later owner.
+// partitionOwner tracks which consumer owns a partition. ownershipNumber increases by one for each
+// new owner. An offset commit by an earlier owner must never overwrite a commit by a later owner.
 type partitionOwner struct {
 	ownershipNumber int
 	memberID        string
 	generation      int32
 }
 
-// setOwner makes m the partition's owner and returns its ownership sequence number.
+// setOwner makes m the partition's owner, and returns m's ownershipNumber.
 //
 // With client-side assignment, a member that rejoins without a rebalance keeps its generation, as
-// in Kafka. It then also keeps its sequence number, because the coordinator cannot distinguish its
-// old commits from its new ones.
+// in Kafka. The member then also keeps its ownershipNumber, because the coordinator cannot
+// distinguish the member's old offset commits from its new ones.
 func (r *partitionOwner) setOwner(m *consumerMember) int {
 	if !m.clientSideAssignment || r.memberID != m.memberID || r.generation != m.generation {
 		r.ownershipNumber++

@@ -15,24 +15,26 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// replicaKey identifies a replica. Replica IDs are never reused within a group.
+// replicaKey identifies a replica. Replica IDs are never reused within a Raft group.
 type replicaKey struct {
 	group   raftcore.GroupID
 	replica raftcore.ReplicaID
 }
 
-// membershipChecker tracks each group's members, and checks how replicas are created, promoted and
-// deleted.
+// membershipChecker tracks the members of each Raft group, and checks how replicas are created,
+// promoted and deleted.
 type membershipChecker struct {
 	sim                      *simulation
 	nodeByReplica            map[replicaKey]uint64
 	deletedReplicas          map[replicaKey]bool // replicas that their node has reported deleted
 	checkedLearnerPromotions map[replicaKey]bool
 	latestStatus             map[raftcore.GroupID]*actors.Status // status with the highest applied index
-	// lastNonJointStatus holds each group's latest status outside a Raft joint configuration.
+	// lastNonJointStatus holds, for each Raft group, the latest replica status that was not in a
+	// joint configuration.
 	lastNonJointStatus map[raftcore.GroupID]*actors.Status
-	// lastJointIndex holds the highest index that a replica of each group has applied in a joint
-	// configuration. It is removed once the leader's report of that change has been checked.
+	// lastJointIndex holds, for each Raft group, the highest index that any replica has applied
+	// while in a joint configuration. checkReportedChangeIsDurable deletes the map entry when the
+	// leader reports the membership change as complete.
 	lastJointIndex map[raftcore.GroupID]raftcore.Index
 }
 
@@ -44,7 +46,8 @@ func newMembershipChecker(sim *simulation) membershipChecker {
 	}
 }
 
-// recordMembership updates the group's latest membership and its latest non-joint one.
+// recordMembership records the replica status s as the Raft group's latest membership, unless a
+// newer one is known. It tracks the latest non-joint membership in the same way.
 func (mc *membershipChecker) recordMembership(s *actors.Status) {
 	if known := mc.latestStatus[s.Group]; known == nil || known.Applied <= s.Applied {
 		mc.latestStatus[s.Group] = s
@@ -56,9 +59,9 @@ func (mc *membershipChecker) recordMembership(s *actors.Status) {
 	}
 }
 
-// checkReportedChangeIsDurable checks a leader's first report that a membership change is complete.
-// The controller then deletes the removed replicas, so a majority of the remaining voters must have
-// fsynced a commit index beyond the joint configuration.
+// checkReportedChangeIsDurable checks that a leader does not report a membership change as complete
+// too early. A majority of the remaining voters must have fsynced a commit index beyond the joint
+// configuration, because the report makes the controller delete the removed replicas.
 func (mc *membershipChecker) checkReportedChangeIsDurable(led *raftv1.LedGroup) {
 	g, voters := raftcore.GroupID(led.GetGroupId()), led.GetConfState().GetVoters()
 	jointIndex, pending := mc.lastJointIndex[g]
@@ -67,7 +70,9 @@ func (mc *membershipChecker) checkReportedChangeIsDurable(led *raftv1.LedGroup) 
 		return
 	}
 	if !slices.EqualFunc(voters, latest.VoterIDs, func(a uint64, b raftcore.ReplicaID) bool { return a == uint64(b) }) {
-		return // a deposed leader reports an earlier step of the same move
+		// The report is from a deposed leader, and describes an earlier step of the same partition
+		// move.
+		return
 	}
 	delete(mc.lastJointIndex, g)
 	if l := mc.sim.recordChecker.partitionByGroup[g]; l != nil && l.deleting {
@@ -80,7 +85,8 @@ func (mc *membershipChecker) checkReportedChangeIsDurable(led *raftv1.LedGroup) 
 			continue
 		}
 		stored, err := store.InspectReplica(n.memStore.SyncedView(), g)
-		// Corruption may have destroyed a commit index that was fsynced, so assume that it was.
+		// Count a replica that has ever been corrupt too, because the corruption may have destroyed
+		// its fsynced commit index.
 		if err == nil && stored.CommitIndex > jointIndex || mc.sim.corruptionInjector.wasEverCorruptOn(n, g) {
 			informed++
 		}
@@ -107,8 +113,8 @@ func (mc *membershipChecker) checkReplicaIDNotReused(n *node, s *actors.Status) 
 }
 
 // checkPromotions checks that a replica has log entries on disk before it becomes a voter. Replicas
-// that were corrupt are exempt: canceling a partition move can restore such a replica as a voter
-// although it has lost its data.
+// that were corrupt are exempt, because canceling a partition move can make such a replica a voter
+// again although it has lost its data.
 func (mc *membershipChecker) checkPromotions(s *actors.Status) {
 	sim := mc.sim
 	for _, p := range s.Progress {
@@ -150,8 +156,8 @@ func (mc *membershipChecker) checkDeletedReplicas(n *node, deleted []metadata.Re
 	}
 }
 
-// checkOutgoingVotersKept checks that no replica is marked for deletion while it still votes in a
-// joint configuration, unless it is corrupt.
+// checkOutgoingVotersKept checks that the metadata does not mark a replica for deletion while the
+// replica is still a voter in a joint configuration. Corrupt replicas are exempt.
 func (mc *membershipChecker) checkOutgoingVotersKept(meta *metadata.State, g raftcore.GroupID) {
 	s := mc.latestStatus[g]
 	if s == nil {
@@ -166,14 +172,14 @@ func (mc *membershipChecker) checkOutgoingVotersKept(meta *metadata.State, g raf
 }
 
 // hasQuorumWithout reports whether every Raft group keeps a majority without node n. It checks
-// every membership that any node knows, and the replica set that the group is moving to. Even one
-// node can be essential, because some groups have only one or two voters.
+// every membership that any node knows, and the replica set that the Raft group is moving to. Even
+// one node can be essential, because some Raft groups have only one or two voters.
 func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 	hasQuorum := func(voters []raftcore.NodeID) bool {
 		return !slices.Contains(voters, raftcore.NodeID(n.id)) || len(voters)-1 >= len(voters)/2+1
 	}
 	for _, g := range mc.sim.activeRaftGroups() {
-		if mc.sim.corruptionInjector.hasCorruptReplica(g) { // the group may already be missing a replica
+		if mc.sim.corruptionInjector.hasCorruptReplica(g) { // the Raft group may already lack a replica
 			return false
 		}
 		if s := mc.latestStatus[g]; s != nil && !hasQuorum(s.Voters) {
@@ -183,7 +189,8 @@ func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 			meta := m.routerCore.Table().Meta
 			topic, _, _ := meta.Partition(g)
 			if _, open := meta.Target(g); open && topic.GetReplicas() > 0 && topic.GetReplicas() < 3 {
-				// While the group grows, it may have two voters, both of which are needed.
+				// A pending move of a partition with fewer than three replicas may pass through a
+				// configuration of two voters. Its quorum then needs both.
 				return false
 			}
 			s := m.status(g)
@@ -263,8 +270,8 @@ func (ra *partitionReassigner) changeReplicationFactor(l *node, r *trackedTopic)
 		})
 }
 
-// cancelMove cancels a random partition move by setting the target replica set back to the current
-// one, as the MovePartition RPC does.
+// cancelMove cancels a random partition move, as the MovePartition RPC does. It sets the
+// partition's target replicas back to its current replicas.
 func (ra *partitionReassigner) cancelMove(meta *metadata.State) {
 	var moving []metadata.Group
 	meta.Groups(func(g metadata.Group) bool {
@@ -289,8 +296,8 @@ func (ra *partitionReassigner) cancelMove(meta *metadata.State) {
 }
 
 // movePartition moves a random partition to random nodes. It does nothing unless there are more
-// nodes than replicas. The new replica set has the configured replication factor, so that it keeps
-// a majority if one node is down.
+// nodes than replicas. The new replica set has the configured replication factor, so that the
+// partition keeps a majority if one node is down.
 func (ra *partitionReassigner) movePartition() {
 	sim := ra.sim
 	groups := sim.activeRaftGroups()[1:]

@@ -30,11 +30,11 @@ type referenceStateMachine struct {
 	hashSumByIndex  []uint64          // the value of keyValueHashSum at each applied index
 	entryHashes     []uint64          // by log index
 	// nextProposalSeq holds the sequence number of the next expected proposal from each proposer. A
-	// proposer is one replica during one run of its node.
+	// proposer is one replica, from the start of its node's process until that process ends.
 	nextProposalSeq              map[raftcore.Origin]uint64
 	duplicateProposalDescription string // describes a proposal that is in the log twice
-	// clusterVersion is the highest cluster version of any applied entry. The state machine applies
-	// entries by the rules of this version.
+	// clusterVersion is the highest cluster version (the version of the storage and replication
+	// formats) of any applied entry. It determines how the state machine applies entries.
 	clusterVersion raftcore.Version
 }
 
@@ -70,7 +70,7 @@ func newReferenceStateMachine(g raftcore.GroupID, writeInitial func(*store.Batch
 	return m, errors.Join(err, v.Close())
 }
 
-// initialAppliedIndex is the applied index of a newly created group.
+// initialAppliedIndex is the applied index of a newly created Raft group.
 const initialAppliedIndex = 1
 
 // apply applies one log entry and returns the result. Configuration changes and a new leader's
@@ -115,9 +115,9 @@ func (m *referenceStateMachine) deleteKey(key string) {
 	delete(m.keyValueHashes, key)
 }
 
-// compareWithStoredState hashes a replica's state, which is stored under prefix, and returns the
-// sum of the hashes. If m is at the same applied index, compareWithStoredState also describes how
-// that state differs from m.
+// compareWithStoredState hashes each key and value of a replica's state, which is stored under
+// prefix, and returns the sum of the hashes. If the reference m is at the replica's applied index,
+// difference describes how the two states differ.
 func (m *referenceStateMachine) compareWithStoredState(v store.View, prefix []byte, applied raftcore.Index) (sum uint64, difference string, err error) {
 	found := 0
 	err = v.Scan(prefix, append(bytes.Clone(prefix), bytes.Repeat([]byte{0xff}, 32)...), false, func(key, value []byte) bool {
@@ -141,14 +141,16 @@ func entryHash(at raftcore.Position, data []byte) uint64 {
 
 func keyValueHash(key, value []byte) uint64 { return xxhash.Sum64(key)*fnvPrime ^ xxhash.Sum64(value) }
 
-// stateMachineChecker compares the state that replicas have stored with a model of each group.
+// stateMachineChecker compares the state that replicas have stored with a reference state machine
+// of each Raft group.
 type stateMachineChecker struct {
 	sim              *simulation
 	referenceByGroup map[raftcore.GroupID]*referenceStateMachine
 }
 
 // initialStateWriter returns the function that writes a Raft group's initial state. That function
-// is nil if the initial state is empty. known is false if no node's metadata has the group yet.
+// is nil if the initial state is empty. known is false if no node's metadata has the Raft group
+// yet.
 func (mc *stateMachineChecker) initialStateWriter(g raftcore.GroupID) (writeInitial func(*store.Batch, []byte), known bool) {
 	if g == raftcore.MetadataGroup {
 		return nil, true
@@ -173,8 +175,8 @@ func (mc *stateMachineChecker) initialStateWriter(g raftcore.GroupID) (writeInit
 }
 
 // advanceReferenceMachine brings a Raft group's reference state machine up to the applied index of
-// a replica. It reads the missing entries from that replica's store. They are still there, because
-// a replica stores the applied state before it truncates its log.
+// a replica. It reads the missing entries from that replica's store. The entries are still there,
+// because a replica stores its applied state before it truncates its log.
 func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status) {
 	sim := mc.sim
 	m := mc.referenceByGroup[s.Group]

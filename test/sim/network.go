@@ -7,14 +7,17 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// network connects the nodes and tracks which directions are cut.
+// network connects the simulated nodes, and tracks which links between them are cut. Each direction
+// of a link can be cut separately.
 type network struct {
 	sim                *simulation
 	inProcessTransport *transport.InprocNetwork
-	blockCountByLink   map[[2]uint64]int // number of active faults that cut each direction
-	// Counts reconnect calls per direction, to cancel older heal timers.
+	blockCountByLink   map[[2]uint64]int // active faults that cut each link, keyed by {from, to}
+	// reconnectCountByLink counts the reconnect calls for each {from, to} link. A timer that would
+	// end a link cut does nothing if this count has changed since the cut.
 	reconnectCountByLink map[[2]uint64]int
-	// Counts how often all faults were healed, to cancel older heal timers.
+	// fullHealCount counts how often all faults were healed together. A timer that would end a link
+	// cut does nothing if this count has changed since the cut.
 	fullHealCount int
 	lossy         bool // messages are being lost or delivered very late
 	// lastReconnectAt is the most recent time at which a cut link was restored.
@@ -68,7 +71,8 @@ func (nw *network) injectNetworkPartition(k faultKind, n *node) {
 	}
 }
 
-// blockLink blocks one direction of a link for d. Cuts of the same direction can overlap.
+// blockLink cuts one direction of a link for the duration d. If several cuts overlap, the link is
+// restored when the last one ends.
 func (nw *network) blockLink(from, to uint64, d time.Duration) {
 	at := [2]uint64{from, to}
 	if nw.blockCountByLink[at]++; nw.blockCountByLink[at] == 1 {
@@ -76,7 +80,7 @@ func (nw *network) blockLink(from, to uint64, d time.Duration) {
 	}
 	epoch, linkEpoch := nw.fullHealCount, nw.reconnectCountByLink[at]
 	nw.sim.eventLoop.scheduleAfter(d, func() {
-		// This cut was already healed early.
+		// Do nothing if reconnect or faultInjector.stop has already restored the link.
 		if epoch != nw.fullHealCount || linkEpoch != nw.reconnectCountByLink[at] {
 			return
 		}
@@ -142,7 +146,7 @@ func (nw *network) hasBlockedLinks() bool {
 	return false
 }
 
-// reconnect ends all cuts of one direction.
+// reconnect restores one direction of a link, however many faults have cut it.
 func (nw *network) reconnect(from, to uint64) {
 	at := [2]uint64{from, to}
 	if nw.blockCountByLink[at] > 0 {

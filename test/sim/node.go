@@ -31,7 +31,7 @@ const (
 type node struct {
 	sim *simulation
 	id  uint64
-	// The node's disk; if journaled is set, a reference copy of that disk.
+	// memStore is the node's disk. If journaledDisk is set, memStore is a reference copy of it.
 	memStore        *store.MemKV
 	journaledDisk   *journaledDisk // nil unless the simulation uses journals
 	incarnation     int
@@ -44,8 +44,8 @@ type node struct {
 	disk           *disk
 	storedIdentity store.Node
 	lastStatus     map[raftcore.GroupID]*actors.Status // each replica's status at the last check
-	// lastStatusPublishers holds the object from which each lastStatus was loaded. A different
-	// object means that the replica has restarted.
+	// lastStatusPublishers holds, for each Raft group, the actors.Board on which the replica
+	// published lastStatus. A different Board means that the replica has restarted.
 	lastStatusPublishers map[raftcore.GroupID]*actors.Board
 	lastCheckedMetadata  any              // metadata state as of the last check
 	lastACLState         *metadata.Access // users and ACLs as of the last check
@@ -60,10 +60,10 @@ type node struct {
 	paused          bool
 	pauseCount      int
 	stopping        bool // a graceful stop is in progress
-	runsOldBuild    bool // this incarnation runs the previous build
+	runsOldBuild    bool // runs the version from before the rolling upgrade
 	pausedMailboxes []runnableMailbox
 	pendingRequests map[any]bool // requests that await a reply from a local replica
-	// When the node last started or resumed, or a scenario phase began.
+	// healthySince is when the node last started or resumed, or when a scenario phase last began.
 	healthySince time.Duration
 	// hadIOError is set if an injected I/O error has occurred since the node started. The node is
 	// then allowed to fail, and must stop acknowledging writes.
@@ -119,8 +119,8 @@ func (n *node) hasFailedReplica() bool {
 	return false
 }
 
-// applySimulationConfig applies the simulation's limits and selects the state machines of the
-// node's build.
+// applySimulationConfig sets the simulation's limits in c. If the node runs the old build of a
+// rolling upgrade, it also selects that build's state machines.
 func (n *node) applySimulationConfig(c *dispatch.Config) {
 	sim := n.sim
 	l, s := &sim.limits, &sim.config.snapshots
@@ -130,7 +130,9 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	r := &c.Replica
 	r.CacheBytes, r.ChunkBytes, r.RetentionTicks = sim.config.entryCacheBytes, s.chunkBytes, retentionCheckIntervalTicks
 	if r.CacheBytes > 0 {
-		r.Recent = store.NewCacheBudget(4 * r.CacheBytes) // about enough for one topic's partitions
+		// The caches of all replicas share this budget, which is about enough for one topic's
+		// partitions.
+		r.Recent = store.NewCacheBudget(4 * r.CacheBytes)
 	}
 	if sim.config.entryBytesMax > 0 {
 		r.EntryBytesMax = sim.config.entryBytesMax
@@ -149,7 +151,7 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	c.Partitions, r.MinuteTicks = sim.singleBatchProducers.limits, int(time.Minute/tickInterval)
 }
 
-// metadataVotersMax is the largest number of initial members of the metadata group.
+// metadataVotersMax is the largest number of voters that the metadata Raft group starts with.
 const metadataVotersMax = 5
 
 func storeID(id uint64) string { return fmt.Sprintf("store-%d", id) }
@@ -173,7 +175,8 @@ func (n *node) start() {
 	n.disk = &disk{node: n, incarnation: n.incarnation, healthySince: n.sim.eventLoop.now, dispatcher: n.newActorDispatcher()}
 	self, err := n.incrementStartNumber()
 	if err != nil {
-		// If the node lost power instead, its restart is already scheduled.
+		// The error is either a failed write or a power loss. After a power loss, the node is
+		// already down and its restart is scheduled.
 		if n.stillRunning(n.disk.incarnation) {
 			n.exit(err)
 		}
@@ -230,8 +233,8 @@ func (n *node) tickLoop(incarnation int) {
 	})
 }
 
-// registerInMetadata proposes RegisterNode until the metadata records the node's current start
-// number, as a real node does.
+// registerInMetadata proposes RegisterNode, as a real node does, until the metadata has the node's
+// current start number (the count of its starts).
 func (n *node) registerInMetadata(incarnation int) {
 	if !n.stillRunning(incarnation) {
 		return
@@ -251,8 +254,9 @@ const (
 	registrationBytesMax = 200 + lineage.EarlierMax*(lineage.IDBytes+2)
 )
 
-// crash simulates a power loss in which only a random prefix of the unsynced commits survives. It
-// returns the number of surviving commits and the total number of unsynced commits.
+// crash simulates a power loss in which only a random prefix of the unsynced store commits
+// survives. It returns the number of unsynced commits that survived, and the number that there
+// were.
 func (n *node) crash() (kept, unsynced int) {
 	n.up = false
 	if n.transportLink != nil {
@@ -301,7 +305,8 @@ func (n *node) exit(err error) {
 }
 
 // pauseProcess suspends the node's process until resumeProcess is called. It returns the pause's
-// sequence number, so that the timer of an earlier pause does not end a later one.
+// sequence number. The caller's timer compares that number with pauseCount, so that it does not end
+// a later pause.
 func (n *node) pauseProcess() int {
 	n.paused = true
 	n.pauseCount++
@@ -330,7 +335,8 @@ func (d mailboxDispatcher) Schedule(f func()) {
 // Throughput implements actor.Dispatcher.
 func (d mailboxDispatcher) Throughput() int { return 1 << 30 }
 
-// diskDispatcher runs the log writer after the disk's latency.
+// diskDispatcher is the actor.Dispatcher of the log writer. It delays each run of the log writer by
+// the simulated disk latency.
 type diskDispatcher struct {
 	node        *node
 	incarnation int
@@ -396,8 +402,8 @@ func (s invariantCheckingSender) SendSnapshot(to raftcore.NodeID, source *actors
 	}
 }
 
-// traceHashingReceiver adds a node's incoming messages to the trace hash and delivers them, until
-// the node crashes.
+// traceHashingReceiver delivers a node's incoming messages until the node crashes. It also adds
+// them to the trace, the hash that shows whether two runs of a seed are identical.
 type traceHashingReceiver struct {
 	node        *node
 	incarnation int

@@ -60,7 +60,7 @@ func (lc *joinAndDrainDriver) scheduleJoinsAndDrain() {
 }
 
 // joinNewNode proposes JoinNode until the new node is a member. Like a real node, it retries with
-// the same store ID.
+// the same store ID (the ID of the node's disk).
 func (lc *joinAndDrainDriver) joinNewNode() {
 	sim := lc.sim
 	id := uint64(len(sim.nodes) + 1)
@@ -83,8 +83,8 @@ func (lc *joinAndDrainDriver) joinNewNode() {
 	send()
 }
 
-// onJoined handles a JoinNode response. Every retry with the same store ID must get the same node
-// ID, and no other node may have that ID.
+// onJoined handles a JoinNode response. The store ID identifies the joining node's disk. Every
+// retry with the same store ID must get the same node ID, and no other node may have that node ID.
 func (lc *joinAndDrainDriver) onJoined(storeID string, id uint64) {
 	sim := lc.sim
 	known, seen := lc.nodeIDByStoreID[storeID]
@@ -159,9 +159,9 @@ func (lc *joinAndDrainDriver) setDraining(on bool) {
 	send()
 }
 
-// checkReplicaPlacement compares a node's metadata with its previous state. No new replica may be
-// placed on a node that was already draining, and no replica may be both placed and marked for
-// deletion.
+// checkReplicaPlacement compares a node's metadata with that of the previous check. No new replica
+// may be placed on a node that was already draining. No replica may be assigned to a node and
+// marked for deletion at the same time.
 func (lc *joinAndDrainDriver) checkReplicaPlacement(n *node) {
 	sim := lc.sim
 	meta, before := n.routerCore.Table().Meta, lc.lastMetadataByNode[n.id]
@@ -183,9 +183,9 @@ func (lc *joinAndDrainDriver) checkReplicaPlacement(n *node) {
 	})
 }
 
-// wasPlacedOnDrainingNode reports whether replica m was placed on a draining node between the
-// metadata states before and meta. The node must be draining in both states, because otherwise the
-// placement may have preceded the drain.
+// wasPlacedOnDrainingNode reports whether replica m was placed on a draining node between two
+// metadata states: the older state `before` and the newer state `meta`. The node must be draining
+// in both states, because otherwise the placement may have preceded the drain.
 func (lc *joinAndDrainDriver) wasPlacedOnDrainingNode(before, meta *metadata.State, g metadata.Group, m metadata.Member) bool {
 	previous, ok := before.Group(g.ID)
 	if !ok || !g.Moving || slices.Contains(previous.Placed(), m) || !slices.Contains(g.Open.Voters, m) {
@@ -277,8 +277,8 @@ func (lc *joinAndDrainDriver) remainingNodesFitReplicas() bool {
 	return eligible >= replicasMax
 }
 
-// describeGroupOnUnavailableNode describes a group that still has a replica on the absent node, or
-// returns "".
+// describeGroupOnUnavailableNode describes a Raft group that still has a replica on the unavailable
+// node. It returns "" if there is none.
 func (lc *joinAndDrainDriver) describeGroupOnUnavailableNode() (description string) {
 	l := lc.sim.leaderOf(raftcore.MetadataGroup)
 	if l == nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/multiraftd/multiraftd/test/sim/sweep"
 )
 
-// The overload scenario (-crowd) runs three nodes with thousands of partitions, and charges
-// simulated time for the replicas' work. One node loses power while the CPUs and disks of the
-// others are saturated. Soon after the load ends, every partition must have a leader again, without
-// any node restart.
+// The overload scenario (flag -crowd) runs three nodes with thousands of partitions. Unlike in
+// other scenarios, the replicas' work takes simulated time. One node loses power while the CPUs and
+// disks of the other two are saturated. Soon after the load ends, every partition must have a
+// leader again, without any node restart.
 
 // processingCosts is the simulated time that a node's work takes.
 type processingCosts struct {

@@ -15,7 +15,7 @@ import (
 
 // Limits of a simulated client.
 const (
-	batchesInFlightMax  = 5 // unacknowledged batches; equals the partition's deduplication window
+	batchesInFlightMax  = 5 // unacknowledged batches; a partition deduplicates this many
 	batchRecordsMax     = 4
 	requestTimeout      = 2 * time.Second
 	clientDelayMax      = 15 * time.Millisecond
@@ -36,8 +36,8 @@ type producer struct {
 	producerID int64 // 0 for a non-idempotent producer
 	epoch      int16
 	seq        int32
-	// sequenceResetPending is true from the time the producer restarts at sequence 0, in the same
-	// epoch, until that batch has a result.
+	// sequenceResetPending is true after the producer has restarted at sequence 0 within the same
+	// epoch, until the batch with sequence 0 has a result.
 	sequenceResetPending bool
 
 	unackedBatches     []*recordBatch // unacknowledged, oldest first
@@ -48,7 +48,8 @@ type producer struct {
 	stopped            bool // creates no new batches
 	lastRecordValue    uint64
 	batchCount         int // batches created so far
-	// Earliest time at which the latest acknowledged batch can have been stored.
+	// lastBatchStoredNotBefore is when the most recently acknowledged batch was first sent. The
+	// partition cannot have stored the batch any earlier.
 	lastBatchStoredNotBefore time.Duration
 	authClient               *authClient // the user that the producer logs in as; nil skips authorization
 }
@@ -96,8 +97,9 @@ func (p *producer) produceLoop() {
 	p.sim.workload.afterThinkTime(p.sim.randomDuration(time.Millisecond, 30*time.Millisecond), p.produceLoop)
 }
 
-// belowInFlightLimit reports whether the producer may create another batch. The window starts at
-// the oldest unacknowledged batch and spans batchesInFlightMax batches.
+// belowInFlightLimit reports whether the producer may create another batch. An idempotent producer
+// counts all batches since its oldest unacknowledged one, including those that are already
+// acknowledged. The limit is batchesInFlightMax.
 func (p *producer) belowInFlightLimit() bool {
 	if !p.idempotent() || len(p.unackedBatches) == 0 {
 		return len(p.unackedBatches) < batchesInFlightMax
@@ -139,7 +141,8 @@ func (p *producer) encodeBatch(session recordbatch.Producer, values []uint64) ([
 	return recordbatch.Encode(nil, session, records)
 }
 
-// sendNewBatches sends the batches that have never been sent, unless the producer is stalled.
+// sendNewBatches sends the batches that have never been sent, unless the producer is paused after a
+// failure.
 func (p *producer) sendNewBatches() {
 	if p.pausedAfterFailure {
 		return
@@ -313,8 +316,9 @@ func (p *producer) dequeue(b *recordBatch) {
 }
 
 // pauseAfterFailure stops sending after a failed append, and checks that the rejection was
-// legitimate. The oldest unacknowledged batch must not get a sequence gap error, unless it was
-// pipelined or the producer's state has expired.
+// legitimate. The oldest unacknowledged batch may get a sequence gap error in only two cases: it
+// was sent while earlier batches were unacknowledged (pipelined), or the partition has expired the
+// producer's state.
 func (p *producer) pauseAfterFailure(b *recordBatch, res *actors.ProposeResult) {
 	p.pausedAfterFailure = true
 	if res == nil || res.Err != nil {
@@ -347,7 +351,8 @@ func (p *producer) updateLeader(res *actors.ProposeResult) {
 	}
 }
 
-// resume continues sending. A stalled producer schedules a retry once no batch is in flight.
+// resume continues sending. If the producer is paused after a failure, resume instead schedules a
+// retry, provided that no batch is in flight.
 func (p *producer) resume() {
 	if !p.pausedAfterFailure {
 		p.sendNewBatches()
@@ -388,8 +393,9 @@ func (p *producer) bumpEpoch() {
 const sequenceResetPerMille = 30
 
 // maybeResetSequence sometimes makes the next batch start at sequence 0 in the same epoch, as
-// franz-go does after PurgeTopicsFromClient. It waits until the epoch's first batch has left the
-// deduplication window, so that the new batch cannot be mistaken for a retry of that batch.
+// franz-go does after PurgeTopicsFromClient. The epoch's first batch also had sequence 0, so the
+// partition could mistake the new batch for a retry. The reset therefore happens only after that
+// first batch has left the partition's deduplication window.
 func (p *producer) maybeResetSequence() {
 	if p.idempotent() && p.sim.faultInjector.enabled && len(p.unackedBatches) == 0 && p.seq > batchRecordsMax*(batchesInFlightMax+1) && p.sim.randomBoolPerMille(sequenceResetPerMille) {
 		p.sim.recordFault(sequenceRestarted, "producer %d restarts its sequence at %d", p.clientID, p.seq)
@@ -397,8 +403,9 @@ func (p *producer) maybeResetSequence() {
 	}
 }
 
-// finishSequenceReset checks that a batch that restarted at sequence 0 was not treated as a
-// duplicate. The producer then continues in a new epoch.
+// finishSequenceReset handles the result of the first batch after the producer restarted its
+// sequence at 0. The partition must not treat that batch as a duplicate. The producer then
+// continues in a new epoch.
 func (p *producer) finishSequenceReset(res *actors.ProposeResult) {
 	if res != nil && res.Err == nil && res.Outcome.Verdict == raftcore.Duplicate {
 		p.sim.failf("new records are acknowledged as a duplicate", "group %d: producer %d, offset %d", p.partition.group, p.producerID, res.Outcome.Offset)

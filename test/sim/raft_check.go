@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// groupTermKey identifies one term of a Raft group. In the map of votes, replica is the replica
-// that voted. Elsewhere replica is 0.
+// groupTermKey identifies one term of a Raft group. The replica field is set only in the keys of
+// raftChecker.votes, where it identifies the voter.
 type groupTermKey struct {
 	group   raftcore.GroupID
 	term    uint64
@@ -19,17 +19,17 @@ type groupTermKey struct {
 type leaderInfo struct {
 	node        uint64
 	incarnation int
-	electedAt   time.Duration // may be zero where only the leader's identity matters
+	electedAt   time.Duration // left zero by code that only compares node and incarnation
 }
 
-// groupIndexKey identifies a log index of a group.
+// groupIndexKey identifies a log index of a Raft group.
 type groupIndexKey struct {
 	group raftcore.GroupID
 	index raftcore.Index
 }
 
-// raftChecker checks Raft's safety properties on every status that a replica publishes, and passes
-// the status on to the other checkers.
+// raftChecker checks Raft's safety properties each time a replica publishes its actors.Status. It
+// also passes that Status on to the other checkers.
 type raftChecker struct {
 	sim     *simulation
 	leaders map[groupTermKey]leaderInfo
@@ -58,7 +58,8 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 		h, _ := t.Hosted(g)
 		s := h.Board.Load()
 		if last := n.lastStatus[g]; s != nil && s != last {
-			// Undeleting the topic restarted the replica, so ignore its old status.
+			// A different Board means that the replica was restarted because its topic was
+			// undeleted. Ignore the status from before that restart.
 			if n.lastStatusPublishers[g] != h.Board {
 				last = nil
 			}
@@ -127,8 +128,9 @@ func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
 	}
 }
 
-// checkLogMatching checks that all replicas agree at each applied index. It compares the
-// log-derived fields of s with those of the first status that any replica published at that index.
+// checkLogMatching checks that all replicas agree at each applied index. The first actors.Status
+// that any replica publishes at an applied index is the reference. The fields of s that depend only
+// on the log must equal those of the reference.
 func (rc *raftChecker) checkLogMatching(n *node, s *actors.Status) {
 	if s.LogStart > s.HighWatermark {
 		rc.sim.failf("a truncation past the end", "node %d, group %d: log start %d, watermark %d", n.id, s.Group, s.LogStart, s.HighWatermark)
@@ -144,7 +146,8 @@ func (rc *raftChecker) checkLogMatching(n *node, s *actors.Status) {
 	}
 }
 
-// diffStatus returns the first log-derived field that differs between two statuses.
+// diffStatus compares those fields of two replica statuses that depend only on the applied log. It
+// returns the name and the values of the first field that differs.
 func diffStatus(a, b *actors.Status) (field string, inA, inB any) {
 	switch {
 	case a.Hash != b.Hash || a.AppliedTerm != b.AppliedTerm:
@@ -182,7 +185,9 @@ func (rc *raftChecker) onElected(n *node, s *actors.Status) {
 	sim.hashIntoTrace(n.id, uint64(s.Group), s.Term)
 	sim.logf("node %d leads group %d in term %d, from index %d", n.id, s.Group, s.Term, s.Last)
 	sim.leaderFaultInjector.maybeReconnectStaleLeader(n, s.Group)
-	if len(s.Voters) == 1 { // Try to provoke a read before the sole voter's first entry is on disk.
+	if len(s.Voters) == 1 {
+		// Send reads immediately, so that one may arrive before the sole voter's first entry is on
+		// disk.
 		sim.workload.scheduleEndOffsetReads(n, s.Group, clientDelayMax, 3)
 	}
 	sim.faultInjector.maybeCrashNewLeader(n, s)
@@ -204,12 +209,13 @@ func (rc *raftChecker) checkStepDown(n *node, last, s *actors.Status) {
 		return
 	}
 	if since := rc.leaders[groupTermKey{group: s.Group, term: s.Term}].electedAt; since >= n.healthySince && sim.eventLoop.now-n.healthySince < electionTimeout {
-		// Allow this: the leader was elected right after a pause, and then caught up on missed
-		// ticks.
+		// This step-down is allowed. The leader was elected right after its process resumed from a
+		// pause. It then processed all the ticks that it had missed, which can trigger CheckQuorum
+		// early.
 		return
 	}
 	if !slices.Contains(s.VoterIDs, s.Replica) {
-		return // the leader was removed from the group
+		return // the leader was removed from the Raft group
 	}
 	following := rc.leaderAndHealthyFollowers(n, s)
 	if isMajority(following, s.VoterIDs) && (!s.Joint || isMajority(following, s.OutgoingIDs)) {
@@ -219,8 +225,8 @@ func (rc *raftChecker) checkStepDown(n *node, last, s *actors.Status) {
 }
 
 // leaderAndHealthyFollowers returns the leader's own replica and the replicas on healthy nodes that
-// follow it. It returns replica IDs instead of node IDs, because a voter's node may now host a
-// learner that replaces the corrupt voter.
+// follow it. It returns replica IDs, because node IDs would be ambiguous: a corrupt voter may have
+// been replaced by a learner on the same node.
 func (rc *raftChecker) leaderAndHealthyFollowers(n *node, s *actors.Status) []raftcore.ReplicaID {
 	all := []raftcore.ReplicaID{s.Replica}
 	for _, m := range rc.sim.nodes {
@@ -251,8 +257,8 @@ func (n *node) healthy() bool {
 	return n.up && !n.paused && !n.hadIOError && n.disk.healthy() && n.sim.eventLoop.now-n.healthySince >= faultFreeTimeUntilHealthy
 }
 
-// checkStatusAfterRestart checks that a replica's first status is not behind what its disk held at
-// node start.
+// checkStatusAfterRestart checks the first status that a replica publishes after its node has
+// started. The status must not be older than the state that was on the node's disk.
 func (rc *raftChecker) checkStatusAfterRestart(n *node, s *actors.Status) {
 	n.durabilityChecker.highestHostedReplicaID[s.Group] = max(n.durabilityChecker.highestHostedReplicaID[s.Group], s.Replica)
 	disk, ok := n.durabilityChecker.replicasOnDiskAtStart[s.Group]
