@@ -21,9 +21,9 @@ var allowedRootEntries = splitWords(`go.mod go.sum Makefile README.md LICENSE CO
 // bannedPackageNames lists forbidden package names, which do not describe a purpose.
 var bannedPackageNames = splitWords("util utils common base types helper helpers misc shared lib")
 
-// importRule restricts the imports of the packages that match pattern. The pattern "x/..." matches
-// x and all packages below it. The first matching rule applies, and every package must match a
-// rule.
+// importRule restricts the imports of the packages that match packagePattern. The pattern "x/..."
+// matches x and all packages below it. The first matching rule applies, and every package must
+// match a rule.
 type importRule struct {
 	packagePattern     string
 	allowedImports     string // project packages that every file may import
@@ -61,14 +61,14 @@ var importRules = []importRule{
 	{packagePattern: "transport", allowedImports: "proto/... raftcore/measure transport/dial transport/guard transport/tlsfiles", allowedTestImports: "transport/guard/guardtest transport/tlsfiles/issue"},
 	{packagePattern: "transport/packing", allowedImports: "", allowedTestImports: "proto/..."},
 	{packagePattern: "transport/dial", allowedImports: "transport/packing"}, // shared by all code that dials nodes
-	// Package guard enforces connection limits for both the peer server and the client server, so
-	// it must import neither of them.
+	// Both the peer server and the client server use package guard for connection limits, so guard
+	// must not import either server.
 	{packagePattern: "transport/guard", allowedImports: "transport/packing", allowedTestImports: "proto/... transport/guard/guardtest transport/tlsfiles/issue"},
 	{packagePattern: "transport/guard/guardtest", allowedImports: ""}, // a client for tests only
 	// The peer server, the client server and the command-line tools share the certificate code.
 	{packagePattern: "transport/tlsfiles", allowedImports: "", allowedTestImports: "transport/tlsfiles/issue"},
 	{packagePattern: "transport/tlsfiles/issue", allowedImports: "transport/tlsfiles"},
-	// Package router only provides aliases for external programs.
+	// Package router holds only aliases, which programs outside this module import.
 	{packagePattern: "router", allowedImports: "actors router/api router/dispatch", allowedTestImports: "raftcore/... proto/..."},
 	{packagePattern: "router/reason", allowedImports: ""},
 	{packagePattern: "router/access", allowedImports: "raftcore raftcore/measure raftcore/acl raftcore/metadata proto/...", allowedTestImports: "raftcore/store"},
@@ -97,7 +97,8 @@ var importRules = []importRule{
 	{packagePattern: "node/internal/hostcheck", allowedImports: ""},
 	{packagePattern: "node/tracing", allowedImports: "proto/..."},
 	{packagePattern: "node/httpapi", allowedImports: "proto/...", allowedTestImports: "node client raftcore test/testkit/nodes"},
-	// An example starts a node, which takes ID types from raftcore.
+	// The tests may import node and raftcore, because an example starts a node, and a node's
+	// configuration uses raftcore's ID types.
 	{packagePattern: "client", allowedImports: "proto/... transport/dial", allowedTestImports: "node raftcore raftcore/store client/clienttest test/testkit/nodes"},
 	{packagePattern: "client/backup", allowedImports: "client proto/...", allowedTestImports: "client/clienttest"},
 	{packagePattern: "client/backup/bucket", allowedImports: "client/backup"},
@@ -114,7 +115,7 @@ var importRules = []importRule{
 	// The mrctl subcommand packages share cli, flagvalue and output, and never import each other.
 	{packagePattern: "cmd/mrctl/internal/...", allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output internal/topicdefaults cmd/internal/cliutil proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", allowedTestImports: "client/clienttest"},
 	{packagePattern: "cmd/mrbench", allowedImports: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client cmd/mrbench/load transport/tlsfiles", allowedTestImports: "node client/clienttest"},
-	// The load generator also benchmarks other systems, so it depends on none of them.
+	// Package load also benchmarks systems other than multiraftd, so it imports no system's client.
 	{packagePattern: "cmd/mrbench/load", allowedImports: "", allowedTestImports: "proto/recordbatch"},
 	{packagePattern: "test/sim", allowedImports: "proto/... raftcore/... actors router/... transport node client test/sim/... test/v2/..."},
 	{packagePattern: "test/sim/sweep", allowedImports: "test/sim/planted"},
@@ -127,12 +128,15 @@ var importRules = []importRule{
 	// The history checker imports no product code, so that a product bug cannot also hide in the
 	// checker.
 	{packagePattern: "test/sim/history", allowedImports: ""},
-	// The model of compaction must not share code with the cleaner (raftcore/compaction).
+	// The simulator's model of compaction must not share code with the product's implementation
+	// (raftcore/compaction), so that they cannot have the same bug.
 	{packagePattern: "test/sim/compacted", allowedImports: "proto/... raftcore raftcore/partition raftcore/store"},
 	{packagePattern: "test/sim/transactional", allowedImports: "actors proto/... raftcore raftcore/coordinator raftcore/partition raftcore/transaction"},
-	// The checks of automatic moves must not share code with the planner (raftcore/rebalance).
+	// The simulator's checks of replica rebalancing must not share code with the product's planner
+	// (raftcore/rebalance), so that they cannot have the same bug.
 	{packagePattern: "test/sim/rebalancing", allowedImports: "proto/... raftcore raftcore/metadata"},
-	// Test/v2 holds the state machines of an older build, which the simulator runs.
+	// The packages under test/v2 hold the state machines of an older build, which the simulator
+	// runs to test rolling upgrades.
 	{packagePattern: "test/v2/partition", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "test/v2/metadata", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "test/layers", allowedImports: "", allowedTestImports: "proto/..."},

@@ -19,7 +19,7 @@ func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 	take := func(f sourceFile, e ast.Expr) {
 		pattern, ok := formatToRegexp(e)
 		if !ok {
-			return // The argument is a variable. Its text is collected where it is defined.
+			return // The argument is a variable. The scan finds its text where it is defined.
 		}
 		if pattern == "" {
 			t.Errorf("%s: a reason whose text can't be read from the source", f.path)

@@ -46,7 +46,7 @@ type localPods struct {
 	t        *testing.T
 	binDir   string
 	dir      string
-	podNames []string // pod names; in the manifests, all pods use the same ports
+	podNames []string // a pod's position here determines its loopback ports
 	basePort int
 	// localAddrs maps the manifests' host:port pairs to loopback addresses.
 	localAddrs   map[string]string
@@ -151,7 +151,8 @@ func (p *localPods) volumeDir(volume string) string { return filepath.Join(p.dir
 
 func (p *localPods) logPath(name string) string { return filepath.Join(p.dir, name+".log") }
 
-// command creates the volumes of a container in the named pod, and returns its command.
+// command returns the command that runs container c in the named pod. It also creates the
+// container's volumes.
 func (p *localPods) command(ctx context.Context, name string, c container) *exec.Cmd {
 	p.t.Helper()
 	localize := func(s string) string {
@@ -197,7 +198,8 @@ func (p *localPods) terminate(name string) {
 	must(p.t, p.processByPod[name].Process.Signal(syscall.SIGTERM))
 }
 
-// waitForExit requires a clean exit, before --shutdown-wait has expired.
+// waitForExit waits for a pod's process to exit. It fails the test if the process exits with an
+// error, or stops only because --shutdown-wait has expired.
 func (p *localPods) waitForExit(name string) {
 	p.t.Helper()
 	cmd := p.processByPod[name]
@@ -290,8 +292,8 @@ func (p *localPods) waitForNodeID(ctx context.Context, name string, id int) {
 	})
 }
 
-// kafkaClient runs kcat against one Kafka listener. It uses partition 0 of the topic "hello". With
-// -E, kcat continues when a broker is down, as other Kafka clients do.
+// kafkaClient runs kcat against one Kafka listener, using partition 0 of the topic "hello". It
+// passes -E, so that kcat continues when a broker is down, as other Kafka clients do.
 type kafkaClient struct {
 	pods  *localPods
 	port  string
@@ -302,8 +304,8 @@ func (k kafkaClient) run(ctx context.Context, pod, stdin string, args ...string)
 	return output(exec.CommandContext(ctx, "kcat", slices.Concat([]string{"-b", k.pods.addr(pod, k.port)}, k.flags, args)...), stdin)
 }
 
-// waitForTopic waits until every running pod lists the topic, and advertises this listener of every
-// running pod.
+// waitForTopic waits until the Kafka metadata from every running pod lists the topic "hello", and
+// lists every running pod as a broker on the client's listener.
 func (k kafkaClient) waitForTopic(ctx context.Context) {
 	k.pods.t.Helper()
 	want := []string{`topic "hello"`}

@@ -74,7 +74,8 @@ type release struct {
 
 func podName(ordinal int) string { return fmt.Sprint("multiraftd-", ordinal) }
 
-// newRelease allocates ports for podsMax pods. The client Service leads to the first pod.
+// newRelease returns a Helm release with ports for podsMax pods. The address of the clients'
+// Kubernetes Service is mapped to the first pod.
 func newRelease(t *testing.T, podsMax int) *release {
 	t.Helper()
 	var names []string
@@ -86,7 +87,8 @@ func newRelease(t *testing.T, podsMax int) *release {
 	return &release{localPods: p, secrets: map[string]map[string]string{}}
 }
 
-// render renders the chart with the given flags. Running pods keep their command lines.
+// render renders the Helm chart with the given flags. Pods that are already running are not
+// affected.
 func (r *release) render(ctx context.Context, flags ...string) {
 	r.t.Helper()
 	args := append([]string{"template", "multiraftd", "../../deploy/helm/multiraftd", "--namespace=logs", "--kube-version=1.32.0"}, flags...)
@@ -103,7 +105,7 @@ func (r *release) render(ctx context.Context, flags ...string) {
 	}
 }
 
-// resolve returns a container of the named pod as the kubelet would start it.
+// resolve turns a container spec of the named pod into the container that the kubelet would start.
 func (r *release) resolve(pod, zone string, template podTemplate, spec containerSpec) container {
 	r.t.Helper()
 	fields := map[string]string{"metadata.name": pod, "metadata.namespace": "logs", "metadata.labels['topology.kubernetes.io/zone']": zone}
@@ -149,7 +151,8 @@ func (r *release) volumeFiles(v volumeSpec) map[string]string {
 	return files
 }
 
-// node returns the container of a pod of the StatefulSet. The pods rotate through three zones.
+// node returns the container of the StatefulSet's pod with the given ordinal. The pods are assigned
+// to three zones in round-robin order.
 func (r *release) node(ordinal int) container {
 	template := r.objectByKind["StatefulSet"].Spec.Template
 	return r.resolve(podName(ordinal), fmt.Sprint("zone-", ordinal%3), template, template.Spec.Containers[0])
@@ -195,7 +198,7 @@ func (r *release) runJob(ctx context.Context, template podTemplate) (out string)
 func (r *release) exec(ctx context.Context, args ...string) (string, error) {
 	c := r.node(1)
 	c.program, c.args = "/mrctl", args
-	// The node has already created the volumes, and may be reading them.
+	// Do not write the volumes' files again, because the running node may be reading them.
 	for i := range c.mounts {
 		c.mounts[i].files = nil
 	}

@@ -77,7 +77,8 @@ func TestChartScalingAndVolumeLoss(t *testing.T) {
 	r := newRelease(t, 4)
 	kafka := kafkaClient{pods: r.localPods, port: "9092"}
 	r.render(ctx)
-	// Create the cluster with fixed node IDs, as the manifests with two StatefulSets did.
+	// Create the cluster with fixed node IDs, as an earlier version of the manifests (with two
+	// StatefulSets) did.
 	for i := 1; i <= 3; i++ {
 		c := r.node(i)
 		c.args[slices.Index(c.args, "--bootstrap-or-join")] = fmt.Sprint("--node-id=", i)
@@ -99,7 +100,7 @@ func TestChartScalingAndVolumeLoss(t *testing.T) {
 	r.mustRunMrctl(ctx, "node", "remove", "4")
 	r.waitHealthy(ctx)
 
-	// The pod that generated the cluster ID loses its volume. It must join under a new ID.
+	// The pod that generated the cluster ID loses its volume. It must rejoin with a new node ID.
 	r.stop(podName(1))
 	must(t, os.RemoveAll(r.volumeDir("data-"+podName(1))))
 	r.startMissingPods(ctx)
@@ -170,7 +171,8 @@ func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 	kafka.waitForTopic(ctx)
 	group := r.stopAndOutrunPod3(ctx)
 
-	// At this rate, the snapshot takes hours. The node is ready, but the rollout must not continue.
+	// Throttle pod 3 so that receiving the snapshot would take hours. The node passes /readyz, but
+	// the chart's readiness probe must fail, so that the rollout does not continue.
 	slow := r.node(3)
 	slow.env["MULTIRAFT_SNAPSHOT_RATE"] = "1KiB"
 	r.start(podName(3), slow)
@@ -186,7 +188,8 @@ func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 		return err
 	})
 
-	// Kubernetes deletes the next pod anyway, as after a second upgrade. That pod must keep serving.
+	// Simulate Kubernetes deleting the next pod although pod 3 is not ready, as a second upgrade
+	// would cause. Pod 2 must delay its shutdown and keep serving.
 	r.terminate(podName(2))
 	r.waitUntil("pod 2 delays its shutdown", func() error {
 		log := r.readLog(podName(2))
@@ -211,7 +214,8 @@ func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 	r.startMissingPods(ctx)
 	r.update(ctx, 1)
 
-	// Neither the shutdown nor the probe may deadlock when all pods restart.
+	// Restart all pods together. The graceful shutdown and the readiness probe both wait for other
+	// nodes, and must not deadlock.
 	r.stop(r.podNames...)
 	r.startMissingPods(ctx)
 	kafka.waitForTopic(ctx)

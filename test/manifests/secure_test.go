@@ -56,7 +56,7 @@ func TestChartWithTLSUsersAndBackup(t *testing.T) {
 	r.render(ctx, "--values=testdata/secure.yaml")
 	r.startMissingPods(ctx)
 	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)
-	r.runJob(ctx, r.objectByKind["Job"].Spec.Template) // a later upgrade repeats the commands
+	r.runJob(ctx, r.objectByKind["Job"].Spec.Template) // a Helm upgrade runs the Job again
 	kafka := kafkaClient{pods: r.localPods, port: "9092", flags: []string{
 		"-X", "security.protocol=SASL_SSL", "-X", "ssl.ca.location=" + r.tlsFile("ca.crt"),
 		"-X", "sasl.mechanism=SCRAM-SHA-256", "-X", "sasl.username=shop", "-X", "sasl.password=the shop's password",

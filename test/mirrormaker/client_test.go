@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// kafkaClient adds the requests that only this package needs to harness.Client.
+// kafkaClient extends harness.Client with requests that only this package needs.
 type kafkaClient struct{ *harness.Client }
 
 type settings = harness.Settings
@@ -32,7 +32,8 @@ func (c *kafkaClient) setPartitionCount(t *testing.T, name string, count int32) 
 	testkit.Must(t, kerr.ErrorForCode(resp.Topics[0].ErrorCode))
 }
 
-// replaceSettings sets want.settings and removes the topic's other settings.
+// replaceSettings gives a topic exactly the settings in want.settings, and removes all its other
+// settings.
 func (c *kafkaClient) replaceSettings(t *testing.T, want topic) {
 	t.Helper()
 	item := kmsg.AlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: want.name}
@@ -46,7 +47,7 @@ func (c *kafkaClient) replaceSettings(t *testing.T, want topic) {
 	testkit.Must(t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
 }
 
-// commitOffset commits an offset of partition 0 for a group without members.
+// commitOffset commits an offset of partition 0 for a consumer group that has no members.
 func (c *kafkaClient) commitOffset(t *testing.T, group, name string, offset int64) {
 	t.Helper()
 	req := kmsg.NewPtrOffsetCommitRequest()

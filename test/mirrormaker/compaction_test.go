@@ -35,7 +35,8 @@ func (m *migration) testCompactedTopics(t *testing.T) {
 		m.source.CreateTopic(t, topic.name, topic.partitions, topic.settings)
 		m.produceToAllPartitions(t, topic)
 	}
-	// The first values arrive before they are replaced, so Kafka's compaction cannot remove them.
+	// Wait until the original values are copied before updating them. Otherwise Kafka's compaction
+	// could remove them before MirrorMaker reads them.
 	for _, topic := range topics {
 		m.waitForTopic(t, topic)
 		m.checkRecords(t, topic)
@@ -49,7 +50,8 @@ func (m *migration) testCompactedTopics(t *testing.T) {
 		m.waitForTopic(t, topic)
 		m.waitForCompactedRecords(t, topic, slices.DeleteFunc(want, func(r *kgo.Record) bool { return r.Value == nil }))
 	}
-	// MirrorMaker sends all settings every second, and only logs a request that fails.
+	// MirrorMaker resends all topic settings every second. If such a request times out, the only
+	// sign is a line in MirrorMaker's log.
 	if lines := m.findInLog(t, "mirrormaker", `Could not alter configuration.*\n.*TimeoutException.*`); lines != "" {
 		t.Errorf("MirrorMaker logged: %s", lines)
 	}
@@ -72,12 +74,14 @@ func (m *migration) updateAndDeleteKeys(t *testing.T, topic topic) []*kgo.Record
 			updates = append(updates, record)
 		}
 	}
-	// The updates come last, because compaction keeps a tombstone that ends a partition.
+	// Produce the updates after the tombstones, because compaction does not remove a tombstone that
+	// is the last record of its partition.
 	testkit.Must(t, m.source.ProduceSync(testkit.Context(t), slices.Concat(tombstones, updates)...).FirstErr())
 	return slices.Concat(unchanged, tombstones, updates)
 }
 
-// waitForCompactedRecords waits until a topic in multiraftd has gaps and only the wanted records.
+// waitForCompactedRecords waits until compaction has removed records from a topic in multiraftd,
+// and exactly the records in want are left.
 func (m *migration) waitForCompactedRecords(t *testing.T, topic topic, want []*kgo.Record) {
 	t.Helper()
 	m.mirrorMaker.WaitUntil(t, "topic "+topic.name+" is compacted", func() error {
@@ -101,14 +105,16 @@ func formatRecords(records []*kgo.Record) string {
 
 // testCompactedInternalTopics checks that multiraftd compacts MirrorMaker's own topics.
 func (m *migration) testCompactedInternalTopics(t *testing.T) {
-	// The earlier steps have replaced task configurations and statuses, by adding topics. These
-	// calls replace the stored offsets and the checkpoint of one topic.
+	// Compaction needs superseded records in each internal topic. The earlier test steps added
+	// topics, which superseded task configurations and statuses. The following calls supersede the
+	// stored offsets and the checkpoint of one topic.
 	m.waitForStoredOffsets(t, orders)
 	m.produceToAllPartitions(t, orders)
 	m.waitForStoredOffsets(t, orders)
 	m.testCommittedOffsets(t)
 
-	// By default, the records of the last 10 minutes are not compacted.
+	// Lower max.compaction.lag.ms, because by default the records of the last 10 minutes are not
+	// compacted.
 	for _, name := range internalTopics {
 		explicit, _, err := m.target.DescribeSettings(testkit.Context(t), name)
 		testkit.Must(t, err)
@@ -165,8 +171,9 @@ func parseStoredOffsets(t *testing.T, contents harness.Contents, name string) ma
 	return offsets
 }
 
-// testRestart checks that a killed MirrorMaker continues from its compacted internal topics. If it
-// had lost a stored offset, it would copy that partition again from the start.
+// testRestart kills and restarts MirrorMaker, and checks that it resumes from its compacted
+// internal topics. If compaction had lost a stored offset, MirrorMaker would copy that partition
+// again from the start.
 func (m *migration) testRestart(t *testing.T) {
 	m.mirrorMaker.Kill(t)
 	oldKeys := map[string]bool{}

@@ -15,8 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// testProperties follows the documented MirrorMaker configuration, and overrides it. The arguments
-// are the addresses of Kafka and of multiraftd.
+// testProperties is appended to the documented MirrorMaker configuration, and overrides its values.
+// The two %s verbs are the addresses of Kafka and of multiraftd.
 const testProperties = `
 kafka.bootstrap.servers = %s
 multiraftd.bootstrap.servers = %s
@@ -62,7 +62,8 @@ func (f *fixture) startKafka(t *testing.T, lib string) *harness.JVM {
 		Controllers: []string{fmt.Sprintf("127.0.0.1:%d", port+1)},
 		Settings: []string{"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
 			"log.cleaner.dedupe.buffer.size=2097152",
-			// MirrorMaker does not copy this default, as docs/coming-from-kafka.md warns.
+			// MirrorMaker does not copy this broker-wide default to the topics in multiraftd, as
+			// docs/coming-from-kafka.md warns.
 			"log.retention.hours=720"},
 	}
 	testkit.Must(t, servers.Format(testkit.Context(t)))
@@ -82,7 +83,8 @@ func (f *fixture) startMirrorMaker(t *testing.T) {
 	if documented == nil {
 		t.Fatal("docs/coming-from-kafka.md has no properties block")
 	}
-	// The documented configuration excludes rejectedSetting, but one test needs it to be copied.
+	// The documented configuration stops MirrorMaker from copying rejectedSetting. Remove that
+	// exclusion, because one test needs MirrorMaker to copy the setting.
 	properties := bytes.Replace(documented[1], []byte(", "+rejectedSetting), nil, 1)
 	properties = fmt.Appendf(properties, testProperties, strings.Join(f.source.Addrs, ","), strings.Join(f.target.Addrs, ","))
 	file := filepath.Join(f.dir, "mirrormaker.properties")

@@ -29,7 +29,8 @@ const (
 	logAppendTime = 1
 )
 
-// No topic has 4 partitions, so an auto-created topic cannot pass for a copy.
+// An auto-created topic has 4 partitions. None of these topics has 4, so the test cannot mistake an
+// auto-created topic for one that MirrorMaker has copied.
 var (
 	orders     = topic{"orders", 6, settings{"retention.ms": "259200000", "retention.bytes": "1073741824", "segment.bytes": "52428800"}}
 	forever    = topic{"forever", 2, settings{"retention.ms": "-1"}}
@@ -40,7 +41,7 @@ var (
 	initialTopics = []topic{orders, forever, compressed, large, stamped}
 )
 
-// migration is a fixture and the records that the test has written to Kafka.
+// migration holds the running test processes and the records that the test has written to Kafka.
 type migration struct {
 	*fixture
 	produced map[string][]*kgo.Record // by topic
@@ -88,8 +89,8 @@ func (m *migration) testRecords(t *testing.T) {
 	}
 }
 
-// testCommittedOffsets checks that a group that has read a whole partition in Kafka continues after
-// the last copied record in multiraftd.
+// testCommittedOffsets commits the end of a partition for a consumer group in Kafka. In multiraftd,
+// that consumer group must then resume after the last copied record.
 func (m *migration) testCommittedOffsets(t *testing.T) {
 	m.source.commitOffset(t, consumerGroup, orders.name, m.sourceEnd(orders))
 	copies := m.target.consume(t, orders.name, len(m.produced[orders.name]))[0]
@@ -98,8 +99,9 @@ func (m *migration) testCommittedOffsets(t *testing.T) {
 	})
 }
 
-// testChangedSettings changes, adds and removes settings. With each change, MirrorMaker also deletes
-// every setting that has its default value in Kafka, so multiraftd must accept all their names.
+// testChangedSettings changes, adds and removes topic settings. With each change, MirrorMaker also
+// sends a delete operation for every setting that has its default value in Kafka. multiraftd must
+// therefore accept the names of all those settings.
 func (m *migration) testChangedSettings(t *testing.T) {
 	changed := []topic{
 		{orders.name, orders.partitions, settings{"retention.ms": "-1", "compression.type": "lz4"}},
@@ -130,8 +132,9 @@ func (m *migration) testAddedPartitions(t *testing.T) {
 	m.checkRecords(t, grown)
 }
 
-// testRejectedSetting checks that MirrorMaker's producer does not auto-create a topic that
-// MirrorMaker failed to create, and that the topic is copied once its settings are corrected.
+// testRejectedSetting creates a Kafka topic with a setting that multiraftd rejects, so that
+// MirrorMaker fails to create the copy. MirrorMaker's producer must not auto-create the topic
+// instead. Once the setting is removed, the topic must be copied.
 func (m *migration) testRejectedSetting(t *testing.T) {
 	rejected := topic{"unclean", 2, settings{rejectedSetting: "true", "retention.ms": "-1"}}
 	m.source.CreateTopic(t, rejected.name, rejected.partitions, rejected.settings)
@@ -163,7 +166,8 @@ func (m *migration) testNodeLogs(t *testing.T) {
 	}
 }
 
-// sourceEnd returns the end offset in Kafka of a topic whose partitions have equally many records.
+// sourceEnd returns the end offset of each partition of a topic in Kafka. It assumes that all
+// partitions have the same number of records.
 func (m *migration) sourceEnd(topic topic) int64 {
 	return int64(len(m.produced[topic.name])) / int64(topic.partitions)
 }
@@ -188,7 +192,7 @@ func (m *migration) produce(t *testing.T, records ...*kgo.Record) {
 		record.Timestamp = time.Now().Add(-time.Hour).Truncate(time.Millisecond)
 		m.produced[record.Topic] = append(m.produced[record.Topic], record)
 	}
-	// A new producer has the current partition counts.
+	// Use a new producer each time, because an old one may have cached outdated partition counts.
 	producer := harness.NewClient(t, m.source.Addrs)
 	testkit.Must(t, producer.ProduceSync(testkit.Context(t), records...).FirstErr())
 }

@@ -136,7 +136,8 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 	backups := r.startContinuousBackup(log)
 	r.waitForLogMessage(log, "restore points", 4)
 
-	// Existing backups survive an outage of the store, and backups resume afterwards.
+	// Existing backups must survive an outage of the object store, and backups must resume
+	// afterwards.
 	r.stop()
 	r.waitForLogMessage(log, "backup failed: ", 1)
 	r.start()

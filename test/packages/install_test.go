@@ -26,8 +26,9 @@ func newUserGoModule(t *testing.T) *userGoModule {
 	return &userGoModule{t, dir, commit}
 }
 
-// runGo runs the go command offline. It gets multiraftd through git, and the dependencies from the
-// module cache, where our go.sum has already verified them.
+// runGo runs the go command offline. The command gets multiraftd from a local git repository, and
+// the dependencies from the module cache. The project's go.sum has already verified the cached
+// modules.
 func (o *userGoModule) runGo(args ...string) string {
 	o.t.Helper()
 	cmd := exec.CommandContext(o.t.Context(), "go", args...)

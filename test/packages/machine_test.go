@@ -57,8 +57,8 @@ func (m *chrootMachine) startNode() {
 	m.startNodeAsync()()
 }
 
-// startNodeAsync runs the unit's command line as the unit's user. The returned function waits until
-// the node logs that it is ready.
+// startNodeAsync starts the node with the command line and user of the systemd unit. The returned
+// function waits until the node logs that it is ready.
 func (m *chrootMachine) startNodeAsync() (wait func()) {
 	m.t.Helper()
 	unit, err := os.ReadFile(m.hostPath(systemdUnitFile))
@@ -117,7 +117,8 @@ func (m *chrootMachine) stopNode() {
 	}
 }
 
-// assignUniquePorts gives the node its own ports, because all machines share the host's network.
+// assignUniquePorts gives the node its own ports, because all chroot machines share the host's
+// network.
 func (m *chrootMachine) assignUniquePorts(i int) {
 	m.t.Helper()
 	m.runShell(fmt.Sprintf(`sed -i 's/127.0.0.1:70\([789]\)1/127.0.0.1:70\1%d/' /etc/multiraftd/multiraftd.yaml`, i))

@@ -44,8 +44,9 @@ func (r *fixture) click(label string) {
 	})
 }
 
-// fill opens the collapsed forms and sets visible fields by name. The drop-down list "partition"
-// of the record filter is skipped.
+// fill expands the page's collapsed forms, and sets each visible field that is named in values. For
+// the name "partition" it sets the number input, not the record filter's drop-down list of the same
+// name.
 func (r *fixture) fill(values map[string]string) {
 	r.Helper()
 	r.eval(nil, `document.querySelectorAll("details:has(form)").forEach(d => d.open = true);
@@ -72,11 +73,11 @@ type action struct {
 	values     map[string]string
 	button     string
 	resultText string
-	hasEffect  func() bool // queries the cluster
+	hasEffect  func() bool // reports whether the change is visible in the cluster
 }
 
-// run submits the form of an action as denied and then as allowed. Both times the form is opened as
-// allowed, so that the submission itself has to be rejected.
+// run submits the form of an action twice: first as the denied user, then as the allowed user. The
+// allowed user opens the form both times, so that the console must reject the submission itself.
 func (r *fixture) run(a action, allowed, denied identity) {
 	for _, isAllowed := range []bool{false, true} {
 		r.actAs(allowed)
@@ -100,21 +101,23 @@ func (r *fixture) run(a action, allowed, denied identity) {
 	r.Log("denied and allowed:", a.name)
 }
 
-// Without authorization, a client behind a proxy is denied. The forms run without JavaScript.
+// With authorization disabled, the console must deny the actions to a client behind a proxy. The
+// forms are submitted with JavaScript turned off.
 func TestActionsWithoutAuthorization(t *testing.T) {
 	r := newFixture(t, false)
 	r.checkAllActions(identity{}, identity{"X-Forwarded-For": "192.0.2.1"}, false)
 }
 
-// With authorization, a user who may only describe topics and consumer groups is denied. The
-// allowed user has ACLs, and is no super user.
+// With authorization enabled, the console must deny the actions to a user who may only describe
+// topics and consumer groups. It must allow them to a user who has the necessary ACLs but is not a
+// super user.
 func TestActionsWithACLs(t *testing.T) {
 	r := newFixture(t, true)
 	must(t, r.client.CreateUser(r.ctx, "operator", "a", client.Allow("operator", "all", "topic:*"), client.Allow("operator", "all", "group:*"), client.Allow("operator", "all", "cluster")))
 	must(t, r.client.CreateUser(r.ctx, "viewer", "b", client.Allow("viewer", "describe", "topic:*"), client.Allow("viewer", "describe", "group:*")))
 	r.checkAllActions(loginAs("operator", "a"), loginAs("viewer", "b"), true)
 
-	// A user who may append but not see traces still gets a confirmation.
+	// A user who may append, but may not see the append's trace, must still get a confirmation.
 	must(t, r.client.CreateUser(r.ctx, "writer", "c", client.Allow("writer", "write", "topic:events")))
 	r.run(action{"append without the permission to read", "/topic?name=events", nil, map[string]string{"partition": "2"}, "Append", "The record was appended.",
 		func() bool { return r.describe("events").GetPartitions()[2].GetHighWatermark() == 1 }}, loginAs("writer", "c"), loginAs("viewer", "b"))
@@ -238,8 +241,8 @@ func (r *fixture) accessActions() []action {
 		must(r, err)
 		return len(rules) == 1 && rules[0].GetDeny() && rules[0].GetPrefixed() && rules[0].GetName() == "pay" && rules[0].GetHost() == "127.0.0.1"
 	}
-	// A cluster without authorization accepts any password, so logsIn also checks that one is
-	// stored.
+	// A cluster without authorization accepts any password, so logsIn also checks that the user has
+	// a stored password.
 	logsIn := func(user, password string) bool {
 		cfg := r.clientConfig
 		cfg.User, cfg.Password, cfg.Addrs = user, password, []string{r.cluster.ClientAddr(r.metadataLeader())}
@@ -260,15 +263,16 @@ func (r *fixture) accessActions() []action {
 	}
 }
 
-// metadataLeader returns the node that is the first to know of a change to users.
+// metadataLeader returns the ID of the node that leads the metadata Raft group. That node is the
+// first to apply a change to users.
 func (r *fixture) metadataLeader() int {
 	status, err := r.client.ClusterStatus(r.ctx)
 	must(r, err)
 	return int(status.GetMetadataLeader())
 }
 
-// checkReads runs the actions that only read. The denied visitor requests the URL at which the
-// allowed visitor has found the text.
+// checkReads tests the console's read-only actions. For each action, the allowed user must see the
+// expected text. The page is then reloaded as the denied user, who must not see that text.
 func (r *fixture) checkReads(allowed, denied identity) {
 	type values = map[string]string
 	for _, a := range []action{
@@ -305,8 +309,8 @@ func (r *fixture) checkDownload(who identity, isAllowed bool) {
 	}
 }
 
-// checkLiveTail checks that new records appear without a reload, and that an open tail stops once
-// its visitor is denied.
+// checkLiveTail checks that the live tail page shows new records without a reload. It also checks
+// that an open tail page stops working when its requests are no longer authorized.
 func (r *fixture) checkLiveTail(allowed, denied identity) {
 	// With one replica per partition, some partitions are not on the node that serves the page.
 	r.createTopic("stream", 3, 1)

@@ -13,7 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/page/browser"
 )
 
-// overviewLatencyMax is the time limit for serving the overview page, however large the cluster.
+// overviewLatencyMax is the time limit for serving the overview page, regardless of the cluster's
+// size.
 const overviewLatencyMax = 200 * time.Millisecond
 
 var (
@@ -100,7 +101,7 @@ func (r *fixture) checkHTMLEscaping() {
 			r.Errorf("%s has markup of others in it", path)
 		}
 	}
-	r.ignoreHTTPErrors(http.StatusBadRequest) // the last URL names an unknown topic
+	r.ignoreHTTPErrors(http.StatusBadRequest) // the last URL above names an unknown topic
 	r.wantNoBrowserErrors()
 }
 

@@ -1,9 +1,10 @@
 // Command peers benchmarks multiraftd against NATS JetStream, etcd, dragonboat and Apache Kafka.
 // For each workload it runs every system once per round, in rotating order. Each run starts three
-// new servers with empty data on this machine. All systems get the same clients, windows, record
-// sizes and partition order (cmd/mrbench/load), through their own Go client. The output has the
-// medians, the paired ratio of multiraftd to each system with its 95% confidence interval, and each
-// system's settings and durability guarantee.
+// new servers with empty data on this machine. Each system is driven through its own Go client by
+// the same load generator (cmd/mrbench/load), so the number of clients, records in flight, record
+// sizes and partition order are equal. The output has the medians, and each system's settings and
+// durability guarantee. It also has the throughput ratio of multiraftd to each system, paired by
+// round, with its 95% confidence interval.
 //
 //	bin/compare -rounds 1 -duration 2s -workloads 16B -systems multiraftd,nats-always
 //

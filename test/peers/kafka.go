@@ -18,8 +18,8 @@ const (
 	readyTimeout     = "3m"        // Java can take a minute to start on a busy machine
 )
 
-// startServersFunc starts Kafka-protocol servers on the addresses of s, and calls onStarted with
-// their process IDs.
+// startServersFunc starts Kafka-protocol servers on the addresses of s, and passes their process
+// IDs to its callback.
 type startServersFunc func(ctx context.Context, bin string, s *serverSet, then func(pids []int) error) error
 
 // newKafkaBenchmark returns a benchmark function for a Kafka-protocol system. That function starts

@@ -72,7 +72,8 @@ func parseFlags(args []string) (options, error) {
 	return o, errors.Join(errs[:]...)
 }
 
-// displayNamer is implemented by workload and benchmarkedSystem, which flags select by name.
+// displayNamer is a workload or a benchmarkedSystem. Command-line flags select both by their
+// display name.
 type displayNamer interface{ displayName() string }
 
 func joinNames[T displayNamer](all []T) string {
@@ -95,7 +96,8 @@ func selectByName[T displayNamer](all []T, list string) (chosen []T, err error) 
 	return chosen, nil
 }
 
-// errRunsFailed has no details, because each failure was printed when it happened.
+// errRunsFailed is returned if any benchmark run has failed. It has no details, because each
+// failure was printed when it happened.
 var errRunsFailed = errors.New("some runs failed; see the tables for counts")
 
 // compareSystems runs all workloads and prints a table for each, followed by notes on the systems.

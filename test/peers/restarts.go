@@ -31,8 +31,8 @@ var consumerRestartSystems = []struct {
 	{"Kafka as installed", newKafkaServerStarter("min.insync.replicas=2")},
 }
 
-// rebalanceProtocols lists the rebalance protocols. All use franz-go, with otherwise default
-// settings.
+// rebalanceProtocols lists the consumer group rebalance protocols to compare. The consumers use
+// franz-go, with default settings apart from the protocol.
 var rebalanceProtocols = []struct {
 	name  string
 	flags []string

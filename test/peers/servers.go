@@ -84,8 +84,8 @@ func (s *serverSet) close() error {
 	return errors.Join(errs...)
 }
 
-// newNATSBenchmark returns the run function for NATS JetStream. sync is its sync_interval, or empty
-// for the default.
+// newNATSBenchmark returns the run function for NATS JetStream. syncInterval is the value of the
+// NATS option sync_interval, or empty for the default.
 func newNATSBenchmark(syncInterval string) func(context.Context, runParams) (trial.Results, error) {
 	return func(ctx context.Context, l runParams) (trial.Results, error) {
 		return withServers(func(s *serverSet) (trial.Results, error) {

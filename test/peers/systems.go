@@ -31,7 +31,7 @@ type benchmarkedSystem struct {
 
 func (s benchmarkedSystem) displayName() string { return s.name }
 
-// runParams is one run of a workload.
+// runParams holds the parameters of one benchmark run.
 type runParams struct {
 	workload
 	binDir   string
@@ -70,7 +70,8 @@ var systems = []benchmarkedSystem{
 		notes: "Default log store. A library: three NodeHosts and the clients in one process, who propose at the leader without a connection; the state machine does nothing. Both are in its favour."},
 }
 
-// kafkaSystems lists the systems that `make compare-kafka-fsync` compares, with one client.
+// kafkaSystems lists the systems that `make compare-kafka-fsync` compares. All of them are driven
+// by the same Kafka client.
 var kafkaSystems = []benchmarkedSystem{
 	{name: "multiraftd-kafka", fsyncGuarantee: fsyncMajority, run: newKafkaBenchmark(withMultiraftdServers), requiredBinaries: []string{kafkaLoadProgram},
 		notes: "Default settings and --kafka-addr. All three through franz-go with its default limits: idempotent, acks=all, no compression, a linger of 10 ms; none with one record in flight."},
@@ -82,8 +83,9 @@ var kafkaSystems = []benchmarkedSystem{
 
 var natsBinaries = []string{"nats-server", "natsload"}
 
-// skipIfOneInFlight skips a workload that has only one record in flight. Such a workload cannot
-// batch, so an unbatched configuration would repeat the default one.
+// skipIfOneInFlight is the adaptWorkload function of systems that run with batching disabled. It
+// skips a workload with only one record in flight. Such a workload never batches, so the result
+// would repeat that of the system's default configuration.
 func skipIfOneInFlight(w workload) (workload, bool) { return w, w.recordsInFlight == 1 }
 
 func limitConcurrentCalls(w workload) (workload, bool) {

@@ -104,7 +104,8 @@ var columns = []resultColumn{
 
 const alwaysShownColumnCount = 4
 
-// columns returns the columns to show.
+// columns returns the columns to show: those that are always shown, and those for which some system
+// has a value.
 func (t *resultTable) columns() []resultColumn {
 	shown := slices.Clone(columns[:alwaysShownColumnCount])
 	for _, c := range columns[alwaysShownColumnCount:] {

@@ -1,5 +1,5 @@
-// Package programs checks API compatibility by running programs as users would write them, in a
-// module outside the project: the program in docs/go-client.md and the examples of commit 7d1c418.
-// Nothing that they import may ever be renamed. testdata/api holds the exported API of the public
-// packages in each release, which `make lint` compares with the current one.
+// Package programs checks that the public Go API stays compatible. It builds and runs user programs
+// in a module outside the project: the program in docs/go-client.md, and the examples as of commit
+// 7d1c418. No package or identifier that these programs use may ever be renamed. testdata/api holds
+// the exported API of each release, and `make lint` compares it with the current API.
 package programs

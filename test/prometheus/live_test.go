@@ -89,7 +89,8 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 	})
 	shown := readPartitionFromLeader(ctx, t, c)
 	createLaggingConsumerGroup(ctx, t, c)
-	// Check NodeDown only for node 3, because a busy machine may make the others miss a scrape.
+	// Check the NodeDown alert only for node 3. On a busy machine, a scrape of the other nodes may
+	// fail too.
 	watch := []struct{ name, instance string }{{"MultiraftdNodeDown", c.HTTPAddr(3)}, {"MultiraftdUnderReplicated", ""}}
 	for _, a := range watch {
 		prom.waitUntil(t, a.name+" is quiet before anything happens", func() bool { return prom.alertState(t, a.name, a.instance) == "" })
@@ -114,9 +115,9 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 	lintMetrics(ctx, t, c.HTTPAddr(shown))
 }
 
-// readPartitionFromLeader reads a whole partition from its leader, and returns that node's ID. The
-// read gives the node dashboard's read metrics some data. It skips node 3, which the test kills
-// later.
+// readPartitionFromLeader reads a whole partition from its leader, so that the read panels of the
+// node dashboard have data. It returns the leader's node ID. It skips partitions led by node 3,
+// because the test kills that node later.
 func readPartitionFromLeader(ctx context.Context, t *testing.T, c *localcluster.Cluster) int {
 	t.Helper()
 	for p := range 6 {

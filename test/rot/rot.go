@@ -73,8 +73,8 @@ func (k *KV) ReportAllCorruption() int {
 // IsEntryKey reports whether key holds a Raft log entry.
 func IsEntryKey(key []byte) bool { return len(key) == 1+8+8+1+8 && key[0] == 2 && key[17] == 'L' }
 
-// IsStateKey reports whether key holds a replica's applied state. A replica cannot open without
-// that value.
+// IsStateKey reports whether key is the store key of a replica's applied state. A replica cannot
+// start if that value is unreadable.
 func IsStateKey(key []byte) bool { return len(key) == 1+8+8+1 && key[0] == 2 && key[17] == 'A' }
 
 // MatchEntryAt returns a matcher for the log entry with index i.

@@ -77,8 +77,8 @@ func (b *Browser) launch(cmd *exec.Cmd) error {
 		return errors.Join(err, asked.Close(), to.Close())
 	}
 	cmd.ExtraFiles = []*os.File{asked, answers}
-	// Chromium's child processes inherit this pipe, so Wait returns only after they have exited and
-	// stopped writing to the profile directory.
+	// Setting Stderr makes exec create a pipe, which Chromium's child processes inherit. Wait
+	// therefore returns only after they have exited and stopped writing to the profile directory.
 	cmd.Stderr, cmd.WaitDelay = io.Discard, callTimeout
 	b.cmd, b.requestPipe = cmd, to
 	err = errors.Join(cmd.Start(), asked.Close(), answers.Close())
