@@ -77,8 +77,8 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 	return nil
 }
 
-// mergeTrailingSegments copies the last segments of a partition into one new segment, or into
-// several if they exceed the size limit.
+// mergeTrailingSegments copies a partition's newest segments, as many as countSegmentsToMerge
+// selects, into one new segment. It writes several if they exceed the segment size limit.
 func (b *backupRun) mergeTrailingSegments(ctx context.Context, t *Topic, p *Partition) ([]Segment, error) {
 	last := *p
 	last.Segments = p.Segments[len(p.Segments)-countSegmentsToMerge(p.Segments):]

@@ -16,7 +16,8 @@ import (
 // start offsets above 0.
 const consumerGroupsMinClusterVersion = 4
 
-// Size limits of a consumer group name and of commit metadata, the same as the cluster's.
+// Size limits of a consumer group name and of the metadata of a committed offset. The cluster
+// enforces the same limits.
 const (
 	consumerGroupNameBytesMax = 1024
 	commitMetadataBytesMax    = 4096
@@ -113,10 +114,10 @@ func (p *committedOffsets) add(group *multiraftv1.DescribeConsumerGroupResponse)
 	}
 }
 
-// clampedOffsets returns the committed offsets of a partition, limited to the range of backed-up
-// records. An offset past the end is lowered, because no such record ever existed. An offset before
-// the start is raised, so that the consumer group resumes at the first record regardless of its
-// auto.offset.reset.
+// clampedOffsets returns the committed offsets of a partition, clamped to the range of backed-up
+// records. An offset past the end is lowered to the end, because the backup has no record there. An
+// offset before the start is raised to the start, so that the consumer group resumes at the first
+// record regardless of its auto.offset.reset.
 func (p *committedOffsets) clampedOffsets(t *Topic, copied *Partition) []Position {
 	all := p.byPartition[topicPartition{t.ID, copied.Partition}]
 	slices.SortFunc(all, func(a, b Position) int { return cmp.Compare(a.Group, b.Group) })

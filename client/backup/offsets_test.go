@@ -152,7 +152,7 @@ func TestRenumberingShiftsCommittedOffsets(t *testing.T) {
 		to.must(err)
 		to.wantCommitted("g", "a/0=98", "a/2=0", "b/0=3")
 	}
-	// A renumbered restore cannot be continued with the original offsets.
+	// After a restore with Renumber, restoring again without it must fail.
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
 	wantError(t, err, ErrOffsets, "--renumber", "partition 0 starts at offset 0, but offset 2 was requested")
 }
@@ -189,9 +189,10 @@ func TestOffsetsUpdatedByIncremental(t *testing.T) {
 	if len(res.Notes) != 0 {
 		t.Errorf("%q", res.Notes)
 	}
-	// At first, only the offset of topic "a" is updated, because the backup above selected only
-	// that topic. The backup at the end of the loop body updates topic "b", and keeps the offset of
-	// the deleted topic "a".
+	// The first iteration checks the backup above, which selected only topic "a" and so updated
+	// only that topic's committed offset. The second iteration checks the backup made at the end of
+	// the loop body. That backup updates the offset in topic "b" and keeps the offset in the
+	// deleted topic "a".
 	for _, want := range []struct{ a, b int64 }{{320, 5}, {320, 25}} {
 		m := mustVerify(t, dir)
 		if a, b := m.Topics[0].Partitions[0].Positions, m.Topics[1].Partitions[0].Positions; a[0].Offset != want.a || b[0].Offset != want.b {

@@ -32,7 +32,8 @@ func (o *concurrentBackupLocation) Swap(ctx context.Context, name string, old, c
 	return o.inMemoryBackupLocation.Put(ctx, name, bytes.NewReader(content))
 }
 
-// Of two overlapping backups to an object store, one fails and the other is complete.
+// TestOverlappingBackups runs two backups to one object store at the same time. One must fail, and
+// the other must be complete.
 func TestOverlappingBackups(t *testing.T) {
 	for name, c := range map[string]struct {
 		existing bool
@@ -57,8 +58,9 @@ func TestOverlappingBackups(t *testing.T) {
 	}
 }
 
-// A second backup starts and fails while the first backup of a location is running. Its cleanup
-// must not remove the files of the running backup.
+// TestFirstBackupSurvivesConcurrentFailure starts a second backup, which fails, while the first
+// backup to a location is still running. The failed backup's cleanup must not remove the files of
+// the running one.
 func TestFirstBackupSurvivesConcurrentFailure(t *testing.T) {
 	r, store := newFixtureWithRecords(t), newInMemoryBackupLocation()
 	other := func() {

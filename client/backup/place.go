@@ -30,8 +30,9 @@ type Place interface {
 // replace the manifest. Without Swapper or a directory lock, two concurrent backups may both report
 // success although one overwrites the other.
 type Swapper interface {
-	// Swap stores content if the file currently contains old, or if the file does not exist and old
-	// is nil. Otherwise Swap returns [ErrChanged].
+	// Swap replaces the named file with content, but only if the file's current bytes equal the
+	// parameter old. A nil old means that the file must not exist. If the condition does not hold,
+	// Swap returns [ErrChanged].
 	Swap(ctx context.Context, name string, old, content []byte) error
 }
 
@@ -44,11 +45,11 @@ type File struct {
 // lockableBackupLocation is a backup location on a local disk, which can be locked against other
 // backups. Waiting for its I/O never counts as a stall (see [ErrStalled]).
 type lockableBackupLocation interface {
-	// lock creates the location if necessary and locks it. The caller must call unlock, and pass
-	// whether the location now holds a complete backup.
+	// lock creates the location if necessary and locks it. The caller must call unlock, passing
+	// true if the location then holds a complete backup.
 	lock() (unlock func(complete bool) error, err error)
-	// checkExists returns an error if the location does not exist, which is more helpful than an
-	// error about a missing manifest.
+	// checkExists returns an error if the location does not exist. That error helps the user more
+	// than one about a missing manifest.
 	checkExists() error
 }
 

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Point is a restore point: the state of the cluster as copied by one backup run. Its partitions
-// have offset ranges but no segments. Manifest.Topics lists the segments, which all restore points
-// share.
+// Point is a restore point: the state of the cluster as copied by one call to Backup. For each
+// partition, it holds only an offset range. The segment files that hold the records are shared by
+// all restore points and are listed in Manifest.Topics.
 type Point struct {
 	Began  time.Time `json:"began"`
 	Ended  time.Time `json:"ended"`
@@ -28,8 +28,8 @@ func (p *Point) needsFormatVersion6() bool {
 	return p.Access.needsFormatVersion6() || slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.hasCompactionFields() })
 }
 
-// Unused is a file that no restore point needs. The first backup that runs at least a day after
-// Since deletes the file.
+// Unused is a backup file that no restore point needs any longer. The field Since is the time when
+// it became unused. The first backup that runs at least a day later deletes the file.
 type Unused struct {
 	File  string    `json:"file"`
 	Since time.Time `json:"since"`
@@ -73,8 +73,8 @@ func (m *Manifest) checkRestorePointPartition(p *Partition, t *Topic) error {
 	return cmp.Or(p.checkCompactionFields(t), p.checkCommittedOffsets(t))
 }
 
-// startOfContiguousRange returns the lowest offset from which the backup has every record up to end
-// (exclusive). If the backup lacks the record at end-1, it returns end.
+// startOfContiguousRange returns the lowest offset x such that the backup's segments cover all of
+// [x, end) without a hole. If no segment covers offset end-1, it returns end.
 func (p *Partition) startOfContiguousRange(end int64) int64 {
 	first := end
 	for _, s := range slices.Backward(p.Segments) {
@@ -89,8 +89,8 @@ func (p *Partition) startOfContiguousRange(end int64) int64 {
 	return first
 }
 
-// withOffsetRange returns p restricted to the offsets [start, end), with the segments that overlap
-// that range.
+// withOffsetRange returns a copy of p that covers only the offsets [start, end). The copy lists
+// only the segments that overlap that range.
 func (p *Partition) withOffsetRange(start, end int64) Partition {
 	part := Partition{Partition: p.Partition, Start: start, End: end, Segments: []Segment{}, Compressed: p.Compressed, LogAppendTime: p.LogAppendTime,
 		Gaps: p.countGaps(start, end), Horizon: min(p.Horizon, end), Generation: p.Generation}
@@ -129,8 +129,8 @@ func (m *Manifest) Latest() *Manifest {
 	return m.At(&m.Points[len(m.Points)-1])
 }
 
-// addRestorePoint adds a restore point with the given topics. If keep is positive, it drops all but
-// the last keep points.
+// addRestorePoint adds a restore point with the given topics. If the count keep is positive, only
+// that many of the newest restore points are retained.
 func (m *Manifest) addRestorePoint(topics []Topic, keep int) {
 	m.Points = append(slices.Clone(m.Points), Point{Began: m.Began, Ended: m.Ended, Topics: topics, Access: m.Access})
 	m.Access = nil
@@ -154,16 +154,19 @@ func (m *Manifest) convertToFirstRestorePoint(old *Manifest) {
 	m.Points = []Point{{Began: old.Began, Ended: old.Ended, Topics: topics, Access: old.Access}}
 }
 
-// generationID identifies one generation of a partition.
+// generationID identifies one full copy (a generation) of a partition in a backup. A compacted
+// partition can have several, because Backup sometimes copies it again from its start.
 type generationID struct {
 	topicPartition
 	generation int64
 }
 
-// pruneSegments moves the segments that no restore point needs to m.Unused.
+// pruneSegments removes from the manifest the segments that no restore point needs, and lists their
+// files in m.Unused for later deletion.
 func (m *Manifest) pruneSegments() {
 	neededTopics := map[uint64]bool{}
-	neededFrom := map[generationID]int64{} // lowest start offset in any restore point
+	// For each full copy of a partition, the lowest start offset that any restore point needs.
+	neededFrom := map[generationID]int64{}
 	for _, p := range m.Points {
 		for i := range p.Topics {
 			neededTopics[p.Topics[i].ID] = true
@@ -179,7 +182,8 @@ func (m *Manifest) pruneSegments() {
 		t := &m.Topics[i]
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			p.EarlierGenerations = slices.Clone(p.EarlierGenerations) // shared with the old manifest
+			// Clone the slice before modifying it, because the previous manifest shares it.
+			p.EarlierGenerations = slices.Clone(p.EarlierGenerations)
 			var kept []Partition
 			for _, g := range p.generations() {
 				first, ok := neededFrom[generationID{topicPartition{t.ID, p.Partition}, g.Generation}]
@@ -197,7 +201,8 @@ func (m *Manifest) pruneSegments() {
 	m.Topics = slices.DeleteFunc(m.Topics, func(t Topic) bool { return !neededTopics[t.ID] })
 }
 
-// pruneSegmentsBefore moves the segments of p that end at or before offset to m.Unused.
+// pruneSegmentsBefore removes from p the segments that end at or before the given offset, and lists
+// their files in m.Unused for later deletion.
 func (m *Manifest) pruneSegmentsBefore(p *Partition, offset int64) {
 	keep := slices.IndexFunc(p.Segments, func(s Segment) bool { return s.End > offset })
 	if keep < 0 {

@@ -116,7 +116,8 @@ func TestRestorePointsAllowGapsAndNewTopicID(t *testing.T) {
 	r.appendBatches("b", 0, 3)
 	r.backupWithRestorePoints(p, KeepAll)
 	r.appendBatches("a", 0, 5, 5, 5)
-	r.cluster.Truncate("a", 0) // of the two deleted batches, only the first was backed up
+	// Delete two batches: the first is in the backup, and the second was never backed up.
+	r.cluster.Truncate("a", 0)
 	r.cluster.Truncate("a", 0)
 	r.cluster.DeleteTopic("b")
 	r.cluster.CreateTopic("b", 2)
@@ -227,7 +228,8 @@ func TestUnconfirmedManifestWriteKeepsSegments(t *testing.T) {
 	}
 }
 
-// In a store without locks, the files of a killed first backup are removed once they are a day old.
+// TestBackupRemovesOldUnfinishedBackup uses a backup location that cannot be locked, like an object
+// store. The files that a killed first backup left there must be removed once they are a day old.
 func TestBackupRemovesOldUnfinishedBackup(t *testing.T) {
 	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
 	p.files[unfinishedMarkerName] = nil
@@ -292,9 +294,11 @@ func TestCountSegmentsToMerge(t *testing.T) {
 		strings.Repeat("1 ", minSegmentsToMerge):         minSegmentsToMerge,
 		"99 " + strings.Repeat("1 ", minSegmentsToMerge): minSegmentsToMerge,
 		"16 " + strings.Repeat("1 ", minSegmentsToMerge): minSegmentsToMerge + 1,
-		// The others are all larger than the last one.
+		// Nothing is merged, because the second-to-last segment is larger than the last one.
 		strings.Repeat("2 ", minSegmentsToMerge) + "1 ": 0,
-		strings.Repeat("67108864 ", minSegmentsToMerge): 0, // four of these fill a segment
+		// Only four 64 MiB segments fit in a merged segment, which is fewer than
+		// minSegmentsToMerge.
+		strings.Repeat("67108864 ", minSegmentsToMerge): 0,
 	} {
 		var segments []Segment
 		for i, size := range strings.Fields(sizes) {

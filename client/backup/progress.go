@@ -9,13 +9,15 @@ import (
 
 // Progress tracks a running backup, verification or restore. The zero value is ready to use.
 type Progress struct {
-	phase                 atomic.Pointer[string]
-	recordsDone           atomic.Int64
-	bytesDone             atomic.Int64
-	totalBytes            atomic.Int64 // 0 if unknown
-	partitionsDone        atomic.Int64
-	partitionsTotal       atomic.Int64
-	watchdogActivityCount atomic.Int64 // grows on any progress; the stall watchdog polls it
+	phase           atomic.Pointer[string]
+	recordsDone     atomic.Int64
+	bytesDone       atomic.Int64
+	totalBytes      atomic.Int64 // 0 if unknown
+	partitionsDone  atomic.Int64
+	partitionsTotal atomic.Int64
+	// watchdogActivityCount increases on any progress. A watchdog goroutine polls it to detect a
+	// stalled operation.
+	watchdogActivityCount atomic.Int64
 	diskWaiters           atomic.Int64 // goroutines that are waiting for the local disk
 	objectStoreWaiters    atomic.Int64 // goroutines that are waiting for an object store
 }
@@ -57,8 +59,8 @@ func (p *Progress) markPartitionDone() {
 	p.watchdogActivityCount.Add(1)
 }
 
-// trackDiskIO runs f, which waits for the local disk. The stall watchdog treats that wait as
-// progress, so a slow disk never causes ErrStalled.
+// trackDiskIO runs f, which waits for the local disk. That wait counts as progress, so a slow disk
+// never makes the operation fail with ErrStalled.
 func (p *Progress) trackDiskIO(f func() error) error {
 	p.diskWaiters.Add(1)
 	defer p.diskWaiters.Add(-1)
@@ -66,8 +68,8 @@ func (p *Progress) trackDiskIO(f func() error) error {
 	return f()
 }
 
-// trackObjectStoreIO runs f, which waits for an object store. An object store can hang, so a long
-// wait causes ErrStalled.
+// trackObjectStoreIO runs f, which waits for an object store. An object store can hang, so the
+// operation fails with ErrStalled if the wait lasts too long.
 func (p *Progress) trackObjectStoreIO(f func() error) error {
 	p.objectStoreWaiters.Add(1)
 	defer p.objectStoreWaiters.Add(-1)
@@ -82,8 +84,9 @@ func (p *Progress) attachToContext(ctx context.Context) context.Context {
 	return context.WithValue(ctx, progressContextKey{}, p)
 }
 
-// Moving reports progress from within a slow Place.Put. An implementation should call it with Put's
-// context whenever it has sent data. Otherwise a long upload can fail with [ErrStalled].
+// Moving signals that a slow Place.Put is still making progress. An implementation of Put should
+// call it with Put's context whenever it has sent data. Otherwise a long upload can fail with
+// [ErrStalled].
 func Moving(ctx context.Context) {
 	if p, ok := ctx.Value(progressContextKey{}).(*Progress); ok {
 		p.watchdogActivityCount.Add(1)
@@ -93,9 +96,10 @@ func Moving(ctx context.Context) {
 // watchdogChecksPerTimeout is how many times per timeout the watchdog checks for progress.
 const watchdogChecksPerTimeout = 8
 
-// startWatchdog returns a context that is canceled with ErrStalled after twice the timeout without
-// progress. It also returns a function that stops the watchdog. Waiting twice the timeout lets a
-// request to the cluster time out first, with a more specific error.
+// startWatchdog starts a goroutine that detects a stalled operation. The returned context is
+// canceled with ErrStalled if there is no progress for twice the timeout. The factor of two lets a
+// hung request to the cluster time out first, with a more specific error. The returned function
+// stops the goroutine.
 func (p *Progress) startWatchdog(ctx context.Context, timeout time.Duration) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	if timeout <= 0 {

@@ -65,7 +65,7 @@ type Restored struct {
 	// ID is the topic's ID in the target cluster. It is 0 if the restore was interrupted while
 	// creating the topic, in which case the topic may or may not exist.
 	ID uint64
-	// Records is the number of records that this call appended.
+	// Records is the number of records that this call to Restore appended.
 	Records int64
 	// WereThere is the number of matching records that an earlier restore had already appended.
 	WereThere int64
@@ -217,7 +217,8 @@ func (r *restoreRun) unsupportedStartOffsetsError(topics []*Topic) error {
 		ErrOffsets, formatTruncatedList(late), consumerGroupsMinClusterVersion)
 }
 
-// renumberingOffsetShift returns the amount to subtract from the offsets of a partition.
+// renumberingOffsetShift returns the amount to subtract from a partition's offsets. With
+// RestoreOptions.Renumber, that amount makes the partition start at offset 0. Otherwise it is 0.
 func (r *restoreRun) renumberingOffsetShift(p *Partition) int64 {
 	if r.options.Renumber {
 		return p.Start
@@ -244,8 +245,9 @@ func (r *restoreRun) restoredTopicName(t *Topic) string {
 	return t.Name
 }
 
-// createTopicRequestID returns the request ID for creating topic t. The ID is derived from the
-// backup, the topic and its new name, so a repeated restore finds the topic that it created before.
+// createTopicRequestID returns the idempotency key of the request that creates topic t. It is
+// derived from the backup ID, the topic ID and the topic's new name. A repeated restore therefore
+// sends the same key, and gets the topic that it created before.
 func (r *restoreRun) createTopicRequestID(t *Topic) (id [client.RequestIDBytes]byte) {
 	text := fmt.Appendf(nil, "multiraftd restore\x00%s\x00%s\x00", r.manifest.ID, r.restoredTopicName(t))
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(text, t.ID))
@@ -284,8 +286,9 @@ func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Resto
 		id, err := r.createTopic(ctx, t)
 		if err != nil {
 			refused = append(refused, err)
-			// Include the topic in the result only if the failed request may have created it. That
-			// requires an unknown outcome and a name that was not in use.
+			// Include the topic in the result only if the failed request may have created it
+			// anyway. That is possible only if the request's outcome is unknown and the topic name
+			// was free beforehand.
 			if !mayHaveSucceeded(err) || taken[r.restoredTopicName(t)] {
 				continue
 			}
@@ -307,7 +310,8 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	}
 	topic := client.NewTopic{Name: r.restoredTopicName(t), Partitions: uint32(len(t.Partitions)), Replicas: replicas, Settings: r.topicConfigs(t, replicas),
 		Retention: r.retention(t), FirstOffsets: r.firstOffsets(t), Compacting: new(false)}
-	// Ignore whether the partitions have leaders yet; the Producer waits for them.
+	// The ignored result reports whether the partitions have leaders yet. It is not needed, because
+	// the Producer waits for leaders.
 	id, _, err := r.client.CreateTopicOf(callCtx, r.createTopicRequestID(t), topic)
 	if err == nil && len(topic.Settings) > 0 {
 		err = r.checkTopicConfigsApplied(callCtx, topic.Name)
@@ -330,9 +334,9 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	return id, nil
 }
 
-// topicConfigs returns the topic configs with which to restore t. If the replication factor is
-// lowered, min.insync.replicas may exceed a majority of the replicas, and is then dropped. Appends
-// still wait for a majority without that config.
+// topicConfigs returns the topic configs with which to restore t. It drops min.insync.replicas if
+// the restore lowers the replication factor and the config then exceeds a majority of the replicas.
+// Without that config, appends still wait for a majority.
 func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
 	if r.options.NoSettings {
 		return nil

@@ -24,9 +24,12 @@ const (
 
 const cleanupPolicyConfig = "cleanup.policy"
 
-// fitToRecords updates the partitions of topics with what verification has found in their segments.
-// The manifest's number of gaps can be too low. A restored partition also cannot end in a gap, so
-// its end and its committed offsets move down to its last record.
+// fitToRecords corrects each partition's manifest entry to match the records that verification
+// found in its segment files.
+//
+// It recounts the offsets that have no record (Gaps), because the manifest's count can be too low.
+// It also lowers the end offset and the committed offsets to just after the last record, because a
+// restored partition cannot end in such a gap.
 func fitToRecords(topics []*Topic, found map[*Partition]partitionContents) {
 	for _, t := range topics {
 		for i := range t.Partitions {
@@ -37,7 +40,8 @@ func fitToRecords(topics []*Topic, found map[*Partition]partitionContents) {
 	}
 }
 
-// positionsUpTo returns a copy of positions in which no offset exceeds end.
+// positionsUpTo returns a copy of the given committed offsets, with each one capped at the end
+// offset.
 func positionsUpTo(positions []Position, end int64) []Position {
 	positions = slices.Clone(positions)
 	for i := range positions {
@@ -46,13 +50,14 @@ func positionsUpTo(positions []Position, end int64) []Position {
 	return positions
 }
 
-// restoresCompaction reports whether the restore ends by turning on compaction for t.
+// restoresCompaction reports whether the restore will turn on compaction for t after appending its
+// records.
 func (r *restoreRun) restoresCompaction(t *Topic) bool {
 	return t.Compacting && !r.options.NoSettings && !r.options.NoCompaction
 }
 
-// checkCompactionSupported fails if a topic has gaps or is to be compacted, and the cluster version
-// does not support that.
+// checkCompactionSupported fails if the cluster version is too old for the topics. A newer version
+// is needed for a topic that has offset gaps, or for which the restore will turn on compaction.
 func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Topic) error {
 	var withGaps, compacted []string
 	for _, t := range topics {
@@ -76,8 +81,9 @@ func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Top
 		client.UpgradeIncomplete, formatTruncatedList(compacted), compactionMinClusterVersion)
 }
 
-// settledClusterVersion returns the cluster version. It waits if the cluster may have just been
-// bootstrapped, as it is for a test restore.
+// settledClusterVersion returns the cluster version. A cluster that has only just been
+// bootstrapped, such as that of "mrctl backup rehearse", reports a provisional version at first. In
+// that case the method waits for the real one.
 func (r *restoreRun) settledClusterVersion(ctx context.Context) (uint32, error) {
 	for deadline := time.Now().Add(bootstrapWaitMax); ; {
 		version, err := r.clusterVersion(ctx)
@@ -92,8 +98,9 @@ func (r *restoreRun) settledClusterVersion(ctx context.Context) (uint32, error) 
 	}
 }
 
-// retention returns the retention with which to restore t. The cleanup policy compact suspends a
-// topic's retention limits. Without the topic configs, those limits would delete live keys.
+// retention returns the retention limits with which to restore t. With cleanup.policy=compact, a
+// topic's retention limits have no effect. If NoSettings drops that config, the limits would take
+// effect and delete live keys, so the topic is restored without limits.
 func (r *restoreRun) retention(t *Topic) client.Retention {
 	if policy := strings.Split(t.Settings[cleanupPolicyConfig], ","); r.options.NoSettings && slices.Contains(policy, "compact") && !slices.Contains(policy, "delete") {
 		return client.Retention{}
@@ -102,7 +109,8 @@ func (r *restoreRun) retention(t *Topic) client.Retention {
 }
 
 // turnOnCompaction turns on compaction for the topics that were compacted when they were backed up.
-// Until then the topics keep all records, so that the restore can check them.
+// The topics were created with compaction off, so that no record disappears before the restore has
+// checked it.
 func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) error {
 	return forEachParallel(ctx, partitionConcurrency, len(restored), func(ctx context.Context, i int) error {
 		if !r.restoresCompaction(restored[i].Topic) {
@@ -118,13 +126,16 @@ func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) 
 	})
 }
 
-// checkGapsAreEmpty compares a restored topic with the backup. Another producer's record can land
-// in a gap without changing the offset of any restored record, so only reading the topic finds it.
+// checkGapsAreEmpty reads a restored topic back and compares it with the backup, to check that no
+// foreign record was stored in an offset gap. Another producer's record can land in a gap without
+// changing the offset of any restored record, so the acknowledgments do not reveal it.
 func (r *restoreRun) checkGapsAreEmpty(ctx context.Context, topic *Restored) error {
 	return forEachParallel(ctx, partitionConcurrency, len(topic.Topic.Partitions), func(ctx context.Context, i int) error {
 		part := &topic.Topic.Partitions[i]
 		src := r.newPartitionReader(topic.Topic, part)
-		src.progress = &Progress{} // these bytes were counted when they were appended
+		// Use a throwaway Progress, because these bytes were already counted when they were
+		// appended.
+		src.progress = &Progress{}
 		_, err := r.newExistingRecordChecker(topic, src).compareWithBackup(ctx)
 		return closePartitionReader(src, err)
 	})

@@ -20,10 +20,13 @@ type existingRecordChecker struct {
 	backupReader           *partitionReader
 	renumberingOffsetShift int64
 
-	clusterEndOffset  int64                // the partition's end offset in the cluster
-	recordsBeforeEnd  int64                // number of the backup's records before clusterEndOffset
+	clusterEndOffset int64 // the partition's end offset in the cluster
+	// recordsBeforeEnd counts the backup's records whose offsets are below clusterEndOffset.
+	recordsBeforeEnd  int64
 	uncomparedRecords []recordbatch.Record // records of the backup that have not been compared yet
-	isLogAppendTime   bool                 // whether their batch has the timestamp type LogAppendTime
+	// isLogAppendTime is true if uncomparedRecords come from a batch with the timestamp type
+	// LogAppendTime.
+	isLogAppendTime bool
 }
 
 func (r *restoreRun) newExistingRecordChecker(topic *Restored, src *partitionReader) *existingRecordChecker {
@@ -81,9 +84,10 @@ func (e *existingRecordChecker) compareRecord(ctx context.Context, r *client.Rea
 	return nil
 }
 
-// skipBackupRecords discards the backup's records below offset, which r has not returned. It reads
-// batches from the backup until it has read all offsets below readUpTo. A record may be absent from
-// the cluster only if retention or compaction can have removed it since an earlier restore.
+// skipBackupRecords discards the backup's records below the given offset, which are records that
+// the cluster reader r did not return. It fails unless retention or compaction could have removed
+// them from the cluster since an earlier restore. It also reads further batches from the backup,
+// until it has read all offsets below readUpTo.
 func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client.Reader, offset, readUpTo int64) error {
 	removableEnd := max(r.StartOffset(), r.Compaction().GetHorizon())
 	for {

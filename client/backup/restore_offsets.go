@@ -11,8 +11,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// offsetsPerCommitMax limits the size of one commit request, because each offset can carry long
-// metadata.
+// offsetsPerCommitMax is the maximum number of offsets in one commit request. It keeps requests
+// small, because each offset can carry a long metadata string.
 const offsetsPerCommitMax = 500
 
 // RestoredGroup is the result of restoring one consumer group.
@@ -77,8 +77,8 @@ func (r *restoreRun) clusterVersion(ctx context.Context) (uint32, error) {
 	return st.GetVersion(), err
 }
 
-// collectOffsets gathers the offsets to commit in one restored topic, and lists their consumer
-// groups in to.Groups.
+// collectOffsets adds the backed-up committed offsets of one restored topic to s.offsetsByGroup. It
+// also lists their consumer groups in topic.Groups.
 func (s *offsetRestorer) collectOffsets(topic *Restored) {
 	names := map[string]bool{}
 	for i := range topic.Topic.Partitions {
@@ -122,8 +122,9 @@ func (s *offsetRestorer) commitGroupOffsets(ctx context.Context, group string) (
 }
 
 // matchesBackup reports whether every offset that a consumer group has committed in the cluster
-// equals the offset in the backup. If so, the offsets come from an earlier restore, possibly of
-// other topics. Restoring the consumer group again then overwrites no progress.
+// equals the offset in the backup. Such offsets come from an earlier restore, which may have
+// covered other topics. The consumers have made no progress since, so it is safe to restore the
+// consumer group again.
 func (s *offsetRestorer) matchesBackup(existing *multiraftv1.DescribeConsumerGroupResponse) bool {
 	return !slices.ContainsFunc(existing.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool {
 		return p.Committed != nil && !s.backupHasOffset(existing.GetGroup(), p)

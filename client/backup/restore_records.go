@@ -44,8 +44,9 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 		if p.TopicID() != topic.ID {
 			return errors.New("the topic was deleted and re-created during the restore")
 		}
-		// RecordBytesMax reflects the topic's max.message.bytes, which a compressed record may
-		// exceed. With that setting, the size check is left to the node.
+		// Skip the size check if the topic is restored with max.message.bytes. RecordBytesMax then
+		// reflects that limit, which applies after compression, so a larger record may still fit.
+		// The node checks the size instead.
 		_, limitsBatches := topic.Topic.Settings["max.message.bytes"]
 		if n := p.RecordBytesMax(); largestRecordBytes > n && (!limitsBatches || r.options.NoSettings) {
 			return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d bytes; restart the nodes with --record-bytes-max %d or more, then restore again", largestRecordBytes, n, largestRecordBytes)
@@ -57,8 +58,8 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 			return r.restorePartitionRecords(ctx, p, tracker, topic, &topic.Topic.Partitions[i])
 		})
 	}()
-	// After a failure, do not wait for pending batches. A repeated restore finds out which of them
-	// were stored.
+	// After a failure, do not wait for pending batches. If the user runs the restore again, it
+	// finds out which of them were stored.
 	closing, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err != nil {
@@ -81,8 +82,9 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	return err
 }
 
-// checkEndOffsets checks that no partition extends past the backup. A delayed append from an
-// interrupted restore, or another producer, may have added records after the last restored one.
+// checkEndOffsets checks that no restored partition ends at a higher offset than it does in the
+// backup. Extra records could come from another producer, or from a delayed append of an
+// interrupted restore.
 func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) error {
 	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
@@ -91,8 +93,9 @@ func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) e
 		return err
 	}
 	for _, p := range desc.GetPartitions() {
-		// Accept a high watermark of -1, which means that the partition currently has no leader.
-		// Every restored batch has already been acknowledged at its expected offset.
+		// A partition that currently has no leader reports a high watermark of -1 and passes this
+		// check. That is acceptable, because every restored batch has already been acknowledged at
+		// its expected offset.
 		if end := tracker.expectedEndOffsets[p.GetPartition()]; p.GetHighWatermark() > end {
 			return fmt.Errorf("partition %d: %w: the partition ends at offset %d, but the backup ends at %d; stop other producers, delete the topic and restore again",
 				p.GetPartition(), ErrForeign, p.GetHighWatermark(), end)
@@ -111,8 +114,9 @@ func (r *restoreRun) restorePartitionRecords(ctx context.Context, p *client.Prod
 			return err
 		}
 		tracker.startPartition(e)
-		// RecordBytesMax reflects the topic's max.message.bytes. Half of it leaves space for the
-		// timestamp and offset deltas, which grow when batches are merged.
+		// Merge batches only up to half of RecordBytesMax, which reflects the topic's
+		// max.message.bytes. The other half is headroom, because the records' timestamp and offset
+		// deltas take more bytes in a merged batch.
 		merger := &batchMerger{bytesMax: min(mergedBatchBytesMax, p.RecordBytesMax()/2), emitMergedBatch: func(b []byte) error {
 			info, err := recordbatch.ParseStoredHeader(b)
 			if err == nil {
@@ -216,10 +220,14 @@ type ackTracker struct {
 	restoredTopic *Restored
 	progress      *Progress
 	cancelRestore context.CancelCauseFunc
-	keepsOffsets  bool // the topic has gaps, so the restore chooses each batch's offsets
+	// keepsOffsets is true if the topic has offset gaps, as after compaction. The restore then sets
+	// each batch's offsets itself instead of letting the leader assign them.
+	keepsOffsets bool
 
-	mu                  sync.Mutex
-	expectedNextOffsets map[uint32]int64 // a lower bound if the topic has gaps
+	mu sync.Mutex
+	// expectedNextOffsets holds, for each partition, the offset at which the next batch should be
+	// stored. If the topic has offset gaps, the actual offset may be higher.
+	expectedNextOffsets map[uint32]int64
 	expectedEndOffsets  map[uint32]int64
 	unackedRecords      map[uint32]int64
 	err                 error
@@ -230,7 +238,9 @@ func newAckTracker(topic *Restored, progress *Progress) *ackTracker {
 		expectedNextOffsets: map[uint32]int64{}, expectedEndOffsets: map[uint32]int64{}, unackedRecords: map[uint32]int64{}}
 }
 
-// startPartition records where appending to a partition starts, as e has determined.
+// startPartition initializes the expected offsets and record counts of one partition, before the
+// restore appends to it. It takes them from e, which has compared the partition's existing records
+// with the backup.
 func (tracker *ackTracker) startPartition(e *existingRecordChecker) {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
@@ -257,8 +267,9 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 	case errors.Is(a.Err, client.OffsetInUse):
 		tracker.err = fmt.Errorf("partition %d: %w: the offsets of a restored batch are already in use; stop other producers, delete the topic and restore again", a.Partition, ErrForeign)
 	case a.Err != nil:
-		// Use %v instead of %w, so that the error does not match OutcomeUnknown. The caller need
-		// not handle that case, because a repeated restore finds out whether the batch was stored.
+		// Use %v instead of %w, so that errors.Is does not match client.OutcomeUnknown. The caller
+		// need not treat an unknown outcome specially: running the restore again finds out whether
+		// the batch was stored.
 		tracker.err = fmt.Errorf("cannot append to partition %d at offset %d: %v", a.Partition, want, a.Err)
 	case a.Receipt.Offset != want && !tracker.keepsOffsets:
 		tracker.err = fmt.Errorf("partition %d: %w: a restored record should have offset %d but was assigned offset %d; stop other producers, delete the topic and restore again",
@@ -295,8 +306,9 @@ func (tracker *ackTracker) checkAllRecordsAcked() error {
 	return nil
 }
 
-// toStandardSnappy compresses a Snappy batch again if it uses the S2 extensions. A backup can hold
-// such a batch, but nodes do not accept it. Other batches are returned unchanged.
+// toStandardSnappy recompresses a batch as standard Snappy if it uses S2, a nonstandard extension
+// of the Snappy format. A backup can hold such a batch, but nodes do not accept it. Other batches
+// are returned unchanged.
 func toStandardSnappy(b []byte) ([]byte, error) {
 	info, err := recordbatch.ParseStoredHeader(b)
 	if err != nil || recordbatch.Codec(info.Compression) != recordbatch.Snappy {

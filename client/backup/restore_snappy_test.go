@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// A backup can hold a Snappy batch that uses the S2 extensions. Nodes reject such a batch, so
-// Restore must send its records as standard Snappy.
+// TestRestoreConvertsS2Batches restores a Snappy batch that uses S2, a nonstandard extension of the
+// Snappy format. Nodes reject such a batch, so Restore must send its records as standard Snappy.
 func TestRestoreConvertsS2Batches(t *testing.T) {
 	source := newFixture(t)
 	source.cluster.CreateTopic("a", 1)

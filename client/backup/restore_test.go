@@ -326,7 +326,7 @@ func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
 		t.Errorf("%d topics were created", len(topics))
 	}
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Topics: []string{"b"}})
-	to.must(err)  // topic b starts at offset 0
+	to.must(err)  // Restoring only topic b succeeds, because its offsets start at 0.
 	for range 2 { // the second restore finds all records in place
 		restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true})
 		to.must(err)
@@ -360,7 +360,7 @@ func TestRestoreChecksClusterLimitsFirst(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	to.cluster.SetRecordBytesMax(4 << 20)
-	to.mustRestore(dir) // resumes in the same topic
+	to.mustRestore(dir) // continues in the topic that the failed restore created
 	to.wantSameRecords("b", 0, from, "b")
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, As: "c", Replicas: 9})
 	wantError(t, err, client.NotEnoughNodes, "--replicas")

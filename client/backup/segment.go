@@ -83,8 +83,8 @@ func (s *partitionReader) nextBatch(ctx context.Context) ([]byte, recordbatch.In
 	}
 }
 
-// trimBatch returns the records of batch with offsets in [start, end), as a batch. The batch is nil
-// if there are none.
+// trimBatch returns a batch that holds only the records with offsets in [start, end). It returns a
+// nil batch if no record is in that range.
 func trimBatch(batch []byte, start, end int64) ([]byte, recordbatch.Info, error) {
 	info, err := recordbatch.ParseStoredHeader(batch)
 	if err != nil || info.BaseOffset >= start && info.EndOffset() <= end {
@@ -106,8 +106,8 @@ func trimBatch(batch []byte, start, end int64) ([]byte, recordbatch.Info, error)
 	return batch, info, err
 }
 
-// encodeRecords encodes records that were decoded from one batch, with their offsets.
-// isLogAppendTime gives the timestamp type of that batch.
+// encodeRecords builds a batch from records that were decoded from a single batch, keeping their
+// offsets. isLogAppendTime is true if the original batch had the timestamp type LogAppendTime.
 func encodeRecords(records []recordbatch.Record, isLogAppendTime bool) ([]byte, error) {
 	batch, err := recordbatch.EncodeWithOffsets(nil, recordbatch.None, records)
 	if err == nil && isLogAppendTime {
@@ -164,8 +164,8 @@ func (r *segmentReader) nextBatch() ([]byte, recordbatch.Info, error) {
 	return nil, info, io.EOF
 }
 
-// decodeBatch returns the records of a batch, decompressing it if necessary. Up to
-// partitionConcurrency calls run at a time, and each can use several megabytes.
+// decodeBatch returns the records of a batch, decompressing it if necessary. Each call can use
+// several megabytes of memory, and up to partitionConcurrency calls run concurrently.
 func decodeBatch(b []byte) ([]recordbatch.Record, error) {
 	info, err := recordbatch.ParseStoredHeader(b)
 	if err == nil && info.Compression != 0 {

@@ -21,8 +21,8 @@ const (
 	unfinishedMarkerName = "unfinished"
 	// cleanupTimeout limits the cleanup after a failed or canceled backup.
 	cleanupTimeout = 10 * time.Second
-	// unusedGracePeriod is how long an unused file is kept, because a reader of an older manifest
-	// may still need it.
+	// unusedGracePeriod is how long a backup file is kept after the manifest stops listing it. A
+	// restore that has read an older manifest may still need the file.
 	unusedGracePeriod = 24 * time.Hour
 )
 
@@ -35,13 +35,14 @@ type destination struct {
 	oldManifestBytes []byte // the existing manifest file; nil if there is none
 	existingFiles    []File // the files that existed before this run
 	segmentSuffix    string // random suffix of this run's segment file names; "" for none
-	// recopySuffix replaces segmentSuffix in a partition that is past its first generation. Its new
-	// segments can start at the same offsets as existing ones, including those just merged.
+	// recopySuffix is used instead of segmentSuffix for a compacted partition that has been copied
+	// again from its start. The new segment files can start at the same offsets as existing ones,
+	// even ones that this backup has just merged, so they need different names.
 	recopySuffix string
 	unlock       func(complete bool) error
 
 	mu           sync.Mutex
-	createdFiles []string // files created by this run, in order
+	createdFiles []string // files that this call to Backup created, oldest first
 }
 
 // openDestination opens a location for writing a backup. The location must be empty unless
@@ -55,8 +56,8 @@ func openDestination(ctx context.Context, p Place, incremental bool, progress *P
 	}
 	err = t.trackWriteIO(func() (err error) {
 		if old, err = t.loadExistingManifest(ctx, incremental); err == nil && old == nil {
-			// Treat the marker file as this run's, to be removed on failure, only if no other run
-			// can be using it. That is the case if the location is locked or was empty.
+			// Let this backup remove the marker file on failure, but only if no concurrent backup
+			// can be relying on it. That is the case if the location is locked or was empty.
 			if t.isLocked() || len(t.existingFiles) == 0 {
 				t.trackCreatedFile(unfinishedMarkerName)
 			}
@@ -94,16 +95,19 @@ func (t *destination) loadExistingManifest(ctx context.Context, incremental bool
 	return nil, errors.Join(ErrNotEmpty, err)
 }
 
-// isLocked reports whether the location is locked against other runs.
+// isLocked reports whether the location is locked against concurrent backups. Only a local
+// directory can be locked.
 func (t *destination) isLocked() bool {
 	_, ok := t.Place.(lockableBackupLocation)
 	return ok
 }
 
-// clearUnfinishedBackup removes the files of an interrupted first backup. It fails if the location
-// contains unrelated files. If the location has no lock, it removes nothing, because the other
-// backup may still be running. A later run removes those files once they are a day old (see
-// orphanedFiles).
+// clearUnfinishedBackup removes the files that an interrupted first backup has left behind. It
+// fails if the location contains unrelated files.
+//
+// If the location cannot be locked, as in an object store, the backup that wrote the files may
+// still be running, so nothing is removed. A later backup removes the files once they are a day old
+// (see orphanedFiles).
 func (t *destination) clearUnfinishedBackup(ctx context.Context, files []File) error {
 	for _, f := range files {
 		if !isBackupFile(f.Name) {
@@ -111,7 +115,8 @@ func (t *destination) clearUnfinishedBackup(ctx context.Context, files []File) e
 		}
 	}
 	for _, f := range files {
-		if t.isLocked() && f.Name != unfinishedMarkerName { // the marker is removed last
+		if t.isLocked() && f.Name != unfinishedMarkerName {
+			// Only the marker file stays. It must exist until the first backup is complete.
 			if err := t.Remove(ctx, f.Name); err != nil {
 				return err
 			}
@@ -126,8 +131,9 @@ func isBackupFile(name string) bool {
 	return name == unfinishedMarkerName || name == manifestName || segmentPattern.MatchString(name)
 }
 
-// orphanedFiles returns the backup files that manifest m does not list, which interrupted runs left
-// behind. It omits recent files, because a concurrent run may still be using them.
+// orphanedFiles returns the files that interrupted backups have left behind: backup files that
+// manifest m does not list. It omits recent files, because a concurrent backup may still be using
+// them.
 func (t *destination) orphanedFiles(m *Manifest) (all []string) {
 	known := map[string]bool{manifestName: true}
 	for i := range m.Topics {
@@ -150,8 +156,9 @@ func (t *destination) orphanedFiles(m *Manifest) (all []string) {
 	return all
 }
 
-// chooseSegmentSuffixes chooses random suffixes for segment names, so that they cannot collide with
-// those of another run. A partition's first generation gets a suffix only if always is set.
+// chooseSegmentSuffixes chooses random suffixes for segment file names, so that two backups never
+// write to the same file. It sets t.recopySuffix on every call, and t.segmentSuffix only if always
+// is true.
 func (t *destination) chooseSegmentSuffixes(always bool) error {
 	id := make([]byte, 2*segmentSuffixBytes)
 	if _, err := rand.Read(id); err != nil {
@@ -163,8 +170,9 @@ func (t *destination) chooseSegmentSuffixes(always bool) error {
 	return nil
 }
 
-// trackWriteIO runs f, which writes to the backup location. It informs the stall watchdog that the
-// run is waiting for the local disk or for an object store.
+// trackWriteIO runs f, which writes to the backup location. It records in t.progress whether the
+// backup is waiting for the local disk or for an object store. Only a long wait for an object store
+// causes ErrStalled.
 func (t *destination) trackWriteIO(f func() error) error {
 	if t.isLocked() {
 		return t.progress.trackDiskIO(f)
@@ -172,7 +180,8 @@ func (t *destination) trackWriteIO(f func() error) error {
 	return t.progress.trackObjectStoreIO(f)
 }
 
-// trackCreatedFile records that this run created a file.
+// trackCreatedFile records that this backup created a file, so that the file can be removed if the
+// backup fails.
 func (t *destination) trackCreatedFile(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -184,8 +193,8 @@ func (t *destination) removeAllCreatedFiles(ctx context.Context) error {
 	return t.removeCreatedFiles(ctx, func(string) bool { return true })
 }
 
-// removeNewTopicFiles removes the segment files that this run created for a topic. It keeps the
-// files that topic lists as its segments.
+// removeNewTopicFiles removes the segment files that this backup created for a topic, except those
+// that the given manifest entry lists.
 func (t *destination) removeNewTopicFiles(ctx context.Context, topic *Topic) error {
 	has := map[string]bool{}
 	for i := range topic.Partitions {
@@ -196,8 +205,8 @@ func (t *destination) removeNewTopicFiles(ctx context.Context, topic *Topic) err
 	return t.removeCreatedFiles(ctx, func(name string) bool { return strings.HasPrefix(name, topicDir(topic.ID)+"/") && !has[name] })
 }
 
-// removeCreatedFiles removes the matching files that this run created, newest first, even if ctx
-// has ended.
+// removeCreatedFiles removes each file that this backup created and for which match returns true,
+// newest first. It does so even if ctx has ended.
 func (t *destination) removeCreatedFiles(ctx context.Context, match func(name string) bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
@@ -237,7 +246,7 @@ func (t *destination) commitManifest(ctx context.Context, m *Manifest) (maybeSto
 	return true, nil
 }
 
-// checkManifestUnchanged returns ErrChanged if the stored manifest has changed since this run
+// checkManifestUnchanged returns ErrChanged if the stored manifest has changed since this backup
 // started.
 func (t *destination) checkManifestUnchanged(ctx context.Context) error {
 	now, err := readManifestBytes(ctx, t.Place)
@@ -250,9 +259,11 @@ func (t *destination) checkManifestUnchanged(ctx context.Context) error {
 	return err
 }
 
-// mayHaveStoredManifest reports whether the encoded manifest b may have been stored although its
-// write failed. It reads the manifest back to find out. A concurrent run may have built on b since,
-// so any manifest that lists a segment of this run counts too.
+// mayHaveStoredManifest is called after writing the encoded manifest b has returned an error. It
+// reads the manifest back and reports whether b may have been stored anyway.
+//
+// A concurrent backup may already have replaced b with a manifest that extends it. The result is
+// therefore also true if the stored manifest lists a segment file that this backup wrote.
 func (t *destination) mayHaveStoredManifest(ctx context.Context, b []byte) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
@@ -266,7 +277,7 @@ func (t *destination) mayHaveStoredManifest(ctx context.Context, b []byte) bool 
 	return err != nil || bytes.Equal(now, b) || listsSuffix(t.segmentSuffix) || listsSuffix(t.recopySuffix)
 }
 
-// fileUpload is a file that is being streamed to Place.Put.
+// fileUpload is a writer that streams the content of one backup file to Place.Put.
 type fileUpload struct {
 	*io.PipeWriter
 	result chan error

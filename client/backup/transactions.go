@@ -16,10 +16,11 @@ const (
 	transactionPollInterval       = 100 * time.Millisecond
 )
 
-// awaitOpenTransactions notes the high watermark of every partition, and waits until the last
-// stable offsets have reached them. Call it after reading the committed offsets. A transaction ends
-// in its consumer group and in its partitions at different times, so the backup could otherwise
-// hold the offsets of a transaction without its records.
+// awaitOpenTransactions waits for the transactions that are open now to end. It reads each
+// partition's high watermark, and waits until the last stable offset has reached it.
+//
+// Call it after reading the committed offsets. A transaction's offset commits can become visible
+// before its records do. Without the wait, the backup could hold the offsets without the records.
 func (b *backupRun) awaitOpenTransactions(ctx context.Context, topics []*multiraftv1.TopicSummary) error {
 	if b.clusterVersion < transactionsMinClusterVersion {
 		return nil
@@ -49,8 +50,10 @@ func (b *backupRun) awaitOpenTransactions(ctx context.Context, topics []*multira
 	return nil
 }
 
-// awaitStableOffset waits until a partition's last stable offset reaches the high watermark in
-// noted. It fails once Options.Timeout has passed since began.
+// awaitStableOffset waits for a partition's open transactions to end. The parameter noted is an
+// earlier description of the partition, and the wait ends when the last stable offset reaches that
+// description's high watermark. It fails after Options.Timeout, measured from the start time in
+// began.
 func (b *backupRun) awaitStableOffset(ctx context.Context, t *multiraftv1.TopicSummary, noted *multiraftv1.PartitionInfo, began time.Time) error {
 	b.progress.startPhase(fmt.Sprintf("waiting for an open transaction in partition %s/%d", t.GetName(), noted.GetPartition()), 0, 1)
 	for {
@@ -71,8 +74,9 @@ func (b *backupRun) awaitStableOffset(ctx context.Context, t *multiraftv1.TopicS
 	}
 }
 
-// describePartitions returns the linearizable offsets of the given partitions, or of all if none is
-// given. It returns no partitions for a deleted topic, which the copy then reports.
+// describePartitions reads the current offsets of the given partitions from their leaders, or of
+// all partitions if none is given. For a deleted topic it returns no partitions and no error. The
+// backup notices the deletion later, when it copies the records.
 func (b *backupRun) describePartitions(ctx context.Context, t *multiraftv1.TopicSummary, partitions ...uint32) ([]*multiraftv1.PartitionInfo, error) {
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()

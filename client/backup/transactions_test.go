@@ -9,7 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// A restore must not turn a marker in a modified backup into a record.
+// TestSegmentRejectsTransactionMarker checks that a segment file with a transaction marker is
+// rejected. Only a modified backup can contain one, and a restore must not append it as a record.
 func TestSegmentRejectsTransactionMarker(t *testing.T) {
 	marker := recordbatch.NewMarker(1, 0, true, 0)
 	d := segmentDecoder{segmentInput: bufio.NewReader(bytes.NewReader(marker)), bytesRemaining: int64(len(marker)), endOffset: 1}

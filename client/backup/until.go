@@ -16,19 +16,20 @@ import (
 )
 
 // leaderAppendTime returns the time, to the second, at which the leader stored a batch. It returns
-// false if the batch has no such time, because an earlier build of the node or of the backup tool
-// was used.
+// false if the batch lacks that time, because an older release stored it or backed it up.
 func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.StoredAt(i.LeaderEpoch) }
 
-// manifestAt returns a manifest that describes the cluster at time t. It combines the two restore
-// points around t:
+// manifestAt returns a manifest that describes the cluster at time t. It combines the last restore
+// point before t (the earlier point) with the first one after t (the later point):
 //
-//   - Topics, topic configs, users and ACLs come from the last restore point before t. That undoes
-//     later deletions and changes.
-//   - Newer topics, and the records stored before t, come from the first restore point after t.
-//   - Committed offsets also come from the later restore point, limited to the restored records.
-//   - If compaction has removed records of a partition's state at t, the partition comes from the
-//     last restore point before t. If there is none, the error is ErrCompacted.
+//   - Topics, topic configs, users and ACLs come from the earlier point. Deletions and changes made
+//     after that point are thereby undone.
+//   - Topics created after the earlier point come from the later point, as do the records that were
+//     stored before t.
+//   - Committed offsets also come from the later point, and are capped at the end of the restored
+//     records.
+//   - If compaction has removed records that a partition still needed at time t, that partition
+//     comes from the earlier point. If there is no earlier point, the error is ErrCompacted.
 //
 // names selects the topics that will be restored; an empty list selects all.
 func (a *openedBackup) manifestAt(ctx context.Context, t time.Time, names []string) (view *Manifest, notes []string, err error) {
@@ -72,15 +73,16 @@ type pointInTimeFinder struct {
 	isSelected func(*Topic) bool
 
 	mu sync.Mutex
-	// Topics whose batches do not record when they were stored.
+	// topicsWithoutAppendTimes holds the topics whose batches lack the time when they were stored.
 	topicsWithoutAppendTimes map[string]bool
-	// Selected topics that have a partition whose horizon is after the cutoff.
+	// compactedTopics holds the selected topics that cannot be restored as of the cutoff time.
+	// Compaction may have removed values that were still current at that time.
 	compactedTopics map[string]bool
 }
 
-// combineRestorePoints merges the restore points before and after u.cutoff into one manifest. It
-// drops the records stored at or after u.cutoff. before is nil if there is no earlier restore
-// point.
+// combineRestorePoints builds a manifest of the cluster's state at the time u.cutoff. It merges the
+// two restore points on either side of that time, and drops the records stored at or after it. The
+// parameter before is nil if no restore point precedes the cutoff.
 func (u *pointInTimeFinder) combineRestorePoints(ctx context.Context, before, after *Manifest) (*Manifest, error) {
 	base := cmp.Or(before, after)
 	view := &Manifest{Format: base.Format, Version: base.Version, ID: base.ID, Cluster: base.Cluster, Began: base.Began, Ended: u.cutoff, Access: base.Access, Topics: slices.Clone(after.Topics)}
@@ -108,8 +110,9 @@ func (u *pointInTimeFinder) combineRestorePoints(ctx context.Context, before, af
 }
 
 // combinePartitions merges one topic's partitions from an earlier and a later restore point. Each
-// partition gets the later end offset. It gets the earlier start offset too, if the backup has all
-// records in between.
+// partition ends where it does in the later point. It starts where it does in the earlier point,
+// provided that the backup has all records in between. Otherwise it starts where it does in the
+// later point.
 func (u *pointInTimeFinder) combinePartitions(before, after *Topic) []Partition {
 	all := slices.Clone(after.Partitions)
 	of, ok := u.manifest.topicByID(before.ID)
@@ -171,8 +174,9 @@ func (u *pointInTimeFinder) trimPartitionsToCutoff(ctx context.Context, view, be
 	})
 }
 
-// fallBackToEarlierPoint returns partition p of topic t as it is in the restore point before, which
-// may be nil. If that restore point lacks the partition, the result has no records.
+// fallBackToEarlierPoint is used when compaction prevents restoring partition p to the cutoff time.
+// It returns the partition as it was at the last restore point before the cutoff. If that restore
+// point is nil or lacks the partition, the result has no records.
 func (u *pointInTimeFinder) fallBackToEarlierPoint(t *Topic, p *Partition, before *Manifest) Partition {
 	if u.isSelected(t) {
 		u.mu.Lock()
@@ -206,7 +210,8 @@ func (u *pointInTimeFinder) findCutoffOffset(ctx context.Context, t *Topic, p *P
 	if failed != nil {
 		return 0, failed
 	}
-	look := *p // narrowed below to the segments that may contain the offset
+	// look is a copy of p, limited below to the segments that may contain the cutoff offset.
+	look := *p
 	if late > timed {
 		look.Segments = p.Segments[late-1 : late]
 	} else {
@@ -222,8 +227,9 @@ func (u *pointInTimeFinder) findCutoffOffset(ctx context.Context, t *Topic, p *P
 	return p.End, nil
 }
 
-// scanForCutoff reads a partition up to the first record stored at or after u.cutoff, and returns
-// the offset after the record before it.
+// scanForCutoff finds where a partition ended at the time u.cutoff, by reading it from the start.
+// The result end is the offset just after the last record stored before that time. found is false
+// if all records were stored before that time.
 func (u *pointInTimeFinder) scanForCutoff(ctx context.Context, t *Topic, p *Partition) (end int64, found bool, err error) {
 	src := u.newPartitionReader(t, p)
 	for {

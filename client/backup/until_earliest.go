@@ -8,16 +8,19 @@ import (
 	"time"
 )
 
-// checkCutoffNotTooEarly checks view, the result of manifestAt for cutoff. names selects the topics;
-// an empty list selects all.
+// checkCutoffNotTooEarly checks that the backup reaches back to the cutoff time. view is the
+// manifest that manifestAt returned for that time. names selects the topics; an empty list selects
+// all.
 //
-// A topic without records in view is known to have been empty only if a restore point before cutoff
-// lists it. Otherwise the topic may not have existed, or retention may have deleted its records
-// before the backup. If that is the case for all selected topics, the result is ErrTooEarly. If it
-// is the case for only some, the result is a warning that names them.
+// A topic without records in view may have been empty at the cutoff, but only an earlier restore
+// point can confirm that. Without one, the topic's state is unknown: it may not have existed yet,
+// or retention may have deleted its records before the backup ran. If the state of every selected
+// topic is unknown, the error is ErrTooEarly. If only some are unknown, a warning names those
+// topics.
 func (a *openedBackup) checkCutoffNotTooEarly(ctx context.Context, view *Manifest, cutoff time.Time, names []string) (warnings []string, err error) {
 	points, isSelected := a.restorePoints(), topicSelector(names)
-	// If there is an earlier restore point, view omits the topics whose state is unknown.
+	// If a restore point precedes the cutoff, every topic in view is known to have existed by then,
+	// because view leaves out the topics for which that is unknown.
 	hasEarlierPoint := points[0].Ended.Before(cutoff)
 	hasKnownTopic, emptyTopics := hasEarlierPoint && len(names) == 0, []string(nil)
 	for i := range view.Topics {
@@ -46,7 +49,8 @@ func (a *openedBackup) checkCutoffNotTooEarly(ctx context.Context, view *Manifes
 	return warnings, nil
 }
 
-// restorePoints returns the backup's restore points. A backup without any counts as one point.
+// restorePoints returns the backup's restore points. If the manifest lists none, it returns a
+// single restore point that covers the whole backup.
 func (a *openedBackup) restorePoints() []Point {
 	if len(a.manifest.Points) == 0 {
 		return []Point{{Ended: a.manifest.Ended, Topics: a.manifest.Topics}}
@@ -64,7 +68,9 @@ func topicSelector(names []string) func(*Topic) bool {
 	return func(t *Topic) bool { return len(names) == 0 || selected[t.Name] }
 }
 
-// compactedError returns the ErrCompacted error for the listed topics.
+// compactedError returns an error that wraps ErrCompacted, for topics that compaction has made
+// impossible to restore as of the cutoff time. The message names the topics and the earliest time
+// that can be restored.
 func (a *openedBackup) compactedError(ctx context.Context, cutoff time.Time, topics string, isSelected func(*Topic) bool) error {
 	earliest, _, err := a.earliestCutoff(ctx, a.restorePoints(), isSelected)
 	if err != nil {
@@ -82,9 +88,11 @@ func tooEarlyError(cutoff, earliest time.Time, names []string) error {
 	return fmt.Errorf("%w (%s), so nothing was restored; the earliest usable time%s is %s", ErrTooEarly, cutoff.UTC().Format(time.RFC3339), scope, earliest.UTC().Format(time.RFC3339))
 }
 
-// earliestCutoff returns the earliest time, in whole seconds, for which a restore of the selected
-// topics includes a record and reaches every partition's horizon. ok is false if those topics have
-// no records in any restore point.
+// earliestCutoff returns the earliest time, in whole seconds, to which the selected topics can be
+// restored. A restore to that time includes at least one record. In a compacted partition, it also
+// reaches Partition.Horizon, the offset before which a restore could be missing keys.
+//
+// ok is false if the selected topics have no records in any restore point.
 func (a *openedBackup) earliestCutoff(ctx context.Context, points []Point, isSelected func(*Topic) bool) (earliest time.Time, ok bool, err error) {
 	first := slices.IndexFunc(points, func(p Point) bool {
 		return slices.ContainsFunc(p.Topics, func(t Topic) bool { return isSelected(&t) && t.Records() > 0 })
@@ -119,14 +127,16 @@ func (a *openedBackup) earliestCutoff(ctx context.Context, points []Point, isSel
 	})
 	oldest := slices.MinFunc(times[:partitions], time.Time.Compare)
 	earliest = slices.MaxFunc(append(times[partitions:], oldest), time.Time.Compare)
-	// The end of the restore point is an upper bound, even if producer timestamps are in the future.
+	// Cap the result at the time when the backup finished. Producer timestamps can lie in the
+	// future, but every record in the restore point had been stored by then.
 	if view.Ended.Before(earliest) {
 		earliest = view.Ended
 	}
 	return earliest.Truncate(time.Second).Add(time.Second), true, err
 }
 
-// firstRecordTime returns the time that a point-in-time restore uses for the first record of src.
+// firstRecordTime returns when the first record of src was stored, according to the leader's clock.
+// If the batch does not hold that time, it returns the record's own timestamp.
 func firstRecordTime(ctx context.Context, src *partitionReader) (time.Time, error) {
 	batch, info, err := src.nextBatch(ctx)
 	if err != nil {

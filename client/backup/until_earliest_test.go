@@ -44,7 +44,8 @@ func TestRestoreUntilTooEarly(t *testing.T) {
 		{place: plain, until: "-9000h", topics: "empty", wantRecords: "map[empty:0]"},
 		{place: points, until: "40m", topics: "late", earliest: "for late is 2024-12-24T09:50:01Z"},
 		{place: points, until: "50m1s", topics: "late", wantRecords: "map[late:2]"},
-		// The first restore point shows that the topic was empty.
+		// The first restore point confirms that the topic was empty at that time, so the restore
+		// succeeds.
 		{place: points, until: "40m", topics: "filled", wantRecords: "map[filled:0]"},
 	} {
 		t.Run(tt.until+" "+tt.topics, func(t *testing.T) {

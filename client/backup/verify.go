@@ -84,7 +84,8 @@ type verifyResult struct {
 	contents           map[*Partition]partitionContents
 }
 
-// partitionContents describes the records that a partition's segments hold in its offset range.
+// partitionContents summarizes the records that verification found in one partition's segment
+// files, counting only those within the partition's offset range.
 type partitionContents struct {
 	records            int64
 	endOffset          int64 // offset after the last record, or the start offset if there is none

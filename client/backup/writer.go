@@ -24,8 +24,9 @@ type partitionWriter struct {
 	partition        uint32
 	fileSuffix       string
 	finishedSegments []Segment
-	// nextOffset is where the next batch's offset range starts, including any gap before the batch.
-	// The caller raises it to skip offsets that retention has deleted.
+	// nextOffset is the first offset that the written batches do not cover. The next batch starts
+	// there, or later if offsets are missing, as after compaction. The caller raises nextOffset to
+	// skip offsets that retention has deleted.
 	nextOffset int64
 
 	hasCompressedBatch bool // whether any batch is compressed

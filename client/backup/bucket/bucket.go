@@ -24,8 +24,8 @@ const (
 	// uploadPartBytes is the size of one part of a multipart upload. S3 allows 10,000 parts per
 	// upload. An upload holds two parts in memory.
 	uploadPartBytes = 8 << 20
-	// dialTimeout limits connecting to the object store, and responseTimeout the wait for a
-	// response header.
+	// dialTimeout limits the time to connect to the object store. responseTimeout limits the wait
+	// for a response header.
 	dialTimeout     = 10 * time.Second
 	responseTimeout = time.Minute
 	// requestTriesMax limits the attempts for a request that gets no response or a retriable error.
@@ -70,7 +70,7 @@ const (
 	AddressingVirtualHost
 )
 
-// bucketLookup converts a to the option of the minio client.
+// bucketLookup converts the addressing style to the equivalent option of the minio S3 client.
 func (a Addressing) bucketLookup(endpoint *url.URL) (minio.BucketLookupType, error) {
 	switch a {
 	case AddressingAuto:
@@ -96,8 +96,8 @@ type Bucket struct {
 	bucketName string
 	keyPrefix  string // prefix of every object key; empty or ending in a slash
 	endpoint   string
-	// sendsMD5 and sendsMultipartMD5 report whether small and large uploads have a Content-MD5
-	// header. S3 requires a checksum in a bucket with Object Lock retention.
+	// sendsMD5 is true if single-request uploads have a Content-MD5 header, and sendsMultipartMD5
+	// if multipart uploads do. S3 requires a checksum in a bucket with Object Lock retention.
 	sendsMD5, sendsMultipartMD5 bool
 }
 
@@ -132,8 +132,9 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.URL, err)
 	}
-	// Amazon's directory buckets do not support Content-MD5. For Google Cloud Storage, the minio
-	// client streams a large upload in one request, whose checksum it cannot know in advance.
+	// Omit Content-MD5 where it cannot work. S3 Express (directory) buckets do not support it. For
+	// Google Cloud Storage, the minio client streams a large upload in one request, so it cannot
+	// compute the checksum in advance.
 	sendsMD5 := !s3utils.IsS3ExpressBucket(name)
 	return &Bucket{s3Client: minio.Core{Client: client}, bucketName: name, keyPrefix: path, endpoint: endpoint.String(),
 		sendsMD5: sendsMD5, sendsMultipartMD5: sendsMD5 && !s3utils.IsGoogleEndpoint(*endpoint)}, nil
@@ -191,9 +192,9 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error 
 	return b.wrapErrorWithAdvice(err)
 }
 
-// Swap replaces a file only if its content still equals old. It implements [backup.Swapper] with a
-// conditional write. If the object store does not implement conditional writes, Swap writes
-// unconditionally.
+// Swap replaces a file only if its current content equals the parameter old. It implements
+// [backup.Swapper] with a conditional write. If the object store does not implement conditional
+// writes, Swap writes unconditionally.
 func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) error {
 	options := minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: b.sendsMD5, Progress: uploadProgressReporter{ctx}}
 	if old == nil {

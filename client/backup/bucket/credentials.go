@@ -18,8 +18,8 @@ const defaultProfile = "default"
 // s3Credentials holds an access key ID, a secret key and an optional session token.
 type s3Credentials struct{ id, secret, token string }
 
-// newCredentials returns the source of the credentials that c selects. Only c.UseRole makes that
-// source contact a credential service.
+// newCredentials returns a provider for the S3 credentials that c selects. The provider contacts a
+// credential service only if c.UseRole is set.
 func (c *Config) newCredentials(transport *http.Transport, now func() time.Time) (*credentials.Credentials, error) {
 	if c.UseRole {
 		if c.AccessKey != "" || c.SecretKey != "" || c.CredentialsFile != "" {
@@ -36,7 +36,8 @@ func (c *Config) newCredentials(transport *http.Transport, now func() time.Time)
 		return nil, err
 	}
 	if c.AccessKey == "" {
-		// A pipe, such as /dev/stdin, can be read only once.
+		// Reread the file for each request only if it is a regular file. A pipe, such as
+		// /dev/stdin, can be read only once.
 		if info, err := os.Stat(c.CredentialsFile); err == nil && info.Mode().IsRegular() {
 			return credentials.New(&fileProvider{config: *c, current: keys}), nil
 		}

@@ -16,7 +16,8 @@ import (
 const (
 	// roleTimeout limits one attempt to obtain the credentials of a role.
 	roleTimeout = 10 * time.Second
-	// roleRetryInterval is the time between attempts to renew credentials that are still valid.
+	// roleRetryInterval is the wait after a failed renewal before the next attempt, while the
+	// current credentials are still valid.
 	roleRetryInterval = 30 * time.Second
 	// roleResponseBytesMax limits the body of a response from a credential service.
 	roleResponseBytesMax = 1 << 20
@@ -26,13 +27,14 @@ const (
 type roleService struct {
 	name     string // for error messages
 	endpoint string // empty selects the minio client's default for the service
-	// isRemote is false for the services on the local host or link. Requests to those must bypass
-	// the HTTP proxy, which would see the credentials or return those of its own machine.
+	// isRemote is false if the service has a loopback or link-local address. Requests to such a
+	// service must bypass the HTTP proxy. The proxy would see the credentials, or would fetch the
+	// credentials of its own machine instead.
 	isRemote bool
 }
 
-// roleServiceFromEnv returns the service that the AWS environment variables select. The cases must
-// be in the same order as in credentials.IAM, which reads the same variables.
+// roleServiceFromEnv returns the credential service that the AWS environment variables select. The
+// cases must be in the same order as in minio's credentials.IAM, which reads the same variables.
 func roleServiceFromEnv() (roleService, error) {
 	switch {
 	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
@@ -92,8 +94,9 @@ func (p *roleProvider) Retrieve() (credentials.Value, error) {
 	case p.now().Before(p.current.Expiration):
 		p.retryAt = p.now().Add(roleRetryInterval)
 	default:
-		// The cause is not wrapped. Otherwise a missing token file would look like a missing
-		// backup, and an unreachable service like an unreachable object store.
+		// Use %v instead of %w, so that callers cannot match the cause. They would mistake a
+		// missing token file for a missing backup, and an unreachable credential service for an
+		// unreachable object store.
 		return credentials.Value{}, fmt.Errorf("cannot obtain the credentials of an IAM role from %s: %v", p.serviceName, err)
 	}
 	return p.current, nil

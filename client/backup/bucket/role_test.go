@@ -21,14 +21,15 @@ type mockAWS struct {
 	*mockNetwork
 	log        requestLog
 	tokenFile  string
-	minutes    atomic.Int64 // the clock
+	minutes    atomic.Int64 // the fake clock, in minutes
 	issuedKeys atomic.Int64
-	override   atomic.Pointer[http.HandlerFunc] // replaces the credential services
+	// If set, handles requests in place of the credential services.
+	override   atomic.Pointer[http.HandlerFunc]
 	expiredKey atomic.Value
 }
 
-// newMockAWS points every credential service at the mock, and selects source: "sts", "container"
-// or "metadata".
+// newMockAWS starts a mock and points the AWS environment variables at it. The source parameter
+// selects the credential service to use: "sts", "container" or "metadata".
 func newMockAWS(t *testing.T, source string) *mockAWS {
 	m := &mockAWS{tokenFile: filepath.Join(t.TempDir(), "token")}
 	m.mockNetwork = newMockNetwork(t, httptest.NewServer(m))
@@ -40,7 +41,9 @@ func newMockAWS(t *testing.T, source string) *mockAWS {
 	}
 	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", m.URL+"/")
 	t.Setenv("AWS_ENDPOINT_URL_STS", m.URL+"/sts")
-	if source != "metadata" { // this variable also selects the container endpoint
+	if source != "metadata" {
+		// The container variables take precedence over the instance metadata service, so they stay
+		// unset for the "metadata" source.
 		t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", m.URL+"/container")
 		t.Setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", m.tokenFile)
 	}
@@ -110,7 +113,8 @@ func TestRoleCredentialsAreRenewed(t *testing.T) {
 			m.expiredKey.Store("key2")
 			putAt(51, "key2 session", source+" "+secondToken, "key3 session")
 
-			// While the service is down, key3 stays in use until it expires at minute 111.
+			// While the credential service is down, the client keeps using the access key key3,
+			// which expires at minute 111.
 			m.override.Store(new(http.HandlerFunc(http.NotFound)))
 			putAt(105, "failure", "key3 session")
 			putAt(105, "key3 session")

@@ -23,7 +23,8 @@ import (
 type mockNetwork struct {
 	*httptest.Server
 	transport *http.Transport
-	// namedHost is the server's address with a reserved name that only the transport resolves.
+	// namedHost is the server's address in the form store.test:PORT. Only the transport in this
+	// struct can resolve that host name.
 	namedHost string
 }
 
@@ -54,7 +55,7 @@ func (l *requestLog) add(line string) {
 	l.lines = append(l.lines, line)
 }
 
-// want checks the lines since the previous call.
+// want checks that exactly the given lines have been logged since the previous call to want.
 func (l *requestLog) want(t *testing.T, lines ...string) {
 	t.Helper()
 	l.mu.Lock()
@@ -85,7 +86,8 @@ func accessKeyOf(r *http.Request) string {
 
 func TestUploadsHaveContentMD5(t *testing.T) {
 	var log requestLog
-	// With TLS, the request body is the plain content instead of signed chunks.
+	// Use TLS, so that the handler can hash the request body directly. Without TLS, the S3 client
+	// wraps the content in signed chunks.
 	n := newMockNetwork(t, httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		switch sum := md5.Sum(body); {
@@ -140,7 +142,8 @@ func TestCredentialsFileIsReadAgain(t *testing.T) {
 	must(t, writeKey("first"))
 	b, err := open(Config{URL: "s3://logs", Endpoint: n.URL, CredentialsFile: file}, n.transport, time.Now)
 	must(t, err)
-	for _, id := range []string{"first", "second", "", "expired"} { // "" leaves the file incomplete
+	// The empty ID leaves the credentials file incomplete, so the previous key stays in use.
+	for _, id := range []string{"first", "second", "", "expired"} {
 		must(t, writeKey(id))
 		must(t, putSmallFile(t, b))
 	}
