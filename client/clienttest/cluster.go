@@ -47,7 +47,7 @@ const (
 // and chooses the Fault to inject.
 type Call struct {
 	Node      uint64 // ID of the node that received the request
-	Read      bool   // true for a read, false otherwise
+	Read      bool   // true for a read, false for a write
 	Partition uint32
 }
 
@@ -60,16 +60,21 @@ type Cluster struct {
 	nonLeadersAcceptAppends  bool
 	lastProducerID           int64
 	topicIDByCreateRequestID map[string]uint64
-	// Also the number of topics ever created, including deleted ones.
-	lastTopicID              uint64
-	deletedTopics            []*topic // topics that can be undeleted, oldest first
-	undeletePeriodMillis     int64    // set by the KeepDeletedTopics RPC
-	recordBytesMax           uint32
-	retryAfterMillis         uint32 // set by SetRetryAfter; 0 means defaultRetryAfterMillis
-	describeRequestCount     int
-	clusterID                string
-	clockUnixSeconds         int64  // the fake clock, set by SetTime
-	disasterRecoveryIDHeader string // sent in every response header; set by SetRecovery
+	// lastTopicID is the ID of the newest topic. It equals the number of topics ever created,
+	// including deleted ones.
+	lastTopicID   uint64
+	deletedTopics []*topic // topics that can be undeleted, oldest first
+	// undeletePeriodMillis is how long a deleted topic can be undeleted. The KeepDeletedTopics RPC
+	// sets it.
+	undeletePeriodMillis int64
+	recordBytesMax       uint32
+	retryAfterMillis     uint32 // set by SetRetryAfter; 0 means defaultRetryAfterMillis
+	describeRequestCount int
+	clusterID            string
+	clockUnixSeconds     int64 // the fake clock, set by SetTime
+	// disasterRecoveryIDHeader identifies the latest simulated "multiraftd recover". SetRecovery
+	// sets it, and every response header carries it.
+	disasterRecoveryIDHeader string
 	requiredAuthHeader       string // required authorization header, set by SetLogin; "" if none
 	emulateOlderRelease      bool   // act like an older multiraftd release; set by SetPlainOnly
 	version                  uint32 // the cluster version; set by SetVersion
@@ -84,7 +89,9 @@ type topic struct {
 	topicConfigs           []*multiraftv1.TopicSetting
 	initialLogStartOffsets []int64 // initial log start offset of each partition; nil means 0
 	replicationFactor      int     // 0 means the number of nodes
-	compacting             bool    // only reported; Cluster.Compact does the work
+	// compacting is only reported to clients. No records are removed until a test calls
+	// Cluster.Compact.
+	compacting bool
 }
 
 type node struct {
@@ -172,7 +179,8 @@ func (c *Cluster) StopNode(id uint64) {
 		return
 	}
 	server.Stop()
-	// Wait for Serve, because Stop does not close the listener if Serve has not started yet.
+	// Wait for Serve to return and close the listener. Stop alone leaves the listener open if Serve
+	// has not started yet.
 	<-served
 }
 
@@ -254,8 +262,8 @@ func (c *Cluster) SetPlainOnly(on bool) {
 }
 
 // SetTime sets the fake clock, which gives each stored batch its append time. The clock does not
-// advance by itself. Until the first call of SetTime, nodes report no append times, even to a
-// Reader that sets LogTimes. Older multiraftd releases behave the same way.
+// advance by itself. Until the first call to SetTime, nodes report no append times even if a reader
+// requests them, like older multiraftd releases.
 func (c *Cluster) SetTime(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -269,8 +277,8 @@ func (c *Cluster) Truncate(name string, partition int) {
 	c.topics[name].partitions[partition].dropFirstBatch()
 }
 
-// DeleteRecords deletes a partition's records below the offset before, by advancing the log start
-// offset. The offset must lie within the first batch, which stays stored.
+// DeleteRecords deletes a partition's oldest records by advancing the log start offset to the given
+// offset. That offset must lie within the first batch. The batch itself stays stored.
 func (c *Cluster) DeleteRecords(name string, partition int, before int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,7 +15,7 @@ const (
 )
 
 // SetVersion sets the cluster version, which is 4 by default. Version 8 enables [Cluster.Compact],
-// and appends that keep their offsets.
+// and lets a producer choose the offsets of its batches (client.ProducerConfig.KeepOffsets).
 func (c *Cluster) SetVersion(version uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -26,7 +26,8 @@ func (c *Cluster) supportsCompaction() bool {
 	return c.version >= compactionMinClusterVersion && !c.emulateOlderRelease
 }
 
-// requestsCompaction reports whether a new topic is compacted on a cluster that supports it.
+// requestsCompaction reports whether req asks for a compacted topic, either with its Compacting
+// field or with the cleanup.policy config.
 func requestsCompaction(req *multiraftv1.CreateTopicRequest) bool {
 	if req.Compacting != nil {
 		return req.GetCompacting()
@@ -36,9 +37,9 @@ func requestsCompaction(req *multiraftv1.CreateTopicRequest) bool {
 	})
 }
 
-// Compact removes every record of a partition that a later record with the same key supersedes. If
-// purgeTombstones is set, it also removes all tombstones, except for the partition's last record.
-// The fake cluster never compacts by itself.
+// Compact removes each record of a partition that has a later record with the same key. If
+// purgeTombstones is set, it also removes all tombstones, except one that is the partition's last
+// record. The fake cluster never compacts by itself.
 func (c *Cluster) Compact(name string, partition int, purgeTombstones bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -70,7 +71,7 @@ func (c *Cluster) Compact(name string, partition int, purgeTombstones bool) erro
 	return err
 }
 
-// filterBatches returns batches without the records for which keep returns false.
+// filterBatches returns the batches with only the records for which the keep function returns true.
 func filterBatches(batches [][]byte, keep func(recordbatch.KeyedRecord) bool) (kept [][]byte, err error) {
 	for _, b := range batches {
 		info, err := recordbatch.ParseStoredHeader(b)

@@ -136,8 +136,8 @@ func (c *groupCoordinator) partitionsOf(topicName string) []*partition {
 	return nil
 }
 
-// ownedByOtherMember reports whether partition p is assigned to, or still being revoked from, a
-// member other than the member id.
+// ownedByOtherMember reports whether a consumer group member other than the given one owns
+// partition p. A member owns a partition while it is assigned or still being revoked.
 func (c *groupCoordinator) ownedByOtherMember(g *multiraftv1.DescribeConsumerGroupResponse, p *multiraftv1.TopicPartition, id string) bool {
 	return slices.ContainsFunc(g.GetMembers(), func(other *multiraftv1.ConsumerGroupMember) bool {
 		m := c.members[other.GetMemberId()]

@@ -27,9 +27,9 @@ func (c *Cluster) SetID(id string) {
 	c.clusterID = id
 }
 
-// SetRecovery sets the number of the cluster's latest disaster recovery, which nodes report in
-// every response. With 0, nodes report no number. That simulates a cluster that was never
-// recovered, or a node whose data predates the first recovery.
+// SetRecovery sets the ID of the cluster's latest disaster recovery ("multiraftd recover"), which
+// nodes report in every response. With 0, nodes report no ID. That simulates a cluster that was
+// never recovered, or a node whose data predates the first recovery.
 func (c *Cluster) SetRecovery(number uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

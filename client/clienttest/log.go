@@ -132,7 +132,7 @@ func encodedBatchOfItem(item *multiraftv1.AppendItem) []byte {
 	}
 	b, err := recordbatch.Encode(nil, recordbatch.None, rs)
 	if err != nil {
-		return nil // partition.append rejects nil as an invalid batch
+		return nil // validateAndAppend rejects nil as an invalid batch
 	}
 	return b
 }

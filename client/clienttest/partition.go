@@ -29,7 +29,9 @@ type partition struct {
 	batchAdded        chan struct{} // closed and replaced when a batch is added
 	clockUnixSeconds  *int64        // points to the cluster's fake clock
 
-	compaction *multiraftv1.CompactionProgress // nil until the first compaction; never modified
+	// compaction is nil until the first call to Cluster.Compact. Each call replaces the message
+	// instead of modifying it.
+	compaction *multiraftv1.CompactionProgress
 }
 
 type producerState struct {
@@ -49,7 +51,8 @@ func newPartition(leader uint64, clockUnixSeconds *int64) *partition {
 }
 
 // validateAndAppend validates and deduplicates a batch as multiraftd does, and then stores the
-// batch. A compressed batch stays compressed. keepOffsets is AppendItem.keep_offsets.
+// batch. A compressed batch stays compressed. If keepOffsets is true, the batch keeps the offsets
+// that the producer chose instead of getting the next free ones.
 func (p *partition) validateAndAppend(partitionID uint32, batch []byte, keepOffsets bool) (*multiraftv1.Receipt, *multiraftv1.AppendError) {
 	info, err := validateBatch(batch, keepOffsets)
 	if err != nil {

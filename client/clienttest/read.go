@@ -23,9 +23,11 @@ type readStream struct {
 	responseBytesMax      int
 	sendCompressed        bool // send compressed batches without decompressing them
 	sendAppendTimes       bool // whether the client requested the time each batch was stored
-	endMayMove            bool // whether endOffset follows the compaction horizon
-	clientRack            string
-	redirectNotBefore     time.Time
+	// endMayMove is true if the stream extends endOffset when compaction passes it. Otherwise the
+	// reader could miss a key whose only remaining record is beyond the original end.
+	endMayMove        bool
+	clientRack        string
+	redirectNotBefore time.Time
 }
 
 func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreamingServer[multiraftv1.ReadResponse]) error {

@@ -35,8 +35,9 @@ func (c *Cluster) nodeAddress(n *node) *multiraftv1.NodeAddress {
 	return &multiraftv1.NodeAddress{NodeId: n.id, ClientAddr: n.addr, Rack: n.rack}
 }
 
-// redirectTarget returns the replica of p to which node self redirects a client in rack, or nil if
-// self serves the read.
+// redirectTarget chooses a replica of p in the client's rack, to which a read is redirected. self
+// is the ID of the node that received the read. The result is nil if that node should serve the
+// read itself.
 func (c *Cluster) redirectTarget(p *partition, self uint64, rack string) *multiraftv1.NodeAddress {
 	if rack == "" || c.nodes[self-1].rack == rack || c.emulateOlderRelease {
 		return nil
@@ -49,7 +50,7 @@ func (c *Cluster) redirectTarget(p *partition, self uint64, rack string) *multir
 	return nil
 }
 
-// setReplicationFactor immediately gives every partition of t that number of replicas.
+// setReplicationFactor immediately changes every partition of t to the given number of replicas.
 func (c *Cluster) setReplicationFactor(t *topic, replicas int) {
 	t.replicationFactor = replicas
 	for _, p := range t.partitions {
