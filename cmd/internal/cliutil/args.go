@@ -68,8 +68,8 @@ func WithDetailedArgErrors(validator cobra.PositionalArgs) cobra.PositionalArgs 
 	}
 }
 
-// expandHomeInArgs expands ~ in the DIR and FILE arguments. It modifies args in place, because
-// cobra passes the same slice to the command.
+// expandHomeInArgs expands ~ in each argument whose placeholder in names is DIR or FILE. It
+// modifies args in place, so that the command receives the expanded paths from cobra.
 func expandHomeInArgs(names, args []string) error {
 	for i, name := range names[:min(len(names), len(args))] {
 		if name == "DIR" || name == "FILE" {

@@ -12,13 +12,14 @@ import (
 
 const (
 	suggestionsMax = 3 // maximum number of suggestions in one error
-	// shortWordLenMax is the length up to which a mistyped word gets suggestions only at an edit
-	// distance of 1. At the usual distance of 2, almost all short words would be similar.
+	// shortWordLenMax is the length of the longest word that counts as short. A mistyped short word
+	// gets only suggestions within an edit distance of 1. At the usual distance of 2, almost all
+	// short words would be similar.
 	shortWordLenMax = 4
 )
 
-// DidYouMeanSuffix returns a suffix for an error about an unknown word, such as ": did you mean a
-// or b?". It returns "" if none of the candidates is similar to word.
+// DidYouMeanSuffix returns text such as ": did you mean a or b?", to append to an error about an
+// unknown word. It returns "" if none of the candidates is similar to word.
 func DidYouMeanSuffix(word string, candidates []string) string {
 	return formatSuggestions(similarWords(word, candidates))
 }
@@ -95,11 +96,11 @@ func ExplainFlagError(cmd *cobra.Command, err error) error {
 }
 
 // unknownCommandError returns the error for a mistyped subcommand name under parent. The error
-// suggests the first kind of command that exists:
+// suggests commands from the first of these categories that has a match:
 //
-//   - a subcommand of parent that has name as an alias or in SuggestFor
-//   - a command elsewhere in the tree that matches name
-//   - a subcommand of parent with a similar spelling
+//   - subcommands of parent that list name as an alias or in cobra's SuggestFor
+//   - commands elsewhere in the tree that match name
+//   - subcommands of parent with a similar spelling
 func unknownCommandError(parent *cobra.Command, name string) error {
 	var here, elsewhere, like []string
 	walkCommands(parent.Root(), func(c *cobra.Command) {

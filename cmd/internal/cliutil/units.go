@@ -88,7 +88,7 @@ func cutLeadingNumber(s string) (number, rest string) {
 	return s[:len(s)-len(rest)], strings.TrimSpace(rest)
 }
 
-// multiplyDecimal multiplies a decimal number, such as "1.5", by factor. The result exact is false
+// multiplyDecimal multiplies a decimal number, such as "1.5", by factor. The second result is false
 // if the product is not an integer or overflows int64.
 func multiplyDecimal(number string, factor int64) (product int64, exact bool) {
 	r, ok := new(big.Rat), len(number) <= quantityTextLengthMax
