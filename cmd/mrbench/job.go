@@ -109,8 +109,8 @@ func (j *benchJob) stopOnEOFReader() io.Reader {
 	return nil
 }
 
-// appendedOffsetRanges returns, for each partition, the range of offsets appended since the job
-// began.
+// appendedOffsetRanges returns, for each partition, the range of offsets appended since the
+// benchmark began.
 func (j *benchJob) appendedOffsetRanges(ctx context.Context) ([]offsetRange, error) {
 	var now *topicInfo
 	if err := j.withTimeout(ctx, func(ctx context.Context) (err error) {
@@ -153,7 +153,8 @@ func runProduceAndConsume(ctx context.Context, j *benchJob) error {
 		f.abort(errReadLimitReached)
 		return err
 	case f.ctx.Err() != nil:
-		// f.ctx is already canceled, so its cause is still the consumer's error.
+		// A consumer has failed and canceled f.ctx. A context keeps its first cause, so abort does
+		// not replace that consumer's error.
 		f.abort(errReadLimitReached)
 		return fmt.Errorf("consuming failed while the producers were running: %w", context.Cause(f.ctx))
 	}

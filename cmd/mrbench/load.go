@@ -26,7 +26,8 @@ type produceWorkload struct {
 	clients   []*client.Client // connections used only for producing
 }
 
-// producerAdapter adapts client.Producer to load.Producer. Results are reported through OnAck.
+// producerAdapter adapts client.Producer to load.Producer. The result of each append reaches the
+// load generator through the producer's OnAck callback.
 type producerAdapter struct{ *client.Producer }
 
 // Append implements load.Producer. It discards the handle that client.Producer.Append returns,
@@ -70,7 +71,8 @@ func (l *produceWorkload) close() error {
 	cancel()
 	var errs []error
 	for _, p := range l.producers {
-		_ = p.Close(ended) // fails as expected, because the context is canceled
+		// The context is already canceled so that Close does not flush. The error is expected.
+		_ = p.Close(ended)
 	}
 	for _, c := range l.clients {
 		errs = append(errs, c.Close())

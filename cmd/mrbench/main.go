@@ -30,7 +30,8 @@ const gcPercent = 400
 func main() {
 	debug.SetGCPercent(gcPercent)
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// Restore default signal handling, so a second signal kills mrbench.
+	// After the first signal, restore default signal handling, so that a second signal kills
+	// mrbench.
 	context.AfterFunc(ctx, cancel)
 	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	cancel()

@@ -29,8 +29,8 @@ const (
 	unreachableTimeout = 2 * time.Second
 )
 
-// options holds the flags. Every command accepts every flag, so that a command line can be reused
-// by changing only the command. The read command ignores the flags for producing.
+// options holds mrbench's flags. Every subcommand accepts every flag, so that a command line can be
+// reused by changing only the subcommand. The read subcommand ignores the flags for producing.
 type options struct {
 	nodeAddrs, tlsServerName          string
 	tls                               tlsfiles.Paths

@@ -162,8 +162,9 @@ func (f *tailReaders) readPartition(c *client.Client, o *options, partition int,
 	return errors.Join(err, r.Close())
 }
 
-// waitUntilCaughtUp sets the end offsets and waits for the readers to reach them. It returns the
-// time between producersDoneAt and the arrival of the last record.
+// waitUntilCaughtUp gives each partition's reader the end of its offset range, and waits until all
+// readers have reached their ends. It returns the time between producersDoneAt and the arrival of
+// the last record.
 func (f *tailReaders) waitUntilCaughtUp(ranges []offsetRange, producersDoneAt time.Time) (time.Duration, error) {
 	for p, b := range ranges {
 		f.endOffsets[p].Store(b.to)

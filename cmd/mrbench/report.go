@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrbench/load"
 )
 
-// benchReport is the output of one benchmark run. Sections that do not apply to the command are
-// nil.
+// benchReport is the output of one benchmark run. Sections that do not apply to the subcommand
+// (append, read or mixed) are nil.
 type benchReport struct {
 	Command      string            `json:"command"`
 	Topic        string            `json:"topic"`

@@ -11,7 +11,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// offsetRange is a range of offsets in one partition; to is exclusive.
+// offsetRange is the half-open range of offsets [from, to) in one partition.
 type offsetRange struct{ from, to int64 }
 
 // topicInfo describes the topic under test.

@@ -13,7 +13,8 @@ type verifyResult struct {
 	AckedRecords      uint64 `json:"acknowledged"`
 	MissingRecords    uint64 `json:"missing"` // acknowledged but not stored
 	DuplicatedRecords uint64 `json:"doubled"` // stored more than once
-	// Produced by this run, but read back with different content.
+	// ModifiedRecords counts records that this benchmark run produced but read back with different
+	// content.
 	ModifiedRecords uint64 `json:"changed"`
 	// ReorderedRecords counts records that are stored after a later record of the same client.
 	ReorderedRecords uint64 `json:"reordered"`
@@ -54,7 +55,7 @@ func newRecordChecker(p *load.Payload, clients, partitions int) *recordChecker {
 	return c
 }
 
-// consume is a recordSink that checks each record.
+// consume verifies each record that was read back from a partition. It can be used as a recordSink.
 func (c *recordChecker) consume(partition int, records []client.Record) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,19 +2,21 @@
 // and collect throughput and latency statistics. "make compare" uses it to put the same load on
 // other systems (test/tools/peers).
 //
-// The load is closed-loop: a client appends a record only while it has fewer than Window/Clients
-// records in flight. With a target rate, clients also follow a schedule, and the result reports how
-// far they fell behind it. That lag matters because a load that waits for the cluster understates
-// latency.
+// The load is closed-loop. Each client has a window, which is its limit on records in flight (the
+// Window setting divided by the number of clients), and waits while the window is full. With a
+// target rate, clients also follow a schedule, and the result reports how far they fell behind it.
+// That lag matters because the measured latency omits the time that a record waits to be sent.
 //
-//	Generator (one per client) -> window -> Producer ~~> cluster ~~> AckedOne -> window, histogram
+// A Generator (one per client) adds a record to its window and passes it to the Producer. When the
+// cluster responds, the Producer calls AckedOne, which removes the record from the window and adds
+// its latency to a histogram.
 //
 // A client moves to the next partition when it has filled a batch, when the linger time has passed,
 // or when it has sent a quarter of its window to the current partition.
 //
 // Throughput counts acknowledged records from the first Append to the last acknowledgment. Only
-// values count toward bytes, and there is no warm-up. Quantiles come from a histogram whose buckets
-// are less than 1/128 wide, and are reported as the bucket's upper edge.
+// record values count toward bytes, and there is no warm-up. Quantiles come from a histogram with a
+// relative error below 1/128, and are reported as the bucket's upper edge.
 //
 // Run starts one goroutine per client and one that prints progress, all of which end before it
 // returns. If Run is given an input, one more goroutine reads it until EOF or process exit.

@@ -11,7 +11,9 @@ import (
 )
 
 const (
-	batchesPerWindowMin = 4 // so a batch holds at most a quarter of a client's in-flight records
+	// batchesPerWindowMin limits the size of a batch: at least this many batches must fit within a
+	// client's limit on records in flight.
+	batchesPerWindowMin = 4
 	// rateLimitSleepMin is the shortest sleep of a rate-limited client. On waking, the client
 	// appends all records that are due.
 	rateLimitSleepMin = time.Millisecond
@@ -151,8 +153,8 @@ func (g *Generator) choosePartition(now time.Duration, bytes int) {
 	g.batchBytesLeft -= bytes
 }
 
-// AckedOldestRecords records the result of a partition's oldest in-flight records. Use it in a
-// Producer that completes each partition's records in order.
+// AckedOldestRecords reports the result of a partition's oldest in-flight records; the records
+// parameter is their number. A Producer calls it if it completes each partition's records in order.
 func (g *Generator) AckedOldestRecords(partition, records int, err error) {
 	g.completeInFlightRecords(partition, records, err, func(visit func(*inFlightSlot)) (int, bool) { return g.inFlight.removeOldest(partition, records, visit) })
 }

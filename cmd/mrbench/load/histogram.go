@@ -43,8 +43,8 @@ func bucketUpperEdge(bucket int) uint64 {
 	return (first+1)<<shift - 1
 }
 
-// quantile returns the upper edge of the bucket that contains the q-quantile, capped at the
-// maximum. It never understates the true quantile.
+// quantile returns the upper edge of the bucket that contains the q-quantile, or the largest sample
+// if that is lower. It never understates the true quantile.
 func (h *histogram) quantile(q float64) time.Duration {
 	rank := uint64(q*float64(h.sampleCount) + 0.999999)
 	seen := uint64(0)

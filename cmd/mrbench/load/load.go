@@ -21,8 +21,8 @@ type Config struct {
 	Partitions int
 	Clients    int // at most ClientsMax
 	Window     int // maximum records in flight across all clients; at least Clients
-	// TotalRecords is the number of records to append. With 0, the clients append until the
-	// duration passed to Run elapses or the input passed to Run ends.
+	// TotalRecords is the number of records to append. If it is 0, the clients append until Run
+	// stops them, either after its duration or at the end of its input.
 	TotalRecords     uint64
 	RecordsPerSecond float64 // target rate across all clients; 0 means no rate limit
 	// BatchBytes is the maximum number of bytes that a client sends to one partition before it
@@ -31,7 +31,7 @@ type Config struct {
 	Linger     time.Duration // longest time before a client switches partitions; 0 means no limit
 }
 
-// Load holds all clients of one benchmark run.
+// Load is the workload of one benchmark run. It has one Generator per simulated client.
 type Load struct {
 	generators   []*Generator
 	stallTracker *stallTracker
@@ -60,8 +60,8 @@ func New(c Config, p *Payload) *Load {
 	return l
 }
 
-// Clients returns the generators, indexed by client ID. Each producer reports results to its
-// generator.
+// Clients returns the Generator of each simulated client, indexed by client ID. A client's Producer
+// must report the results of its appends to that Generator.
 func (l *Load) Clients() []*Generator { return l.generators }
 
 // newGenerator creates the Generator for client id. Each client gets an equal share of the total

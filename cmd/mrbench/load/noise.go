@@ -16,8 +16,8 @@ func newRandomBytes(runID uint32, size int) []byte {
 }
 
 // xorWithMask fills value with randomBytes, XORing each 8-byte block with mask. Values made with
-// different masks differ in every block, so a batch of them does not compress. Filling is as cheap
-// as a copy.
+// different masks differ in every block, so a batch of them does not compress. The function is as
+// cheap as a memory copy.
 func xorWithMask(value, randomBytes []byte, mask uint64) {
 	randomBytes = randomBytes[:len(value)]
 	whole := len(value) &^ 7
@@ -58,16 +58,17 @@ func invertHash64(x uint64) uint64 {
 	return x ^ x>>30 ^ x>>60
 }
 
-// makeHeaderIncompressible makes the 16-byte header of a record value incompressible. Without
-// scrambling, the run ID would repeat in every record, and the record IDs would barely differ.
-// Corruption stays detectable, because a flipped bit still changes the field that contains it.
+// makeHeaderIncompressible reversibly scrambles the 16-byte header of a record value. Unscrambled
+// headers would compress well, because the run ID repeats in every record and the record IDs barely
+// differ. Corruption stays detectable, because a flipped bit still changes the unscrambled header.
 func makeHeaderIncompressible(header []byte) {
 	sum := binary.BigEndian.Uint32(header[12:])
 	binary.BigEndian.PutUint32(header, binary.BigEndian.Uint32(header)^sum)
 	binary.BigEndian.PutUint64(header[4:], invertibleHash64(binary.BigEndian.Uint64(header[4:])))
 }
 
-// restoreOriginalHeader is the inverse of makeHeaderIncompressible.
+// restoreOriginalHeader decodes, in place, a record value's header that makeHeaderIncompressible
+// has scrambled.
 func restoreOriginalHeader(header []byte) {
 	sum := binary.BigEndian.Uint32(header[12:])
 	binary.BigEndian.PutUint32(header, binary.BigEndian.Uint32(header)^sum)

@@ -6,16 +6,19 @@ import (
 	"hash/crc32"
 )
 
-// StampBytes is the size of the stamp, the header that identifies a record at the start of its
-// value. The header holds the run ID (4 bytes), the client ID and sequence number (8 bytes), and a
+// StampBytes is the size of the header at the start of each record value, which identifies the
+// record. The header holds the run ID (4 bytes), the client ID and sequence number (8 bytes), and a
 // checksum (4 bytes).
 const StampBytes = 16
 
-// ClientsMax is the number of client IDs that fit in the header of a record value.
+// ClientsMax is the maximum number of benchmark clients. Each record value starts with a header
+// that has 12 bits for the client ID.
 const ClientsMax = 1 << 12
 
 const (
-	sequenceBits = 64 - 12 // the 12-bit client ID and the sequence number share 64 bits
+	// sequenceBits is the width of the sequence number in a 64-bit record ID. The other 12 bits
+	// hold the client ID.
+	sequenceBits = 64 - 12
 	sequenceMask = 1<<sequenceBits - 1
 )
 
@@ -24,9 +27,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // Payload generates and verifies the record values of one benchmark run. The run ID, client ID and
 // sequence number fully determine a value.
 type Payload struct {
-	runID       uint32 // random ID that distinguishes runs on the same topic
-	valueBytes  int
-	randomBytes []byte // each value is these bytes XORed with a hash of its record ID
+	runID      uint32 // random ID that distinguishes runs on the same topic
+	valueBytes int
+	// Each record value is randomBytes XORed with a hash of the client ID and sequence number.
+	randomBytes []byte
 	// logLines holds text values that resemble log lines. A record's sequence number selects its
 	// line. logLines is nil if the values are pseudorandom.
 	logLines [][]byte
@@ -65,9 +69,9 @@ func (p *Payload) FillValue(value []byte, client int, sequence uint64) {
 	}
 }
 
-// ParseValue identifies the record that value belongs to. fromThisRun is true if the value carries
-// this run's ID. intact is true if the value is unmodified. client and sequence are valid only if
-// intact is true.
+// ParseValue identifies the benchmark record that has the given value. fromThisRun is true if the
+// value carries this benchmark run's ID. intact is true if the value is unmodified. The results
+// client and sequence are valid only if intact is true.
 func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThisRun, intact bool) {
 	if len(value) < StampBytes {
 		return 0, 0, false, false

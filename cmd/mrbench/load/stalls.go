@@ -7,23 +7,24 @@ import (
 	"time"
 )
 
-// stallTracker measures stalls, which are gaps between acknowledgments. It combines all clients,
-// and tracks each partition as well as the whole topic. Time without records in flight is not a
-// stall. Neither is the wait for the first acknowledgment.
+// stallTracker measures stalls: periods in which records are in flight but no benchmark client
+// receives an acknowledgment. It tracks each partition as well as the whole topic. The wait for the
+// very first acknowledgment is not a stall.
 type stallTracker struct {
 	mu                 sync.Mutex
 	topicHistory       stallHistory
 	historyByPartition []stallHistory
 }
 
-// The report's timeline includes only stalls of at least timelineStallDurationMin. It holds at most
-// timelineStallsMax stalls per partition.
+// StallReport.StallsByStartTime lists only stalls that last at least timelineStallDurationMin, and
+// at most timelineStallsMax of them per partition.
 const (
 	timelineStallDurationMin = 20 * time.Millisecond
 	timelineStallsMax        = 1000
 )
 
-// stallHistory tracks the stalls of one partition, or of all partitions together.
+// stallHistory tracks the stalls (waits for an acknowledgment) of one partition, or of all
+// partitions together.
 type stallHistory struct {
 	waitingClients   int // number of clients with records in flight
 	receivedFirstAck bool
@@ -84,9 +85,10 @@ func (l *stallHistory) recordAck(now time.Duration, clientIdle bool) {
 // StallReport summarizes the periods of a benchmark run in which no record was acknowledged.
 type StallReport struct {
 	LongestOverall Stall `json:"all"`
-	// LongestByPartition holds the longest stall of each partition, longest first.
+	// LongestByPartition holds each partition's longest stall (wait between acknowledgments),
+	// sorted longest first.
 	LongestByPartition []PartitionStall `json:"partitions"`
-	// StallsByStartTime lists all stalls of 20 ms or more.
+	// StallsByStartTime lists the stalls of 20 ms or more, up to timelineStallsMax per partition.
 	StallsByStartTime []PartitionStall `json:"listed"`
 }
 
@@ -96,7 +98,7 @@ type Stall struct {
 	StartedAt      time.Time `json:"at"`
 }
 
-// PartitionStall is a stall of one partition.
+// PartitionStall is a period in which one partition had records in flight but acknowledged none.
 type PartitionStall struct {
 	Partition int `json:"partition"`
 	Stall

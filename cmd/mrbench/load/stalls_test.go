@@ -36,7 +36,7 @@ func TestStallTimelineSortedByStart(t *testing.T) {
 		s.startWaitingForAck(p, 0)
 		s.recordAck(p, 0, false)
 	}
-	s.recordAck(0, 19*ms, false) // too short to be listed
+	s.recordAck(0, 19*ms, false) // this 19 ms stall is too short for the report
 	s.recordAck(1, 30*ms, false)
 	s.recordAck(0, 60*ms, false)
 	s.recordAck(1, 55*ms, false)

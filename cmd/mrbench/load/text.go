@@ -6,10 +6,11 @@ import (
 )
 
 const (
-	// logLinesMax is the number of distinct log lines that a run generates. It is more than fit in
-	// a 1 MB batch, so no line repeats within a batch.
+	// logLinesMax is the maximum number of distinct fake log lines that a benchmark run uses as
+	// record values. A 1 MB batch holds fewer lines than this, so no line repeats within a batch.
 	logLinesMax = 1 << 14
-	// logLinesBytesMax limits the total size of the generated log lines.
+	// logLinesBytesMax limits the total size of the fake log lines that are generated in advance as
+	// record values.
 	logLinesBytesMax = 64 << 20
 )
 
@@ -33,8 +34,9 @@ var fakeLogLineFormats = []string{
 	"ERROR payment: order %d declined with code %d",
 }
 
-// newLogLine returns a text value of size bytes. The value starts with space for the record's
-// header, followed by as many log entries as fit.
+// newLogLine returns a record value of size bytes that resembles log output. The first StampBytes
+// bytes are reserved for the header that identifies the record, and fake log messages fill the
+// rest.
 func newLogLine(rng *rand.Rand, lineIndex, size int) []byte {
 	b := make([]byte, StampBytes, StampBytes+size+256)
 	for len(b) < size {

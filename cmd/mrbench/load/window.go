@@ -38,16 +38,17 @@ func newInFlightWindow(size, partitions int) *inFlightWindow {
 	return w
 }
 
-// full reports whether all slots are in use. Only the generator's goroutine calls add. If full
-// returns false to that goroutine, its next add therefore finds a free slot.
+// full reports whether the limit on in-flight records has been reached. Only the generator's
+// goroutine calls add, so a false result stays valid for that goroutine until its next add.
 func (w *inFlightWindow) full() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.freeListHead == noSlotIndex
 }
 
-// add records an append and reports whether it is the partition's only record in flight. The caller
-// must have checked that the window is not full.
+// add adds a newly appended record to the window of in-flight records. It reports whether the
+// record is the only one in flight for its partition. The caller must have checked that the window
+// is not full.
 func (w *inFlightWindow) add(partition int, sequence uint64, appendedAt time.Duration) (queueWasEmpty bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
