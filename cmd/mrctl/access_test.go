@@ -39,8 +39,8 @@ func (g *authFixture) writeFile(name, text string) string {
 	return path
 }
 
-// runAs runs mrctl as user, with the password in file. An empty user runs it without
-// authentication.
+// runAs runs mrctl as the given user, with the password in passwordFile. If user is empty, mrctl
+// runs without authentication.
 func (g *authFixture) runAs(user, passwordFile, stdin string, args ...string) runResult {
 	var out, err bytes.Buffer
 	line := []string{"--addr", g.addr}

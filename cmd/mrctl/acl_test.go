@@ -18,7 +18,8 @@ type aclStep struct {
 	want       string
 }
 
-// runSteps runs mrctl commands in order. Every user must have root's password.
+// runSteps runs mrctl commands in order. It logs every user in with root's password file, so all
+// users must have that same password.
 func (g *authFixture) runSteps(steps ...aclStep) {
 	g.Helper()
 	for _, s := range steps {
@@ -82,7 +83,8 @@ func TestACLIsEnforcedOrRejected(t *testing.T) {
 	}...)
 }
 
-// addUnmatchableACLs stores ACLs that never match, as an earlier release did.
+// addUnmatchableACLs stores ACLs that never match a request. Older multiraftd releases accepted
+// such ACLs. The Verbatim field makes the current release store them unchanged.
 func addUnmatchableACLs(t *testing.T, c *client.Client) (rules []*multiraftv1.AccessRule) {
 	rules = []*multiraftv1.AccessRule{{Name: "t", Host: "127.0.0.0/8"}, {Name: "t", Host: "::ffff:127.0.0.1"}, {Name: "t", Host: "it's; me", Deny: true}, {Name: "u*"}}
 	for _, r := range rules {
@@ -104,7 +106,8 @@ func TestRestoreKeepsMeaningOfACLs(t *testing.T) {
 		{"root", "cluster authentication required", 0, ""},
 		{"root", "backup " + dir + " --keep 2", 0, ""},
 		{"root", "backup show -o json " + dir, 0, `"version":6`},
-		// Adding an inactive range again activates it.
+		// addUnmatchableACLs stored this ACL in a form that never matches. Adding it again replaces
+		// it with one that does.
 		{"root", "acl allow bob read topic:t --from 127.0.0.0/8", 0, "added"},
 		{"bob", "read t", 0, "record"},
 	}...)

@@ -49,7 +49,8 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 	if r := c.run(nil, "consumer", "reset", "mistyped", "--topic", "t", "--to", "+1"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
 		t.Errorf("a relative reset of an unknown consumer group: %+v", r)
 	}
-	// A read has no committed offset to start from, so the sign does not make --from relative.
+	// Unlike "consumer reset --to +4", "read --from +4" means offset 4, because a read has no
+	// committed offset to be relative to.
 	if out := c.mustRun("", "read", "t", "--partition", "1", "--from", "+4"); out != "e\n" {
 		t.Errorf("read --from +4 prints %q", out)
 	}

@@ -9,8 +9,8 @@ import (
 )
 
 // kafkaToolFlagHints maps flags of the Kafka and Redpanda tools to a hint that names the mrctl
-// equivalent. An entry with a non-empty flag field applies only to mrctl commands that have that
-// flag.
+// equivalent. If an entry's flag field is not empty, it names an mrctl flag, and the hint is shown
+// only for commands that have that flag.
 var kafkaToolFlagHints = map[string]struct{ flag, hint string }{
 	"bootstrap-server":   {"addr", "use --addr"},
 	"broker-list":        {"addr", "use --addr"},

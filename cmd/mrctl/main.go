@@ -68,8 +68,8 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 }
 
 // shadowsGlobalPasswordFlag reports whether the command in args defines its own --password-file in
-// addition to the global one, as "user create" does. Such a command needs to know which flags
-// precede its name.
+// addition to the global one, as "user create" does. For such a command, the flags before the
+// command name must be parsed separately, so that the two can be told apart.
 func shadowsGlobalPasswordFlag(root *cobra.Command, args []string) bool {
 	cmd, _, err := root.Find(args)
 	return err == nil && cmd.Flags().Lookup(security.PasswordFileFlagName) != root.PersistentFlags().Lookup(security.PasswordFileFlagName) && cmd.Flags().Lookup(security.PasswordFileFlagName) != nil
@@ -123,8 +123,9 @@ stderr.`,
 }
 
 // wrapArgValidatorsRecursively makes argument errors of cmd and all its subcommands exit with
-// ExitUsage. It also sets the "did you mean" suggestions. A parent command without a subcommand
-// becomes a usage error too, because cobra would let "mrctl completion" succeed.
+// ExitUsage. It also sets the "did you mean" suggestions. Finally, it makes it a usage error to run
+// a parent command without a subcommand. By default, cobra would let a bare "mrctl completion"
+// succeed.
 func wrapArgValidatorsRecursively(cmd *cobra.Command) {
 	if !cmd.Runnable() {
 		cmd.RunE = cli.RequireSubcommand

@@ -22,7 +22,9 @@ func suggestedArgs(t *testing.T, text, prefix, suffix string) []string {
 	return strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")
 }
 
-// The test runs each suggested command, and checks that it acts on the right name.
+// TestSuggestedCommandsRunInShell takes the commands that mrctl suggests in its messages, splits
+// them with sh and runs them. Topic, user and consumer group names with special characters must
+// survive the shell quoting.
 func TestSuggestedCommandsRunInShell(t *testing.T) {
 	t.Parallel()
 	g := startAuthFixture(t)

@@ -24,7 +24,8 @@ func (o *hookedOutput) Write(p []byte) (int, error) {
 	return o.written.Write(p)
 }
 
-// While mrctl prints partition 0, the only key of partition 1 is overwritten and compacted.
+// TestReadToEndMissesNoCompactedKey overwrites and compacts the only key of partition 1 while mrctl
+// is still printing partition 0. mrctl must print the key anyway.
 func TestReadToEndMissesNoCompactedKey(t *testing.T) {
 	t.Parallel()
 	ctx, cluster := testkit.Context(t), nodes.Start(t, 1)

@@ -18,7 +18,8 @@ func TestReadPrefersReplicaInRack(t *testing.T) {
 	c.mustRun(in, "append", "t", "--partition", "0")
 	var readInRack atomic.Bool
 	c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-		// A read of the empty partition 1 can arrive after mrctl has exited, during the next case.
+		// Count only reads of partition 0. A read of the empty partition 1 can arrive after mrctl
+		// has exited, and would then be attributed to the next test case.
 		if call.Read && call.Node == 3 && call.Partition == 0 {
 			readInRack.Store(true)
 		}
@@ -33,7 +34,7 @@ func TestReadPrefersReplicaInRack(t *testing.T) {
 		{},
 		{flags: "--rack c", wantInRack: true},
 		{flags: "--rack c --group g", wantInRack: true},
-		{env: "c"}, // the variable configures a node on the same host, not mrctl
+		{env: "c"}, // mrctl ignores MULTIRAFT_RACK, which is meant for a node on the same host.
 		{flags: "--rack x", wantStderr: warning},
 		{flags: "--rack x --group h", wantStderr: warning},
 	} {

@@ -22,7 +22,8 @@ type rackFixture struct {
 	t *testing.T
 }
 
-// run returns mrctl's exit code and all of its output, with each run of white space as one space.
+// run runs mrctl and returns its exit code and all of its output, with consecutive white space
+// collapsed to one space.
 func (f rackFixture) run(args string) (int, string) {
 	var out bytes.Buffer
 	code := run(f.t.Context(), append([]string{"--addr", f.Configs[1].ClientAddr}, strings.Fields(args)...), strings.NewReader("record\n"), &out, &out)
@@ -37,7 +38,8 @@ func (f rackFixture) want(args string, wantCode int, pattern string) {
 	}
 }
 
-// await is like want for a query whose result follows a change with a delay.
+// await reruns an mrctl command until its exit code and output match. Use it for a query that
+// reflects a change only after a delay.
 func (f rackFixture) await(args string, wantCode int, pattern string) {
 	f.t.Helper()
 	testkit.Eventually(f.t, fmt.Sprintf("mrctl %s exits with %d and prints %q", args, wantCode, pattern), func() bool {
@@ -66,11 +68,14 @@ func (f rackFixture) awaitMetric(series string) {
 	})
 }
 
-// A partition is created on racks a, a and b, and a node in rack c joins. No automatic move starts,
-// because the wait for stable nodes outlasts the test. test/upgrade lets the moves run.
+// TestRebalanceCommands creates a partition with two replicas in rack a and one in rack b, and then
+// adds a node in rack c. The resulting replica move is planned but never starts, because
+// RebalanceAfter delays it by an hour. The tests in test/upgrade cover moves that run.
 func TestRebalanceCommands(t *testing.T) {
 	t.Parallel()
-	inRack := func(cfg *node.Config) { cfg.Rack, cfg.RebalanceAfter = "caab"[cfg.ID:cfg.ID+1], time.Hour } // a joining node has ID 0
+	// Nodes 1, 2 and 3 are in racks a, a and b. A node that joins later has ID 0 in its
+	// configuration, which puts it in rack c.
+	inRack := func(cfg *node.Config) { cfg.Rack, cfg.RebalanceAfter = "caab"[cfg.ID:cfg.ID+1], time.Hour }
 	f := rackFixture{nodes.Start(t, 3, inRack), t}
 	f.await("cluster health", cli.ExitOK, "fewer than three racks")
 	f.want("topic create t --partitions 1 --replicas 3", cli.ExitOK, "")

@@ -45,9 +45,9 @@ func TestTopicAlterReplicationFactor(t *testing.T) {
 	if r := c.run(nil, "topic", "alter", "t", "--replicas", "0"); r.exitCode != cli.ExitUsage {
 		t.Fatalf("%+v", r)
 	}
-	// 3 replicas exceed the factor of 2.
+	// Move the partition to 3 replicas, one more than the topic's replication factor.
 	c.mustRun("", "partition", "move", "t", "1", "--to", "3,2,1")
-	// Going back to 2 needs no --fewer-copies.
+	// Moving back to 2 replicas needs no --fewer-copies, because 2 is the replication factor.
 	c.mustRun("", "partition", "move", "t", "1", "--to", "3,2")
 }
 

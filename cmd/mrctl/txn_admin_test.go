@@ -25,7 +25,8 @@ func TestTxnCommandsAndACLBackup(t *testing.T) {
 	g.runAsRoot("topic", "create", "t", "--partitions", "1")
 	g.runAsRoot("acl", "allow", "User:ada", "write", "transactional-id:app-*")
 	g.runAsRoot("backup", dir)
-	// An earlier mrctl writes the same manifest, and a manifest must have the lowest possible version.
+	// The backup must use the lowest format version that can hold it. Older mrctl releases write
+	// this ACL with version 4, so it needs no higher version.
 	if manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || !strings.Contains(collapseSpaces(string(manifest)), `"version": 4`) {
 		t.Errorf("%v, %s", err, manifest)
 	}

@@ -24,7 +24,8 @@ func TestNewPasswordIsNeverTakenFromLogin(t *testing.T) {
 		line         string
 		exitCode     int
 		stderr       string
-		loginFile    string // a file with which NAME can log in afterward
+		// loginFile is a password file with which the user that the command creates can log in.
+		loginFile string
 	}{
 		{false, "user create NAME --user root --password-file ROOT --new-password-file NEW", cli.ExitOK, "", newFile},
 		{false, "--user root --password-file ROOT user create NAME --new-password-file NEW", cli.ExitOK, "", newFile},
@@ -68,7 +69,9 @@ func TestNewPasswordIsNeverTakenFromLogin(t *testing.T) {
 	}
 }
 
-// A flag that shadows a global flag has a meaning that depends on its position.
+// TestNoOtherFlagShadowsGlobalFlag checks that, apart from two known uses of --password-file, no
+// subcommand defines a flag with the name of a global flag. The meaning of such a flag depends on
+// its position on the command line.
 func TestNoOtherFlagShadowsGlobalFlag(t *testing.T) {
 	root := newTestCommandTree()
 	var shadows []string
@@ -84,8 +87,9 @@ func TestNoOtherFlagShadowsGlobalFlag(t *testing.T) {
 	}
 }
 
-// The test follows "Recovering a lost administrator password" in docs/authentication.md, for a
-// cluster without TLS. A cluster with TLS needs only the step that uses the node's certificate.
+// TestLostAdminPasswordCanBeReset follows "Recovering a lost administrator password" in
+// docs/authentication.md, on a cluster without TLS. That also covers a cluster with TLS, which
+// needs only one of the steps: setting the password with the node's certificate.
 func TestLostAdminPasswordCanBeReset(t *testing.T) {
 	t.Parallel()
 	c := nodes.Start(t, 1, func(cfg *node.Config) {

@@ -312,8 +312,8 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 	return cmd
 }
 
-// removeCredentials removes the SCRAM credentials from the output, because they allow offline
-// password guessing.
+// removeCredentials removes the users' SCRAM credentials from a manifest and its restore points
+// before they are printed. The credentials would allow offline password guessing.
 func removeCredentials(m *backup.Manifest, points []backup.Point) {
 	m.Access = m.Access.WithoutKeys()
 	for i := range points {

@@ -48,8 +48,8 @@ func (f *s3Flags) openLocation(location string) (backup.Place, error) {
 	return b, cli.UsageError(err)
 }
 
-// bucketConfig combines the flags and the environment variables. A flag that selects credentials
-// overrides all credentials in the environment.
+// bucketConfig builds the S3 configuration from the flags and the AWS environment variables. If a
+// flag selects credentials, all credentials in the environment are ignored.
 func (f *s3Flags) bucketConfig(location string) (c bucket.Config, err error) {
 	c = bucket.Config{URL: location, UseRole: f.useRole, CredentialsFile: f.credentialsFile,
 		Endpoint: cmp.Or(f.endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")),

@@ -38,7 +38,8 @@ func TestS3FlagsOverrideEnvironment(t *testing.T) {
 	}
 }
 
-// The zero time would select a full restore.
+// TestUntilFlagIsNeverZeroTime checks that --until never parses to the zero time.Time. Restore
+// treats the zero time as "no limit", so it would ignore the flag.
 func TestUntilFlagIsNeverZeroTime(t *testing.T) {
 	const earliest = "0001-01-01T00:00:00Z"
 	cmd := new(cobra.Command)

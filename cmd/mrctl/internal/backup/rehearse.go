@@ -101,7 +101,8 @@ func (r *testRestoreCommandFlags) run(cmd *cobra.Command, location string) (err 
 	if err := r.Validate(); err != nil {
 		return err
 	}
-	// Compaction would remove records before they are compared.
+	// Restore with compaction off, so that no record is removed before the restored topics are
+	// compared with the backup.
 	o := backup.RestoreOptions{Topics: r.topics, Replicas: 1, NoCompaction: true, Timeout: r.Timeout, Note: func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }}
 	if o.Until, err = parseUntilFlag(cmd, r.untilTimeFlag); err != nil {
 		return err
@@ -174,8 +175,9 @@ func (r *testRestoreCommandFlags) restoreAndCompare(cluster *tempCluster, stderr
 	restored, took, err := once()
 	if err == nil {
 		res.RestoreSeconds = took
-		// Run the restore again to compare. Skip the notices and the users, which the first run has
-		// already handled.
+		// Restore a second time. Restore compares the records that a topic already holds with the
+		// backup, so this verifies the first restore. Do not print the notices or restore the users
+		// again.
 		o.Note, o.Users = nil, backup.UsersLeft
 		restored, res.CompareSeconds, err = once()
 	}
@@ -185,8 +187,9 @@ func (r *testRestoreCommandFlags) restoreAndCompare(cluster *tempCluster, stderr
 	return res, errors.Join(err, c.Close())
 }
 
-// verifyAlreadyRestored checks that the second restore found every record already present and
-// skipped no consumer group. It also stores the per-topic totals in r.
+// verifyAlreadyRestored checks the result of the second of two identical restores, which serves to
+// compare the cluster with the backup. That restore must have found every record already present
+// and skipped no consumer group. The method also stores the per-topic totals in r.
 func (r *testRestoreCommandOutput) verifyAlreadyRestored(restored []backup.Restored) error {
 	groups := map[string]bool{}
 	for _, t := range restored {
@@ -219,7 +222,8 @@ func (r *testRestoreCommandFlags) printResult(cmd *cobra.Command, res *testResto
 	})
 }
 
-// tempCluster is the one-node multiraftd process that a test restore uses.
+// tempCluster is a temporary one-node cluster, run as a multiraftd child process. "mrctl backup
+// rehearse" restores a backup into it as a test.
 type tempCluster struct {
 	ctx       context.Context // canceled when the process exits
 	addr      string
@@ -247,7 +251,9 @@ func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, er
 	cmd.WaitDelay = tempClusterStopTimeout
 	started := make(chan error)
 	go func() {
-		runtime.LockOSThread() // Linux signals the child when the thread that started it exits
+		// On Linux, dieWithParent makes the kernel signal the child when the OS thread that started
+		// it exits. Locking the thread keeps it alive while this goroutine waits for the child.
+		runtime.LockOSThread()
 		dieWithParent(cmd)
 		err := cmd.Start()
 		started <- err

@@ -121,7 +121,8 @@ func parseUntilFlag(cmd *cobra.Command, until string) (time.Time, error) {
 		return time.Time{}, cli.UsageError(fmt.Errorf("--until %s is in the future (%s)", until, formatUTC(t)))
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the data stored before %s\n", formatUTC(t))
-	if t.IsZero() { // in RestoreOptions.Until, the zero time would restore everything
+	if t.IsZero() {
+		// Avoid the zero time, which in RestoreOptions.Until means "restore everything".
 		t = t.Add(time.Nanosecond)
 	}
 	return t, nil

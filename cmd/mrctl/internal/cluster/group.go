@@ -63,11 +63,12 @@ type raftGroupDescription struct {
 // lostOffsetRange describes the records that a partition may have lost when "multiraftd recover"
 // rebuilt it from a minority of its replicas.
 type lostOffsetRange struct {
-	DisasterRecoveryID      string `json:"recovery"` // the ID that "multiraftd recover" printed
+	// DisasterRecoveryID is the ID that "multiraftd recover" printed when it rebuilt the partition.
+	DisasterRecoveryID      string `json:"recovery"`
 	FirstPossiblyLostOffset int64  `json:"sure_offset"`
 	EndOffsetAfterRecovery  int64  `json:"end_offset"`
-	// KnownAckedEndOffset is the end of the offsets that are known to have been acknowledged before
-	// the disaster recovery. It is 0 if no records are known to be lost.
+	// KnownAckedEndOffset is the offset below which all records are known to have been acknowledged
+	// before "multiraftd recover" ran. It is 0 if no records are known to be lost.
 	KnownAckedEndOffset int64 `json:"proven_offset"`
 }
 
@@ -143,7 +144,8 @@ type replicationProgress struct {
 	ReplicaID uint64 `json:"replica"`
 	NodeID    uint64 `json:"node"`
 	Voter     bool   `json:"voter"`
-	// Raft replication state; "unspecified" except on the leader.
+	// State is the leader's Raft replication state for this replica, such as "probe" or
+	// "replicate". It is "unspecified" in a status that does not come from the leader.
 	State                string `json:"state"`
 	MatchIndex           uint64 `json:"match"`
 	NextIndex            uint64 `json:"next"`

@@ -214,7 +214,8 @@ with code 10.`,
 	return cmd
 }
 
-// check fills in the result for v.Rack, or for v.Node if there is no rack.
+// check asks the cluster whether the rack v.Rack can be stopped safely, and stores the result in v.
+// If v.Rack is empty, it asks about the node v.Node.
 func (v *nodeCanStopResult) check(ctx context.Context, c *client.Client) (err error) {
 	var resp *multiraftv1.CanStopResponse
 	if v.Rack != "" {

@@ -63,7 +63,9 @@ type partitionMoveResult struct {
 	Voters    []uint64 `json:"voters"`
 	Learners  []uint64 `json:"learners"`
 	Pinned    bool     `json:"pinned"`
-	// CriticalRack is the rack whose failure would stop the partition on the chosen nodes.
+	// CriticalRack is a rack that holds so many of the move's target nodes that its failure would
+	// cost the partition its quorum. It is set only if other nodes would spread the replicas
+	// better across racks.
 	CriticalRack string `json:"critical_rack,omitempty"`
 }
 
@@ -220,8 +222,9 @@ func movePartition(o *cli.Options, cmd *cobra.Command, topic string, partition u
 	return printMoveResult(o, cmd, m, status)
 }
 
-// transferLeaderAfterMove transfers leadership to node, the first node given in --to. A failure is
-// only a warning, because the move itself has succeeded.
+// transferLeaderAfterMove makes the given node the partition's leader after a replica move. The
+// node is the first one listed in --to. A failure is only a warning, because the move itself has
+// succeeded.
 func transferLeaderAfterMove(o *cli.Options, cmd *cobra.Command, topic string, partition uint32, node uint64) {
 	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		_, err := c.TransferLeader(ctx, topic, partition, node)

@@ -53,7 +53,9 @@ The text output lists the first 20 planned moves, and the JSON output the first 
 				}
 				s := newRebalanceStatus(resp)
 				if pause || resume {
-					s.Enabled = resume // a node that cannot reach the metadata leader may have the old value
+					// Report the value that was just set. resp may be stale if it comes from a node
+					// that cannot reach the metadata leader.
+					s.Enabled = resume
 				}
 				return o.PrintJSONOrText(cmd.OutOrStdout(), s, s.writeText)
 			})
@@ -122,7 +124,8 @@ func newAutomaticMoves(list *multiraftv1.AutomaticMoves) automaticMoves {
 	return all
 }
 
-// describeState returns what rebalancing is doing or waiting for.
+// describeState returns a phrase for the user that describes what replica rebalancing is doing or
+// waiting for.
 func (s *rebalanceStatus) describeState() string {
 	switch {
 	case !s.HasPlan:

@@ -102,7 +102,7 @@ type partitionLag struct {
 	Topic           string `json:"topic"`
 	Partition       uint32 `json:"partition"`
 	CommittedOffset *int64 `json:"committed"` // null if no offset has been committed
-	// LogEndOffset is null if it is unknown. LagRecords is then null too.
+	// LogEndOffset is null if the partition's end offset is unknown. LagRecords is then null too.
 	LogEndOffset *int64 `json:"end"`
 	LagRecords   *int64 `json:"lag"` // number of records after the committed offset
 	// LagSeconds is the age of the oldest record after the committed offset, or 0 if there is no

@@ -131,8 +131,12 @@ type partitionKey struct {
 	partition uint32
 }
 
-// committedOffsets returns the consumer group's committed offsets, and fails if the group has
-// members. A reset creates an unknown group, unless the target is relative.
+// committedOffsets returns the consumer group's committed offsets. It fails if the consumer group
+// has members.
+//
+// If the consumer group does not exist, the result is empty, and the reset will create it. A
+// relative --to value, such as +5, needs committed offsets, so a missing consumer group is then an
+// error.
 func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (map[partitionKey]*int64, error) {
 	group, err := c.DescribeConsumerGroup(ctx, r.consumerGroup)
 	if errors.Is(err, client.UnknownConsumerGroup) && !r.target.IsRelative {
@@ -151,10 +155,11 @@ func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (
 	return positions, err
 }
 
-// resolveOffset converts the target into an offset in partition p. committed is nil if the
+// resolveOffset converts the value of --to into an offset in partition p. committed is nil if the
 // partition has no committed offset.
 func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, committed *int64) (int64, error) {
-	// An end inside an open transaction would make the consumer group skip part of it.
+	// Use the last stable offset as the end, not the high watermark. Resetting to an offset inside
+	// an open transaction would make the consumer group skip part of that transaction.
 	start, end := p.GetLogStart(), p.CommittedEnd()
 	switch to := r.target; {
 	case to.IsRelative && committed == nil:

@@ -53,8 +53,8 @@ func ParsePosition(flagName, s string) (client.Position, error) {
 type ResetTarget struct {
 	// Position is the target, unless IsRelative is true.
 	Position client.Position
-	// Number is the offset if Position is an offset, or the number of records to move by if
-	// IsRelative is true.
+	// Number is the signed number of records to move by if IsRelative is true. Otherwise it is the
+	// target offset, if the user gave the target as an offset.
 	Number     int64
 	IsRelative bool
 }

@@ -40,7 +40,8 @@ func FuzzPositions(f *testing.F) {
 			if errTo == nil {
 				t.Errorf("--to %q", s)
 			}
-		case errFrom == nil: // a duration, or a time in another accepted format
+		case errFrom == nil:
+			// Only --from accepted s, which must be a duration or a time in another format.
 			if errTo == nil {
 				t.Errorf("--to %q", s)
 			}
@@ -57,8 +58,8 @@ func checkPosition(t *testing.T, s string, got client.Position, err error, want 
 	}
 }
 
-// FuzzResetTarget checks that exactly the signed integers are relative, and that every other
-// position keeps the meaning that it has for "read --from".
+// FuzzResetTarget checks that a value is relative if and only if it is an integer with a + or -
+// sign. Every other value must mean the same as it does for "read --from".
 func FuzzResetTarget(f *testing.F) {
 	for _, s := range []string{"+5", "-5", " +5\r\n", "+0", "-0", "5", "+", "+-5", "+ 5", "@+5", "+15m", "-15m", "", " Earliest", "+9223372036854775808", "-9223372036854775808"} {
 		f.Add(s)

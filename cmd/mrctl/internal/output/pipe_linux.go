@@ -29,9 +29,9 @@ func shrinkPipeToOnePage(ctx context.Context, f *os.File) bool {
 	}
 }
 
-// waitPipeEmpty waits until the process that reads the pipe has read everything. The pipe must have
-// been shrunk with shrinkPipeToOnePage. waitPipeEmpty returns false if the reading process exits or
-// ctx ends first.
+// waitPipeEmpty waits until the process that reads the pipe has read everything. It returns false
+// if that process exits or ctx ends first. The caller must first call shrinkPipeToOnePage, because
+// only a one-page pipe polls as writable exactly when it is empty.
 func waitPipeEmpty(ctx context.Context, f *os.File) bool {
 	fds := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLOUT}}
 	for {

@@ -8,10 +8,10 @@ import (
 	"syscall"
 )
 
-// Stdout wraps standard output to handle a pipe whose reader, such as head, exits early. Writes to
-// the closed pipe are discarded without an error, so the command's exit code does not change.
-// OnPipeClosed, if set, is called when a write finds the pipe closed. Commands that stream output
-// use it to stop.
+// Stdout wraps standard output to handle a pipe whose reader exits early, as in "mrctl read |
+// head". Writes to the closed pipe are discarded without an error, so the command's exit code does
+// not change. OnPipeClosed, if set, is called when a write finds the pipe closed. Commands that
+// stream output use it to stop.
 type Stdout struct {
 	io.Writer
 	OnPipeClosed func()

@@ -47,8 +47,8 @@ func EnumName(v fmt.Stringer, prefix string) string {
 }
 
 // EscapingWriter escapes all control characters except newline and tab, so that text from the
-// cluster cannot control the terminal. Each write must consist of whole UTF-8 characters. A name
-// that may contain a newline or a tab needs quote.Printable as well.
+// cluster cannot control the terminal. Each write must consist of whole UTF-8 characters. To escape
+// newlines and tabs too, as in a name, pass the text through quote.Printable first.
 type EscapingWriter struct{ io.Writer }
 
 func (w EscapingWriter) Write(p []byte) (int, error) {

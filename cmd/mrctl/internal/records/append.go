@@ -44,9 +44,10 @@ type appendOptions struct {
 	traceBatches     bool
 	otlpEndpoint     string
 	keyFlagGiven     bool
-	// emptyIsTombstone makes an empty value null, if its record has a key.
+	// emptyIsTombstone turns a record with a key and an empty value into a tombstone (null value).
 	emptyIsTombstone bool
-	// firstKeylessLine is the number of the first input line without a key, or 0.
+	// firstKeylessLine is the line number of the first input line that has no key, or 0 if there is
+	// none.
 	firstKeylessLine atomic.Int64
 }
 
@@ -164,7 +165,8 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 	return err
 }
 
-// addMissingKeyHint adds the fix to err if a compacted topic has rejected a line without a key.
+// addMissingKeyHint extends err with advice on how to set a key, if a compacted topic has rejected
+// an input line that has no key.
 func (a *appendOptions) addMissingKeyHint(ctx context.Context, c *client.Client, err error) error {
 	line := a.firstKeylessLine.Load()
 	if line == 0 || !errors.Is(err, client.InvalidBatch) {
@@ -195,8 +197,8 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	feeding, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	if a.printReceipts {
-		// Stop appending when stdout is closed. mrctl notices the closed stdout only when it prints
-		// the next acknowledgment receipt. It may have read all of stdin by then.
+		// With --receipt, stop appending when stdout is closed. mrctl notices that only when it
+		// prints the next receipt, so it may already have read all of stdin by then.
 		a.Stdout.OnPipeClosed = func() { stop(errStdoutClosed) }
 	}
 	report := t.printProgress
@@ -222,8 +224,8 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 }
 
 // appendStdin appends each line of stdin as a record. It returns an error if it stops before the
-// end of the input. If it stops because a batch failed, it returns nil, and ackTracker reports the
-// batch's error.
+// end of the input, with one exception: if it stops because a batch failed, it returns nil.
+// ackTracker reports the error of that batch.
 func (a *appendOptions) appendStdin(ctx context.Context, p *client.Producer, stdin *EOFTrackingReader, in *stdinRecordReader) error {
 	limiter := newRateLimiter(a.recordsPerSecond)
 	stop := make(chan error, 1)
@@ -350,10 +352,10 @@ func (t *ackTracker) handleAck(ack client.Ack) {
 	}
 }
 
-// errorTakesPrecedence reports whether err should replace current as the command's error. Normally
-// the first error is kept. OutcomeUnknown replaces an earlier error, because scripts must learn
-// that records may have been stored. An earlier UnknownTopic is kept, because any records in flight
-// were deleted with the topic.
+// errorTakesPrecedence reports whether err should replace the current error of the command.
+// Normally the first error is kept. OutcomeUnknown replaces an earlier error, because scripts must
+// learn that records may have been stored. The exception is an earlier UnknownTopic: the topic was
+// deleted, so no record in flight can have survived.
 func errorTakesPrecedence(err, current error) bool {
 	return current == nil || errors.Is(err, client.OutcomeUnknown) && !errors.Is(current, client.OutcomeUnknown) && !errors.Is(current, client.UnknownTopic)
 }
@@ -394,7 +396,8 @@ func (t *ackTracker) ackedRecords() int {
 	return t.ackedCount
 }
 
-// flushAndReturnError flushes the remaining receipts and returns the error to report, if any.
+// flushAndReturnError flushes the remaining --receipt output and returns the error to report, if
+// any.
 func (t *ackTracker) flushAndReturnError() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -406,7 +409,7 @@ func (t *ackTracker) flushAndReturnError() error {
 	return t.err
 }
 
-// flushReceipts writes the buffered receipts to stdout.
+// flushReceipts writes the buffered --receipt output (one line per acknowledgment) to stdout.
 func (t *ackTracker) flushReceipts() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

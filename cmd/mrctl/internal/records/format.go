@@ -16,10 +16,10 @@ type recordPrintFunc func(out *bufio.Writer, partition uint32, r *client.Record)
 // fieldPrintFunc prints one field of a record.
 type fieldPrintFunc func(out *bufio.Writer, partition uint32, r *client.Record)
 
-// printFuncByFieldName maps each field name that --print accepts to its writer. A null key or value
-// prints like an empty one. Only the JSON format distinguishes them.
+// printFuncByFieldName maps each field name that --print accepts to the function that prints the
+// field. A null key or value prints like an empty one. Only the JSON format distinguishes them.
 //
-// The writers ignore write errors. A bufio.Writer keeps its first error, so the write of the
+// The functions ignore write errors. A bufio.Writer keeps its first error, so the write of the
 // record's final newline reports it.
 var printFuncByFieldName = map[string]fieldPrintFunc{
 	"partition": func(out *bufio.Writer, partition uint32, _ *client.Record) { writeInt(out, int64(partition)) },
