@@ -83,7 +83,9 @@ func (a accessAdmin) createUser(r *http.Request, v *visitor) (string, error) {
 func setPasswordForm(r *http.Request, v *visitor) (*formPage, error) {
 	f := &formPage{Title: "Change password", Subject: r.FormValue("name"), Username: r.FormValue("name"), CancelURL: "/users", Fields: passwordFields(true, ""),
 		Text: []string{"Clients that logged in with the old password are disconnected."}}
-	if f.Subject == v.caller.User { // the visitor may lack the permission to list users
+	if f.Subject == v.caller.User {
+		// Visitors who change their own password may not be allowed to list users, so Cancel leads
+		// to the home page instead of /users.
 		f.CancelURL, f.Text = "/", append(f.Text, "Your browser will ask you to log in again.")
 	}
 	return f, nil
@@ -120,7 +122,7 @@ func (a accessAdmin) deleteUser(r *http.Request, v *visitor) (string, error) {
 	return pageURL("/users", "done", "user-deleted"), err
 }
 
-// aclRow is an ACL as the server has listed it.
+// aclRow is one row of the ACL table. It wraps an ACL that the access service has returned.
 type aclRow struct{ *multiraftv1.AccessRule }
 
 // Permission returns "allow" or "deny".
@@ -161,13 +163,14 @@ func (a aclRow) String() string {
 	return fmt.Sprintf("%s %s %s on %s from %s", a.Permission(), a.GetPrincipal(), a.GetOperation(), a.Resource(), a.From())
 }
 
-// Token encodes the ACL for a URL, so that a removal passes back exactly the listed value.
+// Token encodes the ACL for use in a URL. The link that removes an ACL carries the token, so that
+// the removal request names exactly the ACL that was listed.
 func (a aclRow) Token() (string, error) {
 	b, err := proto.Marshal(a.AccessRule)
 	return base64.RawURLEncoding.EncodeToString(b), err
 }
 
-// parseACLToken reverses aclRow.Token.
+// parseACLToken decodes an ACL that aclRow.Token has encoded for a URL.
 func parseACLToken(token string) (aclRow, error) {
 	row := aclRow{&multiraftv1.AccessRule{}}
 	b, err := base64.RawURLEncoding.DecodeString(token)
@@ -226,10 +229,12 @@ func (a accessAdmin) addACL(r *http.Request, v *visitor) (string, error) {
 	rule := &multiraftv1.AccessRule{Principal: field("principal"), Deny: field("permission") == "deny", Operation: field("operation"), Kind: field("kind"),
 		Name: field("resource"), Prefixed: field("pattern") == "prefix", Host: field("host"), HostIsRange: strings.Contains(field("host"), "/")}
 	if rule.GetKind() == acl.Group.String() || rule.GetKind() == acl.TransactionalID.String() {
-		rule.Name = r.FormValue("resource") // these names can start or end with a space
+		// Do not trim the name: consumer group names and transactional IDs can start or end with a
+		// space.
+		rule.Name = r.FormValue("resource")
 	}
-	// The server ignores the name in an ACL for the cluster, which would then be wider than
-	// intended.
+	// Reject a resource name in an ACL for the cluster. The server would ignore the name, so the
+	// ACL would apply more widely than the user intended.
 	if rule.GetKind() == acl.Cluster.String() && !slices.Contains([]string{"", acl.AnyName, acl.ClusterName}, rule.GetName()) {
 		return "", usageError("cannot add the ACL: the cluster has no resource name; leave the name empty, or select another resource type")
 	}

@@ -26,7 +26,8 @@ func fields(pairs ...string) url.Values {
 	return form
 }
 
-// expect requests a page, checks its status and that it contains text, and returns it.
+// expect requests a page and returns its body. It fails the test unless the response has the given
+// status and contains the given text.
 func (r *consoleFixture) expect(status int, text, path string, form url.Values, headers ...string) string {
 	r.Helper()
 	code, page := r.requestPage(path, form, headers...)
@@ -69,7 +70,8 @@ func TestActions(t *testing.T) {
 	}
 }
 
-// checkGuards checks that the forms reject remote visitors and cross-site submissions.
+// checkGuards checks that the console's forms reject submissions from other hosts and from other
+// web sites.
 func checkGuards(r *consoleFixture) {
 	const remote = "X-Forwarded-For: 192.0.2.1"
 	for _, path := range []string{"/edit-setting", "/add-partitions", "/delete-topic", "/undelete-topic", "/delete-group", "/create-user", "/set-password", "/delete-user", "/add-acl", "/remove-acl"} {
@@ -178,8 +180,9 @@ func checkAppend(r *consoleFixture) {
 
 const recordIDPattern = `id="record-(.*?)"`
 
-// checkPaging follows the links between pages in both directions. The records have old timestamps,
-// which must not affect the storage time that is shown and filtered by.
+// checkPaging follows the links between pages in both directions. The records carry timestamps from
+// 1970. The console must ignore these, and display and filter by the time at which the leader
+// stored each record.
 func checkPaging(r *consoleFixture) {
 	_, _, err := r.client.CreateTopic(r.ctx, "paged", 3, 1)
 	must(r, err)

@@ -44,7 +44,9 @@ func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []part
 	defer cancel()
 	resp, err := t.console.logClient.Describe(ctx, req)
 	if err != nil {
-		return // the cached offsets remain usable, and a read that fails reports its own error
+		// Keep the cached offsets. If the partition is unavailable, the following read reports the
+		// error.
+		return
 	}
 	for _, info := range resp.GetPartitions() {
 		if p := remote[info.GetPartition()]; p != nil {
@@ -54,9 +56,9 @@ func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []part
 	}
 }
 
-// readablePartitions refreshes the offsets of partitions, and returns a copy in which each partition
-// ends at its last stable offset. A cursor beyond that offset would skip the records of an open
-// transaction.
+// readablePartitions refreshes the partitions' offsets, and returns a copy in which each partition
+// ends at its last stable offset. Records beyond that offset cannot be read while a transaction is
+// open. If a paging cursor moved past them, they would never be shown.
 func (t topicReader) readablePartitions(ctx context.Context, partitions []partitionStatus) []partitionStatus {
 	t.refreshRemoteOffsets(ctx, partitions)
 	partitions = slices.Clone(partitions)
@@ -68,7 +70,8 @@ func (t topicReader) readablePartitions(ctx context.Context, partitions []partit
 
 // newSource returns a source of the partition's records in [low, high).
 func (t topicReader) newSource(p *partitionStatus, low, high int64, backward bool) *recordSource {
-	// The average size per offset only tunes how much is read at a time.
+	// averageBytes is the estimated size of one record. It only sets how much is read at a time, so
+	// it does not need to be exact.
 	averageBytes := max(1, p.Bytes/max(p.End-p.Start, 1))
 	s := &recordSource{backward: backward, low: max(low, p.Start), high: min(high, p.End), position: low, readLimit: int(max(1, pageBytesMax/averageBytes))}
 	if backward {
@@ -86,7 +89,10 @@ func (t topicReader) newSource(p *partitionStatus, low, high int64, backward boo
 			records = append(records, formatRecord(p.PartitionNumber, r))
 			return len(records) < limit
 		})
-		if req.GetToOffset() < to { // the cached offsets of a remote partition include open transactions
+		if req.GetToOffset() < to {
+			// The read ended before the requested offset, so correct the partition's end. The
+			// cached end offset of a partition on another node can include open transactions, which
+			// cannot be read yet.
 			p.End = min(p.End, req.GetToOffset())
 		}
 		return records, err
@@ -94,8 +100,9 @@ func (t topicReader) newSource(p *partitionStatus, low, high int64, backward boo
 	return s
 }
 
-// resolveCursor converts a position that the user entered to an offset in each partition. If the
-// lookup of a time fails, it returns the partition's start offset and the error.
+// resolveCursor converts a position that the user entered, such as "start" or a time, to an offset
+// in each partition. It also returns one error per partition. If the offset for a time cannot be
+// looked up in a partition, the cursor holds that partition's log start offset.
 func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionStatus, at offsetSpec) (offsetCursor, []error) {
 	cursor, errs := make(offsetCursor, len(partitions)), make([]error, len(partitions))
 	if at.kind == atNewest {
@@ -113,8 +120,10 @@ func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionSt
 	return cursor, errs
 }
 
-// browse reads one page of records into f. The page lies before or after the cursor in the request,
-// or else starts at the given position. The newest record comes first, unless a position is given.
+// browse reads one page of records into f. If the request has a "before" or "after" cursor, the
+// page lies on that side of the cursor. Otherwise the page starts at the position that the user
+// entered. Records are listed oldest first if the user entered a position, and otherwise newest
+// first.
 func (t topicReader) browse(r *http.Request, partitions []partitionStatus, at offsetSpec, f *recordQueryResults) (err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageReadTimeout)
 	defer cancel()
@@ -152,8 +161,9 @@ func (t topicReader) browse(r *http.Request, partitions []partitionStatus, at of
 	return nil
 }
 
-// linkAdjacentPages sets the links of a page that was read from begin, and reports the partitions
-// that could not be read. The position of such a partition does not move, so no record is skipped.
+// linkAdjacentPages sets the links to the older and the newer page. begin is the cursor from which
+// the current page was read. linkAdjacentPages also lists the partitions that could not be read.
+// The links do not move past the unread records of such a partition, so no record is skipped.
 func (t topicReader) linkAdjacentPages(partitions []partitionStatus, begin offsetCursor, sources []*recordSource, f *recordQueryResults) {
 	older, newer := make(offsetCursor, len(sources)), make(offsetCursor, len(sources))
 	var hasOlder, hasNewer bool
@@ -182,8 +192,9 @@ func (t topicReader) pageURL(path string, f *recordQueryResults, side string, cu
 	return pageURL(path, "name", f.Topic, "topic_id", t.topic.GetTopicId(), "partition", f.Partition, "from", f.From, side, cursor)
 }
 
-// tailPage is the template data of the live tail. The script polls NextURL, which returns the same
-// page with only the records that have been appended since.
+// tailPage is the template data of the live tail, a page that shows new records as they arrive. The
+// page's JavaScript polls NextURL. Each response has only the records that were appended since the
+// previous response.
 type tailPage struct {
 	*recordQueryResults
 	NextURL string
@@ -191,14 +202,16 @@ type tailPage struct {
 	SkippedURL string
 }
 
-// serveTail serves the newest records after the cursor in the request. Polling holds no connection
-// or read slot between two requests, and checks the ACLs each time.
+// serveTail serves one poll of the live tail (a page that shows new records as they arrive). It
+// returns the newest records after the cursor in the request. The console uses polling because that
+// holds no server resources between requests, and checks the ACLs on every request.
 func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	t, err := c.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
 	}
-	// A topic without new records is not read, so the read cannot be relied on to deny access.
+	// Check the Read permission explicitly. If the topic has no new records, no Read call is made,
+	// so nothing else would deny access.
 	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
 		return nil, err
 	}
@@ -221,7 +234,8 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 	return &pageToRender{templateName: "tail", title: "Live tail of " + t.GetName(), templateData: p}, nil
 }
 
-// tail reads the newest records after a cursor into page. isPoll is false for the first request.
+// tail fills a live tail page with the newest records that follow the given cursor. isPoll is false
+// when the page is first loaded, and true for the later requests that poll for new records.
 func (t topicReader) tail(ctx context.Context, partitions []partitionStatus, after offsetCursor, isPoll bool, page *tailPage) {
 	ctx, cancel := context.WithTimeout(ctx, pageReadTimeout)
 	defer cancel()

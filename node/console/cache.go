@@ -102,13 +102,14 @@ func (k *resultCache[T]) expireIfUnused() {
 	}
 }
 
-// pendingRefresh lets a page wait for a refresh.
+// pendingRefresh lets a page wait for a background refresh of a cached result.
 type pendingRefresh struct {
 	done            <-chan struct{} // nil if no query is running
 	hasCachedResult bool            // an older value or error is cached
 }
 
-// awaitRefreshes waits briefly for all refreshes to finish.
+// awaitRefreshes waits briefly for cache refreshes to finish. It waits longer for a cache that has
+// no earlier result to show.
 func awaitRefreshes(ctx context.Context, all ...pendingRefresh) {
 	first, cancel := context.WithTimeout(ctx, firstResultTimeout)
 	defer cancel()

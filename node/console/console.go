@@ -23,10 +23,10 @@ type Config struct {
 	Meta func() *metadata.State
 	// Alive reports whether a node has been in contact recently.
 	Alive func(raftcore.NodeID) bool
-	// Who authenticates a request.
+	// Who authenticates an HTTP request and returns the caller.
 	Who func(*http.Request) (access.Caller, error)
-	// Near checks that a request comes from the node's own host, and is called only while
-	// authorization is disabled. It returns nil if the caller may read records and make changes.
+	// Near returns nil if the request comes from the node's own host, which allows the caller to
+	// read records and make changes. It is called only while authorization is disabled.
 	Near func(*http.Request, access.Caller) error
 }
 
@@ -38,7 +38,7 @@ type Console struct {
 	consumerClient      multiraftv1.ConsumerServiceClient
 	accessClient        multiraftv1.AccessServiceClient
 	handler             http.Handler
-	recordReadSemaphore chan struct{} // semaphore for requests that read records
+	recordReadSemaphore chan struct{} // limits concurrent requests that read records
 
 	healthCache      resultCache[*multiraftv1.ClusterHealthResponse]
 	statsCache       resultCache[*clusterStats]
@@ -87,7 +87,8 @@ func (c *Console) Close() {
 // ServeHTTP implements http.Handler.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) { c.handler.ServeHTTP(w, r) }
 
-// historyAndExpiryLoop periodically updates the history and expires unused cached results.
+// historyAndExpiryLoop periodically records cluster events and append rates, and drops cached
+// results that no page has used recently.
 func (c *Console) historyAndExpiryLoop() {
 	t := time.NewTicker(sampleInterval)
 	defer t.Stop()

@@ -209,8 +209,8 @@ func TestSearchResumesFromCursor(t *testing.T) {
 		values = append(values, strings.Repeat("x", i%3)+"Needle")
 	}
 	r.createTopic("hay", values...)
-	// The page reads the end offset from the replica's status, which is published after an append
-	// is acknowledged.
+	// Wait until the page shows all records. The page takes the end offset from the replica's
+	// status, which is updated only after the append has been acknowledged.
 	r.awaitPageContains("/topic?name=hay", "Records</dt><dd>40</dd>")
 	_, page := r.requestPage("/topic?name=hay&find=needle", nil)
 	if !strings.Contains(page, "25 records searched, 25 found. The search paused at offset 25 in partition 0, whose end offset is 40.") {

@@ -1,20 +1,21 @@
 // Package console is the web console that a node serves at / on its HTTP address. It shows the
-// cluster's health with commands to fix problems, and shows and manages topics, records, consumer
-// groups, users and ACLs.
+// cluster's health, with commands to fix problems. It also shows and manages topics, records,
+// consumer groups, users and ACLs.
 //
 //	browser --> Console --> authenticate --> cached results --> pages/*.html
 //	                                     \--> Services.Inside (authorized like any client call)
 //
 // A page must not wait for a node that is down. Results that require other nodes are therefore
 // cached (cache.go): a page shows the latest result with its age, and triggers a refresh in the
-// background. Without page views, no other node is queried. The console samples only local state
-// periodically (history.go), so that it can show recent events afterward.
+// background. The console queries other nodes only when a page is viewed. It also samples this
+// node's own state periodically (history.go), so that it can show recent events.
 //
 // All visitors share the cached results, and each page omits what its visitor may not see. Record
 // reads and all changes run as the visitor, under the same ACLs, limits and quotas as any client.
 //
-// An administrative action is a formAction (form.go): one URL that shows a form and executes it.
+// Each administrative action is a formAction (form.go): one URL that shows a form on GET and
+// executes the action on POST.
 //
-// The only script, static/page.js, refreshes a page in place and polls the live tail. Everything
-// else works without JavaScript.
+// The only script, static/page.js, refreshes a page in place and polls for new records on the live
+// tail page. Everything else works without JavaScript.
 package console

@@ -7,8 +7,9 @@ import (
 )
 
 // formAction is an administrative action with its own URL. A GET request shows the form, and a POST
-// request executes the action. The URL's query identifies the target, because a browser would alter
-// the line breaks of a name in a hidden field.
+// request executes the action. The URL's query names the object to act on. A hidden form field
+// would not work for that, because browsers alter line breaks in field values and a name may
+// contain them.
 type formAction struct {
 	form func(*http.Request, *visitor) (*formPage, error)
 	// execute performs the action as the visitor, and returns the URL of the page to show next.
@@ -17,8 +18,8 @@ type formAction struct {
 
 // formPage is the template data of an action's form.
 type formPage struct {
-	Title   string   // also the label of the submit button
-	Subject string   // name of the action's target, if the target exists already
+	Title   string   // page title, and also the label of the submit button
+	Subject string   // name of the existing topic, user or other object that is acted on
 	Text    []string // paragraphs that explain the action
 	Fields  []formField
 	// ConfirmName is the name that the user must type. It is set only for a destructive action.
@@ -57,7 +58,8 @@ func (a formAction) serveSubmission(w http.ResponseWriter, r *http.Request, v *v
 	}
 	f, formErr := a.form(r, v)
 	if formErr != nil {
-		return nil, err // the action's own error matters more to the user
+		// Report the action's error, which matters more to the user than the form's error.
+		return nil, err
 	}
 	f.SubmitError = errorMessage(err)
 	for i := range f.Fields {
@@ -77,8 +79,9 @@ func (f *formPage) toPage(r *http.Request) *pageToRender {
 	return &pageToRender{templateName: "form", title: f.Title, templateData: f}
 }
 
-// checkConfirmation returns an error unless the user has typed name into the field "confirm". White
-// space is compared as a browser displays it.
+// checkConfirmation returns an error unless the user has typed name into the field "confirm". It
+// ignores differences in white space, because a browser collapses white space when it displays the
+// name.
 func checkConfirmation(r *http.Request, name string) error {
 	collapse := func(s string) string { return strings.Join(strings.Fields(s), " ") }
 	if typed := r.PostFormValue("confirm"); typed == "" || collapse(typed) != collapse(name) {
@@ -90,8 +93,8 @@ func checkConfirmation(r *http.Request, name string) error {
 // pageURL returns a URL with a query of name and value pairs. It omits empty values.
 func pageURL(path string, pairs ...any) string { return path + "?" + string(encodeQuery(pairs...)) }
 
-// noticeTexts maps the query parameter "done" to the confirmation of an action. The texts are
-// fixed, so that a link cannot put other text on a page.
+// noticeTexts maps each value of the query parameter "done" to the message that confirms an action.
+// The messages are fixed, so that a crafted link cannot put other text on a page.
 var noticeTexts = map[string]string{
 	"appended":          "The record was appended.",
 	"setting-changed":   "The setting was changed.",

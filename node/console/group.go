@@ -11,7 +11,7 @@ import (
 type consumerGroupPage struct {
 	*multiraftv1.DescribeConsumerGroupResponse
 	StateName        string
-	Topics           []string // topics that the group consumes or has committed offsets for
+	Topics           []string // topics that the consumer group reads or has committed offsets for
 	Positions        pagedList[consumerPosition]
 	TotalLag         int64 // sum of the lag of all partitions
 	CanModify        bool
@@ -20,7 +20,8 @@ type consumerGroupPage struct {
 
 type consumerPosition struct{ *multiraftv1.ConsumerPosition }
 
-// Cause describes why the group lags in this partition, or returns "" if there is no known cause.
+// Cause describes why the consumer group lags in this partition, or returns "" if there is no known
+// cause.
 func (p consumerPosition) Cause() string {
 	if p.GetLag() == 0 || p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED {
 		return ""

@@ -30,16 +30,17 @@ type clusterEvent struct {
 // endOffsetsSample holds the end offsets and leaders of Raft groups at one time.
 type endOffsetsSample struct {
 	at            time.Time
-	groupStatuses []api.Standing // sorted by group ID
+	groupStatuses []api.Standing // sorted by Raft group ID
 }
 
 // activityHistory holds the recent cluster events and append rates that this node has observed.
 type activityHistory struct {
-	mu                   sync.Mutex
-	events               []clusterEvent      // oldest first
-	localOffsetSamples   [2]endOffsetsSample // the last two samples of local replicas, newest first
-	clusterOffsetSamples [2]endOffsetsSample // the last two samples of all groups, newest first
-	appendRates          []float64           // records per second of the local partitions, oldest first
+	mu                 sync.Mutex
+	events             []clusterEvent      // oldest first
+	localOffsetSamples [2]endOffsetsSample // the last two samples of local replicas, newest first
+	// The last two samples of all Raft groups, newest first.
+	clusterOffsetSamples [2]endOffsetsSample
+	appendRates          []float64 // records per second of the local partitions, oldest first
 	nodeAlive            map[raftcore.NodeID]bool
 	nodeRestartCounters  map[raftcore.NodeID]uint64
 	diskSpaceLevels      map[raftcore.NodeID]multiraftv1.DiskSpace
@@ -52,8 +53,8 @@ func (c *Console) updateActivityHistory(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.recordNodeChanges(c, now)
-	// Compare with the previous sample only if it covers most Raft groups. A sample taken right
-	// after the node started may cover only a few.
+	// Compare with the previous sample only if it covers more than half as many Raft groups as this
+	// one. A sample taken right after the node started may cover only a few.
 	if before := l.localOffsetSamples[0]; 2*len(before.groupStatuses) > len(here.groupStatuses) {
 		l.recordLeaderChanges(before.groupStatuses, here.groupStatuses, now)
 		l.appendRates = append(l.appendRates, appendRateBetween(before, here))
@@ -97,8 +98,8 @@ func (l *activityHistory) recordNodeChanges(c *Console, now time.Time) {
 	l.nodeAlive, l.nodeRestartCounters = alive, starts
 }
 
-// recordLeaderChanges adds events for the Raft groups whose leader has changed. Groups that moved
-// between the same two nodes share one event.
+// recordLeaderChanges adds events for the Raft groups whose leader has changed. Raft groups with
+// the same old leader and the same new leader share one event.
 func (l *activityHistory) recordLeaderChanges(before, now []api.Standing, at time.Time) {
 	type move struct{ from, to raftcore.NodeID }
 	moves := map[move]int{}
@@ -145,8 +146,8 @@ func (l *activityHistory) recordDiskChanges(nodes []nodeStats, now time.Time) {
 	}
 }
 
-// addClusterOffsetSample stores a sample of all Raft groups, and returns an earlier sample from
-// which the caller can compute append rates.
+// addClusterOffsetSample stores a sample of the end offsets of all Raft groups in the cluster. It
+// returns an earlier sample, which the caller compares with the new one to compute append rates.
 func (l *activityHistory) addClusterOffsetSample(now endOffsetsSample) (before endOffsetsSample) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -173,7 +174,8 @@ func appendRateBetween(before, now endOffsetsSample) (all float64) {
 	return all / now.at.Sub(before.at).Seconds()
 }
 
-// copyEventsAndRates returns copies of the events, newest first, and of the rates.
+// copyEventsAndRates returns copies of the recent cluster events, newest first, and of the recent
+// append rates.
 func (l *activityHistory) copyEventsAndRates() ([]clusterEvent, []float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	rowsPerPageMax   = 25 // table rows per page
-	laggingGroupsMax = 5  // lagging consumer groups shown on the home page or a topic page
+	rowsPerPageMax   = 25
+	laggingGroupsMax = 5 // lagging consumer groups shown on the home page or a topic page
 	eventsShownMax   = 8
 	normalLagMsMax   = 10_000 // lag below this is normal for a consumer that commits periodically
 )
@@ -34,11 +34,11 @@ type homePage struct {
 	CreateTopicForm    topicForm
 }
 
-// laggingConsumerGroup is a consumer group with the topic in which its lag is highest.
+// laggingConsumerGroup holds a lagging consumer group and the topic in which its lag is highest.
 type laggingConsumerGroup struct {
 	*multiraftv1.ConsumerGroupSummary
 	MostLaggingTopic *multiraftv1.TopicLag
-	RecordLag        int64 // highest lag in records in any partition of the visible topics
+	RecordLag        int64 // highest lag of any partition that the visitor may see, in records
 }
 
 func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
@@ -54,8 +54,8 @@ func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) 
 	return &pageToRender{templateName: "home", title: "Overview", autoRefresh: true, templateData: h}, nil
 }
 
-// mostLaggingGroups returns the visible consumer groups with the highest lag, and the number of
-// visible groups that are not lagging.
+// mostLaggingGroups returns the consumer groups with the highest lag, and the number of consumer
+// groups that are not lagging. It considers only the consumer groups that the visitor may see.
 func (s *consumerLags) mostLaggingGroups(v *visitor) (all []laggingConsumerGroup, caughtUp int) {
 	if s == nil {
 		return nil, 0
@@ -149,8 +149,8 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 		return paginate[topicStats](nil, r, 0)
 	}
 	query, all := strings.ToLower(r.FormValue("q")), 0
-	// The names come from the metadata, so that the list reflects a creation or deletion before the
-	// statistics are refreshed.
+	// List the topics from the metadata instead of the cached statistics. The list then reflects a
+	// created or deleted topic before the statistics are refreshed.
 	topics := c.cfg.Meta().TopicsByName()
 	found := make([]topicStats, 0, len(topics))
 	for _, t := range topics {

@@ -21,7 +21,7 @@ const (
 	atEnd
 	atOffset
 	atTime
-	atRelativeOffset // a signed difference from the committed offset
+	atRelativeOffset // relative to the consumer group's committed offset, such as +5 or -2
 )
 
 const offsetSpecHelp = "enter \"start\", \"end\", an offset, a UTC time (2026-01-31 12:00) or a duration (15m means 15 minutes ago)"
@@ -54,7 +54,8 @@ func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
 	return offsetSpec{}, usageError(fmt.Sprintf("invalid offset or time %.40q: %s", s, offsetSpecHelp))
 }
 
-// String describes the position as the end of a caption, such as "25 records" + " from offset 7".
+// String returns the position as a suffix for a page's caption. For example, it returns " from
+// offset 7" for the caption "25 records from offset 7".
 func (p offsetSpec) String() string {
 	switch p.kind {
 	case atOffset:

@@ -13,8 +13,9 @@ import (
 // concurrentPartitionReadsMax is the number of partitions that one page reads concurrently.
 const concurrentPartitionReadsMax = 8
 
-// offsetCursor is a position between two pages of records: one offset for each selected partition.
-// Records below the offset are older than the position. The offset itself need not hold a record.
+// offsetCursor marks the boundary between two pages of records. It holds one offset for each
+// selected partition. Records below that offset are on the older side of the boundary. The offset
+// itself may be in a gap, without a record.
 type offsetCursor []int64
 
 // String returns the cursor's form in a URL.
@@ -26,8 +27,8 @@ func (c offsetCursor) String() string {
 	return strings.Join(parts, ".")
 }
 
-// parseOffsetCursor parses the cursor of n partitions. A partition that was added after the cursor
-// was created gets offset 0.
+// parseOffsetCursor parses a cursor such as "40.3.17", which has one offset for each of n
+// partitions. A partition that was added after the cursor was created gets offset 0.
 func parseOffsetCursor(s string, n int) (offsetCursor, error) {
 	cursor, i := make(offsetCursor, n), 0
 	for part := range strings.SplitSeq(s, ".") {
@@ -50,17 +51,19 @@ type recordSource struct {
 	read      rangeReader
 	backward  bool
 	low, high int64           // the offsets in [low, high) have not been read yet
-	buffered  []displayRecord // read but not yet taken, in the order of reading
-	// position separates the records that have been taken from the remaining records.
+	buffered  []displayRecord // read but not yet returned by take, in reading order
+	// position is the offset at the boundary between the records that take has returned and the
+	// remaining records.
 	position  int64
-	readLimit int // the most records to read at a time
+	readLimit int // maximum number of records per read
 	err       error
 }
 
 // hasMore reports whether records may remain.
 func (s *recordSource) hasMore() bool { return len(s.buffered) > 0 || s.low < s.high }
 
-// fill reads up to count records if none is buffered. After an error, the source yields nothing.
+// fill reads up to count records into the buffer, if the buffer is empty. After a read error, fill
+// does nothing.
 func (s *recordSource) fill(ctx context.Context, count int) {
 	if len(s.buffered) > 0 || s.low >= s.high || s.err != nil {
 		return
@@ -83,9 +86,10 @@ func (s *recordSource) fillForward(ctx context.Context, count int) error {
 	return nil
 }
 
-// fillBackward buffers the last records of the range. A log can only be read forward, so
-// fillBackward searches for a final window of offsets that holds between 1 and count records. The
-// number of reads is logarithmic in the size of a gap.
+// fillBackward buffers the last records of the unread range, newest first. A log can only be read
+// forward, and its offsets may have gaps. fillBackward therefore reads a window of offsets at the
+// end of the range, and resizes the window until it holds between 1 and count records. The number
+// of reads is logarithmic in the size of a gap.
 func (s *recordSource) fillBackward(ctx context.Context, count int) error {
 	for floor, window := s.low, int64(count); floor < s.high; {
 		window = min(window, s.high-floor)
@@ -117,15 +121,17 @@ func (s *recordSource) take() displayRecord {
 }
 
 // precedes reports whether the next record of s comes before the next record of other, in the
-// direction of reading. Storage times have a resolution of one second, so timestamps break ties.
+// direction of reading. Records are ordered by the time at which the leader stored them. That time
+// has a resolution of one second, so the records' own timestamps break ties.
 func (s *recordSource) precedes(other *recordSource) bool {
 	a, b := &s.buffered[0], &other.buffered[0]
 	order := cmp.Or(cmp.Compare(a.StoredMs, b.StoredMs), cmp.Compare(a.TimeMs, b.TimeMs), cmp.Compare(a.Partition, b.Partition))
 	return order < 0 != s.backward
 }
 
-// mergeRecords takes up to limit records from the sources, ordered by storage time in the direction
-// of reading. It stops early once the records reach pageBytesMax.
+// mergeRecords takes up to limit records from the sources. It orders them by the time at which the
+// leader stored them: oldest first when reading forward, newest first when reading backward. It
+// stops early once the records reach pageBytesMax.
 func mergeRecords(ctx context.Context, sources []*recordSource, limit int) (page []displayRecord) {
 	forEachConcurrently(len(sources), func(i int) { sources[i].fill(ctx, (limit-1)/len(sources)+1) })
 	for bytes := 0; len(page) < limit && bytes < pageBytesMax; {

@@ -20,7 +20,7 @@ import (
 const (
 	concurrentReadsMax   = 4 // concurrent requests that read records
 	readSlotTimeout      = 2 * time.Second
-	recordsPerPageMax    = 25              // records per page
+	recordsPerPageMax    = 25
 	pageBytesMax         = 4 << 20         // a page ends once its records have this size
 	readResponseBytesMax = 256 << 10       // size limit of one Read response
 	searchTimeMax        = time.Second     // a longer search pauses and offers a link to continue
@@ -49,8 +49,8 @@ func (f *recordQueryResults) autoRefreshes() bool {
 	return f == nil || f.Query == "" && f.From == "" && !f.IsLaterPage
 }
 
-// addReadProblem reports a partition that cannot be read. It keeps the first problemsShownMax
-// reports.
+// addReadProblem adds a message to the page about a partition that cannot be read. Only the first
+// problemsShownMax partitions are listed.
 func (f *recordQueryResults) addReadProblem(partition uint32, err error) {
 	switch {
 	case len(f.Problems) < problemsShownMax:
@@ -75,7 +75,8 @@ func (c *Console) browseOrSearchRecords(r *http.Request, v *visitor, t *metav1.T
 	case atEnd:
 		place.kind = atNewest
 	case atTime:
-		place.value = time.UnixMilli(place.value).Truncate(time.Second).UnixMilli() // as precise as the times shown
+		// Round down to whole seconds, because the page shows storage times in whole seconds.
+		place.value = time.UnixMilli(place.value).Truncate(time.Second).UnixMilli()
 	case atRelativeOffset:
 		err = usageError("relative offsets such as +100 are not supported when browsing records: " + offsetSpecHelp)
 	}
@@ -131,12 +132,15 @@ func (p *partitionStatus) newReadRequest(t *metav1.Topic, at offsetSpec) *multir
 	return req
 }
 
-// leaderEpochMax is the highest leader epoch. A node that does not support ReadRequest.log_times
-// returns epochs instead of times, and no time is this low.
+// leaderEpochMax is the highest possible leader epoch. With ReadRequest.log_times, a node puts each
+// batch's storage time, in Unix seconds, in the batch's leader epoch field. Older nodes ignore that
+// option and return real epochs. Every storage time is above leaderEpochMax, which distinguishes
+// the two cases.
 const leaderEpochMax = 1_500_000_000
 
 // scanRecords calls f for each record that req selects, until f returns false. It returns the
-// offset after the last record passed to f. It lowers req.ToOffset to the end of the partition.
+// offset at which a later scan should continue. It also sets req.ToOffset to the end offset that
+// the server reports, which can be lower than the requested one.
 func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest, f func(*storedRecord) bool) (next int64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -182,8 +186,9 @@ func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest,
 	}
 }
 
-// searchRecords scans the partitions one by one for the search text, for up to searchTimeMax. To
-// resume a paused search, pass its "PARTITION.OFFSET" as resumeAt.
+// searchRecords scans the partitions one by one for the search text. The search pauses after
+// searchTimeMax and stores its position, as "PARTITION.OFFSET", in f.ResumeSearchAt. To continue
+// the search, pass that position as resumeAt.
 func (c *Console) searchRecords(v *visitor, t *metav1.Topic, partitions []partitionStatus, at offsetSpec, resumeAt string, f *recordQueryResults) {
 	var from, offset int64 = 0, -1
 	if resumeAt != "" {

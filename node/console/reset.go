@@ -89,8 +89,9 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 	return &pageToRender{templateName: "reset", title: "Reset offsets of " + p.Group, templateData: p}, nil
 }
 
-// resolveOffset converts the position that the user entered to an offset in one partition. If no
-// record is at that position, it returns the next stored offset, or the end of the partition.
+// resolveOffset converts the position that the user entered to an offset in one partition. The
+// result is between the partition's start and end offsets. A time resolves to the first record
+// stored at or after that time, or to the end offset if there is no such record.
 func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset, to offsetSpec) (int64, error) {
 	switch to.kind {
 	case atStart:

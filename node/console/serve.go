@@ -46,12 +46,13 @@ type pageLayout struct {
 	Page        any
 }
 
-// pageToRender is a page to render. A handler that has written its own response returns a nil view.
+// pageToRender is the result of a page handler: the template to render and its data. A handler that
+// has written its own response returns a nil *pageToRender.
 type pageToRender struct {
 	templateName, title string
 	autoRefresh         bool
 	templateData        any
-	httpStatus          int // HTTP status; 0 means 200
+	httpStatus          int // 0 means 200
 }
 
 // pageFunc handles a request of an authenticated visitor.
@@ -101,7 +102,8 @@ func (c *Console) routes() http.Handler {
 	return withCrossOriginProtection(mux)
 }
 
-// requireReadAndModify guards the handlers that read records, users or ACLs, or make changes.
+// requireReadAndModify wraps a handler that reads records, users or ACLs, or makes changes. The
+// wrapper rejects visitors who may only view the cluster's status.
 func requireReadAndModify(next pageFunc) pageFunc {
 	return func(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 		if !v.canReadRecordsAndModify {
@@ -111,7 +113,7 @@ func requireReadAndModify(next pageFunc) pageFunc {
 	}
 }
 
-// pageHandler authenticates the visitor, calls the page function, and renders the view or error
+// pageHandler authenticates the visitor, calls the page function, and renders the page or error
 // that the function returns.
 func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {

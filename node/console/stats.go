@@ -21,7 +21,7 @@ type clusterStats struct {
 	LeaderlessPartitions int
 	RecordsPerSecond     float64
 	Bytes                int64
-	groupStatuses        []api.Standing // sorted by group ID
+	groupStatuses        []api.Standing // sorted by Raft group ID
 	outOfSyncNodes       map[raftcore.GroupID][]raftcore.NodeID
 	oldestTransactions   map[raftcore.GroupID]*multiraftv1.OldestTransaction
 }
@@ -43,12 +43,13 @@ type topicStats struct {
 	// replicas than the replication factor.
 	UnderReplicatedPartitions int
 	ReplicationKnown          bool // false until the status of every partition has been queried
-	// Records is the sum of the partitions' offset ranges. If offsets have gaps, the topic has
-	// fewer records.
+	// Records is the sum of end offset minus start offset over all partitions. It overstates the
+	// number of records if offsets have gaps, as after compaction.
 	Records          int64
 	Bytes            int64
 	RecordsPerSecond float64 // negative if not known yet
-	// The consumer group with the highest lag; set only when needed.
+	// Lag is the consumer group with the highest lag in the topic. listTopics sets it only for the
+	// topics that it displays or sorts by lag.
 	Lag *consumerGroupLag
 }
 
@@ -81,7 +82,8 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 	return f, nil
 }
 
-// summarizeTopic totals a topic's partitions, and derives its rate from two samples.
+// summarizeTopic sums the statistics of a topic's partitions. It computes the append rate from the
+// growth of the end offsets between the two samples.
 func (f *clusterStats) summarizeTopic(t *metav1.Topic, before, now endOffsetsSample) topicStats {
 	all := topicStats{Name: t.GetName(), Partitions: len(t.GetPartitions()), RecordsPerSecond: -1, ReplicationKnown: true}
 	seconds := now.at.Sub(before.at).Seconds()
@@ -102,10 +104,12 @@ func (f *clusterStats) summarizeTopic(t *metav1.Topic, before, now endOffsetsSam
 	return all
 }
 
-// statsOf returns the totals of a topic. They are unknown if f is nil or older than the topic.
+// statsOf returns the statistics of a topic. If f is nil or was fetched before the topic was
+// created, only the topic's name and partition count are known.
 func (f *clusterStats) statsOf(t *metav1.Topic) topicStats {
 	if f != nil {
-		// A topic keeps its ID if it is undeleted under another name.
+		// Compare the name too, because a deleted topic that is restored under a new name keeps its
+		// ID.
 		if sum, ok := f.topicsByID[t.GetTopicId()]; ok && sum.Name == t.GetName() {
 			return sum
 		}

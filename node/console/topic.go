@@ -49,12 +49,14 @@ type partitionStatus struct {
 	InSyncCount     int
 	HasStatus       bool
 	hasLocalReplica bool
-	// OldestTransaction holds back the partition's last stable offset. It is nil if none does.
+	// OldestTransaction is the oldest open transaction, which keeps the partition's last stable
+	// offset from advancing. It is nil if there is no such transaction.
 	OldestTransaction *multiraftv1.OldestTransaction
-	// unstableOffsets is the number of offsets from the last stable offset to End. It is 0 in the
-	// cached status of another node's replica.
+	// unstableOffsets is the number of offsets from the last stable offset to End. It is 0 if the
+	// partition has no local replica and its status comes from the cache.
 	unstableOffsets int64
-	// BlockingID is the transactional ID of OldestTransaction, if the visitor may describe it.
+	// BlockingID is the transactional ID of OldestTransaction. It is set only if the visitor has
+	// the Describe permission for that ID.
 	BlockingID string
 	// Replication is "in sync", "under-replicated" or "no leader". It is empty if the status of the
 	// replicas has not been queried yet.
@@ -95,8 +97,9 @@ func (p topicPage) ResumeSearchQuery(position string) template.URL {
 }
 
 // requestedTopic returns the topic that a request names. A visitor without the Describe permission
-// gets the same error whether or not the topic exists. If the request has a topic_id, the topic
-// must have that ID, so that an old form or link cannot affect a re-created topic.
+// gets the same error whether or not the topic exists. If the request has a topic_id parameter, the
+// topic must have that ID. This keeps an old form or link from affecting a newer topic with the
+// same name.
 func (c *Console) requestedTopic(r *http.Request, v *visitor) (*metav1.Topic, error) {
 	name := cmp.Or(r.FormValue("name"), r.FormValue("topic"))
 	if err := c.cfg.Gate.May(v.ctx, acl.Describe, acl.Resource{Kind: acl.Topic, Name: name}); err != nil {
@@ -323,9 +326,9 @@ func (c *Console) serveTransferLeader(w http.ResponseWriter, r *http.Request, v 
 	return nil, nil
 }
 
-// serveAppend appends one record with tracing enabled, and redirects to the page of that trace.
-// Without a partition number, the key selects the partition. Without either, the record goes to
-// partition 0.
+// serveAppend appends one record with tracing enabled, and redirects to the page of that trace. If
+// the form has no partition number, the record's key selects the partition. If the form has no key
+// either, the record goes to partition 0.
 func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	t, err := c.requestedTopic(r, v)
 	if err != nil {
@@ -349,7 +352,9 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 	if err != nil {
 		return nil, err
 	}
-	if !v.canSeeAllResources { // the visitor may not see traces
+	if !v.canSeeAllResources {
+		// Visitors need permission to see all resources to view a trace, so return to the topic's
+		// page instead.
 		http.Redirect(w, r, pageURL("/topic", "name", t.GetName(), "done", "appended"), http.StatusSeeOther)
 		return nil, nil
 	}
@@ -358,7 +363,8 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 	return nil, nil
 }
 
-// newTraceContext returns a random trace context. A request that carries one is always traced.
+// newTraceContext returns a random trace context. A request that carries a trace context is always
+// traced.
 func newTraceContext() (at trace.Context) {
 	_, _ = rand.Read(at.TraceID[:]) // crypto/rand.Read never fails
 	_, _ = rand.Read(at.SpanID[:])

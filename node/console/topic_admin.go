@@ -19,7 +19,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// After a change, the console waits up to metadataWaitMax for the change to reach this node.
+// After a topic has been changed, the console waits up to metadataWaitMax for the change to appear
+// in this node's copy of the cluster metadata.
 const (
 	metadataWaitMax      = 2 * time.Second
 	metadataPollInterval = 5 * time.Millisecond
@@ -54,7 +55,9 @@ func (a topicAdmin) topicToChange(r *http.Request, v *visitor) (*metav1.Topic, e
 		return nil, err
 	}
 	t, err := a.console.requestedTopic(r, v)
-	if access.IsDeniedByACL(err) { // the request never reaches the services, which log all other actions
+	if access.IsDeniedByACL(err) {
+		// Record the denial in the audit log here. The gRPC services normally do that, but this
+		// request never reaches them.
 		a.console.cfg.Gate.Note(access.Event{Who: v.caller, Act: "submit-form " + r.URL.Path, Decision: access.Refused, Why: err, Operation: "submit-form", Target: r.URL.Path})
 	}
 	return t, err
@@ -73,7 +76,8 @@ type settingRow struct {
 	EditURL             string // empty if the setting cannot be changed
 }
 
-// settingRows returns every setting of the server's settings table with its value in t.
+// settingRows returns the rows of the settings page of topic t. Each row holds one Kafka topic
+// setting and its value in t.
 func (a topicAdmin) settingRows(v *visitor, t *metav1.Topic) (rows []settingRow, err error) {
 	// The default of max.message.bytes is the node's record size limit, which Describe returns.
 	described, err := a.console.logClient.Describe(v.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: t.GetTopicId()}, Partitions: []uint32{0}})
@@ -157,7 +161,9 @@ func (a topicAdmin) editSetting(r *http.Request, v *visitor) (string, error) {
 	}
 	change := &multiraftv1.TopicSetting{Name: r.FormValue("setting")}
 	if _, ok := settings.FindByName(change.GetName()); !ok {
-		return "", errUnknownSetting(change.GetName()) // the server would ignore a reset of this name
+		// Reject the name here, because the server silently ignores a request to reset an unknown
+		// setting.
+		return "", errUnknownSetting(change.GetName())
 	}
 	if r.FormValue("reset") == "" {
 		change.Value = new(r.FormValue("value"))
@@ -281,7 +287,9 @@ func (a topicAdmin) undeleteTopic(r *http.Request, v *visitor) (string, error) {
 		return "", err
 	}
 	a.console.awaitTopicChange(v.ctx, resp.GetTopicId(), func(t *metav1.Topic) bool { return t != nil })
-	if resp.GetRulesLeft() > 0 { // the visitor may have no permission on the new name
+	if resp.GetRulesLeft() > 0 {
+		// Some ACLs were not copied to the topic's new name, so the visitor may not be allowed to
+		// see the topic. Show the home page instead.
 		return pageURL("/", "done", "undeleted-no-acls"), nil
 	}
 	return pageURL("/topic", "name", resp.GetName(), "done", "topic-undeleted"), nil

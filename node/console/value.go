@@ -20,8 +20,8 @@ const (
 // displayValue is a record key, value or header value, formatted for display.
 type displayValue struct {
 	Kind      string // "null", "empty", "text", "JSON" or "binary"
-	Preview   string // one line
-	Expanded  string // empty if Preview shows everything
+	Preview   string // one-line form of the value
+	Expanded  string // longer form; empty if Preview shows the whole value
 	Truncated bool   // true if Expanded is truncated
 	Bytes     int
 }
@@ -91,7 +91,7 @@ type storedRecord struct {
 type displayRecord struct {
 	Partition      uint32
 	Offset         int64
-	StoredMs       int64 // see storedRecord
+	StoredMs       int64 // when the leader stored the record, in Unix milliseconds
 	TimeMs         int64 // the record's own timestamp; negative if the record has none
 	Key            displayValue
 	Value          displayValue
