@@ -55,7 +55,8 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 	item := &multiraftv1.AppendItem{TopicId: t.GetTopicId(), Partition: uint32(partition), Traceparent: r.Header.Get("Traceparent"),
 		Content: &multiraftv1.AppendItem_Batch{Batch: batch}}
 	resp, err := h.logClient.AppendOnce(r.Context(), &multiraftv1.AppendOnceRequest{Item: item})
-	if status.Code(err) == codes.Aborted { // the append's outcome is unknown: report a timeout
+	if status.Code(err) == codes.Aborted {
+		// Aborted means that the append may or may not have been stored. Report that as a timeout.
 		err = status.Error(codes.DeadlineExceeded, status.Convert(err).Message())
 	}
 	if err != nil {
@@ -67,8 +68,8 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 }
 
 // encodeBatch returns a record batch with the values in body. Every record has the key, headers and
-// timestamp of template. A few bytes of body can yield a large record, so encodeBatch stops as soon
-// as the batch exceeds batchBytesMax.
+// timestamp of template. Because these are repeated for every line, a small body can expand to a
+// huge batch. encodeBatch therefore fails as soon as the batch exceeds batchBytesMax.
 func encodeBatch(template recordbatch.Record, body []byte, split string) ([]byte, error) {
 	var batch recordbatch.Builder
 	switch split {

@@ -78,7 +78,8 @@ const (
 // readBody reads a request body of at most bodyBytesMax bytes.
 func readBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) ([]byte, error) {
 	conn, from := http.NewResponseController(w), http.MaxBytesReader(w, r.Body, bodyBytesMax)
-	body := bytes.NewBuffer([]byte{}) // an empty body is an empty value, not a null one
+	// Not nil, so that an empty body is not stored as a null value.
+	body := bytes.NewBuffer([]byte{})
 	for deadline := time.Now().Add(timeout); ; deadline = deadline.Add(time.Second) {
 		if err := conn.SetReadDeadline(deadline); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return nil, err

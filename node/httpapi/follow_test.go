@@ -15,8 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// Every event ID must hold the offsets of all partitions, and the stream must send an ID before the
-// first record.
+// The ID of every server-sent event must hold the offsets of all partitions, so that a client can
+// resume from it. The stream must send an ID even before the first record.
 func TestEventIDHoldsAllPartitionOffsets(t *testing.T) {
 	s := &sseStream{params: readParams{partitions: []int{0, 1}, recordLimit: 1}, nextOffsets: []int64{7, 1}, events: make(chan partitionReadEvent, 1)}
 	s.events <- partitionReadEvent{partitionIndex: 1, record: &recordbatch.Record{Offset: 1}, nextOffset: 2}
@@ -27,8 +27,8 @@ func TestEventIDHoldsAllPartitionOffsets(t *testing.T) {
 	}
 }
 
-// A browser's EventSource reconnects only after status 200, so transient errors must be sent with
-// that status.
+// A browser's EventSource reconnects only if the response had status 200. Reject must therefore
+// send it transient errors with status 200.
 func TestRejectLetsEventSourceReconnect(t *testing.T) {
 	for _, c := range []struct {
 		accept     string

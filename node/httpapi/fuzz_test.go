@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// FuzzPlaces checks that every accepted from parameter and Last-Event-ID yields a valid start
-// position.
+// FuzzPlaces fuzzes the "from" URL parameter and the Last-Event-ID header. Every value that is
+// accepted must yield a valid start position.
 func FuzzPlaces(f *testing.F) {
 	for _, s := range [][2]string{{"start", ""}, {"-10", "1,2"}, {"2026-12-24T07:00:00Z", ",5"}, {"x", "9223372036854775808,1"}, {"-9223372036854775808", "-1,0"}} {
 		f.Add(s[0], s[1])

@@ -29,7 +29,7 @@ func TestReadCompactedTopic(t *testing.T) {
 	const empty, tombstone = `"key":"empty","value":""`, `"key":"deleted","value":null`
 	for _, x := range []struct {
 		query, lastEventID string
-		want               []string // one part of each record
+		want               []string // an expected substring of each record
 	}{
 		{"", "", []string{empty, tombstone}},
 		{"?limit=2", "", []string{`"offset":1,`, `"offset":3,`}},

@@ -21,7 +21,7 @@ import (
 const (
 	concurrentAppendsMax = 32
 	concurrentReadsMax   = 32
-	bodyBytesMax         = 8 << 20 // the node's record size limit also applies to each record
+	bodyBytesMax         = 8 << 20 // each record is also subject to the node's record size limit
 	batchBytesMax        = 8 << 20 // equals the node's batch size limit
 )
 
@@ -30,7 +30,7 @@ type Handler struct {
 	mux                            *http.ServeMux
 	logClient                      multiraftv1.LogServiceClient
 	adminClient                    multiraftv1.AdminServiceClient
-	appendSemaphore, readSemaphore chan struct{} // semaphores that limit concurrent requests
+	appendSemaphore, readSemaphore chan struct{} // limit concurrent appends and reads
 }
 
 // New returns a handler that calls the log and admin services through conn.
@@ -56,7 +56,7 @@ func (h *Handler) routes() []route {
 // route is one endpoint of the API.
 type route struct {
 	pattern    string   // in the syntax of http.ServeMux
-	parameters []string // the names of the query parameters; serve receives no others
+	parameters []string // the accepted query parameters; serve receives only these
 	serve      queryHandler
 }
 

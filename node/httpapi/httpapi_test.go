@@ -32,7 +32,7 @@ func newFixture(t *testing.T) *httpAPIFixture {
 	n, c := cluster.Nodes[1], cluster.Client(client.Config{})
 	_, _, err := c.CreateTopic(ctx, "t", 2, 1)
 	must(t, err)
-	for p := range 2 { // the appends also wait for both partitions to have leaders
+	for p := range 2 { // Each append also waits until its partition has a leader.
 		_, err := c.AppendOnce(ctx, "t", p, client.Record{Value: fmt.Appendf(nil, "first of %d", p)})
 		must(t, err)
 	}
@@ -127,7 +127,8 @@ func TestInvalidRequestsExplainError(t *testing.T) {
 	for _, path := range []string{"?%", "/t/records?from=%zz", "/t/records?limit=1&limit=2", "/t/records?follow=maybe"} {
 		s.wantResponse("GET", "/v1/topics"+path, "", 400, "")
 	}
-	// Without the batch size check, these lines would expand to 100 GB.
+	// Each line becomes a record with the 100 kB key. Without the batch size check, the batch would
+	// grow to 100 GB.
 	s.wantResponse("POST", "/v1/topics/t/records?split=lines&key="+strings.Repeat("k", 100_000), strings.Repeat("\n", 1<<20), 400, "batch size limit")
 	valid := gzipped(t, "x")
 	for _, body := range []string{"", "plain text, not gzip", valid[:len(valid)-1], valid + "trailing bytes", valid[:len(valid)-8] + "checksum"} {

@@ -40,8 +40,8 @@ func fetchOpenAPI(t *testing.T) (doc openAPI) {
 	return doc
 }
 
-// The document must list exactly the routes that are served, with exactly their path and query
-// parameters.
+// openapi.json must list exactly the routes that the handler serves, and exactly the path and query
+// parameters of each route.
 func TestOpenAPIMatchesRoutes(t *testing.T) {
 	doc, documented, served := fetchOpenAPI(t), map[string][]string{}, map[string][]string{}
 	for urlPath, operations := range doc.Paths { // map order does not matter

@@ -23,8 +23,8 @@ const (
 	unknownNameBytesMax = 64
 )
 
-// parseQuery returns the parameters of a query string that are listed in known, and the sorted
-// names of the others. A known parameter may be repeated only with the same value.
+// parseQuery parses a query string. It returns the parameters that are listed in known, and the
+// sorted names of all other parameters. A known parameter may be repeated only with the same value.
 func parseQuery(rawQuery string, known []string) (q url.Values, unknown []string, err error) {
 	if q, err = url.ParseQuery(rawQuery); err != nil {
 		return nil, nil, fmt.Errorf("invalid query string: %w; write %% as %%25 and ; as %%3B", err)
@@ -84,7 +84,8 @@ func parseRecordHeaders(values []string) (headers []recordbatch.Header, err erro
 		return nil, fmt.Errorf("the request sets %d record headers, but the limit is %d", len(values), recordHeadersMax)
 	}
 	for _, text := range values {
-		if text == "" { // as for other parameters, an empty value selects the default
+		if text == "" {
+			// An empty value counts as an omitted parameter, as it does for all other parameters.
 			continue
 		}
 		name, value, ok := strings.Cut(text, ":")

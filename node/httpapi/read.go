@@ -142,8 +142,9 @@ func (h *Handler) readPartition(ctx context.Context, params readParams, partitio
 	}
 }
 
-// forEachRecord calls f for each record of the batch at or after offset from, and returns the next
-// offset. Earlier records are skipped, because the first batch of a read may start before from.
+// forEachRecord calls f for each record of the batch whose offset is at least the from argument,
+// and returns the next offset to read. Earlier records are skipped, because the first batch of a
+// read may begin before the requested offset.
 func forEachRecord(batch []byte, from int64, f func(*recordbatch.Record) error) (next int64, err error) {
 	records, err := recordbatch.Decode(bytes.Clone(batch))
 	if err != nil {
