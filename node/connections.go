@@ -16,7 +16,8 @@ const (
 	connectionFilesDivisor  = 2
 )
 
-// clientConnectionLimit returns the limit on client connections. Zero selects the server's default.
+// clientConnectionLimit returns the limit on client connections. A result of 0 makes the gRPC
+// server use its default.
 func (c *Config) clientConnectionLimit() int {
 	memoryBytes, openFilesMax := systemLimits()
 	if limit := debug.SetMemoryLimit(-1); c.MemoryBytes > 0 {

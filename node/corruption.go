@@ -10,9 +10,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// A node refuses to run if its replica of the metadata group is corrupt. That replica cannot be
-// replaced, because its replica ID is the node ID. A node also refuses to run if data that all Raft
-// groups share is corrupt. Corruption in any other group stops only that replica, which is replaced
+// A node refuses to run in two cases of corruption:
+//
+//   - Its replica of the metadata Raft group is corrupt. That replica cannot be replaced, because a
+//     replacement needs a new replica ID, and a metadata replica's ID is always the node ID.
+//   - Data that all Raft groups share is corrupt.
+//
+// Corruption in any other Raft group stops only the affected replica, which is replaced
 // automatically.
 
 // withRecoveryHint adds the commands for replacing the node to a corruption error. Other errors are

@@ -31,7 +31,8 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 		t.Fatalf("mounting a tmpfs: %v", err)
 	}
 	t.Cleanup(func() {
-		if err := syscall.Unmount(disk, syscall.MNT_DETACH); err != nil { // a failed store keeps its files open
+		// Detach lazily, because a store that has failed keeps its files open.
+		if err := syscall.Unmount(disk, syscall.MNT_DETACH); err != nil {
 			t.Errorf("unmounting: %v", err)
 		}
 	})
@@ -78,8 +79,9 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 	}
 }
 
-// startWithFakeFreeSpace starts a node whose disk monitor always sees free space. The reported
-// total is small, to keep the reserve file small.
+// startWithFakeFreeSpace starts a node whose disk monitor always sees plenty of free space. The
+// fake disk's total size is small, because it determines the size of the reserve file (a
+// placeholder for emergency disk space).
 func startWithFakeFreeSpace(ctx context.Context, t *testing.T, dir, peer string) (*Node, *client.Client) {
 	t.Helper()
 	plenty := func(string) (uint64, uint64, error) { return 1 << 40, 1 << 20, nil }
@@ -121,7 +123,8 @@ func appendUntilFailure(ctx context.Context, t *testing.T, n *Node, c *client.Cl
 	return acked
 }
 
-// ignoreStoreInUse ignores ErrStoreInUse, which is expected after a storage failure.
+// ignoreStoreInUse returns nil for ErrStoreInUse, which is expected after a storage failure. It
+// returns other errors unchanged.
 func ignoreStoreInUse(err error) error {
 	if errors.Is(err, ErrStoreInUse) {
 		return nil

@@ -10,12 +10,14 @@ import (
 
 // excludedByRecoveryFile marks the data directory of a node that a disaster recovery has removed
 // from the cluster. A node refuses to start on such a directory. Otherwise the removed nodes could
-// form a majority while the recovered nodes are down, and acknowledge records that are then lost.
-// Older builds also refuse the directory, because they reject unknown files.
+// form a majority of the old cluster while the recovered nodes are down. They would then
+// acknowledge records that are later lost. Older builds also refuse the directory, because they
+// reject unknown files.
 const excludedByRecoveryFile = "EXCLUDED-BY-RECOVERY"
 
-// failAsExcludedByRecovery marks the data directory as excluded and fails the node. It is called
-// when a peer reports that the cluster was recovered without this node's data.
+// failAsExcludedByRecovery marks the data directory as excluded from the cluster, and stops the
+// node with an error. It is called when a peer reports that a disaster recovery has rebuilt the
+// cluster without this node's data.
 func (r *registration) failAsExcludedByRecovery(peer uint64) {
 	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s) in a disaster recovery. This node is no longer part of the cluster and "+
 		"must not be started again. Start a replacement with --join on an empty data directory", peer, r.cfg.DataDir)
@@ -27,7 +29,8 @@ func (r *registration) failAsExcludedByRecovery(peer uint64) {
 	r.fail(&DataError{reason})
 }
 
-// checkNotExcludedByRecovery returns a *DataError if dir contains excludedByRecoveryFile.
+// checkNotExcludedByRecovery returns a *DataError if the data directory dir has the marker file of
+// a node that a disaster recovery has excluded from the cluster.
 func checkNotExcludedByRecovery(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, excludedByRecoveryFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -38,8 +41,9 @@ func checkNotExcludedByRecovery(dir string) error {
 		"Start a replacement with --join on an empty data directory", dir, excludedByRecoveryFile)}
 }
 
-// ReadmitOffline allows a node to start again on a data directory that an earlier recovery
-// excluded. Call it after a recovery has been applied to that directory.
+// ReadmitOffline lets a node start again on a data directory that an earlier disaster recovery
+// excluded from the cluster. It deletes the file that marks the exclusion. Call it after a new
+// recovery has been applied to the directory.
 func ReadmitOffline(dir string) error {
 	if err := os.Remove(filepath.Join(dir, excludedByRecoveryFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -9,8 +9,8 @@ import (
 )
 
 // A topic can be created with a nonzero first offset. Every replica must start at that offset,
-// including replicas created from a snapshot. The offset must survive restarts, with or without
-// records.
+// including replicas created from a snapshot. The offset must survive restarts, even if the topic
+// has no records.
 func TestReplicasStartAtTopicFirstOffset(t *testing.T) {
 	t.Parallel()
 	const first = 1 << 40

@@ -38,9 +38,11 @@ const (
 // messages) to dispatch.Core only as fast as the actors process them. Mailboxes are unbounded, so a
 // fast peer could otherwise exhaust the memory and delay the messages of all other peers.
 //
-// A known peer waits only for its own frames. The connection's flow control then slows the peer
-// down, until the peer starts to drop appends (invariant 21 in docs/invariants.md). Unknown peers
-// share one limit and are also rate limited. Large frames are delivered in pieces.
+// Each peer that is registered in the cluster metadata has its own limit on queued bytes. At the
+// limit, the node stops reading that peer's frames. The connection's flow control then slows the
+// peer down, until the peer starts to drop its AppendEntries messages (invariant 21 in
+// docs/invariants.md). All unregistered peers share one limit, and are also rate limited. Large
+// frames are delivered in pieces.
 type inboundFrameLimiter struct {
 	*dispatch.Core
 	// deliverFrame passes a frame to the actors and calls done once they have processed it. Tests
@@ -49,7 +51,8 @@ type inboundFrameLimiter struct {
 	ctx          context.Context // canceled when the node stops
 	// isRegisteredNode reports whether a node is registered in the cluster metadata.
 	isRegisteredNode func(node uint64) bool
-	// Rate limit shared by unknown peers.
+	// unknownPeerRateLimiter is shared by all peers that are not registered in the cluster
+	// metadata.
 	unknownPeerRateLimiter transport.RateLimiter
 
 	mu                sync.Mutex
@@ -61,8 +64,9 @@ func newInboundFrameLimiter(ctx context.Context, c *dispatch.Core, isKnown func(
 	return &inboundFrameLimiter{Core: c, deliverFrame: c.FrameThen, ctx: ctx, isRegisteredNode: isKnown, unknownPeerRateLimiter: transport.RateLimiter{BytesPerSecond: unknownPeersBytesPerSecond}, queuedBytesByPeer: map[uint64]int64{}}
 }
 
-// Frame implements transport.Receiver. It blocks while the peer has too many bytes queued. A peer
-// with nothing queued may always deliver one piece of a frame, whatever its size.
+// Frame implements transport.Receiver. It blocks while the peer has too many bytes queued. A large
+// frame is split into pieces. If the peer has nothing queued, its next piece is admitted even if
+// the piece exceeds the limit.
 func (i *inboundFrameLimiter) Frame(from uint64, f *raftv1.Frame) {
 	peerKey := from
 	if !i.isRegisteredNode(from) {
@@ -77,10 +81,10 @@ func (i *inboundFrameLimiter) Frame(from uint64, f *raftv1.Frame) {
 	}
 }
 
-// splitFrame splits a frame into smaller frames of at most splitFrameMessagesMax messages, so that
-// each is processed quickly. Heartbeats come first, then Raft messages, then control messages. The
-// last frame carries the sender's node status report. A Raft group's trace contexts go in the first
-// frame that has a message for that group.
+// splitFrame splits a frame (a batch of messages from one peer) into smaller frames of at most
+// splitFrameMessagesMax messages, so that each is processed quickly. Heartbeats come first, then
+// Raft messages, then control messages. The last frame carries the sender's node status report. A
+// Raft group's trace contexts go in the first frame that has a message for that Raft group.
 func splitFrame(f *raftv1.Frame) (all []*raftv1.Frame) {
 	if len(f.GetHeartbeats())+len(f.GetEnvelopes())+len(f.GetControls()) <= splitFrameMessagesMax {
 		return []*raftv1.Frame{f}

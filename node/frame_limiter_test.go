@@ -42,7 +42,8 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 		}
 		i.Frame(2, frameWithEntryBytes(1000))
 		i.Frame(2, frameWithEntryBytes(1000))
-		i.Frame(11, frameWithEntryBytes(peerQueuedBytesMax)) // all unknown peers share one limit
+		// IDs 11 and 12 are unregistered peers, which all share one limit.
+		i.Frame(11, frameWithEntryBytes(peerQueuedBytesMax))
 		go func() { i.Frame(12, frameWithEntryBytes(1)); through.Add(10) }()
 		synctest.Wait()
 		if through.Load() != 0 || len(done[1]) != 1 || len(done[2]) != 2 || len(done[11]) != 1 {

@@ -10,9 +10,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// FuzzParseBootstrap checks that a parsed --bootstrap list has a canonical form that parses to the
-// same list. Nodes rely on that when they compare the list's hash during bootstrap. The test also
-// validates a Config with the list.
+// FuzzParseBootstrap checks that a parsed --bootstrap list can be formatted canonically, and that
+// the result parses to the same list. Nodes rely on the canonical form, because they compare hashes
+// of their lists during bootstrap. The test also validates a Config with the list.
 func FuzzParseBootstrap(f *testing.F) {
 	for _, s := range []string{
 		"1=127.0.0.1:7081,2=127.0.0.1:7082,3=127.0.0.1:7083", "2=b:1,1=a:1", "1=a:1", "1=[::1]:1", "01=a:1", "", ",", "1=a:1,", "1=a:1,1=b:1", "0=a:1", "1", "=a:1",
@@ -43,8 +43,8 @@ func FuzzParseBootstrap(f *testing.F) {
 	})
 }
 
-// checkBootstrapConfig checks that Validate either returns a *UsageError or accepts only a
-// --bootstrap list with valid, distinct addresses.
+// checkBootstrapConfig checks the result of c.Validate. An error must be a *UsageError. If there is
+// no error, the --bootstrap list must have valid, distinct addresses.
 func checkBootstrapConfig(t *testing.T, c Config) {
 	if err := c.Validate(); err != nil {
 		var usage *UsageError

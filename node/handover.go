@@ -60,7 +60,7 @@ func (n *Node) Handover(ctx context.Context) error {
 				lastErr = err
 			}
 		}
-		select { // wait one heartbeat, so that lagging followers can catch up
+		select { // Wait one heartbeat interval, so that lagging followers can catch up.
 		case <-ctx.Done():
 			return &HandoverError{n.groupsWithTransferableLeadership(), errors.Join(lastErr, ctx.Err())}
 		case <-n.done:
@@ -70,19 +70,22 @@ func (n *Node) Handover(ctx context.Context) error {
 	}
 }
 
-// WaitUntilSafeToStop waits while stopping this node would cost a Raft group its quorum because
-// another voter is down, stopping or lagging. It does not wait for Raft groups with fewer than three
-// voters, or while the whole cluster is stopping. If ctx is done first, the error has the reason.
+// WaitUntilSafeToStop waits until this node can stop without costing a Raft group its quorum.
+// Stopping is unsafe while a Raft group needs this node because another voter is down, stopping or
+// lagging. The method does not wait for Raft groups with fewer than three voters, or while the
+// whole cluster is stopping. If ctx is done first, the returned error describes what the node was
+// waiting for.
 //
-// Call [Node.Handover] first, which announces to the other nodes that this node is stopping. Call it
-// again afterward, because the node may have won elections in the meantime.
+// Call [Node.Handover] first, which announces to the other nodes that this node is stopping. Call
+// Handover again afterward, because the node may have won elections in the meantime.
 func (n *Node) WaitUntilSafeToStop(ctx context.Context) error {
 	if !n.actorsStarted.Load() {
 		return nil
 	}
 	var stop rollout.Stop
 	for round := 0; ; round++ {
-		// The status queries have their own timeout. Canceling them would hide the reason.
+		// Do not let ctx cancel the check, or it would report a failed query instead of the real
+		// reason to wait. The check's status queries have their own timeout.
 		reason := stop.Check(context.WithoutCancel(ctx), n.rolloutCluster())
 		if reason == nil {
 			return nil
@@ -103,8 +106,8 @@ func (n *Node) WaitUntilSafeToStop(ctx context.Context) error {
 // stopChecksPerLogLine is the number of checks between two log lines of WaitUntilSafeToStop.
 const stopChecksPerLogLine = 10
 
-// groupsWithTransferableLeadership returns the Raft groups that this node leads and that have
-// another voter that is alive and not shutting down.
+// groupsWithTransferableLeadership returns the Raft groups whose leadership this node can transfer.
+// The node must be the leader, and another voter must be alive and not shutting down.
 func (n *Node) groupsWithTransferableLeadership() (led []raftcore.GroupID) {
 	t, live, self := n.core.Table(), n.core.Liveness(), n.ID()
 	stays := func(id raftcore.NodeID) bool { return id != self && live.Alive(id) && !live.Leaving(id) }
@@ -117,8 +120,8 @@ func (n *Node) groupsWithTransferableLeadership() (led []raftcore.GroupID) {
 	return led
 }
 
-// transferLeaderships starts a leadership transfer for each group and waits for the results. It
-// returns the number of successful transfers and the last error.
+// transferLeaderships starts a leadership transfer for each Raft group and waits for the results.
+// It returns the number of successful transfers and the last error.
 func (n *Node) transferLeaderships(ctx context.Context, groups []raftcore.GroupID) (moved int, lastErr error) {
 	ends := make(leaderTransferResults, len(groups))
 	for _, g := range groups {

@@ -27,7 +27,7 @@ import (
 
 const (
 	hostileTestTimeout    = 10 * time.Minute // stops a test that hangs; not a performance bound
-	clientConnectionLimit = 600              // connection limit of each client address
+	clientConnectionLimit = 600              // limit on each node's client connections
 )
 
 // inProcessCluster is an in-process cluster of three nodes on real connections. It has a topic "t"
@@ -40,7 +40,7 @@ type inProcessCluster struct {
 	client       *client.Client
 	topicID      uint64
 	// partitionRaftGroup is the Raft group of the topic's only partition. Its ID varies, because
-	// the consumer group coordinators may be created before or after the topic.
+	// the Raft groups of the consumer group coordinators may be created before or after the topic.
 	partitionRaftGroup raftcore.GroupID
 	slowReaderTopicID  uint64 // ID of the topic that createSlowReaderTopic creates
 
@@ -117,7 +117,7 @@ func (l *inProcessCluster) wantAppendedRecordsStored() {
 	}
 }
 
-// replicaStatus returns the published status of group g's replica on a node.
+// replicaStatus returns the latest status of the replica of Raft group g on a node.
 func (l *inProcessCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID) actors.Status {
 	l.t.Helper()
 	h, ok := l.Nodes[id].core.Table().Hosted(g)
@@ -134,12 +134,12 @@ func (l *inProcessCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID)
 	return *s
 }
 
-// groupStatuses maps each Raft group to a replica status that all its replicas agree on. The status
-// includes the applied index and the hash of the applied entries.
+// groupStatuses maps each Raft group to the status that all of its replicas report alike. The
+// status includes the applied index and the hash of the applied entries.
 type groupStatuses map[raftcore.GroupID]actors.Status
 
-// awaitReplicasAgree waits until the replicas of each group agree and have applied their whole
-// logs.
+// awaitReplicasAgree waits until, in each Raft group, all replicas report the same status and have
+// applied their whole log.
 func (l *inProcessCluster) awaitReplicasAgree() groupStatuses {
 	l.t.Helper()
 	s := groupStatuses{}
@@ -163,8 +163,8 @@ func (l *inProcessCluster) awaitReplicasAgree() groupStatuses {
 	return s
 }
 
-// wantNoEntriesApplied checks that no group has applied anything between before and after, except
-// for the empty entries of newly elected leaders.
+// wantNoEntriesApplied checks that no Raft group has applied an entry between the two sets of
+// statuses, except for the empty entries of newly elected leaders.
 func (l *inProcessCluster) wantNoEntriesApplied(before, after groupStatuses) {
 	l.t.Helper()
 	for g, b := range before {
@@ -228,7 +228,8 @@ func (l *inProcessCluster) dial(addr string, opts ...grpc.DialOption) *grpc.Clie
 // separately from the well-behaved client.
 const hostileSourceIP = "127.0.0.2"
 
-// dialRawHTTP2 opens a raw HTTP/2 connection from hostileSourceIP, which can violate the protocol.
+// dialRawHTTP2 opens a connection from hostileSourceIP on which the test writes raw HTTP/2 frames,
+// so that it can violate the protocol.
 func (l *inProcessCluster) dialRawHTTP2(addr string, settings ...http2.Setting) *guardtest.Client {
 	l.t.Helper()
 	c, err := guardtest.Dial(l.ctx, hostileSourceIP, addr, settings...)
@@ -238,8 +239,8 @@ func (l *inProcessCluster) dialRawHTTP2(addr string, settings ...http2.Setting) 
 }
 
 // peerIdentityHeader returns the identity fields that a running node sends with its peer messages:
-// cluster ID, node ID, start number and boot ID. They are not secret, because nodes send them in
-// handshakes.
+// cluster ID, node ID, start number (a restart counter) and boot ID (random for each start). The
+// fields are not secret, because nodes send them in handshakes.
 func (l *inProcessCluster) peerIdentityHeader(id raftcore.NodeID) *raftv1.Header {
 	n := l.Nodes[id]
 	return &raftv1.Header{ClusterId: n.Cluster(), FromNode: uint64(id), StartNumber: n.self.Start, BootId: n.self.BootID}

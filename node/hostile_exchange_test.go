@@ -22,8 +22,8 @@ func frameRequest(f *raftv1.Frame) *raftv1.ExchangeRequest {
 }
 
 // sendOnExchangeStream opens an Exchange stream (the gRPC stream that carries Raft messages between
-// nodes) and sends ms. It returns the error that ends the stream. If ms has only one message, it
-// returns after the first response.
+// nodes) and sends the given messages. It returns the error that ends the stream. If there is only
+// one message, it returns after the first response instead.
 func (s *hostileClient) sendOnExchangeStream(to raftcore.NodeID, ms ...*raftv1.ExchangeRequest) (err error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -36,7 +36,9 @@ func (s *hostileClient) sendOnExchangeStream(to raftcore.NodeID, ms ...*raftv1.E
 			return err
 		}
 	}
-	if len(ms) == 1 { // a lone handshake is either rejected or acknowledged
+	if len(ms) == 1 {
+		// The single message is a handshake. The node rejects or acknowledges it in its first
+		// response.
 		_, err = stream.Recv()
 		return err
 	}
@@ -50,7 +52,8 @@ func (s *hostileClient) sendHandshake(to raftcore.NodeID, h *raftv1.Handshake) e
 	return s.sendOnExchangeStream(to, handshakeRequest(h))
 }
 
-// validHandshake returns the handshake that node from would send to node to.
+// validHandshake returns the handshake that a real node would send. from is the sender's node ID,
+// and to is the receiver's.
 func (s *hostileClient) validHandshake(from, to raftcore.NodeID) *raftv1.Handshake {
 	return &raftv1.Handshake{Header: s.peerIdentityHeader(from), StoreId: s.storeIDOf(from), ToNode: uint64(to), Version: uint32(raftcore.VersionKnown)}
 }
@@ -127,8 +130,9 @@ func emptyEnvelopes(n int) []*raftv1.Envelope {
 	return es
 }
 
-// sendFrame sends a frame of Raft messages while impersonating node from. The forged stream
-// replaces that node's real stream, so sendFrame then waits until the real node has reconnected.
+// sendFrame sends a frame of Raft messages to one node while impersonating another node. The forged
+// stream replaces the impersonated node's real stream, so sendFrame then waits until that node has
+// reconnected.
 func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) error {
 	header, up := s.stoppedNodeHeader, s.Nodes[from] != nil
 	if up {
@@ -147,7 +151,8 @@ func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) err
 	if err := stream.CloseSend(); err != nil {
 		return err
 	}
-	for err == nil { // read until the stream ends or the real node displaces it
+	// Read until the stream ends. It also ends when the impersonated node reconnects.
+	for err == nil {
 		_, err = stream.Recv()
 	}
 	if up {
@@ -162,8 +167,8 @@ type frameCaseBuilder struct {
 	cases *[]invalidInputCase
 }
 
-// addCaseFromLeader adds a test case in which the follower receives a forged Raft message from the
-// leader. mutate makes the message invalid.
+// addCaseFromLeader adds a test case that impersonates the leader and sends a Raft message to the
+// follower. mutate makes the message invalid.
 func (f frameCaseBuilder) addCaseFromLeader(input string, mutate func(*raftv1.Envelope)) {
 	f.addEnvelopeCase(input, f.leaderID, f.followerID, mutate)
 }

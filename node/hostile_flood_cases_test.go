@@ -35,7 +35,7 @@ const (
 // flood costs the test less CPU than the node.
 type rawExchangeStream struct {
 	grpc.ClientStream
-	encodedFrameHeader []byte // encoded frame header
+	encodedFrameHeader []byte
 }
 
 // openStreamAsUnknownPeer opens a peer stream to node 1, posing as a node that is not a cluster
@@ -55,13 +55,14 @@ func (l *inProcessCluster) openStreamAsUnknownPeer(ctx context.Context, id uint6
 	return x
 }
 
-// encodeHeartbeatFrame encodes an ExchangeRequest with one heartbeat for each of n groups.
+// encodeHeartbeatFrame encodes an ExchangeRequest with one heartbeat for each of n Raft groups.
 func (x *rawExchangeStream) encodeHeartbeatFrame(n int, group func(i int) uint64) []byte {
 	f := bytes.Clone(x.encodedFrameHeader)
 	var h []byte
 	for i := range n {
 		h = h[:0]
-		// Group ID, from replica, to replica, term.
+		// The heartbeat's fields are the Raft group ID, the sender's replica ID, the receiver's
+		// replica ID and the term.
 		for field, v := range []uint64{group(i), 2, 1, 5} {
 			h = protowire.AppendVarint(protowire.AppendTag(h, protowire.Number(field+1), protowire.VarintType), v)
 		}
@@ -212,9 +213,10 @@ func floodStreamsOnManyConns(l *inProcessCluster, atPeak func()) {
 	}))
 }
 
-// floodConnections opens more connections than one host is allowed, to both the client and the peer
-// address. On the client address, a host is allowed three quarters of the limit, minus the
-// connections of other hosts. Admin calls from the flooding host must still succeed.
+// floodConnections opens more connections than the per-host limit allows, on both the client
+// address and the peer address. On the client address, one host may use three quarters of the
+// node's connection limit, less the connections of other hosts. Admin calls from the flooding host
+// must still succeed.
 func floodConnections(l *inProcessCluster, atPeak func()) {
 	const clientsMin = clientConnectionLimit * 3 / 5
 	shed := func() (clients, peers uint64) {
@@ -257,7 +259,8 @@ func floodConnections(l *inProcessCluster, atPeak func()) {
 }
 
 // floodStreamResets resets HTTP/2 streams right after opening them. The node closes the connection
-// after a few thousand resets. The limit is per host, so later connections are closed sooner.
+// after a few thousand resets. The node counts resets per host, so it closes the host's later
+// connections sooner.
 func floodStreamResets(l *inProcessCluster, atPeak func()) {
 	shed := l.counterValue(1, "router_shed_total", "resets")
 	flood := func(context.Context) {
@@ -281,7 +284,8 @@ func floodStreamResets(l *inProcessCluster, atPeak func()) {
 	stop()
 }
 
-// floodIncompleteRequests sends 15 MiB requests without their last byte, to both addresses.
+// floodIncompleteRequests sends 15 MiB requests without their last byte, to both the client address
+// and the peer address.
 func floodIncompleteRequests(l *inProcessCluster, atPeak func()) {
 	for _, at := range []struct{ addr, path, shed string }{
 		{l.clientAddr(1), appendOncePath, "router_shed_total"}, {l.peerAddr(1), "/multiraft.raft.v1.RaftService/AppendEntries", "transport_shed_total"},
@@ -303,7 +307,9 @@ func (l *inProcessCluster) sendIncompleteRequests(c *guardtest.Client, path stri
 		if err == nil {
 			err = c.Send(id, guardtest.GRPCLengthPrefix(false, size), false)
 		}
-		if err == nil { // gRPC enlarges the flow control window once it knows the message size
+		if err == nil {
+			// Wait for the server to enlarge the flow control window, which gRPC does once it knows
+			// the message size.
 			err = c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.Closed || seen.WindowUpdates[id] >= size-8<<20 })
 		}
 		if err != nil || c.Send(id, content, false) != nil {
@@ -417,7 +423,7 @@ func floodUnreadAppendResults(l *inProcessCluster, atPeak func()) {
 		for range 40 {
 			id, err := c.OpenStream(appendPath)
 			l.must(err)
-			for range 8 { // fills the flow control window
+			for range 8 { // Eight requests fill the stream's flow control window.
 				l.must(c.Send(id, b, false))
 			}
 		}

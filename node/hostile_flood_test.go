@@ -18,11 +18,11 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
-// fullSizeFloods selects large floods if the environment variable HOSTILE_FULL is set. The default
-// floods are smaller, but hit the same limits.
+// fullSizeFloods is true if the environment variable HOSTILE_FULL is set, which selects large
+// floods. The default floods are smaller, but hit the same limits.
 //
-// The floods share a process with the nodes, so they cannot show the effect on throughput. Use
-// `make chaos ARGS=strangers` for that.
+// The floods run in the same process as the nodes, so they cannot show how a flood affects
+// throughput. To measure that, run `make chaos ARGS=strangers`.
 var fullSizeFloods = os.Getenv("HOSTILE_FULL") != ""
 
 func chooseFloodSize[T any](fullSize, reduced T) T {

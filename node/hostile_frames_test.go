@@ -24,7 +24,8 @@ func makeSnapshotMessage(e *raftv1.Envelope, c *raftv1.ConfState) {
 	e.Type, e.Snapshot = kindSnapshot, &raftv1.SnapshotMetadata{Index: 1 << 20, Term: 1, ConfState: c}
 }
 
-// setAppendEntries turns e into a Raft append that adds es at the end of the follower's log.
+// setAppendEntries turns e into an AppendEntries message that adds the entries es at the end of the
+// follower's log.
 func (s *hostileClient) setAppendEntries(e *raftv1.Envelope, es ...*raftv1.LogEntry) {
 	b := s.replicaStatus(s.follower, s.partitionRaftGroup)
 	e.Type, e.Index, e.LogTerm, e.Entries = kindAppend, uint64(b.Last), b.Term, es

@@ -24,12 +24,12 @@ import (
 )
 
 // hostileClient sends invalid requests. It knows everything that is visible from outside the
-// cluster: IDs, start numbers and terms.
+// cluster: IDs, the nodes' start numbers (restart counters) and Raft terms.
 type hostileClient struct {
 	*inProcessCluster
 	leader, follower, otherFollower raftcore.NodeID
 	conns                           map[string]*grpc.ClientConn
-	// The third node's message header, saved before the node is stopped.
+	// stoppedNodeHeader is the message header of otherFollower, saved before that node is stopped.
 	stoppedNodeHeader *raftv1.Header
 	stoppedReplicaID  uint64
 }
@@ -38,8 +38,8 @@ func newHostileClient(l *inProcessCluster) *hostileClient {
 	s := &hostileClient{inProcessCluster: l, conns: map[string]*grpc.ClientConn{}}
 	s.leader, s.follower = l.leaderAndFollower()
 	s.otherFollower = 6 - s.leader - s.follower
-	// Restart the third node, so that test cases can send the start number (restart counter) of its
-	// previous run.
+	// Restart otherFollower, so that test cases can send its start number (restart counter) from
+	// before the restart.
 	l.Stop(s.otherFollower)
 	l.Start(s.otherFollower)
 	return s

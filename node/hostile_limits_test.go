@@ -120,8 +120,8 @@ func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
 	l.wantAppendedRecordsStored()
 }
 
-// sendHeartbeatWithCommitBeyondLog sends the victim a leader heartbeat whose commit index is beyond
-// its log.
+// sendHeartbeatWithCommitBeyondLog impersonates the leader and sends a heartbeat to the victim
+// node. The heartbeat's commit index is beyond the end of the victim's log.
 func (s *hostileClient) sendHeartbeatWithCommitBeyondLog(victim *Node) {
 	s.t.Helper()
 	h, _ := victim.core.Table().Hosted(s.partitionRaftGroup)

@@ -11,7 +11,8 @@ import (
 )
 
 // excessiveTermIncrease exceeds the largest term increase that a node accepts in one message
-// (2^32). The extra 1000 allows for elections during the test.
+// (2^32). The extra 1000 keeps the increase too large even if elections raise the node's term
+// during the test.
 const excessiveTermIncrease = 1<<32 + 1000
 
 // replicaMessageHeader returns the header of a message between the partition's replicas on two
@@ -22,8 +23,8 @@ func (s *hostileClient) replicaMessageHeader(from, to raftcore.NodeID) *raftv1.H
 	return h
 }
 
-// invalidHeaders lists header errors that apply to AppendEntries, RequestVote and InstallSnapshot
-// alike.
+// invalidHeaders lists ways to make a message header invalid. Each applies to AppendEntries,
+// RequestVote and InstallSnapshot.
 func (s *hostileClient) invalidHeaders() []struct {
 	input  string
 	mutate func(*raftv1.Header)
@@ -208,8 +209,8 @@ func (s *hostileClient) impersonateStoppedNodeCases() (all []invalidInputCase) {
 	return all
 }
 
-// withoutReplicaFields returns h without the group and replica fields, as used in frames and
-// handshakes.
+// withoutReplicaFields returns a copy of h without the Raft group ID and the replica IDs. Frames
+// and handshakes use this form of header.
 func withoutReplicaFields(h *raftv1.Header) *raftv1.Header {
 	return &raftv1.Header{ClusterId: h.GetClusterId(), FromNode: h.GetFromNode(), StartNumber: h.GetStartNumber(), BootId: h.GetBootId()}
 }

@@ -24,7 +24,7 @@ import (
 type expectedRejection struct {
 	code, reason              string // expected gRPC status; an empty code means no response
 	counterName, counterLabel string // the metric counter that must increase, if any
-	entersRaftLog             bool   // the input enters a Raft log and is rejected on apply
+	entersRaftLog             bool   // true if the input is committed, and rejected only on apply
 }
 
 // invalidInputCase sends one invalid input that is listed in testdata/hostile.md.
@@ -90,8 +90,8 @@ func codeAndReason(err error) (code, reason string) {
 	return st.Code().String(), reason
 }
 
-// runCase sends a test case's input, and returns an error if the node does not react as row
-// specifies.
+// runCase sends a test case's invalid input. It returns an error if the node does not react as row
+// (the expected rejection from testdata/hostile.md) specifies.
 func (s *hostileClient) runCase(c invalidInputCase, row expectedRejection) error {
 	at, counted, term := c.targetNode(), uint64(0), s.partitionTerm()
 	if row.counterName != "" {
@@ -110,7 +110,9 @@ func (s *hostileClient) runCase(c invalidInputCase, row expectedRejection) error
 		testkit.Eventually(s.t, "it is counted, or another term has begun", func() bool { return goesUp() || s.partitionTerm() != term })
 	case row.counterName == "":
 		return errors.New("the row promises nothing")
-	default: // Resend, because the frame is lost if the impersonated node reconnects first.
+	default:
+		// The input gets no response, so only a counter shows the rejection. Resend the input until
+		// it is counted, because it is lost if the impersonated node reconnects first.
 		for !goesUp() && s.partitionTerm() == term {
 			s.must(c.send())
 			tries := 0
@@ -123,8 +125,9 @@ func (s *hostileClient) runCase(c invalidInputCase, row expectedRejection) error
 	return nil
 }
 
-// runAllCases runs each test case. It checks that the case has not changed the applied Raft
-// entries, and that a normal append still works afterward.
+// runAllCases runs each test case. After each case it checks that a normal append still works. It
+// also checks that no Raft entry was applied, unless the case's input is expected to enter a Raft
+// log.
 func (s *hostileClient) runAllCases(t *testing.T, cases []invalidInputCase, rows map[string]expectedRejection) (refused, unchanged int) {
 	for _, c := range cases {
 		row, ok := rows[c.name()]
@@ -153,8 +156,8 @@ func (s *hostileClient) runAllCases(t *testing.T, cases []invalidInputCase, rows
 }
 
 // runCaseWithoutElection runs a test case and returns the Raft group statuses before and after it.
-// If the case fails and the term has changed, it is run again, because it addressed the wrong
-// leader. A busy disk can cause such an election.
+// A busy disk can cause an election during the case, which then addresses the wrong leader. If the
+// case fails and the term has changed, the case is therefore run again.
 func (s *hostileClient) runCaseWithoutElection(c invalidInputCase, row expectedRejection) (before, after groupStatuses) {
 	for {
 		before = s.awaitOriginalLeader()
@@ -235,8 +238,8 @@ func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 	l := startInProcessCluster(t)
 	s := newHostileClient(l)
 	refused, unchanged := s.runAllCases(t, s.allCases(), rows)
-	// The remaining cases need a stopped node to impersonate, because a running node would
-	// reconnect and replace the forged stream.
+	// The remaining cases impersonate a node, which must be stopped first. A running node would
+	// reconnect, and its new stream would replace the forged one.
 	s.stopOtherFollower()
 	more, moreUnchanged := s.runAllCases(t, s.impersonateStoppedNodeCases(), rows)
 	l.Start(s.otherFollower)

@@ -92,7 +92,8 @@ func (c *optionalTLSConn) detectTLS() error {
 	}
 	cfg := c.tlsFiles.Server().Clone()
 	cfg.NextProtos = []string{"http/1.1"}
-	// Clients without a certificate may use a password or the public endpoints.
+	// Make the client certificate optional. A client without one can still log in with a password,
+	// or use the endpoints that need no login.
 	if cfg.ClientAuth == tls.RequireAndVerifyClientCert {
 		cfg.ClientAuth = tls.VerifyClientCertIfGiven
 	}
@@ -233,13 +234,14 @@ func writeAuthError(w http.ResponseWriter, caller access.Caller, err error) {
 	http.Error(w, err.Error(), code)
 }
 
-// checkDescribeAllPermission is the permission check for endpoints that list all topics and groups.
+// checkDescribeAllPermission is the permission check for endpoints that list all topics and
+// consumer groups.
 func (p *httpHandlers) checkDescribeAllPermission(ctx context.Context) error {
 	return p.grpcServices.MayOverview(ctx)
 }
 
-// checkAlterClusterPermission is the permission check for endpoints that expose the process, such
-// as pprof.
+// checkAlterClusterPermission is the permission check for endpoints that expose the internals of
+// the process, such as pprof.
 func (p *httpHandlers) checkAlterClusterPermission(ctx context.Context) error {
 	return p.authorizer.May(ctx, acl.Alter, acl.ClusterResource)
 }

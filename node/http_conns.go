@@ -20,9 +20,9 @@ const (
 // connection that has been idle longest, so that idle connections cannot lock out health probes.
 type httpConnLimiter struct {
 	mu sync.Mutex
-	// idleSequenceByConn maps each open connection to the value of lastIdleSequence when it became
-	// idle, or to 0 while it is active. The connection with the lowest nonzero value has been idle
-	// longest.
+	// idleSequenceByConn orders the open connections by how long they have been idle. A connection
+	// that becomes idle gets the next sequence number from lastIdleSequence, so the lowest number
+	// has been idle longest. An active connection has the value 0.
 	idleSequenceByConn map[net.Conn]uint64
 	lastIdleSequence   uint64
 }

@@ -15,8 +15,8 @@ import (
 // checkClientOnSameHost returns an error unless the client is on the node's own host. It also
 // rejects a request whose Host header names another host, to prevent DNS rebinding attacks.
 //
-// A proxy that leaves no trace in the request looks like an SSH tunnel, and passes the check. See
-// docs/http.md#reverse-proxies.
+// A remote client passes the check if a local reverse proxy forwards its request unchanged. The
+// node cannot distinguish such a proxy from an SSH tunnel. See docs/http.md#reverse-proxies.
 func (p *httpHandlers) checkClientOnSameHost(r *http.Request, caller access.Caller) error {
 	const remedy = "enable authorization, or start the node with --http-open"
 	if p.cfg.HTTPOpen {
@@ -38,16 +38,19 @@ func (p *httpHandlers) checkClientOnSameHost(r *http.Request, caller access.Call
 var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Proto", "X-Forwarded-Server", "X-Real-Ip"}
 
 // proxySign describes the evidence that a proxy forwarded the request, or returns "" if there is
-// none. A local proxy may relay remote clients.
+// none. A forwarded request may come from a remote client, even if the proxy connects from the
+// node's own host.
 func proxySign(r *http.Request) string {
 	for _, name := range proxyHeaders {
-		// An empty header counts too, because HAProxy adds its header line after the client's.
+		// Check that the header is present, not that its first value is set. A client could send an
+		// empty header line, and HAProxy adds its own line after the client's.
 		if len(r.Header[name]) > 0 {
 			return "header " + name
 		}
 	}
-	// This is the default of nginx before 1.29.7. Closing is implied in HTTP/1.0, so direct clients
-	// such as curl --http1.0 omit the header.
+	// nginx before 1.29.7 forwards requests as HTTP/1.0 with "Connection: close" by default. Direct
+	// clients such as curl --http1.0 omit that header, because HTTP/1.0 closes the connection
+	// anyway.
 	if !r.ProtoAtLeast(1, 1) && strings.EqualFold(r.Header.Get("Connection"), "close") {
 		return "HTTP/1.0 with Connection: close"
 	}

@@ -91,7 +91,8 @@ func TestDebugHostAllowsNodeNames(t *testing.T) {
 	}
 }
 
-// A proxy on the node's host may terminate TLS and pass the password on in plaintext.
+// A reverse proxy on the node's host may terminate TLS, so the node must accept a password that the
+// proxy forwards in plaintext.
 func TestHTTPAcceptsPasswordFromLocalProxy(t *testing.T) {
 	t.Parallel()
 	n := startAuthNode(t, newTestCA(t), func(*Config) {})

@@ -18,7 +18,8 @@ import (
 )
 
 // Subdirectories of the data directory. storeDir holds the key-value store. journalDir holds the
-// segment files of Raft log entries, which only newer cluster versions use.
+// journal: append-only segment files of Raft log entries. Older cluster versions do not use the
+// journal.
 const (
 	storeDir   = "store"
 	journalDir = "journal"
@@ -167,9 +168,9 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 	return self, nil
 }
 
-// withRoleFromPeerAddr resolves BootstrapOrJoin for an empty data directory. It returns the
-// configuration of an initial node if Bootstrap has the node's peer address, and otherwise that of
-// a joining node.
+// withRoleFromPeerAddr decides whether a node with BootstrapOrJoin and an empty data directory
+// bootstraps a cluster or joins one. If the Bootstrap list has the node's peer address, the
+// returned configuration bootstraps, with the node ID from that list. Otherwise it joins.
 func (c Config) withRoleFromPeerAddr() Config {
 	for _, id := range sortedIDs(c.Bootstrap) {
 		if c.Bootstrap[id] == c.advertisedPeerAddr() {

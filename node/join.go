@@ -20,20 +20,23 @@ import (
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
-// joiner adds the node to an existing cluster:
+// joiner adds the node to an existing cluster in three steps:
 //
-//  1. It fsyncs a new store ID (a UUID that identifies the data directory), in store state EMPTY.
-//  2. It calls JoinNode on any member.
-//  3. It fsyncs one batch with state FORMED, the cluster ID, the node ID, the members' addresses
-//     and an empty replica of the metadata group.
+//  1. It generates a store ID (a UUID that identifies the data directory) and fsyncs it. The
+//     store's state is EMPTY, which means that the node is not a member yet.
+//  2. It calls JoinNode on any member of the cluster.
+//  3. It fsyncs, in one batch, the cluster ID, the node ID, the members' addresses and an empty
+//     replica of the metadata Raft group. The store's state becomes FORMED.
 //
-// The cluster always assigns the same node ID to a store ID, so a join resumes after a crash.
+// The cluster always assigns the same node ID to the same store ID, so a node can safely repeat the
+// join after a crash.
 type joiner struct {
 	self        store.Node
 	kv          store.KV
 	memberAddrs []string // peer or client addresses of members
-	// usesTLS is true if TLS is configured. A failed Probe call may then just mean that the address
-	// is a client address, because peer and client addresses can have different TLS settings.
+	// usesTLS is true if TLS is configured. Peer and client addresses can have different TLS
+	// settings. A failed Probe RPC may then only mean that the address is a client address, so the
+	// joiner still tries JoinNode there.
 	usesTLS         bool
 	joinRequest     *multiraftv1.JoinNodeRequest
 	probe           func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
@@ -42,13 +45,15 @@ type joiner struct {
 	log             *slog.Logger
 }
 
-// joinTimeout bounds one JoinNode call. It leaves time for an election in the metadata group.
+// joinTimeout bounds one JoinNode call. It leaves time for an election in the metadata Raft group.
 const joinTimeout = 5 * time.Second
 
 // run tries to join through each address in turn, until the node has joined, the cluster rejects
 // it, or ctx is done.
 func (j *joiner) run(ctx context.Context) error {
-	if j.self.Cluster == "" { // persist the store ID first, so that it survives a crash
+	if j.self.Cluster == "" {
+		// Persist the store ID (the data directory's UUID) before joining, so that a retry after a
+		// crash uses the same ID.
 		b := new(store.Batch)
 		store.PutNodeRecord(b, j.self)
 		if err := j.kv.Commit(b, true); err != nil {
@@ -78,7 +83,8 @@ func (j *joiner) run(ctx context.Context) error {
 	}
 }
 
-// tryJoin calls JoinNode through addr. If addr is a peer address, a Probe first finds the member's
+// tryJoin calls JoinNode on the cluster member at addr. JoinNode is served only on client
+// addresses. If addr is a peer address, tryJoin first calls the Probe RPC there to get the member's
 // client address.
 func (j *joiner) tryJoin(ctx context.Context, addr string) (*multiraftv1.JoinNodeResponse, error) {
 	probing, cancel := context.WithTimeout(ctx, probeTimeout)

@@ -81,8 +81,8 @@ func (r *registration) kafkaAddrsToRegister() []string {
 	return r.cfg.AdvertiseKafka
 }
 
-// errKafkaNotListening keeps the node unready until its Kafka listeners are open, because a Kafka
-// client may start as soon as the node is ready.
+// errKafkaNotListening is the reason why the node is not ready until its Kafka listeners are open.
+// Kafka clients may connect as soon as the node reports that it is ready.
 var errKafkaNotListening = errors.New("the Kafka listeners are not open yet")
 
 // isKafkaReady reports whether the Kafka listeners are open. It also returns true if none are

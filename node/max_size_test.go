@@ -21,7 +21,7 @@ import (
 type maxRecordSizeFixture struct {
 	*proxiedCluster
 	producer       *client.Producer
-	recordBytesMax int                 // maximum record size
+	recordBytesMax int
 	valueHashes    [][sha256.Size]byte // hashes of the record values, by offset
 }
 
@@ -32,8 +32,8 @@ func (l *maxRecordSizeFixture) newProducer() *client.Producer {
 	return p
 }
 
-// maxSizeBatch returns a batch that is extra bytes larger than the maximum batch size, and the
-// values of its records. Each record is smaller than half of the batch.
+// maxSizeBatch returns a batch whose size is the maximum batch size plus extraBytes, and the values
+// of its records. Each record is smaller than half of the batch.
 func (l *maxRecordSizeFixture) maxSizeBatch(extraBytes int) (batch []byte, values [][]byte) {
 	l.t.Helper()
 	rest := appendBytesMax + extraBytes
@@ -58,7 +58,7 @@ func (l *maxRecordSizeFixture) maxSizeBatch(extraBytes int) (batch []byte, value
 	return batch, values
 }
 
-// maxSizeRecord returns a value that is extra bytes larger than the maximum record size.
+// maxSizeRecord returns a record value whose size is the maximum record size plus extraBytes.
 func (l *maxRecordSizeFixture) maxSizeRecord(extraBytes int) []byte {
 	return recordValue(len(l.valueHashes), l.recordBytesMax)[:l.recordBytesMax+extraBytes]
 }

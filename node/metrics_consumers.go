@@ -23,8 +23,9 @@ func consumerLagGauge(value func(l *api.TopicLag) float64) func(*scrapeSnapshot,
 }
 
 // countGroupsMissingLagMetrics counts the consumer groups whose lag metrics are missing or
-// incomplete. It adds the groups that consumerLagSeriesMax cuts off to unmeasured, the number of
-// groups whose lag was not measured.
+// incomplete. The count has two parts: the consumer groups with series beyond the limit
+// consumerLagSeriesMax, and the unmeasured argument, which is the number of consumer groups whose
+// lag was not measured.
 func countGroupsMissingLagMetrics(all []api.TopicLag, unmeasured int) int {
 	last := ""
 	for _, l := range all[min(len(all), consumerLagSeriesMax):] {

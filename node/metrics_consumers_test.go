@@ -7,10 +7,11 @@ import (
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
-// The test covers the function that computes the metric consumer_groups_without_lag.
+// The metric consumer_groups_without_lag must count both the consumer groups that exceed the series
+// limit and those whose lag was not measured.
 func TestCountGroupsMissingLagMetrics(t *testing.T) {
 	var all []api.TopicLag
-	for i := range consumerLagSeriesMax + 5 { // two topics per group
+	for i := range consumerLagSeriesMax + 5 { // two topics per consumer group
 		all = append(all, api.TopicLag{Group: fmt.Sprint("g", i/2), Topic: fmt.Sprint("t", i%2)})
 	}
 	if n := countGroupsMissingLagMetrics(all[:consumerLagSeriesMax], 0); n != 0 {

@@ -15,8 +15,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// raftGroupSeriesMax limits how many Raft groups get per-group metrics. The lowest group IDs are
-// exported, so that the set of series is stable. /debug/groups shows all groups.
+// raftGroupSeriesMax limits how many Raft groups get their own metric series. The Raft groups with
+// the lowest IDs are exported, so that the set of series is stable. /debug/groups shows all Raft
+// groups.
 const raftGroupSeriesMax = 256
 
 func (f *nodeMetrics) raftGroupSeriesLimit() int {
@@ -43,11 +44,12 @@ type scrapeSnapshot struct {
 	consumerGroups, consumerGroupMembers                                                                         int
 
 	transactionalIDs, openTransactions int
-	oldestTransactionAge               time.Duration // over the partitions that this node leads
+	// Maximum over the partitions that this node leads.
+	oldestTransactionAge time.Duration
 
 	racks               metadata.RackLayout
 	rackDependentGroups int
-	rebalancing         rebalance.Status // zero unless this node leads the metadata group
+	rebalancing         rebalance.Status // zero unless this node leads the metadata Raft group
 }
 
 // scrapedReplica is the state of one local replica during a scrape.
@@ -112,14 +114,17 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 	s.maxApplyLag = max(s.maxApplyLag, st.Commit-st.Applied)
 }
 
-// lagsOnlyByAutomaticMove reports whether a leader's voters are all caught up during an automatic
-// move. The move's learner is an additional replica, so its lag is not under-replication.
+// lagsOnlyByAutomaticMove reports whether the controller is moving a replica of the Raft group to
+// balance the cluster, and all voters are caught up. st is the leader's status. In that case only
+// the new replica, a learner, can be lagging. It is an extra replica, so the Raft group is not
+// under-replicated.
 func lagsOnlyByAutomaticMove(st *actors.Status, meta *metadata.State) bool {
 	g, _ := meta.Group(st.Group)
 	return g.Open.Automatic() && !slices.ContainsFunc(st.Progress, func(p raftcore.Progress) bool { return p.Voter && !p.CaughtUp(st.Commit) })
 }
 
-// rebalanceGauge builds a gauge with one series for the planned moves and one for the running ones.
+// rebalanceGauge builds a gauge for automatic replica moves. It has one series for the planned
+// moves and one for the running moves. Each series is the sum of weight over its moves.
 func rebalanceGauge(weight func(rebalance.Move) float64) func(*scrapeSnapshot, emitSeriesFunc) {
 	total := func(moves []rebalance.Move) (sum float64) {
 		for _, m := range moves {

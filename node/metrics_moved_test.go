@@ -64,7 +64,7 @@ var metricsTestedElsewhere = map[string]string{
 type metricsFixture struct {
 	*proxiedCluster
 	mu                   sync.Mutex
-	lastValues           map[string]float64 // by node, metric and labels
+	lastValues           map[string]float64 // keyed by node, metric name and labels
 	changedMetrics       map[string]bool    // by metric name
 	seenMetrics          map[string]bool
 	storeCounters        store.Counters // shared by the stores that the test opens for the nodes
@@ -75,7 +75,7 @@ type metricsFixture struct {
 // faultInjectingKV wraps a store to block commits or inject errors.
 type faultInjectingKV struct {
 	store.KV
-	// If set, commits wait until the channel is closed.
+	// If commitReleaseSignal is set, Commit waits until the channel is closed.
 	commitReleaseSignal atomic.Pointer[chan struct{}]
 	failViews           atomic.Bool
 	failCommits         atomic.Bool
@@ -104,7 +104,7 @@ func (k *faultInjectingKV) DiskBytes() uint64 {
 	return k.KV.(interface{ DiskBytes() uint64 }).DiskBytes()
 }
 
-// blockCommits blocks commits until the returned function is called.
+// blockCommits makes the store's Commit calls block until the returned function is called.
 func (k *faultInjectingKV) blockCommits() (release func()) {
 	gate := make(chan struct{})
 	k.commitReleaseSignal.Store(&gate)
@@ -114,7 +114,9 @@ func (k *faultInjectingKV) blockCommits() (release func()) {
 	})
 }
 
-const fakeDiskBytes = 64 << 20 // small, to keep the reserve file small
+// fakeDiskBytes is the size of the simulated disk. It is small, because it determines the size of
+// the reserve file (a placeholder for emergency disk space).
+const fakeDiskBytes = 64 << 20
 
 func newMetricsFixture(t *testing.T) *metricsFixture {
 	m := &metricsFixture{lastValues: map[string]float64{}, changedMetrics: map[string]bool{}, seenMetrics: map[string]bool{}}
@@ -261,8 +263,8 @@ func (m *metricsFixture) wantAllMetricsChanged(t *testing.T) {
 	}
 }
 
-// wantMetricTestExists checks an entry of metricsTestedElsewhere. The test must exist, and its file
-// must mention the metric.
+// wantMetricTestExists checks one entry of metricsTestedElsewhere, whose value has the form "FILE
+// TEST". The file must define that test and mention the metric.
 func wantMetricTestExists(t *testing.T, name, where string) {
 	file, test, _ := strings.Cut(where, " ")
 	data, err := os.ReadFile(file)
@@ -280,11 +282,12 @@ func (m *metricsFixture) clientFor(id raftcore.NodeID) *client.Client {
 	return c
 }
 
-// slowCompactionBytesPerSecond makes the pass of compactSlowly last for several seconds.
+// slowCompactionBytesPerSecond is the compaction rate limit. It makes the compaction in
+// compactSlowly last for several seconds.
 const slowCompactionBytesPerSecond = 1 << 10
 
-// compactSlowly lets a compaction pass fail on full disks, and then starts one that the rate limit
-// delays.
+// compactSlowly first makes a log compaction fail for lack of disk space. It then starts another
+// compaction, which the compaction rate limit slows down.
 func (m *metricsFixture) compactSlowly() {
 	_, _, err := m.client.CreateTopicOf(m.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "compacted", Partitions: 1, Replicas: 3,
 		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"}, Compacting: new(false)})
@@ -305,7 +308,7 @@ func (m *metricsFixture) compactSlowly() {
 	setFreeSpace(fakeDiskBytes/8, actors.SpaceLow)
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
 	testkit.Eventually(m.t, "a pass has failed", m.metricsChangedCondition("compaction_failures_total"))
-	// A change of the settings ends the wait for the retry.
+	// Turn compaction off and on, so that the failed compaction is retried without a delay.
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", false))
 	setFreeSpace(fakeDiskBytes, actors.SpaceEnough)
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))

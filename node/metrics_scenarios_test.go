@@ -23,7 +23,8 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// createTopic creates a topic with three replicas and returns the group of its first partition.
+// createTopic creates a topic with three replicas and returns the Raft group of its first
+// partition.
 func (m *metricsFixture) createTopic(name string, partitions uint32, keep client.Retention) raftcore.GroupID {
 	m.t.Helper()
 	_, ready, err := m.client.CreateTopicWith(m.ctx, name, partitions, 3, keep)
@@ -33,7 +34,7 @@ func (m *metricsFixture) createTopic(name string, partitions uint32, keep client
 	return m.raftGroupOf(name)
 }
 
-// awaitLeader waits until a group has a leader, and returns that node.
+// awaitLeader waits until a Raft group has a leader, and returns that node.
 func (m *metricsFixture) awaitLeader(g raftcore.GroupID) (leader raftcore.NodeID) {
 	m.t.Helper()
 	testkit.Eventually(m.t, fmt.Sprintf("group %d has a leader", g), func() bool {
@@ -112,8 +113,8 @@ func (m *metricsFixture) catchUpFromSnapshot() {
 	testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.scrape(); return m.isNode3CaughtUp(g) })
 }
 
-// createManyTopics creates and deletes 12 topics. This lengthens the metadata log, and creates more
-// Raft groups than can have per-group metrics.
+// createManyTopics creates and deletes 12 topics. This lengthens the metadata log. It also exceeds
+// the limit on the number of Raft groups that get their own metric series.
 func (m *metricsFixture) createManyTopics() {
 	for i := range 12 {
 		m.createTopic(fmt.Sprint("topic", i), 1, client.Retention{})
@@ -169,7 +170,7 @@ func (m *metricsFixture) fillDisks() {
 	if m.awaitLeader(g) == 1 {
 		m.t.Error("an append to a full disk went through")
 	}
-	m.stopNode(3) // node 1 must now drop its "disk full" messages to node 3
+	m.stopNode(3) // node 1 now cannot deliver its "disk full" notices to node 3, and drops them
 	testkit.Eventually(m.t, "control messages to the stopped node are dropped", m.metricsChangedCondition("transport_controls_dropped_total"))
 	m.startNodes(3)
 	m.freeDiskBytes[1].Store(fakeDiskBytes)
@@ -286,7 +287,7 @@ func (m *metricsFixture) loseMetadataLeader() {
 	must(m.t, m.Nodes[3].Ready(m.ctx))
 }
 
-// moveMetadataLeader makes a node the leader of the metadata group.
+// moveMetadataLeader makes a node the leader of the metadata Raft group.
 func (m *metricsFixture) moveMetadataLeader(id raftcore.NodeID) {
 	testkit.Eventually(m.t, fmt.Sprintf("node %d leads the metadata group", id), func() bool {
 		if led := m.awaitLeader(raftcore.MetadataGroup); led != id {
@@ -310,7 +311,7 @@ func (m *metricsFixture) exceedConnectionLimit() {
 	var conns []net.Conn
 	defer func() {
 		for _, c := range conns {
-			_ = c.Close() // nothing was sent
+			_ = c.Close() // nothing was sent, so a close error does not matter
 		}
 	}()
 	n := m.Nodes[1]
@@ -362,7 +363,8 @@ func (m *metricsFixture) impersonateNode() {
 		Term: st.Term + 5, Commit: uint64(st.Last) + 1000})
 	testkit.Eventually(m.t, "node 2 takes its replica for one that lost its log", m.metricsChangedCondition("raft_quarantines_total"))
 	must(m.t, tr.Close())
-	// Node 3 must start, even though the impersonator has already used its next start number.
+	// The real node 3 must be able to start, even though the impersonator has already used the
+	// start number (restart counter) that node 3 uses next.
 	m.startNodes(3)
 }
 
@@ -445,7 +447,8 @@ func (m *metricsFixture) failStoreCommit() {
 	testkit.Eventually(m.t, "node 1 has ended", func() bool {
 		ctx, cancel := context.WithTimeout(m.ctx, 100*time.Millisecond)
 		defer cancel()
-		_, _, _ = m.client.CreateTopic(ctx, "never mind", 1, 3) // triggers a commit
+		// Makes the node commit a write to its store.
+		_, _, _ = m.client.CreateTopic(ctx, "never mind", 1, 3)
 		return n.Err() != nil
 	})
 	m.scrape()
@@ -458,8 +461,8 @@ func (nopReceiver) Frame(uint64, *raftv1.Frame) {}
 func (nopReceiver) Lost(uint64, []uint64)       {}
 func (nopReceiver) Gone(uint64)                 {}
 
-// nopCloseKV stands in for the store of a node that opens and closes its own store. Its Close does
-// nothing.
+// nopCloseKV is a placeholder store whose Close does nothing. The fixture closes the store of every
+// node that it stops. It holds a nopCloseKV for a node that opens and closes its own store.
 type nopCloseKV struct{ store.KV }
 
 func (nopCloseKV) Close() error { return nil }

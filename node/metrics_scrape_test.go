@@ -13,11 +13,11 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// scrapeBytesMax bounds the size of a /metrics response, regardless of the number of groups.
+// scrapeBytesMax bounds the size of a /metrics response, regardless of the number of Raft groups.
 const scrapeBytesMax = 512 << 10
 
 // expectedRaftGroupCount is the number of Raft groups on the node: 1,000 partitions, 16 consumer
-// group coordinators and the metadata group.
+// group coordinators and the metadata Raft group.
 const expectedRaftGroupCount = 1000 + 16 + 1
 
 // startThousandPartitions starts a node that hosts 1,000 partitions.

@@ -81,8 +81,9 @@ type sharedNodeState struct {
 	oauthTokenChecker            *tokens.Checker // nil if OAuth is disabled
 	clientListener, httpListener net.Listener
 	identityMu                   sync.Mutex
-	// advertisedIdentity is the node's identity as reported in Probe responses. It changes during
-	// bootstrap or join. Once the actors have started, it equals the self field.
+	// advertisedIdentity is the identity that the node reports to peers in responses to the Probe
+	// RPC. It changes during bootstrap or join. Once the actors have started, it equals the self
+	// field.
 	advertisedIdentity store.Node
 	self               store.Node
 	peerTransport      *transport.Transport
@@ -260,7 +261,8 @@ func (n *Node) startDiskMonitor() {
 		}
 	}
 	w := &diskMonitor{dir: n.cfg.DataDir, queryFreeSpace: free, preallocate: preallocateFile, sharedDiskStatus: &n.diskSpace, log: n.cfg.Logger}
-	if _, err := os.Stat(w.dir); err == nil { // openStore creates a missing directory later
+	// Skip the first poll if the directory does not exist yet. openStore creates it later.
+	if _, err := os.Stat(w.dir); err == nil {
 		w.pollFreeSpace()
 	}
 	var ctx context.Context
@@ -268,8 +270,9 @@ func (n *Node) startDiskMonitor() {
 	n.backgroundLoops.Go(func() { w.run(ctx) })
 }
 
-// startPeerTransport starts the peer transport, so that the node responds to Probe calls. It must
-// run before the bootstrap, in which the nodes wait for each other's Probe responses.
+// startPeerTransport starts the peer transport, so that the node responds to the Probe RPC, which
+// reports its identity. It must run before the cluster bootstrap, in which the nodes wait for each
+// other's Probe responses.
 func (n *Node) startPeerTransport(context.Context) (err error) {
 	n.peerTransport, err = transport.Listen(transport.Config{
 		Listener: n.peerListener, Probe: n.buildProbeResponse, Logger: n.cfg.Logger, LookupNode: n.lookupRegisteredPeer, OnExcludedByRecovery: n.failAsExcludedByRecovery, TLS: n.certs.peer,
@@ -327,7 +330,8 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 		if err := f.run(ctx); !errors.Is(err, errClusterExists) {
 			return err
 		}
-		// The listed node ID may belong to a node that has lost its data, so it is not reused.
+		// Join with a new node ID. The ID in the --bootstrap list may belong to a member that has
+		// lost its data, so it must not be reused.
 		o.cfg.Logger.Warn("the cluster already exists, so this node joins it with a new ID. If the node has lost its data directory, remove its old ID with mrctl node remove --force")
 		self := o.identity()
 		self.NodeID, self.Bootstrap = 0, ""
@@ -383,7 +387,7 @@ func (n *Node) startLoopsAndServers(context.Context) error {
 	n.kafkaServer = n.newKafkaServer()
 	n.backgroundLoops.Go(func() { n.serveKafka(n.backgroundLoopCtx) })
 	n.backgroundLoops.Go(func() {
-		<-n.grpcServer.Done() // a server stopped by Close has a nil Err
+		<-n.grpcServer.Done() // Err is nil if Close stopped the server
 		if err := n.grpcServer.Err(); err != nil {
 			n.fail(fmt.Errorf("cannot serve gRPC clients: %w", err))
 		}

@@ -40,9 +40,9 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 	return kv, nil
 }
 
-// RaiseOffline marks a data directory so that builds that do not support cluster version v refuse
-// to open it. Call RaiseOffline before storing any data of that version. A directory that is
-// already marked with a later version keeps that version.
+// RaiseOffline marks a data directory as using cluster version v. Builds that do not support that
+// version then refuse to open the directory. Call RaiseOffline before storing any data of that
+// version. A directory that is already marked with a later version keeps that version.
 func RaiseOffline(dir string, v raftcore.Version) error {
 	has, err := readVersionFile(dir)
 	if err != nil {
@@ -51,10 +51,10 @@ func RaiseOffline(dir string, v raftcore.Version) error {
 	return writeVersionFile(dir, max(has, v))
 }
 
-// CopyOffline copies a node's data to the subdirectory "before-recovery-NAME" of its data
-// directory, and returns the path of the copy. Immutable files are hard-linked if the file system
-// supports that. If a copy with the same name exists, CopyOffline keeps it, because it predates any
-// change.
+// CopyOffline backs up a node's data before a disaster recovery. It copies the data to the
+// subdirectory "before-recovery-NAME" of the data directory, and returns the path of the copy.
+// Immutable files are hard-linked if the file system supports that. If a copy with the same name
+// exists, CopyOffline keeps it, because that copy was made before the recovery changed any data.
 //
 // The caller must hold the store open with OpenOffline(dir, false), so that no node can modify the
 // data during the copy.
@@ -77,7 +77,9 @@ func CopyOffline(dir, name string) (to string, err error) {
 
 func copyFiles(from, to string) error {
 	names, err := os.ReadDir(from)
-	if errors.Is(err, fs.ErrNotExist) { // the store has no journal yet
+	if errors.Is(err, fs.ErrNotExist) {
+		// The source directory is missing if the store has not created its journal (the files of
+		// Raft log entries) yet.
 		return nil
 	}
 	if err != nil {
@@ -122,22 +124,25 @@ func copyFile(from, to string, immutable bool) (err error) {
 	return errors.Join(err, target.Sync(), target.Close())
 }
 
-// startRecordFile is the name of the file that holds the startRecord. The file is in storeDir,
-// because an earlier build would report an unknown file in the data directory instead of the newer
-// cluster version.
+// startRecordFile is the name of the file that holds a startRecord (the settings of the node's
+// latest start). The file is in storeDir, not at the top of the data directory. At the top, an
+// older build would reject it as an unknown file, which would hide the real problem: the cluster
+// version is too new for that build.
 const startRecordFile = "last-start.json"
 
-// startRecord describes a node's latest start to commands that run in another process. The node
-// itself never reads it.
+// startRecord holds the identity and settings that a node was last started with. It is saved for
+// commands such as "multiraftd recover", which run in another process. The node itself never reads
+// it.
 type startRecord struct {
 	NodeID      raftcore.NodeID `json:"node_id"`
-	Bootstrap   string          `json:"bootstrap,omitempty"` // as in store.Node
+	Bootstrap   string          `json:"bootstrap,omitempty"` // the --bootstrap list; may be empty
 	ListenAddrs []string        `json:"listen_addrs"`
-	Settings    string          `json:"settings"` // Config.StartSettings
+	Settings    string          `json:"settings"` // a copy of Config.StartSettings
 }
 
-// writeStartRecord stores the startRecord if cluster version v allows it. A failure is only logged,
-// because the node can run without the record.
+// writeStartRecord saves the settings that the node was started with, for "multiraftd recover". It
+// does nothing if cluster version v is too old for that file. A failure is only logged, because the
+// node can run without the file.
 func (r *registration) writeStartRecord(v raftcore.Version) {
 	if r.cfg.KV != nil || r.cfg.StartSettings == "" || !v.Has(raftcore.FeatureStartRecord) {
 		return
@@ -156,7 +161,8 @@ func (r *registration) writeStartRecord(v raftcore.Version) {
 	}
 }
 
-// readStartRecord returns false if the record is missing, unreadable or was torn by a power loss.
+// readStartRecord reads the saved settings of the node's latest start. ok is false if the file is
+// missing or unreadable, or if a power loss left it incomplete.
 func readStartRecord(dataDir string) (record startRecord, ok bool) {
 	text, err := os.ReadFile(filepath.Join(dataDir, storeDir, startRecordFile))
 	if err != nil || json.Unmarshal(text, &record) != nil {

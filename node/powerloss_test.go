@@ -128,7 +128,8 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
-	defer wg.Wait() // runs after endAppends if the test fails early
+	// If the test fails early, the deferred endAppends below runs first and ends the goroutine.
+	defer wg.Wait()
 	appending, endAppends := context.WithCancel(ctx)
 	defer endAppends()
 	wg.Go(func() {

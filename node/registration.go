@@ -44,9 +44,9 @@ func (n *Node) Ready(ctx context.Context) error {
 	}
 }
 
-// Ticks returns the number of clock ticks that the node's router actor has processed. The clock
-// ticks ten times per election timeout. A growing count shows that the router is not stuck, so a
-// watchdog can use it as a liveness signal.
+// Ticks returns the number of clock ticks that the node's router (the actor that dispatches
+// messages to the Raft groups) has processed. The clock ticks ten times per election timeout. A
+// growing count shows that the router is not stuck, so a watchdog can use it as a liveness signal.
 func (n *Node) Ticks() uint64 {
 	if !n.actorsStarted.Load() {
 		return 0
@@ -59,7 +59,7 @@ type registration struct {
 	*sharedNodeState
 	setup *clusterSetup
 
-	// Address changes that discoverPeerAddrChanges found, by node ID.
+	// peerAddrChanges holds the address changes that discoverPeerAddrChanges has found, by node ID.
 	peerAddrChanges     map[uint64]peerAddrChange
 	lastAddrDiscoveryAt time.Time
 	readyOnce           sync.Once
@@ -108,8 +108,8 @@ func (r *registration) notReadyReason() error {
 	if !r.isKafkaReady() {
 		return errKafkaNotListening
 	}
-	// Do not report ready before the metadata has caught up. Until then, the node enforces ACLs
-	// whenever a user exists, even with authorization off, so it could wrongly deny clients.
+	// Do not report ready before the metadata has caught up. Until then, the node enforces ACLs if
+	// any user exists, even if authorization is disabled, so it could wrongly deny clients.
 	if !r.core.CaughtUp() {
 		return errors.New("this node has not yet confirmed that its copy of the cluster metadata is up to date")
 	}
@@ -193,8 +193,9 @@ func (r *registration) isRegistered(m *metadata.State) bool {
 // registerSelf records the node's addresses and start number (restart counter) in the cluster
 // metadata.
 //
-// A node that restarts with a new address knows no metadata leader, because its peers cannot reach
-// it. It then asks the peers for their client addresses and registers through one of them.
+// If the node has restarted with a new address, its peers cannot reach it, so it does not learn who
+// the metadata leader is. In that case registerSelf asks the peers for their client addresses, and
+// sends the registration to one of those addresses.
 func (r *registration) registerSelf(ctx context.Context) {
 	req := &multiraftv1.RegisterNodeRequest{
 		NodeId: uint64(r.self.NodeID), StoreId: r.self.StoreID, StartNumber: r.self.Start,
@@ -209,12 +210,15 @@ func (r *registration) registerSelf(ctx context.Context) {
 		err = r.registerThroughPeers(ctx, req)
 	}
 	if err == nil || api.IsRetriable(err) || status.Code(err) == codes.Unimplemented {
-		return // Unimplemented means that another service now uses the peer's address
+		// Success and transient errors are not fatal. Unimplemented is transient too: it means that
+		// another service is currently listening on the peer's address.
+		return
 	}
 	r.fail(r.fatalRegisterError(err))
 }
 
-// fatalRegisterError converts a permanent RegisterNode error to the error that fails the node.
+// fatalRegisterError converts a permanent RegisterNode error to the error with which the node
+// stops.
 func (r *registration) fatalRegisterError(err error) error {
 	switch status.Code(err) {
 	// The node was removed, or its data directory is the wrong one or an old copy.
@@ -231,8 +235,8 @@ func (r *registration) fatalRegisterError(err error) error {
 type peerAddrChange struct{ addrInMetadata, discoveredAddr string }
 
 // discoverPeerAddrChanges probes the --join addresses to find nodes whose peer address has changed.
-// This is needed when most nodes change address together: no leader can be elected, so the stale
-// addresses in the cluster metadata cannot be updated.
+// This is needed when most nodes change their addresses at the same time. They cannot elect a
+// leader then, so the stale addresses in the cluster metadata cannot be updated.
 //
 // One --join address may be a load balancer for several nodes. An address is therefore used only if
 // the responding node is a known member and no longer responds at its recorded address. The
@@ -254,9 +258,9 @@ func (r *registration) discoverPeerAddrChanges(ctx context.Context) {
 	r.updateTransportPeers()
 }
 
-// expirePeerAddrChanges drops the peer addresses that discoverPeerAddrChanges found, some time
-// after its last run. By then the moved nodes have registered their new addresses in the cluster
-// metadata.
+// expirePeerAddrChanges discards the addresses that discoverPeerAddrChanges has found, once
+// discovery has not run for several election timeouts. By then the moved nodes have registered
+// their new addresses in the cluster metadata.
 func (r *registration) expirePeerAddrChanges() {
 	if len(r.peerAddrChanges) > 0 && time.Since(r.lastAddrDiscoveryAt) > membershipCheckElectionTimeouts*r.cfg.ElectionTimeout {
 		r.peerAddrChanges = nil
@@ -293,9 +297,9 @@ func (r *registration) registerThroughPeer(ctx context.Context, addr string, req
 	if err != nil {
 		return err
 	}
-	// The peer went through a disaster recovery that this node was not part of. Mark this node's
-	// data directory as excluded now. Otherwise the peer would reject the registration, and this
-	// node would stop without writing the marker file.
+	// A higher recovery number means that the cluster went through a disaster recovery without this
+	// node. Mark this node's data directory as excluded now. Otherwise the peer would reject the
+	// registration, and this node would stop without marking the directory.
 	if resp.GetClusterId() == r.self.Cluster && resp.GetRecovery() > r.self.Recovery {
 		r.failAsExcludedByRecovery(resp.GetNodeId())
 		return status.Errorf(codes.Unavailable, "node %d reports that the cluster went through a disaster recovery without this node", resp.GetNodeId())
@@ -317,8 +321,9 @@ func (r *registration) registerThroughPeer(ctx context.Context, addr string, req
 // join is used.
 func (r *registration) updateTransportPeers() { r.peerTransport.SetPeers(r.peerAddrs()) }
 
-// peerAddrs returns the peer addresses of the other nodes. An address that discoverPeerAddrChanges
-// discovered overrides the one in the metadata, until the metadata entry changes.
+// peerAddrs returns the peer addresses of the other nodes. If discoverPeerAddrChanges has found a
+// node at a new address, the new address overrides the one in the cluster metadata. The override
+// ends when the node's address in the metadata changes.
 func (r *registration) peerAddrs() map[uint64]string {
 	peers := r.recordedPeerAddrs()
 	for id, m := range r.peerAddrChanges {
@@ -350,9 +355,10 @@ func (r *registration) recordedPeerAddrs() map[uint64]string {
 	return peers
 }
 
-// lookupRegisteredPeer returns the identity that a peer has registered in the cluster metadata: its
-// store ID, start number and boot ID. The transport uses them to detect a peer that runs on a wrong
-// or outdated data directory (invariant 19 in docs/invariants.md).
+// lookupRegisteredPeer returns the identity that a peer has registered in the cluster metadata. The
+// identity consists of the store ID (the UUID of the data directory), the start number (a restart
+// counter) and the boot ID (random for each start). The transport uses it to detect a peer that
+// runs on a wrong or outdated data directory (invariant 19 in docs/invariants.md).
 func (r *registration) lookupRegisteredPeer(id uint64) (store transport.RegisteredNode, ok bool) {
 	if !r.actorsStarted.Load() {
 		return store, false

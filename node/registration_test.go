@@ -19,7 +19,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// freezableDispatcher runs no actor while it is locked.
+// freezableDispatcher is an actor dispatcher that a test can freeze: no actor runs while the test
+// holds the lock.
 type freezableDispatcher struct{ sync.RWMutex }
 
 func (f *freezableDispatcher) Schedule(run func()) {
@@ -68,8 +69,8 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 	})
 }
 
-// Ready must not return before the node's metadata has caught up. Until then, the node denies
-// requests whenever a user exists, even with authorization off.
+// Ready must not return before the node's metadata has caught up. Until then, the node enforces
+// ACLs if any user exists, even if authorization is disabled, so it could wrongly deny requests.
 func TestReadyWaitsUntilMetadataIsCurrent(t *testing.T) {
 	t.Parallel()
 	// The node confirms that its metadata is current only on a clock tick. A long tick interval
@@ -116,11 +117,13 @@ func TestClusterSurvivesAllAddressesChanging(t *testing.T) {
 		cfg.Bootstrap, cfg.Join, cfg.PeerAddr, cfg.ClientAddr = nil, join, join[id-1], testkit.ReserveAddr(t)
 		c.Configs[id] = cfg
 	}
-	c.Start(c.IDs()...) // fails unless all three elect a leader and register their new addresses
+	// Start fails the test unless the three nodes elect a leader and register their new addresses.
+	c.Start(c.IDs()...)
 }
 
-// A node that a disaster recovery has excluded may find out during registration, before its
-// transport connects to a peer. It must mark its data directory as excluded in that case too.
+// A disaster recovery can exclude a node from the cluster. The node may learn this while it
+// registers, before its transport has connected to any peer. The node must then mark its data
+// directory as excluded, as it does when the transport detects the exclusion.
 func TestRegisterDetectsDisasterRecovery(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)

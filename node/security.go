@@ -21,10 +21,10 @@ type securitySetup struct {
 	registration *registration
 }
 
-// loadCerts loads the TLS certificates.
 func (s *securitySetup) loadCerts(context.Context) error {
 	all, faults := s.cfg.loadCerts(&s.counters.certs)
-	if len(faults) > 0 { // the files have changed since Validate
+	if len(faults) > 0 {
+		// Config.Validate accepted the files, so they must have changed since then.
 		return &UsageError{faults}
 	}
 	s.certs = all
@@ -51,7 +51,8 @@ func (s *securitySetup) loadTokenVerifier(ctx context.Context) (err error) {
 		return nil
 	}
 	cfg.Logger = s.cfg.Logger
-	if s.oauthTokenChecker, err = tokens.New(ctx, cfg); err != nil { // the key file changed after Validate
+	if s.oauthTokenChecker, err = tokens.New(ctx, cfg); err != nil {
+		// Config.Validate accepted the key file, so the file must have changed since then.
 		return &UsageError{[]string{fmt.Sprintf("--oauth-keys: %v", err)}}
 	}
 	return nil

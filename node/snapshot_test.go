@@ -27,7 +27,8 @@ type proxiedCluster struct {
 	ctx    context.Context
 	proxy  *faultProxy
 	client *client.Client
-	// disks holds each node's in-memory file system. Its Pebble store is reopened at each start.
+	// disks holds each node's in-memory file system. A node's Pebble store is reopened on that file
+	// system at each start.
 	disks        map[raftcore.NodeID]vfs.FS
 	kvs          map[raftcore.NodeID]store.KV
 	storeOptions store.PebbleOptions
@@ -157,8 +158,8 @@ func (a *proxiedCluster) isNode3CaughtUp(g raftcore.GroupID) bool {
 	return one.Applied > 0 && one.Applied == three.Applied && one.Hash == three.Hash && one.LogStart == three.LogStart && one.HighWatermark == three.HighWatermark
 }
 
-// readOffsetRangeFromStore reads all of a group's records from one read view of a node's store, and
-// returns the log start offset and high watermark.
+// readOffsetRangeFromStore reads all records of a Raft group from one consistent view of a node's
+// store, and returns the log start offset and high watermark.
 func (a *proxiedCluster) readOffsetRangeFromStore(id raftcore.NodeID, g raftcore.GroupID) (start, high raftcore.Offset) {
 	v, err := a.kvs[id].View()
 	if err != nil {

@@ -64,8 +64,8 @@ func (m diskThresholds) nextSpaceLevel(level actors.SpaceLevel, free uint64) act
 	}
 }
 
-// lowSpaceExitThreshold returns the free space that a disk needs to return from the low level to
-// actors.SpaceEnough.
+// lowSpaceExitThreshold returns the free bytes that a disk needs before it no longer counts as low
+// on space.
 func (m diskThresholds) lowSpaceExitThreshold() uint64 { return m.lowFreeBytes + m.lowFreeBytes/4 }
 
 // diskMonitor polls the free disk space and publishes it to the actors. It also manages the reserve
@@ -77,7 +77,7 @@ type diskMonitor struct {
 	preallocate      func(f *os.File, bytes int64) error // preallocates a file; replaced in tests
 	sharedDiskStatus *actors.Space
 	log              *slog.Logger
-	lastLoggedErr    string // the last error that was logged
+	lastLoggedErr    string
 	// fallocateUnsupported is true if the file system has no fallocate, so the reserve file is
 	// written in pieces. pollsUntilReserveRetry delays the next attempt after a failure to create
 	// that file.
@@ -160,9 +160,10 @@ func checkBlocksAllocated(f *os.File) error {
 	return cmp.Or(f.Truncate(0), errors.ErrUnsupported)
 }
 
-// extendReserveFile appends one piece to the reserve file, whose final size is bytes. It is the
-// fallback for ext2, ZFS and NFS before 4.2, which cannot preallocate. The data is random, so that
-// it takes up space on a compressing file system too.
+// extendReserveFile appends one chunk to the reserve file (a placeholder for emergency disk space).
+// bytes is the file's final size. This is the fallback for file systems that cannot preallocate:
+// ext2, ZFS, and NFS before version 4.2. The data is random, so that it also takes up space on a
+// compressing file system.
 func extendReserveFile(f *os.File, bytes int64) error {
 	info, err := f.Stat()
 	if err != nil {

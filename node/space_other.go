@@ -8,7 +8,8 @@ import (
 	"os"
 )
 
-// Free space is monitored only on Linux. Elsewhere a node accepts appends until its store fails.
+// freeSpace returns errors.ErrUnsupported, because free space is monitored only on Linux. On other
+// systems a node accepts appends until its store fails.
 func freeSpace(string) (free, total uint64, err error) {
 	return 0, 0, fmt.Errorf("cannot measure free disk space on this operating system: %w", errors.ErrUnsupported)
 }

@@ -130,7 +130,8 @@ func TestFreeSpaceQueriesFileSystem(t *testing.T) {
 	}
 }
 
-// ZFS reports success for fallocate and makes a sparse file, which reserves nothing.
+// ZFS reports success for fallocate, but creates a sparse file, which reserves no space. The disk
+// monitor must detect this and write the reserve file's blocks itself.
 func TestReserveFileIsNotSparse(t *testing.T) {
 	t.Parallel()
 	const total = 256 * mib

@@ -13,7 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// The test blocks Start in its first free space check, just before the store opens.
+// The health probes must respond while the store is opening. To hold the node in that state, the
+// test blocks Start in its first free space check, just before the store opens.
 func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

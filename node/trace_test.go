@@ -151,8 +151,8 @@ func spanAttribute(s sdktrace.ReadOnlySpan, key string) string {
 	return ""
 }
 
-// appendSpanCounts is the expected number of spans, by name, in the trace of one append to the
-// leader of three replicas.
+// appendSpanCounts is the expected number of spans, by name, in the trace of one append. It assumes
+// that the client sends the append to the leader of a partition with three replicas.
 var appendSpanCounts = map[string]int{
 	trace.SpanClientAppend: 1, trace.SpanAppend: 1, trace.SpanDispatch: 1, trace.SpanPropose: 1, trace.SpanMailbox: 3, trace.SpanReplicate: 2,
 	trace.SpanSend: 2, trace.SpanReceive: 2, trace.SpanWrite: 3, trace.SpanFsync: 3, trace.SpanAnswer: 2, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReply: 1,
@@ -262,7 +262,8 @@ func TestTraceMergedAppendsLinkSharedFsync(t *testing.T) {
 		once[name] = n
 	}
 	delete(once, trace.SpanReply) // a unary append has no separate reply span
-	// Merged appends share one fsync span, which is in only one of their traces.
+	// Concurrent appends that are merged into one Raft entry share one fsync span. That span is in
+	// the trace of only one of the appends.
 	delete(once, trace.SpanFsync)
 	for sent, merged := together, false; !merged; sent += together {
 		if c.ctx.Err() != nil {
@@ -326,7 +327,8 @@ func TestTraceElectionCoversVoters(t *testing.T) {
 	testkit.Eventually(c.t, "a whole trace of the election", func() bool {
 		tree = newSpanTree(won(), c.exporter.GetSpans().Snapshots())
 		return tree.describeMismatches(map[string]int{trace.SpanElection: 1, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReplicate: 2}) == "" && !tree.hasSpanWithMissingParent() &&
-			// Wait for the followers' response spans: pre-votes, votes and the first entry.
+			// Wait for the spans of the followers' responses to the pre-vote, the vote and the
+			// leader's first entry.
 			len(tree.spansNamed(trace.SpanAnswer)) > 3
 	})
 	leader, granted := spanNodeID(tree.spansNamed(trace.SpanElection)[0]), map[string]bool{}

@@ -20,7 +20,8 @@ import (
 )
 
 // recoverOnNode1 runs a disaster recovery from the store of node 1, and starts that node. The other
-// nodes must be stopped. edit can change the node's report.
+// nodes must be stopped. The edit callback may change node 1's report of its surviving data before
+// the recovery plan is built from it.
 func (a *proxiedCluster) recoverOnNode1(edit func(*recovery.Report)) *recovery.Plan {
 	t, kv := a.t, a.kvs[1]
 	a.Stop(1)
@@ -42,8 +43,9 @@ func (a *proxiedCluster) recoverOnNode1(edit func(*recovery.Report)) *recovery.P
 	return plan
 }
 
-// Two transactions are open when two of three nodes are lost. The recovery aborts one through its
-// coordinator. The other has lost its coordinator entirely, so the partition finds it orphaned.
+// Two transactions are open when two of three nodes are lost, and the disaster recovery must abort
+// both. The first is aborted by its coordinator. The coordinator of the second has no surviving
+// replica, so the partition must abort that transaction as an orphan.
 func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 	t.Parallel()
 	c := newProxiedCluster(t, func(c *proxiedCluster) {
@@ -68,7 +70,8 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 	_, _, err := c.client.CreateTopicOf(c.ctx, [client.RequestIDBytes]byte([]byte(rand.Text())), client.NewTopic{Name: "t", Partitions: 1, Replicas: 3})
 	must(t, err)
 	must(t, write("known", "before").EndTransaction(c.ctx, kgo.TryCommit))
-	c.stopNode(3) // node 1 now has every entry that is committed
+	// With node 3 down, every commit needs node 1, so node 1 has every committed entry.
+	c.stopNode(3)
 	known := write("known", "aborted")
 	write("orphan", "orphaned")
 	id, epoch, err := known.ProducerID(c.ctx)

@@ -12,9 +12,9 @@ import (
 )
 
 // clusterVersionFileName is the name of the file in the data directory that records the cluster
-// version. It exists from cluster version 3 on, and locks out version 2 builds: they reject a
-// directory with an unknown file before they modify the store. Their error shows only the file
-// name, so the name explains the problem.
+// version. The file exists from cluster version 3 on. It also locks out builds that support only
+// version 2, because they refuse a data directory with an unknown file before they modify the
+// store. Their error message shows only the file's name, so the name itself explains the problem.
 const clusterVersionFileName = "A-NEWER-MULTIRAFTD-WROTE-THIS"
 
 // autoUpgradeDelay is how long all nodes must have supported a cluster version before the cluster
@@ -82,8 +82,9 @@ func syncDir(dir string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// readVersionFile returns the version in clusterVersionFileName. It returns 0 if the file is
-// missing or was torn by a power loss; the store's format version then applies.
+// readVersionFile returns the cluster version that the data directory's version file records. It
+// returns 0 if the file is missing, or if a power loss left it incomplete. In that case only the
+// format version inside the store protects the data from older builds.
 func readVersionFile(dir string) (v raftcore.Version, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, clusterVersionFileName))
 	if errors.Is(err, os.ErrNotExist) {
@@ -108,8 +109,8 @@ func checkVersionFile(dir string) error {
 	return err
 }
 
-// highestSupportedVersion returns the highest cluster version that this build supports, and since
-// when this node has been running a build that supports it.
+// highestSupportedVersion returns the highest cluster version that this build supports. The result
+// also holds the time when this node first ran a build that supports that version.
 func highestSupportedVersion(self store.Node, now time.Time) store.Known {
 	if self.Known.Version == raftcore.VersionKnown && self.Known.Since <= now.Unix() {
 		return self.Known

@@ -64,9 +64,10 @@ func (wallClock) SteadyMillis() int64 { return time.Since(processStart).Millisec
 // the actors and the router.
 type transportSender struct{ t *transport.Transport }
 
-// Send implements actors.Sender. The transport may delay a Raft append without entries, because it
-// only advances the follower's commit index, as the next append also does. Appends of the metadata
-// group are never delayed, because request routing waits for metadata changes.
+// Send implements actors.Sender. It lets the transport delay an AppendEntries message that has no
+// entries. Such a message only advances the follower's commit index, which the next AppendEntries
+// message does too. Messages of the metadata Raft group are never delayed, because request routing
+// waits for metadata changes.
 func (s transportSender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	if env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 && env.GetGroupId() != uint64(raftcore.MetadataGroup) {
 		s.t.SendLater(uint64(to), env)
@@ -75,7 +76,7 @@ func (s transportSender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	s.t.Send(uint64(to), env)
 }
 
-// Carry implements actors.Carrier.
+// Carry implements actors.Carrier. It sends a Raft message together with trace contexts.
 func (s transportSender) Carry(to raftcore.NodeID, env *raftv1.Envelope, traces []trace.Carried) {
 	s.t.Carry(uint64(to), env, traces)
 }

@@ -34,8 +34,9 @@ func WritableFile(name string) error {
 	return checkWritePermission(dir+".", true)
 }
 
-// WritableDir returns an error if the process could not create files in the named directory, after
-// creating the directory and its parents if necessary.
+// WritableDir returns an error if the process could not create files in the named directory. If the
+// directory does not exist, WritableDir checks that the process could create it and its missing
+// parents.
 func WritableDir(name string) error {
 	for dir := filepath.Clean(name); ; dir = filepath.Dir(dir) {
 		info, err := os.Stat(dir)

@@ -16,7 +16,8 @@ func checkWritePermission(name string, isDir bool) error {
 	mode := uint32(unix.W_OK)
 	if isDir {
 		mode |= unix.X_OK
-		// access(2) grants root the permission on these file systems, but creating a file fails.
+		// /proc and /sys need a special case: access(2) reports that root may write there, but
+		// creating a file fails.
 		var stat unix.Statfs_t
 		if unix.Statfs(name, &stat) == nil && (stat.Type == unix.PROC_SUPER_MAGIC || stat.Type == unix.SYSFS_MAGIC) {
 			return fmt.Errorf("cannot write to %s: the file system does not store files", filepath.Clean(name))

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Each prediction must match the result of the real operation.
+// WritableFile and WritableDir must return an error exactly when really creating the file or
+// directory fails.
 func TestPredictionsMatchFileSystem(t *testing.T) {
 	for _, name := range []string{"new", "new/", "new/new", "new/../new", "file", "file/new", "dir", "dir/new", "readonly/new", "dangling", "dangling/new", "broken", "loop"} {
 		for _, isDir := range []bool{false, true} {

@@ -16,16 +16,18 @@ var (
 	errMetadataLeaderUnknown = errors.New("cannot check whether this node's replicas have caught up: the metadata leader did not respond")
 )
 
-// CatchUp tracks whether each voter on a node has caught up once since the node started. The result
-// is then permanent. Otherwise a burst of writes or an election could remove all nodes from a load
-// balancer at the same time. The zero value is ready to use.
+// CatchUp tracks whether all voter replicas on a node have caught up with their leaders since the
+// node started. A replica that has caught up once counts as caught up from then on, even if it lags
+// again. Otherwise a burst of writes or an election could fail the readiness probes of all nodes at
+// the same time, and remove them from a load balancer. The zero value is ready to use.
 type CatchUp struct {
 	isComplete atomic.Bool
 
 	mu       sync.Mutex // held during a check
 	caughtUp map[raftcore.GroupID]bool
-	// targets holds the leader's last log index when a check first reached the leader. The leader's
-	// lag report alone is too coarse, because it tolerates a lag of many entries.
+	// targets holds, for each Raft group, the log index that the local replica must apply. It is
+	// the leader's last index at the first check that reached the leader. The leader's own list of
+	// lagging followers is not precise enough, because it tolerates a lag of many entries.
 	targets map[raftcore.GroupID]uint64
 }
 
@@ -44,8 +46,9 @@ func (u *CatchUp) Check(ctx context.Context, c *Cluster) error {
 	}
 	pending := slices.DeleteFunc(slices.Clone(c.Groups), func(g raftcore.GroupID) bool { return u.caughtUp[g] })
 	s := c.queryStatuses(ctx, append([]raftcore.GroupID{raftcore.MetadataGroup}, pending...))
-	// A node that has just started may not have reached its peers yet. The metadata leader's
-	// response shows which of them are really down.
+	// Require a response from the metadata leader. This node may have just started and not reached
+	// its peers yet, so it cannot determine alone which nodes are down. The metadata leader's
+	// response lists the nodes that are up.
 	if s.leaders[raftcore.MetadataGroup] == nil || !s.responded[c.Self] {
 		return errMetadataLeaderUnknown
 	}
@@ -58,26 +61,29 @@ func (u *CatchUp) Check(ctx context.Context, c *Cluster) error {
 	return nil
 }
 
-// mustWaitFor reports whether the replica of g on node self has yet to catch up.
+// mustWaitFor reports whether the local replica of Raft group g still has to catch up. self is the
+// local node's ID.
 func (u *CatchUp) mustWaitFor(s *statuses, g raftcore.GroupID, self raftcore.NodeID) bool {
 	leader, local := s.leaders[g], s.running[replicaKey{g, self}]
 	if leader == nil {
 		return slices.Contains(local.GetVoters(), uint64(self)) && s.canElectLeader(g, local.GetVoters())
 	}
-	// No quorum depends on a learner or a removed replica. During a joint configuration, the status
-	// omits the outgoing voters, and this replica may be one of them.
+	// Do not wait for a learner or a removed replica, because no quorum depends on it. The
+	// exception is a joint configuration: the leader's status then omits the outgoing voters, so an
+	// unlisted replica may still be a voter.
 	if !slices.Contains(leader.GetVoters(), uint64(self)) {
 		return leader.GetJoint() && !slices.Contains(leader.GetLearners(), uint64(self))
 	}
 	if _, ok := u.targets[g]; !ok {
 		u.targets[g] = leader.GetLastIndex()
 	}
-	// A later leader may have discarded the entry at the target index.
+	// Cap the target at the leader's last index, because a new leader may have discarded the
+	// entries up to the target.
 	u.caughtUp[g] = s.isInSync(g, self) && local.GetApplied() >= min(u.targets[g], leader.GetLastIndex())
 	return !u.caughtUp[g]
 }
 
-// canElectLeader reports whether a quorum of the voters of g may be running.
+// canElectLeader reports whether enough voters of Raft group g may be running to form a quorum.
 func (s *statuses) canElectLeader(g raftcore.GroupID, voters []uint64) bool {
 	count := 0
 	for _, v := range voters {

@@ -1,11 +1,12 @@
-// Package rollout decides when a rolling restart may proceed. [CatchUp] reports whether a node that
-// has started has caught up, and [Stop] whether a node can stop without costing a Raft group
-// its quorum.
+// Package rollout decides when a rolling restart may proceed. [CatchUp] reports whether a restarted
+// node has caught up. [Stop] reports whether a node can stop without costing a Raft group its
+// quorum.
 //
-// Both compare the replica statuses of all reachable nodes, because a follower cannot tell how far
-// it lags: Raft caps the commit index in a heartbeat at the entries that the follower has. Status
-// queries do not wake quiesced Raft groups.
+// Both checks compare the replica statuses of all reachable nodes. A follower cannot determine its
+// own lag, because Raft caps the commit index in a heartbeat at the entries that the follower has.
+// Status queries do not wake quiesced (idle) Raft groups.
 //
-// Neither check waits for a Raft group that waiting cannot help, such as a group with one replica.
-// Errors identify Raft groups only by ID, because an unauthenticated probe returns them.
+// Both checks skip a Raft group if waiting would not make it more available, for example because it
+// has only one replica. Errors identify Raft groups only by ID, not by topic, because an
+// unauthenticated health probe returns these errors.
 package rollout

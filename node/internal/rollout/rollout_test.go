@@ -16,11 +16,12 @@ const (
 	follower  = multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER
 )
 
-// fixture is a cluster of four nodes, as seen by node 1. Node 4 is the only metadata voter. The
-// partition has replicas on nodes 1 to 3, which are in sync at index 100, and node 2 leads it.
+// fixture is a cluster of four nodes, as seen by node 1. Node 4 is the only voter of the metadata
+// Raft group. The cluster has one partition, led by node 2. Its replicas are on nodes 1 to 3, and
+// are all at index 100.
 type fixture struct {
 	replicas              map[raftcore.NodeID]*multiraftv1.ReplicaStatus
-	down, silent, leaving []raftcore.NodeID // a silent node runs, but does not respond to node 1
+	down, silent, leaving []raftcore.NodeID // silent nodes run, but do not respond to node 1
 	onQuery               func()
 }
 
@@ -112,7 +113,8 @@ func TestCatchUpScenarios(t *testing.T) {
 	})
 }
 
-// Under load, a follower is always a few entries behind the leader.
+// Under load, a follower is always a few entries behind the leader. The catch-up check must pass
+// anyway, once the follower has reached the index that the leader had at the first check.
 func TestCatchUpCompletesUnderLoad(t *testing.T) {
 	f, u := newFixture(), new(CatchUp)
 	f.replicas[1].Applied = 90
@@ -169,7 +171,8 @@ func TestStopScenarios(t *testing.T) {
 	})
 }
 
-// Under load, a voter is in sync if it trails the leader by less than the time between two checks.
+// Under load, a follower always trails the leader, but the node must still be allowed to stop. A
+// voter counts as in sync once its log has reached the commit index of the previous check.
 func TestStopCompletesUnderLoad(t *testing.T) {
 	f, p := newFixture(), new(Stop)
 	for _, step := range []struct {
