@@ -18,8 +18,9 @@ const (
 // followerOutageConfig sets how much data is appended while a follower is down, and how many faults
 // are injected into the snapshot that it then receives.
 type followerOutageConfig struct {
-	retentionBytes        int // --retention-bytes, and so the size of the snapshot
-	linesToAppend         int // records to append while the follower is down; exceeds retentionBytes
+	retentionBytes int // --retention-bytes, and so the size of the snapshot
+	// Records to append while the follower is down; their total size exceeds retentionBytes.
+	linesToAppend         int
 	disconnects, bitFlips int
 }
 
@@ -38,8 +39,8 @@ type laggingFollower struct {
 }
 
 // runSnapshotScenario keeps a follower down until the log that it needs is truncated, so that it
-// catches up through InstallSnapshot. This runs three times: without faults, with cuts, and with
-// bit flips.
+// catches up through InstallSnapshot. This runs three times: without faults, with connections cut
+// during the snapshot transfer, and with bits flipped in the transfer.
 func runSnapshotScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	c, err := st.newCluster(3, 0, "--election-timeout", fastElectionTimeout, "--snapshot-rate", snapshotRate)
 	if err != nil {

@@ -22,18 +22,21 @@ const (
 	bankProducers = 6
 	bankReaders   = 2
 
-	// With a short election timeout, short pauses cause elections, and a fault takes less time.
+	// bankElectionTimeout is short, so that even a brief pause of a node causes an election, and
+	// recovery from each fault takes less time.
 	bankElectionTimeout = 300 * time.Millisecond
 	pauseDurationMax    = 4 * bankElectionTimeout
-	// killAllInterval is how many faults there are for each one that kills all nodes.
+	// killAllInterval means that one fault in this many kills all nodes.
 	killAllInterval = 20
 	// commitsBetweenFaults is how many commits must succeed after a fault before the next one.
 	commitsBetweenFaults = 20
-	// bankStallMax limits the wait for those commits, and for the last transactions to end.
+	// bankStallMax limits the wait for transfers to commit after a fault, and the wait for the last
+	// transactions to end.
 	bankStallMax = time.Minute
 )
 
-// bank is the workload of the transactions scenario.
+// bank is the workload of the transactions scenario. Its producers transfer money between accounts
+// in Kafka transactions.
 type bank struct {
 	brokerAddrs   []string
 	ledger        ledger
@@ -43,7 +46,8 @@ type bank struct {
 }
 
 // runTransactionsScenario moves money between accounts in transactions while nodes are killed and
-// paused. The ledger checks every read.
+// paused. The ledger, the test's own record of all transfers, checks everything that the consumers
+// read.
 func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	c, addrs, err := st.newKafkaCluster("--election-timeout", bankElectionTimeout.String())
 	if err != nil {
@@ -76,7 +80,7 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	cancelOnError(cancel, err)
 	b.stopProducing.Store(true)
 	producing.Wait()
-	startReader() // reads the whole topic from the replicas that are the leaders at the end
+	startReader() // Start one more reader, which reads the whole topic from the final leaders.
 	cancelOnError(cancel, b.checkFinalState(ctx))
 	if err := errors.Join(context.Cause(ctx), c.UnexpectedExitError()); err != nil {
 		return "", err
@@ -153,8 +157,8 @@ func acceptsConnections(ctx context.Context, addr string) bool {
 	return err == nil && conn.Close() == nil
 }
 
-// read passes the committed records of the topic to r until ctx is done. It includes the markers,
-// so that r reaches the end of each partition.
+// read passes the topic's committed records to r until ctx is done. It also passes the transaction
+// markers, so that r sees the last offset of each partition.
 func (b *bank) read(ctx context.Context, r *ledgerReader) error {
 	cl, err := b.connect(kgo.ConsumeTopics(bankTopic), kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(bankElectionTimeout))

@@ -15,12 +15,13 @@ import (
 const (
 	accountsPerPartition = 4
 	transferInterval     = 5 * time.Millisecond
-	// A regular transaction must outlast all faults, so that every fencing is either planned or a
-	// bug.
+	// regularTransactionTimeout is so long that no fault makes a transaction time out. If a
+	// producer is fenced, the test therefore either did that on purpose or has found a bug.
 	regularTransactionTimeout   = 10 * time.Minute
 	abandonedTransactionTimeout = 2 * time.Second
-	// abandonedPartitions is how many partitions get abandoned transactions. Those block readers
-	// for a long time, because each new coordinator extends their timeout.
+	// abandonedPartitions is the number of partitions in which producers leave transactions open
+	// until they time out. Such a transaction blocks read_committed consumers for a long time,
+	// because each new coordinator extends its timeout.
 	abandonedPartitions = 2
 )
 
@@ -32,7 +33,7 @@ type transferProducer struct {
 	client          *kgo.Client
 }
 
-// run makes transfers until the bank stops its producers.
+// run makes money transfers, each in a transaction, until stopProducing is set or ctx is done.
 func (p *transferProducer) run(ctx context.Context) error {
 	defer p.closeClient()
 	for !p.stopProducing.Load() && sleepWithContext(ctx, transferInterval) == nil {
@@ -44,11 +45,12 @@ func (p *transferProducer) run(ctx context.Context) error {
 			return fmt.Errorf("producer %s: %w", p.transactionalID, err)
 		}
 	}
-	// A closed client may have left a transaction open, which its successor aborts.
+	// A closed client may have left a transaction open. Start a new client, which aborts that
+	// transaction.
 	return p.ensureClient(ctx)
 }
 
-// temporaryError is a failure that a fault may cause.
+// temporaryError is a client error that an injected fault can cause, so it does not fail the test.
 type temporaryError struct{ error }
 
 // classifyClientError marks err as temporary, unless it is a Kafka error that clients do not retry.
@@ -63,12 +65,14 @@ func classifyClientError(operation string, err error) error {
 	return temporaryError{err}
 }
 
-// newClient returns a client that has a producer ID, and has thus fenced all earlier ones.
+// newClient returns a client that has already obtained its producer ID. That fences all earlier
+// clients with the same transactional ID.
 func (p *transferProducer) newClient(ctx context.Context, transactionalID string, timeout time.Duration) (*kgo.Client, error) {
 	opts := []kgo.Opt{kgo.TransactionalID(transactionalID), kgo.TransactionTimeout(timeout), kgo.DefaultProduceTopic(bankTopic),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0)}
 	if p.protocol == 1 {
-		opts = append(opts, kgo.MaxVersions(kversion.V3_7_0())) // Kafka 3.7 has no requests of version 2
+		// Kafka 3.7 predates transaction protocol version 2.
+		opts = append(opts, kgo.MaxVersions(kversion.V3_7_0()))
 	}
 	for {
 		cl, err := p.connect(opts...)
@@ -174,8 +178,8 @@ func (p *transferProducer) commit(ctx context.Context, t *transfer, postings []p
 	return classifyClientError("reading the epoch", err)
 }
 
-// closeDuringCommit closes the client at about the time that it sends EndTxn. Either result is
-// allowed, and the readers determine which one it was.
+// closeDuringCommit closes the client at about the time that it sends EndTxn. The transaction may
+// then either commit or abort, and the consumers find out which happened.
 func (p *transferProducer) closeDuringCommit(ctx context.Context, t *transfer, postings []posting) error {
 	defer p.closeClient()
 	if err := p.ledger.requestCommit(t, postings); err != nil {
@@ -192,7 +196,8 @@ func (p *transferProducer) closeDuringCommit(ctx context.Context, t *transfer, p
 	return nil
 }
 
-// commitAsZombie starts a new client with the same transactional ID, and then commits with the old.
+// commitAsZombie starts a new client with the same transactional ID, which fences the old client.
+// It then tries to commit with the old client.
 func (p *transferProducer) commitAsZombie(ctx context.Context, t *transfer, postings []posting) error {
 	zombie := p.client
 	defer zombie.Close()
@@ -219,7 +224,9 @@ func (p *transferProducer) abandon(ctx context.Context, t *transfer) error {
 	}
 	defer cl.Close()
 	if _, err := writePostings(ctx, cl, t, abandonedPartitions); err != nil {
-		return temporaryError{err} // A fault can delay the writes beyond the timeout.
+		// The error is expected if a fault has delayed the writes beyond the short transaction
+		// timeout.
+		return temporaryError{err}
 	}
 	p.abandoned.Add(1)
 	return p.ledger.recordResult(t, transferAborted, "its producer abandoned it")

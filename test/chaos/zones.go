@@ -115,8 +115,9 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	return result, nil
 }
 
-// formatStepsWithStall lists the steps' durations, and marks the step in which a stall began. It
-// does not give a stall for each step, because mrbench's list of stalls fills up in a long run.
+// formatStepsWithStall lists the steps' durations, and marks the step in which the longest stall of
+// appends began. It cannot report a stall for every step, because the load generator, mrbench,
+// records only a limited number of stalls.
 func formatStepsWithStall(steps []timedStep, longest appendStall) string {
 	var all []string
 	for _, s := range steps {
@@ -129,7 +130,8 @@ func formatStepsWithStall(steps []timedStep, longest appendStall) string {
 	return strings.Join(all, ", ")
 }
 
-// waitForCoordinators waits until a cluster without topics has created its coordinators.
+// waitForCoordinators waits until a new cluster, which has no topics yet, has created its
+// coordinators (the Raft groups that store consumer group and transaction state).
 func (c *zonedCluster) waitForCoordinators(ctx context.Context) error {
 	return waitUntil(ctx, "the coordinators exist", func() (bool, error) {
 		voters, err := c.votersOf(ctx, 2)
@@ -140,8 +142,8 @@ func (c *zonedCluster) waitForCoordinators(ctx context.Context) error {
 	})
 }
 
-// runRackFailures runs the scenario's steps. Each step but the long outage ends with a healthy
-// cluster that can lose any rack.
+// runRackFailures kills and restarts the racks in several steps. The first step leaves rack c down.
+// Every other step ends with a healthy cluster that can survive the loss of any one rack.
 func (c *zonedCluster) runRackFailures(ctx context.Context) (steps []timedStep, err error) {
 	if err := c.waitSpreadAndHealthy(ctx); err != nil {
 		return nil, err
@@ -168,9 +170,10 @@ func (c *zonedCluster) runRackFailures(ctx context.Context) (steps []timedStep, 
 	return steps, nil
 }
 
-// killRackUntilReplaced kills a rack and waits until no partition or coordinator has a voter in it.
-// Each of them then has a majority in one of the other two racks. The metadata group keeps its dead
-// voter, because all four remaining nodes already vote.
+// killRackUntilReplaced kills a rack's nodes, and waits until no Raft group of a partition or
+// coordinator has a voter in that rack. Each of these Raft groups then has a majority in one of the
+// other two racks. The metadata Raft group keeps its dead voter, because all four remaining nodes
+// are already its voters.
 func (c *zonedCluster) killRackUntilReplaced(ctx context.Context, rack string) error {
 	if err := c.killRack(ctx, rack); err != nil {
 		return err
@@ -203,8 +206,9 @@ func (c *zonedCluster) restartRack(ctx context.Context, rack string) error {
 	return c.waitSpreadAndHealthy(ctx)
 }
 
-// waitSpreadAndHealthy waits until every Raft group keeps a majority without any one rack, and the
-// cluster is healthy. It checks the placement itself instead of relying on the health report.
+// waitSpreadAndHealthy waits until every Raft group would keep a majority after the loss of any one
+// rack, and the cluster is healthy. It checks the placement itself instead of relying on the health
+// report.
 func (c *zonedCluster) waitSpreadAndHealthy(ctx context.Context) error {
 	err := c.waitForVoters(ctx, 1, "can lose any rack", func(votersByRack map[string]int, voters int) bool {
 		return !slices.ContainsFunc(rackNames, func(rack string) bool { return 2*votersByRack[rack] >= voters })
@@ -215,8 +219,9 @@ func (c *zonedCluster) waitSpreadAndHealthy(ctx context.Context) error {
 	return c.waitHealthy(ctx)
 }
 
-// waitForVoters waits until the voters of every Raft group from firstGroup on meet a condition in a
-// single pass. Group 1 is the metadata group.
+// waitForVoters waits until isMet is true for the voters of every Raft group whose ID is at least
+// firstGroup. If isMet is false for one Raft group, all of them are checked again. The metadata
+// Raft group has the ID 1.
 func (c *zonedCluster) waitForVoters(ctx context.Context, firstGroup int, condition string, isMet func(votersByRack map[string]int, voters int) bool) error {
 	var group int
 	var voters []int
@@ -230,7 +235,8 @@ func (c *zonedCluster) waitForVoters(ctx context.Context, firstGroup int, condit
 				votersByRack[rackOf(n)]++
 			}
 			if !isMet(votersByRack, len(voters)) {
-				// A pass runs mrctl once per group, so a pause leaves the CPUs to the cluster.
+				// Wait a second before the next attempt. Each attempt runs mrctl once per Raft
+				// group, which takes CPU time away from the cluster.
 				return false, errors.Join(c.UnexpectedExitError(), sleepWithContext(ctx, time.Second))
 			}
 		}
