@@ -39,7 +39,8 @@ func newBatchEncoder(recordsMax int) *batchEncoder {
 		for j := range r.Value {
 			r.Value[j] = byte(rand.Uint32())
 		}
-		r.Length = int32(len(r.AppendTo(nil)) - 1) // a length of 0 takes one byte
+		// Subtract the one byte that encodes the Length field itself, which is still 0.
+		r.Length = int32(len(r.AppendTo(nil)) - 1)
 		e.buf = r.AppendTo(e.buf)
 		e.ends = append(e.ends, len(e.buf))
 	}
@@ -64,14 +65,17 @@ func (e *batchEncoder) encode(header kmsg.RecordBatch) []byte {
 	return batch
 }
 
-// keyOrder generates the numbers below keys in a fixed pseudorandom order, in constant memory. Each
-// cycle of keys*updates calls returns every number exactly updates times.
+// keyOrder generates key numbers from 0 to keys-1 in a fixed pseudorandom order, in constant
+// memory. The updates field is the number of times that each key occurs in one cycle of
+// keys*updates numbers.
 type keyOrder struct {
 	keys, updates uint64
 	counter       uint64
 }
 
-// next permutes the range of the next power of two, and skips the results beyond the cycle's length.
+// next returns the next key number. It maps a counter through a permutation of the numbers below a
+// power of two, and skips results that are not below keys*updates. The remaining results, modulo
+// keys, are the key numbers.
 func (o *keyOrder) next() uint64 {
 	length := o.keys * o.updates
 	width := uint(bits.Len64(length))

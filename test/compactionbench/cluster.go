@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/kafkabench"
 )
 
-// kafkaSettings make Kafka start a pass promptly and delete the replaced segments promptly. The
-// defaults are 15 s and 60 s.
+// kafkaSettings make Kafka start compaction promptly and delete the replaced segments promptly. By
+// default, Kafka waits 15 s and 60 s respectively.
 var kafkaSettings = []string{"min.insync.replicas=2", "log.cleaner.backoff.ms=250", "log.segment.delete.delay.ms=1000"}
 
 // cluster is the three running servers of one system.

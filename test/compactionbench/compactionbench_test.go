@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Each cycle returns every key equally often, in an order of its own.
+// Each cycle of keyOrder returns every key equally often, and two cycles use different orders.
 func TestKeyOrderCycles(t *testing.T) {
 	t.Parallel()
 	for _, o := range []keyOrder{{keys: 1, updates: 1}, {keys: 256, updates: 4}, {keys: 1001, updates: 3}} {

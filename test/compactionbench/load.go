@@ -11,25 +11,30 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// baselineShare is the size of the load without compaction, relative to the load with compaction.
+// baselineShare is the size of the baseline load, which runs without compaction, as a fraction of
+// the load that runs with compaction.
 const baselineShare = 0.1
 
-// kafkaSettlePeriod is shorter than -settle, because Kafka frees disk space as part of a pass.
+// kafkaSettlePeriod is how long Kafka must be idle before its disk use counts as final. It is
+// shorter than multiraftd's period (the -settle flag), because Kafka frees disk space as part of
+// compaction.
 const kafkaSettlePeriod = 3 * time.Second
 
 // loadResults holds the measurements of one load on a compacted topic.
 type loadResults struct {
 	produced
 	liveBytes float64
-	// The disk figures are those of the largest replica. The peak includes the cleaning after the
-	// load, and the median does not.
+	// These disk sizes are those of the largest replica. The peak also covers the compaction after
+	// the load has ended. The median covers only the load.
 	peakDiskBytes, medianDiskBytes, settledDiskBytes float64
-	// The CPU times are seconds per GB produced, summed over the servers until they have settled.
+	// These CPU times are in seconds per GB produced, summed over all servers. They include the
+	// time after the load until the servers are idle.
 	cpuPerGB, cleanerThreadCPUPerGB float64
-	untilClean                      time.Duration // from the end of the load
-	peakResidentBytes               float64
-	readableRecords                 int
-	metrics                         map[string]float64
+	// time from the end of the load until the topic is fully compacted.
+	untilClean        time.Duration
+	peakResidentBytes float64
+	readableRecords   int
+	metrics           map[string]float64
 }
 
 // measureLoad runs the load on a new compacted topic, waits until the topic is fully compacted, and
@@ -117,8 +122,8 @@ func explainTimeout(ctx context.Context, err error) error {
 	return err
 }
 
-// measureBaseline returns the servers' CPU seconds per GB for a part of the load, on a topic
-// without compaction.
+// measureBaseline returns the servers' CPU seconds per GB produced to a topic without compaction.
+// It runs only the fraction baselineShare of the load.
 func measureBaseline(ctx context.Context, o *options, c *cluster) (cpuPerGB float64, err error) {
 	c.Logf("writing to a topic without compaction")
 	err = c.withTopic(ctx, "baseline", o.partitions, o.keys, o.updates, nil, func(t *topic) error {

@@ -121,8 +121,8 @@ func run(ctx context.Context, o *options, r *report) error {
 	return errors.Join(errs...)
 }
 
-// measure runs the selected parts. The load comes first, because its disk use is that of the whole
-// data directory.
+// measure runs the measurements that -parts selects. The "load" part runs first, because it
+// measures the disk use of the whole data directory, which must not hold other topics' data.
 func (r *systemResults) measure(ctx context.Context, o *options, c *cluster) (err error) {
 	if o.has(partLoad) {
 		if r.load, err = measureLoad(ctx, o, c, partLoad, o.keys, o.updates); err != nil {

@@ -19,11 +19,13 @@ import (
 const (
 	producersMin    = 4
 	batchRecordsMax = 4000 // about 430 KiB
-	// markerKey is the key of records that are not part of the load. Readers ignore them.
+	// markerKey is the key of marker records, which the benchmark writes only to wake a quiesced
+	// partition or to make Kafka start a new segment. Readers ignore these records.
 	markerKey = math.MaxUint64
 )
 
-// producerCount returns the number of a topic's producers, which is a multiple of its partitions.
+// producerCount returns the number of producers for a topic. It is the smallest multiple of the
+// partition count that is at least producersMin.
 func producerCount(partitions int) int {
 	return (producersMin + partitions - 1) / partitions * partitions
 }
@@ -33,14 +35,17 @@ func producerCount(partitions int) int {
 type producer struct {
 	topic        *topic
 	client       *kgo.Client
-	index, count uint64 // i and n
+	index, count uint64 // this producer's index, and the number of the topic's producers
 	partition    int32
 	leader       int
 	header       kmsg.RecordBatch // holds the producer ID, epoch and next sequence number
 	encoder      *batchEncoder
 	order        keyOrder
-	version      uint64   // the number of records written, not counting markers
-	lastVersions []uint64 // by key/n; 0 if the key has not been written
+	// Counts the records written, except dummy records; each value starts with this number.
+	version uint64
+	// lastVersions holds the latest version written for each of this producer's keys, or 0 if the
+	// key has not been written. The index is the key divided by the number of producers.
+	lastVersions []uint64
 }
 
 func newProducer(t *topic, client *kgo.Client, index, updates int) *producer {
@@ -101,7 +106,9 @@ func (p *producer) send(ctx context.Context, n int, timestamp time.Time) error {
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		if p.version > 0 { // Errors are normal while a new topic elects its leaders.
+		if p.version > 0 {
+			// Log only once this producer has written a record. Before that, errors are normal,
+			// because the new topic is still electing its leaders.
 			p.topic.cluster.Logf("a produce request to topic %s failed: %v", p.topic.name, err)
 		}
 		var leaderErr error
@@ -162,8 +169,9 @@ func (t *topic) produce(ctx context.Context, w workload) (total produced, err er
 	return total, nil
 }
 
-// run writes this producer's share of a workload. With a rate, the producers take turns on a fixed
-// schedule, and a slow response counts against every batch that it delays.
+// run writes this producer's part of a workload. If the workload has a rate, the producers send in
+// rotation on a fixed schedule. Latency is measured from the scheduled send time, so a slow
+// response also adds to the latency of the batches that it delays.
 func (p *producer) run(ctx context.Context, w workload, start time.Time, result *produced) error {
 	records := math.MaxInt
 	if w.duration == 0 {

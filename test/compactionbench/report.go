@@ -12,9 +12,9 @@ const mib = 1 << 20
 
 // The goals for multiraftd.
 const (
-	diskFactorMax      = 3 // times the live data, plus diskSlackBytes
+	diskFactorMax      = 3 // disk use may be this multiple of the live data, plus diskSlackBytes
 	diskSlackBytes     = 128 * mib
-	cpuRatioMax        = 0.5 // of Kafka's
+	cpuRatioMax        = 0.5 // multiraftd's CPU time for compaction divided by Kafka's
 	p99RatioMax        = 1.2
 	throughputRatioMin = 0.98
 )
@@ -55,7 +55,8 @@ var loadRows = []struct {
 	{"CPU of the cleaner threads, s per GB", func(l *loadResults) float64 { return l.cleanerThreadCPUPerGB }},
 }
 
-// counter returns a compaction counter, or NaN if the servers do not export it.
+// counter returns the value of the metric multiraft_compaction_NAME_total, or NaN if the servers do
+// not export it.
 func (l *loadResults) counter(name string) float64 {
 	if v, ok := l.metrics["multiraft_compaction_"+name+"_total"]; ok {
 		return v
@@ -71,7 +72,8 @@ func valueOf(l *loadResults, value func(*loadResults) float64) float64 {
 	return value(l)
 }
 
-// cpuPerGB returns the CPU seconds per GB without compaction, and how many more compaction takes.
+// cpuPerGB returns the CPU seconds per GB produced without compaction, and the additional CPU
+// seconds per GB that compaction costs.
 func (r *systemResults) cpuPerGB() (baseline, cleaning float64) {
 	if r.load == nil || r.baselineCPUPerGB == 0 {
 		return math.NaN(), math.NaN()
@@ -79,7 +81,8 @@ func (r *systemResults) cpuPerGB() (baseline, cleaning float64) {
 	return r.baselineCPUPerGB, r.load.cpuPerGB - r.baselineCPUPerGB
 }
 
-// formatRatio returns the ratio of the arms, with its confidence interval if there is one.
+// formatRatio returns the ratio of the samples with compaction to the samples without, with its
+// confidence interval if there is one.
 func (s samplesByArm) formatRatio() string {
 	return kafkabench.FormatRatio(s[whileCleaning], s[withoutCleaning])
 }

@@ -11,29 +11,35 @@ import (
 
 const (
 	roundBatchRecords = 1000
-	// otherBatchRecords gives batches of 16 KiB, the default of the Java producer.
+	// otherBatchRecords is the batch size for the second topic, whose throughput the rounds
+	// measure. It gives batches of 16 KiB, the default of the Java producer.
 	otherBatchRecords = 150
-	// idlePeriod exceeds the second that multiraftd may take to notice that a pass is due.
+	// idlePeriod is how long a cluster must show no compaction activity to count as idle.
+	// multiraftd can take up to one second to notice that a partition needs compaction.
 	idlePeriod = 1500 * time.Millisecond
 )
 
-// Each round measures both of these arms.
+// An arm is one of the two conditions that each round measures: producing without compaction, and
+// producing while compaction runs.
 const (
 	withoutCleaning = iota
 	whileCleaning
 	armCount
 )
 
-// samplesByArm holds one value per round for each arm.
+// samplesByArm holds one value per round for each of the two conditions, withoutCleaning and
+// whileCleaning.
 type samplesByArm [armCount][]float64
 
-// roundResults holds the measurements of the parts latency and throughput.
+// roundResults holds the measurements of the benchmark's "latency" and "throughput" parts.
 type roundResults struct {
-	p99Millis, cores      samplesByArm // at the fixed rate
+	// P99 produce latency and CPU cores used, under the fixed-rate load.
+	p99Millis, cores      samplesByArm
 	otherRecordsPerSecond samplesByArm
 }
 
-// roundRunner writes the same load to a topic with compaction or to a topic without.
+// roundRunner measures how compaction affects producers. In each round, it writes the same load
+// once to a compacted topic and once to a topic without compaction.
 type roundRunner struct {
 	options *options
 	topics  [armCount]*topic
@@ -42,7 +48,7 @@ type roundRunner struct {
 }
 
 func (r *systemResults) measureRounds(ctx context.Context, o *options, c *cluster) error {
-	// With a low dirty ratio, a pass is due as often as the system allows.
+	// A very low dirty ratio makes the system compact the topic as often as it can.
 	alwaysDue := []string{compactPolicy, "min.cleanable.dirty.ratio=0.01"}
 	return c.withTopic(ctx, "plain", o.partitions, o.keys, 1, nil, func(plain *topic) error {
 		return c.withTopic(ctx, "compacted", o.partitions, o.keys, 1, alwaysDue, func(compacted *topic) error {
@@ -72,7 +78,9 @@ func (r *roundRunner) run(ctx context.Context) error {
 		if arm == withoutCleaning && previousArm == whileCleaning {
 			ctx, cancel := context.WithTimeout(ctx, r.options.cleanTimeout)
 			defer cancel()
-			// A quiesced leader could start a pass that is due only during the next measurement.
+			// Keep writing dummy records while waiting, so that the partitions do not quiesce. A
+			// quiesced leader could postpone a pending compaction until the next measurement, which
+			// must run without compaction.
 			keepAwake := func() error { return compacted.sendMarkers(ctx, time.Now()) }
 			if _, err := c.awaitIdle(ctx, idlePeriod, keepAwake); err != nil {
 				return explainTimeout(ctx, err)
@@ -90,7 +98,8 @@ func (r *roundRunner) run(ctx context.Context) error {
 
 func (r *roundRunner) measureArm(ctx context.Context, round, arm int) error {
 	o, t := r.options, r.topics[arm]
-	// One segment of records makes a pass due, so that cleaning starts with the measurement.
+	// Write one segment's worth of records first. On the compacted topic, this triggers a
+	// compaction, which then starts together with the measurement.
 	if _, err := t.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerKey: float64(segmentBytes) / recordBytes / float64(t.keys)}); err != nil {
 		return err
 	}

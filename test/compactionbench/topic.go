@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// segmentBytes is the size of Kafka's active segment and of multiraftd's head. Neither is
-	// compacted.
+	// segmentBytes is the size of the newest part of a partition, which is not compacted. Kafka
+	// calls that part the active segment, and multiraftd calls it the head.
 	segmentBytes = 64 << 20
-	// segmentAge is the topics' segment.ms. It is longer than a run.
+	// segmentAge is the topics' segment.ms setting. It is longer than a benchmark run.
 	segmentAge = 30 * time.Minute
 
 	compactPolicy = "cleanup.policy=compact"
@@ -34,7 +34,8 @@ type topic struct {
 }
 
 // withTopic creates a topic with settings of the form name=value, and calls f once every partition
-// has accepted a record. The producers write each of keys keys updates times, and then start again.
+// has accepted a record. The keys argument is the number of distinct keys. The updates argument is
+// how often the topic's producers write each key in one cycle over all keys.
 func (c *cluster) withTopic(ctx context.Context, name string, partitions, keys, updates int, settings []string, f func(*topic) error) (err error) {
 	t := &topic{cluster: c, name: name, partitions: partitions, keys: keys}
 	if t.admin, err = c.Connect(); err != nil {
@@ -78,7 +79,7 @@ func (t *topic) leader(ctx context.Context, partition int32) (id int, err error)
 	return id, err
 }
 
-// sendMarkers writes one record that readers ignore to each partition.
+// sendMarkers writes one dummy record, which readers ignore, to each partition.
 func (t *topic) sendMarkers(ctx context.Context, timestamp time.Time) error {
 	for _, p := range t.producers[:t.partitions] {
 		if err := p.sendMarker(ctx, timestamp); err != nil {
@@ -88,10 +89,12 @@ func (t *topic) sendMarkers(ctx context.Context, timestamp time.Time) error {
 	return nil
 }
 
-// requestFullCleaning makes both systems compact all records that the topic has now. Kafka never
-// compacts the active segment, and closes it when a record's timestamp is more than segment.ms
-// after the segment's first. A short max.compaction.lag.ms then overrides the dirty ratio in both
-// systems, and shrinks multiraftd's head.
+// requestFullCleaning makes Kafka or multiraftd compact all records that the topic has now.
+//
+// Kafka never compacts the active segment. The function therefore first writes records with a
+// timestamp more than segment.ms in the future, which makes Kafka close that segment. It then sets
+// a short max.compaction.lag.ms. This overrides the dirty ratio in both systems, and shrinks the
+// range of newest records that multiraftd leaves uncompacted.
 func (t *topic) requestFullCleaning(ctx context.Context) error {
 	if err := t.sendMarkers(ctx, time.Now().Add(segmentAge+time.Minute)); err != nil {
 		return err

@@ -24,8 +24,8 @@ const (
 	kafkaCleanerThread = "(kafka-log-clean)"
 	clockTicksPerSec   = 100 // USER_HZ, the unit of CPU times in /proc
 
-	// A cluster is idle if its disk use and the CPU time of Kafka's cleaner threads change by less
-	// than this in one sample period.
+	// A cluster is idle if, in one sample period, its disk use and the CPU time of Kafka's cleaner
+	// threads change by no more than these two limits.
 	idleDiskBytesMax      = 1 << 20
 	idleCleanerSecondsMax = 0.035
 )
@@ -77,8 +77,9 @@ func (d *diskSampler) take() []float64 {
 	return samples
 }
 
-// diskUse returns the allocated bytes of the largest directory and of all directories. It omits
-// multiraftd's reserve file, which holds no data, and the segments that Kafka is about to delete.
+// diskUse returns the allocated bytes of the largest directory and of all directories. It omits the
+// file "reserve", with which multiraftd only sets disk space aside, and the segments that Kafka is
+// about to delete.
 func diskUse(dirs []string) (largest, total float64, err error) {
 	for _, dir := range dirs {
 		var bytes float64
@@ -102,7 +103,7 @@ func diskUse(dirs []string) (largest, total float64, err error) {
 // usage is a cluster's resource use at one moment.
 type usage struct {
 	at                          time.Time
-	cpuSeconds                  float64 // of all servers since their start
+	cpuSeconds                  float64 // CPU time of all servers since their start
 	cleanerSeconds              float64 // of Kafka's cleaner threads; NaN for multiraftd
 	largestDiskBytes, diskBytes float64
 }
@@ -122,7 +123,8 @@ func (c *cluster) readUsage() (u usage, err error) {
 	return u, err
 }
 
-// threadCPUSeconds returns the CPU time of the threads with the given name in parentheses.
+// threadCPUSeconds returns the total CPU time of the processes' threads that have the given name.
+// The name must include the parentheses that surround it in /proc/PID/task/TID/stat.
 func threadCPUSeconds(pids []int, name string) (seconds float64, err error) {
 	for _, pid := range pids {
 		files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
@@ -169,8 +171,9 @@ func peakResidentBytes(pids []int) (float64, error) {
 	return slices.Max(kib) * 1024, nil
 }
 
-// awaitIdle waits until no server has cleaned or freed disk space for the given period. It returns
-// the usage at the start of that period. It calls beforeSample once per sample period.
+// awaitIdle waits until the servers have neither compacted nor changed their disk use for the given
+// period. It returns the resource usage at the start of that period. It calls beforeSample before
+// each sample.
 func (c *cluster) awaitIdle(ctx context.Context, period time.Duration, beforeSample func() error) (usage, error) {
 	idleSince, err := c.readUsage()
 	for previous := idleSince; err == nil && previous.at.Sub(idleSince.at) < period; {

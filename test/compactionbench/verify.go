@@ -19,8 +19,9 @@ func (t *topic) lastVersion(key uint64) uint64 {
 	return t.producers[key%count].lastVersions[key/count]
 }
 
-// scan reads a partition from offset on, and calls visit for each record except markers. If visit
-// returns false, scan returns that record's offset. Otherwise it reports that it reached the end.
+// scan reads a partition from the given offset, and calls visit for each record except the
+// benchmark's dummy records (markerKey). If visit returns false, scan stops and returns that
+// record's offset. Otherwise it returns atEnd as true.
 func (t *topic) scan(ctx context.Context, partition int32, offset int64, visit func(key, version uint64) bool) (stoppedAt int64, atEnd bool, err error) {
 	leader, err := t.leader(ctx, partition)
 	if err != nil {
@@ -49,7 +50,8 @@ func (t *topic) scan(ctx context.Context, partition int32, offset int64, visit f
 	}
 }
 
-// fetch sends a Fetch request to the leader, and updates leader after a failure.
+// fetch sends a Fetch request to the broker whose ID is in *leader. After a failure, it looks up
+// the partition's leader again and updates *leader.
 func (t *topic) fetch(ctx context.Context, leader *int, partition int32, offset int64) (fetched kgo.FetchPartition, next int64, err error) {
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, fetchBytesMax
@@ -80,8 +82,9 @@ func (t *topic) fetch(ctx context.Context, leader *int, partition int32, offset 
 	return fetched, next, err
 }
 
-// awaitClean waits until no superseded record can be read. Each poll resumes at the superseded
-// record that stopped the previous one, so the servers send the live data only once.
+// awaitClean polls until compaction has removed every record that has a later record with the same
+// key. A poll stops at the first such record, and the next poll resumes there, so the servers send
+// each remaining record only once.
 func (t *topic) awaitClean(ctx context.Context) error {
 	isLive := func(key, version uint64) bool { return version == t.lastVersion(key) }
 	for partition := range int32(t.partitions) {
