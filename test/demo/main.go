@@ -18,7 +18,8 @@ type options struct {
 	dir        string
 	keepDir    bool
 	inputLines int // input size; 0 means all lines
-	// Leader kills with one partition; the three-partition phase does a quarter as many.
+	// leaderKills is how many times the leader is killed in the one-partition phase. The
+	// three-partition phase has a quarter as many kills.
 	leaderKills  int
 	killInterval time.Duration // time between kills
 }

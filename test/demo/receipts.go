@@ -41,7 +41,7 @@ func parseAckLine(line string) (appendAck, error) {
 // ackTracker collects receipts as mrctl prints them.
 type ackTracker struct {
 	mu                sync.Mutex
-	ackedRecords      int            // acknowledged records
+	ackedRecords      int
 	termByPartition   map[int]uint64 // latest term, by partition
 	acksWithoutQuorum int            // receipts with fewer fsynced replicas than a majority
 	activeTermWatch   higherTermWatch
