@@ -100,7 +100,8 @@ func floodEmptyRaftFrames(ctx context.Context, t *floodTarget) error {
 	return t.sendRaftFrames(ctx, 0, nil)
 }
 
-// sendRaftFrames opens an Exchange stream as an unknown peer, and sends the same frame repeatedly.
+// sendRaftFrames opens a node-to-node Raft stream (the Exchange RPC) as an unknown peer, and
+// repeatedly sends the same frame of heartbeats.
 func (t *floodTarget) sendRaftFrames(ctx context.Context, heartbeats int, nextGroupID func() uint64) (err error) {
 	conn, err := t.dialGRPC(t.peerAddr)
 	if err != nil {

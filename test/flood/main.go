@@ -23,7 +23,7 @@ type floodTarget struct {
 	sourceAddr           string // loopback source address
 	clusterID            string // cluster ID, for handshakes
 	topicID, raftGroupID uint64 // IDs of a topic of a few MiB, and of one of its Raft groups
-	nodeID               uint64 // node ID
+	nodeID               uint64
 
 	operationCount atomic.Uint64 // number of flood operations so far
 }
