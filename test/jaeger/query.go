@@ -17,7 +17,7 @@ type Span struct {
 	TraceID                     string
 	Service, NodeID             string // NodeID is the ID of the node that exported the span, or empty
 	ProcessName                 string // identifies the exporting process by its service, instance and node
-	StartMicros, DurationMicros int64  // microseconds
+	StartMicros, DurationMicros int64
 	Tags                        map[string]string
 	Links                       []Link
 	Warnings                    []string
