@@ -26,14 +26,14 @@ const (
 )
 
 // compactedBatches describes the batches that are written with each codec. Each character is a
-// record: k is kept, x is removed, and X is removed and has an offset at which the clients start.
-// They thus start inside a batch, after a batch's last kept record, in a batch that is removed
-// completely, and before a batch's first kept record.
+// record. Compaction keeps "k", and removes "x" and "X". Clients start to read at the offset of
+// each "X". The start offsets are thus inside a batch, after a batch's last kept record, in a batch
+// that is removed completely, and before a batch's first kept record.
 var compactedBatches = []string{"kXxkX", "xXx", "xXkk"}
 
 // compactedLog describes the only partition of compactedTopic.
 type compactedLog struct {
-	producerInput string   // the batches, in the input format of goclients
+	producerInput string   // the batches, as input for the goclients test program
 	records       []string // by offset: "OFFSET KEY VALUE\n", or "" if compaction removes the record
 	startOffsets  []int
 }
@@ -49,8 +49,9 @@ func newCompactedLog() *compactedLog {
 	return l
 }
 
-// addBatch adds a batch in the notation of compactedBatches. An r is the record that replaces all
-// removed ones.
+// addBatch adds a batch that has one record per character of the batch string. Compaction keeps a
+// "k" record, and removes an "x" or "X" record. Clients start to read at the offset of each "X".
+// The "r" record is kept, and has the same key as all the removed records.
 func (l *compactedLog) addBatch(codec, batch string) {
 	l.producerInput += codec
 	for _, kind := range batch {
@@ -109,8 +110,9 @@ func (l *compactedLog) waitUntilCompacted(ctx context.Context, r *fixture) error
 	return nil
 }
 
-// newReaderCheck returns a check that runs a program with the further arguments SEEDS TOPIC END
-// START... For each start offset, the program must print the records up to the end offset.
+// newReaderCheck returns a check that runs a consumer program. It appends these arguments to args:
+// the seed brokers, the topic, the end offset and all start offsets. For each start offset, the
+// program must print the records from there to the end offset.
 func (l *compactedLog) newReaderCheck(client, program string, args ...string) clientCheck {
 	args = slices.Concat(args, []string{seedBrokers(), compactedTopic, strconv.Itoa(len(l.records))})
 	for _, start := range l.startOffsets {

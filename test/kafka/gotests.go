@@ -17,7 +17,7 @@ type goTestSuite struct {
 	// -short.
 	runPattern, shortModeRunPattern string
 	env                             []string // added to the inherited environment
-	// config is written to the file configFileName in the tests' working directory.
+	// configText is written to the file configFileName in the tests' working directory.
 	configFileName, configText string
 }
 

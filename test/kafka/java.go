@@ -94,8 +94,8 @@ func newVerifiableClientsCheck(protocol string, args ...string) func(ctx context
 	}
 }
 
-// newMultiConsumerGroupCheck returns a check in which a group has one consumer for each given
-// protocol, and each consumer must read part of the topic.
+// newMultiConsumerGroupCheck returns a check in which a consumer group has one consumer for each
+// given group protocol. Each consumer must read part of the topic.
 func newMultiConsumerGroupCheck(protocols ...string) func(ctx context.Context, r *fixture) error {
 	return func(ctx context.Context, r *fixture) error {
 		const records = 3000
@@ -150,7 +150,7 @@ func (r *fixture) waitPartitionsAssigned(ctx context.Context, group string, memb
 
 // checkAdminToolsWithNodeDown kills the first bootstrap server, and then runs the admin tools.
 func checkAdminToolsWithNodeDown(ctx context.Context, r *fixture) error {
-	const name = "node-down" // of both the topic and the consumer group
+	const name = "node-down" // name of both the topic and the consumer group
 	if err := r.createTopic(ctx, name); err != nil {
 		return err
 	}

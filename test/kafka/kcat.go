@@ -60,7 +60,8 @@ func checkKcatConsumerGroup(ctx context.Context, r *fixture) error {
 	return checkSameLines(read(), distinctLines(some))
 }
 
-// consumerProcess is a consumer process in a group. It runs until its context is done.
+// consumerProcess is a running consumer program, whose output goes to files. It runs until its
+// context is done.
 type consumerProcess struct{ stdoutFile, stderrFile string }
 
 func (r *fixture) startConsumerProcess(ctx context.Context, name, program string, args ...string) (*consumerProcess, error) {

@@ -87,7 +87,8 @@ func selectSuites(list string) ([]suite, error) {
 	return chosen, nil
 }
 
-// errUnexpectedResults has no details, because runAll has already printed them.
+// errUnexpectedResults means that some test outcomes do not match the list of expected failures. It
+// has no details, because runAll has already printed them.
 var errUnexpectedResults = errors.New("some tests did not end as listed")
 
 // runAll runs the suites in order, each on its own cluster, and prints their results.

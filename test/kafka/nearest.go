@@ -25,8 +25,9 @@ const (
 	joiningNode  = 4
 
 	sameRackPercentMin = 99
-	// faultRecords is how many records must pass while a fault lasts. Producing them takes longer than
-	// the four election timeouts for which a stale follower may serve consumers.
+	// faultRecords is how many new records the consumers must receive during a fault. A follower
+	// that has lost its leader may keep serving consumers for four election timeouts, and producing
+	// this many records takes longer.
 	faultRecords = 500
 )
 
@@ -52,9 +53,9 @@ func (r *fixture) startProxies() (err error) {
 	return nil
 }
 
-// nearestReplicaSuite checks that consumers with client.rack fetch from their own rack, and that
-// they skip and repeat no record while the follower in that rack fails. It writes its measurements
-// to figures.txt.
+// nearestReplicaSuite checks that consumers with client.rack fetch from their own rack. It also
+// checks that they neither skip nor repeat a record while the follower in that rack fails. It
+// writes its measurements to figures.txt.
 type nearestReplicaSuite struct{}
 
 // rackClient is a consumer program that prints "OFFSET KEY" for each record, from offset 0.
@@ -100,8 +101,9 @@ func (nearestReplicaSuite) runTests(ctx context.Context, r *fixture, suite strin
 	return outcomes, errors.Join(err, os.WriteFile(filepath.Join(r.dir, "figures.txt"), []byte(n.figures.String()), 0o644))
 }
 
-// faultChecks returns one check for each fault. They share consumers that run until suiteCtx ends,
-// and must run in order, because the last two need the replica on joiningNode.
+// faultChecks returns one check for each fault. The checks share consumers that run until suiteCtx
+// ends. They must run in order, because the last two need the replica that the FollowerMoved check
+// moves to joiningNode.
 func (n *nearestReplicaRun) faultChecks(suiteCtx context.Context) (checks clientCheckSuite) {
 	type step = func(context.Context) error
 	add := func(name string, followerResponds bool, inject, heal step) {
@@ -156,7 +158,9 @@ func (n *nearestReplicaRun) fetchedBytes(ctx context.Context, nodes ...int) (flo
 	return metrics["multiraft_kafka_rack_fetched_bytes_total"], err
 }
 
-// checkOwnRack runs one consumer alone, from its start until it has read faultRecords new records.
+// checkOwnRack checks that a consumer fetches at least sameRackPercentMin percent of its bytes from
+// its own rack. The consumer runs alone until it has read the existing records and faultRecords new
+// ones.
 func (n *nearestReplicaRun) checkOwnRack(ctx context.Context, c *rackClient) error {
 	sameBefore, errSame := n.fetchedBytes(ctx, followerNode)
 	otherBefore, errOther := n.fetchedBytes(ctx, 1, 2)
@@ -189,7 +193,9 @@ func (n *nearestReplicaRun) processes() (all []*consumerProcess) {
 func (n *nearestReplicaRun) checkDuringFault(ctx context.Context, name string, inject func(context.Context) error) error {
 	before, err := n.fetchedBytes(ctx, 1, 2)
 	injected := make(chan error, 1)
-	go func() { injected <- inject(ctx) }() // concurrently, so that pauses during a move are measured
+	// Inject the fault concurrently, so that the consumers' pauses are also measured while a
+	// replica move is in progress.
+	go func() { injected <- inject(ctx) }()
 	pauses, errRead := awaitRecords(ctx, n.producer.lineCount()+faultRecords, n.processes()...)
 	err = errors.Join(err, errRead, <-injected)
 	after, errMetrics := n.fetchedBytes(ctx, 1, 2)
@@ -198,7 +204,9 @@ func (n *nearestReplicaRun) checkDuringFault(ctx context.Context, name string, i
 		fmt.Fprintf(&n.figures, " %s %.2f s", c.name, pauses[i].Seconds())
 	}
 	fmt.Fprintln(&n.figures)
-	// A new leader is in the consumers' rack, and after a move the leader may redirect them immediately.
+	// A fault should make the consumers fetch from the leader in another rack. Two faults are
+	// exempt. With FollowerMadeLeader, the new leader is in the consumers' own rack. With
+	// FollowerMoved, the leader may redirect them to the new replica immediately.
 	if after == before && name != "FollowerMadeLeader" && name != "FollowerMoved" {
 		err = errors.Join(err, errors.New("the fault had no effect: no consumer fetched from the leader"))
 	}

@@ -45,9 +45,11 @@ func readOutcomes(output io.Reader) (testOutcomes, error) {
 	return all, lines.Err()
 }
 
-// dropParentTests removes each parent test whose outcome is already explained by its subtests.
+// dropParentTests removes the tests that have subtests. It keeps such a test only if it failed
+// although none of its subtests did.
 func (all testOutcomes) dropParentTests() {
-	explained := map[string]bool{} // by parent: whether a subtest failed
+	// explained has an entry for each parent test, which is true if one of its subtests failed.
+	explained := map[string]bool{}
 	for name, o := range all {
 		for at := strings.LastIndexByte(name, '/'); at > 0; at = strings.LastIndexByte(name[:at], '/') {
 			explained[name[:at]] = explained[name[:at]] || o.isFailure()

@@ -13,8 +13,9 @@ type proxy struct {
 	target     string
 	goroutines sync.WaitGroup
 
-	mu    sync.Mutex
-	open  context.Context // done while the proxy is blocked
+	mu sync.Mutex
+	// open is canceled when the proxy is blocked, which ends the forwarded connections.
+	open  context.Context
 	abort context.CancelFunc
 }
 
@@ -35,7 +36,8 @@ func startProxy(target string) (*proxy, error) {
 
 func (p *proxy) addr() string { return p.listener.Addr().String() }
 
-// block closes all connections, and each new one, until unblock.
+// block closes all connections. Until unblock is called, the proxy also closes every new
+// connection.
 func (p *proxy) block() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -18,16 +18,17 @@ import (
 //go:embed Transactions.java
 var javaTransactions []byte
 
-// The Java and sarama programs write one record to each of two partitions in each of these
-// transactions. The record's value is in the first column.
+// The Java and sarama test programs run the transactions below. Each transaction writes one record
+// to each of two partitions. The first column is the record's value, and the second is how the
+// transaction ends.
 //
-//	committed       committed, with the consumer offset 1
+//	committed       committed, together with the consumer offset 1
 //	aborted         aborted
 //	across restart  committed when standard input ends; all nodes restart before that
-//	after restart   committed, with the offset 2
+//	after restart   committed, together with the consumer offset 2
 //	fenced          a second producer starts; the commit fails, and "commit rejected" is printed
 //	last            committed by the second producer
-//	aborted         aborted, with the offset 4
+//	aborted         aborted, together with the consumer offset 4
 //
 // The programs then print the committed records of each partition, and the committed offset. They
 // fetch one batch at a time, so that some fetches find only aborted records.
@@ -41,11 +42,13 @@ type transactionalClient struct {
 	name    string // also its topic and transactional ID
 	command []string
 	input   string
-	// recordsBeforeRestart is the number of records in the topic when the program waits.
+	// recordsBeforeRestart is the number of records that the program writes before it waits for the
+	// cluster restart.
 	recordsBeforeRestart    int
 	wantOutput, wantRecords string
-	// repeatPatterns match the client's log if the new coordinators have made it repeat its requests,
-	// as they must in version 1 of the protocol.
+	// repeatPatterns are regular expressions that the client's log must match. They show that the
+	// client had to retry requests after the cluster restart, as version 1 of the transaction
+	// protocol requires.
 	repeatPatterns []string
 
 	stdin          io.WriteCloser
@@ -74,8 +77,9 @@ func transactionalClients(r *fixture) []*transactionalClient {
 	}
 }
 
-// transactionSuite checks that clients commit, abort and are fenced, and read only committed
-// records. The clients run concurrently, so that they share one restart of the cluster.
+// transactionSuite checks that clients can commit and abort transactions, get fenced by a newer
+// producer, and read only committed records. The clients run concurrently, so that they share one
+// restart of the cluster.
 type transactionSuite struct{}
 
 func (transactionSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
@@ -114,7 +118,9 @@ func (c *transactionalClient) start(ctx context.Context, r *fixture) (err error)
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	running, exited := context.WithCancel(context.WithoutCancel(ctx)) // ctx kills the program
+	// Detach from ctx, so that running is done only once the program has exited. Canceling ctx
+	// kills the program.
+	running, exited := context.WithCancel(context.WithoutCancel(ctx))
 	c.running = running
 	go func() {
 		defer exited()
