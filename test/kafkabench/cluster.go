@@ -23,14 +23,14 @@ const ServerCount = 3
 
 // Config describes the servers of one system.
 type Config struct {
-	Name   string // for messages
+	Name   string // name of the system in log and error messages
 	BinDir string // directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server
 
 	ApacheKafka   bool
-	KafkaSettings []string // name=value
+	KafkaSettings []string // broker settings, each as name=value
 
 	Binary string   // replaces the multiraftd in BinDir
-	Flags  []string // for multiraftd start
+	Flags  []string // additional flags for `multiraftd start`
 
 	// TLS encrypts the traffic of clients and of replication, and enables SCRAM-SHA-256.
 	TLS bool

@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// Table is the rows of a Markdown table.
+// Table holds the rows of a Markdown table.
 type Table [][]string
 
 // Add appends a row, unless all its values are empty.
@@ -18,8 +18,9 @@ func (t *Table) Add(name string, values ...string) {
 	}
 }
 
-// AddRatioGoal appends a row with the limit, the ratio of the paired samples, and whether it meets
-// the goal. It does nothing if either has no samples.
+// AddRatioGoal appends a row for a goal on the ratio of the measured samples to the base samples.
+// The row shows the limit, the ratio, and whether the goal is met. It does nothing if either slice
+// is empty.
 func (t *Table) AddRatioGoal(name, limit string, measured, base []float64, meets func(ratio float64) bool) {
 	formatted := FormatRatio(measured, base)
 	if formatted == "" {
@@ -45,7 +46,8 @@ func (t *Table) Markdown(title string, header ...string) string {
 	return text + "\n"
 }
 
-// FormatNumber returns "" for NaN, which stands for a value that was not measured.
+// FormatNumber formats v for a table. It returns "" for NaN, which stands for a value that was not
+// measured.
 func FormatNumber(v float64) string {
 	if math.IsNaN(v) {
 		return ""
@@ -53,8 +55,9 @@ func FormatNumber(v float64) string {
 	return trial.FormatThreeDigits(v)
 }
 
-// FormatRatio returns the ratio of paired samples, with its confidence interval if there is one. It
-// returns "" if either has no samples.
+// FormatRatio returns the ratio of the measured samples to the base samples, with its confidence
+// interval if there is one. The samples are paired by index. It returns "" if either slice is
+// empty.
 func FormatRatio(measured, base []float64) string {
 	if len(measured) == 0 || len(base) == 0 {
 		return ""
@@ -66,7 +69,8 @@ func FormatRatio(measured, base []float64) string {
 	return fmt.Sprintf("%.3f (%.3f to %.3f)", ratio, low, high)
 }
 
-// ratioOfPairs ignores the sample of a round that failed before its other half was measured.
+// ratioOfPairs returns the ratio of the measured samples to the base samples, and its confidence
+// interval. If a failed round has left one slice longer, the extra samples are ignored.
 func ratioOfPairs(measured, base []float64) (ratio, low, high float64) {
 	n := min(len(measured), len(base))
 	return trial.RatioWithConfidence(measured[:n], base[:n])
