@@ -19,7 +19,8 @@ type benchmarkCase struct {
 	rows    []row
 }
 
-// step is one measurement, which a round takes once on each of its clusters.
+// step is one measurement of a benchmark case. Each round takes the measurement once on each of the
+// step's clusters.
 type step struct {
 	name     string // prefix of the step's metrics; empty if the case has only one step
 	clusters []*cluster
@@ -44,7 +45,7 @@ const (
 	otherClustersCPU   = "other_clusters_cores"
 )
 
-// scale is a factor for the size of a measurement.
+// scale multiplies the record count or the duration of a measurement. 1 is the full size.
 type scale float64
 
 func (s scale) count(n int) int { return max(1, int(float64(s)*float64(n))) }

@@ -36,7 +36,8 @@ const (
 	colorLost       = "#f0883e"
 )
 
-// bar is one row of the chart. Its values are oriented so that above 1 is better for multiraftd.
+// bar is one row of the chart. If lower values are better, its ratio is inverted, so that a ratio
+// above 1 always means that multiraftd is better.
 type bar struct {
 	label string
 	estimate
@@ -64,10 +65,11 @@ func (r *results) bars() (bars []bar) {
 	return bars
 }
 
-// logAxis runs from 2^first to 2^last.
+// logAxis is a logarithmic chart axis that runs from 2^first to 2^last.
 type logAxis struct{ first, last float64 }
 
-// newLogAxis covers all ratios and goals, and their intervals up to one further doubling.
+// newLogAxis returns an axis that covers the ratios and goals of all bars. It also covers each
+// confidence interval, but only from half to twice its ratio.
 func newLogAxis(bars []bar) logAxis {
 	a := logAxis{-1, 1}
 	for _, b := range bars {
@@ -77,7 +79,8 @@ func newLogAxis(bars []bar) logAxis {
 	return logAxis{max(a.first, -axisDoublingsMax), min(a.last, axisDoublingsMax)}
 }
 
-// x returns the position of a ratio, or of the nearest end of the axis.
+// x returns the horizontal position of a ratio in the chart. A ratio outside the axis gets the
+// position of the nearest end.
 func (a logAxis) x(ratio float64) float64 {
 	fraction := (math.Log2(ratio) - a.first) / (a.last - a.first)
 	return plotLeft + min(max(fraction, 0), 1)*(plotRight-plotLeft)
@@ -149,7 +152,8 @@ func (w *svgWriter) drawLegend(y float64) {
 	w.text(542, y+4, "start", colorText, "Goal")
 }
 
-// drawWhisker omits the cap of an end that lies at or beyond the end of the axis.
+// drawWhisker draws a confidence interval as a line with a cap at each end. An end that reaches the
+// edge of the plot gets no cap.
 func (w *svgWriter) drawWhisker(left, right, y float64) {
 	w.line(left, y, right, y, colorText)
 	for _, x := range []float64{left, right} {

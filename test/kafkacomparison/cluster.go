@@ -13,16 +13,19 @@ import (
 	"github.com/multiraftd/multiraftd/test/kafkabench"
 )
 
-// multiraftdWarmupDivisor shortens the warm-up of multiraftd, which compiles nothing at run time.
+// multiraftdWarmupDivisor divides the warm-up time for multiraftd, which unlike Kafka's JVM has no
+// JIT compiler to warm up.
 const multiraftdWarmupDivisor = 20
 
 var (
-	// kafkaSettings holds the changes to the defaults of every Kafka cluster. The second one frees
-	// the disk space of deleted data after a second instead of a minute.
+	// kafkaSettings holds the non-default settings that every Kafka cluster gets.
+	// log.segment.delete.delay.ms frees the disk space of deleted data after a second instead of a
+	// minute.
 	kafkaSettings = []string{"min.insync.replicas=2", "log.segment.delete.delay.ms=1000"}
 
-	// sharedKafkaSettings lets retention run during a measurement. By default, Kafka checks the
-	// retention limits every 5 minutes.
+	// sharedKafkaSettings holds further settings for the Kafka cluster that the benchmark cases
+	// share. They make retention run during a measurement. By default, Kafka checks the retention
+	// limits only every 5 minutes.
 	sharedKafkaSettings = []string{"log.retention.check.interval.ms=5000"}
 )
 

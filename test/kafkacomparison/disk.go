@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// A case fails if it takes more than caseDiskBytesMax or leaves less than freeDiskBytesMin. With
-	// leftoverBytesMax for each of two clusters, a run takes at most 30 GB.
+	// A benchmark case fails if it uses more than caseDiskBytesMax of disk, or leaves less than
+	// freeDiskBytesMin free. Each of the two clusters may also still hold leftoverBytesMax from
+	// earlier cases, so a run uses at most 30 GB.
 	caseDiskBytesMax = 26e9
 	freeDiskBytesMin = 2e9
 	leftoverBytesMax = 2e9

@@ -22,13 +22,14 @@ const (
 	batchBytesMax = 16 * kib
 	linger        = 5 * time.Millisecond
 
-	// A batch has a header, and a record has lengths and deltas besides its value.
+	// These are the sizes of a batch's header, and of the length and delta fields in each record.
 	batchHeaderBytes    = 70
 	recordOverheadBytes = 11
 
 	keyBytes = 8
 
-	// primedPartitionsMax limits the partitions per topic to which a producer writes before a load.
+	// primedPartitionsMax limits how many partitions of each topic a producer writes to as a
+	// warm-up before a measurement.
 	primedPartitionsMax = 12
 )
 
@@ -47,8 +48,8 @@ func randomSlice(length int) []byte {
 	return all[start : start+length]
 }
 
-// load describes franz-go producers that are set up like the Java producer: idempotent, with
-// acks=all, no compression, and its batch size and linger time.
+// load describes a workload of franz-go producers. They are configured like the Java producer:
+// idempotent, with acks=all, no compression, and the Java producer's batch size and linger time.
 type load struct {
 	topics          []topic
 	producers       int
@@ -113,8 +114,10 @@ type loadRun struct {
 	clients    []*kgo.Client
 	partitions []topicPartition
 
-	start     time.Time
-	stopAfter atomic.Int64 // time since start, in nanoseconds, after which no record is due
+	start time.Time
+	// stopAfter is the end of the load, in nanoseconds since start. Records that are scheduled
+	// later are not sent.
+	stopAfter atomic.Int64
 	nextBatch atomic.Int64 // selects the partition of the next batch
 
 	mu        sync.Mutex
@@ -203,8 +206,9 @@ func (r *loadRun) produce(ctx context.Context, wait func() error) (loadResult, e
 	return loadResult{records: r.acked, elapsed: elapsed, latencies: r.latencies}, nil
 }
 
-// runProducer sends every record whose number, modulo the producer count, is index. At a fixed
-// rate, it sends all records that were due before the load stopped, however late it is.
+// runProducer sends the records of the producer with the given index. The load's records are
+// numbered and assigned round-robin to the producers. With a fixed rate, the producer sends every
+// record that was scheduled before the load stopped, even if it has fallen behind.
 func (r *loadRun) runProducer(ctx context.Context, index int) error {
 	client, promise := r.clients[index], func(_ *kgo.Record, err error) { r.recordResult(0, err) }
 	recordsPerBatch := (batchBytesMax - batchHeaderBytes) / (r.recordBytes + recordOverheadBytes)
@@ -227,7 +231,8 @@ func (r *loadRun) runProducer(ctx context.Context, index int) error {
 	return client.Flush(ctx)
 }
 
-// recordResult counts an acknowledgment. due is the record's intended send time since the start.
+// recordResult records the acknowledgment or failure of one produced record. The due argument is
+// the record's intended send time, relative to the start of the run.
 func (r *loadRun) recordResult(due time.Duration, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -244,8 +249,8 @@ func (r *loadRun) recordResult(due time.Duration, err error) {
 	}
 }
 
-// kibLoad returns the load of most cases: four producers of 1 KiB records, which together buffer
-// about as much as one Java producer does by default.
+// kibLoad returns the load that most benchmark cases use: four producers of 1 KiB records. Together
+// they buffer about as much as one Java producer does by default.
 func kibLoad(t topic) load {
 	return load{topics: []topic{t}, producers: 4, recordBytes: kib, bufferedRecords: 8192}
 }

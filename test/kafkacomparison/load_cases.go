@@ -17,7 +17,8 @@ const (
 	peakRounds   = 3
 	peakDuration = 3 * time.Second
 
-	// retentionDuration covers at least one retention check of either system.
+	// retentionDuration is long enough for both Kafka and multiraftd to check their retention
+	// limits at least once.
 	retentionDuration     = 10 * time.Second
 	retentionPartitions   = 12
 	retentionSegmentBytes = 16 << 20
@@ -26,10 +27,13 @@ const (
 
 	stepFewPartitions  = "50"
 	stepManyPartitions = "5000"
-	partitionsTopics   = 5 // a multiraftd topic has at most 1,000 partitions
+	// partitionsTopics is the number of topics that share those partitions. One topic is not
+	// enough, because a multiraftd topic has at most 1,000 partitions.
+	partitionsTopics = 5
 )
 
-// percentsOfPeak lists the fixed rates at which produce latency is measured.
+// percentsOfPeak lists the fixed rates at which produce latency is measured, as percentages of the
+// peak throughput.
 var percentsOfPeak = []int{10, 50, 80}
 
 func prepareRandomKeys(ctx context.Context, r *runner) ([]step, error) {
@@ -50,7 +54,9 @@ func fixedRateRows() (rows []row) {
 	return rows
 }
 
-// prepareFixedRates gives both systems the same rates, which it derives from the lower peak.
+// prepareFixedRates prepares latency measurements at fixed produce rates. Both systems get the same
+// rates, which are percentages of the slower system's peak throughput, or of the -peak flag if it
+// is set.
 func prepareFixedRates(ctx context.Context, r *runner) (steps []step, err error) {
 	t := topic{name: "latency", partitions: defaultPartitions}
 	clusters, err := r.sharedClusters(ctx, t)
@@ -71,7 +77,8 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []step, err error)
 	return steps, nil
 }
 
-// measureLowestPeak returns the lowest median throughput, and a text with those of all systems.
+// measureLowestPeak measures each system's peak throughput as the median of several rounds. It
+// returns the lowest peak, and a text for the report that lists the peaks of all systems.
 func (r *runner) measureLowestPeak(ctx context.Context, clusters []*cluster, l load) (lowest float64, source string, err error) {
 	runs := pairStepsWithClusters([]step{{name: "peak", clusters: clusters, measure: l.measureFor(peakDuration)}})
 	peaks := make([][]float64, len(runs))
@@ -88,7 +95,8 @@ func (r *runner) measureLowestPeak(ctx context.Context, clusters []*cluster, l l
 	return lowest, source, err
 }
 
-// prepareRetention fills a topic beyond its size limit.
+// prepareRetention prepares the case that measures producing while retention deletes old records.
+// It fills a topic beyond its retention.bytes limit.
 func prepareRetention(ctx context.Context, r *runner) ([]step, error) {
 	segmentBytes := max(segmentBytesMin, r.scale.count(retentionSegmentBytes))
 	t := topic{name: "retention", partitions: retentionPartitions,
@@ -136,8 +144,9 @@ func countUnchanged(before, after offsets) (partitions int) {
 	return partitions
 }
 
-// prepareManyPartitions puts the 5,000 partitions on separate clusters, because even idle
-// partitions would slow down the measurement of 50.
+// prepareManyPartitions prepares two measurements, with 50 and with 5,000 partitions. The 5,000
+// partitions get separate clusters, because even when idle they would slow down the measurement
+// with 50 partitions.
 func prepareManyPartitions(ctx context.Context, r *runner) ([]step, error) {
 	few, many := partitionsLoad(10), partitionsLoad(1000)
 	small, err := r.sharedClusters(ctx, few.topics...)
@@ -148,7 +157,8 @@ func prepareManyPartitions(ctx context.Context, r *runner) ([]step, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The first write to a partition costs more than later ones, so every partition gets a batch.
+	// Write one batch to every partition before the measurement, because the first write to a
+	// partition costs more than later ones.
 	firstWrites := many
 	firstWrites.records = partitionsTopics * 1000 * batchBytesMax / many.recordBytes
 	err = forEach(large, func(c *cluster) error {

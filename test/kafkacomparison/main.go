@@ -36,7 +36,7 @@ type options struct {
 	rounds   int
 	scale    scale
 	warmup   time.Duration
-	peakRate float64 // records/s; 0 means that the case latency measures it
+	peakRate float64 // peak throughput in records/s; 0 makes the "latency" case measure it
 }
 
 func parseFlags(args []string) (*options, error) {

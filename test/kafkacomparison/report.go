@@ -18,19 +18,21 @@ type row struct {
 
 	// If baseMetric is set, the row shows each system's metric divided by its own baseMetric.
 	baseMetric string
-	// truncated marks values that were rounded down to integers. The ratio uses the middle of each
-	// value's range, which also keeps it defined for a value of 0.
+	// truncated is true if the measured values were rounded down to integers. The ratio then adds
+	// 0.5 to each value, which corrects the bias and avoids a division by 0.
 	truncated bool
-	// goal is the limit for multiraftd's value divided by Kafka's, or by its own baseMetric if that
-	// is set. 0 means that the row has no goal.
+	// goal is the ratio that multiraftd should reach, or 0 if the row has no goal. The ratio is
+	// multiraftd's value divided by Kafka's value. If baseMetric is set, the divisor is
+	// multiraftd's own baseMetric value instead.
 	goal float64
 }
 
-// estimate is a geometric mean of paired ratios with its 95% confidence interval. After a single
-// round, the interval runs from 0 to infinity.
+// estimate is the geometric mean of the per-round ratios of two measurements, with its 95%
+// confidence interval. After a single round, the interval runs from 0 to infinity.
 type estimate struct{ ratio, low, high float64 }
 
-// estimateRatio returns nil unless the samples are paired and positive.
+// estimateRatio returns the ratio of the measured samples to the base samples. It returns nil
+// unless both slices have the same nonzero length and only positive values.
 func estimateRatio(measured, base []float64) *estimate {
 	if len(measured) == 0 || len(measured) != len(base) || min(slices.Min(measured), slices.Min(base)) <= 0 {
 		return nil
@@ -72,7 +74,9 @@ func (r measuredRow) relativeToBase(system string) *estimate {
 	return estimateRatio(r.result.Samples[system][r.metric], r.result.Samples[system][r.baseMetric])
 }
 
-// comparedValues returns a system's value in each round, as it enters the ratio.
+// comparedValues returns a system's value for each round, adjusted for use in the ratio. If the row
+// has a baseMetric, the value is divided by it. If the row's values were rounded down, 0.5 is
+// added.
 func (r measuredRow) comparedValues(system string) []float64 {
 	if r.baseMetric != "" && r.relativeToBase(system) == nil {
 		return nil
@@ -177,7 +181,7 @@ func (r *results) markdown() string {
 		"Case", "multiraftd", "Kafka", "Ratio", "Goal", "Result") + strings.Join(notes, "")
 }
 
-// notes returns the list items that a reader needs to interpret the row.
+// notes returns the Markdown list items that explain the row below the table.
 func (r measuredRow) notes() (notes []string) {
 	add := func(format string, args ...any) { notes = append(notes, "- "+fmt.Sprintf(format, args...)+"\n") }
 	if r.result.Error != "" {

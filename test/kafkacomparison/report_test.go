@@ -71,7 +71,8 @@ func TestResultsLaterFileReplacesCase(t *testing.T) {
 	}
 }
 
-// A lower CPU time is better, so its bar points right. A lower throughput is a lost row.
+// The chart's bars point right where multiraftd wins, as with a lower CPU time than Kafka's. They
+// point left where multiraftd loses, as with a lower throughput.
 func TestChartOrientsRatios(t *testing.T) {
 	t.Parallel()
 	all := results{Cases: []caseResult{

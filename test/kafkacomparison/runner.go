@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// operationTimeout limits a measurement or the preparation of a case, at scale 1.
+	// operationTimeout is the time limit for one measurement or for preparing one benchmark case,
+	// with -scale 1.
 	operationTimeout = 10 * time.Minute
 
 	// The servers are idle when together they use at most idleCoresMax during idleInterval.
@@ -32,7 +33,7 @@ const (
 type runner struct {
 	*options
 	shared  []*cluster // one per system; these stay running, and so warm, from case to case
-	private []*cluster // these are closed at the end of the current case
+	private []*cluster // clusters that only the current benchmark case uses; closed when it ends
 	current *caseResult
 }
 
@@ -92,7 +93,9 @@ func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
 			}
 			r.current.record(run.cluster.Name, run.step.name, m)
 		}
-		slices.Reverse(runs) // A drift in the machine's speed then affects both systems alike.
+		// Reverse the order in each round, so that a drift in the machine's speed affects both
+		// systems alike.
+		slices.Reverse(runs)
 	}
 	for _, run := range runs {
 		if r.profileDir != "" && run.cluster.Nodes != nil {
@@ -104,7 +107,7 @@ func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
 	return nil
 }
 
-// stepRun is a step on one cluster.
+// stepRun pairs a step (one measurement of a benchmark case) with a cluster to run it on.
 type stepRun struct {
 	step         step
 	cluster      *cluster
@@ -150,9 +153,10 @@ func (r *runner) runName(run *stepRun) string {
 	return r.current.Name + "-" + run.step.name
 }
 
-// settle keeps a measurement from paying for the unsynced writes and background work of the
-// previous one. It gives up waiting after idleWaitMax, because a cluster with thousands of
-// partitions may never be idle. The metric otherClustersCPU shows the remaining load.
+// settle flushes dirty pages and waits until the servers are idle, so that leftover work from the
+// previous measurement does not slow down the next. It stops waiting after idleWaitMax, because a
+// cluster with thousands of partitions may never be idle. The metric otherClustersCPU shows the
+// remaining load.
 func (r *runner) settle(ctx context.Context) error {
 	syscall.Sync()
 	for range idleWaitMax / idleInterval {
@@ -173,7 +177,8 @@ func (r *runner) pidsExcept(excluded *cluster) (pids []int) {
 	return pids
 }
 
-// profile repeats a measurement while it profiles all nodes, and discards its results.
+// profile repeats a measurement while it saves a CPU profile of every node. The metrics of that
+// measurement are discarded.
 func (r *runner) profile(ctx context.Context, run *stepRun) error {
 	seconds := max(1, int(run.lastDuration.Seconds()))
 	profiled := *run

@@ -15,8 +15,9 @@ const (
 	tailBusyPartitions = 3
 	tailRecords        = 120
 
-	// tailInterval is long enough for all consumers to fetch each record separately. At a rate that
-	// saturates the CPUs, the CPU time per record would only reflect the rate.
+	// tailInterval is the time between two produced records. It is long enough for all consumers to
+	// fetch each record separately. If the rate saturated the CPUs, the measured CPU time per
+	// record would depend only on that rate.
 	tailInterval = 50 * time.Millisecond
 
 	// fetchWaitMax is the default of the Java consumer's fetch.max.wait.ms.
@@ -49,7 +50,8 @@ func measureTail(ctx context.Context, c *cluster, t topic, records int) (metrics
 		}
 		defer consumers[i].Close()
 	}
-	// Once every consumer has a record of every partition, all connections and fetch sessions exist.
+	// Warm up with one record per partition. Once every consumer has received them, all connections
+	// and fetch sessions exist.
 	if err := deliverToAll(ctx, producer, consumers, t.partitions, t.partitions); err != nil {
 		return nil, err
 	}
@@ -58,8 +60,8 @@ func measureTail(ctx context.Context, c *cluster, t topic, records int) (metrics
 	return metrics{serverCPUPerRecord: microsPerRecord(cpu, records), recordsPerSecond: float64(records) / time.Since(start).Seconds()}, err
 }
 
-// deliverToAll produces records to the first partitions in turn, one per tailInterval. It returns
-// when every consumer has received all of them.
+// deliverToAll produces one record per tailInterval, round-robin over the given number of
+// partitions. It returns when every consumer has received all the records.
 func deliverToAll(ctx context.Context, producer *kgo.Client, consumers []*kgo.Client, records, partitions int) error {
 	start := time.Now()
 	return inParallel(ctx, len(consumers)+1, func(ctx context.Context, i int) error {

@@ -63,7 +63,8 @@ func (r *runner) runTool(ctx context.Context, c *cluster, class string, t topic,
 	return run, nil
 }
 
-// parse returns the metrics that the tool printed, and its CPU use and that of the servers.
+// parse returns the metrics that the tool printed. It adds the CPU time per record of the tool and
+// of the servers.
 func (run toolRun) parse(parser func(output string, records int) (metrics, error), records int) (metrics, error) {
 	m, err := parser(run.output, records)
 	if err != nil {
@@ -103,7 +104,8 @@ func (r *runner) producerToolSteps(clusters []*cluster, t topic, recordBytes, re
 	return []step{{clusters: clusters, measure: measure}}
 }
 
-// prepareConsumerTool writes a backlog that every round reads whole, as a new consumer group.
+// prepareConsumerTool prepares the consumer-perf-test case. It writes a backlog once. Each round
+// then reads the whole backlog with a new consumer group.
 func prepareConsumerTool(ctx context.Context, r *runner) ([]step, error) {
 	t := topic{name: "consume", partitions: defaultPartitions}
 	clusters, err := r.sharedClusters(ctx, t)
@@ -124,7 +126,8 @@ func prepareConsumerTool(ctx context.Context, r *runner) ([]step, error) {
 	return []step{{clusters: clusters, measure: measure}}, fill(ctx, clusters, t, r.scale.count(consumerToolRecords))
 }
 
-// prepareLatencyTool needs no check of the offsets, because the tool compares every record that it
+// prepareLatencyTool prepares the case that runs Kafka's e2e-latency tool. The case does not check
+// the topic's offsets for lost records, because the tool itself compares every record that it
 // receives with the record that it sent.
 func prepareLatencyTool(ctx context.Context, r *runner) ([]step, error) {
 	t := topic{name: "e2e", partitions: 1}

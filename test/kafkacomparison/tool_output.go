@@ -11,7 +11,8 @@ import (
 // fetchMiBPerSecond is consumer-perf-test's fetch.MB.sec, which counts in units of 2^20 bytes.
 const fetchMiBPerSecond = "fetch_mib_per_s"
 
-// numberPattern limits the digits, so that every match is a finite float64.
+// numberPattern matches a decimal number. It limits the digits, so that every match is a finite
+// float64.
 const numberPattern = `(\d{1,15}(?:\.\d{1,15})?)`
 
 // compileSummary compiles a pattern for whole lines, in which # captures a number.
@@ -20,7 +21,8 @@ func compileSummary(pattern string) *regexp.Regexp {
 }
 
 var (
-	// Progress lines start like this summary, but have no percentiles.
+	// producerSummary matches the final line of producer-perf-test. Its progress lines start the
+	// same way, but have no percentiles.
 	producerSummary = compileSummary(`# records sent, # records/sec .*, # ms 50th, .*, # ms 99th, .*`)
 
 	// The header is part of the pattern, so that a change of the columns is noticed.
