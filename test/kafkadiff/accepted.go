@@ -21,7 +21,8 @@ var acceptedFile []byte
 // acceptedList holds the deliberate differences from Kafka. accepted.yaml describes the format.
 type acceptedList []acceptedEntry
 
-// acceptedEntry is one deliberate difference, and the fields in which it shows.
+// acceptedEntry is one deliberate difference from Kafka. Its cases list the response fields in
+// which the difference appears.
 type acceptedEntry struct {
 	Reason string
 	Cases  []*acceptedCase
@@ -29,10 +30,11 @@ type acceptedEntry struct {
 
 type acceptedCase struct {
 	Request, Versions, Field, Kafka, Multiraftd, When string
-	// Whole is true if When applies to the request with all its list items.
+	// Whole is true if the When pattern is matched against the whole request. By default, the
+	// request is first reduced to the list items that the differing field belongs to.
 	Whole bool
-	// Intermittent is true if the default run may not show the difference, because it depends on
-	// timing or on the seed.
+	// Intermittent is true if the difference depends on timing or on the seed, so that a run with
+	// default flags may not show it.
 	Intermittent bool
 
 	versions                       versionRange
@@ -97,8 +99,8 @@ func (c *acceptedCase) compile() (err error) {
 // keyPattern matches the key of a list item in a field.
 var keyPattern = regexp.MustCompile(`\[[^\]]*\]`)
 
-// wildcardPattern converts alternatives that are separated by | to a regular expression, in which
-// anyText replaces each *.
+// wildcardPattern converts a pattern such as "NONE | INVALID_*" to a regular expression. A "|"
+// separates alternatives, and each "*" is replaced by the expression in anyText.
 func wildcardPattern(text, anyText string) string {
 	var alternatives []string
 	for alternative := range strings.SplitSeq(text, "|") {
@@ -133,7 +135,8 @@ func parseVersions(text string) (versionRange, error) {
 	return versionRange{int16(low), int16(high)}, nil
 }
 
-// accept reports whether a case matches the difference, and marks the matching cases.
+// accept reports whether any case in accepted.yaml matches the difference. It sets the matched
+// field of every case that does.
 func (list acceptedList) accept(d *difference) (accepted bool) {
 	e := d.step.exchange
 	for _, entry := range list {
@@ -147,7 +150,8 @@ func (list acceptedList) accept(d *difference) (accepted bool) {
 	return accepted
 }
 
-// matchesRequest reports whether the request of the difference meets the case's condition.
+// matchesRequest reports whether the case's When pattern matches the request whose responses
+// differ.
 func (c *acceptedCase) matchesRequest(d *difference) bool {
 	keys := d.keys
 	if c.Whole {
@@ -156,7 +160,8 @@ func (c *acceptedCase) matchesRequest(d *difference) bool {
 	return c.When == "" || c.when.MatchString(d.step.describe(keys))
 }
 
-// unmatched returns the cases that have accepted no difference, except the intermittent ones.
+// unmatched returns the accepted.yaml cases that matched no difference in this run. It leaves out
+// the cases that are marked Intermittent.
 func (list acceptedList) unmatched() (cases []*acceptedCase) {
 	for _, entry := range list {
 		for _, c := range entry.Cases {

@@ -54,7 +54,8 @@ func TestThePageOnKafkaListsDifferences(t *testing.T) {
 	}
 }
 
-// testCase accepts INVALID_RECORD for the partition whose batch has the value "value1".
+// testCase is an accepted.yaml case. It allows multiraftd to return an INVALID_* error, where Kafka
+// returns none, for a partition whose batch contains "value1".
 const testCase = `{request: Produce, versions: 3-9, field: "Topics[a|b].Partitions[*].ErrorCode", kafka: NONE, multiraftd: INVALID_*, when: value1}`
 
 func parseTestCase(text string) (acceptedList, error) {
@@ -100,8 +101,9 @@ func TestAcceptedRejectsInvalidCases(t *testing.T) {
 	}
 }
 
-// reportText compares recordings of a plan in which every script sends one Produce request of
-// version 9. Only the request of random/7 has different responses.
+// reportText builds recordings in which every script of the plan sends one Produce request of
+// version 9, compares them, and returns the report. The responses differ only in the script
+// random/7.
 func reportText(t *testing.T, p plan, offered apiVersions, accepted acceptedList) (text string, passed bool) {
 	t.Helper()
 	kafka, multiraftd := &recording{Offered: offered}, &recording{Offered: offered}

@@ -75,13 +75,14 @@ func (b *batch) withProducer(id int64, epoch int16, sequence int32) *batch {
 	return b
 }
 
-// encode returns the batch with correct lengths and CRC. If b.Records is set, it replaces the
-// encoded records.
+// encode returns the batch with correct lengths and CRC. If b.Records is set, those bytes are used
+// as they are, instead of the encoding of b.records.
 func (b *batch) encode() []byte {
 	header := b.RecordBatch
 	if header.Records == nil {
 		for _, record := range b.records {
-			record.Length = int32(len(record.AppendTo(nil)) - 1) // a length of 0 takes one byte
+			// Subtract the one byte that encodes the Length field itself, which is still 0.
+			record.Length = int32(len(record.AppendTo(nil)) - 1)
 			header.Records = record.AppendTo(header.Records)
 		}
 		if compressor := compressors[kgo.CompressionCodecType(b.Attributes&codecMask)]; compressor != nil {
@@ -182,7 +183,8 @@ func withChange(change func(*batch)) func(*batch) []byte {
 	}
 }
 
-// batchDefects omits null records, because Kafka never responds to them.
+// batchDefects lists the unusual and invalid batches that the scripts produce. A null Records field
+// is not among them, because Kafka never responds to such a request.
 var batchDefects = []batchDefect{
 	{"empty records", func(*batch) []byte { return []byte{} }},
 	{"two batches", func(b *batch) []byte { return append(b.encode(), b.encode()...) }},

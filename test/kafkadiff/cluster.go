@@ -21,15 +21,17 @@ const (
 	preconditionTimeout = 45 * time.Second
 	adminTimeoutMillis  = 15000
 
-	// sharedPrefix starts the names that belong to no script. It has the form of a script's prefix,
-	// so that every script ignores these names in listings.
+	// sharedPrefix is the prefix of topic, consumer group and user names that belong to no script.
+	// It looks like a script's prefix, so that every script filters these names out of its
+	// responses, as it does those of other scripts.
 	sharedPrefix  = "kd00000000-"
 	markerTopic   = sharedPrefix + "marker"
 	markerSetting = "retention.ms"
 	loginUser     = sharedPrefix + "login"
 	loginPassword = "secret"
 
-	// groupCandidateCount consumer group names are enough to find one for each coordinator.
+	// groupCandidateCount is how many consumer group names are tried, so that each broker is the
+	// coordinator for at least one of them.
 	groupCandidateCount = 96
 )
 
@@ -43,9 +45,15 @@ type cluster struct {
 	// downBroker is the broker that has been killed, or 0. Only a script that runs alone sets it.
 	downBroker int32
 
-	markerMu       sync.Mutex   // held while a marker is written and awaited
-	markersStarted atomic.Int64 // the number of the last marker whose write has begun
-	markersApplied int64        // the number of the last marker that all brokers have applied
+	// markerMu is held while advanceMarker writes a marker and waits for it. A marker is a dummy
+	// change to a topic setting, which shows how far each broker has applied the metadata log.
+	markerMu sync.Mutex
+	// markersStarted counts the markers (dummy metadata changes, see awaitMetadata) whose write has
+	// begun. Markers are numbered from 1.
+	markersStarted atomic.Int64
+	// markersApplied is the number of the latest marker (dummy metadata change) that all brokers
+	// have applied.
+	markersApplied int64
 }
 
 func (c *cluster) liveBrokers() []int32 {
@@ -61,7 +69,7 @@ func (c *cluster) brokerByPort() map[int32]int32 {
 }
 
 // prepare waits until the cluster serves all request types, including those that Kafka initializes
-// on first use. It also creates the marker topic and the user for SASL logins.
+// on first use. It also creates the topic that awaitMetadata uses, and the user for SASL logins.
 func (c *cluster) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -92,7 +100,8 @@ func (c *cluster) prepare(ctx context.Context) error {
 	return c.awaitMetadata(cl)
 }
 
-// readIdentity reads the cluster ID and the supported requests, if all brokers are up.
+// readIdentity reads the cluster ID and the supported request versions into c. It fails unless
+// every broker lists all brokers.
 func (c *cluster) readIdentity(cl *client) error {
 	for _, broker := range allBrokers {
 		resp, err := call[*kmsg.MetadataResponse](cl, broker, &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{}})
@@ -154,7 +163,8 @@ func createLoginUser(cl *client) error {
 	return nil
 }
 
-// findGroupNames returns consumer group names that start with prefix, by coordinator.
+// findGroupNames makes up consumer group names that start with prefix, and asks a broker for the
+// coordinator of each. It returns the names by the broker ID of their coordinator.
 func findGroupNames(cl *client, broker int32, prefix string) (map[int32][]string, error) {
 	req := &kmsg.FindCoordinatorRequest{Version: 4}
 	for i := range groupCandidateCount {
@@ -206,8 +216,9 @@ func checkProducerIDs(cl *client) (err error) {
 	return err
 }
 
-// checkTransactionCoordinator makes Kafka create its transaction log, which would otherwise appear
-// during a script.
+// checkTransactionCoordinator looks up a transaction coordinator, and fails if none is available
+// yet. The lookup makes Kafka create its internal transaction topic, which would otherwise appear
+// in the middle of a script.
 func checkTransactionCoordinator(cl *client) error {
 	resp, err := call[*kmsg.FindCoordinatorResponse](cl, 1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: sharedPrefix})
 	if err == nil && resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {
@@ -233,7 +244,9 @@ func (c *cluster) awaitMetadata(cl *client) error {
 	}
 }
 
-// advanceMarker writes one marker and waits for it, unless the needed marker is already applied.
+// advanceMarker writes the next marker (a numbered dummy change to a topic setting), and waits
+// until every live broker has applied it. It reports whether the brokers have reached the marker
+// number needed, and writes nothing if they already had.
 func (c *cluster) advanceMarker(cl *client, needed int64) (done bool, err error) {
 	c.markerMu.Lock()
 	defer c.markerMu.Unlock()

@@ -11,9 +11,11 @@ import (
 )
 
 const (
-	// outcomeField is the field of a difference in which only one cluster has responded.
+	// outcomeField is the pseudo field name that is reported if the clusters differ in whether they
+	// responded at all.
 	outcomeField = "(outcome)"
-	// present and absent are the values of a difference in which only one response has a list item.
+	// present and absent are reported as the differing values if only one cluster's response has a
+	// list item.
 	present = "present"
 	absent  = "absent"
 )
@@ -27,7 +29,8 @@ type difference struct {
 	accepted          bool
 }
 
-// step is one request that both clusters have received.
+// step is one request of a script, together with the responses of both clusters and their
+// differences.
 type step struct {
 	script   string
 	number   int // the position in the script, from 1
@@ -40,8 +43,8 @@ type step struct {
 	followsDeleteRecords bool
 }
 
-// describe returns the request as text. If keys is not nil, lists are reduced to the items with
-// those keys where they have any.
+// describe returns the request as text. If keys is not nil, it shortens each list in the request to
+// the items with those keys, such as topic names. A list that has no such item is shown in full.
 func (s *step) describe(keys []string) string {
 	text := fmt.Sprintf("%s v%d to %s", s.exchange.Key.Name(), s.exchange.Version, s.exchange.Role)
 	if s.exchange.DownBroker != 0 {
@@ -72,12 +75,13 @@ func selectItems(n *node, keys []string) *node {
 type comparison struct {
 	script   string
 	steps    []*step  // the steps that were compared
-	skipped  int      // the number of later steps, which were not compared
+	skipped  int      // how many of the script's later steps were not compared
 	problems []string // why the script or its comparison could not finish
 }
 
-// compareTranscripts compares a script's responses. It stops after a change that only one cluster
-// has accepted, because all later differences could be consequences of that change.
+// compareTranscripts compares the two clusters' responses to a script. It stops once one cluster
+// has accepted a change that the other rejected, because all later differences could be
+// consequences of that.
 func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedList) (*comparison, error) {
 	c := &comparison{script: kafka.Script}
 	var requests, responses [2][]*node
@@ -115,9 +119,10 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedList) (*
 	return c, nil
 }
 
-// hasDifferenceIn reports whether an earlier response of the given type has differed. A script
-// builds some requests from the previous response of the same type, such as a heartbeat that
-// acknowledges an assignment. An accepted difference then makes the next request differ.
+// hasDifferenceIn reports whether the clusters' responses to an earlier request of the given type
+// differed. If so, the next request of that type may differ between the clusters too, because a
+// script builds some requests from the previous response. An example is a heartbeat that
+// acknowledges an assignment.
 func (c *comparison) hasDifferenceIn(key kmsg.Key) bool {
 	return slices.ContainsFunc(c.steps, func(s *step) bool { return s.exchange.Key == key && len(s.differences) > 0 })
 }
@@ -175,11 +180,13 @@ func (s *step) compareNodes(field string, keys []string, kafka, multiraftd *node
 		return
 	}
 	pairs := pairChildren(kafka, multiraftd)
-	// If the error codes differ, the other fields differ as a consequence.
+	// If the error codes differ, compare only the error codes. Differences in the other fields are
+	// just a consequence.
 	if a, b := kafka.child("ErrorCode"), multiraftd.child("ErrorCode"); kafka.kind == structNode && a != nil && a.value != b.value {
 		pairs = [][2]*node{{a, b}}
 	}
-	// If one list repeats a key more often than the other, the items with that key cannot be paired.
+	// Collect the keys of the items that have no partner. If a key occurs more often in one list
+	// than in the other, none of the items with that key can be paired reliably.
 	unpaired := map[string]bool{}
 	for _, pair := range pairs {
 		if pair[0] == nil || pair[1] == nil {
@@ -203,7 +210,8 @@ func (s *step) compareNodes(field string, keys []string, kafka, multiraftd *node
 	}
 }
 
-// valueText returns the value to report for a node whose children cannot be compared.
+// valueText returns the text that a report shows for a node that is compared as a whole instead of
+// child by child.
 func valueText(field string, n *node) string {
 	switch {
 	case n.kind != scalarNode && field == "":
@@ -217,7 +225,8 @@ func valueText(field string, n *node) string {
 // pairChildren pairs the children of two nodes by name. A child without a partner is paired with
 // nil. Children with the same name are paired in order.
 func pairChildren(a, b *node) (pairs [][2]*node) {
-	unpaired := map[string][]int{} // positions in pairs
+	// unpaired maps a child's name to the indexes of the pairs that still lack a child of b.
+	unpaired := map[string][]int{}
 	for _, c := range a.children {
 		unpaired[c.name] = append(unpaired[c.name], len(pairs))
 		pairs = append(pairs, [2]*node{c, nil})
@@ -236,7 +245,8 @@ func pairChildren(a, b *node) (pairs [][2]*node) {
 var stateChanges = []kmsg.Key{kmsg.Produce, kmsg.DeleteRecords, kmsg.OffsetCommit, kmsg.OffsetDelete, kmsg.DeleteGroups,
 	kmsg.JoinGroup, kmsg.SyncGroup, kmsg.LeaveGroup, kmsg.ConsumerGroupHeartbeat, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.TxnOffsetCommit, kmsg.EndTxn}
 
-// changesState reports whether the difference shows that only one cluster may have made a change.
+// changesState reports whether the difference suggests that one cluster applied the request and the
+// other did not, so that their states have diverged.
 func (d *difference) changesState() bool {
 	key := d.step.exchange.Key
 	if !slices.Contains(stateChanges, key) && !slices.Contains(metadataChanges, key) {

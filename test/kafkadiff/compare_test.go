@@ -14,7 +14,8 @@ import (
 
 const testPrefix = "kd0000abcd-"
 
-// testCluster holds the values in which two clusters differ without a difference in behavior.
+// testCluster holds the values that may differ between two clusters that behave the same, such as
+// IDs and ports.
 type testCluster struct {
 	topicID    [16]byte
 	epoch      int32
@@ -40,7 +41,8 @@ func (c testCluster) transcript(exchanges ...*exchange) *transcript {
 		Aliases: map[string]string{topicIDText(c.topicID): "a#1"}, BrokerByPort: map[int32]int32{c.port: 1}}
 }
 
-// metadata returns a transcript with one Metadata response, which change may modify.
+// metadata returns a transcript with one Metadata response. It calls the change function to modify
+// that response.
 func (c testCluster) metadata(change func(*kmsg.MetadataResponse)) *transcript {
 	resp := &kmsg.MetadataResponse{ControllerID: 1, Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1, Host: "127.0.0.1", Port: c.port}},
 		Topics: []kmsg.MetadataResponseTopic{{Topic: new(testPrefix + "a"), TopicID: c.topicID}}}
@@ -52,7 +54,8 @@ func (c testCluster) metadata(change func(*kmsg.MetadataResponse)) *transcript {
 	return c.transcript(c.exchange(metadataRequest(12, testPrefix+"a"), resp))
 }
 
-// fetch returns a transcript with one Fetch response. encode returns its records.
+// fetch returns a transcript with one Fetch response. The encode function turns a fixed test batch
+// into the record bytes of that response.
 func (c testCluster) fetch(encode func(*batch) []byte) *transcript {
 	b := newBatch(1, 2).withProducer(c.producerID, 0, 0).withCodec(c.codec)
 	b.PartitionLeaderEpoch = c.epoch
@@ -148,8 +151,8 @@ func TestCompareRecords(t *testing.T) {
 	}
 }
 
-// leafFields returns the settable numbers, strings and booleans in a message. It gives every list
-// of structs one item, and every pointer a value.
+// leafFields adds the settable number, string and boolean fields of the message v to leaves. To
+// reach nested fields, it gives every list of structs one item, and every pointer a value.
 func leafFields(v reflect.Value, name string, leaves map[string]reflect.Value) {
 	switch {
 	case v.Kind() == reflect.Pointer:
@@ -169,9 +172,9 @@ func leafFields(v reflect.Value, name string, leaves map[string]reflect.Value) {
 	}
 }
 
-// A change to any field of any response must be found, so that no rule of the normalizer can hide a
-// whole field. Only error messages, documentation and the numbers of a member's partitions are
-// exempt.
+// The comparison must detect a change to any field of any response, so that no normalization can
+// hide a whole field. Only error messages, documentation and the partition numbers assigned to a
+// member are exempt.
 func TestCompareFindsChangeInEveryField(t *testing.T) {
 	t.Parallel()
 	for key := range generators { // The order of the checks does not matter.
@@ -194,7 +197,8 @@ func TestCompareFindsChangeInEveryField(t *testing.T) {
 			changed := testKafka.exchange(req, resp)
 			changed.DownBroker = 3
 			leaf.SetZero()
-			// A field that the latest version lacks does not change the encoding.
+			// Skip a field whose change does not alter the encoded response. The latest version
+			// does not have such a field.
 			if !slices.Equal(original.Response, changed.Response) && len(mustCompare(t, testKafka.transcript(original), testKafka.transcript(changed), nil).unaccepted()) == 0 {
 				t.Errorf("a change of %s is not found", name)
 			}

@@ -26,8 +26,9 @@ var (
 // conn is a connection to one broker. It sends requests exactly as given, and never retries.
 type conn struct {
 	socket        net.Conn
-	correlationID int32       // of the last request
-	stopWatching  func() bool // stops waiting for the context that was passed to dial
+	correlationID int32 // of the last request
+	// Stops the AfterFunc that closes the socket when dial's context is done.
+	stopWatching func() bool
 }
 
 // dial connects to a broker. The connection is closed when ctx is done.

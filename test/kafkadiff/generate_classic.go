@@ -10,22 +10,24 @@ import (
 )
 
 const (
-	// membersMax is the size of the script's consumer groups. If the leader left a larger group, the
-	// coordinator could choose any of the other members as the next leader.
+	// membersMax is the most members that a script's consumer group has. With more than two, the
+	// coordinator could choose any remaining member as the next leader when the leader leaves, so
+	// the clusters could differ.
 	membersMax = 2
 	// memberTimeoutMillis is long enough that no member expires during a script.
 	memberTimeoutMillis     = 300_000
 	sessionTimeoutMillisMin = 6000
 	sessionTimeoutMillisMax = 1_800_000
 
-	staticMemberVersion = 5 // of JoinGroup
+	staticMemberVersion = 5 // first JoinGroup version with static membership
 
 	statePreparing  = "PreparingRebalance"
 	stateCompleting = "CompletingRebalance"
 )
 
 // classicGroup drives the members of a consumer group that uses JoinGroup and SyncGroup. Between
-// the steps of a script, no member waits for a response and the group is not in statePreparing.
+// two steps of a script, no member waits for a response, and the consumer group is not in the state
+// PreparingRebalance.
 type classicGroup struct {
 	s          *script
 	members    []*classicMember
@@ -35,7 +37,7 @@ type classicGroup struct {
 }
 
 type classicMember struct {
-	// join is the member's last successful request, with the member ID from its response.
+	// join is the member's last successful JoinGroup request, with the member ID from the response.
 	join kmsg.JoinGroupRequest
 }
 
@@ -45,7 +47,7 @@ func (g *classicGroup) identityOf(m *classicMember) identity {
 	return identity{g.name(), m.join.MemberID, m.join.InstanceID, g.generation}
 }
 
-// protocols returns JoinGroup protocols that subscribe to the topic a.
+// protocols returns one JoinGroup protocol per name. Each subscribes to the script's topic "a".
 func (g *classicGroup) protocols(userData string, names ...string) (all []kmsg.JoinGroupRequestProtocol) {
 	metadata := kmsg.ConsumerMemberMetadata{Topics: []string{g.s.name("a")}, UserData: []byte(userData)}
 	for _, name := range names {
@@ -71,8 +73,8 @@ func (g *classicGroup) ensureMember() *classicMember {
 	return pick(g.s, g.members...)
 }
 
-// describe returns the coordinator's view of the consumer group, with a request that is not
-// compared.
+// describe returns the coordinator's view of the consumer group. The request is not recorded for
+// the comparison.
 func (g *classicGroup) describe() kmsg.DescribeGroupsResponseGroup {
 	resp, err := call[*kmsg.DescribeGroupsResponse](g.s.client, g.s.home, &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{g.name()}})
 	g.s.must(err)
@@ -83,7 +85,8 @@ func (g *classicGroup) describe() kmsg.DescribeGroupsResponseGroup {
 	return resp.Groups[0]
 }
 
-// join sends a member's JoinGroup request. If that starts a rebalance, the other member rejoins.
+// join sends a member's JoinGroup request. If that starts a rebalance, join also makes the consumer
+// group's other member rejoin, so that the rebalance can finish.
 func (g *classicGroup) join(m *classicMember, req kmsg.JoinGroupRequest) {
 	others := slices.DeleteFunc(slices.Clone(g.members), func(other *classicMember) bool { return other == m })
 	pending := g.s.start(g.s.toCoordinator(), &req)
@@ -108,7 +111,7 @@ func (g *classicGroup) join(m *classicMember, req kmsg.JoinGroupRequest) {
 	}
 }
 
-// rejoin lets a member learn of the rebalance in progress, and then join again.
+// rejoin makes a member discover the rebalance in progress, and then join the consumer group again.
 func (g *classicGroup) rejoin(m *classicMember) {
 	s, id := g.s, g.identityOf(m)
 	s.note("during a rebalance")
@@ -140,7 +143,8 @@ func (g *classicGroup) noteJoin(m *classicMember, req kmsg.JoinGroupRequest, res
 	if !slices.Contains(g.members, m) {
 		g.members = append(g.members, m)
 	}
-	g.s.groups.awaitWrites() // Kafka stores a new consumer group in the background.
+	// Wait until the coordinator has stored the consumer group, which Kafka does in the background.
+	g.s.groups.awaitWrites()
 }
 
 func generateJoinGroup(s *script, version int16) {
@@ -187,13 +191,13 @@ func spoilJoin(s *script, req *kmsg.JoinGroupRequest) {
 	}
 }
 
-// syncRequest returns a request without assignments.
+// syncRequest returns a SyncGroup request without assignments.
 func (g *classicGroup) syncRequest(version int16, id identity) *kmsg.SyncGroupRequest {
 	return &kmsg.SyncGroupRequest{Version: version, Group: id.group, Generation: id.generation, MemberID: id.memberID, InstanceID: id.instanceID,
 		ProtocolType: &g.leader.join.ProtocolType, Protocol: g.protocol}
 }
 
-// assignments returns a partition of the topic a for each member.
+// assignments returns SyncGroup assignments that give each member one partition of the topic "a".
 func (g *classicGroup) assignments() (all []kmsg.SyncGroupRequestGroupAssignment) {
 	for i, m := range g.members {
 		assigned := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: g.s.name("a"), Partitions: []int32{int32(i)}}}}
@@ -212,7 +216,9 @@ func (g *classicGroup) syncLeader(version int16) {
 func generateSyncGroup(s *script, version int16) {
 	g := &s.groups.classic
 	m := g.ensureMember()
-	if chance(s, 40) { // Otherwise most requests would find the consumer group stable.
+	if chance(s, 40) {
+		// Sometimes send a JoinGroup first, which can start a rebalance. Otherwise most SyncGroup
+		// requests would find the consumer group stable.
 		generateJoinGroup(s, pickVersion(s, kmsg.JoinGroup))
 	}
 	waitsForLeader := m != g.leader && g.describe().State == stateCompleting
@@ -257,7 +263,8 @@ func generateLeaveGroup(s *script, version int16) {
 	g.noteDepartures()
 }
 
-// noteDepartures removes the members that have left. A remaining member rejoins.
+// noteDepartures removes from g.members the members that the coordinator no longer lists. If a
+// rebalance has started, it makes the remaining member rejoin.
 func (g *classicGroup) noteDepartures() {
 	described := g.describe()
 	g.members = slices.DeleteFunc(g.members, func(m *classicMember) bool {
@@ -268,7 +275,8 @@ func (g *classicGroup) noteDepartures() {
 	}
 }
 
-// removeMembers makes all members leave, with a request that is not compared.
+// removeMembers makes all members leave the consumer group. The requests are not recorded for the
+// comparison.
 func (g *classicGroup) removeMembers() {
 	for _, m := range g.members {
 		// The error code does not matter: a member that is already gone needs no removal.

@@ -66,7 +66,9 @@ func reassignment(topic string, number int32, replicas []int32) kmsg.AlterPartit
 	return kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: number, Replicas: replicas}}}
 }
 
-// generateAlterReassignments changes only the order of followers. Scenarios move the leaders.
+// generateAlterReassignments sends a random AlterPartitionReassignments request that changes at
+// most the order of a partition's followers. Leader moves are tested by the fixed scenarios
+// instead.
 func generateAlterReassignments(s *script, version int16) {
 	ensureDataTopics(s)
 	req := &kmsg.AlterPartitionAssignmentsRequest{Version: version, TimeoutMillis: adminTimeoutMillis, AllowReplicationFactorChange: version == 0 || !chance(s, 50)}

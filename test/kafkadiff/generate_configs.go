@@ -14,7 +14,8 @@ type topicSetting struct {
 	name string
 	// valid holds values that both clusters should store.
 	valid []string
-	// others holds boundary values, invalid values, and guarantees that multiraftd cannot give.
+	// others holds boundary values, invalid values, and values that request a guarantee which
+	// multiraftd cannot give.
 	others []string
 }
 
@@ -55,8 +56,8 @@ var topicSettings = []topicSetting{
 	{"no.such.setting", nil, []string{"1"}},
 }
 
-// dataTopicSettings holds the settings that generators apply to the topics with records. They never
-// make a cluster delete records, and every cluster accepts a small batch under them.
+// dataTopicSettings lists the settings that random requests may apply to topics that hold records.
+// None of these values makes a cluster delete records or reject a small batch.
 var dataTopicSettings = []topicSetting{
 	{name: "max.message.bytes", valid: []string{"200", "500"}},
 	{name: "compression.type", valid: []string{"producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"}},
@@ -69,8 +70,9 @@ type settingValue struct {
 	value *string
 }
 
-// pickSettings returns topic settings. It uses topicSetting.others only if validateOnly is set, so
-// that the clusters do not diverge.
+// pickSettings returns random topic settings. It uses boundary and invalid values
+// (topicSetting.others) only if validateOnly is set. Otherwise one cluster might store a value that
+// the other rejects, and the clusters would diverge.
 func pickSettings(s *script, validateOnly bool) []settingValue {
 	return distinctListOf(s, func() settingValue {
 		setting := pick(s, topicSettings[:len(topicSettings)-1]...)
@@ -99,7 +101,8 @@ type configResource struct {
 	name string
 }
 
-// ensureConfigTopic returns the name of a topic without records, which can have any settings.
+// ensureConfigTopic returns the name of the script's topic for configuration requests, and creates
+// the topic if needed. The topic never has records, so any settings are safe on it.
 func ensureConfigTopic(s *script) string {
 	if s.topics.live[s.name("c")] == nil {
 		s.topics.create("c", 1)
@@ -107,8 +110,8 @@ func ensureConfigTopic(s *script) string {
 	return s.name("c")
 }
 
-// pickResources returns resources for a request to the home broker. It returns only topics unless
-// anyKind is set.
+// pickResources returns random config resources for a request to the broker s.home. It returns only
+// topics unless anyKind is set.
 func pickResources(s *script, anyKind bool) []configResource {
 	existing := ensureConfigTopic(s)
 	return distinctListOf(s, func() configResource {
@@ -123,7 +126,8 @@ func pickResources(s *script, anyKind bool) []configResource {
 
 func generateDescribeConfigs(s *script, version int16) {
 	req := &kmsg.DescribeConfigsRequest{Version: version, IncludeSynonyms: chance(s, 50), IncludeDocumentation: chance(s, 30)}
-	// The conversion of Kafka's response to version 0 is exact only for topics.
+	// For version 0, request only topics. Kafka no longer supports version 0, so the script
+	// converts a newer response, and that conversion is exact only for topics.
 	for _, r := range pickResources(s, version > 0) {
 		resource := kmsg.DescribeConfigsRequestResource{ResourceType: r.kind, ResourceName: r.name}
 		if chance(s, 70) {
@@ -166,7 +170,8 @@ func generateAlterConfigs(s *script, version int16) {
 }
 
 // keepOneSegment stops Kafka from starting a new segment when a topic's timestamps jump from
-// baseTimestamp to the current time. Kafka ends a fetch at the end of a segment.
+// baseTimestamp to the current time. A second segment would make the clusters' responses differ,
+// because Kafka ends a fetch at the end of a segment.
 func keepOneSegment(s *script, topic string) {
 	s.must(callOK(s.client, s.home, setConfigRequest(topic, "segment.ms", maxInt64Text)))
 }

@@ -12,7 +12,7 @@ import (
 const (
 	joinEpoch        = 0
 	leaveEpoch       = -1
-	staticLeaveEpoch = -2 // leaves, but keeps the assignment for the same instance ID
+	staticLeaveEpoch = -2 // a static member leaves, and its assignment is kept for its instance ID
 )
 
 // consumerGroup drives the members of a consumer group that uses ConsumerGroupHeartbeat (KIP-848).
@@ -25,18 +25,20 @@ type consumerMember struct {
 	id         string
 	instanceID *string
 	epoch      int32
-	// second is true for the member that may subscribe to the topic b. No member subscribes to both
-	// a and b, so that every assignor gives each member the same number of partitions.
+	// second is true for the one member that may subscribe to topic "b". No member subscribes to
+	// both "a" and "b". As a result, a member's number of partitions does not depend on the
+	// assignor.
 	second   bool
 	assigned []kmsg.ConsumerGroupHeartbeatRequestTopic
 }
 
-// heartbeatRequest returns a heartbeat that changes nothing.
+// heartbeatRequest returns a ConsumerGroupHeartbeat request that changes neither the member's
+// subscription nor its assignment.
 func (g *consumerGroup) heartbeatRequest(version int16, m *consumerMember) *kmsg.ConsumerGroupHeartbeatRequest {
 	return &kmsg.ConsumerGroupHeartbeatRequest{Version: version, Group: g.s.groups.name(consumerLabel), MemberID: m.id, MemberEpoch: m.epoch, RebalanceTimeoutMillis: -1}
 }
 
-// joinRequest returns the heartbeat with which a member joins and subscribes to the topic a.
+// joinRequest returns the heartbeat with which a member joins and subscribes to the topic "a".
 func (g *consumerGroup) joinRequest(version int16, m *consumerMember) *kmsg.ConsumerGroupHeartbeatRequest {
 	req := g.heartbeatRequest(version, m)
 	if m.id == "" && version >= 1 { // From version 1, the client chooses its member ID.
@@ -209,7 +211,8 @@ func generateConsumerGroupDescribe(s *script, version int16) {
 	s.send(s.toCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: version, Groups: names, IncludeAuthorizedOperations: chance(s, 50)})
 }
 
-// removeMembers makes all members leave, with a request that is not compared.
+// removeMembers makes all members leave the consumer group. The requests are not recorded for the
+// comparison.
 func (g *consumerGroup) removeMembers() {
 	for _, m := range g.members {
 		req := g.heartbeatRequest(0, m)

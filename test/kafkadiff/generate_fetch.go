@@ -12,24 +12,27 @@ const (
 	fetchFromFollowerVersion = 11
 	fetchByIDVersion         = 13
 
-	noSessionEpoch   = -1 // fetches without a session, and closes the session if the request has one
+	// noSessionEpoch is the SessionEpoch that requests a fetch without a session. If the request
+	// has a session ID, the broker closes that session.
+	noSessionEpoch   = -1
 	unknownSessionID = 123456789
 	largeFetchBytes  = 1 << 20
 
-	// These timestamps in ListOffsets select an offset by its role.
+	// These special timestamps in a ListOffsets request select the log end offset, the log start
+	// offset and the record with the highest timestamp.
 	latestOffset       = -1
 	earliestOffset     = -2
 	maxTimestampOffset = -3
 )
 
-// fetchSession is the script's fetch session on its home broker.
+// fetchSession is the script's fetch session (KIP-227) on the broker script.home.
 type fetchSession struct {
 	id      int32 // 0 if there is none
-	epoch   int32 // for the next request
+	epoch   int32 // the SessionEpoch of the next request
 	version int16
 }
 
-// newFetchRequest returns a request without a session that does not wait.
+// newFetchRequest returns a Fetch request that uses no fetch session and does not wait for records.
 func newFetchRequest(version int16) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.ReplicaID, req.MaxBytes, req.SessionEpoch = version, -1, largeFetchBytes, noSessionEpoch
@@ -67,8 +70,10 @@ func generateFetch(s *script, version int16) {
 		version = mostly(s, s.session.version, max(version, fetchSessionVersion))
 	}
 	to, byTopic, req := pickLeaderRoute(s), pickTargets(s, version >= fetchByIDVersion), newFetchRequest(version)
-	// A Kafka follower serves consumers, but its high watermark lags by an unknown amount. A request
-	// that reads from a follower must not let that affect other partitions or later requests.
+	// A Kafka follower serves consumers, but its high watermark lags by an unknown amount, so the
+	// records that it returns are unpredictable. readsFollower detects such a request. It gets no
+	// size limit, so that those records cannot change what other partitions return, and it must not
+	// affect later requests either.
 	readsFollower := version >= fetchFromFollowerVersion && slices.ContainsFunc(slices.Concat(byTopic...), func(t target) bool {
 		return t.state() != nil && !t.isLedBy(to.broker)
 	})
@@ -121,7 +126,8 @@ func continueSession(s *script, req *kmsg.FetchRequest) {
 	}
 }
 
-// sendInSession sends a request to the home broker, and updates the script's session.
+// sendInSession sends a Fetch request to the broker s.home, and updates the script's fetch session
+// from the response.
 func sendInSession(s *script, req *kmsg.FetchRequest) {
 	resp, ok := s.send(s.toLeader(), req).(*kmsg.FetchResponse)
 	switch {
@@ -150,7 +156,9 @@ func generateListOffsets(s *script, version int16) {
 				timestamp = pick[int64](s, maxTimestampOffset, maxTimestampOffset, -4, -5, -6, -7, 0, math.MaxInt64)
 			}
 			if timestamp == maxTimestampOffset && s.topics.rewritesBatches {
-				timestamp = latestOffset // Two batches may or may not get the same append time.
+				// Avoid the max-timestamp query. If the broker sets the timestamps, two batches may
+				// or may not get the same one, so the result would depend on timing.
+				timestamp = latestOffset
 			}
 			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: t.number, CurrentLeaderEpoch: pickCurrentEpoch(s, t), Timestamp: timestamp})
 		}

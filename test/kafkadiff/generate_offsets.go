@@ -18,21 +18,22 @@ const (
 
 func generateFindCoordinator(s *script, version int16) {
 	keys := namesOf(s, s.groups.pickName)
-	// Version 0 has no key type. A share coordinator's key has a format that these keys lack.
+	// Version 0 has no CoordinatorType field. The type for share groups (KIP-932) is an invalid
+	// choice here, because it requires another key format than these consumer group names.
 	s.send(s.toAnyBroker(), &kmsg.FindCoordinatorRequest{Version: version, CoordinatorKey: s.groups.pickName(), CoordinatorKeys: keys,
 		CoordinatorType: mostly[int8](s, coordinatorTypeGroup, coordinatorTypeShare, 3)})
 }
 
-// identity is the way in which a request identifies a member of a consumer group.
+// identity holds the fields by which a request identifies a member of a consumer group.
 type identity struct {
 	group      string
 	memberID   string
 	instanceID *string
-	generation int32 // or the member epoch
+	generation int32 // the generation ID, or the member epoch in the KIP-848 protocol
 }
 
-// pickIdentity returns the identity of one of the script's members, or of a consumer that commits
-// offsets without being a member. It sometimes makes the identity wrong.
+// pickIdentity returns the identity of a member of one of the script's consumer groups, or of a
+// consumer that commits offsets without being a member. It sometimes makes the identity wrong.
 func pickIdentity(s *script) identity {
 	var members []identity
 	for _, m := range s.groups.classic.members {
@@ -113,8 +114,8 @@ func generateOffsetCommit(s *script, version int16) {
 	}
 }
 
-// ensureOffsets commits offsets for the consumer group without members, if the script has not used
-// that group yet.
+// ensureOffsets commits offsets for the script's "simple" consumer group, which never has members.
+// It does so only if the script has not used that consumer group yet.
 func ensureOffsets(s *script) {
 	ensureDataTopics(s)
 	if _, used := s.groups.nameByLabel[simpleLabel]; !used {
@@ -173,7 +174,8 @@ func generateOffsetDelete(s *script, version int16) {
 	s.send(s.toCoordinator(), fetchOffsetsRequest(latest(s, kmsg.OffsetFetch), req.Group))
 }
 
-// ensureGroups gives the script one consumer group of each kind, unless it has used one already.
+// ensureGroups creates a classic consumer group, a KIP-848 consumer group, and one that has only
+// committed offsets. It does nothing if the script has already used any consumer group.
 func ensureGroups(s *script) {
 	if len(s.groups.nameByLabel) == 0 {
 		ensureOffsets(s)

@@ -22,7 +22,8 @@ const (
 type producer struct {
 	id    int64
 	epoch int16
-	// nextSequence and lastBatch describe the batches that each partition has accepted.
+	// For each partition, nextSequence holds the sequence number that it expects next, and
+	// lastBatch holds the last batch that it accepted.
 	nextSequence map[*partition]int32
 	lastBatch    map[*partition]*batch
 }
@@ -71,7 +72,9 @@ func generateProduce(s *script, version int16) {
 	ensureDataTopics(s)
 	to := pickLeaderRoute(s)
 	req := &kmsg.ProduceRequest{Version: version, Acks: mostly[int16](s, acksAll, 1, 1, 0, 2), TimeoutMillis: adminTimeoutMillis}
-	if req.Acks == 1 { // Kafka applies the timeout only to acks=all.
+	if req.Acks == 1 {
+		// Even a tiny timeout is safe with acks=1, because Kafka applies the timeout only to
+		// acks=all.
 		req.TimeoutMillis = pick[int32](s, 0, 1, adminTimeoutMillis)
 	}
 	byTopic := pickTargets(s, version >= produceByIDVersion)
@@ -99,15 +102,16 @@ func generateProduce(s *script, version int16) {
 		if b := batches[i]; noteAppend(resp, t, b) && s.producer != nil && b.ProducerID == s.producer.id {
 			s.producer.nextSequence[t.state()], s.producer.lastBatch[t.state()] = b.FirstSequence+b.NumRecords, b
 		}
-		// Consumers see the records of a request with acks=0 or 1 only after replication. The
-		// response to a later request with acks=all shows that this has happened.
+		// Consumers see records that were produced with acks=0 or 1 only after replication. Wait
+		// for that by producing one more record with acks=all.
 		if (req.Acks == 0 || req.Acks == 1) && t.isLedBy(to.broker) {
 			produce(s, t.topic, t.number, newBatch(0))
 		}
 	}
 }
 
-// pickBatch returns a valid batch, except that it may use zstd in a version that forbids it.
+// pickBatch returns a random valid batch. As the only exception, the batch may use zstd although
+// the given Produce version does not allow zstd.
 func pickBatch(s *script, version int16) *batch {
 	var timestamps []int64
 	for range 1 + s.rand.IntN(4) {
@@ -127,8 +131,8 @@ func pickBatch(s *script, version int16) *batch {
 	return b.withCodec(codec)
 }
 
-// makeIdempotent gives the batch the script's producer ID and usually the next sequence number. It
-// may return the partition's previous batch instead.
+// makeIdempotent gives the batch the script's producer ID, and usually the next sequence number. To
+// simulate a retry, it sometimes returns the partition's previous batch instead of b.
 func makeIdempotent(s *script, p *partition, b *batch) *batch {
 	if s.producer == nil {
 		s.producer = newProducer(s)

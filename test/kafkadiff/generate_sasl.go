@@ -18,13 +18,13 @@ const (
 
 type scramMechanism struct {
 	name    string
-	number  int8 // in the requests on SCRAM credentials
+	number  int8 // the mechanism's number in AlterUserSCRAMCredentials requests
 	newHash func() hash.Hash
 }
 
 var scramMechanisms = []scramMechanism{{"SCRAM-SHA-256", 1, sha256.New}, {"SCRAM-SHA-512", 2, sha512.New}}
 
-// upsertion returns the change that gives a user a password.
+// upsertion returns the AlterUserSCRAMCredentials item that sets a user's password.
 func (m scramMechanism) upsertion(user, password string) (kmsg.AlterUserSCRAMCredentialsRequestUpsertion, error) {
 	salted, err := pbkdf2.Key(m.newHash, password, []byte(scramSalt), scramIterations, m.newHash().Size())
 	return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: m.number, Iterations: scramIterations, Salt: []byte(scramSalt), SaltedPassword: salted}, err
@@ -34,7 +34,8 @@ func generateSASLHandshake(s *script, version int16) {
 	to := s.withNewConn(s.toAnyBroker(), s.cluster.saslAddrs)
 	req := &kmsg.SASLHandshakeRequest{Version: version, Mechanism: mostly(s, pick(s, mechanismPlain, scramMechanisms[0].name, scramMechanisms[1].name), "GSSAPI", "plain", "")}
 	resp, ok := s.send(to, req).(*kmsg.SASLHandshakeResponse)
-	// After version 0, the connection carries SASL messages without Kafka headers.
+	// Do not repeat a version 0 handshake, because the connection then carries raw SASL messages
+	// without Kafka headers.
 	if ok && resp.ErrorCode == 0 && version > 0 && chance(s, 20) {
 		s.note("second handshake")
 		s.send(to, req)
@@ -75,7 +76,9 @@ func generateSASLAuthenticate(s *script, version int16) {
 			if conversation.Done() {
 				break
 			}
-			// A server may reject an unknown user at either message, so only the first is sent.
+			// For an unknown user, stop after the first SCRAM message. A server may reject that
+			// user at either the first or the second message, so the responses to the second could
+			// differ.
 			if reply, accepted = authenticate(message); user != loginUser {
 				return
 			}

@@ -17,7 +17,7 @@ const (
 )
 
 // userNames returns the two users for which the script sets ACLs, quotas and credentials. The first
-// call arranges for their removal.
+// call registers a cleanup that removes the users when the script ends.
 func userNames(s *script) []string {
 	names := []string{s.name("alice"), s.name("bob")}
 	if !s.hasUsers {
@@ -128,7 +128,8 @@ func generateDeleteACLs(s *script, version int16) {
 	s.send(s.toAnyBroker(), describeACLsRequest(latest(s, kmsg.DescribeACLs), aclsOf("User:"+pick(s, userNames(s)...))))
 }
 
-// quotaEntry returns a change to the quotas of a user, or to the default quotas if user is nil.
+// quotaEntry returns an AlterClientQuotas entry for a user, or for the default user quotas if user
+// is nil.
 func quotaEntry(user *string, ops ...kmsg.AlterClientQuotasRequestEntryOp) kmsg.AlterClientQuotasRequestEntry {
 	return kmsg.AlterClientQuotasRequestEntry{Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: userEntity, Name: user}}, Ops: ops}
 }
@@ -136,7 +137,8 @@ func quotaEntry(user *string, ops ...kmsg.AlterClientQuotasRequestEntryOp) kmsg.
 func generateAlterClientQuotas(s *script, version int16) {
 	req := &kmsg.AlterClientQuotasRequest{Version: version, ValidateOnly: chance(s, 40)}
 	users := namesOf(s, func() string { return pick(s, userNames(s)...) })
-	// For a user that is listed twice, Kafka reports an error but applies the first change.
+	// If a user is listed twice, only validate the request. Otherwise Kafka would report an error
+	// but still apply the first change, and the clusters could diverge.
 	req.ValidateOnly = req.ValidateOnly || slices.Contains(s.notes, "duplicate")
 	for _, user := range users {
 		entry := quotaEntry(&user)

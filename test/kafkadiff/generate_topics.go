@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	metadataOptOutVersion   = 4 // earlier versions always auto-create topics
+	// First Metadata version in which a client can opt out of topic auto-creation.
+	metadataOptOutVersion   = 4
 	metadataByIDVersion     = 10
 	deleteTopicsByIDVersion = 6
 	unknownBroker           = 99
@@ -67,7 +68,8 @@ func generateDescribeTopicPartitions(s *script, version int16) {
 	for _, name := range namesOf(s, func() string { return pickTopicName(s) }) {
 		req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 	}
-	// An empty list selects all topics. A limit would then count the partitions of other scripts.
+	// Set a partition limit only if the request names topics. An empty list selects all topics, so
+	// the limit would also count the partitions of other scripts.
 	if len(req.Topics) > 0 && !s.plain {
 		req.ResponsePartitionLimit = pick[int32](s, 2000, 1, 2, 4, 5, mostly[int32](s, 3, 0, -1, math.MaxInt32))
 		if chance(s, 40) {
@@ -93,8 +95,9 @@ func generateCreateTopics(s *script, version int16) {
 	}
 }
 
-// pickTopicSpec returns a topic for CreateTopics. It includes the values that multiraftd refuses on
-// purpose only if validateOnly is set, so that the clusters do not diverge.
+// pickTopicSpec returns a random topic for a CreateTopics request. Values that multiraftd rejects
+// on purpose are used only if validateOnly is set. Otherwise only Kafka would create the topic, and
+// the clusters would diverge.
 func pickTopicSpec(s *script, freshNames []string, validateOnly bool) kmsg.CreateTopicsRequestTopic {
 	t := kmsg.CreateTopicsRequestTopic{Topic: mostly(s, pick(s, freshNames...), "", ".", "..", s.name("bad name")),
 		NumPartitions: mostly(s, pick[int32](s, 1, 1, 2), -1, -1, 0, -2), ReplicationFactor: mostly[int16](s, 3, -1, 1, 2, 0, 4, -2, math.MaxInt16)}
@@ -125,7 +128,8 @@ func pickReplicas(s *script) []int32 {
 func generateDeleteTopics(s *script, version int16) {
 	ensureDataTopics(s)
 	req := &kmsg.DeleteTopicsRequest{Version: version, TimeoutMillis: adminTimeoutMillis}
-	// Creating a topic is the most expensive step, so most requests name the smaller one or none.
+	// Recreating a deleted topic is slow, so most requests name the small topic "b" or a topic that
+	// does not exist.
 	pickName := func() string {
 		return mostly(s, s.name(pick(s, "b", "missing")), s.name("a"), s.name("bad name"), "")
 	}
@@ -143,7 +147,8 @@ func generateDeleteTopics(s *script, version int16) {
 	s.topics.noteDeletions()
 }
 
-// partitionCountMax keeps the topics small.
+// partitionCountMax limits the partitions that random requests give a topic, to keep the topics
+// small.
 const partitionCountMax = 6
 
 func generateCreatePartitions(s *script, version int16) {
@@ -154,7 +159,8 @@ func generateCreatePartitions(s *script, version int16) {
 		if t := s.topics.live[name]; t != nil {
 			count = int32(len(t.partitions))
 		}
-		// Topic a keeps an even number of partitions, so that two consumers get equal shares.
+		// Grow by two, so that topic "a" keeps an even number of partitions and two consumers get
+		// equally many.
 		t := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: mostly(s, min(count+2, partitionCountMax), count, count-1, 0, -1)}
 		if req.ValidateOnly && chance(s, 30) {
 			t.Assignment = listOf(s, func() kmsg.CreatePartitionsRequestTopicAssignment {

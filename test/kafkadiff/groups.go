@@ -15,15 +15,17 @@ const (
 	consumerLabel = "consumer" // has members that use ConsumerGroupHeartbeat (KIP-848)
 	simpleLabel   = "simple"   // has only committed offsets
 	missingLabel  = "missing"  // is never created
-	farLabel      = "far"      // is coordinated by the script's far broker instead of its home broker
+	// Is coordinated by the broker script.far; script.home coordinates the others.
+	farLabel = "far"
 )
 
-// groupSet tracks a script's consumer groups. The clusters map names to coordinators differently,
-// so the set chooses a name in each cluster that has the wanted coordinator. The comparison sees
-// only the label.
+// groupSet tracks a script's consumer groups. Each has a label, such as "classic", and must have
+// the same coordinator in both clusters. The clusters map names to coordinators differently, so the
+// set chooses a suitable name in each cluster. The comparison sees the label instead of the name.
 type groupSet struct {
-	s           *script
-	unusedNames map[int32][]string // by coordinator
+	s *script
+	// Consumer group names that are still available, by their coordinator's broker ID.
+	unusedNames map[int32][]string
 	nameByLabel map[string]string
 	classic     classicGroup
 	consumer    consumerGroup
@@ -67,19 +69,21 @@ func (gs *groupSet) pickName() string {
 	return gs.name(mostly(gs.s, pick(gs.s, classicLabel, consumerLabel, simpleLabel), missingLabel, farLabel))
 }
 
-// awaitWrites waits until the home broker's coordinator has committed its pending writes. Kafka
-// serves reads from committed state, but responds to a write only after all earlier writes.
+// awaitWrites waits until the group coordinator on the broker script.home has committed its pending
+// writes, so that later reads see them. It does so by deleting a consumer group that does not
+// exist. Kafka responds to such a write request only after all earlier writes are committed.
 func (gs *groupSet) awaitWrites() {
 	if len(gs.nameByLabel) > 0 {
 		gs.remove(gs.s.home, gs.name(missingLabel))
 	}
 }
 
-// remove deletes consumer groups if they exist, with a request that is not compared.
+// remove deletes consumer groups if they exist. The request is not recorded for the comparison.
 func (gs *groupSet) remove(coordinator int32, names ...string) {
 	resp, err := call[*kmsg.DeleteGroupsResponse](gs.s.client, coordinator, &kmsg.DeleteGroupsRequest{Groups: names})
 	gs.s.must(err)
-	// A consumer group still has members if the clusters have diverged. The comparison reports that.
+	// Tolerate NonEmptyGroup. It occurs only if the two clusters have diverged, which the
+	// comparison reports.
 	if err := firstError(resp, kerr.GroupIDNotFound, kerr.NonEmptyGroup); err != nil {
 		gs.s.must(fmt.Errorf("deleting the script's consumer groups: %w", err))
 	}
@@ -87,7 +91,7 @@ func (gs *groupSet) remove(coordinator int32, names ...string) {
 
 func (gs *groupSet) removeAll() {
 	if gs.s.cluster.downBroker != 0 {
-		return // No script runs after a broker has been killed.
+		return // Skip the cleanup, because no further script runs after a broker has been killed.
 	}
 	gs.classic.removeMembers()
 	gs.consumer.removeMembers()

@@ -22,9 +22,9 @@ const (
 	fullSequenceCount  = 200
 	shortSequenceCount = 10
 
-	// multiraftd starts to balance leaders a minute after the cluster has started, which would undo
-	// the scripts' placement. Scripts therefore start only during this time, and later scripts get a
-	// new cluster.
+	// multiraftdClusterAgeMax is how long after a multiraftd cluster's start a script may still
+	// begin on it. Later scripts get a new cluster. After one minute, multiraftd starts to balance
+	// leaders, which would move them away from the brokers that the scripts chose.
 	multiraftdClusterAgeMax = 35 * time.Second
 )
 
@@ -32,8 +32,10 @@ const (
 type options struct {
 	plan
 	binDir, resultsDir string
-	clusters           []string // to record; the others' recordings are loaded from resultsDir
-	parallel           int
+	// clusters names the clusters to run the scripts against. For any other cluster, the recording
+	// of an earlier run is loaded from resultsDir.
+	clusters []string
+	parallel int
 }
 
 func main() {
@@ -112,7 +114,8 @@ func run(ctx context.Context, o options) error {
 	return nil
 }
 
-// recordBoth records or loads the two clusters' responses. The clusters run concurrently.
+// recordBoth runs the scripts against Kafka and multiraftd concurrently, and returns both
+// recordings. For a cluster that o.clusters omits, it loads the recording of an earlier run.
 func recordBoth(ctx context.Context, o options) (kafka, multiraftd *recording, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -133,7 +136,8 @@ func recordBoth(ctx context.Context, o options) (kafka, multiraftd *recording, e
 	return kafka, multiraftd, context.Cause(ctx)
 }
 
-// offeredVersions passes multiraftd's request versions to both recorders.
+// offeredVersions hands the request versions that multiraftd supports to the two recorders, which
+// run the scripts against Kafka and against multiraftd.
 type offeredVersions struct {
 	once     sync.Once
 	known    chan struct{} // closed when versions is set
@@ -210,7 +214,8 @@ func (r *recorder) runCluster(ctx context.Context, round int) (err error) {
 	return ctx.Err()
 }
 
-// runPending runs scripts in order, until none is left or the cluster is too old.
+// runPending starts the pending scripts in order, until none is left or the cluster is older than
+// clusterAgeMax. It waits for the started scripts.
 func (r *recorder) runPending(ctx context.Context, c *cluster, started time.Time) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -20,7 +20,7 @@ type node struct {
 	// topic name does. An item of an ordered list has its position as its key.
 	name     string
 	kind     nodeKind
-	value    string // of a scalar; for a list, nullValue or empty
+	value    string // a scalar's value; for a list, nullValue if it is null, and otherwise empty
 	children []*node
 }
 
@@ -72,7 +72,8 @@ var (
 		"ResourceType", "ResourcePatternType", "ResourceName", "Name", "Key", "Principal", "Operation", "PermissionType", "Mechanism"}
 	// orderedLists lists the fields in which the order of the items has a meaning.
 	orderedLists = []string{"Replicas", "ConfigSynonyms", "RecordBatches", "Records", "Headers", "Protocols", "Creations", "Filters"}
-	// groupedLists lists the fields whose items a message groups by topic or by resource.
+	// groupedLists names the list fields that a message splits up by topic or by resource, such as
+	// the Partitions of each topic.
 	groupedLists = []string{"Partitions", "ACLs"}
 
 	scriptPrefixPattern = regexp.MustCompile(`kd[0-9a-f]{8}-`)
@@ -97,17 +98,19 @@ func newNormalizer(t *transcript) *normalizer {
 // scope describes where in a message a value is.
 type scope struct {
 	exchange *exchange
-	// request is the exchange's request if the value is in the response, and otherwise nil.
+	// request is the decoded request while a response is being normalized. It is nil while the
+	// request itself is being normalized.
 	request    kmsg.Request
-	partitions []leadership // of the enclosing topic; nil if it is unknown
-	partition  *leadership  // the enclosing partition; nil if it is unknown
-	groupEpoch int64        // of the enclosing consumer group in a ConsumerGroupDescribe response
+	partitions []leadership // the partitions of the topic that contains the value; nil if unknown
+	partition  *leadership  // the partition that contains the value; nil if unknown
+	// Epoch of the consumer group that contains the value, in a ConsumerGroupDescribe response.
+	groupEpoch int64
 	// isDownReplica is true inside the DescribeQuorum entry of the broker that is down.
 	isDownReplica bool
 }
 
-// normalize returns the trees of an exchange's request and response. If there was no response, its
-// tree is a scalar with the outcome.
+// normalize converts an exchange's request and response to trees for the comparison. If there was
+// no response, the response tree is a single node with the outcome, such as "connection closed".
 func (n *normalizer) normalize(e *exchange) (request, response *node, err error) {
 	req, err := e.decodeRequest()
 	if err != nil {
@@ -180,7 +183,8 @@ func (n *normalizer) convertStruct(sc scope, name string, v reflect.Value) *node
 	return result
 }
 
-// enter returns the scope of the fields of the struct v.
+// enter returns the scope for the fields of the struct v. If v names a topic or a partition, the
+// new scope records it.
 func (sc scope) enter(v reflect.Value) scope {
 	if name := reflect.Indirect(v.FieldByName("Topic")); name.IsValid() && name.String() != "" {
 		sc.partitions = sc.exchange.Partitions[name.String()]
@@ -209,8 +213,9 @@ func (n *normalizer) convertList(sc scope, name string, v reflect.Value) *node {
 		if item.name = itemKey(item); item.name == "" || slices.Contains(orderedLists, name) {
 			item.name = strconv.Itoa(i)
 		}
-		// The script's own prefix has been removed, so a remaining prefix is another script's. The
-		// parts of a quota's entity are kept, because they form the key of the quota.
+		// Drop the items that belong to other scripts. This script's own name prefix has been
+		// removed, so any remaining prefix is another script's. The parts of a quota's Entity are
+		// always kept, because together they identify the quota.
 		if name == "Entity" || !scriptPrefixPattern.MatchString(item.name) {
 			list.children = append(list.children, item)
 		}
@@ -222,8 +227,9 @@ func (n *normalizer) convertList(sc scope, name string, v reflect.Value) *node {
 	if !slices.Contains(orderedLists, name) {
 		sortItems(list.children)
 	}
-	// kmsg decodes an empty list as nil unless the field is nullable. A list whose items were all
-	// removed must equal a list that had none.
+	// Treat a null list as empty, unless clients can distinguish the two, because kmsg decodes an
+	// empty list as nil if the field is not nullable. A list whose items were all removed above
+	// also counts as empty.
 	if len(list.children) == 0 && (v.Len() > 0 || !isNullableInResponse(sc.exchange.Key, name)) {
 		list.value = ""
 	}
@@ -257,8 +263,9 @@ func itemKey(item *node) string {
 	return strings.Join(parts, " ")
 }
 
-// regroup merges the items that only group partitions or ACLs and have the same key, and removes
-// those that are empty. Clients see the partitions and ACLs, but not how they were grouped.
+// regroup normalizes a list whose items only wrap partitions or ACLs, such as the topics in a Fetch
+// response. It merges the items that have the same key, and removes the empty ones. Clients see the
+// partitions and ACLs, but not how a broker grouped them.
 func regroup(items []*node) []*node {
 	var kept []*node
 	groupByKey := map[string]*node{}
@@ -312,7 +319,9 @@ func (n *normalizer) scalarText(sc scope, name string, v reflect.Value) string {
 	switch {
 	case v.CanInt():
 		return cmp.Or(n.symbolFor(sc, name, v.Int()), strconv.FormatInt(v.Int(), 10))
-	case name == "Port": // of a controller listener; the ports of brokers are signed integers
+	case name == "Port":
+		// Only a controller listener's port gets here, because it is unsigned. Broker ports are
+		// signed integers, which the previous case handles.
 		return "a port"
 	case v.Kind() == reflect.Slice:
 		return n.scalarListText(sc, name, v)
@@ -347,7 +356,8 @@ func shorten(text string) string {
 func (n *normalizer) scalarListText(sc scope, name string, v reflect.Value) string {
 	switch key := sc.exchange.Key; {
 	case name == "Partitions" && (key == kmsg.ConsumerGroupHeartbeat || key == kmsg.ConsumerGroupDescribe):
-		// An assignor may give a member any of the partitions.
+		// Compare only the number of partitions, because the clusters' assignors may give a member
+		// different ones.
 		return fmt.Sprintf("%d partitions", v.Len())
 	case (name == "Replicas" || name == "ISR") && sc.partition != nil && !sc.partition.ReplicasPlaced:
 		return fmt.Sprintf("%d brokers", v.Len())

@@ -12,8 +12,10 @@ import (
 const (
 	randomScriptPrefix = "random/"
 	sequenceSteps      = 40
-	fullSweepCount     = 3  // sweeps of each request type in a full run
-	sweepStepsMin      = 16 // unusual steps per sweep, if the request type has fewer versions
+	fullSweepCount     = 3 // how many scripts in a full run send all versions of each request type
+	// sweepStepsMin is the minimum number of requests that may have unusual values in one sweep (a
+	// script that sends every version of one request type).
+	sweepStepsMin = 16
 )
 
 // generator sends a request of one type in the given version, with random content. It may first
@@ -67,8 +69,9 @@ var generators = map[kmsg.Key]generator{
 	kmsg.SASLAuthenticate:             generateSASLAuthenticate,
 }
 
-// themes lists request types that act on the same state. A random sequence takes most of its
-// requests from one theme, so that it reaches deeper states. Repeated types are chosen more often.
+// themes groups the request types that act on the same state, such as records or ACLs. A random
+// script takes most of its requests from one theme, so that they build on each other. A type that a
+// theme lists more than once is chosen more often.
 var themes = [][]kmsg.Key{
 	{kmsg.Produce, kmsg.Produce, kmsg.Produce, kmsg.Fetch, kmsg.Fetch, kmsg.Fetch, kmsg.ListOffsets, kmsg.DeleteRecords, kmsg.OffsetForLeaderEpoch},
 	{kmsg.Produce, kmsg.Produce, kmsg.Fetch, kmsg.Fetch, kmsg.ListOffsets, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.IncrementalAlterConfigs, kmsg.OffsetCommit, kmsg.OffsetFetch},
@@ -78,14 +81,15 @@ var themes = [][]kmsg.Key{
 	{kmsg.CreateACLs, kmsg.DescribeACLs, kmsg.DeleteACLs, kmsg.AlterClientQuotas, kmsg.DescribeClientQuotas, kmsg.AlterUserSCRAMCredentials, kmsg.DescribeUserSCRAMCredentials},
 }
 
-// scriptSpec describes a script. Its name determines its random numbers.
+// scriptSpec describes a script. Its name is the seed for its random numbers.
 type scriptSpec struct {
 	name string
 	run  func(*script)
 	// alone is set for a script that affects the whole cluster. It starts after all earlier scripts
 	// have finished.
-	alone       bool
-	independent bool // see transcript.Independent
+	alone bool
+	// independent is true if no request of the script depends on the outcome of an earlier one.
+	independent bool
 }
 
 // plan selects the scripts of a run.
@@ -117,9 +121,9 @@ func (p plan) scripts(offered apiVersions) []scriptSpec {
 	return slices.DeleteFunc(all, func(spec scriptSpec) bool { return p.filter != nil && !p.filter.MatchString(spec.name) })
 }
 
-// sweep sends every offered version of one request type. If startPlain is set, it begins with valid
-// requests, so that every version is compared before an unusual request can make the clusters
-// diverge.
+// sweep sends every version of one request type that multiraftd supports. If startPlain is set, it
+// first sends a valid request in each version. Every version is then compared before an unusual
+// request can make the clusters diverge.
 func sweep(s *script, key kmsg.Key, startPlain bool) {
 	offered := s.offered[key]
 	count := offered.Max - offered.Min + 1

@@ -9,7 +9,8 @@ const unusualPercent = 15
 // pick returns one of the options.
 func pick[T any](s *script, options ...T) T { return options[s.rand.IntN(len(options))] }
 
-// chance returns true with the given probability, but never in a plain script.
+// chance returns true with the given probability. It always returns false if s.plain is set, which
+// restricts the script to usual, valid values.
 func chance(s *script, percent int) bool { return s.rand.IntN(100) < percent && !s.plain }
 
 // mostly returns usual, or sometimes one of the unusual values.
@@ -33,8 +34,8 @@ func listOf[T any](s *script, item func() T) []T {
 	return items
 }
 
-// distinctListOf is like listOf, but two items rarely have the same key. If they do, the next
-// request gets the note "duplicate".
+// distinctListOf is like listOf, but it usually drops an item whose key equals that of an earlier
+// item. If it keeps such an item, it gives the next request the note "duplicate".
 func distinctListOf[T any, K comparable](s *script, item func() T, key func(T) K) []T {
 	allowDuplicates, seen, items := chance(s, unusualPercent), map[K]bool{}, []T{}
 	for _, candidate := range listOf(s, item) {
@@ -50,12 +51,14 @@ func distinctListOf[T any, K comparable](s *script, item func() T, key func(T) K
 	return items
 }
 
-// namesOf returns up to three names, which are rarely equal.
+// namesOf returns up to three results of the name function. The list only rarely contains
+// duplicates.
 func namesOf(s *script, name func() string) []string {
 	return distinctListOf(s, name, func(name string) string { return name })
 }
 
-// pickVersion returns an offered version of a request, half of the time the latest.
+// pickVersion returns a version of the request that multiraftd supports. Half of the time it
+// returns the latest version, and otherwise a random one.
 func pickVersion(s *script, key kmsg.Key) int16 {
 	offered := s.offered[key]
 	return pick(s, offered.Max, offered.Min+int16(s.rand.IntN(int(offered.Max-offered.Min)+1)))

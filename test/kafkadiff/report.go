@@ -11,10 +11,15 @@ import (
 )
 
 const (
-	printedFailuresMax = 2   // the report file has all failures
-	printedLineMax     = 400 // bytes of a request or response in printed output
-	summaryValuesMax   = 12  // value pairs per field in the summary
-	summaryKeysMax     = 10  // list keys per value pair in the summary
+	printedFailuresMax = 2 // failures to print; the report file lists all of them
+	// Limit for the length of one request or response in printed output, in bytes.
+	printedLineMax = 400
+	// summaryValuesMax limits how many pairs of Kafka's and multiraftd's values the summary shows
+	// for one field.
+	summaryValuesMax = 12
+	// summaryKeysMax limits the list item keys, such as topic names, that the summary shows for one
+	// pair of differing values.
+	summaryKeysMax = 10
 )
 
 // report holds the results of comparing two recordings.
@@ -23,8 +28,9 @@ type report struct {
 	problems    []string // failures that belong to no script
 }
 
-// compareRecordings compares the scripts of the plan. If the plan is complete enough, it also
-// checks that every offered version was compared, and that every accepted difference occurred.
+// compareRecordings compares the two clusters' transcripts of each script in the plan. If the plan
+// has no filter, it also checks that every request version that multiraftd offers was compared. If
+// the plan includes all default scripts, it checks that the differences in accepted.yaml occurred.
 func compareRecordings(p plan, kafka, multiraftd *recording, accepted acceptedList) (*report, error) {
 	r := new(report)
 	if !maps.Equal(kafka.Offered, multiraftd.Offered) {

@@ -6,8 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// clusterScenarios use names without a script's prefix, or affect the whole cluster. They run after
-// all other scripts, one at a time. The last one kills a broker.
+// clusterScenarios are the scripts that cannot run concurrently with others. They either affect the
+// whole cluster, or use resource names that lack the script's unique prefix. They run last, one at
+// a time. The final one kills a broker.
 var clusterScenarios = []scriptSpec{
 	{name: "scenario/default-quota", run: defaultQuotaScenario, alone: true},
 	{name: "scenario/empty-group-id", run: emptyGroupIDScenario, alone: true, independent: true},
@@ -16,7 +17,8 @@ var clusterScenarios = []scriptSpec{
 }
 
 func defaultQuotaScenario(s *script) {
-	// The quota applies to the test's own clients, so it is too high to throttle them.
+	// The default quota also applies to the test's own clients, so use a value that is too high to
+	// throttle them.
 	for _, op := range []kmsg.AlterClientQuotasRequestEntryOp{{Key: producerRateKey, Value: 1e12}, {Key: producerRateKey, Remove: true}} {
 		s.send(s.toAnyBroker(), &kmsg.AlterClientQuotasRequest{Version: latest(s, kmsg.AlterClientQuotas), Entries: []kmsg.AlterClientQuotasRequestEntry{quotaEntry(nil, op)}})
 		for _, match := range []kmsg.QuotasMatchType{kmsg.QuotasMatchTypeDefault, kmsg.QuotasMatchTypeAny} {
@@ -27,7 +29,7 @@ func defaultQuotaScenario(s *script) {
 }
 
 // findCoordinatorOf returns the route to the coordinator that the cluster has chosen for a consumer
-// group, or to the home broker if there is none.
+// group. If the lookup finds none, it returns the route to the broker s.home.
 func findCoordinatorOf(s *script, group string) route {
 	to := s.toCoordinator()
 	resp, err := call[*kmsg.FindCoordinatorResponse](s.client, s.home, &kmsg.FindCoordinatorRequest{CoordinatorKey: group})
@@ -61,8 +63,8 @@ func internalTopicsScenario(s *script) {
 	}
 }
 
-// brokerDownScenario kills the far broker. It leads one partition of the topic a, has the only
-// replica of the topic single, and coordinates one consumer group.
+// brokerDownScenario kills the broker s.far. That broker leads one partition of the topic "a", has
+// the only replica of the topic "single", and coordinates one consumer group.
 func brokerDownScenario(s *script) {
 	a, single := s.topics.create("a", 3), s.topics.create("single", 1)
 	s.topics.moveLeaders(assignment{single.name: {0: {s.far}}})
@@ -89,7 +91,8 @@ func brokerDownScenario(s *script) {
 	administerDegradedCluster(s, a, single)
 }
 
-// killFarBroker kills the far broker, and waits until the other brokers have replaced it.
+// killFarBroker kills the broker s.far, and waits until its partition leaders and coordinators have
+// moved to the other brokers.
 func killFarBroker(s *script, a, single *topic) {
 	s.must(s.cluster.kill(s.far))
 	s.cluster.downBroker = s.far

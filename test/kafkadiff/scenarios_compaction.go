@@ -41,16 +41,19 @@ func compactionKeysScenario(s *script) {
 			}
 		}
 	}
-	// A rejected batch does not use up its sequence numbers, and an empty key is a key.
+	// The first batch has no key and is rejected, so the second can reuse its sequence number. The
+	// second has an empty key, which a compacted topic accepts.
 	p := newProducer(s)
 	produce(s, t, 0, newBatch(1).withoutKeys(0).withProducer(p.id, 0, 0))
 	produce(s, t, 0, newBatch(1).withKeys("").withProducer(p.id, 0, 0))
 	fetchAll(s, t, 0)
 }
 
-// compactionPoliciesScenario edits the cleanup policy as a list, and shows the effects of each value.
+// compactionPoliciesScenario appends values to a topic's cleanup.policy list and removes them.
+// After each change, it tries a record without a key and DeleteRecords.
 func compactionPoliciesScenario(s *script) {
-	// With a time limit, Kafka's cleaner would delete the records, because their timestamps are old.
+	// Disable time-based retention. Otherwise Kafka would delete the records, because their
+	// timestamps are old.
 	t := s.topics.create("a", 1, "retention.ms", "-1")
 	produce(s, t, 0, newBatch(1, 2))
 	for _, change := range []struct {
@@ -75,7 +78,8 @@ func compactionPoliciesScenario(s *script) {
 	}
 }
 
-// compactionSettingsScenario sets values that depend on each other, or that Kafka reformats.
+// compactionSettingsScenario sets compaction settings whose valid values depend on each other, and
+// numbers that Kafka reports back in another format.
 func compactionSettingsScenario(s *script) {
 	t := s.topics.create("a", 1, "cleanup.policy", "compact")
 	for _, setting := range [][2]string{
@@ -90,8 +94,9 @@ func compactionSettingsScenario(s *script) {
 
 // compactedRecordsScenario waits until a partition is compacted, and reads it from every offset.
 //
-// Kafka does not compact its active segment. The timestamp of the last batch starts a new segment,
-// and that batch replaces no record, so both clusters keep the same records.
+// Kafka does not compact its active segment. The last batch therefore has a timestamp so late that
+// it starts a new segment. Its key is new, so it supersedes no earlier record, and both clusters
+// keep the same records.
 func compactedRecordsScenario(s *script) {
 	const oldKey, lastTimestamp = "old", 10_000
 	t := s.topics.create("compacted", 1, "segment.ms", "1000")
@@ -106,7 +111,9 @@ func compactedRecordsScenario(s *script) {
 	for i, codec := range allCodecs {
 		at := int64(10 * i)
 		b := newBatch(at, at+5, at+2, at+3).withKeys(oldKey, fmt.Sprint("a", i), oldKey, fmt.Sprint("b", i)).withCodec(codec)
-		b.records[1].Value = bytes.Repeat([]byte("long"), 100) // multiraftd compresses the result only if that saves space
+		// Use a compressible value, because multiraftd compresses a compacted batch only if that
+		// saves space.
+		b.records[1].Value = bytes.Repeat([]byte("long"), 100)
 		write(b, 2)
 		write(newBatch(at+6, at+7).withKeys(oldKey, oldKey).withCodec(codec), 0)
 	}
@@ -128,7 +135,8 @@ func compactedRecordsScenario(s *script) {
 		if note := notes[offset]; note != "" {
 			s.note(note)
 		}
-		// The limit selects one batch, because Kafka ends a fetch at the end of a segment.
+		// Fetch only one batch, by setting a limit of 1 byte. With a larger limit, the responses
+		// could differ, because Kafka ends a fetch at the end of a segment.
 		req := fetchRequest(latest(s, kmsg.Fetch), t, offset, 0)
 		req.Topics[0].Partitions[0].PartitionMaxBytes = 1
 		s.send(toLeaderOf(t, 0), req)

@@ -63,7 +63,8 @@ func classicGroupScenario(s *script) {
 	inspectGroup(s, g.name())
 }
 
-// staticMembersScenario restarts the leader and the follower of a stable consumer group.
+// staticMembersScenario restarts both static members (the group leader and one other member) of a
+// stable consumer group.
 func staticMembersScenario(s *script) {
 	t, g := s.topics.create("a", 2), &s.groups.classic
 	for _, instance := range []string{"leader", "follower"} {
@@ -112,7 +113,7 @@ func consumerGroupScenario(s *script) {
 	tryDeletions(s, name, t)
 	s.send(s.toCoordinator(), heartbeatRequest(latest(s, kmsg.Heartbeat), identity{name, first.id, nil, first.epoch}))
 	commit("future epoch", first, first.epoch+100)
-	// The first member has missed the response that gave it its current epoch.
+	// Simulate a lost response: the first member sends a heartbeat with its previous epoch.
 	retry := g.heartbeatRequest(version, first)
 	retry.MemberEpoch, retry.Topics = firstEpoch, first.assigned
 	s.note("previous epoch")
@@ -135,7 +136,8 @@ func patternSubscriptionScenario(s *script) {
 	m := g.newMember()
 	req := g.joinRequest(1, m)
 	req.SubscribedTopicNames, req.SubscribedTopicRegex = nil, new(s.name("match[0-9]"))
-	// Kafka resolves the expression in the background, so the first heartbeats are not compared.
+	// Kafka resolves the regular expression in the background, so the first heartbeats depend on
+	// timing and are not compared.
 	s.await("the member has an assignment", func() error {
 		resp, err := call[*kmsg.ConsumerGroupHeartbeatResponse](s.client, s.home, req)
 		s.must(err)
@@ -150,7 +152,8 @@ func patternSubscriptionScenario(s *script) {
 	inspectGroup(s, s.groups.name(consumerLabel))
 }
 
-// protocolUpgradeScenario lets a member that uses ConsumerGroupHeartbeat join a classic group.
+// protocolUpgradeScenario makes a member that uses the new protocol (KIP-848) join a consumer group
+// that uses the classic protocol.
 func protocolUpgradeScenario(s *script) {
 	s.topics.create("a", 2)
 	classic, consumer := &s.groups.classic, &s.groups.consumer

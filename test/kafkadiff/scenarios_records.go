@@ -27,8 +27,8 @@ var recordScenarios = []scriptSpec{
 	{name: "scenario/leader-change", run: leaderChangeScenario},
 }
 
-// waitForeverMillis is a wait that exceeds responseTimeout. A request that waits so long has no
-// response in the transcript.
+// waitForeverMillis is a Fetch wait time that exceeds responseTimeout. If a broker really waits
+// that long, the transcript records no response.
 const waitForeverMillis = 60_000
 
 // batchDefectsScenario sends each defective batch to a partition of its own.
@@ -123,7 +123,8 @@ func timestampBoundsScenario(s *script) {
 	fetchAll(s, t, 0)
 }
 
-// timestampSearchScenario searches timestamps that are out of order, before and after deletions.
+// timestampSearchScenario looks up offsets by timestamp in a partition whose timestamps are out of
+// order. It repeats the lookups after each of several DeleteRecords requests.
 func timestampSearchScenario(s *script) {
 	t := s.topics.create("a", 1)
 	search := func() {
@@ -171,7 +172,8 @@ func idempotenceScenario(s *script) {
 	send("sequence gap after all records were deleted", 1, 9)
 }
 
-// unknownProducerScenario sends a first batch whose sequence is not 0.
+// unknownProducerScenario makes a producer start on a partition with a sequence number other than
+// 0.
 func unknownProducerScenario(s *script) {
 	t, p := s.topics.create("a", 2), newProducer(s)
 	produce(s, t, 1, newBatch(1))
@@ -209,7 +211,8 @@ func fetchLimitsScenario(s *script) {
 	}
 }
 
-// fetchWaitScenario sends requests that must return long before their maximum wait.
+// fetchWaitScenario sends Fetch requests with a long MaxWaitMillis, in situations in which the
+// broker must respond early.
 func fetchWaitScenario(s *script) {
 	t, size := s.topics.create("a", 2), int32(len(newBatch(1, 2).encode()))
 	waiting := func(minBytes int32, offset int64, numbers ...int32) *kmsg.FetchRequest {
@@ -244,11 +247,14 @@ func fetchSessionScenario(s *script) {
 	sendInSession(s, next(0))
 	produce(s, t, 1, newBatch(1, 2))
 	sendInSession(s, next(0))
-	sendInSession(s, next(0)) // The partition has the same records again, because its offset is unchanged.
+	// This fetch returns the same records again, because the partition's fetch offset in the
+	// session is unchanged.
+	sendInSession(s, next(0))
 	sendInSession(s, next(2, 1))
 	deleteRecordsBefore(s, t, 1, 1)
 	sendInSession(s, next(0))
-	// With a small limit, the partitions take turns.
+	// With a MaxBytes so small that only one batch fits, successive fetches in the session
+	// alternate between the partitions.
 	produce(s, t, 0, newBatch(3))
 	produce(s, t, 1, newBatch(4))
 	for range 3 {
@@ -268,7 +274,8 @@ func fetchSessionScenario(s *script) {
 	sendInSession(s, afterClose)
 }
 
-// leaderChangeScenario moves a partition's leader, and uses the old and the new leader and epoch.
+// leaderChangeScenario moves a partition's leadership. It then sends requests to both the old and
+// the new leader, with old, current and future leader epochs.
 func leaderChangeScenario(s *script) {
 	t, p := s.topics.create("a", 1), newProducer(s)
 	beforeChange := newBatch(1, 2).withProducer(p.id, 0, 0)

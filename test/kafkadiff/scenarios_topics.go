@@ -42,7 +42,8 @@ func createPartitionsRequest(s *script, name string, count int32) *kmsg.CreatePa
 		Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: name, Count: count}}}
 }
 
-// topicLimitsScenario validates names, partition counts and assignments, and creates nothing.
+// topicLimitsScenario sends validate-only CreateTopics requests with unusual names, partition
+// counts and replica assignments.
 func topicLimitsScenario(s *script) {
 	existing := s.topics.create("x.y", 1)
 	validate := func(name string, partitionCount int32, assignment ...kmsg.CreateTopicsRequestTopicReplicaAssignment) {
@@ -102,7 +103,8 @@ func recreatedTopicScenario(s *script) {
 	fetchAll(s, recreated, 0)
 }
 
-// recreatedTopicOffsetsScenario is like recreatedTopicScenario, for committed offsets.
+// recreatedTopicOffsetsScenario checks what happens to committed offsets when their topic is
+// deleted and then recreated with the same name.
 func recreatedTopicOffsetsScenario(s *script) {
 	old, id := s.topics.create("a", 1), identity{group: s.groups.name(simpleLabel), generation: -1}
 	useOldTopic := func() {
@@ -130,7 +132,8 @@ func toEveryBroker(s *script) (routes []route) {
 	return routes
 }
 
-// concurrentAdminsScenario sends the same change to all brokers concurrently. One request succeeds.
+// concurrentAdminsScenario sends the same admin request, such as CreateTopics, to all brokers
+// concurrently. Only one of the copies can succeed.
 func concurrentAdminsScenario(s *script) {
 	race := func(req kmsg.Request) { s.race(toEveryBroker(s), slices.Repeat([]kmsg.Request{req}, 6)...) }
 	name := s.name("a")
@@ -155,14 +158,17 @@ func concurrentAutoCreationScenario(s *script) {
 	inspectAndRemove(s, s.name("a"))
 }
 
-// autoCreationAfterRefusalScenario does what MirrorMaker does when a topic's settings are refused.
+// autoCreationAfterRefusalScenario sends a CreateTopics request with an invalid setting, and then
+// requests auto-creation of the same topic. MirrorMaker does this when a topic's settings are
+// rejected.
 func autoCreationAfterRefusalScenario(s *script) {
 	req := createTopicRequest(s, s.name("a"), 1)
 	req.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "retention.ms", Value: new("soon")}}
 	s.send(s.toAnyBroker(), req)
 	s.note("after a refused CreateTopics")
 	s.send(s.toAnyBroker(), autoCreateRequest(s, s.name("a")))
-	// Kafka creates the topic in the background. After this request, it exists in both clusters.
+	// Kafka auto-creates the topic in the background. Create it explicitly too, so that it
+	// certainly exists in both clusters.
 	ensureCreated(s, s.name("a"))
 	inspectAndRemove(s, s.name("a"))
 }
@@ -219,7 +225,8 @@ func reassignRequest(s *script, t *topic, number int32, replicas []int32) *kmsg.
 		AllowReplicationFactorChange: true, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{reassignment(t.name, number, replicas)}}
 }
 
-// settingValuesScenario validates every test value of every setting, with each request that sets one.
+// settingValuesScenario tries every value in topicSettings with validate-only
+// IncrementalAlterConfigs, AlterConfigs and CreateTopics requests.
 func settingValuesScenario(s *script) {
 	name := ensureConfigTopic(s)
 	for _, setting := range topicSettings {
@@ -244,7 +251,8 @@ func storedSettingsScenario(s *script) {
 		req.IncludeSynonyms, req.IncludeDocumentation = true, true
 		s.send(s.toAnyBroker(), req)
 	}
-	// The changes are pipelined, so that the script waits for the brokers only twice.
+	// Pipeline the changes, so that the script waits for the metadata to propagate only twice:
+	// after all settings are set, and after all are deleted.
 	var sets, deletions []kmsg.Request
 	for _, setting := range topicSettings {
 		if len(setting.valid) > 0 {
@@ -278,7 +286,7 @@ func otherSettingsScenario(s *script) {
 	}
 }
 
-// unusualACLsScenario creates ACLs that differ from a usual one in one field.
+// unusualACLsScenario creates ACLs that each have an unusual value in one field.
 func unusualACLsScenario(s *script) {
 	type acl = kmsg.CreateACLsRequestCreation
 	otherPrincipal := "Group:" + s.name("admins")
@@ -305,7 +313,8 @@ func unusualACLsScenario(s *script) {
 	s.must(callOK(s.client, s.home, &kmsg.DeleteACLsRequest{Version: 1, Filters: []kmsg.DeleteACLsRequestFilter{aclsOf(otherPrincipal)}}))
 }
 
-// unusualQuotasScenario validates quotas other than the byte rates of a user.
+// unusualQuotasScenario sends validate-only AlterClientQuotas requests for quotas other than a
+// user's byte rates, such as client ID and IP quotas.
 func unusualQuotasScenario(s *script) {
 	type entity = kmsg.AlterClientQuotasRequestEntryEntity
 	user, clientID := entity{Type: userEntity, Name: new(s.name("alice"))}, entity{Type: "client-id", Name: new(s.name("client"))}
@@ -320,7 +329,8 @@ func unusualQuotasScenario(s *script) {
 	validate("controller_mutation_rate", user)
 }
 
-// unknownVersionScenario negotiates versions as a client from the future would.
+// unknownVersionScenario sends ApiVersions in a version that no broker knows, and then in a known
+// version, as a client that is newer than the broker would.
 func unknownVersionScenario(s *script) {
 	for _, version := range []int16{99, 3} {
 		s.send(route{broker: s.home, role: "any broker"}, &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: "kafkadiff", ClientSoftwareVersion: "1", NodeID: -1})

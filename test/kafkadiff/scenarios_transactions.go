@@ -8,8 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Transactional requests have no generators, because most of their responses in Kafka depend on
-// whether it has finished the previous transaction. These scenarios send every version instead.
+// transactionScenarios are fixed scripts that cover every version of the transactional requests.
+// These requests are not generated randomly, because most of Kafka's responses to them depend on
+// whether Kafka has finished the previous transaction.
 var transactionScenarios = slices.Concat([]scriptSpec{
 	{name: "scenario/transactions/versions", run: transactionVersionsScenario},
 	{name: "scenario/transactions/arguments", run: transactionArgumentsScenario, independent: true},
@@ -44,13 +45,14 @@ func transactionVersionsScenario(s *script) {
 	}
 }
 
-// allRequests returns one request of each type that the producer's protocol has.
+// allRequests returns one request of each type that the producer's version of the transaction
+// protocol uses.
 func (p *transactionalProducer) allRequests() []kmsg.Request {
 	all := []kmsg.Request{p.produceRequest(0), p.commitOffsetRequest(9), p.endRequest(true), p.endRequest(false)}
 	if !p.usesV2() {
 		all = append(all, p.addPartitionsRequest(0), p.addOffsetsRequest())
 	}
-	if p.versions.init >= 3 { // older versions have no producer ID
+	if p.versions.init >= 3 { // InitProducerID has a producer ID field only from version 3.
 		all = append(all, p.initRequest())
 	}
 	return all
@@ -58,8 +60,9 @@ func (p *transactionalProducer) allRequests() []kmsg.Request {
 
 // transactionReadsScenario reads a partition in which two producers' transactions overlap.
 func transactionReadsScenario(s *script, protocol string, v transactionVersions) {
-	// Markers are years newer than the records. Kafka would start a new segment for them, and a
-	// fetch ends with its segment.
+	// Keep the log in one segment, because Kafka ends a fetch at the end of a segment. Transaction
+	// markers have the current time, which is years after the test records' timestamps. With the
+	// default segment.ms, a marker would start a new segment.
 	t := s.topics.create("a", 3, "segment.ms", maxInt64Text)
 	read := func(offsets ...int64) {
 		for level := range int8(2) {
@@ -128,8 +131,8 @@ func transactionOffsetsScenario(s *script, v transactionVersions) {
 	}
 }
 
-// transactionStatesScenario sends requests that do not fit the state of the transaction. Each has a
-// producer of its own.
+// transactionStatesScenario sends requests that do not fit the state of the transaction. It uses a
+// new producer for each request.
 func transactionStatesScenario(s *script, v transactionVersions) {
 	t := s.topics.create("a", 2)
 	for _, state := range []string{"new", "committed", "aborted", "open"} {
@@ -150,7 +153,9 @@ func transactionStatesScenario(s *script, v transactionVersions) {
 			req := build(p)
 			if state == "committed" || state == "aborted" {
 				p.end(state == "committed")
-				if _, isEnd := req.(*kmsg.EndTxnRequest); !isEnd { // EndTxn keeps the old epoch, like a retry
+				if _, isEnd := req.(*kmsg.EndTxnRequest); !isEnd {
+					// Rebuild the request with the producer's current epoch. An EndTxn request
+					// instead keeps the old epoch, as a retry would.
 					p.awaitParticipants()
 					req = build(p)
 				}
@@ -169,7 +174,8 @@ func (p *transactionalProducer) awaitParticipants() {
 	awaitLastStableOffset(p.s, p.topic, 0, resp.Topics[0].Partitions[0].Offset)
 }
 
-// transactionIdentitiesScenario sends each request with each kind of wrong identity.
+// transactionIdentitiesScenario sends every transactional request with a wrong epoch, producer ID
+// or transactional ID, and to the wrong coordinator.
 func transactionIdentitiesScenario(s *script, v transactionVersions) {
 	t := s.topics.create("a", 1)
 	changes := map[string]func(*transactionalProducer){

@@ -15,10 +15,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// script holds the state of one run of a script against one cluster.
+// script holds the state of one run of a script against one cluster. A script is a function that
+// sends the same requests to Kafka and to multiraftd, so that the responses can be compared.
 //
-// A script must send the same requests to both clusters. Its choices may therefore depend only on
-// its random numbers and on responses that are compared.
+// Its choices may therefore depend only on its seeded random numbers and on responses that are
+// compared.
 type script struct {
 	*client
 	transcript *transcript
@@ -27,18 +28,18 @@ type script struct {
 	seed uint64
 	step uint64
 	rand *rand.Rand
-	// plain makes the generators choose only usual, valid values.
+	// plain restricts the random request generators to usual, valid values.
 	plain bool
-	notes []string // for the next exchange
+	notes []string // texts for the Note field of the next request's exchange
 
-	// home leads most of the script's partitions and coordinates most of its consumer groups.
-	// far leads and coordinates the rest.
+	// These are broker IDs. The home broker leads most of the script's partitions and coordinates
+	// most of its consumer groups. The far broker leads and coordinates the rest.
 	home, far int32
 	topics    *topicSet
 	groups    *groupSet
 	producer  *producer
 	session   fetchSession
-	hasUsers  bool     // whether userNames has been called
+	hasUsers  bool     // whether the cleanup of the script's users is registered; see userNames
 	nameCount int      // the number of names that uniqueName has returned
 	cleanups  []func() // run in reverse order when the script ends
 }
@@ -64,7 +65,8 @@ func runScript(ctx context.Context, c *cluster, offered apiVersions, spec script
 	return s.transcript
 }
 
-// runUntilAbort calls f in a new goroutine, which script.must may end, and waits for it.
+// runUntilAbort calls f in a new goroutine, and waits for that goroutine to exit. This lets
+// script.must abort f with runtime.Goexit without ending the caller.
 func runUntilAbort(f func()) {
 	done := make(chan struct{})
 	go func() {
@@ -98,7 +100,8 @@ func (s *script) nextStep() {
 	s.rand = rand.New(rand.NewPCG(s.seed, s.step))
 }
 
-// name returns the script's own name for a topic, user or other resource.
+// name returns the label with the script's unique prefix, for use as the name of a topic, user or
+// other resource.
 func (s *script) name(label string) string { return s.transcript.Prefix + label }
 
 // uniqueName returns a name that the script has not used before.
@@ -107,7 +110,8 @@ func (s *script) uniqueName(label string) string {
 	return s.name(fmt.Sprint(label, s.nameCount))
 }
 
-// alias gives a cluster-specific ID a name for the comparison, unless the ID already has one.
+// alias registers a stable name, such as "member#1", for an ID that differs between the clusters.
+// The comparison uses that name instead of the ID. An ID keeps its first alias.
 func (s *script) alias(id, label string) {
 	if _, known := s.transcript.Aliases[id]; !known && id != "" {
 		s.transcript.Aliases[id] = s.uniqueName(label + "#")
@@ -145,8 +149,9 @@ var metadataChanges = []kmsg.Key{kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.Crea
 	kmsg.IncrementalAlterConfigs, kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials,
 	kmsg.AlterPartitionAssignments, kmsg.ElectLeaders}
 
-// send sends a request that is compared. It returns nil if there is no response. After a request
-// that may change the metadata, it waits until all brokers have applied the change.
+// send sends a request, and records it and its response for the comparison between the clusters. It
+// returns nil if there is no response. After a request that may change the metadata, it waits until
+// all brokers have applied the change.
 func (s *script) send(to route, req kmsg.Request) kmsg.Response {
 	resp := s.pipeline(to, req)[0]
 	if slices.Contains(metadataChanges, kmsg.Key(req.Key())) && !isValidateOnly(req) {
@@ -177,7 +182,8 @@ func (s *script) pipeline(to route, reqs ...kmsg.Request) []kmsg.Response {
 	return resps
 }
 
-// start sends a request that may block on a new connection, and does not wait for the response.
+// start sends a request without waiting for the response. It uses a new connection, because the
+// broker may hold the request for a long time.
 func (s *script) start(to route, req kmsg.Request) *pendingCall {
 	to = s.withNewConn(to, s.cluster.addrs)
 	c := s.write(to, req)
@@ -211,13 +217,15 @@ func (s *script) write(to route, req kmsg.Request) *pendingCall {
 	sent, err := e.decodeRequest()
 	s.must(err)
 	s.transcript.Exchanges = append(s.transcript.Exchanges, e)
-	// Kafka has removed some old versions that multiraftd still offers. Kafka receives such a
-	// request in its oldest version, and pendingCall.read converts the response.
+	// Kafka has removed some old request versions that multiraftd still offers. Send such a request
+	// to Kafka in the oldest version that Kafka supports. pendingCall.read converts the response
+	// back to the requested version.
 	sent.SetVersion(max(e.Version, s.cluster.supported[e.Key].Min))
 	c := &pendingCall{conn: to.conn, exchange: e, awaited: sent, done: make(chan struct{})}
 	c.correlationID, c.err = to.conn.write(sent)
 	if produce, ok := sent.(*kmsg.ProduceRequest); ok && produce.Acks == 0 && c.err == nil {
-		// The response to a second request shows that the broker has kept the connection open.
+		// A Produce request with acks=0 gets no response. Send an ApiVersions request after it,
+		// whose response shows that the broker has kept the connection open.
 		c.awaited = &kmsg.ApiVersionsRequest{}
 		c.correlationID, c.err = to.conn.write(c.awaited)
 	}

@@ -22,7 +22,7 @@ var kafkaJVMOptions = []string{"-Xmx384m", "-Xms192m", "-XX:TieredStopAtLevel=1"
 	"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.showDateTime=true"}
 
 var kafkaSettings = []string{
-	// These settings give Kafka the defaults of multiraftd.
+	// These settings make Kafka's defaults match those of multiraftd.
 	"num.partitions=4",
 	"default.replication.factor=3",
 	"min.insync.replicas=2",
@@ -67,8 +67,8 @@ var kafkaSettings = []string{
 
 // servers controls the processes of one cluster.
 type servers struct {
-	addrs     []string // of the Kafka listeners, by broker ID minus 1
-	saslAddrs []string // of the listeners that accept SASL
+	addrs     []string // Kafka listener addresses, indexed by broker ID minus 1
+	saslAddrs []string // addresses of the listeners that accept SASL
 	kill      func(broker int32) error
 	// exitError returns an error if a process has exited without being killed.
 	exitError func() error

@@ -19,7 +19,9 @@ func (n *normalizer) symbolFor(sc scope, field string, value int64) string {
 	case field == "ApiKey":
 		return kmsg.NameForKey(int16(value))
 	case sc.isDownReplica && field != "ReplicaID":
-		return "any" // depends on whether the quorum's leader has changed since the broker stopped
+		// The state of a killed broker depends on whether the quorum's leader has changed since the
+		// kill, so it is not compared.
+		return "any"
 	case value < 0:
 		return ""
 	case (field == "NodeID" || field == "Port") && isTransactionLookup(sc.request):
@@ -39,7 +41,8 @@ func (n *normalizer) symbolFor(sc scope, field string, value int64) string {
 	case "ControllerID", "Leader", "LeaderID":
 		return brokerSymbol(sc, int32(value))
 	case "Timestamp", "MaxTimestamp", "LogAppendTime", "LastFetchTimestamp", "LastCaughtUpTimestamp", "StartTimestamp", "LastTimestamp":
-		// The time of the last fetch by a quorum member can precede the script.
+		// Accept times up to a minute before the script started, because a quorum member's
+		// LastFetchTimestamp can be older than the script.
 		if at := time.UnixMilli(value); at.After(n.transcript.Start.Add(-time.Minute)) && !at.After(n.transcript.End) {
 			return "now"
 		}
@@ -73,7 +76,9 @@ func positiveSymbol(value int64) string {
 	return ""
 }
 
-// brokerSymbol replaces the ID of a leader or controller that the cluster has chosen.
+// brokerSymbol returns a placeholder for the ID of a leader or controller that the cluster has
+// chosen itself, because the two clusters may choose different brokers. It returns "" if the ID is
+// compared as it is.
 func brokerSymbol(sc scope, broker int32) string {
 	switch p := sc.partition; {
 	case p == nil && slices.Contains(allBrokers, broker) && broker != sc.exchange.DownBroker:
@@ -84,15 +89,21 @@ func brokerSymbol(sc scope, broker int32) string {
 	return ""
 }
 
-// epochSymbol replaces epochs, whose starting value and step size a client cannot rely on.
+// epochSymbol returns a placeholder for an epoch, such as "current" or "previous", or "" if the
+// value is compared as it is. Exact epochs are not compared, because a client cannot rely on their
+// starting value or step size.
 func epochSymbol(sc scope, field string, value int64) string {
 	switch key := sc.exchange.Key; {
 	case key == kmsg.OffsetCommit && field == "LeaderEpoch", key == kmsg.OffsetFetch && field == "LeaderEpoch":
-		return "" // The coordinator stores the client's value without interpreting it.
+		// Compare the exact value, because the coordinator stores the client's value without
+		// interpreting it.
+		return ""
 	case key == kmsg.DescribeQuorum && (field == "LeaderEpoch" || field == "HighWatermark" || field == "LogEndOffset"):
 		return positiveSymbol(value)
 	case sc.request == nil && (field == "MemberEpoch" || field == "Generation"):
-		return positiveSymbol(value) // The exchange's note tells whether the value is current.
+		// Hide a request's exact epoch. The exchange's Note shows whether the script sent a wrong
+		// one.
+		return positiveSymbol(value)
 	case key == kmsg.ConsumerGroupHeartbeat && field == "MemberEpoch" && value > 0:
 		return relativeEpoch(value, int64(sc.request.(*kmsg.ConsumerGroupHeartbeatRequest).MemberEpoch), "request")
 	case key == kmsg.ConsumerGroupDescribe && field == "Epoch":
@@ -123,14 +134,16 @@ func relativeEpoch(value, reference int64, referenceName string) string {
 	return "as " + referenceName
 }
 
-// isDefaultSource reports whether a setting's value comes from the server's defaults. The test
-// changes some of Kafka's defaults in its properties file, which Kafka reports as another source.
+// isDefaultSource reports whether a setting's value comes from the server's defaults. This includes
+// broker-level settings, because the test overrides some of Kafka's defaults in the brokers'
+// properties file.
 func isDefaultSource(source kmsg.ConfigSource) bool {
 	return source == kmsg.ConfigSourceDefaultConfig || source == kmsg.ConfigSourceStaticBrokerConfig || source == kmsg.ConfigSourceDynamicDefaultBrokerConfig
 }
 
-// normalizeConfigSources reports all of a server's defaults as DEFAULT_CONFIG, and keeps only the
-// effective default among a setting's synonyms.
+// normalizeConfigSources rewrites every config source that stands for a server-side default to
+// DEFAULT_CONFIG. In a setting's list of synonyms, it drops all entries after the first such
+// default.
 func normalizeConfigSources(resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.CreateTopicsResponse:
@@ -159,12 +172,14 @@ func normalizeConfigSources(resp kmsg.Response) {
 	}
 }
 
-// normalizeRace makes the responses equal that Kafka chooses between by timing, when several
-// clients auto-create or delete the same topic concurrently.
+// normalizeRace removes timing-dependent differences from a response. When several clients
+// auto-create or delete the same topic concurrently, Kafka can give each of them one of several
+// responses. normalizeRace rewrites all of these to the same response.
 func normalizeRace(resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.MetadataResponse:
-		// A client gets the topic's metadata, or an error after which it retries.
+		// Depending on timing, a client gets either the topic's metadata or a retriable error.
+		// Reduce both to the topic name.
 		for i, t := range resp.Topics {
 			if t.ErrorCode == 0 || t.ErrorCode == kerr.UnknownTopicOrPartition.Code || t.ErrorCode == kerr.LeaderNotAvailable.Code {
 				resp.Topics[i] = kmsg.MetadataResponseTopic{Topic: t.Topic}

@@ -7,12 +7,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// dataTopicSizes holds the initial partition counts of the two topics that generators write to.
+// dataTopicSizes holds the initial partition counts of the two topics that random requests write
+// records to.
 var dataTopicSizes = map[string]int32{"a": 4, "b": 1}
 
 var unknownTopicID = [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}
 
-// ensureDataTopics creates the topics a and b on first use. It sometimes recreates a deleted one.
+// ensureDataTopics creates the script's topics "a" and "b" on first use. If one has been deleted,
+// it sometimes recreates it.
 func ensureDataTopics(s *script) {
 	var specs []kmsg.CreateTopicsRequestTopic
 	for _, label := range []string{"a", "b"} {
@@ -23,15 +25,16 @@ func ensureDataTopics(s *script) {
 	}
 	if len(specs) > 0 {
 		s.topics.createAll(specs...)
-		// A session that names its topics would compare the leader epochs of the deleted topic with
-		// those of the new one, which are unrelated.
+		// Forget a fetch session that identifies topics by name. If a topic was recreated, the
+		// broker would compare the session's leader epochs from the deleted topic with the
+		// unrelated epochs of the new one.
 		if s.session.version < fetchByIDVersion {
 			s.session = fetchSession{}
 		}
 	}
 }
 
-// ensureRecords calls ensureDataTopics, and writes some records to a if it has none.
+// ensureRecords calls ensureDataTopics, and writes some records to the topic "a" if it has none.
 func ensureRecords(s *script) {
 	ensureDataTopics(s)
 	if a := s.topics.live[s.name("a")]; a != nil && a.partitions[0].end == 0 {
@@ -46,14 +49,14 @@ func pickTopicName(s *script) string {
 	return mostly(s, s.name(pick(s, "a", "a", "b")), s.name("missing"), s.name("missing"), s.name("bad name"), "")
 }
 
-// topicRef is the way in which a request names a topic.
+// topicRef holds the name and ID by which a request refers to a topic. The topic may not exist.
 type topicRef struct {
 	name  string
 	id    [16]byte
 	topic *topic // nil if the request names no existing topic
 }
 
-// pickTopic chooses a topic. If byID is set, the request will carry only the ID.
+// pickTopic chooses a topic for a request. Set byID if the request names topics only by their IDs.
 func pickTopic(s *script, byID bool) topicRef {
 	ref := topicRef{name: pickTopicName(s), id: unknownTopicID}
 	formerID, hasFormer := s.topics.formerID[ref.name]
@@ -88,8 +91,9 @@ func (t target) state() *partition {
 // isLedBy reports whether the partition exists and the broker is its leader.
 func (t target) isLedBy(broker int32) bool { return t.state() != nil && t.state().Leader == broker }
 
-// pickTargets chooses the partitions of a request. Most exist and are led by the home broker. The
-// partitions in each inner list belong to one topic, and a topic may have several lists.
+// pickTargets chooses the partitions for a request. Most of them exist and are led by the broker
+// s.home. The partitions in each inner list belong to one topic, and a topic may have several
+// lists.
 func pickTargets(s *script, byID bool) (byTopic [][]target) {
 	targets := distinctListOf(s, func() target {
 		t := target{topicRef: pickTopic(s, byID)}
@@ -122,8 +126,8 @@ func partitionNumbers(targets []target) (numbers []int32) {
 	return numbers
 }
 
-// pickLeaderRoute returns the home broker, or sometimes a broker that leads no partition of the
-// script.
+// pickLeaderRoute usually returns the route to s.home, the broker that leads most of the script's
+// partitions. Sometimes it returns the route to a broker that leads none of them.
 func pickLeaderRoute(s *script) route {
 	if chance(s, 5) {
 		return route{broker: nextBroker(s.far), role: "non-leader"}

@@ -11,8 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// farPartition is the partition of each topic that the script's far broker leads. The home broker
-// leads all others, so that one request can name several partitions and reach their leader.
+// farPartition is the one partition of each topic that the broker script.far leads. The broker
+// script.home leads all other partitions, so that one request to it can name several partitions
+// that it leads.
 const farPartition = 2
 
 // topicSet tracks a script's topics, and places their leaders on the same brokers in both clusters.
@@ -49,7 +50,8 @@ func newTopicSet(s *script) *topicSet {
 
 func topicIDText(id [16]byte) string { return hex.EncodeToString(id[:]) }
 
-// leaderships returns a snapshot for exchange.Partitions.
+// leaderships returns a copy of the current leadership of all partitions. Each topic appears under
+// both its name and its ID.
 func (ts *topicSet) leaderships() map[string][]leadership {
 	all := map[string][]leadership{}
 	for name, t := range ts.live { // The order does not matter for filling a map.
@@ -61,8 +63,8 @@ func (ts *topicSet) leaderships() map[string][]leadership {
 	return all
 }
 
-// create creates a topic with three replicas and places its leaders. settings holds names and
-// values in turn.
+// create creates a topic with three replicas, and moves its leaders to the brokers that the script
+// expects. settings holds alternating names and values.
 func (ts *topicSet) create(label string, partitionCount int32, settings ...string) *topic {
 	spec := kmsg.CreateTopicsRequestTopic{Topic: ts.s.name(label), NumPartitions: partitionCount, ReplicationFactor: 3}
 	for pair := range slices.Chunk(settings, 2) {
@@ -83,7 +85,7 @@ func (ts *topicSet) createAll(specs ...kmsg.CreateTopicsRequestTopic) {
 	ts.place(names...)
 }
 
-// remove deletes topics with a request that is not compared.
+// remove deletes topics. The request is not recorded for the comparison.
 func (ts *topicSet) remove(names ...string) {
 	if len(names) == 0 {
 		return
@@ -118,7 +120,8 @@ func (ts *topicSet) exists(name string) bool {
 	return t.ErrorCode == 0
 }
 
-// noteDeletions updates the set after a compared request that may have deleted topics.
+// noteDeletions asks the cluster which topics still exist, and marks the missing ones as deleted.
+// Call it after a request that may have deleted topics.
 func (ts *topicSet) noteDeletions() {
 	for _, name := range slices.Sorted(maps.Keys(ts.live)) {
 		if !ts.exists(name) {
@@ -126,7 +129,9 @@ func (ts *topicSet) noteDeletions() {
 			delete(ts.live, name)
 		}
 	}
-	ts.s.groups.awaitWrites() // Kafka deletes the topic's committed offsets in the background.
+	// Wait for the group coordinators, because Kafka deletes a deleted topic's committed offsets in
+	// the background.
+	ts.s.groups.awaitWrites()
 }
 
 // partitionCheck reports whether the metadata of a partition is in an expected state.
@@ -163,8 +168,8 @@ func (ts *topicSet) awaitTopic(name, condition string, check partitionCheck) (ag
 	return agreed
 }
 
-// observe waits like awaitTopic, and then until the leaders serve requests. It records the topic's
-// ID and leaders.
+// observe waits until all live brokers agree on the topic's leaders, every partition passes the
+// check, and the leaders serve requests. It records the ID and leaders of the topic in ts.live.
 func (ts *topicSet) observe(name, condition string, check partitionCheck) *topic {
 	metadata := ts.awaitTopic(name, condition, check)
 	t := ts.live[name]
@@ -199,7 +204,8 @@ func replicasLedBy(leader int32) []int32 {
 // assignment holds replica lists by topic name and partition.
 type assignment map[string]map[int32][]int32
 
-// place moves the leaders of the topics' new partitions to the home and far brokers.
+// place gives each new partition of the topics the same leader in both clusters. The broker s.far
+// leads the partition farPartition, and the broker s.home leads all others.
 func (ts *topicSet) place(names ...string) {
 	detour, final := assignment{}, assignment{}
 	for _, name := range names {
@@ -213,7 +219,8 @@ func (ts *topicSet) place(names ...string) {
 				leader = ts.s.far
 			}
 			final[name][p.Partition] = replicasLedBy(leader)
-			// A request can carry a stale leader epoch only if the current epoch is above 0.
+			// If the partition already has the wanted leader at epoch 0, move the leadership away
+			// and back. This raises the epoch, so that requests can carry a stale one.
 			if p.Leader == leader && p.LeaderEpoch == 0 {
 				detour[name][p.Partition] = replicasLedBy(nextBroker(leader))
 			}
@@ -260,7 +267,7 @@ func (ts *topicSet) moveLeaders(a assignment) {
 	})
 }
 
-// awaitReassignments waits until no reassignment of the partitions is in progress.
+// awaitReassignments waits until none of the topic's given partitions is being reassigned.
 func (ts *topicSet) awaitReassignments(name string, partitions ...int32) {
 	ts.s.await("the reassignments of "+name+" have finished", func() error {
 		resp, err := call[*kmsg.ListPartitionReassignmentsResponse](ts.s.client, ts.s.home, listReassignmentsRequest(name, partitions...))
@@ -274,8 +281,9 @@ func (ts *topicSet) awaitReassignments(name string, partitions ...int32) {
 	})
 }
 
-// checkLeadersUnchanged fails the script if a leader has changed without a request from the script.
-// The failure explains the differences that the change has caused.
+// checkLeadersUnchanged fails the script if a partition's leader has changed although the script
+// did not request that. Such a change makes the clusters' responses differ, and this failure
+// reports the real cause.
 func (ts *topicSet) checkLeadersUnchanged() {
 	for _, name := range slices.Sorted(maps.Keys(ts.live)) {
 		reported, err := ts.lookUp(ts.s.home, name)

@@ -16,15 +16,15 @@ const (
 // transactionVersions holds the request versions of a transactional producer.
 type transactionVersions struct{ init, addPartitions, addOffsets, produce, commitOffsets, end int16 }
 
-// The latest request versions in each version of the transaction protocol (KIP-890). Version 2 does
-// not use the requests that add participants.
+// These are the latest request versions that versions 1 and 2 of the transaction protocol (KIP-890)
+// use. Protocol version 2 does not need AddPartitionsToTxn or AddOffsetsToTxn.
 var (
 	transactionV1 = transactionVersions{init: 5, addPartitions: 3, addOffsets: 4, produce: 11, commitOffsets: 4, end: 4}
 	transactionV2 = transactionVersions{init: 5, addPartitions: 3, addOffsets: 4, produce: 12, commitOffsets: 5, end: 5}
 )
 
-// transactionalProducer builds the requests of one transactional ID, for one topic and the script's
-// consumer group without members.
+// transactionalProducer builds the requests of one transactional ID. It writes to one topic, and
+// commits offsets for the script's "simple" consumer group, which has no members.
 type transactionalProducer struct {
 	s           *script
 	versions    transactionVersions
@@ -144,8 +144,9 @@ func (p *transactionalProducer) end(commit bool) {
 	p.s.await("the transaction has ended", func() error { return callOK(p.s.client, p.coordinator.broker, req) })
 }
 
-// fence starts another producer with the same transactional ID, without comparing the responses.
-// That aborts the open transaction, and returns once all participants have stored the result.
+// fence starts another producer with the same transactional ID, which aborts the open transaction.
+// It returns once the partitions and consumer groups in that transaction have stored the abort. The
+// requests are not recorded for the comparison.
 func (p *transactionalProducer) fence() {
 	req := p.initRequest()
 	req.ProducerID, req.ProducerEpoch = -1, -1
@@ -171,7 +172,8 @@ func stableOffsetsRequest(s *script, version int16) *kmsg.OffsetFetchRequest {
 	return req
 }
 
-// awaitStableOffsets waits until no transaction has offsets for the script's consumer group.
+// awaitStableOffsets waits until the script's consumer group has no offset commit that is pending
+// in a transaction.
 func awaitStableOffsets(s *script, t *topic) {
 	req := stableOffsetsRequest(s, 7)
 	req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: t.name, Partitions: []int32{0}}}

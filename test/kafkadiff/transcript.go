@@ -13,9 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// recording holds the results of running the scripts against one cluster.
+// recording holds the transcripts (requests and responses) of all scripts that ran against one
+// cluster.
 type recording struct {
-	Offered     apiVersions // the requests that multiraftd offers, from which the scripts chose
+	// The request versions that multiraftd supports; the scripts use only these.
+	Offered     apiVersions
 	Transcripts []*transcript
 }
 
@@ -31,8 +33,9 @@ func (r versionRange) contains(version int16) bool { return r.Min <= version && 
 type transcript struct {
 	Script string
 	Prefix string // starts the names of the script's topics, consumer groups and users
-	// Independent is true if no request depends on the outcome of an earlier one, so that the
-	// comparison can continue after only one cluster has accepted a change.
+	// Independent is true if no request of the script depends on the outcome of an earlier one. The
+	// comparison can then continue even after one cluster has accepted a change that the other
+	// rejected.
 	Independent bool
 	Exchanges   []*exchange
 	// Aliases maps each ID or name that is specific to the cluster to a name that is the same for
@@ -56,9 +59,11 @@ type exchange struct {
 	Request, Response []byte // message bodies, without headers
 	Outcome           string
 
-	Partitions    map[string][]leadership // by topic name and by topic ID
+	// Partitions holds the leadership of each partition when the request was sent. Each topic
+	// appears under both its name and its ID.
+	Partitions    map[string][]leadership
 	DeletedTopics []string
-	DownBroker    int32 // 0 if all brokers are up
+	DownBroker    int32 // ID of the broker that has been killed, or 0 if all brokers are up
 }
 
 // These are the outcomes of an exchange.
