@@ -74,9 +74,9 @@ func run(ctx context.Context, n *nodeProcess, kafkaAddrs []string, connections, 
 	return n.printResourceUsage(ctx, duration, &alone, fmt.Sprintf("%d groups, joined in %v", groups, time.Since(began).Round(time.Millisecond)), groups)
 }
 
-// printResourceUsage measures and prints the node's memory and CPU use. It also prints the memory
-// growth per client since *before, for clientCount new clients. It then stores the new measurement
-// in *before.
+// printResourceUsage measures and prints the node's memory and CPU use. The argument before points
+// to the previous measurement. The function also prints the memory growth since then, divided by
+// the clientCount new clients, and then overwrites that measurement.
 func (n *nodeProcess) printResourceUsage(ctx context.Context, duration time.Duration, before *resourceUsage, label string, clientCount int) error {
 	now, err := n.measureResourceUsage(ctx, duration)
 	if err != nil {
