@@ -66,7 +66,8 @@ const innerCRHint = `the line contains a carriage return (CR), which does not en
 // hasInnerCR reports whether line has a CR that is not part of its line ending.
 func hasInnerCR(line []byte) bool { return bytes.IndexByte(bytes.TrimRight(line, "\r\n"), '\r') >= 0 }
 
-// addInnerCRHint names the likely cause of an oversized line that contains a CR.
+// addInnerCRHint extends the error for an oversized input line. If the line has a carriage return
+// (CR) before its end, it appends a hint that the input probably has CR-only line endings.
 func addInnerCRHint(err error, line []byte) error {
 	if hasInnerCR(line) {
 		return fmt.Errorf("%w; %s", err, innerCRHint)

@@ -5,12 +5,14 @@ import (
 	"time"
 )
 
-// rateLimitBurstWindow is how far ahead of schedule a rateLimiter lets records pass, so that it
-// sleeps once per burst and not once per record.
+// rateLimitBurstWindow is the burst allowance of a rateLimiter: records may pass up to this much
+// earlier than the rate permits. The limiter therefore sleeps once per burst and not once per
+// record.
 const rateLimitBurstWindow = 2 * time.Millisecond
 
 // rateLimiter limits the number of records per second. After a stall of more than a second, such as
-// a leader election, it restarts its schedule instead of catching up.
+// a leader election, it resumes at the normal rate. It does not send a burst to make up for the
+// lost time.
 type rateLimiter struct {
 	interval     time.Duration // time between two records; 0 means no limit
 	nextRecordAt time.Time     // when the next record is due

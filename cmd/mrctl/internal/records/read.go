@@ -204,8 +204,9 @@ func (pr partitionReader) Next(ctx context.Context) (client.Record, error) {
 }
 
 // openReaders opens one reader per partition. It fetches the end offsets of all partitions in one
-// call, so every reader stops at the offset that its partition had when the command started.
-// Only compaction moves that end; see client.ReadConfig.To.
+// call, so every reader stops at the end offset from when the command started. On a compacted
+// topic, the cluster may raise that end offset so that the reader misses no key; see
+// client.ReadConfig.To.
 func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]partitionReader, error) {
 	opening, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
@@ -264,7 +265,7 @@ func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([
 			continue
 		}
 		shorter = append(shorter, cfg)
-		if r.follow { // the partition may reach the --from offset later
+		if r.follow { // read this partition from its end: it may reach the --from offset later
 			cfg.From = client.Offset(end)
 			later = append(later, cfg)
 			cfg.From = r.readConfig.From
@@ -278,9 +279,9 @@ func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([
 	return append(configs, later...), nil
 }
 
-// skipRetentionGaps makes reader print a warning and continue when retention deletes records
-// before they are read. It does nothing if --from is an explicit offset, so that such a read fails
-// instead.
+// skipRetentionGaps makes reader print a warning and continue when retention deletes records before
+// they are read. If the reader starts at an explicit --from offset, the function does nothing, so
+// the read fails on deleted records.
 func (r *readOptions) skipRetentionGaps(reader *client.Reader, cfg client.ReadConfig) {
 	from := r.explicitStartOffset()
 	if cfg.From == client.Offset(from) {

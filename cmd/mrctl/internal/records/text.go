@@ -80,7 +80,7 @@ type stdinRecordReader struct {
 	textDecoder     *utf8DecodingReader // nil except with --input text
 	encodingChecker *encodingChecker    // nil if the user passed --input, which turns off the warnings
 	stderr          io.Writer
-	sawKeySeparator bool // at least one line contained the separator
+	sawKeySeparator bool // at least one line contained keySeparator
 	warnedAboutCR   bool // the warning about a CR inside a line has been printed
 }
 

@@ -24,7 +24,7 @@ type firstBatchesTracer struct {
 	tracesStarted atomic.Int64
 }
 
-// newTracer returns the sampler for --trace, or nil if that flag is not set.
+// newTracer returns the tracer for --trace, or nil if that flag is not set.
 func (a *appendOptions) newTracer(ctx context.Context) (*firstBatchesTracer, error) {
 	if !a.traceBatches {
 		return nil, nil

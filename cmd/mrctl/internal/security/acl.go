@@ -72,7 +72,8 @@ func parseACL(args []string, clientIP string, newACL func(user, operation, resou
 	if !strings.Contains(args[2], ":") && args[2] != "cluster" {
 		return nil, cli.UsageError(fmt.Errorf("invalid resource %q: want topic:NAME, group:NAME, transactional-id:NAME or cluster", args[2]))
 	}
-	// User: may be omitted, but user:ada and Group:admins must not become the names of users.
+	// The "User:" prefix is optional. Reject any other prefix, so that a principal such as user:ada
+	// or Group:admins is not mistaken for a user name.
 	if strings.Contains(args[0], ":") && !strings.HasPrefix(args[0], "User:") {
 		return nil, fmt.Errorf("invalid principal %q: want User:NAME (case-sensitive); other principal types are not supported", args[0])
 	}
@@ -200,8 +201,9 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 	return cmd
 }
 
-// warnAboutLiteralName prints a warning if the name in a new ACL is valid for a consumer group or
-// a transactional ID, but is more likely a misplaced wildcard or the result of a wrong line ending.
+// warnAboutLiteralName prints a warning if a new ACL for a consumer group or a transactional ID has
+// a suspicious resource name. The name is suspicious if it has a "*" that does not act as a
+// wildcard, or a control character such as a CR from a Windows line ending.
 func warnAboutLiteralName(o *cli.Options, rule *multiraftv1.AccessRule) {
 	resources := map[string]string{"group": "consumer groups", "transactional-id": "transactional IDs"}[rule.GetKind()]
 	if name := rule.GetName(); resources != "" && name != "*" && (strings.Contains(name, "*") || quote.Printable(name) != name) {
@@ -209,8 +211,9 @@ func warnAboutLiteralName(o *cli.Options, rule *multiraftv1.AccessRule) {
 	}
 }
 
-// warnAboutPrincipal prints a warning if a new ACL applies to other clients than its author
-// probably expects.
+// warnAboutPrincipal prints a warning if the principal of a new ACL is probably not what the
+// operator meant. That is the case if User:* would admit anonymous clients, or if the named user
+// does not exist.
 func warnAboutPrincipal(ctx context.Context, o *cli.Options, c *client.Client, rule *multiraftv1.AccessRule) {
 	// The ACL has been added, so a failure here must not fail the command.
 	users, err := c.ListUsers(ctx)
@@ -302,7 +305,7 @@ deny before PRINCIPAL as "mrctl acl list" does.
 				for _, r := range resp.GetRemovedRules() {
 					result.Removed, texts = append(result.Removed, newACLJSON(r)), append(texts, formatACL(r))
 				}
-				if len(texts) == 0 { // nodes on an earlier build only count the removed ACLs
+				if len(texts) == 0 { // older nodes return only a count, not the removed ACLs
 					texts = []string{quote.Printable(strings.Join(args, " "))}
 				}
 				return result.print(o, cmd, "removed", texts...)

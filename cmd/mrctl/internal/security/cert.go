@@ -22,7 +22,8 @@ const (
 	leafValidityDays = 365
 	validityDaysMax  = 36500
 	day              = 24 * time.Hour
-	// Passed instead of a node ID, it makes the certificate valid for every node.
+	// anyNodeIDKeyword can be given instead of a node ID, to issue a certificate that is valid for
+	// every node.
 	anyNodeIDKeyword = "any"
 )
 

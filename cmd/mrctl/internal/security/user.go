@@ -35,7 +35,7 @@ type userChangeResult struct {
 	Name          string   `json:"name"`
 	ACLs          []string `json:"rules,omitempty"`    // the ACLs created with the user
 	Password      string   `json:"password,omitempty"` // set only if mrctl generated the password
-	Existed       bool     `json:"existed,omitempty"`  // --if-not-exists found the user
+	Existed       bool     `json:"existed,omitempty"`  // the user already existed (--if-not-exists)
 	statusMessage string
 }
 
@@ -89,7 +89,8 @@ password.`,
 	password.bind(cmd)
 	cmd.MarkFlagsMutuallyExclusive("certificate", newPasswordFileFlagName)
 	cmd.MarkFlagsMutuallyExclusive("certificate", "generate")
-	// A script would save the status table as the generated password.
+	// Scripts save the output of --generate as the password. If the user already existed,
+	// --if-not-exists would print a status table instead, and a script would save that.
 	cmd.MarkFlagsMutuallyExclusive("if-not-exists", "generate")
 	return cmd
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// PasswordFileFlagName is the name of the global flag that gives the login password. "user create"
-// and "user password" shadow that flag, because scripts written before --new-password-file existed
-// pass the new password in a --password-file after the command name.
+// PasswordFileFlagName is the name of the global flag that gives the login password. The
+// subcommands "user create" and "user password" define their own flag with the same name. That flag
+// supports scripts that predate --new-password-file and pass the new password as --password-file.
 const PasswordFileFlagName = "password-file"
 
 const newPasswordFileFlagName = "new-password-file"
@@ -28,8 +28,10 @@ type passwordSource struct {
 	options     *cli.Options
 	file        string
 	generate    bool
-	certificate bool // the user gets no password
-	// fileAfterCommand is the value of a --password-file that follows the command name.
+	certificate bool // the user logs in with a certificate and gets no password
+	// fileAfterCommand is the value of --password-file if that flag comes after the subcommand, as
+	// in "user create NAME --password-file FILE". In that position the flag can be an older
+	// spelling of --new-password-file.
 	fileAfterCommand string
 }
 
@@ -41,8 +43,9 @@ func (p *passwordSource) bind(cmd *cobra.Command) {
 	cmd.MarkFlagsMutuallyExclusive(newPasswordFileFlagName, "generate")
 }
 
-// newPassword returns the new password for user, or "" for --certificate. generated is true if the
-// password is random, in which case the caller must print it.
+// newPassword returns the new password for user. It returns "" if --certificate is set, because
+// that user gets no password. generated is true if the password is random, in which case the caller
+// must print it.
 func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password string, generated bool, err error) {
 	mayBeLoginFile, err := p.assignFileAfterCommand(cmd)
 	if err != nil || p.certificate {
@@ -64,9 +67,10 @@ func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password 
 	return password, generated, err
 }
 
-// assignFileAfterCommand decides whether a --password-file after the command name holds the login
-// password or the new password. mayBeLoginFile is true if the file was taken as the new password,
-// but the command line does not rule out that it was meant for the login.
+// assignFileAfterCommand decides how to interpret a --password-file flag that comes after the
+// subcommand. The file can hold either the caller's login password or the user's new password.
+// mayBeLoginFile is true if the function chose the new password, although the caller may have meant
+// the login password.
 func (p *passwordSource) assignFileAfterCommand(cmd *cobra.Command) (mayBeLoginFile bool, err error) {
 	hasLoginFile := cmd.Root().PersistentFlags().Changed(PasswordFileFlagName)
 	hasNewPassword := p.file != "" || p.generate || p.certificate

@@ -19,7 +19,8 @@ type alterResult struct {
 	ID             uint64 `json:"id"`
 	RetentionMs    int64  `json:"retention_ms"`    // 0 means unlimited retention time
 	RetentionBytes int64  `json:"retention_bytes"` // 0 means unlimited retention size
-	// ReplicationFactor and Partitions are omitted unless the command changed them.
+	// ReplicationFactor and Partitions are omitted from the JSON output unless the command changed
+	// them.
 	ReplicationFactor uint32 `json:"replicas,omitempty"`
 	Partitions        uint32 `json:"partitions,omitempty"`
 	// Settings and Compacting are omitted unless the command changed a setting or compaction.
@@ -154,8 +155,8 @@ func (a *alterOptions) changesSettings() bool {
 }
 
 // alterTopic applies the requested changes. It changes the partition count and the replication
-// factor first, because the cluster may reject them. Each of these gets its own request, because an
-// older node would silently ignore an unknown field in a combined request.
+// factor first, because the cluster may reject those changes. It sends a separate request for each
+// of the two, because an older node would silently ignore an unknown field in a combined request.
 func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 	v := alterResult{Name: a.topic, ReplicationFactor: a.replicationFactor, Partitions: a.partitions}
 	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
@@ -180,8 +181,9 @@ func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 	return o.PrintJSONOrText(cmd.OutOrStdout(), &v, v.writeText)
 }
 
-// alterRetentionAndSettings changes the retention, settings and compaction, and stores the result
-// in v. It uses one request, because a state between two requests could remove records.
+// alterRetentionAndSettings changes the topic's retention, settings and compaction, and stores the
+// result in v. It sends all changes in one request, because a partly applied change could make the
+// topic delete records that it should keep.
 func (a *alterOptions) alterRetentionAndSettings(ctx context.Context, c *client.Client, v *alterResult, stderr io.Writer) error {
 	resp, err := c.AlterTopicWith(ctx, a.topic, a.change)
 	if err != nil {

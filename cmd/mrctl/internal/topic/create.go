@@ -91,8 +91,9 @@ func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id u
 	if id, ready, err = c.CreateTopicOf(ctx, requestID, t); err != nil || len(t.Settings) == 0 || t.Compacting != nil {
 		return id, ready, err
 	}
-	// Nodes of the first release ignore settings. That release has no ACLs, so a denied request
-	// shows that the nodes are newer.
+	// Read the topic back to check that it has its settings, because nodes of the first multiraftd
+	// release silently ignore them. A "not allowed" error is harmless: that release has no ACLs, so
+	// the nodes must be newer.
 	switch desc, err := c.Describe(ctx, t.Name, false, 0); {
 	case err != nil && !errors.Is(err, client.NotAllowed):
 		return id, ready, fmt.Errorf("the topic was created, but its settings could not be checked: %w", err)

@@ -19,12 +19,14 @@ var retentionFlagBySetting = map[string]string{"retention.ms": "retention", "ret
 // settingsFlags holds the values of --config and --reset-config.
 type settingsFlags struct{ assignments, resets []string }
 
-// bind defines --config. It is a string array, because a value such as compact,delete has a comma.
+// bind defines the --config flag. The flag is a StringArray, which does not split at commas,
+// because a value such as "compact,delete" contains one.
 func (f *settingsFlags) bind(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.assignments, "config", nil, "set a Kafka topic setting, given as `NAME=VALUE`, such as cleanup.policy=compact; can be repeated")
 }
 
-// parse returns the settings of --config. The cluster validates their names and values.
+// parse returns the topic settings that the --config flags assign. The cluster, not mrctl,
+// validates the settings' names and values.
 func (f *settingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
 	settings, names := topicSettings{}, slices.Clone(f.resets)
 	for _, assignment := range f.assignments {
@@ -64,8 +66,8 @@ func (s topicSettings) hasCompactPolicy() bool {
 	return slices.ContainsFunc(strings.Split(s["cleanup.policy"], ","), func(item string) bool { return strings.TrimSpace(item) == "compact" })
 }
 
-// writeText prints one line per setting. It starts with the state of compaction if the cleanup
-// policy allows compaction.
+// writeText prints one line per topic setting. If the cleanup policy allows compaction, it first
+// prints whether compaction is on or off.
 func (s topicSettings) writeText(w io.Writer, compacting bool) {
 	if compacting {
 		fmt.Fprintln(w, "COMPACTION\ton")

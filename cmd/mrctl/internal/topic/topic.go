@@ -115,7 +115,8 @@ type partitionDescription struct {
 	LogStartOffset int64    `json:"log_start"`
 	// LastStableOffset is set only while an open transaction holds it below the high watermark.
 	LastStableOffset *int64 `json:"last_stable_offset,omitempty"`
-	// Pinned is true if an operator chose the partition's nodes, so rebalancing skips it.
+	// Pinned is true if an operator chose the partition's nodes. Rebalancing does not move a pinned
+	// partition.
 	Pinned bool `json:"pinned,omitempty"`
 }
 

@@ -16,10 +16,12 @@ import (
 
 const overflowWarning = "mrctl: no topic is auto-created, because the list of blocked names has overflowed; to allow auto-creation again, run: mrctl topic unblock --all"
 
-// BlockedNames is the output of "mrctl topic list --blocked".
+// BlockedNames is the output of "mrctl topic list --blocked": the topic names that Kafka clients
+// may not auto-create.
 type BlockedNames struct {
 	Blocks []blockedName `json:"blocks"`
-	// Overflowed is true if a name did not fit in the list, so that no topic is auto-created.
+	// Overflowed is true if the list was full when another name had to be blocked. The cluster then
+	// auto-creates no topics at all.
 	Overflowed bool `json:"overflowed"`
 }
 

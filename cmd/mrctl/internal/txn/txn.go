@@ -34,7 +34,7 @@ type summary struct {
 	ProducerID        int64  `json:"producer_id"`
 	ProducerEpoch     int32  `json:"producer_epoch"`
 	TimeoutMillis     int32  `json:"timeout_ms"`
-	StartMillis       *int64 `json:"start_ms"` // null unless a transaction is unfinished
+	StartMillis       *int64 `json:"start_ms"` // null if there is no open or completing transaction
 	CoordinatorNodeID uint64 `json:"coordinator"`
 }
 
@@ -100,8 +100,9 @@ and PrepareAbort, the result is decided, but some partitions have not stored it.
 
 type description struct {
 	summary
-	Topics     []topicPartitions `json:"topics"`
-	HasOffsets bool              `json:"has_offsets"` // the transaction includes offsets of a consumer group
+	Topics []topicPartitions `json:"topics"`
+	// The transaction also commits offsets of a consumer group.
+	HasOffsets bool `json:"has_offsets"`
 }
 
 type topicPartitions struct {
