@@ -174,7 +174,8 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 	for topic, n := range map[string]int{"kinds": partitions, "bulk": 2, "load": 1} {
 		for p := range n {
 			got := digestRecords(ctx, t, to, topic, p, "end")
-			// Compare only this prefix: the source kept growing after the backup.
+			// Compare only as many records as were restored, because the source topic kept growing
+			// after the backup.
 			end := fmt.Sprint(got.lines)
 			if want := digestRecords(ctx, t, from, topic, p, end); got != want || got.lines == 0 {
 				t.Errorf("%s/%d: %d bytes of records came back as %d", topic, p, want.bytes, got.bytes)

@@ -179,9 +179,11 @@ func awaitStableAppliedHashes(ctx context.Context, t *testing.T, r rpcClients) m
 }
 
 // wantNothingStored checks that the rejected requests had no effect. Most rejected requests never
-// enter a Raft log, so each Raft group's hash of applied entries must be unchanged. The topic's
-// partition is checked by record count instead. Producer sequence errors are detected only when an
-// entry is applied, so they do change that partition's hash.
+// enter a Raft log, so each Raft group's hash of applied entries must be unchanged.
+//
+// The test topic's partition is an exception, and is checked by record count. An append with a bad
+// producer sequence number is rejected only when its entry is applied, so it changes that
+// partition's hash.
 func wantNothingStored(ctx context.Context, t *testing.T, r rpcClients, hashesBefore map[uint64]uint64, topicID uint64) {
 	t.Helper()
 	desc, err := r.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topicID}, Linearizable: true})

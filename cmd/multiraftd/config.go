@@ -21,7 +21,8 @@ import (
 
 const envPrefix = "MULTIRAFT_"
 
-// envSourcePrefix starts the source of a setting that comes from an environment variable.
+// envSourcePrefix starts the label that shows which environment variable a setting came from. The
+// variable's name follows the prefix.
 const envSourcePrefix = "environment "
 
 // envVarName returns the name of the environment variable for a setting.
@@ -59,7 +60,7 @@ func collectSettings(flags *pflag.FlagSet) (settings mergedSettings, problems []
 	if f := flags.Lookup("config"); f.Changed {
 		file = f.Value.String()
 	}
-	// On failure, expandPaths below reports the error.
+	// Ignore an error from ExpandHome here: expandPaths reports it below.
 	if path, err := cliutil.ExpandHome(file); err == nil {
 		file = path
 	}

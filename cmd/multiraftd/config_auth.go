@@ -28,7 +28,8 @@ func (e mergedSettings) applyAuthSettings(cfg *node.Config) (problems []string) 
 	file := e.Text("password-file")
 	if file == "" {
 		cfg.Password = os.Getenv(passwordEnv)
-		if cfg.User == "" || cfg.Password == "" { // without --user, the variable is meant for mrctl
+		if cfg.User == "" || cfg.Password == "" {
+			// Without --user, the password variable is meant for mrctl, so ignore it.
 			cfg.Password = ""
 		}
 		return problems

@@ -59,7 +59,8 @@ func configCheckCommand() *cobra.Command {
 func addSettingSources(err error, flags *pflag.FlagSet) error {
 	var usage *node.UsageError
 	if errors.As(err, &usage) {
-		settings, _, _ := collectSettings(flags) // loadConfig has reported the problems
+		// Ignore errors: loadConfig has already reported them.
+		settings, _, _ := collectSettings(flags)
 		for i, problem := range usage.Faults {
 			usage.Faults[i] = settings.addSourceToError(problem)
 		}

@@ -191,8 +191,8 @@ func (n *nodeUnderTest) seedLog(terms ...uint64) {
 	n.wantRaftState(raftState{role: follower, term: term, lastIndex: uint64(len(terms)) + 1, commitIndex: 1})
 }
 
-// becomeCandidate makes the node start an election immediately, and returns the term of that
-// election. To trigger the election, fake node 2 acts as the leader and sends TimeoutNow.
+// becomeCandidate makes the node under test start an election immediately, and returns the term of
+// that election. To trigger the election, fake node 2 acts as the leader and sends TimeoutNow.
 func (n *nodeUnderTest) becomeCandidate() uint64 {
 	n.t.Helper()
 	s := n.settledRaftState()
@@ -222,9 +222,9 @@ func (n *nodeUnderTest) becomeLeader() uint64 {
 // the no-op of the new term.
 func (n *nodeUnderTest) readLog() []*raftv1.LogEntry {
 	n.t.Helper()
-	// Use the first AppendEntries of the new term to learn where the log ends. A last index read
-	// before the election could be stale, because the node may still be the leader and appending
-	// entries.
+	// Use the first AppendEntries of the new term to learn where the log ends. Reading the node's
+	// last index before the election would be unreliable, because the node may still be the leader
+	// and appending entries.
 	term := n.becomeLeader()
 	n.peer3.rejectAppend(n.peer3.awaitFirstAppendEntries(term), firstEntryPos.index)
 	return n.peer3.awaitAppendEntries(term, firstEntryPos.index).GetEntries()

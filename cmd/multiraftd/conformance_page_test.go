@@ -18,7 +18,8 @@ const conformanceDocPath = "testdata/conformance.md"
 // appears. Each conformance test checks one such sentence.
 type paperCitation struct{ section, sentence string }
 
-// citationPattern matches the start of a conformance test's doc comment.
+// citationPattern matches the quotation at the start of a conformance test's doc comment, which has
+// the form Section 5.2: "quoted sentence".
 var citationPattern = regexp.MustCompile(`^([^":]+): "([^"]+)"(\s|$)`)
 
 // parseCitations returns the citation in the doc comment of each conformance test, by test name.

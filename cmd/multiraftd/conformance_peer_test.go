@@ -21,7 +21,8 @@ import (
 // logPos is a position in a Raft log: an index and the term of the entry at that index.
 type logPos struct{ index, term uint64 }
 
-// firstEntryPos is the position of the first entry of every log, which is committed at bootstrap.
+// firstEntryPos is the position of the first entry of every Raft log. That entry is committed at
+// bootstrap.
 var firstEntryPos = logPos{1, 1}
 
 // appendEntriesArgs and requestVoteArgs hold the RPC arguments from figure 2 of the Raft paper.
@@ -73,7 +74,7 @@ type fakePeer struct {
 	ackedIndex uint64 // highest index that ackAllAppendEntries has acknowledged
 
 	mu sync.Mutex
-	// Connected to the current process of the node under test.
+	// rpcClient is connected to the node under test. It is replaced when that node restarts.
 	rpcClient          raftv1.RaftServiceClient
 	knownClusterID     string
 	unconsumedMessages []*raftv1.Envelope
@@ -190,7 +191,7 @@ func (p *fakePeer) metadataGroupHeader() *raftv1.Header {
 }
 
 // entryData returns the payload of the test entry at the given index and term. The payload is not a
-// valid command, so applying it is a deterministic rejection on every replica.
+// valid metadata command, so every replica's state machine rejects it in the same way.
 func entryData(index, term uint64) []byte {
 	return fmt.Appendf(nil, "entry %d of term %d", index, term)
 }
@@ -345,7 +346,7 @@ func (p *fakePeer) awaitCommitIndex(term, commit uint64) {
 }
 
 // ackAllAppendEntries acknowledges every queued AppendEntries. It returns the highest index that
-// ackAllAppendEntries has acknowledged so far.
+// this or an earlier call has acknowledged.
 func (p *fakePeer) ackAllAppendEntries() uint64 {
 	p.t.Helper()
 	for {

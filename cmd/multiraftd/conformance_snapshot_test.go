@@ -33,8 +33,8 @@ type installSnapshotReply struct {
 	nextOffset uint64
 }
 
-// newSnapshot returns a snapshot that ends at lastIndex. The snapshot also carries the last log
-// entries, one for each of retainedEntryTerms.
+// newSnapshot returns a snapshot that ends at lastIndex. The snapshot also carries the most recent
+// log entries. retainedTerms gives the term of each of those entries.
 func newSnapshot(term, lastIndex uint64, retainedTerms ...uint64) testSnapshot {
 	return testSnapshot{term: term, lastIncluded: logPos{lastIndex, retainedTerms[len(retainedTerms)-1]}, retainedEntryTerms: retainedTerms, voters: []uint64{1, 2, 3}, id: 1}
 }

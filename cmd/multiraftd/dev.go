@@ -103,7 +103,8 @@ func (o *devClusterOptions) run(ctx context.Context, stderr io.Writer) (err erro
 	logger = slog.New(&shutdownLogFilter{logger.Handler(), ctx})
 	o.memoryBytesPerNode = applyMemoryLimit(0, memlimit.FromCgroup, logger) / int64(o.nodeCount)
 	tracing.LogErrors(logger)
-	o.tracing.Headers = true // in development, also follow trace contexts found in record headers
+	// In development, also continue traces whose context is in a record's headers.
+	o.tracing.Headers = true
 	begin := time.Now()
 	nodes, err := o.startNodes(ctx, logger)
 	if errors.Is(err, syscall.EADDRINUSE) {

@@ -66,7 +66,9 @@ func (s configSources) load(t *testing.T) (node.Config, error) {
 	case !errors.As(err, &usage) || len(usage.Faults) == 0 || strings.TrimSpace(err.Error()) == "":
 		t.Errorf("not a usage error: %v", err)
 	}
-	cfg.Logger, cfg.StartSettings = nil, "" // these differ between equivalent sources
+	// Clear the fields that differ even for equal settings, so that callers can compare the
+	// results.
+	cfg.Logger, cfg.StartSettings = nil, ""
 	return cfg, err
 }
 
@@ -157,8 +159,8 @@ func checkConfigSourcesAgree(t *testing.T, key, value string) {
 	}
 }
 
-// FuzzParseBytes checks that an accepted size is within bounds and parses to the same value in
-// every unit.
+// FuzzParseBytes checks that a size accepted by parseByteSize is within bounds. The size must also
+// parse to the same value when it is written in any unit that divides it.
 func FuzzParseBytes(f *testing.F) {
 	for _, s := range []string{"", "0", "1", "-1", "4MiB", "4 MiB", "1024GiB", "1025GiB", "9223372036854775807KiB", "512KiB", "12B", "MiB", "1e3", "+1"} {
 		f.Add(s)

@@ -147,8 +147,8 @@ func TestSIGTERMRestartTransfersLeadership(t *testing.T) {
 }
 
 // Nodes that shut down at the same time must not keep transferring leaderships to each other until
-// the transfer times out. Without this rule, three nodes would make over a thousand transfers for
-// 13 Raft groups.
+// the shutdown timeout expires. If a node did not skip other stopping nodes, three nodes would make
+// over a thousand transfers for 13 Raft groups.
 func TestLeaderTransferSkipsStoppingNodes(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()

@@ -36,7 +36,9 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 	leader, acks := leaderOf(ctx, t, c, "t"), kgo.AbortingFirstErrPromise(producer)
 	for i := range records {
 		producer.Produce(ctx, kgo.StringRecord(fmt.Sprint("record ", i)), acks.Promise())
-		if i == records/2 { // at most 100 of the records so far are still unacknowledged
+		if i == records/2 {
+			// MaxBufferedRecords is 100, so all but 100 of the records produced so far have been
+			// acknowledged.
 			_, err := c.Kill(leader)
 			must(t, err)
 		}

@@ -140,9 +140,10 @@ func requireSubcommand(problem string) func(*cobra.Command, []string) error {
 
 // installUsageErrorHooks adjusts c and all its subcommands in three ways:
 //
-//   - A command sets *started when it begins to run.
-//   - Argument errors get clearer messages.
-//   - A parent command called without a subcommand, such as "completion", is a usage error.
+//   - A command sets *started when it begins to run. An error before that point is a usage error.
+//   - Errors about positional arguments get clearer messages.
+//   - A parent command, such as "completion", returns a usage error if it is called without a
+//     subcommand.
 func installUsageErrorHooks(c *cobra.Command, started *bool) {
 	if !c.Runnable() {
 		c.RunE = requireSubcommand(c.Name() + " needs a command")

@@ -324,9 +324,10 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
-// A node started from an old copy of its data directory must be rejected on every start, because a
-// supervisor keeps restarting it. A data directory counts the node's starts. Repeated attempts make
-// the copy's count first equal and then exceed the original's, and neither case may be accepted.
+// A node that runs on an old copy of its data directory must be rejected on every start, because a
+// supervisor keeps restarting it. Each data directory stores a counter of the node's starts, and
+// each attempt increments the counter in the copy. The node must still be rejected when that
+// counter reaches, and then exceeds, the counter of the original directory.
 func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()

@@ -70,9 +70,10 @@ func (s *systemdNotifier) runWatchdog(ctx context.Context, n *node.Node) {
 }
 
 // pingWatchdog sends keep-alives to the systemd watchdog while the node makes progress. The node
-// counts as making progress if its Raft tick counter has advanced since the previous keep-alive. A
-// stalled disk deliberately does not stop the keep-alives. The node transfers its leaderships in
-// that case, and killing it would not help.
+// counts as making progress if its Raft tick counter has advanced since the previous keep-alive.
+//
+// A stalled disk deliberately does not stop the keep-alives. A node with a stalled disk transfers
+// its leaderships away by itself, and having systemd kill it would not help.
 func (s *systemdNotifier) pingWatchdog(ctx context.Context, pingTimer <-chan time.Time, nodeDone <-chan struct{}, raftTickCount func() uint64) {
 	for last := uint64(0); ; {
 		select {

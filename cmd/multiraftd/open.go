@@ -128,7 +128,7 @@ func (m *nodeInstallation) ensureNodeCert(ca *issue.Authority, host string) erro
 // names.
 func certHostNames(host string) []string { return []string{host, "localhost", "127.0.0.1", "::1"} }
 
-// joinFile holds everything that a machine needs to join the cluster. If CA, Cert and Key are
+// joinFile holds everything that a machine needs to join the cluster. If the three PEM fields are
 // empty, the machine must provide its own certificate.
 type joinFile struct {
 	Host        string `json:"host"`

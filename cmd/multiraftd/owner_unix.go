@@ -14,6 +14,6 @@ func copyFileOwner(src, dst string) error {
 	if err != nil {
 		return err
 	}
-	owner := info.Sys().(*syscall.Stat_t) // always this type on Unix
+	owner := info.Sys().(*syscall.Stat_t) // Sys always returns *syscall.Stat_t on Unix
 	return os.Chown(dst, int(owner.Uid), int(owner.Gid))
 }

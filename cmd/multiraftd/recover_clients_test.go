@@ -14,8 +14,8 @@ import (
 )
 
 // A reader and a backup receive offsets 3 to 7. A disaster recovery then loses those records, and
-// new records reuse the offsets. The reader must get the new records, and the old backup must
-// refuse further increments.
+// new records reuse the offsets. The reader must get the new records, and an incremental backup on
+// top of the old backup must fail.
 func TestRecoveryReusesLostOffsets(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()

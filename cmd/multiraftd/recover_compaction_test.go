@@ -14,8 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A disaster recovery loses backed-up records of a compacted topic, and a tombstone expires after
-// it. The new full copy that the tombstone calls for must not hide the loss.
+// A disaster recovery loses records of a compacted topic that are already in a backup. Afterward a
+// tombstone expires, which normally makes the next incremental backup start over with a full copy.
+// That backup must still detect the lost records and fail.
 func TestRecoveryStopsBackupOfCompactedTopic(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
@@ -54,8 +55,8 @@ func TestRecoveryStopsBackupOfCompactedTopic(t *testing.T) {
 	}
 }
 
-// deleteKeyAndAwaitPurge appends a value, its tombstone and another key to topic "t", and waits
-// until only the last of those records is left.
+// deleteKeyAndAwaitPurge appends three records to topic "t": a value for key "a", a tombstone for
+// "a", and a value for key "b". It waits until compaction has left only the last record.
 func deleteKeyAndAwaitPurge(ctx context.Context, t *testing.T, cl *client.Client) {
 	t.Helper()
 	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{})

@@ -27,7 +27,8 @@ const peerDownCheckTimeout = 2 * time.Second
 type recoveryRun struct {
 	*recoverOptions
 	out io.Writer
-	// reportPathByNode holds the path of each other node's recovery report, as given in --reports.
+	// reportPathByNode maps each other node to the path of its recovery report (a file that
+	// describes the node's replicas), as given in --reports.
 	reportPathByNode    map[raftcore.NodeID]string
 	localRecoveryReport *recovery.Report
 	recoveryPlan        *recovery.Plan
@@ -164,9 +165,9 @@ func (r *recoveryRun) printOffsetResets() {
 	}
 }
 
-// printMissingReportInstructions prints instructions for the nodes whose recovery report was not
-// passed in
-// --reports. It prints one set of commands for readable disks and another for lost disks.
+// printMissingReportInstructions explains what to do about nodes for which --reports has no
+// recovery report (the list of a node's replicas). It prints one set of commands for nodes with
+// readable disks, and another for nodes with lost disks.
 func (r *recoveryRun) printMissingReportInstructions() {
 	fmt.Fprintf(r.out, "There is no report from %s. A report lists the replicas on a node's disk. For each of those nodes whose disk is still readable, stop the node, write its report and copy the report to this machine. To write the report, run on that node's machine:\n\n", formatNodes(r.recoveryPlan.NodesWithoutReport))
 	var files []string
@@ -210,12 +211,14 @@ func (r *recoveryRun) printStartCommands() {
 		fmt.Fprint(r.out, "The data directory has no record of the node's settings, so the start commands below are incomplete. Add the node's usual Kafka, TLS, HTTP and other flags, or its --config file.\n\n")
 	}
 	dataDir := r.dataDir
-	if abs, err := filepath.Abs(dataDir); err == nil { // otherwise the path works in this directory
+	if abs, err := filepath.Abs(dataDir); err == nil {
+		// If Abs fails, print the relative path, which still works in the current directory.
 		dataDir = abs
 	}
 	fmt.Fprint(r.out, "Start this node as usual, with systemctl or with this command:\n\n")
 	r.printStartCommand(settings.restartCommand(dataDir))
-	if len(r.recoveryPlan.DeclaredLostNodes) == 0 { // the lost nodes had already been removed from the cluster
+	if len(r.recoveryPlan.DeclaredLostNodes) == 0 {
+		// No replacements are needed: the lost nodes had already been removed from the cluster.
 		return
 	}
 	fmt.Fprint(r.out, "Once the surviving nodes are running, the cluster accepts writes again. The cluster copies replicas to replacement nodes automatically. "+
@@ -250,9 +253,10 @@ func (r *recoveryRun) formatApplyCommand(dataDir string, runOnNode raftcore.Node
 	return strings.Join(append(words, "--apply"), " ")
 }
 
-// peerReportFilesFor returns the recovery report files that the given node must pass in --reports.
-// The actual paths are known only for the local node. For other nodes, the result uses default
-// names such as node-2.json.
+// peerReportFilesFor returns the files to pass in --reports when "multiraftd recover" runs on the
+// given node. They are the recovery reports of the other surviving nodes. The actual paths are
+// known only if the given node is the local node. Otherwise the result uses default names such as
+// node-2.json.
 func (r *recoveryRun) peerReportFilesFor(runOnNode raftcore.NodeID) (files []string) {
 	for _, n := range r.recoveryPlan.SurvivingNodes {
 		if n.ID == runOnNode {

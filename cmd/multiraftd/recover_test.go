@@ -66,9 +66,9 @@ func hashFiles(t *testing.T, dir string) map[string][sha256.Size]byte {
 	return all
 }
 
-// awaitGroupCoordinators waits until the consumer group coordinators exist on all three nodes. The
-// coordinators are Raft groups 2 to 17, and each replica must have applied its first entry. A new
-// cluster reports healthy before these Raft groups exist.
+// awaitGroupCoordinators waits until every consumer group coordinator has a replica on all three
+// nodes, and each replica has applied its first entry. The coordinators are Raft groups 2 to 17.
+// The wait is needed because a new cluster reports healthy before they exist.
 func awaitGroupCoordinators(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	cl := openClusterClient(t, c)

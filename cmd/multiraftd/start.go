@@ -100,7 +100,8 @@ func (e mergedSettings) shutdownWait() (time.Duration, error) {
 	return wait, nil
 }
 
-// waitUntilSafeToStop waits up to limit until no Raft group needs the node for its quorum.
+// waitUntilSafeToStop waits until every Raft group can keep its quorum without this node. It gives
+// up after the duration limit.
 func waitUntilSafeToStop(n *node.Node, limit time.Duration, logger *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()

@@ -14,17 +14,20 @@ import (
 // node records them in its data directory, so that "multiraftd recover" can print complete start
 // commands. They contain no secrets.
 type startSettings struct {
-	Values map[string]string `json:"values"` // by setting name; paths are absolute
-	// FromFile lists the settings that --config alone reproduces, in any working directory.
+	Values map[string]string `json:"values"` // setting name to value; paths are absolute
+	// FromFile lists the settings that came from the configuration file and do not depend on the
+	// working directory. A start command with --config needs no flags for them.
 	FromFile []string `json:"from_file,omitempty"`
 	// Secret lists the settings that were omitted from Values because they may contain a secret.
 	Secret []string `json:"secret,omitempty"`
 }
 
-// passwordSetting is the name in startSettings.Secret for the password in MULTIRAFT_PASSWORD.
+// passwordSetting is the entry in startSettings.Secret which records that the node took its
+// password from the MULTIRAFT_PASSWORD environment variable.
 const passwordSetting = "password"
 
-// encodeStartSettings returns the startSettings of e as JSON. e must be valid.
+// encodeStartSettings returns the settings that differ from the defaults, as a JSON-encoded
+// startSettings. The caller must have validated the settings.
 func (e mergedSettings) encodeStartSettings() (string, error) {
 	s := startSettings{Values: map[string]string{}}
 	for _, def := range allSettings {
@@ -85,8 +88,9 @@ func (s *startSettings) restartCommand(dataDir string) (command string, envVars 
 	return s.completeCommand(words, omitted, nil)
 }
 
-// replacementPlaceholders holds the placeholders for the settings whose values differ between
-// nodes.
+// replacementPlaceholders is used when "multiraftd recover" prints the start command for a
+// replacement node. It maps each setting that differs between nodes to the placeholder that is
+// printed instead of a value.
 var replacementPlaceholders = map[string]string{
 	"client-addr": "HOST:PORT", "peer-addr": "HOST:PORT", "http-addr": "HOST:PORT", "kafka-addr": "HOST:PORT",
 	"advertise-client": "HOST:PORT", "advertise-peer": "HOST:PORT", "advertise-kafka": "HOST:PORT", "rack": "RACK",
@@ -100,7 +104,8 @@ func (s *startSettings) replacementCommand(joinAddr string) (command string, env
 	return command + " --join " + quote.Word(joinAddr), envVars
 }
 
-// completeCommand appends a flag to words for each setting that is not in omitted.
+// completeCommand appends a flag to the command in words for each setting that is not in omitted.
+// It returns the command line and the environment variables that the command needs.
 func (s *startSettings) completeCommand(words, omitted []string, placeholders map[string]string) (command string, envVars []string) {
 	for _, def := range allSettings {
 		if slices.Contains(omitted, def.name) {

@@ -80,8 +80,9 @@ func startInShell(t *testing.T, dir, line, httpAddr string, env ...string) (proc
 	}
 }
 
-// Node 1 has settings from a file, flags and the environment, and relative paths. The commands that
-// recover prints must work in another directory and without that environment.
+// Node 1 gets its settings from a file, flags and the environment, and some are relative paths. The
+// start commands that "multiraftd recover" prints must work in another directory and without those
+// environment variables.
 func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	t.Parallel()
 	must(t, buildBinaries())

@@ -235,11 +235,11 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 	for id := 1; id <= 3; id++ {
 		name := fmt.Sprintf("node-%d", id)
 		next.issueNodeCert(fmt.Sprint(id))
-		// Until the next line, the certificate does not match the key.
+		// The certificate briefly does not match the key, until both files are replaced.
 		o.replaceFile(name+".crt", next.readFile(name+".crt"))
 		o.replaceFile(name+".key", next.readFile(name+".key"))
 	}
-	old := newTestCA(ctx, t) // a directory that will hold only the old CA certificate
+	old := newTestCA(ctx, t) // used only for its directory, which will hold the old CA certificate
 	old.replaceFile("ca.crt", before)
 	status := []string{"cluster", "status", "--addr", c.ClientAddr(1), "--timeout", "4s"}
 	must(t, exec.CommandContext(ctx, filepath.Join(binDir, "mrctl"), append(status, "--tls-ca", next.filePath("ca.crt"))...).Run())
