@@ -15,14 +15,17 @@ import (
 )
 
 const (
-	// BytesPerSecondDefault is the default limit on the bytes that a node's cleaner proposes.
+	// BytesPerSecondDefault is the default limit on the rate at which a node's cleaner writes
+	// compacted records to Raft logs.
 	BytesPerSecondDefault = 32 << 20
-	// retryDelayMillis is how long a partition waits after its pass has failed.
+	// retryDelayMillis is how long the cleaner waits before it retries a partition whose compaction
+	// has failed.
 	retryDelayMillis = 60_000
-	// waitMinutesMax is how long a job may wait before it counts as overdue. Without it, dirtier
-	// partitions could delay a job forever.
+	// waitMinutesMax is how long a compaction job may wait before it counts as overdue and runs
+	// first. Without this limit, partitions with a higher dirty ratio could delay a job forever.
 	waitMinutesMax = 10
-	// commandsInFlightMax limits the commands that are replicated at the same time.
+	// commandsInFlightMax limits how many compaction commands the cleaner may have proposed to Raft
+	// at one time.
 	commandsInFlightMax = 8
 )
 
@@ -48,22 +51,26 @@ type Config struct {
 	Logger         *slog.Logger
 }
 
-// cleaner is the actor that runs compaction passes.
+// cleaner is the actor that runs log compaction, on one partition at a time.
 type cleaner struct {
 	cfg      Config
 	nowTicks int
 	waiting  []queuedJob
 	running  *runningPass // nil if the cleaner is idle
-	// writeBudgetBytes is the token bucket of the rate limit. Steps wait while it is negative.
+	// writeBudgetBytes is the token bucket that limits the write rate. Compaction pauses while the
+	// value is negative.
 	writeBudgetBytes int64
-	// extraCommands is how many commands a step may propose beyond the first. One command at a
-	// time disturbs appends least, but cannot keep up when a busy leader takes long to commit it.
-	// The number therefore grows while the cleaner waits for commits with write budget to spare.
+	// extraCommands is how many compaction commands the cleaner may propose at once, beyond the
+	// first.
+	//
+	// Proposing one command at a time disturbs client appends least. However, that is too slow if a
+	// busy leader takes long to commit each command. The number therefore grows while commit
+	// latency, and not the rate limit, holds compaction back.
 	extraCommands int
 	stepScheduled bool
 }
 
-// queuedJob is a job whose pass is due.
+// queuedJob is a compaction job that is due and waits for its turn.
 type queuedJob struct {
 	*actors.CompactionJob
 	plan         compaction.Plan
@@ -72,17 +79,20 @@ type queuedJob struct {
 
 type runningPass struct {
 	queuedJob
-	pass     *compaction.Pass
-	proposed *compaction.Step // the step whose commands are in flight, or nil
-	// stalledTicks counts the ticks since the first command that has not been accepted. It is -1
-	// if there is no such command.
+	pass *compaction.Pass
+	// proposed is the compaction step whose commands the leader is replicating, or nil.
+	proposed *compaction.Step
+	// stalledTicks counts the ticks during which the cleaner has been proposing compaction commands
+	// without getting any accepted. It is -1 if the cleaner is not waiting for an acceptance.
 	stalledTicks int
 }
 
-// nextStep makes the cleaner run one step. Other messages are handled between steps.
+// nextStep is the message that the cleaner sends to itself to do the next small piece of compaction
+// work. Splitting the work lets the cleaner handle other messages in between.
 type nextStep struct{}
 
-// Props returns the Props with which the Router spawns the cleaner.
+// Props returns the actor.Props for spawning the cleaner. The Router (the actor that routes a
+// node's messages) spawns it.
 func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 	cfg.Limits.BytesPerSecond = cmp.Or(cfg.Limits.BytesPerSecond, BytesPerSecondDefault)
 	return actor.PropsFromProducer(func() actor.Actor { return &cleaner{cfg: cfg} }, opts...)
@@ -141,7 +151,9 @@ func (c *cleaner) tick() {
 	c.cfg.Counters.DelaySeconds.Store(int64((c.nowTicks - oldestTick) * 60 / c.cfg.TicksPerMinute))
 }
 
-// abandonPassIfStalled keeps a partition that cannot commit from blocking all others.
+// abandonPassIfStalled fails the running compaction job if none of its commands has been committed
+// for a minute and other jobs are waiting. Otherwise one stuck partition would block the compaction
+// of all others.
 func (c *cleaner) abandonPassIfStalled(ctx actor.Context) {
 	r := c.running
 	if r == nil || r.stalledTicks < 0 {
@@ -187,7 +199,8 @@ func (c *cleaner) takeMostUrgent() queuedJob {
 	return j
 }
 
-// startPass plans the most urgent job again, because its partition may have grown while it waited.
+// startPass starts compacting the partition of the most urgent job. It first recomputes the job's
+// plan, because the partition may have grown while the job waited.
 func (c *cleaner) startPass(ctx actor.Context) {
 	j := c.takeMostUrgent()
 	err := c.withSource(j.CompactionJob, func(s *compaction.Source) (err error) {
@@ -259,7 +272,8 @@ func (c *cleaner) onReplacementStored(m *actors.ReplacementStored) {
 	}
 }
 
-// fail ends a job after an error, and reports corrupt data to the job's replica.
+// fail ends a compaction job after an error. If the error shows that stored data is corrupt, fail
+// also notifies the replica that was being compacted.
 func (c *cleaner) fail(ctx actor.Context, job queuedJob, err error) {
 	if job.Canceled() || errors.Is(err, compaction.ErrInterrupted) {
 		job.Finish(0)
@@ -274,8 +288,9 @@ func (c *cleaner) fail(ctx actor.Context, job queuedJob, err error) {
 	job.Fail(job.NowMillis + elapsedMillis + retryDelayMillis)
 }
 
-// withSource calls f with a new view of the job's partition. A view is never kept between steps,
-// because it prevents the store from freeing disk space.
+// withSource calls f with a new point-in-time view of the job's partition, and then closes the
+// view. The cleaner never keeps a view open, because an open view prevents the key-value store from
+// freeing disk space.
 func (c *cleaner) withSource(job *actors.CompactionJob, f func(*compaction.Source) error) error {
 	v, err := c.cfg.Log.View()
 	if err != nil {

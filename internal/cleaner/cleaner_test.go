@@ -53,8 +53,8 @@ func TestCleanerOrdersJobsByUrgency(t *testing.T) {
 	}
 }
 
-// The cleaner may exceed its rate by one command. It saves up no more than one tick's budget while
-// it is idle.
+// The cleaner may exceed its write rate limit by at most one command. While it is idle, its token
+// bucket must not accumulate more than one tick's worth of bytes.
 func TestCleanerLimitsWriteRate(t *testing.T) {
 	t.Parallel()
 	const bytesPerSecond, commandBytesMax = 400, valueBytes + 200
@@ -84,8 +84,9 @@ func TestCleanerReportsDuePartitionsAndDelay(t *testing.T) {
 	f.wantGauges(0, 0)
 }
 
-// Without disk space, the cleaner still proposes commands that only remove records. The delay
-// before the retry counts from the failure, and not from the start of the pass.
+// When the disk is full, the cleaner still proposes commands that only remove records, but fails
+// once it would have to write records. The retry delay is measured from that failure, not from the
+// start of the compaction.
 func TestCleanerWritesNoRecordsToFullDisk(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, BytesPerSecondDefault)
@@ -116,7 +117,7 @@ func TestCleanerDropsCanceledJobs(t *testing.T) {
 	waiting.Cancel()
 	f.advanceSeconds(2)
 	f.wantGauges(1, 2)
-	// A late response to the canceled pass must not advance the new one.
+	// A late response for the canceled job must not affect the job that is running now.
 	f.deliver(lateResponse)
 	if got := f.finishPasses(); !slices.Equal(got, []raftcore.GroupID{4}) {
 		t.Errorf("compacted the groups %v, want only group 4", got)
@@ -151,7 +152,9 @@ func TestCleanerRepeatsRefusedCommand(t *testing.T) {
 	}
 }
 
-// A command of an earlier leader ends the pass. That is not a failure, so the retry does not wait.
+// A compaction command that an earlier leader proposed can be applied during a compaction pass,
+// which interrupts the pass. The cleaner must not count that as a failure, and must not delay the
+// retry.
 func TestCleanerEndsInterruptedPass(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, BytesPerSecondDefault)

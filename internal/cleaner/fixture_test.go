@@ -23,8 +23,8 @@ const (
 	valueBytes     = 1000
 )
 
-// fixture runs a cleaner in the test's goroutine. It is the cleaner's actor.Context and store, and
-// takes the place of the partitions' leaders.
+// fixture runs a cleaner in the test's goroutine. It acts as the cleaner's actor.Context, as its
+// key-value store, and as the partition leaders that receive its proposals.
 type fixture struct {
 	actor.Context // nil; the cleaner calls only the methods that fixture defines
 	store.KV
@@ -46,7 +46,8 @@ type replica struct {
 	machine *partition.StateMachine
 }
 
-// newFixture returns a cleaner whose packs hold one batch each.
+// newFixture returns a fixture with a new cleaner. The cleaner writes only one record batch into
+// each pack (a Raft entry of compacted records).
 func newFixture(t *testing.T, bytesPerSecond int64) *fixture {
 	f := &fixture{t: t, KV: store.NewMem(), replicas: map[raftcore.GroupID]*replica{}}
 	f.cleaner = &cleaner{cfg: Config{
@@ -120,8 +121,9 @@ func (f *fixture) createPartition(g raftcore.GroupID) {
 	f.replicas[g] = &replica{log, machine}
 }
 
-// newJob appends a batch of one record for each byte of keys, and returns a job that makes any
-// dirty record due.
+// newJob appends one record to partition g for each byte of keys, using that byte as the record's
+// key. It returns a compaction job whose policy starts compaction as soon as any record is
+// uncompacted.
 func (f *fixture) newJob(g raftcore.GroupID, keys string) *actors.CompactionJob {
 	if f.replicas[g] == nil {
 		f.createPartition(g)
@@ -158,7 +160,8 @@ func (f *fixture) applyProposal(p *actors.ProposeReplacement) *actors.Replacemen
 	return response
 }
 
-// applyProposals applies commands until the cleaner is idle or waits for its rate limit.
+// applyProposals applies the proposed compaction commands until the cleaner is idle or blocked by
+// its rate limit.
 func (f *fixture) applyProposals() {
 	f.t.Helper()
 	for len(f.proposals) > 0 {
@@ -166,8 +169,8 @@ func (f *fixture) applyProposals() {
 	}
 }
 
-// finishPasses applies commands until the cleaner has no work. It returns the groups in the order
-// of their passes.
+// finishPasses applies the proposed compaction commands until the cleaner has no work. It returns
+// the IDs of the Raft groups in the order in which they were compacted.
 func (f *fixture) finishPasses() (groups []raftcore.GroupID) {
 	f.t.Helper()
 	for len(f.proposals) > 0 {

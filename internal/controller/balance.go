@@ -19,11 +19,13 @@ type leaderPlanner struct {
 	*sharedPlannerState
 
 	healthFindings []actors.Finding
-	groupsLedBy    map[raftcore.NodeID][]raftcore.GroupID // sorted by ID
-	// leavingReplicas holds the replicas that automatic moves will remove. It is empty unless such
-	// moves are running.
+	// Raft groups by leader node, sorted by ID.
+	groupsLedBy map[raftcore.NodeID][]raftcore.GroupID
+	// leavingReplicas holds the replicas that rebalancing will move off their nodes. It is empty
+	// unless rebalancing has replica moves in progress.
 	leavingReplicas map[groupOnNode]bool
-	// leadersPerNodeMax is the number of leaders from which on a node gets no more.
+	// leadersPerNodeMax caps leader balancing: a node that leads this many Raft groups is given no
+	// more leaderships.
 	leadersPerNodeMax int
 }
 
@@ -36,9 +38,9 @@ type groupOnNode struct {
 // groups.
 //
 //   - It runs only when the controller has been active for a minute, all live nodes have sent a
-//     status report, and no replicas are moving. Automatic moves are an exception, because they can
-//     take hours (see limitTransfersDuringAutomaticMoves).
-//   - It moves a group's leader at most once a minute.
+//     status report, and no replicas are moving. Replica moves that rebalancing started do not
+//     block it, because they can take hours (see limitTransfersDuringAutomaticMoves).
+//   - It moves a Raft group's leader at most once a minute.
 //   - It counts transfers requested in the last minute as done, so that stale reports cannot make
 //     it move too many leaders.
 //   - It gives no leaders to nodes that are draining, stopping, down, recently recovered or out of
@@ -88,8 +90,9 @@ func (l *leaderPlanner) balanceLeaders() {
 	}
 }
 
-// limitTransfersDuringAutomaticMoves rules out the transfers that would have to be undone: those to
-// a replica that is about to be removed, and those to a node that already has its final share.
+// limitTransfersDuringAutomaticMoves rules out the leadership transfers that would have to be
+// undone once rebalancing has finished. A replica that is about to be moved away must not become a
+// leader. A node must not get more than the average number of leaders.
 func (l *leaderPlanner) limitTransfersDuringAutomaticMoves(eligibleNodes int) {
 	c := l.controller
 	l.leadersPerNodeMax = len(c.leaderReports) / max(1, eligibleNodes)
@@ -103,8 +106,8 @@ func (l *leaderPlanner) limitTransfersDuringAutomaticMoves(eligibleNodes int) {
 }
 
 // excludeNonKafkaNodes deletes the nodes without a Kafka address from the leaders map and returns
-// them. It deletes nothing if no node has a Kafka address. Such nodes make poor leaders, because a
-// Kafka client must connect to the leader directly. Other clients can reach any leader.
+// them. These nodes make poor leaders, because Kafka clients, unlike gRPC clients, must connect to
+// the leader directly. If no node has a Kafka address, the function deletes nothing.
 func (l *leaderPlanner) excludeNonKafkaNodes(leaders map[raftcore.NodeID]int) (excluded []raftcore.NodeID) {
 	for _, id := range slices.Sorted(maps.Keys(leaders)) {
 		if n, _ := l.clusterMetadata.Node(id); len(n.GetKafkaAddrs()) == 0 {
@@ -142,8 +145,8 @@ func sortByLeaderCount(leaders map[raftcore.NodeID]int) []raftcore.NodeID {
 	})
 }
 
-// requestLeaderMove requests the transfer of one group's leadership between two nodes. It returns
-// false if no group is eligible.
+// requestLeaderMove picks one Raft group whose leader is on the node from, and requests a
+// leadership transfer to the other given node. It returns false if no Raft group is eligible.
 func (l *leaderPlanner) requestLeaderMove(from, to raftcore.NodeID) bool {
 	report, replica := l.findLeaderTransferCandidate(from, to)
 	if report == nil {
@@ -174,9 +177,10 @@ func (l *leaderPlanner) rebalanceOneLeader(leaders map[raftcore.NodeID]int) bool
 	return false
 }
 
-// findLeaderTransferCandidate returns a Raft group that is led on node from and has a caught-up
-// voter on node to. It also returns that voter. It favors groups whose preferred leader (the first
-// replica) is on node to.
+// findLeaderTransferCandidate finds a Raft group whose leadership can move between the two given
+// nodes: the source node leads it, and the destination node has a caught-up voter. It returns the
+// Raft group's report and that voter. It favors a Raft group whose preferred leader (the first
+// replica) is on the destination node.
 func (l *leaderPlanner) findLeaderTransferCandidate(from, to raftcore.NodeID) (found *groupLeaderReport, replica raftcore.ReplicaID) {
 	c := l.controller
 	for _, id := range l.groupsLedBy[from] {
@@ -206,8 +210,8 @@ func (l *leaderPlanner) findLeaderTransferCandidate(from, to raftcore.NodeID) (f
 	return found, replica
 }
 
-// collectHealthFindings adds health findings for replicas that cannot be moved and for lagging
-// followers.
+// collectHealthFindings adds warnings to the cluster health report for replicas that cannot be
+// moved and for lagging followers.
 func (l *leaderPlanner) collectHealthFindings() {
 	for _, n := range slices.Sorted(maps.Keys(l.unmovableByNode)) {
 		s := l.unmovableByNode[n]
@@ -243,9 +247,9 @@ func (l *leaderPlanner) otherLiveNodeAddr(n raftcore.NodeID) string {
 	return "CLIENT_ADDR"
 }
 
-// reportLaggingFollowers adds a health finding for each follower that has lagged for
-// lagWarningElectionTimeouts. It skips failed replicas, replicas on nodes that are down, and the
-// learner of an automatic move, whose copy may take hours.
+// reportLaggingFollowers adds a health warning for each follower that has lagged for
+// lagWarningElectionTimeouts. It skips failed replicas and replicas on nodes that are down. It also
+// skips a learner that rebalancing has added, because copying the data to it may take hours.
 func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 	if report == nil {
 		return

@@ -9,8 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Copying replicas to a new node can take hours. A node that restarts in that time must get its
-// share of the leaders back, but only an automatic move lets leader balancing continue.
+// Leader balancing continues during automatic replica moves, because filling a new node can take
+// hours. A node that restarts in that time must get its share of the leaders back. In contrast, a
+// move that an operator started pauses leader balancing.
 func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	r.clusterVersion = raftcore.VersionKnown
@@ -32,7 +33,8 @@ func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 	}
 
 	takeLeadersFromNode3()
-	// Node 3 gets the average of four nodes, and leaves the rest for node 4.
+	// Node 3 must get only a quarter of the leaders, its fair number among four nodes. The rest of
+	// the excess is left for node 4, which is still receiving its replicas.
 	if got := r.countLoggedActions("transfer"); got != len(groups)/4 {
 		t.Errorf("got %d transfers, want %d: %v", got, len(groups)/4, r.controllerActionLog)
 	}

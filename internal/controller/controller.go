@@ -32,7 +32,8 @@ const (
 	proposalExpiryElectionTimeouts = 10
 	// A replica move waits this many election timeouts for leadership to leave a draining node.
 	drainTransferElectionTimeouts = 3
-	// A replica that lags for this many election timeouts is reported as a health finding.
+	// Before the controller moves a leader replica off a draining node, it waits up to this many
+	// election timeouts for the leadership to be transferred.
 	lagWarningElectionTimeouts = 5
 	groupsPerReportMax         = 1000
 )
@@ -69,7 +70,8 @@ type controller struct {
 	leaderReports   map[raftcore.GroupID]*groupLeaderReport
 	failedReplicas  map[replicaKey]replicaFailure
 	corruptReplicas map[replicaKey]replicaCorruption
-	// Tick of the last observed or requested leader change.
+	// lastLeaderChangeTick holds, for each Raft group, the tick at which the controller last
+	// observed or requested a leader change.
 	lastLeaderChangeTick map[raftcore.GroupID]int
 	// drainTransferStartTick holds, for each Raft group, the tick at which its leader on a draining
 	// node was first asked to transfer leadership.
@@ -95,7 +97,8 @@ type nodeReport struct {
 type groupLeaderReport struct {
 	receivedTick int
 	leaderNode   raftcore.NodeID
-	// Node to which leader balancing is moving the leader, or 0.
+	// leaderTransferTarget is the node to which leader balancing is transferring the leadership, or
+	// 0 if there is no such transfer.
 	leaderTransferTarget raftcore.NodeID
 	// laggingSinceTick maps a lagging replica's ID to the tick at which its lag was first reported.
 	laggingSinceTick map[uint64]int
@@ -125,7 +128,8 @@ func (v *proposalReplyForwarder) Proposed(r actors.ProposeResult) {
 	v.rootContext.Send(v.controllerPID, &proposalResult{v.term, v.command, r})
 }
 
-// Props returns the Props with which the Router spawns the Controller.
+// Props returns the actor.Props for spawning the controller. The Router (the actor that routes a
+// node's messages) spawns it.
 func Props(cfg actors.ControllerConfig, opts ...actor.PropsOption) *actor.Props {
 	cfg.MinuteTicks = cmp.Or(cfg.MinuteTicks, actors.TicksPerMinuteDefault)
 	cfg.RebalanceAfterTicks = cmp.Or(cfg.RebalanceAfterTicks, rebalanceAfterMinutesDefault*cfg.MinuteTicks)
@@ -171,8 +175,8 @@ func (c *controller) onTick(ctx actor.Context, w *ClusterTick) {
 	c.executePlan(ctx, p)
 }
 
-// metadataLeaderTerm returns the term in which this node leads the metadata group, or 0 if it does
-// not.
+// metadataLeaderTerm returns the term in which this node leads the metadata Raft group, or 0 if the
+// node is not the leader.
 func (w *ClusterTick) metadataLeaderTerm() uint64 {
 	if w.MetadataReplicaStatus == nil || w.MetadataReplicaStatus.Failure != "" || w.MetadataReplicaStatus.Role != raftcore.Leader {
 		return 0
@@ -180,7 +184,9 @@ func (w *ClusterTick) metadataLeaderTerm() uint64 {
 	return w.MetadataReplicaStatus.Term
 }
 
-// resetForTerm clears all state and starts the given term. Term 0 deactivates the controller.
+// resetForTerm clears the controller's state and records the Raft term in which this node leads the
+// metadata Raft group. Term 0 means that the node is not the leader, and deactivates the
+// controller.
 func (c *controller) resetForTerm(term uint64) {
 	c.metadataLeaderTerm, c.termStartTick, c.pendingProposals, c.lastDiskFullPurgeTick = term, c.nowTicks, 0, 0
 	c.nodeReports, c.leaderReports = map[raftcore.NodeID]*nodeReport{}, map[raftcore.GroupID]*groupLeaderReport{}
@@ -191,7 +197,8 @@ func (c *controller) resetForTerm(term uint64) {
 	c.publishRebalanceStatus(nil)
 }
 
-// pruneDeletedGroups drops the state of groups and replicas that are no longer in the metadata.
+// pruneDeletedGroups drops the controller's state for Raft groups and replicas that are no longer
+// in the metadata.
 func (c *controller) pruneDeletedGroups() {
 	deleted := func(g raftcore.GroupID) bool {
 		_, _, ok := c.latestClusterTick.ClusterMetadata.Partition(g)
@@ -237,8 +244,8 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 	c.recordCorruptReplicas(from, rep)
 }
 
-// computeLagStartTicks maps each lagging replica in g to the tick at which its lag was first
-// reported. The receiver is the Raft group's previous report, and may be nil.
+// computeLagStartTicks maps each lagging replica in the new report g to the tick at which its lag
+// was first reported. The receiver n is the Raft group's previous report, and may be nil.
 func (n *groupLeaderReport) computeLagStartTicks(g *raftv1.LedGroup, now int) map[uint64]int {
 	if len(g.GetLagging()) == 0 {
 		return nil
@@ -264,8 +271,9 @@ func (c *controller) nodeOfReplica(k replicaKey) raftcore.NodeID {
 	return n
 }
 
-// executePlan publishes the plan's health findings, proposes its metadata commands, and sends its
-// leadership transfer and version requests to the Router.
+// executePlan carries out the result of a planning round. It publishes the health warnings and
+// proposes the metadata commands. It also asks the Router actor for the leadership transfers and
+// the cluster version upgrade.
 func (c *controller) executePlan(ctx actor.Context, p *planningRound) {
 	c.publishHealthFindings(p.healthFindings)
 	c.publishRebalanceStatus(p.rebalanceStatus)

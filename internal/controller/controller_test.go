@@ -142,7 +142,7 @@ func TestReplaceDeadNodeAfterTimeout(t *testing.T) {
 	if slices.Contains(r.metadataVoters, 2) || len(r.metadataVoters) != 3 {
 		t.Errorf("voters %v", r.metadataVoters)
 	}
-	// The metadata lists the dead node's two replicas for deletion, in case the node returns.
+	// The metadata must record that the dead node has two replicas to delete if it ever returns.
 	if got := len(r.metadataStateMachine.State().Removals(2)); got != 2 {
 		t.Errorf("%d removals", got)
 	}
@@ -167,7 +167,8 @@ func TestMoveRetargetedWhenDestinationDies(t *testing.T) {
 	r.tick(120)
 	r.blockReplicaMoves = false
 	r.tick(40)
-	r.wantReplicasOn(2, 1, 2, 3) // node 1 has the lowest load and still has its replica
+	// The move is redirected to node 1, which has the lowest load and still has its replica.
+	r.wantReplicasOn(2, 1, 2, 3)
 }
 
 func TestReplaceRemovedNodeImmediately(t *testing.T) {
@@ -202,7 +203,8 @@ func TestReplaceSpreadsRacksAndSkipsFullDisk(t *testing.T) {
 	r.wantReplicasOn(2, 1, 2, 3)
 	r.drainNode(3)
 	r.tick(100)
-	r.wantReplicasOn(2, 1, 2, 6) // node 4 is in rack a, and node 5's disk is full
+	// Node 6 is chosen: node 4 shares rack a with node 1, and node 5's disk is full.
+	r.wantReplicasOn(2, 1, 2, 6)
 }
 
 func TestMoveCompletesOnlyOnExactMembership(t *testing.T) {
@@ -241,7 +243,8 @@ func TestMoveIgnoresStaleLeaderReport(t *testing.T) {
 	out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
 	target := out.Value.(*metadata.Target)
 	r.groups[2].leader, r.groups[2].term = 2, 9
-	r.nodeReportMutators[3] = func(rep *raftv1.NodeReport) { // a deposed leader that still claims the group
+	// Node 3 is a deposed leader that still reports leading the Raft group.
+	r.nodeReportMutators[3] = func(rep *raftv1.NodeReport) {
 		rep.Led = append(rep.Led, &raftv1.LedGroup{GroupId: 2, Term: 2, TargetId: target.ID, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 4}}})
 	}
 	r.tick(60)
@@ -297,7 +300,8 @@ func TestLeaderBalancingWithCooldown(t *testing.T) {
 		t.Fatalf("leadership is given back to a node whose disk is full: %v", r.controllerActionLog[moves:])
 	}
 	delete(r.nodeReportMutators, 2)
-	// Move all leaders back to node 3. The balancer may move each group at most once a minute.
+	// Move all leaders back to node 3. The balancer may move each Raft group's leader at most once
+	// a minute.
 	for _, g := range groups {
 		r.groups[g].leader, r.groups[g].term = 3, r.groups[g].term+1
 	}

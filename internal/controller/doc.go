@@ -1,18 +1,24 @@
-// Package controller implements the cluster controller, the actor that decides where replicas and
-// leaders belong. It drains nodes, replaces dead and corrupt replicas, applies replication factors,
-// balances replicas (see package rebalance) and leaders, chooses the voters of the metadata group,
-// creates the coordinator groups, purges deleted topics and finalizes upgrades.
+// Package controller implements the cluster controller, the actor that decides which nodes host
+// replicas and leaders. The controller:
 //
-// The Router of every node spawns a controller with [Props], and sends it a [ClusterTick] on each
-// tick and a [NodeReportReceived] for each node report. Only the controller on the metadata leader
-// acts. It periodically builds a plan (plan.go), proposes the plan's commands to the metadata
-// group, and sends [LeaderTransferRequest] and [RaiseVersionRequest] to the Router. Work that it
-// cannot do is published as health findings.
+//   - drains nodes, and replaces dead and corrupt replicas
+//   - applies replication factors
+//   - balances replicas (see package rebalance) and leaders
+//   - chooses the voters of the metadata Raft group
+//   - creates the Raft groups that coordinate consumer groups
+//   - purges deleted topics and finalizes upgrades
 //
-// The controller stores nothing: after a failover, the next one rebuilds its state from the
-// metadata and from new reports. It runs in the simulator, so it reads no clock, starts no
-// goroutine and does no I/O.
+// On every node, the Router (the actor that routes the node's messages) spawns a controller with
+// [Props]. The Router sends it a [ClusterTick] on each tick, and a [NodeReportReceived] for each
+// status report from a node. Only the controller on the leader of the metadata Raft group acts. It
+// periodically builds a plan (plan.go), proposes the plan's commands to that Raft group, and sends
+// [LeaderTransferRequest] and [RaiseVersionRequest] to the Router. Problems that it cannot fix
+// become findings (warnings) in the cluster health report.
 //
-// Its configuration and findings are defined in package actors, because the public APIs of node
-// and router expose them.
+// The controller stores nothing on disk. After a failover, the new controller rebuilds its state
+// from the metadata and from new status reports. The controller also runs in the deterministic
+// simulator, so it reads no clock, starts no goroutine and does no I/O.
+//
+// The types for its configuration and findings are in package actors, because the public APIs of
+// packages node and router expose them.
 package controller

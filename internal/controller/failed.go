@@ -7,16 +7,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// replicaFailure records the status reports about a failed replica.
+// replicaFailure holds what the controller has learned about a failed replica from its node's
+// status reports.
 type replicaFailure struct {
 	firstReportedTick, lastReportedTick int
 	// Name of the corrupt file, if corruption stopped the replica permanently.
 	corruptFile string
 }
 
-// recordFailedReplicas records the failed replicas in a node's status report, and drops the records
-// of replicas that have recovered. A node with many failed replicas lists only some in each report.
-// An unlisted replica then counts as recovered only after the node has had time to list them all.
+// recordFailedReplicas updates c.failedReplicas from a node's status report: it adds failed
+// replicas and removes those that have recovered. A node with many failed replicas lists only some
+// in each report. An unlisted replica therefore counts as recovered only after the node has had
+// time to list them all.
 func (c *controller) recordFailedReplicas(from raftcore.NodeID, rep *raftv1.NodeReport) {
 	named := map[replicaKey]bool{}
 	for _, f := range rep.GetFailed() {
@@ -35,8 +37,9 @@ func (c *controller) recordFailedReplicas(from raftcore.NodeID, rep *raftv1.Node
 	}
 }
 
-// ticksToReportAll returns how many ticks a node needs to report total replicas, if each status
-// report lists only perReport of them. It returns 0 if one report lists them all.
+// ticksToReportAll returns how many ticks a node needs to list all its failed or corrupt replicas.
+// total is the number of those replicas, and perReport is how many fit in one status report. The
+// result is 0 if one report lists them all.
 func (c *controller) ticksToReportAll(perReport, total int) int {
 	if perReport == 0 || perReport >= total {
 		return 0

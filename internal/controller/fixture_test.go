@@ -159,7 +159,8 @@ func (r *testCluster) applyLeaderTransfer(m *LeaderTransferRequest) {
 	}
 }
 
-// createTopic creates a topic and returns its Raft groups. Each group is led by its first replica.
+// createTopic creates a topic and returns the IDs of its partitions' Raft groups. The first replica
+// of each Raft group is the leader.
 func (r *testCluster) createTopic(name string, partitions, replicas uint32) []raftcore.GroupID {
 	r.t.Helper()
 	out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
@@ -271,8 +272,8 @@ func (r *testCluster) confirmReplicaDeletions() {
 	}
 }
 
-// replicaNodesOf returns a Raft group's nodes in ascending order. stable is false while a replica
-// move is in progress.
+// replicaNodesOf returns the IDs of the nodes that host a Raft group, in ascending order. stable is
+// false while a replica move is in progress.
 func (r *testCluster) replicaNodesOf(g raftcore.GroupID) (nodes []raftcore.NodeID, stable bool) {
 	group, ok := r.metadataStateMachine.State().Group(g)
 	if !ok {

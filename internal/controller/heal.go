@@ -9,18 +9,20 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// replicaCorruption records the status reports about a replica with corrupt data.
+// replicaCorruption holds what the controller has learned about a corrupt replica from its node's
+// status reports.
 type replicaCorruption struct {
 	node                                raftcore.NodeID
 	firstReportedTick, lastReportedTick int // ticks of the first and the latest report
 	corruptFile                         string
-	// An in-place repair is running, so no replacement is needed yet.
+	// repairInProgress is true while the node is fetching intact copies of the corrupt data from
+	// peers. The replica then does not need to be replaced yet.
 	repairInProgress bool
 }
 
-// recordCorruptReplicas records the replicas that a node reports as corrupt but still running. A
-// record is dropped once the node has had time to list all its corrupt replicas and has not listed
-// this one.
+// recordCorruptReplicas updates c.corruptReplicas from a node's status report, which lists replicas
+// that are corrupt but still running. One report may list only some of them. The controller
+// therefore forgets an unlisted replica only after the node has had time to list them all.
 func (c *controller) recordCorruptReplicas(from raftcore.NodeID, rep *raftv1.NodeReport) {
 	named := map[replicaKey]bool{}
 	for _, r := range rep.GetCorrupt() {
@@ -72,7 +74,8 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 			continue
 		}
 		// Keep the corrupt replica if its vote may still be needed. That is the case if the healthy
-		// voters are not a majority, or if a majority may not know the latest membership yet.
+		// voters are not a majority. It is also the case just after a membership change, which a
+		// majority may not have learned of yet.
 		if !hasMajority(report.GetConfState(), h.healthyVoters(g, members, report)) || g.Moving && hasTargetMembership(report, g.Open) {
 			continue
 		}
@@ -121,13 +124,14 @@ func hasMajority(conf *raftv1.ConfState, ids []uint64) bool {
 	return majority(conf.GetVoters()) && (len(conf.GetVotersOutgoing()) == 0 || majority(conf.GetVotersOutgoing()))
 }
 
-// transferRetryElectionTimeouts is the time between two requests to a corrupt leader. A failing
-// transfer takes up to 1.5 election timeouts, and the leader rejects other requests meanwhile.
+// transferRetryElectionTimeouts is how many election timeouts the controller waits before it again
+// asks a leader with corrupt data to transfer its leadership. A transfer takes up to 1.5 election
+// timeouts to fail, and the leader rejects further transfer requests until then.
 const transferRetryElectionTimeouts = 2
 
-// moveLeadershipToHealthyVoter asks a corrupt leader to transfer leadership. Successive requests
-// rotate through the healthy voters, because a voter cannot take over if it still needs an entry
-// that is corrupt on the leader.
+// moveLeadershipToHealthyVoter asks a leader with corrupt data to transfer its leadership.
+// Successive requests rotate through the healthy voters, because some of them may be unable to take
+// over. A voter cannot catch up if it still needs an entry that is corrupt on the leader.
 func (h *corruptReplicaPlanner) moveLeadershipToHealthyVoter(report *groupLeaderReport, healthy []uint64) {
 	last, moved := h.controller.lastLeaderChangeTick[raftcore.GroupID(report.GetGroupId())]
 	if len(healthy) > 0 && (!moved || h.controller.nowTicks-last >= transferRetryElectionTimeouts*h.controller.cfg.ElectionTicks) {

@@ -47,7 +47,9 @@ func TestCorruptReplicaReplacedOnSameNode(t *testing.T) {
 	r.tick(20)
 	r.wantReplicasOn(2, 1, 2, 3)
 	r.confirmReplicaDeletions()
-	r.tick(200) // node 3 keeps reporting the old replica
+	// Node 3 keeps reporting the replaced replica as corrupt, which must not cause a second
+	// replacement.
+	r.tick(200)
 	if g := r.mustGetGroup(2); g.Current[2].ID != 4 || g.Moving {
 		t.Errorf("%+v", g)
 	}
@@ -82,7 +84,7 @@ func TestFailedReplicaKeptAcrossPartialReports(t *testing.T) {
 	report(2, 3)
 	round := reportExpiryElectionTimeouts * testElectionTicks * 3
 	for c.nowTicks = 1; c.nowTicks < round; c.nowTicks++ {
-		report(2, 9) // a replica that is not in the metadata yet
+		report(2, 9) // lists only one of two failed replicas, and not replica 3
 	}
 	if f := c.failedReplicas[replicaKey{2, 3}]; f.corruptFile != "x" || f.firstReportedTick != 0 {
 		t.Fatalf("%+v, while its turn may still come", c.failedReplicas)
@@ -96,7 +98,8 @@ func TestFailedReplicaKeptAcrossPartialReports(t *testing.T) {
 	}
 }
 
-// reportCorruptReplica makes a node report its replica of group 2 as corrupt and running.
+// reportCorruptReplica makes node n report that its replica of Raft group 2 is corrupt but still
+// running.
 func (r *testCluster) reportCorruptReplica(n raftcore.NodeID, repairing bool) {
 	r.nodeReportMutators[n] = func(rep *raftv1.NodeReport) {
 		rep.Corrupt = []*raftv1.CorruptReplica{{GroupId: 2, ReplicaId: uint64(n), Damage: "000007.seg", Repairing: repairing}}
@@ -141,8 +144,10 @@ func TestCorruptLeaderTransfersLeadership(t *testing.T) {
 	}
 }
 
-// A leader rejects a request while its previous transfer is running. If every other request were
-// rejected, the leader would never try the second of two voters.
+// The controller must space out its leadership transfer requests to a leader with corrupt data. The
+// requests alternate between two voters, and the leader rejects a request while the previous
+// transfer is running. If the requests came too fast, every request for the second voter could be
+// rejected.
 func TestCorruptLeaderGetsTimeToAbandonTransfer(t *testing.T) {
 	r := newClusterWithCorruptReplica(t, raftcore.Version4)
 	r.blockReplicaMoves, r.ignoreLeaderTransfers = true, true

@@ -9,7 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// A learner that takes long to catch up is a finding only if the move is not automatic.
+// A learner that is slow to catch up causes a health warning, unless automatic rebalancing started
+// the replica move.
 func TestHealthFindingIgnoresAutomaticLearner(t *testing.T) {
 	for reason, want := range map[metav1.MoveReason]int{metav1.MoveReason_MOVE_REASON_DISK: 0, metav1.MoveReason_MOVE_REASON_UNSPECIFIED: 1} { // order does not matter
 		r := newTestCluster(t, 0, "", "", "", "")

@@ -9,8 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Messages to the Controller.
-
 // ClusterTick is one clock tick for the Controller, with the node's current view of the cluster.
 type ClusterTick struct {
 	ClusterMetadata       *metadata.State
@@ -22,11 +20,11 @@ type ClusterTick struct {
 	DeadAfterTicks        int
 	// StoppingNodes lists the nodes that are about to stop and are transferring their leaderships.
 	StoppingNodes []raftcore.NodeID
-	// PossiblyDownNodes lists the nodes that may be down or have only just recovered. An outage
-	// much shorter than DeadAfterTicks is enough to list a node.
+	// PossiblyDownNodes lists the nodes that may be down or have only just recovered. A node is
+	// listed even if it was unreachable for much less than DeadAfterTicks.
 	PossiblyDownNodes []raftcore.NodeID
-	// StoredClusterVersion is the cluster version (the on-disk and protocol format) recorded in
-	// this node's store.
+	// StoredClusterVersion is the cluster version (the on-disk and protocol format) that this node
+	// has saved on disk.
 	StoredClusterVersion raftcore.Version
 	// MajorityClockTime is the wall-clock time on which a majority of nodes agree. It is set only
 	// while soft-deleted topics exist, because it is used to expire them.
@@ -39,10 +37,9 @@ type NodeReportReceived struct {
 	Report *raftv1.NodeReport
 }
 
-// Messages from the Controller to the Router.
-
-// LeaderTransferRequest asks LeaderNode, the leader of Group in Term, to transfer leadership to
-// TargetReplica. If TargetReplica is 0, the leader chooses the best voter.
+// LeaderTransferRequest asks the leader of a Raft group to transfer its leadership to
+// TargetReplica. LeaderNode and Term identify that leader. If TargetReplica is 0, the leader
+// chooses the best voter.
 type LeaderTransferRequest struct {
 	LeaderNode    raftcore.NodeID
 	Group         raftcore.GroupID
@@ -50,6 +47,6 @@ type LeaderTransferRequest struct {
 	TargetReplica raftcore.ReplicaID
 }
 
-// RaiseVersionRequest asks the Router to upgrade this node's store to a newer cluster version,
-// which all nodes support.
+// RaiseVersionRequest asks the Router actor to save a newer cluster version (the version of the
+// storage and replication formats) on this node's disk. All nodes support that version.
 type RaiseVersionRequest struct{ Version raftcore.Version }

@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// planningRound holds the actions of one planning round of the controller. They are computed from
-// the cluster metadata and the nodes' status reports.
+// planningRound holds the actions that the controller decides on in one round of planning. It
+// computes them from the cluster metadata and the nodes' status reports.
 type planningRound struct {
 	sharedPlannerState
 	metadataVoterPlanner
@@ -21,7 +21,9 @@ type planningRound struct {
 	topicPurgePlanner
 	rebalancePlanner
 
-	versionToFinalize raftcore.Version // cluster version to upgrade this node's store to, or 0
+	// versionToFinalize is the new cluster version that this node should save on disk to finalize
+	// an upgrade. It is 0 if no upgrade is due.
+	versionToFinalize raftcore.Version
 }
 
 // sharedPlannerState holds the inputs and outputs that all planners share.
@@ -29,17 +31,18 @@ type sharedPlannerState struct {
 	controller      *controller
 	clusterMetadata *metadata.State
 	racks           metadata.RackLayout
-	// Replicas per node after all moves in progress complete.
+	// replicasPerNode holds how many replicas each node will have once all replica moves in
+	// progress have completed.
 	replicasPerNode map[raftcore.NodeID]int
-	// movesInProgress counts the Raft groups whose replicas are moving. Leaderless groups transfer
-	// no data and are not counted.
+	// movesInProgress counts the Raft groups whose replicas are moving. A Raft group without a
+	// leader is not counted, because it transfers no data.
 	movesInProgress  int
 	unmovableByNode  map[raftcore.NodeID]*unmovableReplicas
 	metadataCommands []*metav1.Command
 	leaderTransfers  []LeaderTransferRequest
 }
 
-// shareStateWithPlanners gives each planner the shared sharedPlannerState.
+// shareStateWithPlanners points each planner at p.sharedPlannerState.
 func (p *planningRound) shareStateWithPlanners() {
 	b := &p.sharedPlannerState
 	p.metadataVoterPlanner.sharedPlannerState = b
@@ -50,7 +53,8 @@ func (p *planningRound) shareStateWithPlanners() {
 	p.rebalancePlanner.sharedPlannerState = b
 }
 
-// unmovableReplicas counts the replicas that must leave a node, but that no other node can take.
+// unmovableReplicas counts the replicas that must move off a node but have no eligible destination
+// node.
 type unmovableReplicas struct {
 	evictionReason, examplePartition string
 	replicaCount                     int
@@ -100,9 +104,10 @@ func (p *planningRound) runPlanners() {
 	p.confirmReplicaDeletions()
 }
 
-// confirmReplicaDeletions proposes to clear each pending replica deletion that its node reports as
-// done. It runs last and has its own limit, so that deleting many large topics cannot block replica
-// moves.
+// confirmReplicaDeletions removes entries from the metadata's list of replicas that nodes must
+// delete. It proposes one command for each deletion that a node reports as done. It runs after the
+// other planners and has its own command limit, so that deleting many large topics cannot block
+// replica moves.
 func (p *planningRound) confirmReplicaDeletions() {
 	most := len(p.metadataCommands) + p.controller.cfg.Plan.Confirmations
 	for _, n := range p.clusterMetadata.Nodes() {
@@ -117,7 +122,8 @@ func (p *planningRound) confirmReplicaDeletions() {
 	}
 }
 
-// setTargetReplicas adds the command that moves a Raft group to the given nodes, and returns it.
+// setTargetReplicas adds a metadata command to the plan that moves a Raft group's replicas to the
+// given nodes. It returns the command.
 func (s *sharedPlannerState) setTargetReplicas(g raftcore.GroupID, nodes []raftcore.NodeID, supersede bool) *metav1.SetTarget {
 	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: supersede}
 	for _, n := range nodes {
@@ -127,9 +133,9 @@ func (s *sharedPlannerState) setTargetReplicas(g raftcore.GroupID, nodes []raftc
 	return t
 }
 
-// planMovingGroup handles a Raft group that is moving to a target replica set. It completes the
-// move once the group has that membership. It sets a new target if one of the target's replicas
-// must be replaced.
+// planMovingGroup plans changes for a Raft group whose replicas are being moved. It marks the move
+// as complete once the Raft membership equals the move's target replica set. If a replica in the
+// target set must itself be replaced, it chooses a new target set.
 func (p *planningRound) planMovingGroup(g metadata.Group) {
 	if report := p.controller.leaderReport(g.ID); report != nil && report.GetTargetId() == g.Open.ID && hasTargetMembership(report, g.Open) {
 		p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_GroupSettled{
@@ -144,8 +150,8 @@ func (p *planningRound) planMovingGroup(g metadata.Group) {
 	}
 }
 
-// hasTargetMembership reports whether the membership that the leader reported is exactly the target
-// replica set t.
+// hasTargetMembership reports whether a Raft group's membership, as reported by its leader, has
+// exactly the voters and learners in t.
 func hasTargetMembership(report *groupLeaderReport, t metadata.Target) bool {
 	cs := report.GetConfState()
 	if len(cs.GetVotersOutgoing()) > 0 || len(cs.GetLearners()) != len(t.Learners) || len(cs.GetVoters()) != len(t.Voters) {
@@ -154,9 +160,10 @@ func hasTargetMembership(report *groupLeaderReport, t metadata.Target) bool {
 	return !slices.ContainsFunc(t.Voters, func(m metadata.Member) bool { return !slices.Contains(cs.GetVoters(), uint64(m.ID)) })
 }
 
-// planNonMovingGroup handles a Raft group with no replica move in progress. It moves first the
-// leadership and then the replicas off draining, dead or removed nodes. It also applies the topic's
-// replication factor. A group without a leader cannot move.
+// planNonMovingGroup plans changes for a Raft group that has no replica move in progress. It moves
+// replicas off draining, dead or removed nodes, and applies the topic's replication factor. If the
+// leader is on a draining node, it transfers the leadership first. A Raft group without a leader
+// cannot be moved.
 func (p *planningRound) planNonMovingGroup(g metadata.Group) {
 	if p.movesInProgress >= p.controller.cfg.Plan.TargetsOpen {
 		return
@@ -214,12 +221,12 @@ func (s *sharedPlannerState) requestLeaderTransfer(report *groupLeaderReport, to
 	}
 }
 
-// replaceEvictedReplicas returns a Raft group's new list of nodes, with a new node for each member
-// that must leave its current one. If no node is eligible, the member stays and is recorded as
-// stuck.
+// replaceEvictedReplicas returns a Raft group's new list of nodes. It picks a new node for each
+// replica that must leave its current node. If no node is eligible, the replica stays and is
+// recorded as unmovable.
 //
-// changed is false if a stuck member's node has been removed from the cluster, because a new
-// replica set cannot include a removed node.
+// changed is false if an unmovable replica is on a node that has been removed from the cluster. The
+// caller must not use the list then, because a new replica set cannot include a removed node.
 func (p *planningRound) replaceEvictedReplicas(g metadata.Group, members []metadata.Member) (next []raftcore.NodeID, changed bool) {
 	taken, racks := map[raftcore.NodeID]bool{}, map[string]int{}
 	for _, m := range members {
@@ -239,7 +246,8 @@ func (p *planningRound) replaceEvictedReplicas(g metadata.Group, members []metad
 		if n == 0 {
 			_, member := p.clusterMetadata.Node(m.Node)
 			impossible = impossible || !member
-			// A replica beyond the replication factor needs no replacement.
+			// Report the replica as unmovable, unless the Raft group has more replicas than its
+			// replication factor and so needs no replacement.
 			if len(members) <= g.Copies() {
 				p.recordUnmovableReplica(g, m.Node, reason)
 			}
@@ -285,8 +293,8 @@ func (s *sharedPlannerState) acceptsReplicas(n *metav1.Node) bool {
 	return rep != nil && s.controller.isAlive(id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && !rep.GetDiskStalled() && !rep.GetDiskFull()
 }
 
-// hasPendingReplicaDeletion reports whether a node still has to delete an older replica of the
-// group.
+// hasPendingReplicaDeletion reports whether node n has yet to delete a replica that was removed
+// from Raft group g.
 func (s *sharedPlannerState) hasPendingReplicaDeletion(n raftcore.NodeID, g raftcore.GroupID) bool {
 	return slices.ContainsFunc(s.clusterMetadata.Removals(n), func(r metadata.Removal) bool { return r.Group == g })
 }

@@ -29,8 +29,9 @@ func (p *topicPurgePlanner) planDeletedTopicPurges() {
 	}
 }
 
-// purgeExpiredTopics purges the topics whose undelete period has expired. A topic that was deleted
-// while the nodes' clocks disagreed has no deletion time, so its period starts now.
+// purgeExpiredTopics permanently deletes the soft-deleted topics whose undelete period has expired.
+// A topic that was deleted while the nodes' clocks disagreed has no deletion time yet. For such a
+// topic, the undelete period starts now.
 func (p *topicPurgePlanner) purgeExpiredTopics(oldestFirst []*metav1.DeletedTopic) {
 	now := p.controller.latestClusterTick.MajorityClockTime
 	if !now.Agreed {

@@ -49,8 +49,8 @@ func TestPurgeAfterUndeletePeriod(t *testing.T) {
 	if got := r.softDeletedTopics(); !slices.Equal(got, []string{"young", "undated"}) {
 		t.Fatalf("left are %v", got)
 	}
-	// Topic "undated" had no deletion time, so its undelete period began when the clocks first
-	// agreed.
+	// Topic "undated" was deleted without a deletion time. Its undelete period therefore began
+	// later, when a majority of the nodes first agreed on the time.
 	r.clusterTime.Millis = 2*day + 999
 	r.tick(50)
 	if got := r.softDeletedTopics(); !slices.Equal(got, []string{"undated"}) {

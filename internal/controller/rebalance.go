@@ -10,14 +10,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 )
 
-// movesReservedForReplacement is the number of concurrent moves that automatic moves leave free, so
-// that they cannot delay the replacement of a failed node.
+// movesReservedForReplacement is the part of the limit on concurrent replica moves that rebalancing
+// may not use. The reserve ensures that rebalancing cannot delay the replacement of a failed node.
 const movesReservedForReplacement = 2
 
-// replanElectionTimeouts is how long a plan of automatic moves is used before it is made again.
+// replanElectionTimeouts is the interval, in election timeouts, at which the controller recomputes
+// its rebalancing plan.
 const replanElectionTimeouts = 5
 
-// rebalancePlanner starts the moves that package rebalance plans.
+// rebalancePlanner starts the replica moves that balance the cluster. Package rebalance chooses
+// those moves.
 type rebalancePlanner struct {
 	*sharedPlannerState
 
@@ -25,22 +27,24 @@ type rebalancePlanner struct {
 	rebalanceStatus *rebalance.Status
 }
 
-// automaticMovesAllowed reports whether rebalancing is on and the nodes have been stable for long
-// enough.
+// automaticMovesAllowed reports whether rebalancing may start replica moves. Rebalancing must be
+// enabled, and no node may have joined, restarted, gone down or come back recently.
 func (s *sharedPlannerState) automaticMovesAllowed() bool {
 	c := s.controller
 	return metadata.RebalancingEnabled(s.clusterMetadata) && c.ticksUntilStable() == 0 && len(c.brieflyUnreachableNodes()) == 0
 }
 
-// planAutomaticMoves keeps the plan current and starts its next moves. It plans even while
-// rebalancing is off, so that an operator can see what turning it on would do.
+// planAutomaticMoves refreshes the rebalancing plan and starts the plan's next replica moves. It
+// computes the plan even while rebalancing is off, so that an operator can see what turning it on
+// would do.
 func (r *rebalancePlanner) planAutomaticMoves() {
 	c, state := r.controller, &r.controller.rebalancing
 	if !r.clusterMetadata.Version().Has(raftcore.FeatureRebalancing) {
 		return
 	}
 	c.recordFinishedMoves(r.runningMoves)
-	// The plan must not overlap with moves that this round has proposed for other reasons.
+	// Skip rebalancing if this planning round has already proposed a replica move for another
+	// reason, because the moves could overlap.
 	if !slices.ContainsFunc(r.metadataCommands, changesTarget) {
 		if c.nowTicks >= state.nextPlanTick {
 			state.planned = rebalance.Plan(r.racks, r.describeNodes(), r.describeGroups())
@@ -61,7 +65,8 @@ func changesTarget(c *metav1.Command) bool {
 	return c.GetSetTarget() != nil || c.GetReplaceReplica() != nil
 }
 
-// describeNodes returns the nodes that are neither down nor draining.
+// describeNodes returns the input of the rebalancing algorithm for each node that is neither down
+// nor draining.
 func (r *rebalancePlanner) describeNodes() (nodes []rebalance.Node) {
 	c := r.controller
 	arriving, leaving := map[raftcore.NodeID]uint64{}, map[raftcore.NodeID]uint64{}
@@ -96,7 +101,8 @@ func (r *rebalancePlanner) describeGroups() (groups []rebalance.Group) {
 	return groups
 }
 
-// isReadyToMove reports whether a group has a leader and its full number of healthy replicas.
+// isReadyToMove reports whether a Raft group has a leader and its full number of replicas, and no
+// replica is lagging, failed or corrupt.
 func (r *rebalancePlanner) isReadyToMove(g metadata.Group) bool {
 	c, report := r.controller, r.controller.leaderReport(g.ID)
 	if report == nil || len(report.GetLagging()) > 0 || g.Copies() != len(g.Current) {
@@ -109,8 +115,8 @@ func (r *rebalancePlanner) isReadyToMove(g metadata.Group) bool {
 	})
 }
 
-// startPlannedMoves starts planned moves until the limit on concurrent moves is reached. The moves
-// of one group start in their planned order.
+// startPlannedMoves starts planned replica moves until the limit on concurrent moves is reached.
+// Moves that affect the same Raft group start in their planned order.
 func (r *rebalancePlanner) startPlannedMoves() {
 	limits, state := r.controller.cfg.Plan, &r.controller.rebalancing
 	var waiting []rebalance.Move
@@ -154,9 +160,9 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 	return true
 }
 
-// cancelStalledAutomaticMove cancels an automatic move whose destination is down or out of disk
-// space, and reports whether it did. Such a move would otherwise count toward the limit on
-// concurrent moves indefinitely. A move whose new replica already votes is not canceled.
+// cancelStalledAutomaticMove cancels a rebalancing move if its destination node is down or out of
+// disk space, and reports whether it did. Such a move would otherwise count toward the limit on
+// concurrent moves indefinitely. A move is not canceled once its new replica is a voter.
 func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
 	c, report := r.controller, r.controller.leaderReport(g.ID)
 	if !g.Open.Automatic() || report == nil {
@@ -173,11 +179,13 @@ func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
 		}
 		original = append(original, m.Node)
 	}
-	r.setTargetReplicas(g.ID, original, true).ExpectedTargetId = g.Open.ID // an operator may have overridden the move
+	// Move the replicas back. ExpectedTargetId makes the command fail if an operator has started a
+	// different move in the meantime.
+	r.setTargetReplicas(g.ID, original, true).ExpectedTargetId = g.Open.ID
 	return true
 }
 
-// describeAutomaticMove returns the automatic move that is in progress for a group.
+// describeAutomaticMove describes the replica move that rebalancing is running for Raft group g.
 func (c *controller) describeAutomaticMove(g metadata.Group) rebalance.Move {
 	return rebalance.Move{
 		Group: g.ID, From: missingFrom(g.Open.Voters, g.Current).Node, To: missingFrom(g.Current, g.Open.Voters).Node,
@@ -195,7 +203,8 @@ func missingFrom(set, members []metadata.Member) metadata.Member {
 	return metadata.Member{}
 }
 
-// replicaBytes returns the last reported size of a group's records, or 0.
+// replicaBytes returns the total size of a Raft group's records as last reported by its leader, or
+// 0 if there is no report.
 func (c *controller) replicaBytes(g raftcore.GroupID) uint64 {
 	if report := c.leaderReports[g]; report != nil {
 		return report.GetBytes()
@@ -203,8 +212,8 @@ func (c *controller) replicaBytes(g raftcore.GroupID) uint64 {
 	return 0
 }
 
-// recordFinishedMoves counts the automatic moves that have reached their destination since the last
-// planning round.
+// recordFinishedMoves updates the rebalancing statistics with the replica moves that have completed
+// since the last planning round. running lists the moves that are still in progress.
 func (c *controller) recordFinishedMoves(running []rebalance.Move) {
 	state := &c.rebalancing
 	stillRunning := make(map[raftcore.GroupID]rebalance.Move, len(running))

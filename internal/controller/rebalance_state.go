@@ -10,30 +10,39 @@ import (
 
 const rebalanceAfterMinutesDefault = 5
 
-// downElectionTimeouts is how long a node must be silent before rebalancing treats it as down. A
-// shorter silence only delays the next move. It does not restart the wait for stable nodes, because
-// a busy cluster would then never be balanced.
+// downElectionTimeouts is how many election timeouts a node must be unreachable before rebalancing
+// treats it as down. A node that goes down restarts the waiting period before automatic replica
+// moves.
+//
+// A shorter outage only delays the next move. If it restarted the waiting period too, a busy
+// cluster would never be rebalanced.
 const downElectionTimeouts = 10
 
-// rebalanceState is what the controller keeps about automatic moves between planning rounds. A new
-// controller starts without it, so it waits for stable nodes again.
+// rebalanceState holds the controller's in-memory state for automatic replica moves. A new
+// controller starts with an empty state, so it restarts the waiting period during which no node may
+// join, restart or go down.
 type rebalanceState struct {
 	nodes           []nodeCondition // sorted by ID
-	nodesChangeTick int             // when nodes last changed
+	nodesChangeTick int             // tick at which the nodes field last changed
 
-	planned      []rebalance.Move // moves that have not started; replaced, never modified
+	// planned lists the replica moves that have not started yet. The slice is never modified in
+	// place, only replaced.
+	planned      []rebalance.Move
 	nextPlanTick int
 	running      map[raftcore.GroupID]rebalance.Move
-	// recentMoves lists the completed moves whose source may not have freed its disk space yet.
+	// recentMoves lists the completed replica moves whose source node may not have freed the
+	// replica's disk space yet.
 	recentMoves []completedMove
 
-	balanced       bool // a plan has been empty, and no move has started since
+	// balanced is true if a rebalancing plan found nothing to move, and no move has started since.
+	balanced       bool
 	completedMoves int
 	completedBytes uint64
 }
 
-// nodeCondition holds the properties of a node whose change restarts the wait for stable nodes.
-// Without that wait, a rolling restart or a flapping zone would move data back and forth.
+// nodeCondition holds the properties of a node that must stay unchanged for a while before
+// rebalancing starts. Without that wait, a rolling restart or a flapping zone would move data back
+// and forth.
 type nodeCondition struct {
 	id             raftcore.NodeID
 	rack           string
@@ -53,7 +62,9 @@ func (s *rebalanceState) recordStartedMove(m rebalance.Move) {
 	s.running[m.Group] = m
 }
 
-// trackNodeChanges restarts the wait for stable nodes if a node has changed since the last tick.
+// trackNodeChanges detects whether a node has joined, left, restarted, gone down, come back, or
+// changed its rack or drain state since the last tick. Such a change restarts the waiting period
+// before automatic replica moves.
 func (c *controller) trackNodeChanges() {
 	var nodes []nodeCondition
 	for _, n := range c.latestClusterTick.ClusterMetadata.Nodes() {
@@ -73,8 +84,8 @@ func (c *controller) ticksUntilStable() int {
 	return max(0, c.rebalancing.nodesChangeTick+c.cfg.RebalanceAfterTicks-c.nowTicks)
 }
 
-// brieflyUnreachableNodes returns the nodes that are silent or stopping, but do not count as down
-// yet.
+// brieflyUnreachableNodes returns the nodes that have sent no message recently or are stopping, but
+// do not count as down yet.
 func (c *controller) brieflyUnreachableNodes() (nodes []raftcore.NodeID) {
 	for _, n := range c.rebalancing.nodes {
 		if !n.down && (!c.isAlive(n.id) || slices.Contains(c.latestClusterTick.StoppingNodes, n.id)) {

@@ -10,10 +10,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// testRebalanceAfterTicks is the default wait for stable nodes: five minutes of 100 ticks.
+// testRebalanceAfterTicks is how long the set of nodes must be stable before rebalancing starts. It
+// is the default of five minutes, at 100 ticks per minute.
 const testRebalanceAfterTicks = 500
 
-// newRebalancingCluster returns a new cluster at version 8, which has rebalancing on.
+// newRebalancingCluster returns a new test cluster at cluster version 8, in which automatic
+// rebalancing is enabled by default.
 func newRebalancingCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testCluster {
 	r := newTestCluster(t, replaceAfterTicks, racks...)
 	r.clusterVersion = raftcore.Version8
@@ -62,8 +64,8 @@ func (r *testCluster) rackLayout() metadata.RackLayout {
 	return metadata.NewRackLayout(r.metadataStateMachine.State().Nodes())
 }
 
-// newGrownCluster returns three nodes with 23 partitions and a leaderless coordinator, and three
-// empty nodes that have just joined.
+// newGrownCluster returns a cluster that has just grown from three nodes to six. The old nodes host
+// 23 partitions and one coordinator Raft group, which has no leader. The new nodes are empty.
 func newGrownCluster(t *testing.T) (*testCluster, []raftcore.GroupID) {
 	r := newRebalancingCluster(t, 0, "a", "b", "c")
 	groups := r.createTopic("t", 23, 3)
@@ -212,7 +214,9 @@ func TestMetadataVotersSurviveLossOfAnyRack(t *testing.T) {
 	}
 }
 
-// Three voters in one rack are no better than five, unless the controller may spread them.
+// The metadata Raft group stays at three voters only if those can be spread to survive the loss of
+// a rack. Here all three are in one rack, and rebalancing is off and so cannot spread them. The
+// Raft group must therefore grow to five voters.
 func TestVotersInOneRackGrowWhileRebalancingIsOff(t *testing.T) {
 	r := newRebalancingCluster(t, 0, "a", "a", "a")
 	r.setRebalancing(false)

@@ -73,7 +73,8 @@ func TestRemovalBacklogDoesNotBlockMoves(t *testing.T) {
 func TestControllerPrunesDeletedGroups(t *testing.T) {
 	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks, LedPerReportMax: groupsPerReportMax, Counters: &actors.Counters{}, Logger: slog.New(slog.DiscardHandler)}}
 	c.onTick(nil, &ClusterTick{ClusterMetadata: metadata.EmptyState(), MetadataReplicaStatus: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}}})
-	// Two nodes claim the same groups, which counts as a leader change.
+	// Two nodes in turn report that they lead the same Raft groups, which the controller records as
+	// a leader change.
 	for n := range raftcore.NodeID(2) {
 		c.onNodeReport(n+1, &raftv1.NodeReport{
 			Led:    []*raftv1.LedGroup{{GroupId: 1, Term: 5}, {GroupId: 7, Term: 2}},
@@ -84,7 +85,7 @@ func TestControllerPrunesDeletedGroups(t *testing.T) {
 		t.Fatalf("%v, %v, %v", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
 	}
 	newPlanningRound(c).runPlanners()
-	// Only the metadata group remains.
+	// The controller must keep state only for the metadata Raft group.
 	if len(c.leaderReports) != 1 || len(c.lastLeaderChangeTick) != 1 || len(c.failedReplicas) != 0 {
 		t.Errorf("remembered are %v, %v, %v", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
 	}

@@ -8,7 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// replicaCountPlanner brings partitions to their topic's replication factor.
+// replicaCountPlanner adds or removes replicas until each partition has its topic's replication
+// factor.
 type replicaCountPlanner struct {
 	*sharedPlannerState
 }
@@ -43,10 +44,10 @@ func (c *replicaCountPlanner) resizeReplicaSet(g metadata.Group, nodes []raftcor
 	return next, len(next) > len(nodes)
 }
 
-// shrinkReplicaSet chooses want nodes that keep their replicas. It removes, in this order, replicas
-// on unavailable nodes, lagging replicas, replicas that share a rack, and replicas on the most
-// loaded nodes. It removes nothing unless all remaining replicas are healthy, because they must
-// hold complete copies.
+// shrinkReplicaSet reduces nodes to the wanted number of replicas. It removes, in this order,
+// replicas on unavailable nodes, lagging replicas, replicas that share a rack, and replicas on the
+// most loaded nodes. It removes nothing unless all remaining replicas are healthy, because they
+// must hold complete copies of the data.
 func (c *replicaCountPlanner) shrinkReplicaSet(g metadata.Group, nodes []raftcore.NodeID, want int) (next []raftcore.NodeID, changed bool) {
 	report := c.controller.leaderReport(g.ID)
 	if report == nil {
@@ -71,7 +72,8 @@ func (c *replicaCountPlanner) shrinkReplicaSet(g metadata.Group, nodes []raftcor
 	return next, true
 }
 
-// Priorities for removing a surplus replica. The highest is removed first.
+// When a Raft group has too many replicas, the controller removes the replica with the highest of
+// these priorities first.
 const (
 	priorityLeader = iota
 	priorityHealthy

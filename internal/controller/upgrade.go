@@ -8,8 +8,9 @@ import (
 )
 
 // planClusterVersionUpgrade finalizes a rolling upgrade once every node has supported the new
-// cluster version for cfg.RaiseAfter. It first upgrades this node's store, which locks out older
-// builds. A later round then records the version in the cluster metadata.
+// cluster version for the duration cfg.RaiseAfter. This takes two planning rounds. The first has
+// this node save the new version on disk, after which older builds cannot open its data. A later
+// round records the version in the cluster metadata.
 func (p *planningRound) planClusterVersionUpgrade() {
 	if own := p.controller.latestClusterTick.StoredClusterVersion; own > p.clusterMetadata.Version() {
 		p.metadataCommands = append(p.metadataCommands, metadata.NewRaiseVersionCommand(own, p.controller.cfg.Cluster))
@@ -20,8 +21,8 @@ func (p *planningRound) planClusterVersionUpgrade() {
 	}
 }
 
-// shortestTimeOnBuild returns the shortest time that any node has been running its current build,
-// or 0 if a node has no recent report.
+// shortestTimeOnBuild returns the shortest time that any node has been running its current
+// multiraftd version. It returns 0 if a node has no recent status report.
 func (p *planningRound) shortestTimeOnBuild() time.Duration {
 	least := time.Duration(1<<63 - 1)
 	for _, n := range p.clusterMetadata.Nodes() {

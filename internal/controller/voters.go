@@ -14,8 +14,9 @@ type metadataVoterPlanner struct {
 	*sharedPlannerState
 }
 
-// planMetadataVoters records the metadata group's initial voters in the cluster metadata. After
-// that, it proposes a new voter set whenever the voters should change.
+// planMetadataVoters chooses the voters of the metadata Raft group. If the cluster metadata does
+// not list them yet, it proposes to record the current voters. Otherwise it proposes a new voter
+// set whenever the voters should change.
 func (v *metadataVoterPlanner) planMetadataVoters() {
 	st := v.controller.latestClusterTick.MetadataReplicaStatus
 	t, ok := v.clusterMetadata.Target(raftcore.MetadataGroup)
@@ -33,23 +34,25 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 	if sameSet(current, next) || len(next) < len(current) && len(next) < 3 && v.nonVoterMayBeRestarting(current) {
 		return
 	}
-	// Wait for the previous voter change to finish, unless it includes a node that should no longer
-	// vote.
+	// Wait for the previous voter change to finish, unless its voter set has a node that is
+	// draining or has been dead for too long.
 	if settled := sameSet(current, st.Voters) && !st.Joint; settled || slices.ContainsFunc(current, v.shouldRemoveVoter) {
 		v.setTargetReplicas(raftcore.MetadataGroup, next, false)
 	}
 }
 
-// desiredVoters returns the nodes that should be voters of the metadata group:
+// desiredVoters returns the nodes that should be voters of the metadata Raft group:
 //
 //   - A draining voter is removed, and a non-voter replaces it if one is available.
-//   - A draining voter without a replacement stays until its replicas have moved, if fewer than
-//     three voters would remain. A stuck drain therefore does not reduce fault tolerance.
+//   - If there is no replacement and fewer than three voters would remain, a draining voter stays
+//     until its other replicas have moved. A stuck drain therefore does not reduce fault tolerance.
 //   - A voter that has been dead for too long is removed only if a non-voter can replace it.
-//   - The number of voters grows with the cluster, to an odd number of at most five (see votersMax).
+//   - The number of voters grows with the cluster, to an odd number of at most five (see
+//     votersMax).
 //
-// A voter that is only briefly unreachable stays, because it has the data. Two voters are kept
-// rather than one, which would hold the only copy.
+// A voter that is only briefly unreachable stays, because it has the data. A Raft group of two
+// voters is not reduced to an odd number, because a single voter would hold the only copy of the
+// metadata.
 func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftcore.NodeID {
 	keep := slices.DeleteFunc(slices.Clone(current), v.shouldRemoveVoter)
 	spare := v.eligibleNonVoters(current)
@@ -68,12 +71,13 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 	if slices.ContainsFunc(current, v.isDraining) {
 		least = min(least, 2)
 	}
-	for _, n := range current { // keep dead voters that cannot be replaced
+	for _, n := range current { // keep dead voters for which there is no replacement node
 		if len(keep) < least && !slices.Contains(keep, n) && !v.isDraining(n) {
 			keep = append(keep, n)
 		}
 	}
-	for _, n := range current { // keep voters that still host replicas which are not moving away
+	// Keep a voter while its node still hosts partition replicas that are not being moved away.
+	for _, n := range current {
 		if len(keep) < min(3, len(current)) && !slices.Contains(keep, n) && v.replicasPerNode[n] > 0 {
 			keep = append(keep, n)
 		}
@@ -87,10 +91,15 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 	return keep
 }
 
-// votersMax returns the largest number of metadata voters. It is three if five voters could not
-// survive the loss of a rack, but three can. Reducing the voters is an automatic move, so it waits
-// like one. While rebalancing is off, the voters stay at three only if they are already spread,
-// because nothing would spread them.
+// votersMax returns the maximum number of voters for the metadata Raft group. That is normally
+// five. It is three if the rack layout lets three voters survive the loss of any rack, but not five
+// voters.
+//
+// The lower limit does not always apply:
+//
+//   - Reducing the existing voters to three counts as rebalancing, so it waits for canMoveVoters.
+//   - While rebalancing is off, three voters that depend on one rack may grow to five, because
+//     nothing would spread the three over the racks.
 func (v *metadataVoterPlanner) votersMax(current []raftcore.NodeID) int {
 	_, exposed := v.racks.CriticalRack(current)
 	staysAtThree := len(current) <= 3 && (!exposed || metadata.RebalancingEnabled(v.clusterMetadata))
@@ -100,7 +109,8 @@ func (v *metadataVoterPlanner) votersMax(current []raftcore.NodeID) int {
 	return metadata.MetadataVotersMax
 }
 
-// canMoveVoters reports whether automatic moves may start and all voters are up and caught up.
+// canMoveVoters reports whether the voters of the metadata Raft group may be rebalanced now.
+// Automatic replica moves must be allowed, and every voter must be up and caught up.
 func (v *metadataVoterPlanner) canMoveVoters(current []raftcore.NodeID) bool {
 	return v.automaticMovesAllowed() && !slices.ContainsFunc(current, func(n raftcore.NodeID) bool { return !v.isMetadataCaughtUp(n) })
 }
@@ -110,8 +120,9 @@ func (v *metadataVoterPlanner) isMetadataCaughtUp(n raftcore.NodeID) bool {
 	return report != nil && v.controller.isAlive(n) && !slices.Contains(report.GetLagging(), uint64(n))
 }
 
-// spreadVotersOverRacks returns the voters with one of them exchanged for a node in another rack, if
-// the metadata group depends on one rack. It keeps this node, which is the leader.
+// spreadVotersOverRacks returns the voters that the metadata Raft group should have for rack
+// diversity. If the loss of one rack would cost the Raft group its quorum, it replaces one voter in
+// that rack with a node in another rack. It never replaces this node, which is the leader.
 func (v *metadataVoterPlanner) spreadVotersOverRacks(current []raftcore.NodeID) []raftcore.NodeID {
 	rack, exposed := v.racks.CriticalRack(current)
 	if !exposed || !v.racks.Complete() || !v.canMoveVoters(current) {
@@ -143,13 +154,14 @@ func (v *metadataVoterPlanner) shouldRemoveVoter(n raftcore.NodeID) bool {
 	return v.isDraining(n) || after > 0 && n != v.controller.cfg.Node && v.controller.latestClusterTick.TicksSinceLastMessage[n] >= after
 }
 
-// replacementWaitElectionTimeouts is how long the removal of a draining metadata voter waits for an
-// unreachable node that could replace it.
+// replacementWaitElectionTimeouts applies when a voter of the metadata Raft group is draining and
+// its possible replacement node is unreachable. The controller waits this many election timeouts
+// for that node before it removes the voter without a replacement.
 const replacementWaitElectionTimeouts = 10
 
-// nonVoterMayBeRestarting reports whether a non-voter was reachable recently and may only be
-// restarting. Waiting for that node avoids shrinking the metadata group to two voters, which cannot
-// survive the loss of either.
+// nonVoterMayBeRestarting reports whether a node that is not a voter of the metadata Raft group was
+// reachable recently, and so may only be restarting. The planner waits for such a node instead of
+// shrinking the Raft group to two voters, which could not tolerate any failure.
 func (v *metadataVoterPlanner) nonVoterMayBeRestarting(current []raftcore.NodeID) bool {
 	return slices.ContainsFunc(v.clusterMetadata.Nodes(), func(n *metav1.Node) bool {
 		id := raftcore.NodeID(n.GetNodeId())
@@ -157,7 +169,8 @@ func (v *metadataVoterPlanner) nonVoterMayBeRestarting(current []raftcore.NodeID
 	})
 }
 
-// eligibleNonVoters returns the non-voters that could become metadata voters, in ascending order.
+// eligibleNonVoters returns the nodes that could be added as voters of the metadata Raft group, in
+// ascending order.
 func (v *metadataVoterPlanner) eligibleNonVoters(current []raftcore.NodeID) (spare []raftcore.NodeID) {
 	for _, n := range v.clusterMetadata.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
@@ -168,8 +181,9 @@ func (v *metadataVoterPlanner) eligibleNonVoters(current []raftcore.NodeID) (spa
 	return spare
 }
 
-// removeExcessVoters reduces voters to want nodes. It removes unreachable nodes first, then nodes in
-// the rack with the most voters, then the nodes with the highest IDs. This node is removed last.
+// removeExcessVoters reduces voters to the wanted number of nodes. It removes unreachable nodes
+// first, then nodes in the rack with the most voters, then the nodes with the highest IDs. The
+// local node is removed last.
 func (v *metadataVoterPlanner) removeExcessVoters(voters []raftcore.NodeID, want int) []raftcore.NodeID {
 	rank := func(n raftcore.NodeID) int {
 		switch {

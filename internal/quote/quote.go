@@ -36,10 +36,11 @@ func Command(format string, values ...any) string {
 }
 
 // Word quotes s as one shell word, unless s needs no quotes. The result is one line of printable
-// text: a word with control characters is written as a call of printf.
+// text: a word with control characters is written as "$(printf '...')".
 //
-// Two kinds of word cannot be written for every shell. In both cases the result must not select a
-// similar name, such as "billing" for "billing\n":
+// Two kinds of word cannot be quoted exactly for every shell. Word then makes sure that the shell
+// does not read a different, plausible name, such as "billing" for "billing\n":
+//
 //   - Command substitution drops trailing newlines, so they are written as $'\n'. A shell that
 //     predates POSIX.1-2024, such as dash 0.5.12, reads that as three ordinary characters.
 //   - No program argument can contain a NUL byte, so it is written as the four characters \x00.
@@ -51,7 +52,7 @@ func Word(s string) string {
 	switch {
 	case Printable(s) != s:
 		return `"$(printf '` + printfFormat(s) + `')"`
-	// zsh replaces a word that starts with "=" by the path of a program.
+	// Quote a word that starts with "=", because zsh would expand it to the path of a program.
 	case s == "" || s[0] == '=' || strings.ContainsFunc(s, needsQuotes):
 		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 	}

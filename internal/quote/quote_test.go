@@ -36,8 +36,9 @@ func TestWordSurvivesShell(t *testing.T) {
 	}
 }
 
-// A shell drops trailing newlines and NUL bytes from the output of printf. A command for such a name
-// must not act on the name without them.
+// Word can emit a $(printf ...) substitution, from which a shell drops NUL bytes and trailing
+// newlines. The quoted form of a name such as "billing\n" must never evaluate to "billing", because
+// a command would then act on the wrong object.
 func TestWordNeverSelectsSimilarName(t *testing.T) {
 	for _, name := range []string{"billing\n", "billing\n\n", "billing\x00", "bill\x00ing", "billing\x00\n"} {
 		if got := parseInShell(t, "sh", Word(name)); len(got) != 1 || got[0] == "billing" {

@@ -17,7 +17,9 @@ import (
 
 // Limits on the repair of corrupt log entries.
 const (
-	repairsInFlightMax = 8 // entries requested and not yet received
+	// repairsInFlightMax limits the log entries that have been requested from peers and not yet
+	// received.
+	repairsInFlightMax = 8
 	// retriesPerTickMax limits how many unsuccessful entry requests are retried per
 	// tick.
 	retriesPerTickMax = 32
@@ -48,12 +50,13 @@ type Config struct {
 	Logger               *slog.Logger
 }
 
-// repairer is the actor that replaces corrupt log entries with intact copies from other nodes, and
-// serves such copies to other nodes. It accesses the store directly, so it needs neither a leader
-// nor a running replica.
+// repairer is the actor that replaces corrupt Raft log entries with intact copies from other nodes,
+// and serves such copies to other nodes. It accesses the node's key-value store directly, so it
+// needs neither a leader nor a running replica.
 //
-// Repair does not involve Raft. The store accepts a copy only if it matches the bytes that were
-// originally stored (see store.ValueRestorer), so a late, duplicate or wrong response changes nothing.
+// Repair does not involve Raft. The key-value store accepts a copy only if it matches the bytes
+// that were originally stored (see store.ValueRestorer). A late, duplicate or wrong response
+// therefore changes nothing.
 //
 // Invariant: each entry in corruptEntries is in exactly one of entriesToRequest, inFlightRequests
 // and pendingRetries.
@@ -69,26 +72,30 @@ type repairer struct {
 	pendingRetries   []entryRequest // in the order of their deadlines
 }
 
-// groupRepairProgress is the repair progress of one group that has corrupt entries.
+// groupRepairProgress is the repair progress of one Raft group that has corrupt entries.
 type groupRepairProgress struct {
 	corruptFile string
-	// store.EntryRef.Generation of the most recently found corrupt entry.
+	// storeGeneration is the KeyGeneration of the most recently found corrupt entry. That number is
+	// part of the replica's storage keys, and changes when the replica installs a snapshot.
 	storeGeneration                  uint64
 	entriesToRepair, entriesRepaired int
-	// lastProgressTick is the last tick at which an entry was repaired or a peer failed to respond.
-	// The repair counts as stalled once repairStallElectionTimeouts have passed since then.
+	// lastProgressTick is the tick at which the stall timer was last reset. The repair counts as
+	// stalled repairStallElectionTimeouts later. A repaired entry resets the timer, and so does a
+	// peer that fails to respond.
 	lastProgressTick int
 }
 
-// entryRequest is a request to peers for an intact copy of a log entry. It is either in flight
-// until deadlineTick, or waiting to be retried at deadlineTick.
+// entryRequest tracks a request to peers for an intact copy of a Raft log entry. While the request
+// is in flight, deadlineTick is its timeout. Otherwise deadlineTick is the time of the next
+// attempt.
 type entryRequest struct {
 	store.EntryRef
 	peersYetToRespond []raftcore.NodeID
 	deadlineTick      int
 }
 
-// Props returns the Props with which the Router spawns the Repairer.
+// Props returns the actor.Props for spawning the repairer. The Router (the actor that routes a
+// node's messages) spawns it.
 func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 	return actor.PropsFromProducer(func() actor.Actor {
 		return &repairer{cfg: cfg, corruptEntries: map[store.EntryRef]bool{}, progressByGroup: map[raftcore.GroupID]*groupRepairProgress{}}
@@ -124,9 +131,10 @@ func (r *repairer) Receive(ctx actor.Context) {
 	}
 }
 
-// enqueueCorruptEntries queues a corrupt entry for repair. It also queues the corrupt entries that
-// directly follow, because a corrupt disk block usually holds several. A Raft group's first corrupt
-// entry is queued even beyond corruptEntriesMax, because the replica may be waiting for the repair.
+// enqueueCorruptEntries queues a corrupt log entry for repair. It also queues the corrupt entries
+// that directly follow, because a corrupt disk block usually holds several. The first corrupt entry
+// of a Raft group is queued even if corruptEntriesMax has been reached, because the replica may be
+// waiting for the repair.
 func (r *repairer) enqueueCorruptEntries(m *RepairRequest) {
 	for ref := m.CorruptEntry; !r.corruptEntries[ref]; ref.Index++ {
 		g := r.progressByGroup[ref.Group]
@@ -160,7 +168,8 @@ func (r *repairer) isCorrupt(ref store.EntryRef) (corrupt bool, err error) {
 	return corrupt, err
 }
 
-// withStoreView calls f with a read view of the store, and logs a failure.
+// withStoreView calls f with a point-in-time view of the key-value store. It logs and returns any
+// error.
 func (r *repairer) withStoreView(g raftcore.GroupID, f func(store.View) error) error {
 	v, err := r.cfg.Log.View()
 	if err == nil {
@@ -197,15 +206,16 @@ func (r *repairer) retryLater(ref store.EntryRef) {
 	r.pendingRetries = append(r.pendingRetries, entryRequest{EntryRef: ref, deadlineTick: r.nowTicks + r.cfg.ElectionTimeoutTicks})
 }
 
-// serveEntryRequest responds to a peer's request for a log entry. The store may hold several intact
-// copies. Each copy gets its own response, because two may not fit in one message. An empty
-// response marks the end.
+// serveEntryRequest responds to a peer that needs an intact copy of a Raft log entry. This node may
+// have stored the entry more than once. It sends each intact copy in a separate response, because
+// two may not fit in one message. An empty response marks the end.
 func (r *repairer) serveEntryRequest(to raftcore.NodeID, req *raftv1.Envelope) {
 	respond := func(entries ...*raftv1.LogEntry) {
 		r.cfg.Sender.Send(to, &raftv1.Envelope{GroupId: req.GetGroupId(), Type: raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE, Index: req.GetIndex(), Entries: entries})
 	}
 	g := raftcore.GroupID(req.GetGroupId())
-	_ = r.withStoreView(g, func(v store.View) error { // the error is logged, and the peer retries
+	// Ignore the error: withStoreView logs it, and the peer retries.
+	_ = r.withStoreView(g, func(v store.View) error {
 		entries, err := store.ReadIntactEntryCopies(v, g, raftcore.Index(req.GetIndex()))
 		for _, e := range entries {
 			respond(&raftv1.LogEntry{Term: e.GetTerm(), Index: e.GetIndex(), Type: raftv1.EntryType(e.GetType()), Data: e.GetData()})
