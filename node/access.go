@@ -44,8 +44,9 @@ func (c *Config) validateAuthSettings(reportProblem func(string, ...any)) {
 	}
 }
 
-// NewGate returns the ACL authorizer for a node. It overwrites the metadata callbacks in cfg, so
-// that the authorizer reads the cluster metadata from core and can check whether it is up to date.
+// NewGate returns the ACL authorizer for a node. It overwrites cfg.Meta, cfg.Informed and
+// cfg.CaughtUp, so that the authorizer reads the cluster metadata from core and can check whether
+// that metadata is up to date.
 func NewGate(core *dispatch.Core, cfg access.Config) *access.Gate {
 	cfg.Meta, cfg.Informed, cfg.CaughtUp = func() *clustermeta.State { return core.Table().Meta }, core.Informed, core.CaughtUp
 	return access.NewGate(cfg)
@@ -54,9 +55,9 @@ func NewGate(core *dispatch.Core, cfg access.Config) *access.Gate {
 // authorizationEnabled reports whether authorization is known to be enabled. Clients may then
 // connect without a certificate, because they can authenticate in other ways.
 //
-// It does not ask the authorizer, which assumes that authorization is enabled until the metadata is
-// current. If that assumption were wrong, a connection accepted without a certificate would stay
-// open.
+// The function deliberately does not ask the authorizer. Until the node's metadata is up to date,
+// the authorizer assumes that authorization is enabled. If it were in fact disabled, the node would
+// accept a connection without a certificate, and that connection would stay open.
 func (h *sharedNodeState) authorizationEnabled() bool {
 	return h.actorsStarted.Load() && (h.cfg.Authorization || h.core.Table().Meta.Access().Authorization())
 }
@@ -67,7 +68,7 @@ func (h *sharedNodeState) certProvesNodeID() bool {
 }
 
 // basicAuthHeader returns the Authorization header for Config.User, or "" if no user is set. A node
-// authenticates with it until it has a certificate for its node ID.
+// uses this header in calls to other nodes until it has a certificate for its node ID.
 func (c *Config) basicAuthHeader() string {
 	if c.User == "" {
 		return ""
@@ -84,8 +85,8 @@ func (c *Config) withCredentials(ctx context.Context) context.Context {
 	return ctx
 }
 
-// isCreatingFirstUser reports whether a new cluster is still creating its first user, so that no
-// client can log in yet.
+// isCreatingFirstUser reports whether a new cluster has yet to create its first user. No client can
+// log in until then.
 func (h *sharedNodeState) isCreatingFirstUser() bool {
 	return h.cfg.Authorization && h.cfg.User != "" && h.core.Version().Has(raftcore.FeatureAccessControl) && h.core.Table().Meta.Access().Revision() == 0
 }
@@ -101,7 +102,7 @@ func (n *Node) startAccessControl() {
 
 func (n *Node) logAuthorizationMode(ctx context.Context) {
 	if n.Ready(ctx) != nil {
-		return // the node is stopping, and the cause is reported elsewhere
+		return // the node is stopping; other code reports why
 	}
 	if n.authorizer.On() {
 		n.cfg.Logger.Info("authorization is on: client requests are checked against ACLs", "admins", strings.Join(n.cfg.Admins, ","))

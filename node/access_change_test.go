@@ -81,8 +81,8 @@ func (g *authCluster) describeTopicAsUserAda(id raftcore.NodeID) codes.Code {
 	return status.Code(err)
 }
 
-// awaitStatusCodeOnAllNodes waits until every running node responds to ada with the given status
-// code.
+// awaitStatusCodeOnAllNodes waits until every running node returns the given status code for a
+// Describe request by the test user "ada".
 func (g *authCluster) awaitStatusCodeOnAllNodes(what string, want codes.Code) {
 	g.t.Helper()
 	began := time.Now()
@@ -135,8 +135,9 @@ func TestRevocationReachesOpenConnections(t *testing.T) {
 	}
 }
 
-// Two administrators delete their own users concurrently, on different nodes. At least one of the
-// two requests is forwarded to the metadata leader.
+// The last two administrators delete their own users concurrently, on different nodes. Exactly one
+// deletion must succeed. At least one of the two requests has to be forwarded to the leader of the
+// metadata Raft group.
 func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
@@ -174,12 +175,13 @@ func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 			t.Errorf("node %d: %v", id+1, err)
 		}
 	}
-	// A super user with a certificate needs no other administrator.
+	// A super user, authenticated by certificate, may delete the last administrator.
 	_, err := g.accessClient.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: last})
 	must(t, err)
 }
 
-// A node that was down restarts with stale ACLs, and must not honor one that was revoked meanwhile.
+// A node that was down restarts with outdated ACLs. It must not honor an ACL that was revoked while
+// it was down.
 func TestRestartedNodeIgnoresRevokedACL(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)

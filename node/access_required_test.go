@@ -29,7 +29,8 @@ func (g *authCluster) openAnonymousStreams(conn *grpc.ClientConn) []func() error
 	g.must(err)
 	appends, err := log.Append(g.ctx)
 	g.must(err)
-	// The result of this invalid item shows that the node is serving the stream.
+	// Send an invalid append and wait for its error response, to make sure that the node is serving
+	// the stream.
 	g.must(appends.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{{}}}))
 	_, err = appends.Recv()
 	g.must(err)
@@ -39,7 +40,8 @@ func (g *authCluster) openAnonymousStreams(conn *grpc.ClientConn) []func() error
 	}
 }
 
-// TestRequiredAuthenticationOnAllNodes changes the setting while one node is down.
+// TestRequiredAuthenticationOnAllNodes makes authentication mandatory while one node is down. Every
+// node must then reject anonymous clients, including the node that was down.
 func TestRequiredAuthenticationOnAllNodes(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
@@ -63,7 +65,7 @@ func TestRequiredAuthenticationOnAllNodes(t *testing.T) {
 	g.awaitStatusCodeOnAllNodes("authentication is required", codes.OK)
 	for _, id := range g.IDs() {
 		testkit.Eventually(t, "the node has the setting", g.Nodes[id].authorizer.RequiresAuthentication)
-		// ListTopics needs no ACL.
+		// ListTopics needs no ACL, so only the missing authentication can make it fail.
 		if _, err := multiraftv1.NewAdminServiceClient(g.conns[id]).ListTopics(g.ctx, &multiraftv1.ListTopicsRequest{}); status.Code(err) != codes.Unauthenticated {
 			t.Errorf("node %d: anonymous ListTopics: %v", id, err)
 		}

@@ -123,8 +123,9 @@ func (l *inProcessCluster) enableAuthorization(adminTLS *tls.Config, addr string
 	l.must(err)
 }
 
-// awaitNodesConnected waits until every node can reach the client address of every other node.
-// Authorization can be enabled only then, and Node.Ready does not wait for it.
+// awaitNodesConnected waits until every node can reach the client address of every other node. The
+// cluster refuses to enable authorization before that, and Node.Ready does not wait for these
+// connections.
 func (l *inProcessCluster) awaitNodesConnected(adminTLS *tls.Config) {
 	l.t.Helper()
 	for _, from := range l.IDs() {

@@ -17,7 +17,7 @@ import (
 // Parts holds the dependencies of a node's actors. The actors access time, randomness, disk and
 // network only through Parts, so the simulator can run the same actors deterministically.
 type Parts struct {
-	// KV is the node's store.
+	// KV is the key-value store that holds the node's data.
 	KV store.KV
 	// Sender sends messages to other nodes.
 	Sender dispatch.Sender
@@ -29,21 +29,22 @@ type Parts struct {
 	Tracing actors.Tracing
 	// Space reports how full the disk is. If Space is nil, the disk is never considered full.
 	Space *actors.Space
-	// Dispatcher runs the actors by default. Partitions, if set, runs the partition replicas. Disk,
-	// if set, runs the log writer, so a slow Disk dispatcher simulates a slow disk.
+	// Dispatcher is the default dispatcher for all actors. Partitions, if set, replaces it for the
+	// partition replicas. Disk, if set, replaces it for the actor that writes the Raft log, so a
+	// slow Disk dispatcher simulates a slow disk.
 	Dispatcher, Partitions, Disk actor.Dispatcher
-	// Raise is called before the node starts to use a new cluster version. It must prevent older
-	// builds, which do not support that version, from opening the store or connecting as peers.
-	// Raise may be nil.
+	// Raise is called before the node starts to use a new cluster version (the version of the
+	// storage and replication formats). It must prevent older builds, which do not support that
+	// version, from opening the node's data or connecting as peers. Raise may be nil.
 	Raise func(raftcore.Version) error
-	// OnFailure is called once, when the store has failed and the node stops acknowledging writes.
+	// OnFailure is called once, when a storage failure makes the node stop acknowledging writes.
 	OnFailure func(error)
 	// Logger receives the actors' log.
 	Logger *slog.Logger
 
 	// Controller configures the controller, which places replicas and balances leaders.
 	Controller actors.ControllerConfig
-	// MetadataKeep limits how much of the metadata group's Raft log is retained. See
+	// MetadataKeep limits how much of the log of the metadata Raft group is retained. See
 	// [dispatch.Config].
 	MetadataKeep actors.Keep
 	// ChunkBytes is the size of a snapshot chunk. See [actors.ReplicaConfig].
@@ -54,12 +55,12 @@ type Parts struct {
 	CacheBytes, EntryBytesMax, RetentionTicks int
 	// Recent is the cache of recent log entries that all replicas share.
 	Recent *store.Recent
-	// CommitBytesMax limits the bytes that the log writer puts in one store commit. See
+	// CommitBytesMax limits the size of one batch of Raft log entries that is written to KV. See
 	// [actors.LogWriterConfig].
 	CommitBytesMax int
-	// Adjust, if set, can modify the configuration before any actor starts. The simulator uses
-	// small limits to reach states that a real node reaches only with large entries or many Raft
-	// groups.
+	// Adjust, if set, can modify the configuration before any actor starts. The simulator uses it
+	// to lower limits. It can then reach states that a real node reaches only with large entries or
+	// many Raft groups.
 	Adjust func(*dispatch.Config)
 
 	// ActorCounters, CoreCounters and RouterCounters collect the metrics of the actors, the Raft
@@ -69,8 +70,8 @@ type Parts struct {
 	RouterCounters *dispatch.Counters
 }
 
-// Assemble starts the actors of node self on the data in p.KV, with the same default limits as
-// [Start]. It opens no listeners and starts no tick loop.
+// Assemble starts the actors for the given node on the data in p.KV, with the same default limits
+// as [Start]. Unlike Start, it opens no listeners and sends no clock ticks.
 func Assemble(self store.Node, p Parts) *dispatch.Core {
 	props := []actor.PropsOption{actor.WithDispatcher(p.Dispatcher)}
 	var partitions, disk []actor.PropsOption

@@ -13,7 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// A node learns of a topic that was created while it was down before it starts the topic's replicas.
+// A node can know from the metadata that it has a replica before it has started that replica. This
+// happens if the topic was created while the node was down. assignedGroups must include such
+// replicas.
 func TestAssignedGroupsIncludesReplicasNotYetStarted(t *testing.T) {
 	view, err := store.NewMem().View()
 	must(t, err)

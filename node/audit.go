@@ -19,10 +19,13 @@ import (
 )
 
 const (
-	// auditQueueBytesMax limits the unwritten lines. Half of it is reserved for the lines about
-	// changes, so that a flood of denied requests cannot displace them.
+	// auditQueueBytesMax limits the size of the audit lines that wait to be written. Half of it is
+	// reserved for lines that record administrative changes, so that a flood of denied requests
+	// cannot displace those lines.
 	auditQueueBytesMax = 16 << 20
-	// A longer field is truncated. The details have space for the offsets of 1,000 partitions.
+	// auditFieldBytesMax and auditDetailsBytesMax are the sizes at which the fields of an audit
+	// line are truncated. The Details field has the higher limit, enough for the offsets of 1,000
+	// partitions.
 	auditFieldBytesMax   = 2 << 10
 	auditDetailsBytesMax = 32 << 10
 
@@ -83,7 +86,7 @@ func (a *auditLog) reopen() error {
 		if err == nil && missing == nil && os.SameFile(was, is) {
 			return nil
 		}
-		_ = a.file.Close() // writes are unbuffered, so nothing is lost
+		_ = a.file.Close() // the file is not buffered, so a failed Close loses no data
 	}
 	var err error
 	a.file, err = os.OpenFile(a.path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
@@ -120,8 +123,8 @@ func truncateAuditField(text string, bytesMax int) string {
 }
 
 // encode returns the line as JSON, with a line break at the end. It also escapes the invisible
-// characters that encoding/json does not. Some programs treat U+0085 as a line break, and terminals
-// obey control and text direction characters.
+// characters that encoding/json leaves as they are. They could forge or hide log content: some
+// programs treat U+0085 as a line break, and terminals obey control and text direction characters.
 func (l auditLine) encode() []byte {
 	plain, _ := json.Marshal(l) // cannot fail for strings and numbers
 	text := make([]byte, 0, len(plain)+1)
@@ -137,8 +140,9 @@ func (l auditLine) encode() []byte {
 	return append(text, '\n')
 }
 
-// checkConsoleClient calls checkClientOnSameHost for a request to the web console, and logs the
-// refusal of a form. Such a request never reaches the services, which log all other actions.
+// checkConsoleClient calls checkClientOnSameHost for a request to the web console. If that check
+// refuses a form submission (POST), checkConsoleClient records the refusal in the audit log. The
+// gRPC services normally write the audit log, but a refused request never reaches them.
 func (p *httpHandlers) checkConsoleClient(r *http.Request, caller access.Caller) error {
 	err := p.checkClientOnSameHost(r, caller)
 	if err != nil && r.Method == http.MethodPost {
@@ -165,7 +169,7 @@ func (a *auditLog) writeLoop() {
 			a.flush()
 		case <-a.stopRequested:
 			a.flush()
-			_ = a.file.Close() // writes are unbuffered, so nothing is lost
+			_ = a.file.Close() // the file is not buffered, so a failed Close loses no data
 			return
 		}
 	}

@@ -36,7 +36,8 @@ func TestAuditLogEscapesAndTruncatesNames(t *testing.T) {
 
 func TestAuditLogReservesSpaceForChanges(t *testing.T) {
 	t.Parallel()
-	a := &auditLog{queuedText: make([]byte, auditQueueBytesMax/2)} // no goroutine writes the queue
+	// The queue starts half full, and no goroutine drains it.
+	a := &auditLog{queuedText: make([]byte, auditQueueBytesMax/2)}
 	for _, d := range []access.Decision{access.Refused, access.Failed, access.Done, access.Unknown} {
 		a.record(access.Event{Decision: d})
 	}

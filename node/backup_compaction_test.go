@@ -15,7 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// compactedBackupFixture works on partition 0 of the topics of one cluster.
+// compactedBackupFixture has helpers for tests that back up compacted topics. The helpers use one
+// cluster, and only partition 0 of each topic.
 type compactedBackupFixture struct {
 	*testing.T
 	ctx    context.Context
@@ -33,7 +34,8 @@ func TestBackupOfCompactedTopics(t *testing.T) {
 	})
 }
 
-// testDeletedKey deletes a key between two backups, and lets its tombstone expire.
+// testDeletedKey deletes a key between two backups and lets its tombstone expire. The restored
+// topic must not contain the key.
 func (f *compactedBackupFixture) testDeletedKey() {
 	var id [client.RequestIDBytes]byte
 	_, err := rand.Read(id[:])
@@ -73,8 +75,8 @@ func (f *compactedBackupFixture) testDeletedKey() {
 	}
 }
 
-// testEarlierRelease restores a backup that the release with cluster version 7 has made of a topic
-// with the compact policy.
+// testEarlierRelease restores a backup that an earlier release (cluster version 7) made. The
+// backed-up topic has cleanup.policy=compact.
 func (f *compactedBackupFixture) testEarlierRelease() {
 	_, err := backup.Restore(f.ctx, f.client, backup.RestoreOptions{Dir: filepath.Join("testdata", "backup-version7")})
 	must(f, err)
@@ -93,7 +95,8 @@ func (f *compactedBackupFixture) appendBatch(keysAndValues ...string) {
 	must(f, err)
 }
 
-// compareRecords returns an error unless a topic holds the records "offset:key=value".
+// compareRecords returns an error unless a topic holds exactly the wanted records. Each is written
+// as "offset:key=value".
 func (f *compactedBackupFixture) compareRecords(topic string, want []string) error {
 	r, err := f.client.NewReader(f.ctx, topic, client.ReadConfig{})
 	if err != nil {

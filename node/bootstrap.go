@@ -24,34 +24,36 @@ type DataError struct{ Reason string }
 func (e *DataError) Error() string { return e.Reason }
 
 // bootstrapper creates a new cluster together with the other nodes in --bootstrap (invariant 26 in
-// docs/invariants.md). The node's store goes from state EMPTY through FOUNDING (bootstrapping) to
-// FORMED (complete):
+// docs/invariants.md). The node saves its bootstrap state on disk. The state changes from EMPTY
+// through FOUNDING (bootstrapping) to FORMED (complete):
 //
 //   - EMPTY to FOUNDING, when all nodes respond and none is FORMED. If all are EMPTY, the node with
-//     the lowest ID generates the cluster UUID. The others adopt it from a FOUNDING node.
-//   - FOUNDING to FORMED, when all nodes are FOUNDING or FORMED with the same UUID and bootstrap
-//     hash. The metadata group's initial state is written in the same batch.
+//     the lowest ID generates the cluster UUID. The others adopt the UUID from a FOUNDING node.
+//   - FOUNDING to FORMED, when all nodes are FOUNDING or FORMED and have the same UUID and the same
+//     hash of the --bootstrap list. This step also writes the initial state of the metadata Raft
+//     group.
 //
-// Each step is one fsynced batch, so bootstrap resumes after a crash.
+// Each step is one atomic, fsynced write, so bootstrap resumes after a crash.
 //
-// A node leaves EMPTY only if every listed node responded in the same round, which is stricter than
-// the invariant. Otherwise a node whose disk was wiped could adopt the UUID from a FOUNDING node,
-// while an unreachable FORMED node relies on the wiped data.
+// A node leaves EMPTY only if every listed node responded in the same round of probes, which is
+// stricter than the invariant. Otherwise a node whose disk was wiped could adopt the UUID from a
+// FOUNDING node, while an unreachable FORMED node relies on the wiped data.
 type bootstrapper struct {
 	self         store.Node
 	kv           store.KV
 	peerAddrs    map[raftcore.NodeID]string // peer addresses of the other nodes in --bootstrap
 	probe        func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
 	newClusterID func() string
-	// lockOutOlderBuilds prevents older builds from opening the store. It is called before the
-	// store is marked with a newer cluster version, and may be nil.
+	// lockOutOlderBuilds prevents older multiraftd builds from opening the node's data. It is
+	// called before a newer cluster version is written to disk, and may be nil.
 	lockOutOlderBuilds func(raftcore.Version) error
-	// onStateSaved is called after each state transition is fsynced, so that Probe responses report
-	// the new state.
+	// onStateSaved is called after each change of the bootstrap state is fsynced. The node can then
+	// report the new state to peers that call the Probe RPC.
 	onStateSaved func(store.Node)
 	log          *slog.Logger
-	// mayJoin makes run return errClusterExists instead of a *DataError if the store is EMPTY and
-	// a peer is FORMED.
+	// mayJoin lets the node join an existing cluster instead of bootstrapping. If the node has no
+	// data yet (state EMPTY) and a peer has completed bootstrap (state FORMED), run then returns
+	// errClusterExists instead of a *DataError.
 	mayJoin bool
 }
 
@@ -65,7 +67,7 @@ const (
 	probeRoundsPerLogLine = 50 // probe rounds between two progress log lines
 )
 
-// run probes the other nodes repeatedly until the bootstrap is complete (store state FORMED).
+// run probes the other nodes repeatedly until the bootstrap is complete (state FORMED).
 func (f *bootstrapper) run(ctx context.Context) error {
 	for round := 0; f.self.State != raftv1.StoreState_STORE_STATE_FORMED; round++ {
 		waitReason, err := f.probePeersAndAdvance(ctx)
@@ -87,8 +89,8 @@ func (f *bootstrapper) run(ctx context.Context) error {
 	return nil
 }
 
-// probePeersAndAdvance probes every peer and advances the bootstrap by at most one store state. If
-// the bootstrap cannot advance yet, waitReason explains why.
+// probePeersAndAdvance probes every peer and advances the bootstrap by at most one state. If the
+// bootstrap cannot advance yet, waitReason explains why.
 func (f *bootstrapper) probePeersAndAdvance(ctx context.Context) (waitReason string, err error) {
 	responses := map[raftcore.NodeID]*raftv1.ProbeResponse{}
 	mayJoin := f.mayJoin && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY
@@ -106,7 +108,9 @@ func (f *bootstrapper) probePeersAndAdvance(ctx context.Context) (waitReason str
 				return "", err
 			}
 		}
-		// One member is enough for a join, so a node that may join probes the remaining peers too.
+		// Stop at the first peer that forces a wait, unless this node may join an existing cluster.
+		// In that case, keep probing: a later peer may be a cluster member, and a join needs only
+		// one.
 		if waitReason != "" && !mayJoin {
 			break
 		}
@@ -149,8 +153,8 @@ func (f *bootstrapper) checkProbeResponse(id raftcore.NodeID, a *raftv1.ProbeRes
 	return nil
 }
 
-// chooseClusterID adopts the cluster ID from a peer or generates one, and moves the store from
-// state EMPTY to FOUNDING (bootstrapping).
+// chooseClusterID adopts the cluster ID from a peer or generates one. It then changes the node's
+// saved bootstrap state from EMPTY to FOUNDING (bootstrapping).
 func (f *bootstrapper) chooseClusterID(responses map[raftcore.NodeID]*raftv1.ProbeResponse) (waitReason string, err error) {
 	next := f.self
 	for _, id := range sortedIDs(f.peerAddrs) {
@@ -172,8 +176,8 @@ func (f *bootstrapper) chooseClusterID(responses map[raftcore.NodeID]*raftv1.Pro
 	return "", f.saveBootstrapState(b, next)
 }
 
-// completeBootstrap completes the bootstrap by moving the store from state FOUNDING to FORMED. It
-// writes the metadata group's initial state in the same batch.
+// completeBootstrap changes the node's saved bootstrap state from FOUNDING (bootstrapping) to
+// FORMED (complete). The same atomic write stores the initial state of the metadata Raft group.
 func (f *bootstrapper) completeBootstrap(responses map[raftcore.NodeID]*raftv1.ProbeResponse) (waitReason string, err error) {
 	members, version := map[raftcore.ReplicaID]raftcore.NodeID{raftcore.ReplicaID(f.self.NodeID): f.self.NodeID}, raftcore.VersionKnown
 	for _, id := range sortedIDs(f.peerAddrs) {
@@ -187,7 +191,8 @@ func (f *bootstrapper) completeBootstrap(responses map[raftcore.NodeID]*raftv1.P
 	next.State = raftv1.StoreState_STORE_STATE_FORMED
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: raftcore.ReplicaID(f.self.NodeID), Members: members})
-	// The cluster starts with the highest version that all initial nodes support.
+	// The new cluster starts with the highest cluster version (the version of the storage and
+	// replication formats) that all initial nodes support.
 	if version.Has(raftcore.FeatureVersionedState) {
 		if f.lockOutOlderBuilds != nil {
 			if err := f.lockOutOlderBuilds(version); err != nil {

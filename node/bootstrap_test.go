@@ -279,7 +279,8 @@ func (c cancelOnLogWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// A wiped node finds the cluster through any one member, and waits if it reaches none.
+// A node whose disk was wiped must join the existing cluster if it can reach any member. If it can
+// reach no member, it must wait.
 func TestBootstrapOrJoinFindsExistingCluster(t *testing.T) {
 	f := newBootstrapFixture(t)
 	f.runToCompletion()

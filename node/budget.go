@@ -9,27 +9,35 @@ const fullBudgetMemoryBytes = 4 << 30
 // memoryBudget holds the sizes of a node's buffers and caches, in bytes. Zero selects the
 // component's default.
 //
-// The maximum sizes of a record, batch, entry and frame do not shrink with the memory. They must be
-// equal on all nodes, or one node could not accept what another sends. Each buffer therefore has a
-// minimum size.
+// The maximum sizes of a record, a batch, a Raft entry and a transport frame do not depend on the
+// memory. They must be equal on all nodes, or one node could not accept what another sends. Each
+// buffer therefore has a minimum size, so that it can hold such a message.
 type memoryBudget struct {
 	nodeInFlightBytesMax      int // limit on the appends in flight on the whole node
 	partitionInFlightBytesMax int // limit on the appends in flight for one partition
-	partlyReceivedBytesMax    int // limit on partly received or decompressed messages, per listener
-	unreadResponseBytesMax    int // limit on responses that clients have not read yet
-	// Limit on the send queue for one peer. Messages other than appends may exceed it by 25%.
-	peerSendQueueBytes       int
-	memtableBytes            int // size of one of the store's memtables (there are up to four)
-	blockCacheBytes          int // the store's block cache
-	partitionEntryCacheBytes int // cached recent log entries of one partition
-	sharedEntryCacheBytes    int // cached recent log entries of all partitions
-	keyMapBytes              int // the key map of a compaction pass, allocated only during the pass
+	// partlyReceivedBytesMax limits the memory that each listener uses for incoming messages while
+	// it receives or decompresses them.
+	partlyReceivedBytesMax int
+	unreadResponseBytesMax int // limit on responses that clients have not read yet
+	// peerSendQueueBytes limits the send queue for one peer. Messages other than AppendEntries may
+	// exceed the limit by 25%.
+	peerSendQueueBytes int
+	// Size of one memtable of the key-value store, which has up to four.
+	memtableBytes            int
+	blockCacheBytes          int // size of the key-value store's block cache
+	partitionEntryCacheBytes int // size of each partition's own cache of recent log entries
+	// Size of the cache of recent log entries that all partitions share.
+	sharedEntryCacheBytes int
+	// Map of record keys for log compaction; allocated only while compacting.
+	keyMapBytes int
 }
 
-// keyMapMemoryDivisor is the ratio of a node's memory to the size of the compaction key map.
+// keyMapMemoryDivisor sizes the map of record keys that log compaction builds. The map gets the
+// node's memory divided by this number.
 const keyMapMemoryDivisor = 16
 
-// memoryBudgetFor divides the given memory among the components. Zero means that no limit is known.
+// memoryBudgetFor divides the given memory among the node's buffers and caches. An argument of 0
+// means that no memory limit is known, and selects the default sizes.
 func memoryBudgetFor(bytes int64) memoryBudget {
 	if bytes <= 0 || bytes >= fullBudgetMemoryBytes {
 		return memoryBudget{}
@@ -42,5 +50,6 @@ func memoryBudgetFor(bytes int64) memoryBudget {
 	}
 }
 
-// commitsPerMemtable is how many maximum-size commits of the log writer fit in one memtable.
+// commitsPerMemtable is how many maximum-size write batches of Raft log entries fit in one memtable
+// of the key-value store.
 const commitsPerMemtable = 4

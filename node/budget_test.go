@@ -7,7 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// The test adds up all buffers that can be full at the same time on a node with two peers.
+// The test adds up all buffers that can be full at the same time on a node with two peers. The
+// total must fit in the memory limit.
 func TestMemoryBudgetFitsLimitAndMaxMessage(t *testing.T) {
 	const mib = 1 << 20
 	if got := memoryBudgetFor(0); got != (memoryBudget{}) {

@@ -16,14 +16,15 @@ import (
 //
 //	learner -> caught up -> voter
 //
-// It tracks a replica until it is a voter. The metadata replica may remain a learner.
+// It tracks a replica until the replica is a voter. The node's replica of the metadata Raft group
+// may remain a learner permanently.
 type learnerCatchUpTracker struct {
 	reportStage       func(stage string, g raftcore.GroupID)
-	isVoter           map[raftcore.GroupID]bool // groups whose replica is a voter
+	isVoter           map[raftcore.GroupID]bool // Raft groups whose local replica is a voter
 	lastReportedStage map[raftcore.GroupID]int
-	// lastTableWithoutLearners is the last routing table in which every local replica was a voter,
-	// or nil. While the set of Raft groups matches this table, reportStageChanges has nothing to
-	// do.
+	// lastTableWithoutLearners is the latest routing table (the list of this node's replicas) in
+	// which every replica was a voter, or nil. While the node hosts the same Raft groups as in this
+	// table, reportStageChanges can return early.
 	lastTableWithoutLearners *dispatch.Table
 }
 
@@ -51,7 +52,7 @@ func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
 			continue
 		}
 		stage := catchUpStageOf(st)
-		// Report every stage that the replica has passed since the previous call.
+		// Report every catch-up stage that the new replica has reached since the previous call.
 		for p.lastReportedStage[g] < stage && (stage < len(catchUpStages)-1 || p.lastReportedStage[g] > 0 || h.Joined) {
 			p.lastReportedStage[g]++
 			p.reportStage(catchUpStages[p.lastReportedStage[g]], g)
@@ -77,22 +78,23 @@ func catchUpStageOf(st *actors.Status) int {
 	return 1
 }
 
-// caughtUpProbeError returns the result of /readyz/caught-up: the node is ready, and its voters have
-// caught up since it started.
+// caughtUpProbeError implements the /readyz/caught-up probe. It returns nil if the node is ready
+// and its voting replicas have caught up with their leaders since the node started.
 func (p *httpHandlers) caughtUpProbeError(ctx context.Context) error {
 	if err := p.registration.readinessProbeError(); err != nil {
 		return err
 	}
-	// Finish the check even if the prober gives up, so that the next probe benefits from it.
+	// Finish the check even if the HTTP client disconnects. The check remembers which replicas have
+	// caught up, which saves work for the next probe.
 	return p.catchUp.Check(context.WithoutCancel(ctx), p.rolloutCluster())
 }
 
-// stallElectionTimeoutsMax is how many election timeouts a stopping node waits for a silent peer
-// before it concludes that the peer has stopped too.
+// stallElectionTimeoutsMax is how many election timeouts may pass without a message from a peer
+// before a stopping node concludes that the peer has stopped too.
 const stallElectionTimeoutsMax = 10
 
-// rolloutCluster returns the input for the checks of a rolling restart. Call it only after the
-// actors have started.
+// rolloutCluster returns this node's view of the cluster, which package rollout uses for its safety
+// checks during a rolling restart. Call it only after the actors have started.
 func (h *sharedNodeState) rolloutCluster() *rollout.Cluster {
 	t, live := h.core.Table(), h.core.Liveness()
 	c := &rollout.Cluster{Self: h.ID(), Groups: assignedGroups(t, h.ID()), Alive: []raftcore.NodeID{h.ID()}, Status: h.grpcServices.NodeStatus}
@@ -108,8 +110,8 @@ func (h *sharedNodeState) rolloutCluster() *rollout.Cluster {
 	return c
 }
 
-// assignedGroups returns the Raft groups that have a replica on this node. It includes replicas that
-// the metadata assigns to the node, but that the node has not started yet.
+// assignedGroups returns the Raft groups that have a replica on this node. A replica counts as soon
+// as the metadata assigns it to the node, even if the node has not started it yet.
 func assignedGroups(t *dispatch.Table, self raftcore.NodeID) []raftcore.GroupID {
 	groups := slices.Clone(t.Groups())
 	t.Meta.Groups(func(g metadata.Group) bool {

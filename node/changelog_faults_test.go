@@ -22,7 +22,8 @@ import (
 // bring the key back.
 func TestChangelogKeepsKeyDeletedAfterOutage(t *testing.T) {
 	t.Parallel()
-	// Only a leader keeps Raft entries for a lagging member, so an election would force a snapshot.
+	// The leaders must not change. Only the current leader retains the Raft log entries that a
+	// lagging replica needs, so after an election the replica could catch up only from a snapshot.
 	c := newProxiedCluster(t, func(c *proxiedCluster) { c.configureNode = withStableLeaders })
 	byLog, bySnapshot := newChangelog(t, c, "by-log", 3), newChangelog(t, c, "by-snapshot", 3)
 	forBoth := func(f func(*changelog)) { f(byLog); f(bySnapshot) }
@@ -37,7 +38,8 @@ func TestChangelogKeepsKeyDeletedAfterOutage(t *testing.T) {
 	c.stopNode(down)
 	forBoth(func(l *changelog) { l.put("deleted", "changed=2") })
 	forBoth(func(l *changelog) { l.awaitCompacted(2) })
-	// The leader stops keeping entries for a member once they outweigh a snapshot.
+	// Force a snapshot by writing 2 MiB. The leader drops the log entries that a lagging replica
+	// needs once they are larger than a snapshot would be.
 	bySnapshot.put("changed="+strings.Repeat("x", 2<<20), "changed=3")
 	bySnapshot.awaitCompacted(2)
 	leader := bySnapshot.leader()
@@ -66,13 +68,15 @@ func TestChangelogSurvivesDisasterRecovery(t *testing.T) {
 	l.awaitCompacted(1)
 }
 
-// awaitFirstPackTruncated waits until a node's Raft log starts after the entry of the first pack.
+// awaitFirstPackTruncated waits until a node has truncated its Raft log past the first pack (a Raft
+// entry of compacted records).
 func (l *changelog) awaitFirstPackTruncated(id raftcore.NodeID) {
 	l.t.Helper()
 	testkit.Eventually(l.t, "the Raft log starts after the pack", func() bool { return l.cluster.replicaStatus(id, l.group).FirstIndex > l.replica(id).firstPack })
 }
 
-// The subtests share a cluster, and each has its own topic.
+// TestChangelog runs end-to-end scenarios on compacted topics. The subtests share a cluster, and
+// each has its own topic.
 func TestChangelog(t *testing.T) {
 	t.Parallel()
 	c := newProxiedCluster(t, func(c *proxiedCluster) {
@@ -147,7 +151,8 @@ func testChangelogUndelete(t *testing.T, c *proxiedCluster) {
 	recreated.wantSurvivorsReadable()
 }
 
-// The command that moves the largest batch into a pack is larger than any append.
+// Compaction must handle a record batch of the maximum size. It copies the batch into a pack (a
+// Raft entry of compacted records), and the command for that is larger than any client append.
 func testChangelogLargestBatch(t *testing.T, c *proxiedCluster) {
 	l := newChangelog(t, c, "largest", 3)
 	value := strings.Repeat("x", appendBytesMax/3)
@@ -163,8 +168,8 @@ func testChangelogLargestBatch(t *testing.T, c *proxiedCluster) {
 	l.wantSurvivorsReadable()
 }
 
-// awaitTwoPasses waits until another topic has been compacted twice. A pass that is due on any
-// other partition has had time to start by then.
+// awaitTwoPasses creates a new topic with the given name and waits until it has been compacted
+// twice. By then, any compaction that was due on another partition has had time to start.
 func awaitTwoPasses(t *testing.T, c *proxiedCluster, name string) {
 	l := newChangelog(t, c, name, 3)
 	for range 2 {
@@ -173,7 +178,8 @@ func awaitTwoPasses(t *testing.T, c *proxiedCluster, name string) {
 	}
 }
 
-// The last record is an expired tombstone that cannot be removed. It must not cause more passes.
+// Compaction never removes the last record of a partition, even if it is an expired tombstone. Such
+// a tombstone must not cause the idle partition to be compacted again and again.
 func testChangelogQuiesces(t *testing.T, c *proxiedCluster) {
 	l := newChangelog(t, c, "idle", 3)
 	l.put("a=1", "a")
@@ -198,8 +204,8 @@ func testChangelogPolicyChange(t *testing.T, c *proxiedCluster) {
 	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: l.name},
 		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("delete")}}})
 	must(t, errors.Join(err, conn.Close()))
-	// A compaction command that was proposed before the change still completes. It precedes this
-	// append in the Raft log.
+	// Wait for any compaction command that was proposed before the policy change. Such a command
+	// precedes the following append in the Raft log, so it is applied first.
 	l.put("b=1")
 	testkit.Eventually(t, "node 1 has stored the append", func() bool { return l.replica(1).endOffset == l.endOffset })
 	before := l.replica(1).CompactionState

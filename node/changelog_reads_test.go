@@ -28,7 +28,8 @@ func openClientWithReadHook(t *testing.T, c *proxiedCluster, wrap func(grpc.Clie
 	return openClient(t, client.Config{Addrs: clientAddrs(c.testCluster), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(intercept)}})
 }
 
-// breakingStream delivers one response. It then calls beforeBreak and fails.
+// breakingStream is a gRPC stream that simulates a broken connection. It delivers one response, and
+// then calls beforeBreak and fails.
 type breakingStream struct {
 	grpc.ClientStream
 	beforeBreak func()
@@ -84,7 +85,8 @@ func testChangelogReader(t *testing.T, c *proxiedCluster) {
 	}
 }
 
-// A key is overwritten and compacted after a Consumer has joined, but before its first read.
+// A key is overwritten and compacted after a Consumer has joined its consumer group, but before its
+// first read. The Consumer must still get the key's latest value.
 func testChangelogConsumer(t *testing.T, c *proxiedCluster) {
 	l := newChangelog(t, c, "consumer", 3)
 	l.put("a=1", "b=1")
@@ -122,7 +124,8 @@ func testChangelogConsumer(t *testing.T, c *proxiedCluster) {
 	if p.GetCommitted() != 4 || p.GetLag() != 0 {
 		t.Errorf("at the end: %v", p)
 	}
-	// An offset in a gap is valid, and its lag is measured from the next record.
+	// Committing an offset whose record was compacted away is valid. The time lag is then measured
+	// from the next remaining record.
 	must(t, c.client.CommitOffsets(c.ctx, "g", &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Offset: 0}))
 	if p = position(); p.GetLag() != 4 || p.GetLagMs() <= 0 {
 		t.Errorf("in a gap: %v", p)

@@ -22,8 +22,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// changelog is a topic with one partition that compacts records and expires tombstones as soon as
-// possible. It tracks the records that must survive.
+// changelog is a test topic with one partition, configured to compact records and expire tombstones
+// as soon as possible. It tracks the records that must survive compaction.
 type changelog struct {
 	t           *testing.T
 	ctx         context.Context
@@ -34,8 +34,9 @@ type changelog struct {
 	endOffset   int64
 }
 
-// withStableLeaders sets an election timeout that outlasts a stall of a busy machine. Leaders still
-// check for compaction about once a second.
+// withStableLeaders raises the election timeout, so that a pause on a busy test machine does not
+// cause an election. This also slows the ticks, so it lowers retentionCheckTicks: leaders still
+// check about once a second whether compaction is due.
 func withStableLeaders(cfg *Config) { cfg.ElectionTimeout, cfg.retentionCheckTicks = 3*time.Second, 3 }
 
 func newChangelog(t *testing.T, c *proxiedCluster, name string, replicas uint32) *changelog {
@@ -104,7 +105,7 @@ func formatChanges(records []client.Record) string {
 	return strings.Join(text, " ")
 }
 
-// storedReplica is the state of a partition in one node's store.
+// storedReplica is the state of a partition as read from one node's key-value store.
 type storedReplica struct {
 	partition.CompactionState
 	records       string
@@ -142,7 +143,8 @@ func (l *changelog) replica(id raftcore.NodeID) storedReplica {
 	return s
 }
 
-// awaitCompacted waits until the given number of running nodes store exactly the survivors.
+// awaitCompacted waits until at least the given number of running nodes have compacted the
+// partition. Each of those nodes must store exactly the records that should survive compaction.
 func (l *changelog) awaitCompacted(replicas int) {
 	l.t.Helper()
 	want := l.survivors()
@@ -189,7 +191,8 @@ func (l *changelog) wantSurvivorsReadable() {
 	}
 }
 
-// moveLeaderTo makes a node the leader, and checks that it serves the survivors and compacts.
+// moveLeaderTo transfers the partition's leadership to a node. It checks that the new leader serves
+// the records that survived compaction, and that compaction continues.
 func (l *changelog) moveLeaderTo(id raftcore.NodeID) {
 	l.t.Helper()
 	_, err := l.cluster.client.TransferLeader(l.ctx, l.name, 0, uint64(id))

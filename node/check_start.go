@@ -19,13 +19,14 @@ import (
 )
 
 // CheckStart returns a [*UsageError] that lists the problems that would make [Start] fail on this
-// machine, or nil. After [Config.Validate], it checks the open file limit, the audit log, the listen
-// addresses, the data directory and the trace exporter. It does not contact other nodes.
+// machine, or nil. After [Config.Validate], it checks the open file limit, the audit log, the
+// listen addresses, the data directory and the trace exporter. It does not contact other nodes.
 //
-// CheckStart changes no file and takes no lock. It binds each listen address for a moment. If a
-// node is running on DataDir, CheckStart checks whether c would work after that node has stopped.
-// That node must run in another process, because the check would release this process's lock on
-// the store.
+// CheckStart changes no file and takes no lock. It binds each listen address for a moment.
+//
+// If a node is running on DataDir, CheckStart checks whether c would work after that node has
+// stopped. Do not call CheckStart in the process that runs that node, because the check would
+// release the process's file lock on the data.
 func (c *Config) CheckStart(ctx context.Context) error {
 	if err := c.Validate(); err != nil {
 		return err
@@ -98,7 +99,8 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 		return isRunning, err
 	}
 	if isRunning {
-		// The store of a running node cannot be read, but the start record holds its identity.
+		// The running node has locked its key-value store, so read its identity from the separate
+		// file that it wrote at startup (the start record).
 		last, ok := readStartRecord(c.DataDir)
 		if !ok {
 			return true, nil
@@ -111,7 +113,8 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 	return false, cmp.Or(hostcheck.WritableFile(lockFile), c.checkStoppedStore())
 }
 
-// checkStoppedStore opens the store as Start does, but keeps all writes in memory.
+// checkStoppedStore checks that the key-value store of a stopped node can be opened and that its
+// identity and metadata are valid. It opens the store as Start does, but changes nothing on disk.
 func (c *Config) checkStoppedStore() (err error) {
 	kv, err := store.OpenReadOnly(store.PebbleOptions{Dir: filepath.Join(c.DataDir, storeDir), JournalDir: filepath.Join(c.DataDir, journalDir), ReadWithoutLock: true})
 	if err != nil {
@@ -125,13 +128,15 @@ func (c *Config) checkStoppedStore() (err error) {
 	return checkMetadataIntact(kv, self.NodeID)
 }
 
-// checkIdentity takes the results of resolveIdentity. It returns err, or an error if the peer
-// certificate is for a different node than self.
+// checkIdentity verifies that the peer TLS certificate is not for a different node than self. Its
+// arguments are the results of resolveIdentity or loadIdentity. If err is not nil, checkIdentity
+// returns it unchanged.
 func (c *Config) checkIdentity(self store.Node, err error) error {
 	if err != nil || self.NodeID == 0 {
 		return err
 	}
-	certs, _ := c.loadCerts(new(certCounters)) // Validate has reported the problems
+	// Ignore problems with the files: Validate has already reported them.
+	certs, _ := c.loadCerts(new(certCounters))
 	return certs.peer.Own(uint64(self.NodeID))
 }
 
@@ -177,8 +182,9 @@ func listenAddrsOverlap(a, b string) bool {
 	return errX == nil && errY == nil && x.Port != 0 && x.Port == y.Port && (x.IP.Equal(y.IP) || isWildcardAddr(a) || isWildcardAddr(b))
 }
 
-// checkTraceExporter creates and closes the OTLP exporter, which also depends on the OTEL_*
-// environment variables. The exporter connects only when it has spans to send.
+// checkTraceExporter validates the tracing settings, including the OTEL_* environment variables, by
+// creating and closing the OTLP exporter. This opens no connection, because the exporter has no
+// spans to send.
 func (c *Config) checkTraceExporter(ctx context.Context) error {
 	if c.Tracing.Exporter != nil {
 		return nil

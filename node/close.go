@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// ErrStoreInUse is returned by [Node.Close] when a read or write is still blocked on a failed
-// store.
+// ErrStoreInUse is returned by [Node.Close] if the node's storage has failed and a disk read or
+// write is still blocked.
 var ErrStoreInUse = errors.New("cannot close the node's storage: a disk read or write has not finished")
 
-// Close stops the node's services, connections, actors and store, in that order. Requests in
-// progress end, and the node no longer uses Config.KV afterward. Close does not transfer
+// Close stops the node's services, connections, actors and key-value store, in that order. Requests
+// in progress end, and the node no longer uses Config.KV afterward. Close does not transfer
 // leadership; call [Node.Handover] first.
 //
-// After a storage failure, Close leaves the node's own store open. It returns [ErrStoreInUse] if a
-// read or write on that store does not return in time.
+// After a storage failure, Close does not close the key-value store that the node opened in
+// DataDir. It returns [ErrStoreInUse] if a read or write on that store does not return in time.
 func (n *Node) Close() error {
 	n.closeOnce.Do(func() { n.closeErr = n.close() })
 	return n.closeErr
@@ -40,8 +40,8 @@ func (n *Node) close() error {
 	go func() { ended <- errors.Join(n.closeServers(), n.stopActors()) }()
 	var storage *StorageError
 	if errors.As(n.Err(), &storage) {
-		// Wait with a timeout, because the log writer or a request handler may be blocked forever
-		// on the failed store.
+		// Wait with a timeout, because the Raft log writer or a request handler may be blocked
+		// forever in I/O on the failed storage.
 		select {
 		case err := <-ended:
 			errs = append(errs, err)
@@ -62,8 +62,8 @@ func (n *Node) close() error {
 	return errors.Join(append(errs, n.closeListeners())...)
 }
 
-// closeAfterStoreFailureTimeout bounds how long Close waits for goroutines that may hang on a
-// failed store.
+// closeAfterStoreFailureTimeout bounds how long Close waits, after a storage failure, for
+// goroutines that may be stuck in disk I/O.
 const closeAfterStoreFailureTimeout = 3 * time.Second
 
 func (n *Node) stopActors() error {

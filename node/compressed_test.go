@@ -16,7 +16,8 @@ import (
 
 func TestGzipClientAppendsAndReads(t *testing.T) {
 	t.Parallel()
-	// This many requests would get the client blocked if the node counted gzip as abuse.
+	// A node blocks clients that send many abusive requests. This many gzip requests would trigger
+	// the block if the node wrongly counted them as abusive.
 	const records = 200
 	n := startNode(t)
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}, DialOptions: []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name))}})

@@ -26,8 +26,9 @@ import (
 )
 
 // Limits of a node. The size limits must satisfy recordBytesMaxDefault < appendBytesMax <=
-// entryBytesMax. An entry must also fit in a transport frame, and a frame in a gRPC message
-// (invariant 2 in docs/invariants.md). Validate checks the configurable limits.
+// entryBytesMax. A Raft entry must also fit in a transport frame (a batch of Raft messages to one
+// peer), and a frame must fit in a gRPC message (invariant 2 in docs/invariants.md). Validate
+// checks the configurable limits.
 const (
 	recordBytesMaxDefault    = 4 << 20
 	recordBytesMaxUpperBound = 7 << 20
@@ -41,8 +42,10 @@ const (
 	replaceAfterDefault      = 5 * time.Minute
 	rebalanceAfterDefault    = 5 * time.Minute
 	joinAddrsMax             = 16
-	electionTicks            = 10 // ticks, and thus heartbeats, per election timeout
-	bootstrapNodesMax        = 5  // every bootstrap node is a metadata group voter
+	// Clock ticks per election timeout; a leader sends one heartbeat per tick.
+	electionTicks = 10
+	// Equals the maximum voters of the metadata Raft group, in which every bootstrap node votes.
+	bootstrapNodesMax = 5
 )
 
 // Config configures a node. [Start] reads the fields once; later changes have no effect.
@@ -77,16 +80,17 @@ type Config struct {
 	BootstrapOrJoin bool
 	// Join lists peer or client addresses of members of an existing cluster. A node with an empty
 	// data directory joins that cluster, which assigns the node ID. A node that already has data
-	// uses Join only while it knows no metadata leader: it probes the peer addresses to find nodes
-	// whose addresses have changed.
+	// uses Join only while it does not know the leader of the metadata Raft group. It then probes
+	// the listed peer addresses to find nodes whose addresses have changed.
 	Join []string
-	// ReplaceAfter is how long a node must be unreachable, or a replica failed, before the
-	// controller moves the affected replicas to other nodes. A shorter time restores the
-	// replication factor sooner but copies more data unnecessarily during short outages. The
-	// default is 5 minutes. A negative value disables replacement.
+	// ReplaceAfter is how long the controller waits before it moves the replicas of an unreachable
+	// node to other nodes. The same wait applies to a single failed replica. A shorter time
+	// restores the replication factor sooner but copies more data unnecessarily during short
+	// outages. The default is 5 minutes. A negative value disables replacement.
 	ReplaceAfter time.Duration
-	// RebalanceAfter is how long no node must have joined, restarted, gone down or come back before
-	// the controller starts automatic replica moves. The default is 5 minutes.
+	// RebalanceAfter is how long the set of nodes must be stable before the controller starts
+	// automatic replica moves. The wait starts over whenever a node joins, restarts, goes down or
+	// comes back. The default is 5 minutes.
 	RebalanceAfter time.Duration
 	// Rack is the name of the node's rack or availability zone, in UTF-8. The replicas of a
 	// partition are spread across racks. All nodes with an empty Rack count as one rack.
@@ -103,19 +107,19 @@ type Config struct {
 	// start of the leader's log. A higher rate fills replicas sooner and leaves less bandwidth for
 	// clients. The default is 64 MiB.
 	SnapshotBytesPerSecond int
-	// CompactionBytesPerSecond limits the rate at which the node writes compacted records, over all
-	// partitions that it leads. The records are replicated, so the rate also costs bandwidth on the
-	// followers. The default is 32 MiB.
+	// CompactionBytesPerSecond limits the total rate at which the node rewrites records for log
+	// compaction, in all partitions that it leads. The rewritten records are replicated, so they
+	// also use bandwidth on the followers. The default is 32 MiB.
 	CompactionBytesPerSecond int
 	// ClientConnectionsMax is the maximum number of connections to ClientAddr. One remote address
 	// may use at most three quarters of them. Each connection costs up to 128 KiB of memory and one
 	// file descriptor. The default is as many as fit in an eighth of the memory and half of the
 	// open file limit.
 	ClientConnectionsMax int
-	// MemoryBytes is the node's share of the process's memory. Below 4 GiB the node shrinks its
-	// buffers and caches, and rejects requests that do not fit with OVERLOADED. Values of 4 GiB or
-	// more, and 0 (no known limit), select the full sizes. The node does not limit the Go heap; use
-	// [runtime/debug.SetMemoryLimit] for that.
+	// MemoryBytes is how much of the process's memory the node may use. Below 4 GiB the node
+	// shrinks its buffers and caches, and rejects requests that do not fit with the error
+	// OVERLOADED. Values of 4 GiB or more, and 0 (no known limit), select the full sizes. The node
+	// does not limit the Go heap; use [runtime/debug.SetMemoryLimit] for that.
 	MemoryBytes int64
 	// ClientTLS names the certificate that the node presents on its client address, and when it
 	// connects to the client addresses of other nodes. If a CA is set, clients must present a
@@ -125,9 +129,10 @@ type Config struct {
 	// PeerTLS names the certificate for the peer address. Peer connections use mutual TLS, so a CA
 	// is required. The zero value means plaintext.
 	PeerTLS tlsfiles.Paths
-	// Authorization bootstraps a new cluster with authorization enabled. In an existing cluster it
-	// enforces ACLs on this node even if authorization is disabled cluster-wide; use "mrctl cluster
-	// authorization" to change all nodes. Authorization requires Admins.
+	// Authorization enables ACL checks, and requires Admins. A new cluster is bootstrapped with
+	// authorization enabled. In an existing cluster, only this node is affected: it enforces ACLs
+	// even if authorization is disabled cluster-wide. Use "mrctl cluster authorization" to change
+	// all nodes.
 	Authorization bool
 	// Admins lists the super users, which bypass ACLs, as User:NAME. NAME is a user name or the
 	// common name of a client certificate. Use the same list on all nodes.
@@ -138,8 +143,8 @@ type Config struct {
 	// AuditLog is the path of the audit log. The node appends one JSON line for each denied request
 	// and each administrative action. An empty path disables the audit log.
 	AuditLog string
-	// MetricsOpen serves /metrics without authentication even when authorization is enabled.
-	// Metrics contain the names of topics and consumer groups.
+	// MetricsOpen serves /metrics without authentication even when authorization is enabled. This
+	// exposes the names of topics and consumer groups.
 	MetricsOpen bool
 	// OAuth configures the identity provider whose tokens Kafka clients may use to authenticate
 	// (SASL/OAUTHBEARER). The zero value accepts no tokens.
@@ -155,24 +160,25 @@ type Config struct {
 	// address can then impersonate a node.
 	Insecure bool
 	// LagInterval is how often the node measures the lag of the consumer groups that it
-	// coordinates, for metrics and health checks. The node reports a cause for the lag after six
-	// measurements. A shorter interval costs more when there are many consumer groups. The default
-	// is 10 seconds.
+	// coordinates, for metrics and health checks. The node needs six measurements before it can
+	// diagnose why a consumer group lags. A shorter interval costs more when there are many
+	// consumer groups. The default is 10 seconds.
 	LagInterval time.Duration
 	// ConsumerSessionTimeout is how long a member of a consumer group may miss heartbeats before it
-	// is removed. It applies to groups whose partitions the coordinator assigns: Go client groups
-	// and groups that use Kafka's consumer protocol. Use the same value on all nodes, from 6
-	// seconds to 30 minutes. The default is 45 seconds.
+	// is removed. It applies to consumer groups with server-side assignment, which are those that
+	// use the Go client or Kafka's "consumer" rebalance protocol. Use the same value on all nodes,
+	// from 6 seconds to 30 minutes. The default is 45 seconds.
 	ConsumerSessionTimeout time.Duration
 	// Version is the build version that the node reports. The default is "devel".
 	Version string
 	// StartSettings is text that describes how the node was started. It must not contain secrets.
-	// From cluster version 8 on, the node stores it in DataDir; see [StartSettingsOffline].
+	// If the cluster version is 8 or higher, the node stores the text in DataDir; see
+	// [StartSettingsOffline].
 	StartSettings string
 	// Tracing configures trace sampling and export. Set Ratio, Endpoint, Exporter and RingSpansMax;
-	// the node fills in its own identity. The zero value traces rare events and requests that the
-	// caller has sampled, and exports spans only if the OTEL_* environment variables configure an
-	// exporter.
+	// the node fills in its own identity. With the zero value, the node traces only rare events and
+	// the requests that a client has already sampled. It then exports spans only if the OTEL_*
+	// environment variables configure an exporter.
 	Tracing tracing.Config
 	// Logger receives the node's log. If Logger is nil, the log is discarded. The handler must not
 	// block, because that would block the node.
@@ -185,8 +191,8 @@ type Config struct {
 	// open.
 	KV store.KV
 	// FreeSpace returns the available and total bytes of the disk that holds dir. If FreeSpace is
-	// nil, the node queries the operating system for DataDir, or does not monitor disk space when
-	// KV is set.
+	// nil, the node asks the operating system about DataDir. If FreeSpace is nil and KV is set, the
+	// node does not monitor disk space.
 	FreeSpace func(dir string) (free, total uint64, err error)
 	// Dispatcher, if set, runs all actors. By default partition replicas share a small worker pool
 	// and every other actor gets its own goroutine.
@@ -194,8 +200,11 @@ type Config struct {
 
 	// isClientCertOptional reports whether TLS clients may connect without a certificate.
 	isClientCertOptional func() bool
-	metadataLogRetention actors.Keep // overridden by tests; zero means the default
-	// raftGroupSeriesLimit overrides raftGroupSeriesMax in tests, unless it is 0.
+	// metadataLogRetention lets tests limit how much of the metadata Raft log is retained. Zero
+	// selects the default.
+	metadataLogRetention actors.Keep
+	// raftGroupSeriesLimit lets tests override raftGroupSeriesMax, the limit on per-Raft-group
+	// metric series. Zero selects the default.
 	raftGroupSeriesLimit int
 	retentionCheckTicks  int // ticks between retention checks, for tests; 0 means the default
 }
@@ -439,8 +448,8 @@ func parseStoredPeers(s string) (map[raftcore.NodeID]string, error) {
 	return ParseBootstrap(s)
 }
 
-// hashBootstrapList returns the hash that identifies a bootstrap set in Probe responses, or nil for
-// an empty set.
+// hashBootstrapList returns the hash of a --bootstrap node list, or nil for an empty list. Nodes
+// exchange the hash in Probe responses to check that they have the same list.
 func hashBootstrapList(set string) []byte {
 	if set == "" {
 		return nil
