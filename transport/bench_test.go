@@ -57,10 +57,12 @@ func BenchmarkOutboxAddAndTake(b *testing.B) {
 	}
 }
 
-// BenchmarkStreamOf1KiB keeps at most 4,096 envelopes of 1 KiB in flight between two transports.
+// BenchmarkStreamOf1KiB streams Raft messages of 1 KiB between two transports, with at most 4,096
+// in flight.
 func BenchmarkStreamOf1KiB(b *testing.B) { benchmarkStream(b, 4096, 1<<10) }
 
-// BenchmarkStreamOf64KiB uses entries of the size that producers with full batches create.
+// BenchmarkStreamOf64KiB sends 64 KiB Raft entries, the size that results when producers fill their
+// batches.
 func BenchmarkStreamOf64KiB(b *testing.B) { benchmarkStream(b, 64, 64<<10) }
 
 func benchmarkStream(b *testing.B, window, size int) {

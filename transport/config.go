@@ -22,12 +22,15 @@ type Identity struct {
 	StoreID string
 	// Node is the node ID.
 	Node uint64
-	// BootHistory holds the node's start count and the random boot ID of this run.
+	// BootHistory identifies this run of the node's process. It holds the number of times that the
+	// node has started, and the random ID (boot ID) generated for this start.
 	BootHistory lineage.Start
-	// SupportedClusterVersion is the latest cluster version that this build supports.
+	// SupportedClusterVersion is the highest cluster version (version of the storage and
+	// replication formats) that this build supports.
 	SupportedClusterVersion uint32
-	// DisasterRecoveryCount counts the disaster recoveries of the cluster, up to the latest one
-	// that included this data directory. It is 0 if there was none.
+	// DisasterRecoveryCount is the number of disaster recoveries that the cluster had been through
+	// when this data directory last took part in one. It is 0 if the directory has never taken part
+	// in one.
 	DisasterRecoveryCount uint64
 }
 
@@ -35,18 +38,21 @@ type Identity struct {
 // the transport's goroutines. They must return quickly, because a slow Frame call stalls the
 // sender.
 //
-// Frames from one node are delivered one at a time and in order. The exception is a frame with only
-// control messages, which may be delivered concurrently with another frame.
+// Frames from one node are delivered one at a time and in order. The exception is a frame that
+// holds only control messages (notices such as "unknown Raft group"), which may be delivered
+// concurrently with another frame.
 type Receiver interface {
-	// Frame delivers a frame sent by node from. The receiver owns the frame afterwards. The frame's
-	// header has been validated, but the contents of its envelopes have not.
+	// Frame delivers a frame and the ID of the node that sent it. The receiver owns the frame
+	// afterwards. The frame's header has been validated, but the contents of its envelopes (Raft
+	// messages) have not.
 	Frame(from uint64, f *raftv1.Frame)
-	// Lost reports the Raft groups for which an append message to node may have been lost. A group
-	// is reported once per lost connection, and once per burst of drops from a full queue.
+	// Lost reports the Raft groups whose append messages to the given node may have been lost. Each
+	// Raft group is reported once per lost connection, and once per burst of messages dropped from
+	// a full queue.
 	Lost(node uint64, groups []uint64)
-	// Gone reports that the process of node has exited: its Exchange stream broke and its address
-	// refuses connections. Gone is called once per lost stream. It can be a false alarm if the node
-	// has only closed its listener.
+	// Gone reports that the given peer's process has exited: the gRPC stream to the peer broke, and
+	// its address refuses connections. Gone is called once per lost stream. It can be a false alarm
+	// if the peer has only closed its listener.
 	Gone(node uint64)
 }
 
@@ -61,9 +67,9 @@ type RPCHandler interface {
 	InstallSnapshot(context.Context, *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error)
 }
 
-// RegisteredNode is what the cluster metadata records about a node. BootHistory is the node's
-// latest process start, without the earlier boot IDs. StoreID identifies its data directory, and is
-// empty if unknown.
+// RegisteredNode is what the cluster metadata records about a node. BootHistory holds the start
+// count and the random boot ID of the node's latest process start; it omits the boot IDs of earlier
+// starts. StoreID identifies the node's data directory, and is empty if unknown.
 type RegisteredNode struct {
 	BootHistory lineage.Start
 	StoreID     string
@@ -72,7 +78,8 @@ type RegisteredNode struct {
 // NodeLookupFunc looks up a node in the cluster metadata. It must not block.
 type NodeLookupFunc func(node uint64) (r RegisteredNode, ok bool)
 
-// Config holds the settings that a Transport needs before the node has an Identity.
+// Config holds the settings of a Transport. The node's Identity is not among them, because the
+// transport listens before the node has one; it is passed to Start.
 type Config struct {
 	// Listener listens on the peer address. It is required, and the transport closes it. gRPC
 	// reflection is enabled if it is a loopback address.
@@ -82,9 +89,10 @@ type Config struct {
 	// LookupNode looks up a node in the cluster metadata, to validate its handshake. By default, a
 	// handshake is only compared with the earlier handshakes that this process has seen.
 	LookupNode NodeLookupFunc
-	// OnExcludedByRecovery is called when a peer reports that the cluster went through a disaster
-	// recovery without this node's data directory. This node must then stop and never use that
-	// directory again. The function must not block. By default the report is ignored.
+	// OnExcludedByRecovery is called when a peer reports that an operator has rebuilt the cluster
+	// in a disaster recovery and left out this node's data directory. This node must then stop and
+	// never use that directory again. The function must not block. By default the report is
+	// ignored.
 	OnExcludedByRecovery func(node uint64)
 	// TLS holds the certificates for inbound and outbound peer connections; nil means plaintext.
 	TLS *tlsfiles.Files
@@ -115,14 +123,16 @@ type Config struct {
 	// network bandwidth for other work.
 	SnapshotBytesPerSecond int
 	// SnapshotStallTimeout is how long a snapshot stream may make no progress before either side
-	// ends it; the default is 30 s. If SnapshotsMax is reached, a snapshot for another node can
-	// evict a transfer that has stalled for a sixth of this time.
+	// ends it; the default is 30 s. A transfer that has stalled for a sixth of this time can also
+	// be canceled to make space: that happens when SnapshotsMax is reached and a snapshot must be
+	// sent to a different node.
 	SnapshotStallTimeout time.Duration
 	// HandshakeTimeout limits the duration of a handshake on both sides; the default is 5 s.
 	HandshakeTimeout time.Duration
 }
 
-// FrameBytesMax returns the size of the largest frame that this configuration sends or accepts.
+// FrameBytesMax returns the size of the largest frame (batch of Raft messages) that a transport
+// with this configuration sends or accepts.
 func (c *Config) FrameBytesMax() int {
 	return c.EnvelopeBytesMax + frameTargetBytes + bulkEnvelopeBytesMin + frameOverheadBytes
 }

@@ -49,8 +49,8 @@ func countedDial(dial func(context.Context, string) (net.Conn, error), c *Counte
 	}
 }
 
-// oneTimeSignal is a one-time signal that many goroutines can wait for. It may be closed more than
-// once.
+// oneTimeSignal is a one-time event that many goroutines can wait for. Unlike a channel, it may be
+// closed more than once.
 type oneTimeSignal struct {
 	done   chan struct{}
 	closed atomic.Bool

@@ -8,8 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// Counters holds the counters of a Transport or an InprocNetwork. An envelope is one Raft message.
-// Heartbeats are not counted as sent or received envelopes, but are counted as dropped ones.
+// Counters holds the counters of a Transport or an InprocNetwork. An envelope is one Raft message,
+// and a frame is a batch of messages. EnvelopesSent and EnvelopesReceived exclude heartbeats, but
+// the counts of dropped envelopes include them.
 type Counters struct {
 	FramesSent, FramesReceived                    atomic.Uint64
 	EnvelopesSent, EnvelopesReceived              atomic.Uint64
@@ -122,7 +123,8 @@ func (c *Counters) EachHistogram(f func(name, label, value, help string, r measu
 	f("transport_frame_envelopes", "", "", "Number of Raft messages in each batch sent to a peer, excluding heartbeats. Only batches with at least one such message are measured.", c.EnvelopesPerFrame.Read())
 }
 
-// EnvelopesDropped returns the number of envelopes and heartbeats dropped for reason f.
+// EnvelopesDropped returns the number of Raft messages, including heartbeats, that were dropped for
+// reason f.
 func (c *Counters) EnvelopesDropped(f QueueOutcome) uint64 { return c.envelopesDropped[f].Load() }
 
 // RejectionCount returns the number of handshakes, frames and unary calls rejected with err.

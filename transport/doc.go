@@ -1,31 +1,32 @@
 // Package transport implements the peer protocol between nodes. Each pair of nodes uses one
-// connection per direction, which carries the Raft messages of all groups, batched into frames.
+// connection per direction, which carries the messages of all Raft groups, batched into frames.
 //
-// An envelope is one Raft message with its group and replica IDs. A frame is a batch of envelopes,
-// heartbeats, control messages (non-Raft messages about a group) and at most one node status
-// report.
+// An envelope is one Raft message with its Raft group ID and replica IDs. A frame is a batch of
+// envelopes, heartbeats, control messages (messages that are not part of the Raft protocol) and at
+// most one node status report.
 //
-// The transport does not validate the contents of envelopes (raftcore does) and does not know which
-// groups exist (router does). It does not retry or guarantee delivery: a frame may be lost with its
-// connection, and a message that does not fit in the queue is dropped and counted by reason. Lost
-// appends are reported to the Receiver (invariant 21). Invariant numbers refer to
-// docs/invariants.md.
+// The transport does not validate the contents of envelopes (package raftcore does) and does not
+// know which Raft groups exist (package router does). It does not retry or guarantee delivery: a
+// frame may be lost with its connection, and a message that does not fit in the queue is dropped
+// and counted by reason. Lost append messages are reported to the Receiver (invariant 21).
+// Invariant numbers refer to docs/invariants.md.
 //
 // # Streams
 //
-// Each node opens one Exchange stream to each peer and sends its frames as the requests. The server
-// responds with its handshake. After that it sends only control messages, and only while its own
-// stream to that node is disconnected. Two nodes therefore have two streams, each with one writer
-// of frames, and need not agree on which of them dials.
+// Each node opens one Exchange stream (a bidirectional gRPC call) to each peer and sends its frames
+// as the requests. The peer responds with its handshake. After that, the peer sends only control
+// messages on this stream, and only while its own stream to the node is disconnected. Two nodes
+// therefore have two streams, each with one writer of frames, and need not agree on which of them
+// dials.
 //
 //	Send -> queue (Outbox) -> peer.run: connect, handshake, send frames; back off on failure
 //	Exchange -> inboundStream.serve: handshake -> inboundStream.readFrames -> Receiver.Frame
 //
-// The first envelope after a flush wakes the sender goroutine, which yields once so that other
-// runnable goroutines can add their envelopes. Envelopes that arrive while it marshals and writes
-// go into the next frame. An envelope costs one lock acquisition, no goroutine and no timer. Only
-// SendLater delays a message, by at most deferredSendDelay. It is used for commit index updates,
-// which the group's next append carries anyway.
+// The first envelope in an empty queue wakes the sender goroutine, which yields once so that other
+// runnable goroutines can add their envelopes. Envelopes that arrive while the sender marshals and
+// writes go into the next frame. An envelope costs one lock acquisition, no goroutine and no timer.
+// Only SendLater delays a message, by at most deferredSendDelay. It is used for commit index
+// updates, because the Raft group's next append carries the commit index anyway.
 //
 // # Queueing
 //
@@ -53,26 +54,27 @@
 // sides of a stream. It rejects a handshake that has:
 //
 //   - a different cluster ID or the wrong node ID;
-//   - a store ID other than the one in the cluster metadata or in an earlier handshake;
-//   - a lower start number than the metadata or an earlier handshake;
-//   - a start that does not descend from the known one, which indicates a copied data directory
-//     (see package lineage).
+//   - a store ID (the ID of the data directory) other than the one in the cluster metadata or in an
+//     earlier handshake;
+//   - a lower start number (count of process starts) than the metadata or an earlier handshake;
+//   - a list of recent boot IDs (one random ID per start) that lacks the last known one, which
+//     indicates a copied data directory (see package lineage).
 //
 // The header of every frame must equal the header of the handshake. A node's new stream ends its
-// old one, and delivers no frame until the old one has delivered its last. A unary call is
+// old one, and delivers no frame until the old stream has delivered its last frame. A unary call is
 // validated in the same way but is not recorded. It fails with ABORTED while another incarnation of
 // the node has a stream open (invariant 20). Without TLS, these identities are unauthenticated and
 // only as trustworthy as the network.
 //
-// With Config.TLS, each side verifies the other's certificate. A certificate that is bound to node
-// IDs (tlsfiles.NodeIDs) is valid only for those nodes, and an unbound certificate is valid for
+// With Config.TLS, each side verifies the other's certificate. A certificate that names node IDs
+// (tlsfiles.NodeIDs) is valid only for those nodes, and a certificate that names none is valid for
 // every node. The client requires a certificate that is valid for the node it dialed. The server
 // requires one that is valid for the sender of each handshake, unary call and snapshot.
 //
-// An unknown peer is a node that has no address here and is not in the cluster metadata, such as a
-// node that is joining. Only a few unknown peers may be connected at a time, and their incarnations
-// are discarded when they disconnect, so they cannot lock out other nodes. Package guard limits the
-// resources that connections use.
+// An unknown peer is a node whose address this node does not know and that is not in the cluster
+// metadata, such as a node that is joining. Only a few unknown peers may be connected at a time,
+// and their incarnations are discarded when they disconnect, so they cannot lock out other nodes.
+// Package guard limits the resources that connections use.
 //
 // # Snapshots
 //

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Errors that reject a peer's handshake or the header of a unary RPC. See invariants 19 and 20 in
-// docs/invariants.md.
+// These errors reject a peer's handshake or the header of a unary RPC. They enforce the identity
+// checks of invariants 19 and 20 in docs/invariants.md.
 var (
 	ErrMalformed            = errors.New("malformed header or handshake from a peer")
 	ErrWrongCluster         = errors.New("peer belongs to a different cluster")

@@ -32,8 +32,9 @@ func (q *fifo[T]) pop() T {
 	return v
 }
 
-// compact limits memory use. It frees the slice when the queue is empty after a large burst, and
-// reuses the popped half of a queue that never becomes empty.
+// compact limits memory use. It frees the slice if the queue is empty after a large burst. If the
+// queue is not empty and more than half of a long slice has been popped, it moves the remaining
+// items to the front.
 func (q *fifo[T]) compact() {
 	switch {
 	case q.len() == 0 && cap(q.items) > fifoRetainedCapacityMax:
@@ -79,8 +80,9 @@ func (q *coalescingQueue[K, V]) put(key K, v V) (old V, replaced bool) {
 	return old, false
 }
 
-// pop removes and returns the oldest value. It deletes keys one by one, because clearing a map that
-// was once large would cost its full capacity for every frame.
+// pop removes and returns the oldest value. It deletes that value's key from seqByKey, instead of
+// clearing the map once the queue is drained. Clearing takes time proportional to the largest size
+// that the map ever had, and the queue is drained for every frame.
 func (q *coalescingQueue[K, V]) pop() V {
 	item := q.queue.pop()
 	delete(q.seqByKey, item.key)

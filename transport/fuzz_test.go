@@ -40,9 +40,10 @@ func sampleFrame() *raftv1.Frame {
 	}
 }
 
-// FuzzExchange feeds arbitrary bytes as the first two messages of a stream. Every rejection must be
-// a short error with a gRPC code. An accepted handshake must be recorded unchanged, and accepted
-// again if it is repeated.
+// FuzzExchange feeds arbitrary bytes as the first two messages of an Exchange stream. Every
+// rejection must be a short error with a gRPC status code. If a handshake is accepted, the
+// transport must record the identity in it unchanged, and must accept the same handshake a second
+// time.
 func FuzzExchange(f *testing.F) {
 	good := handshakeFrom(testIdentity(2, 5, "b"), nil)
 	f.Add(mustMarshal(f, handshakeRequest(good)), mustMarshal(f, frameRequest(sampleFrame())))
@@ -141,7 +142,8 @@ func FuzzOutbox(f *testing.F) {
 	})
 }
 
-// encodedEnvelopeSize returns the encoded size of e within a frame.
+// encodedEnvelopeSize returns the number of bytes that the Raft message e takes in an encoded
+// frame.
 func encodedEnvelopeSize(e *raftv1.Envelope) int {
 	return protowire.SizeTag(3) + protowire.SizeBytes(proto.Size(e))
 }

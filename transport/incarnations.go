@@ -15,8 +15,8 @@ import (
 // handshake. It validates new handshakes against that record and the cluster metadata. See
 // invariant 19 in docs/invariants.md.
 //
-// A unary call is validated but not recorded. Otherwise a test client that claims to be node 2
-// could lock out the real node 2.
+// The sender of a unary call is validated but not recorded. Otherwise a test client that claims to
+// be node 2 could lock out the real node 2.
 //
 // An unknown peer is a node that is not in the metadata and has no known address, such as a node
 // that is joining. Unknown peers are recorded only while they are connected, and their number is
@@ -46,9 +46,9 @@ func (s *incarnationTracker) isUnknownPeer(node uint64) bool {
 	return !registered && !s.hasAddress(node)
 }
 
-// evictIfUnknownPeer discards the record of node, unless the node has a known address or is in the
-// cluster metadata. The records of such nodes are kept to detect a restart from an outdated data
-// directory.
+// evictIfUnknownPeer discards what the tracker has recorded about node, unless the node has a known
+// address or is in the cluster metadata. Known nodes stay recorded, so that the tracker can detect
+// when one restarts from an outdated data directory.
 func (s *incarnationTracker) evictIfUnknownPeer(node uint64) {
 	if !s.isUnknownPeer(node) {
 		return
@@ -58,7 +58,8 @@ func (s *incarnationTracker) evictIfUnknownPeer(node uint64) {
 	delete(s.lastIncarnations, node)
 }
 
-// admitHandshake validates a handshake and records its incarnation.
+// admitHandshake validates a handshake, and records it as coming from the node's latest process
+// run.
 func (s *incarnationTracker) admitHandshake(h *raftv1.Handshake) error {
 	if err := s.checkHandshake(h); err != nil {
 		return err
@@ -83,7 +84,7 @@ func (s *incarnationTracker) admitHandshake(h *raftv1.Handshake) error {
 			return err
 		}
 	}
-	claim.bootHistory.Earlier = nil // only needed for validation
+	claim.bootHistory.Earlier = nil // the earlier boot IDs are needed only for the checks above
 	s.lastIncarnations[node] = claim
 	return nil
 }
@@ -163,9 +164,12 @@ type identityMatchLevel int
 
 const (
 	matchesNothing identityMatchLevel = iota
-	// The data directory ID matches, but the metadata does not have this process start yet.
+	// matchesStoreID means that the data directory ID matches, but the peer's current process start
+	// is not registered in the metadata yet.
 	matchesStoreID
-	matchesStoreAndStart // the store ID, start count and boot ID all match
+	// matchesStoreAndStart means that the metadata has this very process start: the data directory
+	// ID, the start count and the random boot ID all match.
+	matchesStoreAndStart
 )
 
 // checkAgainstMetadata validates the identity that a peer claims against the cluster metadata, and
@@ -183,7 +187,8 @@ func (s *incarnationTracker) checkAgainstMetadata(node uint64, claim incarnation
 		return matchesNothing, copiedDataDirError(node, r.BootHistory, claim.bootHistory)
 	case r.StoreID == "":
 		return matchesNothing, nil
-	// The boot IDs are equal here, because a different one was rejected above as a copy.
+	// The peer claims the same start number as the metadata. Its boot ID then matches too, because
+	// an earlier case rejects a mismatch as a copied data directory.
 	case len(r.BootHistory.ID) > 0 && claim.bootHistory.Number == r.BootHistory.Number:
 		return matchesStoreAndStart, nil
 	}

@@ -21,7 +21,9 @@ func handshakeFrom(id Identity, edit func(*raftv1.Handshake)) *raftv1.Handshake 
 	return h
 }
 
-// refusedHandshakes lists handshakes that node 1 must reject. They assume two known peers:
+// refusedHandshakes lists handshakes that node 1 must reject. A start number counts a node's
+// process starts, a boot ID is the random ID of one start, and a store ID identifies a data
+// directory. The cases assume two known peers:
 //
 //   - Node 2 has connected with start number 5, boot ID "b" and store ID "store-2".
 //   - Node 3 is in the cluster metadata with start number 8 and store ID "store-3".
@@ -63,7 +65,8 @@ func lookupOnlyNode3(node uint64) (RegisteredNode, bool) {
 	return RegisteredNode{testIdentity(3, 8, "b").BootHistory, "store-3"}, node == 3
 }
 
-// withEarlierBootIDs adds the boot IDs of earlier starts to h, the latest first.
+// withEarlierBootIDs adds to h the boot IDs (random IDs) of the node's previous process starts.
+// List the most recent start first.
 func withEarlierBootIDs(h *raftv1.Handshake, boots ...string) *raftv1.Handshake {
 	for _, boot := range boots {
 		h.EarlierBootIds = append(h.EarlierBootIds, testIdentity(0, 0, boot).BootHistory.ID)
@@ -88,7 +91,8 @@ func TestHandshakeValidation(t *testing.T) {
 	for _, h := range []*raftv1.Handshake{
 		handshakeFrom(testIdentity(2, 5, "b"), nil), withEarlierBootIDs(handshakeFrom(testIdentity(2, 6, "c"), nil), "b", "a"), handshakeFrom(testIdentity(3, 8, "b"), nil),
 		withEarlierBootIDs(handshakeFrom(testIdentity(3, 10, "d"), nil), "c", "b"),
-		handshakeFrom(testIdentity(2, 7, "x"), nil), // lists no earlier boot IDs
+		// A handshake that lists no IDs of earlier starts is accepted too.
+		handshakeFrom(testIdentity(2, 7, "x"), nil),
 	} {
 		if err := s.admitHandshake(h); err != nil {
 			t.Errorf("%v: %v", h, err)
@@ -103,7 +107,8 @@ func TestHandshakePrefersBootIDInMetadata(t *testing.T) {
 	real := withEarlierBootIDs(handshakeFrom(testIdentity(2, 8, "e"), nil), "d", "c", "b")
 	known := RegisteredNode{testIdentity(2, 5, "b").BootHistory, "store-2"}
 	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) { return known, true }, onlyNode2HasAddress)
-	// This is an impostor that knows the real node's earlier boot IDs.
+	// An impostor of node 2 connects first. It is accepted because it knows the random IDs (boot
+	// IDs) of the real node's earlier starts.
 	if err := s.admitHandshake(withEarlierBootIDs(handshakeFrom(testIdentity(2, 7, "x"), nil), "c", "b")); err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +202,8 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 	s.evictIfUnknownPeer(3)
 	for h, want := range map[*raftv1.Handshake]error{
 		handshakeFrom(testIdentity(99, 1, "b"), nil): nil,
-		// Node 100 had start number 2, but that record was evicted, so 1 is accepted.
+		// Node 100 previously reported 2 process starts. The tracker has discarded that
+		// information, so it now accepts the lower count of 1.
 		handshakeFrom(testIdentity(100, 1, "b"), nil): nil,
 		handshakeFrom(testIdentity(2, 0, "b"), nil):   ErrMalformed,
 		handshakeFrom(testIdentity(2, 1, "x"), nil):   ErrCopiedStore,

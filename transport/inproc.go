@@ -73,8 +73,9 @@ type InprocEndpoint struct {
 	chunkReceiver SnapshotChunkReceiver // nil if the node does not accept snapshots
 }
 
-// inprocOutboundQueue is the outgoing queue from one run of a node to another node. It outlives
-// individual connections, so that a lost append is not reported twice.
+// inprocOutboundQueue holds the messages that one node has queued for another node. It is replaced
+// when the sending node restarts. It survives reconnects, so that a lost append message is not
+// reported twice.
 //
 // Invariant: at most one flush is scheduled at a time, and flushScheduled is true while one is.
 type inprocOutboundQueue struct {
@@ -97,8 +98,9 @@ type inprocConn struct {
 	// lastSentSeq is the sequence number of the last frame sent, and highestArrivedSeq the highest
 	// sequence number that has arrived.
 	lastSentSeq, highestArrivedSeq uint64
-	// framesAwaitingReceiver holds the frames that wait to be passed to the Receiver. delivering is
-	// true while a goroutine is passing them on, so that no other goroutine starts to.
+	// framesAwaitingReceiver holds the frames that have arrived but were not passed to the Receiver
+	// yet. delivering is true while a goroutine is passing them to the Receiver; only one goroutine
+	// at a time may do so.
 	framesAwaitingReceiver fifo[[]byte]
 	delivering             bool
 }
@@ -116,16 +118,17 @@ func (n *InprocNetwork) SetFaults(f Faults) {
 	n.faults, n.extraDelay = f, nil
 }
 
-// SetLimits sets the per-peer queue limits for the nodes attached from now on, and the number of
-// snapshots that a node may send concurrently. Zero values select the defaults of Config.
+// SetLimits sets the per-peer queue limits to l, for nodes attached after this call. It also sets
+// the number of snapshots that a node may send concurrently. Zero values select the defaults of
+// Config.
 func (n *InprocNetwork) SetLimits(l OutboxLimits, snapshots int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.outboxLimits, n.concurrentSnapshotsMax = l.withDefaults(), cmp.Or(snapshots, snapshotsMax)
 }
 
-// SetExtraDelay adds a random delay of up to delayMax to every frame from one node to the other. A
-// value of 0 removes the delay.
+// SetExtraDelay adds a random delay of up to delayMax to every frame sent in one direction between
+// two nodes. A delayMax of 0 removes the delay.
 func (n *InprocNetwork) SetExtraDelay(from, to uint64, delayMax time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -138,8 +141,8 @@ func (n *InprocNetwork) SetExtraDelay(from, to uint64, delayMax time.Duration) {
 // Counters returns the network's counters.
 func (n *InprocNetwork) Counters() *Counters { return &n.counters }
 
-// Attach adds a node to the network. If the node is already attached, this acts as a restart: the
-// old link is detached, and its frames in flight are lost.
+// Attach adds a node to the network. Attaching a node again simulates its restart: the old endpoint
+// is detached, and the frames in flight to and from it are lost.
 func (n *InprocNetwork) Attach(id Identity, r Receiver) *InprocEndpoint {
 	l := &InprocEndpoint{net: n, identity: id, receiver: r}
 	n.mu.Lock()
@@ -172,17 +175,17 @@ func (n *InprocNetwork) RestoreLink(from, to uint64) {
 	delete(n.blockedNodePairs, nodePair{from, to})
 }
 
-// Send queues e for node to, like Transport.Send.
+// Send queues the Raft message e for the given node, like Transport.Send.
 func (l *InprocEndpoint) Send(to uint64, e *raftv1.Envelope) {
 	l.net.counters.countEnvelopeOutcome(l.net.enqueueMessage(l, to, func(o *Outbox) QueueOutcome { return o.Add(e) }))
 }
 
-// SendControl queues c for node to, like Transport.SendControl.
+// SendControl queues the control message c for the given node, like Transport.SendControl.
 func (l *InprocEndpoint) SendControl(to uint64, c *raftv1.Control) {
 	l.net.counters.countControlMessageOutcome(l.net.enqueueMessage(l, to, func(o *Outbox) QueueOutcome { return o.AddControl(c) }))
 }
 
-// SendReport queues r for node to, like Transport.SendReport.
+// SendReport queues the node status report r for the given node, like Transport.SendReport.
 func (l *InprocEndpoint) SendReport(to uint64, r *raftv1.NodeReport) {
 	l.net.counters.countNodeReportOutcome(l.net.enqueueMessage(l, to, func(o *Outbox) QueueOutcome { return o.SetNodeReport(r) }))
 }
@@ -232,8 +235,8 @@ func (n *InprocNetwork) enqueueMessage(l *InprocEndpoint, to uint64, add func(*O
 	return outcome
 }
 
-// outboundQueueTo returns the queue from l to node to, and connects it if possible. n.mu must be
-// held.
+// outboundQueueTo returns l's queue of messages for the given node. It opens the simulated
+// connection if there is none and the node is reachable. n.mu must be held.
 func (n *InprocNetwork) outboundQueueTo(l *InprocEndpoint, to uint64) *inprocOutboundQueue {
 	at := nodePair{l.identity.Node, to}
 	p := n.outboundQueues[at]
@@ -287,8 +290,8 @@ func (n *InprocNetwork) scheduleFlushes(pipes []*inprocOutboundQueue) {
 	}
 }
 
-// flushOutboundQueue sends all messages queued in p as frames, and reports the queue's lost
-// appends.
+// flushOutboundQueue sends all messages queued in p as frames. It then passes the Raft groups that
+// lost an append message to the sending node's Receiver.Lost.
 func (n *InprocNetwork) flushOutboundQueue(p *inprocOutboundQueue) {
 	n.mu.Lock()
 	p.flushScheduled = false
@@ -322,8 +325,8 @@ type frameDelivery struct {
 	delay time.Duration
 }
 
-// applyFrameFaults applies the faults to f, and appends the resulting zero, one or two deliveries
-// to the slice. n.mu must be held.
+// applyFrameFaults randomly drops, duplicates or delays the frame f. It appends the resulting zero,
+// one or two deliveries to the given slice and returns the slice. n.mu must be held.
 func (n *InprocNetwork) applyFrameFaults(to []frameDelivery, c *inprocConn, f *raftv1.Frame) []frameDelivery {
 	if n.shouldInjectFault(n.faults.LossPerMille) {
 		n.counters.FramesLost.Add(1)
@@ -357,8 +360,9 @@ func (n *InprocNetwork) applyFrameFaults(to []frameDelivery, c *inprocConn, f *r
 	return to
 }
 
-// handleFrameArrival delivers the frame of a to the Receiver, and then any frames that arrived in
-// the meantime. The Receiver gets one frame at a time, even if the scheduler uses many goroutines.
+// handleFrameArrival delivers a newly arrived frame to the Receiver, followed by any frames that
+// arrive during that call. The Receiver gets one frame at a time, even if the scheduler uses many
+// goroutines.
 func (n *InprocNetwork) handleFrameArrival(a frameDelivery) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 )
 
 // SnapshotChunkReceiver is the non-blocking form of RPCHandler.InstallSnapshot, used by
-// InprocNetwork. It must call reply once, from any goroutine. A nil response with a nil error asks
-// for the next request.
+// InprocNetwork. SnapshotChunk must call reply once, from any goroutine. Calling reply(nil, nil)
+// asks for the next chunk.
 type SnapshotChunkReceiver interface {
 	SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error))
 }
@@ -33,7 +33,7 @@ type inprocSnapshotTransfer struct {
 	streamDestination *InprocEndpoint // destination of the current stream; nil between streams
 	streamAttempt     int
 	deliveredRequests int  // number of requests delivered
-	idle              bool // no request has been delivered recently
+	idle              bool // no request was delivered within the idle timeout
 	ended             bool
 
 	mu       sync.Mutex // guards transfer; net.mu guards the other fields
@@ -48,7 +48,8 @@ func (l *InprocEndpoint) ServeSnapshots(r SnapshotChunkReceiver) {
 	l.chunkReceiver = r
 }
 
-// SendSnapshot sends s to node to, like Transport.SendSnapshot. A chunk has the latency of a frame.
+// SendSnapshot sends the snapshot s to the given node, like Transport.SendSnapshot. Each chunk gets
+// the same simulated network delay as an ordinary frame.
 func (l *InprocEndpoint) SendSnapshot(to uint64, s SnapshotSource) {
 	n := l.net
 	o := &inprocSnapshotTransfer{net: n, from: l, to: to, transfer: newSnapshotTransfer(s, l.identity.header())}
@@ -87,9 +88,10 @@ func (l *InprocEndpoint) SendSnapshot(to uint64, s SnapshotSource) {
 	})
 }
 
-// pickSnapshotToEvict picks a stalled transfer that a new snapshot from l to node to may evict. It
-// skips transfers to that same node, and returns nil if there is none. It clears the transfer's
-// idle flag so that it is not picked twice. n.mu must be held.
+// pickSnapshotToEvict picks a stalled transfer that l may cancel to make space for a new snapshot.
+// It skips transfers to the new snapshot's own destination node, and returns nil if no transfer
+// qualifies. It clears the idle flag of the transfer so that it is not picked twice. n.mu must be
+// held.
 func (n *InprocNetwork) pickSnapshotToEvict(l *InprocEndpoint, to uint64) *inprocSnapshotTransfer {
 	i := slices.IndexFunc(n.snapshotTransfers, func(o *inprocSnapshotTransfer) bool { return o.from == l && o.to != to && o.idle })
 	if i < 0 {
@@ -99,8 +101,9 @@ func (n *InprocNetwork) pickSnapshotToEvict(l *InprocEndpoint, to uint64) *inpro
 	return n.snapshotTransfers[i]
 }
 
-// scheduleIdleCheck marks the transfer as idle if no further request is delivered within the idle
-// timeout.
+// scheduleIdleCheck sets a timer for the idle timeout. The parameter is the current value of
+// o.deliveredRequests. If that count is unchanged when the timer fires, the transfer is marked as
+// idle.
 func (o *inprocSnapshotTransfer) scheduleIdleCheck(delivered int) {
 	o.net.schedule(snapshotStallTimeout/snapshotIdleTimeoutDivisor, func() {
 		o.net.mu.Lock()
@@ -146,8 +149,8 @@ func (o *inprocSnapshotTransfer) sendNextRequest() {
 	n.schedule(delay, func() { o.deliverRequest(b, lost, attempt) })
 }
 
-// marshalChunkWithFaults marshals req. With probability ChunkCorruptPerMille, it first flips a bit
-// of the data. n.mu must be held.
+// marshalChunkWithFaults marshals req. With a chance of ChunkCorruptPerMille in 1000, it first
+// flips a bit of the chunk's data. n.mu must be held.
 func (n *InprocNetwork) marshalChunkWithFaults(req *raftv1.InstallSnapshotRequest) []byte {
 	if len(req.GetData()) > 0 && n.shouldInjectFault(n.faults.ChunkCorruptPerMille) {
 		n.counters.SnapshotChunksCorrupted.Add(1)
@@ -207,8 +210,8 @@ func (o *inprocSnapshotTransfer) watchForStall(attempt int) {
 	})
 }
 
-// destinationIfStreamOpen returns the destination of the given attempt's stream, or nil if that
-// stream is broken.
+// destinationIfStreamOpen returns the endpoint that receives the snapshot. It returns nil if the
+// stream with the given attempt number is no longer open.
 func (o *inprocSnapshotTransfer) destinationIfStreamOpen(attempt int) *InprocEndpoint {
 	o.net.mu.Lock()
 	defer o.net.mu.Unlock()

@@ -6,54 +6,57 @@ import (
 	"github.com/multiraftd/multiraftd/proto/lineage"
 )
 
-// deferredSendDelay is the longest time that SendLater holds back a commit index update. It is
-// longer than an append takes, so the next append usually carries the new commit index instead.
-// That halves the messages for a producer that sends one record at a time.
+// deferredSendDelay is the longest time that SendLater holds back a message that only updates a
+// follower's commit index. The delay is longer than an append takes, so the next append usually
+// comes first and carries the commit index instead. That halves the number of messages when a
+// producer sends one record at a time.
 const deferredSendDelay = 3 * time.Millisecond
 
-// Size limits, in bytes. For a limit that Config can set, the value here is the default.
+// Size limits, in bytes. If a limit is also a Config field, the value here is that field's default.
 const (
-	envelopeBytesMax         = 16 << 20 // estimated encoded size of one Raft message
-	queueBytesMax            = 64 << 20 // queued for one peer; appends above it are dropped
-	nonAppendReserveDivisor  = 4        // other messages may exceed queueBytesMax by 1/4
+	envelopeBytesMax = 16 << 20 // limit on the estimated size of one Raft message
+	queueBytesMax    = 64 << 20 // queue limit per peer; appends that exceed it are dropped
+	// Messages other than appends may exceed queueBytesMax by a quarter of its value.
+	nonAppendReserveDivisor  = 4
 	nonAppendReserveBytesMax = queueBytesMax / nonAppendReserveDivisor
-	// frameTargetBytes is the target frame size. It keeps bulk data from delaying heartbeats.
+	// frameTargetBytes is the target size of a frame (a batch of Raft messages). Small frames keep
+	// bulk data from delaying heartbeats.
 	frameTargetBytes     = 1 << 20
 	bulkEnvelopeBytesMin = 64 << 10  // larger Raft messages are queued separately from small ones
 	reportBytesMax       = 512 << 10 // encoded size of one node status report
 	frameOverheadBytes   = 32 << 10  // header, framing and trace contexts of one frame
-	// When a connection breaks, the appends among the last assumedLostBytes bytes sent are reported
-	// as lost.
+	// When a connection breaks, at least the last assumedLostBytes bytes sent on it are assumed
+	// lost. The Raft append messages in those bytes are reported as lost.
 	assumedLostBytes       = 32 << 20
 	receiveWindowBytes     = 8 << 20  // HTTP/2 flow-control window of one stream
 	connWindowBytes        = 16 << 20 // HTTP/2 flow-control window of one connection
 	ioBufferBytes          = 128 << 10
 	headerListBytesMax     = 8 << 10
 	probeBytesMax          = 64 << 10
-	snapshotBytesPerSecond = 64 << 20  // all snapshots combined, in each direction
+	snapshotBytesPerSecond = 64 << 20  // rate limit for all snapshots together, per direction
 	partialMessageBytesMax = 128 << 20 // partially received messages on all connections
 	// decompressedBytesMax limits the total decompressed size of all compressed requests. Nodes
 	// themselves never compress requests.
 	decompressedBytesMax = 64 << 20
-	handshakeBytesMax    = 2 << 10 // size of a handshake; bounds the state recorded per node
+	handshakeBytesMax    = 2 << 10 // limits a handshake, and so the state kept per peer
 	bootIDBytes          = lineage.IDBytes
 )
 
 // Count and rate limits.
 const (
-	queuedControlsMax       = 8192 // distinct control messages queued for one peer
-	trackedNodesMax         = 1024 // peers whose last handshake is remembered
-	connectionsMax          = 512  // accepted connections on the peer address
+	queuedControlsMax       = 8192 // distinct control (non-Raft) messages queued per peer
+	trackedNodesMax         = 1024 // peers whose last handshake is kept for validation
+	connectionsMax          = 512  // connections accepted by the listener for peer traffic
 	connectionsPerHostMax   = 128  // accepted connections from one host
 	reservedNodeConnections = 64   // extra connections reserved for the hosts of known nodes
 	connectionsPerSecond    = 50   // sustained rate of new connections from one host
-	streamResetBurst        = 128  // burst of calls that one host may cancel
+	streamResetBurst        = 128  // calls that one host may cancel in a burst
 	streamResetsPerSecond   = 50
-	violationBurst          = 128 // burst of protocol violations from one host
+	violationBurst          = 128 // protocol violations that one host may commit in a burst
 	violationsPerSecond     = 4
 	streamsPerConnMax       = 16
 	snapshotsMax            = 4  // concurrent snapshot transfers in each direction
-	snapshotRetriesMax      = 10 // consecutive attempts to resume a snapshot without progress
+	snapshotRetriesMax      = 10 // limit on consecutive snapshot retries without progress
 	// streamsMax limits the gRPC streams on all connections together. Once it is reached, each
 	// connection may still have guaranteedStreamsPerConn streams.
 	streamsMax               = 2048
@@ -69,22 +72,25 @@ const (
 	handshakeTimeout = 5 * time.Second
 	// snapshotStallTimeout is how long a snapshot stream may go without a chunk.
 	snapshotStallTimeout = 30 * time.Second
-	// A snapshot transfer counts as idle after snapshotStallTimeout/snapshotIdleTimeoutDivisor
-	// without a chunk. Another snapshot may then evict it.
+	// A snapshot transfer counts as idle when it has gone without a chunk for snapshotStallTimeout
+	// divided by this number. An idle transfer may be canceled to make space for another snapshot.
 	snapshotIdleTimeoutDivisor = 6
 	connectTimeout             = 3 * time.Second
 	// livenessProbeTimeout limits the dial that checks whether a disconnected peer still listens.
 	livenessProbeTimeout = time.Second
 	backoffMin           = 50 * time.Millisecond
 	backoffMax           = time.Second
-	// Peers that were never reached share one dial rate: about one attempt per
-	// neverConnectedDialInterval for all of them together.
+	// neverConnectedDialInterval limits the dialing of peers that were never reached. All such
+	// peers together are dialed about once per interval.
 	neverConnectedDialInterval = 50 * time.Millisecond
-	rpcTimeout                 = 10 * time.Second // for a unary AppendEntries or RequestVote
-	// clientPingInterval must exceed serverPingIntervalMin. If they were equal, jitter would make
-	// the server count some pings as too frequent.
+	// Timeout of a unary AppendEntries or RequestVote call.
+	rpcTimeout = 10 * time.Second
+	// clientPingInterval is the gRPC client's keepalive interval. It must exceed
+	// serverPingIntervalMin. If the two were equal, jitter would make the server count some pings
+	// as too frequent.
 	clientPingInterval = 15 * time.Second
-	// clientPingTimeout also sets TCP_USER_TIMEOUT, which closes a connection whose data stays
+	// clientPingTimeout is how long the gRPC client waits for the response to a keepalive ping.
+	// gRPC also uses it as TCP_USER_TIMEOUT, which closes a connection whose data stays
 	// unacknowledged.
 	clientPingTimeout     = 5 * time.Second
 	serverPingIntervalMin = 10 * time.Second

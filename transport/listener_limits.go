@@ -8,14 +8,14 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// Errors returned for calls that exceed a limit of the peer address.
+// These errors are returned for calls that exceed a limit of the listener for peer traffic.
 var (
 	errTooManyCalls       = status.Error(codes.ResourceExhausted, "too many calls are in progress on this node's peer address")
 	errTooManyConnections = status.Error(codes.ResourceExhausted, "too many connections to this node's peer address")
 	errTooManyCompressed  = status.Error(codes.ResourceExhausted, "too many compressed requests are in progress on this node's peer address")
 )
 
-// listenerLimitsConfig returns the resource limits for clients of the peer address. The hosts of
+// listenerLimitsConfig returns the resource limits of the listener for peer traffic. The hosts of
 // known nodes get reserved connection slots.
 func (t *Transport) listenerLimitsConfig() guard.Config {
 	return guard.Config{

@@ -2,26 +2,29 @@ package transport
 
 import "slices"
 
-// lostAppendTracker collects the Raft groups that must be notified that an append to the peer was
-// lost. Each group is reported once per lost connection (invariant 21 in docs/invariants.md).
+// lostAppendTracker collects the Raft groups that must be notified that an append message to the
+// peer was lost. Each Raft group is reported once per lost connection (invariant 21 in
+// docs/invariants.md).
 //
 // When a connection breaks, the sender cannot know which appends arrived. It assumes that at least
 // the last assumedLostBytes were lost, which covers all buffers between the two processes. A false
-// report only costs one Raft probe. A missed report would leave the leader sending past a gap until
-// the next heartbeat response.
+// report is cheap: the Raft leader probes the follower once. A missed report is worse: until the
+// next heartbeat response, the leader keeps sending entries that the follower cannot append.
 type lostAppendTracker struct {
 	assumedLostBytes     int
 	unreportedLossGroups raftGroupSet
 	// reportedLossGroups holds the Raft groups already reported during the current outage, so that
 	// none is reported twice.
 	reportedLossGroups map[uint64]struct{}
-	// groupsWithRecentAppends holds the Raft groups that sent appends recently. Index 0 covers the
-	// current window of assumedLostBytes, and index 1 the previous window.
+	// groupsWithRecentAppends holds the Raft groups that sent appends recently. The sent data is
+	// divided into windows of assumedLostBytes bytes. Index 0 covers the current window, and index
+	// 1 the previous one.
 	groupsWithRecentAppends [lossWindowGenerations]raftGroupSet
 	bytesSentInWindow       int
 }
 
-// recordSentAppend records an append that was put into a frame.
+// recordSentAppend records that a Raft group's append message of the given size was put into a
+// frame for sending.
 func (l *lostAppendTracker) recordSentAppend(group uint64, size int) {
 	l.groupsWithRecentAppends[0].add(group)
 	if l.bytesSentInWindow += size; l.bytesSentInWindow >= l.assumedLostBytes {
@@ -34,8 +37,9 @@ func (l *lostAppendTracker) recordSentAppend(group uint64, size int) {
 // recordDroppedAppend records an append that the queue rejected while the connection was up.
 func (l *lostAppendTracker) recordDroppedAppend(group uint64) { l.unreportedLossGroups.add(group) }
 
-// recordAppendLostInOutage records an append that was lost because the connection broke or was
-// down. Each group is reported only once until the next connection is established.
+// recordAppendLostInOutage records that a Raft group lost an append message because the connection
+// broke or was down. Each Raft group is reported only once until the next connection is
+// established.
 func (l *lostAppendTracker) recordAppendLostInOutage(group uint64) {
 	if _, alreadyReported := l.reportedLossGroups[group]; alreadyReported {
 		return
@@ -66,8 +70,9 @@ func (l *lostAppendTracker) takeGroupsWithLoss() []uint64 {
 	return groups
 }
 
-// raftGroupSet is a set of group IDs with a deterministic iteration order. add compares with the
-// last ID first, because consecutive appends often belong to the same group.
+// raftGroupSet is a set of Raft group IDs with a deterministic iteration order. As a fast path, add
+// first compares the ID with the most recently added one, because consecutive appends often belong
+// to the same Raft group.
 type raftGroupSet struct {
 	list    []uint64
 	members map[uint64]struct{}

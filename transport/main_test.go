@@ -19,7 +19,8 @@ const (
 	typeHeartbeatResp  = raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE
 )
 
-// newEnvelope returns an envelope for the group. Tests identify envelopes by their index.
+// newEnvelope returns a Raft message for the given Raft group. Tests identify messages by their log
+// index.
 func newEnvelope(t raftv1.MessageType, group, index uint64, dataBytes int) *raftv1.Envelope {
 	e := &raftv1.Envelope{GroupId: group, FromReplica: 1, ToReplica: 2, Type: t, Term: 3, Index: index}
 	if dataBytes > 0 {

@@ -12,20 +12,22 @@ import (
 // OutboxLimits holds the limits of an Outbox. All but ControlMessagesMax are in bytes. Zero selects
 // the default.
 type OutboxLimits struct {
-	// EnvelopeBytesMax is the maximum size of one envelope.
+	// EnvelopeBytesMax is the maximum size of one envelope (Raft message).
 	EnvelopeBytesMax int
 	// QueueBytesMax is the queue size above which appends are dropped. Other messages may use an
 	// additional ExtraBytesForNonAppends.
 	QueueBytesMax, ExtraBytesForNonAppends int
-	// FrameTargetBytes is the target size of a frame. It keeps bulk data from delaying heartbeats.
+	// FrameTargetBytes is the target size of a frame (a batch of Raft messages). Small frames keep
+	// bulk data from delaying heartbeats.
 	FrameTargetBytes int
-	// BulkEnvelopeBytesMin is the size from which a Raft message counts as bulk data. Bulk messages
-	// wait in a separate queue, so that small messages can overtake them.
+	// BulkEnvelopeBytesMin is the minimum size at which a Raft message counts as bulk data. Bulk
+	// messages wait in a separate queue, so that small messages can overtake them.
 	BulkEnvelopeBytesMin int
-	// AssumedLostBytes is how many of the last bytes sent are assumed lost, at least, when the
-	// connection breaks. The appends among them are reported as lost.
+	// AssumedLostBytes is the minimum number of most recently sent bytes that are assumed lost when
+	// the connection breaks. The Raft append messages in those bytes are reported as lost.
 	AssumedLostBytes int
-	// ControlMessagesMax limits the number of distinct control messages in the queue.
+	// ControlMessagesMax limits the number of distinct control messages (notices between nodes that
+	// are not Raft messages) in the queue.
 	ControlMessagesMax int
 }
 
@@ -49,8 +51,8 @@ const (
 	NotConnected                 // the peer is disconnected and is not being dialed
 	UnknownPeer                  // the node's address is unknown
 	AppendQueueFull              // an append would exceed QueueBytesMax
-	QueueFull                    // a message other than an append would exceed its limit
-	EnvelopeTooBig               // the envelope is larger than EnvelopeBytesMax
+	QueueFull                    // the queue has no space for a message that is not an append
+	EnvelopeTooBig               // the Raft message is larger than EnvelopeBytesMax
 	Malformed                    // the message is nil
 	ConnectionLost               // the message was still queued when the connection ended
 	outcomeCount
@@ -67,19 +69,21 @@ func (f QueueOutcome) Dropped() bool { return f >= NotConnected }
 // clock or randomness, so its owner must serialize the calls. TakeFrame fills a frame in this
 // order:
 //
-//  1. Heartbeats and heartbeat responses. Only the newest is kept for each (group, from, to,
-//     response). The newest with a ReadIndex context is kept separately, because a heartbeat
-//     without a context must never replace it.
-//  2. Control messages, only the newest for each (kind, group, replica).
+//  1. Heartbeats and heartbeat responses. Only the newest of each is kept for each Raft group and
+//     pair of replicas. The newest heartbeat with a ReadIndex context is kept separately, because a
+//     heartbeat without a context must never replace it.
+//  2. Control (non-Raft) messages. Only the newest of each kind is kept for each Raft group and
+//     replica.
 //  3. The newest node status report.
-//  4. The small queue: envelopes smaller than BulkEnvelopeBytesMin, in FIFO order.
-//  5. The bulk queue: larger envelopes, and any later envelope of a group that still has one in the
-//     bulk queue.
+//  4. The small queue: envelopes (Raft messages) smaller than BulkEnvelopeBytesMin, in FIFO order.
+//  5. The bulk queue: larger envelopes. While a Raft group has an envelope in the bulk queue, its
+//     small envelopes go there too.
 //
 // Heartbeats therefore overtake everything, small messages overtake the catch-up traffic of other
-// groups, and the envelopes of each group stay in order. No class starves: the heartbeats, the
-// control messages and the small queue each add at least one item to every frame. So does the bulk
-// queue, once no older small envelope is queued. That first item may exceed the target frame size.
+// Raft groups, and the envelopes of each Raft group stay in order. No queue starves: the
+// heartbeats, the control messages and the small queue each add at least one item to every frame.
+// The bulk queue does too, once no older small envelope is queued. That first item may exceed the
+// target frame size.
 //
 // A new Outbox is disconnected and drops every message. Call MarkDialing before dialing,
 // MarkConnected after the handshake, and MarkDisconnected when the attempt fails or the connection
@@ -92,8 +96,9 @@ type Outbox struct {
 	nodeReport      *raftv1.NodeReport // nil if no report is queued
 	smallEnvelopes  fifo[queuedEnvelope]
 	bulkEnvelopes   fifo[queuedEnvelope]
-	// bulkEnvelopesPerGroup counts the envelopes of each Raft group in the bulk queue. While a
-	// group has any there, its new envelopes go to the bulk queue too, which keeps them in order.
+	// bulkEnvelopesPerGroup counts the messages of each Raft group in bulkEnvelopes, the queue for
+	// large messages. While a Raft group has messages in that queue, its small messages go there
+	// too, which keeps them in order.
 	bulkEnvelopesPerGroup map[uint64]int
 	// queuedBytes is the total estimated size of all queued messages.
 	queuedBytes     int
@@ -132,15 +137,16 @@ func NewOutbox(l OutboxLimits) *Outbox {
 	return &Outbox{limits: l, lostAppends: lostAppendTracker{assumedLostBytes: l.AssumedLostBytes}, bulkEnvelopesPerGroup: make(map[uint64]int)}
 }
 
-// MarkDialing starts queueing messages while a connection attempt is in progress.
+// MarkDialing records that a connection attempt has begun. From then on, the Outbox queues messages
+// instead of dropping them.
 func (o *Outbox) MarkDialing() {
 	if o.state == linkDown {
 		o.state = linkOpening
 	}
 }
 
-// MarkConnected marks the peer as connected. This ends the outage, so a Raft group that was
-// reported as having lost an append can be reported again.
+// MarkConnected marks the peer as connected. A Raft group's lost appends are reported only once per
+// outage, and this call ends the outage, so the next loss is reported again.
 func (o *Outbox) MarkConnected() {
 	o.state = linkUp
 	o.lostAppends.resetReportedGroups()
@@ -164,17 +170,18 @@ func (o *Outbox) MarkDisconnected() (envelopes, controls int) {
 	}
 	o.heartbeats, o.controlMessages = coalescingQueue[heartbeatKey, *raftv1.GroupHeartbeat]{}, coalescingQueue[controlMessageKey, *raftv1.Control]{}
 	clear(o.bulkEnvelopesPerGroup)
-	// A dropped status report is harmless: the next one repeats it.
+	// Dropping the queued node status report is harmless, because the next report replaces it.
 	o.queuedBytes, o.nodeReport = 0, nil
 	return envelopes, controls
 }
 
-// Add queues e. The Outbox owns e afterwards, unless it is dropped.
+// Add queues the Raft message e. The Outbox takes ownership of e, unless the outcome is that e was
+// dropped.
 func (o *Outbox) Add(e *raftv1.Envelope) QueueOutcome { return o.AddWithTraces(e, nil) }
 
-// AddWithTraces is like Add, and also sends the trace contexts of the sampled writes in e in the
-// same frame. The contexts do not count toward any limit, so tracing does not change how e is
-// queued.
+// AddWithTraces is like Add, but also sends traces in the same frame as e. These are the trace
+// contexts of the client writes in e that were sampled for tracing. They do not count toward any
+// limit, so tracing does not change how e is queued.
 func (o *Outbox) AddWithTraces(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	outcome := o.add(e, traces)
 	if outcome != Queued {
@@ -197,8 +204,8 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	switch {
 	case size > o.limits.EnvelopeBytesMax:
 		return o.drop(e, EnvelopeTooBig)
-	// Log entries sent to repair a corrupt replica are bulk data like appends, so they may not use
-	// the ExtraBytesForNonAppends above QueueBytesMax.
+	// An ENTRY_RESPONSE carries log entries that repair a corrupt replica. It is bulk data like an
+	// append, so it is limited to QueueBytesMax and may not use ExtraBytesForNonAppends.
 	case e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE && o.queuedBytes+size > o.limits.QueueBytesMax:
 		return o.drop(e, QueueFull)
 	case isAppend(e) && o.queuedBytes+size > o.limits.QueueBytesMax:
@@ -210,7 +217,8 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	return Queued
 }
 
-// AddControl queues c. The Outbox owns c afterwards, unless it is dropped.
+// AddControl queues the control message c. The Outbox takes ownership of c, unless the outcome is
+// that c was dropped.
 func (o *Outbox) AddControl(c *raftv1.Control) QueueOutcome {
 	if c == nil {
 		return Malformed
@@ -229,8 +237,8 @@ func (o *Outbox) AddControl(c *raftv1.Control) QueueOutcome {
 	return Queued
 }
 
-// SetNodeReport queues r, replacing any queued report. The Outbox owns r afterwards, unless it is
-// dropped.
+// SetNodeReport queues the node status report r, replacing any queued report. The Outbox takes
+// ownership of r, unless the outcome is that r was dropped.
 func (o *Outbox) SetNodeReport(r *raftv1.NodeReport) QueueOutcome {
 	switch size := proto.Size(r); {
 	case r == nil:
@@ -257,8 +265,9 @@ func (o *Outbox) HasFrame() bool {
 }
 
 // TakeFrame removes up to about maxBytes of messages and returns them as a frame without a header.
-// It returns nil if nothing is queued or the peer is not connected. The first envelope from each
-// queue may exceed maxBytes; Config.FrameBytesMax allows for that.
+// It returns nil if nothing is queued or the peer is not connected. The first message from each of
+// the Outbox's queues is taken even if the frame then exceeds maxBytes. Config.FrameBytesMax
+// includes space for that.
 func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 	if !o.HasFrame() {
 		return nil
@@ -287,11 +296,12 @@ func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 	return f
 }
 
-// HasLostAppends reports whether TakeGroupsWithLoss would return any group.
+// HasLostAppends reports whether any Raft group has lost an append message since the last call to
+// TakeGroupsWithLoss.
 func (o *Outbox) HasLostAppends() bool { return o.lostAppends.unreportedLossGroups.len() > 0 }
 
-// TakeGroupsWithLoss returns the groups that lost an append since the last call, in ascending
-// order.
+// TakeGroupsWithLoss returns the IDs of the Raft groups that lost an append message since the last
+// call, in ascending order.
 func (o *Outbox) TakeGroupsWithLoss() []uint64 { return o.lostAppends.takeGroupsWithLoss() }
 
 // canSendBulkEnvelope reports whether the oldest message in the bulk queue may be sent. It must
@@ -339,9 +349,9 @@ func (o *Outbox) subtractQueuedBytes(size int) int {
 	return size
 }
 
-// addHeartbeat queues a heartbeat or heartbeat response, replacing an older one. A heartbeat with a
-// ReadIndex context is replaced only by another with a context. Otherwise the read would stall
-// until it is retried.
+// addHeartbeat queues a heartbeat or heartbeat response, replacing an older one between the same
+// replicas. A heartbeat that carries a Raft ReadIndex context is replaced only by another heartbeat
+// that carries one. Dropping the context would stall that read until it is retried.
 func (o *Outbox) addHeartbeat(e *raftv1.Envelope) QueueOutcome {
 	h := toGroupHeartbeat(e)
 	key := heartbeatKey{h.GroupId, h.FromReplica, h.ToReplica, h.Response, len(h.Context) > 0}

@@ -123,7 +123,8 @@ func TestOutboxSmallMessagesOvertakeLarge(t *testing.T) {
 	o := connectedOutbox(OutboxLimits{})
 	o.Add(newEnvelope(typeAppend, 1, 1, 900<<10))
 	o.Add(newEnvelope(typeAppend, 1, 2, 900<<10))
-	o.Add(newEnvelope(typeAppendResponse, 1, 3, 0)) // must wait for group 1's large appends
+	// Must wait for the large appends of Raft group 1.
+	o.Add(newEnvelope(typeAppendResponse, 1, 3, 0))
 	o.Add(newEnvelope(typeAppendResponse, 2, 4, 0))
 	o.Add(newHeartbeat(1, 5, ""))
 	var order []uint64
@@ -183,7 +184,7 @@ func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
 func TestOutboxReportsLossOncePerGroup(t *testing.T) {
 	o := connectedOutbox(OutboxLimits{})
 	o.Add(newEnvelope(typeAppend, 9, 1, 0))
-	o.TakeFrame(frameTargetBytes) // group 9's append is now in flight
+	o.TakeFrame(frameTargetBytes) // Raft group 9's append is now in flight
 	o.Add(newEnvelope(typeAppend, 3, 1, 0))
 	o.Add(newEnvelope(typeAppend, 3, 2, 0))
 	o.Add(newEnvelope(typeVote, 4, 1, 0))
@@ -196,7 +197,8 @@ func TestOutboxReportsLossOncePerGroup(t *testing.T) {
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 6, 1, 0)), NotConnected)
 	wantLostGroups(t, o.TakeGroupsWithLoss(), 6)
 	o.MarkDialing()
-	o.Add(newEnvelope(typeAppend, 3, 4, 0)) // not reported again: the outage continues
+	// Raft group 3 was already reported during this outage, so it is not reported again.
+	o.Add(newEnvelope(typeAppend, 3, 4, 0))
 	o.MarkDisconnected()
 	wantLostGroups(t, o.TakeGroupsWithLoss())
 	o.MarkDialing()

@@ -27,8 +27,8 @@ import (
 type exchangeClient = grpc.BidiStreamingClient[raftv1.ExchangeRequest, raftv1.ExchangeResponse]
 
 // peer is the sending side of the link to one node. It connects, exchanges handshakes, and then
-// sends the queued messages frame by frame. While it cannot connect, it backs off, and the queue
-// drops messages and reports lost appends.
+// sends the queued messages in frames (batches). While it cannot connect, it backs off. In that
+// time, new messages are dropped, and the dropped appends are reported to the Receiver as lost.
 type peer struct {
 	t         *Transport
 	localNode *startedNode
@@ -44,8 +44,8 @@ type peer struct {
 	// dialedHost is the host at which this node last reached the peer, and inboundHost is the host
 	// from which the peer last connected. Each is nil until then.
 	dialedHost, inboundHost atomic.Pointer[string]
-	// lastConnectWarning is the last connection error logged as a warning. It limits an outage to
-	// one log line instead of one per second.
+	// lastConnectWarning is the last connection error logged as a warning. The same error is not
+	// logged as a warning again, so an outage produces one warning instead of one per second.
 	lastConnectWarning string
 	clusterVersion     uint32 // cluster version in the peer's latest handshake
 	// presumedAlive is set when the peer has connected. It is cleared when the peer's process is
@@ -58,8 +58,8 @@ func (t *Transport) startPeer(s *startedNode, node uint64, addr string) *peer {
 	p := &peer{t: t, localNode: s, nodeID: node, addr: addr, queue: newSendQueue(t.cfg.outboxLimits()), stop: stop, retryNow: make(chan struct{}, 1)}
 	timer := time.AfterFunc(deferredSendDelay, p.queue.flushDeferred)
 	p.queue.scheduleDeferredFlush = func() { timer.Reset(deferredSendDelay) }
-	// Open the queue before starting the goroutine, so that messages sent right after SetPeers wait
-	// for the first connection attempt.
+	// Make the queue accept messages before starting the goroutine. Messages sent right after
+	// SetPeers then wait for the first connection attempt instead of being dropped.
 	p.queue.markDialing()
 	t.goroutines.Go(func() { p.run(ctx) })
 	return p
@@ -111,7 +111,8 @@ func (p *peer) runExchangeStream(ctx context.Context) (wasConnected bool, err er
 		defer close(readerDone)
 		cancel(p.readResponses(stream))
 	}()
-	// Send returns io.EOF if the peer ended the stream. The reader then gets the actual error.
+	// sendFrames returns io.EOF if the peer ended the stream. In that case, the goroutine above
+	// gets the actual error from readResponses.
 	if err := p.sendFrames(ctx, stream); !errors.Is(err, io.EOF) {
 		cancel(err)
 	}
@@ -142,9 +143,9 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, co
 	return stream, nil
 }
 
-// reportIfExcludedByRecovery checks why the peer rejected this node's handshake. If a disaster
-// recovery left out this node's data directory, it calls Config.OnExcludedByRecovery. Only a peer
-// that this node dialed is trusted to report that.
+// reportIfExcludedByRecovery checks why the peer rejected this node's handshake. If the reason is
+// that a disaster recovery of the cluster left out this node's data directory, it calls
+// Config.OnExcludedByRecovery. This node trusts that claim only from a peer that it dialed itself.
 func (p *peer) reportIfExcludedByRecovery(handshakeErr error) {
 	if status.Code(handshakeErr) == codes.FailedPrecondition && strings.Contains(handshakeErr.Error(), ErrPeerMissedRecovery.Error()) {
 		p.t.cfg.OnExcludedByRecovery(p.nodeID)
@@ -200,8 +201,8 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 		}
 		select {
 		case <-p.queue.wake:
-			// Go runs a newly woken goroutine ahead of other runnable ones. Yield, so that they can
-			// add their envelopes to this frame.
+			// Go runs a newly woken goroutine ahead of other runnable goroutines. Yield, so that
+			// those goroutines can queue their Raft messages in time for the next frame.
 			runtime.Gosched()
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -275,8 +276,9 @@ func (p *peer) probeLiveness(ctx context.Context) {
 	}
 }
 
-// backOff waits with exponential backoff and jitter, and reports lost appends in the meantime. It
-// returns false if the peer was stopped.
+// backOff waits before the next connection attempt, with exponential backoff and jitter. While it
+// waits, it reports dropped append messages to the Receiver. It returns false if the peer was
+// stopped.
 func (p *peer) backOff(ctx context.Context, failures int) bool {
 	wait := time.NewTimer(backoffDelay(failures, p.reconnectDelayMax(), p.t.cfg.Rand))
 	defer wait.Stop()
@@ -298,9 +300,9 @@ func (p *peer) backOff(ctx context.Context, failures int) bool {
 }
 
 // reconnectDelayMax returns the maximum reconnect delay for this peer. For a peer that was never
-// reached, it grows with the number of such peers, because a client may have registered hundreds of
-// nodes that do not exist. A long delay is harmless: a node that starts connects to this one, which
-// ends the backoff.
+// reached, the delay grows with the number of such peers, because a client may have registered
+// hundreds of nodes that do not exist. A long delay is harmless: when the peer does start, it
+// connects to this node, and that ends the backoff.
 func (p *peer) reconnectDelayMax() time.Duration {
 	if p.everConnected.Load() {
 		return backoffMax
@@ -314,8 +316,8 @@ func (p *peer) reconnectDelayMax() time.Duration {
 	return max(backoffMax, time.Duration(unreached)*neverConnectedDialInterval)
 }
 
-// backoffDelay doubles backoffMin once per failure, caps the result at limit, and returns a random
-// delay between half and all of it.
+// backoffDelay doubles backoffMin once per failure and caps the result at limit. It returns a
+// random delay between 50% and 100% of that value.
 func backoffDelay(failures int, limit time.Duration, rand func(uint64) uint64) time.Duration {
 	d := backoffMin
 	for ; failures > 0 && d < limit; failures-- {
@@ -325,7 +327,8 @@ func backoffDelay(failures int, limit time.Duration, rand func(uint64) uint64) t
 	return d/2 + time.Duration(rand(uint64(d/2)))
 }
 
-// skipBackoff ends the current backoff or, if there is none, the next one.
+// skipBackoff ends the current wait between connection attempts. If the peer is not waiting, it
+// skips the next wait.
 func (p *peer) skipBackoff() {
 	select {
 	case p.retryNow <- struct{}{}:

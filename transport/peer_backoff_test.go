@@ -11,8 +11,8 @@ import (
 func TestNeverConnectedPeersBackOffLonger(t *testing.T) {
 	t.Parallel()
 	var longest atomic.Uint64
-	// This stub for Config.Rand always picks the shortest delay. It records its largest argument,
-	// which is half of the longest backoff.
+	// This stub for Config.Rand returns 0, so the backoff jitter is always minimal. It records the
+	// largest n that it receives. The transport passes half of the current backoff as n.
 	shortest := func(n uint64) uint64 {
 		for before := longest.Load(); n > before && !longest.CompareAndSwap(before, n); before = longest.Load() {
 		}

@@ -7,8 +7,9 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// sendQueue adds a lock to an Outbox and wakes the sender goroutine that drains it. The sender is
-// signaled only if it is asleep. Messages added while it is busy are batched into its next frame.
+// sendQueue wraps an Outbox (the queue of messages for one peer) with a lock, and wakes the sender
+// goroutine that drains it. The sender is signaled only if it is asleep. Messages added while it is
+// busy are batched into its next frame.
 type sendQueue struct {
 	wake chan struct{}
 
@@ -17,15 +18,16 @@ type sendQueue struct {
 	// senderAsleep is set by the sender when it finds nothing to do, and cleared by the goroutine
 	// that wakes it.
 	senderAsleep bool
-	// deferredEnvelopes holds the messages that SendLater delays, only the newest for each pair of
-	// replicas. A nil value means that a later append made the message unnecessary.
+	// deferredEnvelopes holds the commit index updates that SendLater delays. It keeps only the
+	// newest update for each pair of sending and receiving replica. A nil value means that a later
+	// append made the update unnecessary.
 	deferredEnvelopes coalescingQueue[replicaPair, *raftv1.Envelope]
-	// scheduleDeferredFlush schedules a call to flushDeferred. It is called when deferredEnvelopes
-	// gets its first envelope.
+	// scheduleDeferredFlush schedules a call to flushDeferred. It is called whenever
+	// deferredEnvelopes goes from empty to non-empty.
 	scheduleDeferredFlush func()
 }
 
-// replicaPair identifies the sending and the receiving replica in a group.
+// replicaPair identifies a sending and a receiving replica of one Raft group.
 type replicaPair struct{ group, from, to uint64 }
 
 func replicaPairOf(e *raftv1.Envelope) replicaPair {
@@ -48,12 +50,13 @@ func (q *sendQueue) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome
 	return outcome
 }
 
-// addDeferred queues an envelope that may be delayed. The envelope is discarded if an append
-// between the same replicas is added first.
+// addDeferred holds back a Raft message (a commit index update) until the next flushDeferred. The
+// message is discarded if an append between the same two replicas is queued first, because the
+// append carries the commit index too.
 func (q *sendQueue) addDeferred(e *raftv1.Envelope) QueueOutcome {
 	q.mu.Lock()
-	// While disconnected, queue the envelope without delay, so that it waits for the connection or
-	// is reported as lost.
+	// While the peer is disconnected, bypass the delay. The Outbox then either holds the message
+	// for the connection attempt in progress, or drops it and reports the loss.
 	if q.outbox.state != linkUp {
 		q.mu.Unlock()
 		return q.add(e, nil)
@@ -68,7 +71,8 @@ func (q *sendQueue) addDeferred(e *raftv1.Envelope) QueueOutcome {
 	return Queued
 }
 
-// flushDeferred queues the deferred envelopes for sending and wakes the sender.
+// flushDeferred moves the messages that SendLater has delayed into the Outbox, and wakes the sender
+// goroutine.
 func (q *sendQueue) flushDeferred() {
 	q.mu.Lock()
 	q.moveDeferredToOutbox()
@@ -77,7 +81,8 @@ func (q *sendQueue) flushDeferred() {
 	q.wakeSenderIf(wakeup)
 }
 
-// moveDeferredToOutbox moves the deferred envelopes to the Outbox. q.mu must be held.
+// moveDeferredToOutbox moves the messages that SendLater has delayed into the Outbox. q.mu must be
+// held.
 func (q *sendQueue) moveDeferredToOutbox() {
 	for q.deferredEnvelopes.len() > 0 {
 		if e := q.deferredEnvelopes.pop(); e != nil {
@@ -104,8 +109,9 @@ func (q *sendQueue) setNodeReport(r *raftv1.NodeReport) QueueOutcome {
 	return outcome
 }
 
-// takeLossesAndFrame returns the next frame, and the Raft groups whose lost appends must be
-// reported. If there is neither, it marks the sender as asleep, so that the next message wakes it.
+// takeLossesAndFrame returns the Raft groups whose lost append messages must be reported, and the
+// next frame to send. If there is neither, it marks the sender goroutine as asleep, so that the
+// next queued message wakes it.
 func (q *sendQueue) takeLossesAndFrame() (lost []uint64, f *raftv1.Frame) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -139,7 +145,8 @@ func (q *sendQueue) markConnected() {
 func (q *sendQueue) markDisconnected() (envelopes, controls int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.moveDeferredToOutbox() // so that deferred envelopes are also dropped and reported
+	// The Outbox must also drop, count and report the messages that SendLater is delaying.
+	q.moveDeferredToOutbox()
 	return q.outbox.MarkDisconnected()
 }
 

@@ -19,7 +19,7 @@ func connectedQueue() *sendQueue {
 	return q
 }
 
-// takeFrameLogIndexes takes the next frame and returns the indexes of its envelopes.
+// takeFrameLogIndexes takes the next frame and returns the Raft log index of each message in it.
 func takeFrameLogIndexes(q *sendQueue) (indexes []uint64) {
 	_, f := q.takeLossesAndFrame()
 	for _, e := range f.GetEnvelopes() {

@@ -23,7 +23,8 @@ type raftService struct {
 	t *Transport
 }
 
-// Probe returns the state of the node's store. It also works before Start.
+// Probe returns the state of the node's data directory, such as whether it has been bootstrapped.
+// It also works before Start.
 func (s *raftService) Probe(context.Context, *raftv1.ProbeRequest) (*raftv1.ProbeResponse, error) {
 	return s.t.cfg.Probe(), nil
 }
@@ -50,7 +51,7 @@ func (s *raftService) RequestVote(ctx context.Context, req *raftv1.RequestVoteRe
 	return se.rpc.RequestVote(ctx, req)
 }
 
-// Exchange receives frames from one peer until the stream ends.
+// Exchange receives frames (batches of Raft messages) from one peer until the stream ends.
 func (s *raftService) Exchange(stream exchangeServer) error {
 	se := s.t.localNode.Load()
 	if se == nil {
@@ -95,8 +96,8 @@ func (t *Transport) checkCallerIdentity(ctx context.Context, se *startedNode, h 
 	return se.incarnations.checkUnaryCallHeader(h)
 }
 
-// logRejection logs a rejected handshake as a warning. It uses debug level if the error repeats the
-// last warning or follows it within warnInterval.
+// logRejection logs a warning about a rejected handshake. To avoid flooding the log, it uses debug
+// level if the previous warning was identical or was logged less than warnInterval ago.
 func (t *Transport) logRejection(node uint64, err error) {
 	text, log, now := err.Error(), t.cfg.Logger.Debug, time.Now()
 	t.mu.Lock()
@@ -117,14 +118,17 @@ type inboundStream struct {
 	header           *raftv1.Header
 	clusterVersion   uint32 // latest cluster version that the peer supports
 	controlSendQueue *sendQueue
-	superseded       *oneTimeSignal // closed when a newer stream from the node replaces this one
-	readErr          chan error     // receives the error that ended readFrames
-	done             *oneTimeSignal // closed after this stream's last call to the Receiver
+	// superseded is closed to end this stream: when a newer stream from the same node replaces it,
+	// or when the peer's build no longer supports the required cluster version.
+	superseded *oneTimeSignal
+	readErr    chan error     // receives the error that ended readFrames
+	done       *oneTimeSignal // closed after this stream's last call to the Receiver
 }
 
 func (x *inboundStream) serve(stream exchangeServer) error {
-	// x.done must be closed exactly when no more frames can be delivered. The readFrames goroutine
-	// closes it, unless this function returns before starting that goroutine.
+	// x.done must be closed as soon as no more frames can be delivered, and no earlier. The
+	// readFrames goroutine closes it. If this function returns before starting that goroutine, the
+	// deferred call below closes it instead.
 	reading := false
 	defer func() {
 		if !reading {
@@ -158,9 +162,9 @@ func (x *inboundStream) serve(stream exchangeServer) error {
 	return x.sendControlMessages(stream)
 }
 
-// awaitHandshake reads the first message, with a timeout. gRPC's Recv can only be interrupted by
-// returning from the handler, so it runs in its own goroutine. That goroutine exits at the latest
-// when the handler has returned.
+// awaitHandshake reads the stream's first message, with a timeout. gRPC's Recv can be interrupted
+// only by returning from the RPC handler, so awaitHandshake calls Recv in a separate goroutine.
+// That goroutine exits at the latest when the handler has returned.
 func (x *inboundStream) awaitHandshake(stream exchangeServer) (*raftv1.Handshake, error) {
 	type result struct {
 		m   *raftv1.ExchangeRequest
@@ -186,8 +190,8 @@ func (x *inboundStream) awaitHandshake(stream exchangeServer) (*raftv1.Handshake
 	}
 }
 
-// registerStream registers x as the node's current stream, and waits until the previous stream has
-// delivered its last frame.
+// registerStream registers x as the peer's current inbound stream, and waits until the peer's
+// previous stream has delivered its last frame.
 func (x *inboundStream) registerStream(ctx context.Context) error {
 	x.controlSendQueue.markDialing()
 	x.controlSendQueue.markConnected()

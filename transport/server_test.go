@@ -147,7 +147,8 @@ func TestExchangeEndsOnInvalidMessage(t *testing.T) {
 
 func TestExchangeHandshakeTimeout(t *testing.T) {
 	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{HandshakeTimeout: time.Nanosecond})
-	// HandshakeTimeout also sets gRPC's connection timeout, so bypass gRPC with a fake stream.
+	// HandshakeTimeout also sets gRPC's connection timeout, and no real connection could be opened
+	// in 1 ns. Call awaitHandshake directly with a fake stream instead.
 	x := &inboundStream{t: n.Transport, localNode: n.localNode.Load()}
 	stream := &blockingStream{ctx: t.Context(), unblock: make(chan struct{})}
 	_, err := x.awaitHandshake(stream)
@@ -246,7 +247,8 @@ func TestServerLimitsConnectionsPerHost(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = c.Close() }) // the server has already closed one connection
+		// The server closes the connection above the limit, so Close may fail.
+		t.Cleanup(func() { _ = c.Close() })
 		return c
 	}
 	answered := func(s *guardtest.ReceivedFrames) bool { return s.PingAcks == 1 }

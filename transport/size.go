@@ -18,7 +18,8 @@ const (
 	confStateFields        = 4
 )
 
-// envelopeSize returns an upper bound of e's encoded size in a frame.
+// envelopeSize returns an upper bound on the number of bytes that the Raft message e takes in an
+// encoded frame.
 func envelopeSize(e *raftv1.Envelope) int {
 	size := envelopeOverheadBytes + len(e.GetContext())
 	for _, entry := range e.GetEntries() {

@@ -30,7 +30,9 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 	if <-early.ended; !errors.Is(early.err, ErrTooManySnapshots) {
 		t.Errorf("while the first may still move: %v", early.err)
 	}
-	for idle := false; !idle; { // loop until one attempt was made after the transfer became idle
+	// A stalled transfer is never evicted for a snapshot to the same node. Keep trying, until one
+	// attempt has been made after the transfer became idle.
+	for idle := false; !idle; {
 		idle = from.firstOutgoingSnapshotIsIdle()
 		same := newFakeSource(3, 1, 10)
 		from.SendSnapshot(2, same)
@@ -47,7 +49,8 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 	}
 }
 
-// firstOutgoingSnapshotIsIdle reports whether the only outgoing snapshot is idle.
+// firstOutgoingSnapshotIsIdle reports whether the first outgoing snapshot transfer has stalled for
+// long enough to be evicted.
 func (t *Transport) firstOutgoingSnapshotIsIdle() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -19,7 +19,8 @@ func TestRejectedChunksUseNoRateLimit(t *testing.T) {
 		return nil, status.Error(codes.InvalidArgument, "planted")
 	}}
 	to.start(t, testIdentity(2, 1, "b"))
-	// If a rejected chunk counted toward this rate, the next one would wait for 17 minutes.
+	// If a rejected chunk counted toward the rate limit, the next chunk would wait for 17 minutes
+	// and exceed this timeout.
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	unknownPeer := testIdentity(7, 1, "z")

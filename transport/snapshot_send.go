@@ -15,9 +15,10 @@ import (
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
-// SendSnapshot sends s to node to, within the rate limit in Config. It uses a dedicated connection
-// so that it does not delay other messages. It never blocks, and calls s.Ended exactly once. If the
-// node is unknown or too many snapshots are being sent, it calls s.Ended before it returns.
+// SendSnapshot sends the snapshot s to the given node, within Config.SnapshotBytesPerSecond. It
+// uses a dedicated connection so that the snapshot does not delay other messages. It never blocks,
+// and calls s.Ended exactly once. If the node is unknown or too many snapshots are being sent, it
+// calls s.Ended before it returns.
 func (t *Transport) SendSnapshot(to uint64, s SnapshotSource) {
 	if err := t.startSnapshotSend(to, s); err != nil {
 		t.counters.SnapshotsRefused.Add(1)
@@ -44,12 +45,12 @@ func (t *Transport) startSnapshotSend(to uint64, s SnapshotSource) error {
 	return nil
 }
 
-// evictIdleSnapshot cancels an idle snapshot transfer to free its slot, and reports whether it
-// found one. Without eviction, a few nodes with stalled disks could block the snapshots for all
-// others.
+// evictIdleSnapshot cancels an idle snapshot transfer to make space for a new one, and reports
+// whether it found one. Without eviction, a few nodes with stalled disks could block the snapshots
+// for all other nodes.
 //
-// to is the destination of the new snapshot. Transfers to that node are not canceled, because the
-// new one would stall too. t.mu must be held.
+// The parameter is the destination node of the new snapshot. Transfers to that node are not
+// canceled, because the new transfer would stall too. t.mu must be held.
 func (t *Transport) evictIdleSnapshot(to uint64) bool {
 	i := slices.IndexFunc(t.outgoingSnapshots, func(o *outgoingSnapshot) bool { return o.toNodeID != to && o.idle.Load() })
 	if i < 0 {
@@ -69,7 +70,8 @@ type outgoingSnapshot struct {
 	transfer *snapshotTransfer
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
-	// idle is true if no chunk was sent within idleTimeout. idleTimer sets it.
+	// idle is true if no snapshot chunk has been sent for the duration of idleTimeout(). idleTimer
+	// sets it.
 	idle      atomic.Bool
 	idleTimer *time.Timer
 }
@@ -129,8 +131,9 @@ func (o *outgoingSnapshot) send() (*raftv1.InstallSnapshotResponse, error) {
 	}
 }
 
-// runStream opens one stream and sends requests until the last one, an early response or an error.
-// Each request must be sent within SnapshotStallTimeout.
+// runStream opens one stream and sends snapshot requests on it. It stops after the last request,
+// when the receiver responds early, or on an error. Each request must be sent within
+// SnapshotStallTimeout.
 func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.InstallSnapshotResponse, error) {
 	ctx, cancel := context.WithCancelCause(o.ctx)
 	defer cancel(nil)
@@ -149,7 +152,9 @@ func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.I
 			return nil, err
 		}
 		if err := stream.Send(req); errors.Is(err, io.EOF) {
-			break // the receiver responded or the stream broke; CloseAndRecv returns which
+			// The receiver has responded or the stream has broken. CloseAndRecv below returns the
+			// response or the error.
+			break
 		} else if err != nil {
 			return nil, cancelCauseOr(ctx, err)
 		}
@@ -171,7 +176,8 @@ func (o *outgoingSnapshot) withTraceparent(ctx context.Context) context.Context 
 	return ctx
 }
 
-// backOff waits before the next stream. It returns false if the transfer was canceled.
+// backOff waits before the transfer retries on a new stream. It returns false if the transfer was
+// canceled.
 func (o *outgoingSnapshot) backOff() bool {
 	timer := time.NewTimer(backoffDelay(o.transfer.retriesWithoutProgress-1, backoffMax, o.t.cfg.Rand))
 	defer timer.Stop()

@@ -14,9 +14,9 @@ import (
 
 type snapshotServer = grpc.ClientStreamingServer[raftv1.InstallSnapshotRequest, raftv1.InstallSnapshotResponse]
 
-// InstallSnapshot passes a snapshot to the RPC handler one chunk at a time, so the stream's
-// flow-control window applies backpressure to the sender. At most SnapshotsMax streams are served
-// concurrently.
+// InstallSnapshot passes a snapshot to the RPC handler one chunk at a time. If the handler is slow,
+// the stream's flow-control window fills up and slows the sender. At most SnapshotsMax streams are
+// served concurrently.
 func (s *raftService) InstallSnapshot(stream snapshotServer) error {
 	resp, err := s.t.receiveSnapshot(stream)
 	if err != nil {
@@ -105,7 +105,8 @@ func receiveChunks(stream snapshotServer, to chan<- chunkRecvResult) {
 
 func (t *Transport) handleSnapshotChunk(ctx context.Context, first *raftv1.Header, req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 	se := t.localNode.Load()
-	// Validate the sender of every chunk, because the node may have restarted since the first one.
+	// Validate the sender of every chunk, because the sending node may have restarted since the
+	// first chunk.
 	if err := t.checkCallerIdentity(ctx, se, req.GetHeader()); err != nil {
 		return nil, err
 	}
@@ -115,8 +116,8 @@ func (t *Transport) handleSnapshotChunk(ctx context.Context, first *raftv1.Heade
 	t.counters.SnapshotChunksReceived.Add(1)
 	resp, err := se.rpc.InstallSnapshot(ctx, req)
 	if err == nil {
-		// Rejected chunks do not count toward the rate limit. Otherwise any client could use up the
-		// rate and block all real snapshots.
+		// Only accepted chunks count toward the rate limit. Otherwise any client could use up the
+		// rate with invalid chunks and block all real snapshots.
 		t.snapshotReceiveLimiter.Reserve(len(req.GetData()))
 	}
 	return resp, err

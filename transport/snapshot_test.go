@@ -165,7 +165,8 @@ func TestSnapshotArrivesComplete(t *testing.T) {
 	}
 }
 
-// A proxy closes the connection 20 times, each time at a random chunk.
+// A snapshot transfer must complete although a proxy closes its connection 20 times, each time at a
+// random chunk.
 func TestSnapshotResumesAfterDisconnects(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(3, 1))
@@ -475,8 +476,8 @@ func TestRateLimiterDelaysCallers(t *testing.T) {
 				if err := p.Wait(t.Context(), 4<<10); err != nil {
 					t.Error(err)
 				}
-				// The first call returns immediately. Each later call waits until the rate allows
-				// for the earlier bytes.
+				// Each call waits until the rate limit has covered the bytes of all earlier calls.
+				// The bound below allows each of the 4 goroutines to be one call (4 KiB) ahead.
 				if n := passed.Add(4 << 10); time.Since(began) < time.Duration(n-4*4<<10)*time.Second/(1<<20) {
 					t.Errorf("%d bytes after %v", n, time.Since(began))
 				}

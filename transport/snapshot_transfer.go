@@ -16,8 +16,8 @@ import (
 // SnapshotSource provides the data of one outgoing snapshot. The transport calls Open, then Chunk
 // repeatedly, then Ended, and never calls them concurrently. It may request the same chunk again.
 type SnapshotSource interface {
-	// Open returns the template for all requests. The transport fills in the offset, data, done
-	// flag, checksum and node identity.
+	// Open returns the template for all InstallSnapshot requests of the transfer. The transport
+	// fills in the offset, data, done flag, checksum and node identity.
 	Open() (*raftv1.InstallSnapshotRequest, error)
 	// Chunk returns chunk i, and whether it is the last.
 	Chunk(i int) (data []byte, last bool, err error)
@@ -29,8 +29,9 @@ type SnapshotSource interface {
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // snapshotTransfer is the sender's state machine for one snapshot, which may take several gRPC
-// streams. After a stream breaks, a short stream asks the receiver which offset it expects, and the
-// next stream resumes from there. It has no clock, lock or goroutine.
+// streams. After a stream breaks, the sender opens a stream only to ask the receiver for the offset
+// that it expects. The next stream resumes at that offset. snapshotTransfer uses no clock, lock or
+// goroutine.
 type snapshotTransfer struct {
 	source          SnapshotSource
 	header          *raftv1.Header // identifies the sending node
@@ -68,7 +69,7 @@ func (c *snapshotTransfer) openSource() (err error) {
 	return nil
 }
 
-// nextOffset returns the byte offset of the next request.
+// nextOffset returns the byte offset in the snapshot at which the next chunk starts.
 func (c *snapshotTransfer) nextOffset() uint64 {
 	if c.nextChunk < len(c.chunkOffsets) {
 		return c.chunkOffsets[c.nextChunk]
@@ -83,7 +84,8 @@ func (c *snapshotTransfer) nextRequest() (req *raftv1.InstallSnapshotRequest, la
 		return c.newRequest(resumeQueryOffset, nil, false), true, nil
 	}
 	offset := c.nextOffset()
-	// The receiver has all the data, and only its final response is missing.
+	// The receiver already has all the data, but its final response was lost. Send an empty last
+	// chunk to get that response again.
 	if c.sizeKnown && c.nextChunk == len(c.chunkOffsets) {
 		return c.newRequest(offset, nil, true), true, nil
 	}
@@ -145,8 +147,8 @@ func (c *snapshotTransfer) handleStreamError(cause error) (finished bool, err er
 	switch status.Code(cause) {
 	case codes.InvalidArgument, codes.FailedPrecondition, codes.NotFound, codes.Unimplemented, codes.PermissionDenied:
 		return true, cause
-	// The receiver is at its limit of concurrent snapshots. Give up if this transfer has only just
-	// begun, because Raft will start another. Otherwise retry.
+	// The receiver is at its limit of concurrent snapshots. If this was the transfer's first
+	// stream, give up, because Raft will start another transfer. Otherwise retry.
 	case codes.ResourceExhausted:
 		if c.highestAckedOffset == 0 && c.retriesWithoutProgress == 0 {
 			return true, cause

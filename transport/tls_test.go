@@ -44,7 +44,8 @@ func newTestCA(t *testing.T) *testCA {
 	return a
 }
 
-// issueNodeCert issues and loads a node certificate bound to id. An id of 0 leaves it unbound.
+// issueNodeCert issues and loads a certificate for the node with the given ID. If id is 0, the
+// certificate is valid for any node.
 func (a *testCA) issueNodeCert(id uint64) *tlsfiles.Files {
 	a.t.Helper()
 	name := filepath.Join(a.dir, string(rune('a'+a.issuedCount)))
@@ -68,7 +69,8 @@ func (a *testCA) loadTLSFiles(name string) *tlsfiles.Files {
 	return f
 }
 
-// rawClientConfig returns a TLS config that presents p without validating it.
+// rawClientConfig returns a TLS client config that presents the certificate p. Unlike tlsfiles, it
+// does not check that the certificate is suitable for a node.
 func (a *testCA) rawClientConfig(p issue.Pair, err error) *tls.Config {
 	a.t.Helper()
 	roots := x509.NewCertPool()

@@ -7,13 +7,13 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// TracesPerFrameMax is the maximum number of trace contexts in one frame. Further contexts are left
-// out, but their envelopes are still sent.
+// TracesPerFrameMax is the maximum number of trace contexts in one frame (batch of Raft messages).
+// Further trace contexts are left out, but their Raft messages are still sent.
 const TracesPerFrameMax = 256
 
-// attachTraces adds the trace contexts of a Raft message's sampled writes to frame f, and ends
-// their send spans. The time spent in gRPC and on the network is therefore in no span: it appears
-// as the gap before the receive span.
+// attachTraces adds to frame f the trace contexts of the traced client writes in one Raft message,
+// and ends their send spans. No span therefore covers the time spent in gRPC and on the network. In
+// a trace, that time appears as the gap before the receive span.
 func attachTraces(f *raftv1.Frame, group uint64, traces []trace.Carried) {
 	for _, c := range traces {
 		if c.Context.Valid() && len(f.Traces) < TracesPerFrameMax {

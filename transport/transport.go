@@ -24,8 +24,8 @@ import (
 )
 
 // Transport is a node's endpoint of the peer protocol. Listen creates a Transport that serves only
-// Probe. Start sets its identity and enables Raft traffic, and Close stops it. All methods are safe
-// for concurrent use.
+// the Probe RPC. Start sets its identity and enables Raft traffic, and Close stops it. All methods
+// are safe for concurrent use.
 type Transport struct {
 	cfg      Config
 	counters Counters
@@ -49,9 +49,9 @@ type Transport struct {
 	// These are the snapshot transfers in progress.
 	outgoingSnapshots []*outgoingSnapshot
 	incomingSnapshots map[snapshotKey]*incomingSnapshot
-	// lastRejectionWarning and lastRejectionWarningAt describe the last warning about a rejected
-	// handshake. They are used to log a repeated error only once, and different errors at most once
-	// per second.
+	// lastRejectionWarning and lastRejectionWarningAt are the text and time of the last warning
+	// about a rejected handshake. They limit these warnings to one per second, and keep the same
+	// warning from being logged twice in a row.
 	lastRejectionWarning   string
 	lastRejectionWarningAt time.Time
 }
@@ -113,13 +113,13 @@ func (t *Transport) SetPeers(addrs map[uint64]string) {
 	}
 }
 
-// Send queues e for node to and takes ownership of it. It never blocks or returns an error. A
-// message that cannot be queued is dropped and counted, and a dropped append is reported to
-// Receiver.Lost.
+// Send queues the Raft message e for the given node and takes ownership of e. It never blocks or
+// returns an error. A message that cannot be queued is dropped and counted, and a dropped append is
+// reported to Receiver.Lost.
 func (t *Transport) Send(to uint64, e *raftv1.Envelope) { t.Carry(to, e, nil) }
 
-// Carry queues e for node to, like Send. It also sends the trace contexts of the sampled writes in
-// e, in the same frame.
+// Carry queues the Raft message e for the given node, like Send. It also sends traces in the same
+// frame. These are the trace contexts of the client writes in e that were sampled for tracing.
 func (t *Transport) Carry(to uint64, e *raftv1.Envelope, traces []trace.Carried) {
 	p := (*t.peers.Load())[to]
 	if p == nil {
@@ -130,14 +130,15 @@ func (t *Transport) Carry(to uint64, e *raftv1.Envelope, traces []trace.Carried)
 	outcome := p.queue.add(e, traces)
 	t.counters.countEnvelopeOutcome(outcome)
 	if outcome == EnvelopeTooBig {
-		// The transport's size limit is below Raft's, so the Raft group cannot replicate this entry
-		// or any later one.
+		// The transport's size limit is misconfigured: it is lower than the size of an entry that
+		// Raft accepted. The Raft group cannot replicate this entry or any later one.
 		t.cfg.Logger.Error("cannot send a Raft message that exceeds the transport's size limit", "peer", to, "group", e.GetGroupId(), "index", e.GetIndex(), "bytes_max", t.cfg.EnvelopeBytesMax)
 	}
 }
 
-// SendLater is like Send, but may delay e by a few milliseconds. If an append between the same
-// replicas is sent in the meantime, e is discarded.
+// SendLater is like Send, but may delay e by a few milliseconds. It is meant for commit index
+// updates. If an append between the same replicas is sent in the meantime, e is discarded, because
+// the append carries the commit index too.
 func (t *Transport) SendLater(to uint64, e *raftv1.Envelope) {
 	p := (*t.peers.Load())[to]
 	if p == nil {
@@ -147,8 +148,9 @@ func (t *Transport) SendLater(to uint64, e *raftv1.Envelope) {
 	t.counters.countEnvelopeOutcome(p.queue.addDeferred(e))
 }
 
-// SendControl queues the control message c for node to. Like Send, it never blocks. It uses this
-// node's outbound stream or, while that is disconnected, the peer's inbound stream.
+// SendControl queues the control (non-Raft) message c for the given node. Like Send, it never
+// blocks. It uses the stream that this node opened to the peer. While that stream is disconnected,
+// it uses the stream that the peer opened to this node.
 func (t *Transport) SendControl(to uint64, c *raftv1.Control) {
 	p := (*t.peers.Load())[to]
 	if p == nil || !p.connected.Load() {
@@ -167,8 +169,9 @@ func (t *Transport) SendControl(to uint64, c *raftv1.Control) {
 	t.counters.countControlMessageOutcome(p.queue.addControl(c))
 }
 
-// SendReport queues this node's status report for node to, replacing any queued report. Reports use
-// only the outbound stream. SendReport never blocks; the next report makes up for a lost one.
+// SendReport queues this node's status report for the given peer, replacing any queued report. A
+// report is sent only on the stream that this node opened to the peer. SendReport never blocks. A
+// lost report is not resent, because the next report replaces it.
 func (t *Transport) SendReport(to uint64, r *raftv1.NodeReport) {
 	p := (*t.peers.Load())[to]
 	if p == nil {
@@ -218,7 +221,8 @@ func (t *Transport) Close() error {
 	return nil
 }
 
-// reconcilePeers starts and stops peers to match t.peerAddrs. t.mu must be held.
+// reconcilePeers starts a sender goroutine for each new peer in t.peerAddrs, and stops those of
+// peers that were removed or changed their address. t.mu must be held.
 func (t *Transport) reconcilePeers() {
 	s, old := t.localNode.Load(), *t.peers.Load()
 	next := make(map[uint64]*peer, len(t.peerAddrs))

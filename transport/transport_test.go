@@ -289,8 +289,8 @@ func TestGoneIsReportedOnlyOnProcessExit(t *testing.T) {
 	}
 }
 
-// runBreakableProxy forwards the connections on l to the given address. It closes the first
-// connection when cut is closed.
+// runBreakableProxy forwards the connections that l accepts to the given address. Closing the
+// channel cut breaks the first of these connections.
 func runBreakableProxy(l net.Listener, to string, cut <-chan struct{}) {
 	for {
 		near, err := l.Accept()

@@ -6,9 +6,10 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// RequireClusterVersion disconnects the nodes whose build does not support cluster version v, and
-// rejects their reconnects. Such nodes would silently skip data that they cannot parse. No frame is
-// sent to them after RequireClusterVersion returns. The required version never decreases.
+// RequireClusterVersion disconnects the nodes whose build does not support cluster version v (a
+// version of the storage and replication formats), and rejects their reconnects. Such nodes would
+// silently skip data that they cannot parse. No frame is sent to them after RequireClusterVersion
+// returns. The required version never decreases.
 func (t *Transport) RequireClusterVersion(v uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -19,7 +20,8 @@ func (t *Transport) RequireClusterVersion(v uint32) {
 		}
 	}
 	for _, p := range *t.peers.Load() {
-		p.queue.wakeSenderIf(true) // wake the sender so that it checks the version again
+		// Wake the sender goroutine so that it checks the peer's version again.
+		p.queue.wakeSenderIf(true)
 	}
 }
 

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	lookupTimeout = 30 * time.Second // for one lookup; the system resolver gives up sooner
+	// Limit for one lookup; the system resolver normally gives up sooner.
+	lookupTimeout = 30 * time.Second
 	// splitIPQueriesDelay is how long a DNS lookup runs before IPv4 and IPv6 are queried
 	// separately.
 	splitIPQueriesDelay = 250 * time.Millisecond
@@ -29,12 +30,13 @@ const (
 // outlast a connection attempt. Therefore:
 //
 //   - A lookup continues after its caller gives up, and the next attempt uses its result.
-//   - After splitIPQueriesDelay, each address family is queried separately, and the first addresses
-//     win.
-//   - After skipSearchDomainsDelay more, the name is queried without search domains, as the system
-//     resolver does last. Doing so sooner could return an unrelated host with the same name.
-//   - If DNS fails or is slow, the last known addresses are used. A not-found response is returned
-//     as an error instead.
+//   - After splitIPQueriesDelay, IPv4 and IPv6 are queried separately, and the addresses that
+//     arrive first are used.
+//   - After a further skipSearchDomainsDelay, the name is also queried without search domains,
+//     which is the system resolver's last resort too. Doing so sooner could return an unrelated
+//     host with the same name.
+//   - If DNS fails or is slow, the last known addresses are used. If DNS responds that the name
+//     does not exist, that error is returned instead.
 type dnsCache struct {
 	resolve resolver
 	mu      sync.Mutex
@@ -120,7 +122,8 @@ func (n *dnsCache) finishLookup(k *cacheEntry, q *pendingLookup) {
 	close(q.done)
 }
 
-// evictIdleEntries removes arbitrary idle entries while the cache is full. n.mu must be held.
+// evictIdleEntries removes arbitrary entries until the cache has space for a new one. It keeps the
+// entries that have a lookup in progress. n.mu must be held.
 func (n *dnsCache) evictIdleEntries() {
 	for host, k := range n.entries {
 		if len(n.entries) < cacheEntriesMax {

@@ -59,7 +59,8 @@ func TestLookupIgnoresHangingQueries(t *testing.T) {
 func TestNXDOMAINSkipsFallbackQueries(t *testing.T) {
 	n := newDNSCache(func(_ context.Context, _, host string) ([]netip.Addr, error) {
 		if host == "node-1." {
-			return parseAsLookupResult("127.0.0.66") // an unrelated host with the same name
+			// Without search domains, the name resolves to an unrelated host.
+			return parseAsLookupResult("127.0.0.66")
 		}
 		return nil, errNotFound
 	})
@@ -113,7 +114,8 @@ func TestLookupContinuesAfterCallerCancels(t *testing.T) {
 	}
 }
 
-// A name keeps its last address while the resolver fails or is silent, and loses it on NXDOMAIN.
+// The cache keeps returning a host name's last address while the resolver fails or does not
+// respond. It discards the address on NXDOMAIN.
 func TestLookupFallsBackToLastAddress(t *testing.T) {
 	synctest.Test(t, testLookupFallsBackToLastAddress)
 }

@@ -60,7 +60,8 @@ func TestNodeResolvesNameOnReconnect(t *testing.T) {
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: time.Millisecond, Multiplier: 1, MaxDelay: time.Millisecond}, MinConnectTimeout: time.Second}))
 	must(t, err)
 	defer func() { must(t, conn.Close()) }()
-	// The timeout is shorter than the 30 s after which gRPC's own resolver would look again.
+	// gRPC's own resolver repeats a DNS lookup only after 30 s. This timeout is shorter, so that
+	// the test cannot pass by waiting for that lookup.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	_, err = healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{})

@@ -25,9 +25,12 @@ type hostLookup struct {
 	failures        []error
 }
 
-// queryResult is the result of one query of a lookup.
+// queryResult is the result of one of the DNS queries that a hostLookup makes.
 type queryResult struct {
-	completedFamilies int // how many address families (IPv4, IPv6) this result completes
+	// completedFamilies is the number of address families (IPv4, IPv6) for which this result is
+	// final. It is 2 for the combined query, 1 for a query of one family, and 0 for a query without
+	// search domains.
+	completedFamilies int
 	foundAddrs        []netip.Addr
 	err               error
 }
@@ -79,8 +82,9 @@ func (l *hostLookup) addResult(a queryResult) {
 	}
 }
 
-// resultError returns nil if the lookup found an address. Otherwise it prefers an error other than
-// not-found, so that not-found means that no query failed for another reason.
+// resultError returns nil if the lookup found an address. If any query failed for a reason other
+// than "not found", such as a timeout, it returns that error. A "not found" result therefore means
+// that the name really does not exist.
 func (l *hostLookup) resultError() error {
 	if len(l.foundAddrs) > 0 {
 		return nil

@@ -73,8 +73,8 @@ func checkElementCount(b []byte, d protoreflect.MessageDescriptor) error {
 }
 
 // elementLimitedFields lists the fields of a protobuf message type that count toward the limit on
-// elements per message: nested messages and repeated strings or bytes. fields is indexed by field
-// number, and is nil for other fields.
+// elements per message: nested messages and repeated strings or bytes. The slice is indexed by
+// field number, and holds nil for fields that do not count.
 type elementLimitedFields struct{ fields []*elementLimitedField }
 
 type elementLimitedField struct {
@@ -92,8 +92,9 @@ func (e *elementLimitedField) nestedLimitedFields() *elementLimitedFields {
 	return e.nested
 }
 
-// limitedFieldNumberMax is the highest protobuf field number that counts toward the element limit.
-// No schema in use has a nested message or repeated string with a higher number.
+// limitedFieldNumberMax is the highest protobuf field number that is inspected when the elements
+// (nested messages and repeated strings) of a message are counted. No schema in use has such a
+// field with a higher number.
 const limitedFieldNumberMax = 255
 
 var limitedFieldsCache sync.Map // protoreflect.FullName -> *elementLimitedFields
@@ -110,7 +111,9 @@ func limitedFieldsOf(d protoreflect.MessageDescriptor) *elementLimitedFields {
 			continue
 		}
 		if f.Message() == nil && f.Kind() != protoreflect.StringKind && f.Kind() != protoreflect.BytesKind {
-			continue // repeated numbers do not count: each decodes to at most eight bytes
+			// Repeated numeric fields do not count, because each value decodes to at most eight
+			// bytes.
+			continue
 		}
 		for len(s.fields) <= n {
 			s.fields = append(s.fields, nil)

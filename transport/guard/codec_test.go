@@ -65,7 +65,7 @@ func TestCodecAcceptsLargeValidMessages(t *testing.T) {
 		items.Items = append(items.Items, &multiraftv1.AppendItem{RequestId: i})
 	}
 	frame := &raftv1.Frame{}
-	for i := range uint64(80_000) { // heartbeats for this many groups take about 1 MiB
+	for i := range uint64(80_000) { // heartbeats for 80,000 Raft groups take about 1 MiB
 		frame.Heartbeats = append(frame.Heartbeats, &raftv1.GroupHeartbeat{GroupId: i + 200, FromReplica: 1, ToReplica: 2, Term: 1, Commit: 1})
 	}
 	for i := range uint64(1 << 14) {

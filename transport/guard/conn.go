@@ -29,7 +29,8 @@ type conn struct {
 	slotClass        slotClass   // guarded by listener.mu
 	usesOverflowSlot atomic.Bool // true if the connection was accepted above the regular limits
 	evicted          atomic.Bool // true if the connection must close to make space for a newer one
-	// lastWriteProgress is when a write last made progress. Only a NonHTTP2 Listener sets it.
+	// lastWriteProgress is when a write last made progress. It is set only if Config.NonHTTP2 is
+	// set.
 	lastWriteProgress  atomic.Pointer[time.Time]
 	bytesSinceProgress atomic.Int64
 
@@ -41,8 +42,8 @@ type conn struct {
 	// Bytes of incomplete messages on all streams.
 	partialMessageBytes int64
 	headerBlockBytes    int // bytes of the header block being read
-	// These count the canceled calls and protocol violations that the frame parsers found. The
-	// counts are applied to the host's rate limits after mu is released.
+	// These count the canceled calls and protocol violations that the frame parsers have found but
+	// that are not yet counted against the host's rate limits. That happens after mu is released.
 	unchargedStreamResets, unchargedProtocolViolations int
 	plaintext                                          bool // HTTP/2 without TLS
 	// tlsHandshakeBytesRead counts the bytes of the TLS handshake read so far. It is -1 afterwards.
@@ -56,8 +57,10 @@ type conn struct {
 // inboundStream tracks the partially received message on one stream.
 type inboundStream struct {
 	grpcMessageTracker
-	partialMessageSeq uint64 // orders incomplete messages by age; 0 if there is none
-	halfClosed        bool   // the client has half-closed the stream, and the call continues
+	// partialMessageSeq is the sequence number of the stream's incomplete message, or 0 if there is
+	// none. Older messages have lower numbers.
+	partialMessageSeq uint64
+	halfClosed        bool // the client has half-closed the stream, and the call continues
 }
 
 func newConn(c net.Conn, l *Listener, host string) *conn {
@@ -75,7 +78,8 @@ func (c *conn) Read(b []byte) (int, error) {
 	case c.evicted.Load() && c.plaintext:
 		return 0, c.sendGoAwayAndClose(c)
 	case c.evicted.Load():
-		return 0, io.EOF // tlsConn.Read gets this error and sends the GOAWAY frame
+		// The GOAWAY frame must be encrypted, so tlsConn.Read sends it when it gets this error.
+		return 0, io.EOF
 	case !c.plaintext:
 		return c.enforceLimitsOnTLSRead(b[:n], err)
 	}
@@ -117,7 +121,7 @@ func (c *conn) isForceClosed() bool {
 }
 
 // Write implements net.Conn. A failed write closes the connection, because gRPC would otherwise
-// keep it until a read fails too.
+// keep the connection open until a read fails too.
 func (c *conn) Write(b []byte) (n int, err error) {
 	if c.listener.nonHTTP2 {
 		return c.writeTrackingProgress(net.Buffers{b})
@@ -186,8 +190,9 @@ func (c *conn) writeTrackingProgress(b net.Buffers) (written int, err error) {
 	}
 }
 
-// LastWriteProgress returns when a write to the connection of ctx last made progress. It returns
-// the zero time for an HTTP/2 connection, whose progress may belong to any of its calls.
+// LastWriteProgress returns when a write to the connection in ctx last made progress. It returns
+// the zero time for an HTTP/2 connection: many calls share that connection, so its progress does
+// not show whether one call is progressing.
 func LastWriteProgress(ctx context.Context) time.Time {
 	if c := connOf(ctx); c != nil {
 		if at := c.lastWriteProgress.Load(); at != nil {
@@ -320,8 +325,9 @@ func (r *inboundFrameSink) onData(stream uint32, piece []byte) {
 	}
 }
 
-// onStreamEnd handles a reset or half-closed stream. After a half-close the call continues, but its
-// partial message can never be completed and is released.
+// onStreamEnd handles a stream that the client has reset or half-closed. After a half-close the
+// call continues. A partially received message can then never be completed, so its bytes stop
+// counting toward the limit.
 func (r *inboundFrameSink) onStreamEnd(stream uint32, reset bool) {
 	c := (*conn)(r)
 	if reset {
@@ -340,16 +346,16 @@ func (r *inboundFrameSink) onStreamEnd(stream uint32, reset bool) {
 func (r *inboundFrameSink) onGoAway(uint32) {}
 
 // outboundFrameSink is the frameSink for frames from the server. Its methods are called with c.mu
-// held. A stream that the server has ended is no longer tracked, because gRPC discards its further
-// data.
+// held. It stops tracking a stream when the server ends it, because gRPC discards any further data
+// that the client sends on that stream.
 type outboundFrameSink conn
 
 func (s *outboundFrameSink) onFrameHeader(byte, uint32, int)   {}
 func (s *outboundFrameSink) onData(uint32, []byte)             {}
 func (s *outboundFrameSink) onStreamEnd(stream uint32, _ bool) { (*conn)(s).untrackStream(stream) }
 
-// onGoAway counts a violation for ENHANCE_YOUR_CALM, which gRPC sends to a client that pings too
-// often.
+// onGoAway counts a protocol violation if the server's GOAWAY frame has the code ENHANCE_YOUR_CALM,
+// which gRPC sends to a client that pings too often.
 func (s *outboundFrameSink) onGoAway(code uint32) {
 	if code == codeEnhanceYourCalm {
 		s.unchargedProtocolViolations++

@@ -23,7 +23,7 @@ func TestWriteTimeoutRestartsOnProgress(t *testing.T) {
 			for range reads {
 				<-time.After(time.Second)
 				if _, err := io.CopyN(io.Discard, client, int64(bytesPerSecond)); err != nil {
-					break // the server has closed the connection, and the write reports why
+					break // the server closed the connection; the write's error is checked below
 				}
 				<-time.After(writeRetryInterval)
 				synctest.Wait()

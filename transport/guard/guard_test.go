@@ -73,7 +73,9 @@ func startEchoServerOn(t *testing.T, l *Listener) *testServer {
 	s := &testServer{Listener: l, t: t, ctx: ctx, addr: l.Addr().String()}
 	opts := append(s.ServerOptions(), grpc.UnknownServiceHandler(s.echoMessages), grpc.WaitForHandlers(true))
 	if s.configureTLS(); s.certs != nil {
-		config := s.certs.server // copied because some tests replace s.certs for the client
+		// Copy the server's config now, because some tests later replace s.certs to change only the
+		// client.
+		config := s.certs.server
 		opts = append(opts, grpc.Creds(s.Credentials(func() *tls.Config { return config }, s.recordHandshakeError)), grpc.ConnectionTimeout(s.handshakeTimeout))
 	}
 	g := grpc.NewServer(opts...)
@@ -138,8 +140,9 @@ func (s *testServer) dial(settings ...http2.Setting) *guardtest.Client {
 
 const testMethod = "/any.Service/Method"
 
-// sendPartialMessage starts a call and sends an incomplete message: the prefix declares announced
-// bytes, but only sent bytes follow. It returns after the server has read them.
+// sendPartialMessage starts a call and sends an incomplete message. The parameter announced is the
+// length in the message's prefix, and sent is the number of bytes that actually follow. It returns
+// after the server has read those bytes.
 func (s *testServer) sendPartialMessage(c *guardtest.Client, announced, sent int) (id uint32) {
 	s.t.Helper()
 	before := s.partialMessageBytes.Load()
@@ -164,7 +167,9 @@ func TestPartialMessageLimitClosesOldest(t *testing.T) {
 	limits.PartialMessageBytesMax = 3 << 20
 	s := startEchoServer(t, limits)
 	var cs []*guardtest.Client
-	for range 3 { // just under 1 MiB each, which leaves space for the framing overhead
+	// Each connection sends just under 1 MiB, so that the total stays within the limit even with
+	// the per-frame overhead.
+	for range 3 {
 		c := s.dial()
 		s.sendPartialMessage(c, 8<<20, 1<<20-30_000)
 		cs = append(cs, c)
@@ -175,7 +180,7 @@ func TestPartialMessageLimitClosesOldest(t *testing.T) {
 	}
 	s.sendPartialMessage(s.dial(), 8<<20, 1<<20-30_000)
 	s.must(cs[0].Await(s.ctx, isClosed))
-	s.must(s.callEcho(1 << 20)) // exceeds the limit, which closes the second connection
+	s.must(s.callEcho(1 << 20)) // exceeds PartialMessageBytesMax, so the server closes cs[1]
 	s.must(cs[1].Await(s.ctx, isClosed))
 	s.must(cs[2].Ping())
 	s.must(cs[2].Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
@@ -205,7 +210,8 @@ func TestPartialBytesReleasedOnStreamEnd(t *testing.T) {
 	s.must(c.Send(half, nil, true)) // half-close the stream in the middle of the message
 	s.must(c.Send(whole, make([]byte, 400), false))
 	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partialMessageBytes.Load() == 0 })
-	// An oversized message makes the server end the call while the client keeps sending.
+	// Next, the server ends a call while the client is still sending: the message on the stream
+	// "over" announces a size above the limit. The stream "small" must not be affected.
 	small := s.sendPartialMessage(c, 1000, 600)
 	over, err := c.OpenStream(testMethod)
 	s.must(err)
@@ -267,7 +273,8 @@ func TestConnectionLimits(t *testing.T) {
 			dial := func(from string) *guardtest.Client {
 				c, err := s.dialFrom(from)
 				s.must(err)
-				t.Cleanup(func() { _ = c.Close() }) // the server has already closed one connection
+				// The server closes the connection above the limit, so Close may fail.
+				t.Cleanup(func() { _ = c.Close() })
 				return c
 			}
 			answers := func(c *guardtest.Client) {
@@ -381,7 +388,8 @@ func TestListenerEvictsIdleHosts(t *testing.T) {
 		}
 		l.removeConn(c)
 		l.mu.Lock()
-		// Simulate a refilled token bucket for every host except host 7.
+		// Simulate a full token bucket for every host except host 7. The Listener may discard a
+		// host's state only when its buckets are full.
 		if l.hosts[c.host].connectBucket.tokens = 2; i == 7 {
 			l.hosts[c.host].connectBucket.tokens = 1
 		}

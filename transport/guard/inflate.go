@@ -9,7 +9,8 @@ import (
 	"sync"
 
 	"google.golang.org/grpc/codes"
-	grpcgzip "google.golang.org/grpc/encoding/gzip" // also compresses responses to gzip requests
+	// This import also makes gRPC compress its responses to gzipped requests.
+	grpcgzip "google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/status"
 )
 
@@ -59,8 +60,9 @@ func (a *messageReceiveState) prepareReceive(m any) *messageReceiveState {
 	return a
 }
 
-// finishReceive returns the error for a completed receive, including any limit error. It counts an
-// undecodable message as a protocol violation by the sending host.
+// finishReceive takes the error of a completed receive and returns the error for the caller. If the
+// message exceeded a limit, that is a.limitErr. It counts an undecodable message as a protocol
+// violation by the sending host.
 func (a *messageReceiveState) finishReceive(err error) error {
 	if err == nil {
 		err = a.limitErr
@@ -93,8 +95,8 @@ func (a *messageReceiveState) reserveMemory(n int) bool {
 }
 
 // reserveDecompressionMemory reserves n bytes of decompression memory for c's host, or frees them
-// if n is negative. It returns false if the host would then hold more than is currently free, so
-// one host can take at most half.
+// if n is negative. It returns false if the host's new total would exceed the memory that is
+// currently free. That keeps a single host from taking all of the memory.
 func (l *Listener) reserveDecompressionMemory(c *conn, n int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -16,9 +16,9 @@ type Limits struct {
 	// Violations are undecodable messages, oversized headers, too many pings, and incomplete
 	// messages that had to be evicted to free memory.
 	ProtocolViolationBurst int
-	// These are the sustained rates per host and second of new connections, canceled calls and
-	// protocol violations. Their bursts are ConnectionsPerHostMax, StreamResetBurst and
-	// ProtocolViolationBurst.
+	// These are the sustained per-second rates that one host is allowed for new connections,
+	// canceled calls and protocol violations. The corresponding burst sizes are
+	// ConnectionsPerHostMax, StreamResetBurst and ProtocolViolationBurst.
 	ConnectsPerSecond, StreamResetsPerSecond, ProtocolViolationsPerSecond float64
 	// StreamsMax limits the concurrent calls on all connections together. Once that limit is
 	// reached, each connection may still have up to GuaranteedStreamsPerConn calls.
@@ -29,36 +29,41 @@ type Limits struct {
 	// DecompressedBytesMax limits the memory that all calls together hold for decompressed
 	// messages. One host may use at most half of the memory that other hosts leave free.
 	MessageBytesMax, DecompressedBytesMax int
-	// WriteTimeout is how long a write may stay blocked before the connection is closed. On a
-	// NonHTTP2 Listener, it starts again whenever the write makes progress.
+	// WriteTimeout is how long a write may stay blocked before the connection is closed. If
+	// Config.NonHTTP2 is set, the timeout restarts whenever the write makes progress.
 	WriteTimeout time.Duration
 }
 
 // Fixed limits that apply to every Listener.
 const (
-	// A protobuf message of any size may have protoElementLimitMin elements (nested messages and
-	// repeated strings).
-	protoElementLimitMin     = 8192
-	protoElementLimitMax     = 1 << 18 // protobuf elements allowed in the largest message
-	bytesPerProtoElementMin  = 8       // encoded bytes required for each further element
-	frameMemoryOverheadBytes = 128     // memory overhead of one DATA frame
-	// streamsTrackedMax limits the streams tracked per connection, including rejected ones. No
-	// legitimate client opens more.
-	streamsTrackedMax         = 1 << 14
-	ipv6HostPrefixBits        = 64
-	idleHostEvictionThreshold = 1024 // disconnected hosts kept before eviction starts
-	// handshakeBytesMax limits the bytes read during a TLS handshake. It fits a few certificates;
-	// crypto/tls alone would buffer ten times as much.
+	// protoElementLimitMin is the number of elements (nested messages and repeated strings) that
+	// even the smallest protobuf message may have. Larger messages may have more.
+	protoElementLimitMin = 8192
+	protoElementLimitMax = 1 << 18 // no message may have more elements than this
+	// Beyond protoElementLimitMin, a message is allowed one more element for each
+	// bytesPerProtoElementMin bytes of its encoded size.
+	bytesPerProtoElementMin  = 8
+	frameMemoryOverheadBytes = 128 // memory overhead of one DATA frame
+	// streamsTrackedMax limits the HTTP/2 streams tracked per connection, including rejected
+	// streams. A legitimate client never has that many open.
+	streamsTrackedMax  = 1 << 14
+	ipv6HostPrefixBits = 64
+	// idleHostEvictionThreshold is how many disconnected hosts the Listener remembers before it
+	// starts to discard their rate limit state.
+	idleHostEvictionThreshold = 1024
+	// handshakeBytesMax limits the bytes read during a TLS handshake. The limit is enough for a few
+	// certificates. Without it, crypto/tls would buffer ten times as much.
 	handshakeBytesMax = 32 << 10
-	// headerBlockBytesMax limits the encoded headers of a call, in bytes. Servers reject much
-	// smaller headers, but only after reading all of them.
+	// headerBlockBytesMax limits the encoded headers of a call, in bytes. The gRPC servers have a
+	// much lower header limit of their own, but apply it only after reading all of the headers.
 	headerBlockBytesMax   = 64 << 10
 	inflateBufferBytesMin = 512 // minimum initial size of a decompression buffer, in bytes
 	// unknownHostInflateBytesMax limits the decompressed size of a message whose sending host is
 	// unknown, because its service was not registered through WrapServiceRegistrar.
 	unknownHostInflateBytesMax = 64 << 10
 	inflateRatioMax            = 1032 // maximum compression ratio of gzip
-	// A host may hold 3 times as many connections as are still available.
+	// To leave space for other hosts, one host may hold at most this many times as many connections
+	// as there are free connection slots.
 	hostConnsPerFreeSlotMax = 3
 	goAwayTimeout           = time.Second
 	// Minimum time between warnings about refused connections.

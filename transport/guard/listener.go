@@ -48,12 +48,14 @@ type Listener struct {
 	allowPlaintext      bool // clients without TLS are accepted too
 	openStreamCount     atomic.Int64
 	partialMessageBytes atomic.Int64
-	lastMessageSeq      atomic.Uint64 // numbers incoming messages, to find the oldest partial one
+	// lastMessageSeq is the last sequence number given to an incoming message. The numbers identify
+	// the oldest incomplete message.
+	lastMessageSeq atomic.Uint64
 
 	mu                   sync.Mutex // guards the fields below; lock it before any conn.mu
 	conns                map[*conn]struct{}
 	hosts                map[string]*hostState
-	connCountBySlotClass [slotClassCount]int // open connections (regular, overflow)
+	connCountBySlotClass [slotClassCount]int // open connections, by regular or overflow slot
 	// decompressedBytes is the total memory reserved for decompressed messages.
 	decompressedBytes int
 	// evictableConns holds the connections that may be closed to admit a new one, oldest first.
@@ -73,7 +75,7 @@ type hostState struct {
 	connectBucket, overflowConnectBucket, streamResetBucket, violationBucket tokenBucket
 }
 
-// tokenBucket is a rate limiter. It had the given number of tokens at the time refilledAt.
+// tokenBucket is a rate limiter. tokens is its balance as of refilledAt.
 type tokenBucket struct {
 	tokens     float64
 	refilledAt time.Time
@@ -133,9 +135,9 @@ func (l *Listener) ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.InTapHandle(l.admitCall), grpc.ForceServerCodecV2(Codec()), experimental.BufferPool(packing.BufferPool()), grpc.MaxRecvMsgSize(l.limits.MessageBytesMax), passthrough}
 }
 
-// Accept implements net.Listener. It immediately closes a connection for which neither the regular
-// limits nor the overflow reserve have space. Otherwise unidentified clients could use unlimited
-// memory.
+// Accept implements net.Listener. It immediately closes a new connection that exceeds the
+// connection limits and gets no overflow slot either (see OverflowConfig). Otherwise
+// unauthenticated clients could use unlimited memory.
 func (l *Listener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
@@ -233,12 +235,12 @@ func (l *Listener) recordProtocolViolations(c *conn, n int) {
 	}
 }
 
-// spendViolationTokens charges n violations to c's host and reports whether the host is still
-// within its limit. l.mu must be held.
+// spendViolationTokens takes n tokens from the token bucket that limits the protocol violations of
+// c's host. It reports whether the host is still within that limit. l.mu must be held.
 func (l *Listener) spendViolationTokens(c *conn, n int) (ok bool) {
 	h := l.hosts[c.host]
 	if h == nil {
-		return true // the connection closed earlier and its host was evicted
+		return true // the connection is closed and the host's state was discarded
 	}
 	l.refillBuckets(h, time.Now())
 	return h.violationBucket.spend(n, l.limits.ProtocolViolationBurst)
@@ -286,7 +288,8 @@ func (l *Listener) admitCall(ctx context.Context, call *tap.Info) (context.Conte
 }
 
 // CloseConnection closes the connection of the call that ctx belongs to, which ends all calls on
-// it, and counts a violation for the host. It reports whether the connection belongs to a Listener.
+// that connection. For a gRPC client, it also counts a protocol violation against the client's
+// host. It returns false if ctx has no connection from a Listener.
 func CloseConnection(ctx context.Context) bool {
 	c := connOf(ctx)
 	if c == nil {
@@ -294,16 +297,17 @@ func CloseConnection(ctx context.Context) bool {
 	}
 	c.listener.counters.Severed.Add(1)
 	c.forceClose()
-	// Non-gRPC clients may legitimately be slow, so count no violation for them.
+	// A client of a non-gRPC listener may be slow for legitimate reasons, so closing its connection
+	// does not count as a protocol violation.
 	if !c.listener.nonHTTP2 {
 		c.listener.recordProtocolViolations(c, 1)
 	}
 	return true
 }
 
-// RecordViolation counts a violation for the client of ctx. Use it for mistakes that real clients
-// make rarely and attackers often, such as a wrong password. If the host exceeds its limit, the
-// connection is closed and the host is temporarily blocked.
+// RecordViolation counts a protocol violation against the client host of ctx. Use it for mistakes
+// that real clients make rarely and attackers often, such as a wrong password. If the host exceeds
+// its limit, the connection is closed and the host is temporarily blocked.
 func RecordViolation(ctx context.Context) {
 	if c := connOf(ctx); c != nil {
 		c.listener.recordProtocolViolations(c, 1)
@@ -337,8 +341,8 @@ func connOf(ctx context.Context) *conn {
 	return a.conn
 }
 
-// HostOf returns the host name under which limits are tracked for an address. For IPv6 it is the
-// /64 prefix, because one client usually controls a whole /64.
+// HostOf returns the key under which the per-host limits of an address are tracked. For IPv4 it is
+// the IP address. For IPv6 it is the /64 prefix, because one client usually controls a whole /64.
 func HostOf(a net.Addr) string {
 	at, err := netip.ParseAddrPort(a.String())
 	if err != nil {

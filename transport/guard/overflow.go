@@ -12,14 +12,15 @@ import (
 )
 
 // OverflowConfig configures overflow slots: extra connections that a Listener accepts when it is
-// full. They keep the node reachable for other nodes and for operators.
+// full. They keep the node reachable for other nodes and for operators. The zero value has no
+// overflow slots.
 //
 // Accept cannot identify the client, so any connection may get an overflow slot. When that
-// connection starts a call, it moves to a regular slot if one has become free. Otherwise AllowsCall
-// decides, and a call that it does not permit fails with RejectErr.
+// connection starts a call, it moves to a regular slot if one has become free. Otherwise the call
+// is passed to AllowsCall, and fails with RejectErr if AllowsCall returns false.
 //
-// A connection that has made no permitted call is evicted with a GOAWAY frame when a new connection
-// needs its slot. The zero value has no overflow slots.
+// If a new connection needs an overflow slot and none is free, the Listener evicts an overflow
+// connection that has not made a permitted call yet, with a GOAWAY frame.
 type OverflowConfig struct {
 	// ExtraConnsForAnyHost is the number of overflow slots for any host, and ExtraConnsForNodes the
 	// number reserved for the hosts of cluster nodes.
@@ -36,7 +37,8 @@ type OverflowConfig struct {
 
 func (a *OverflowConfig) totalSlots() int { return a.ExtraConnsForAnyHost + a.ExtraConnsForNodes }
 
-// slotClass identifies the limit that a connection counts against.
+// slotClass identifies which connection limit a connection counts against: the regular limits, or
+// one of the overflow reserves (see OverflowConfig).
 type slotClass int
 
 const (
@@ -47,8 +49,9 @@ const (
 	slotClassCount
 )
 
-// freeConnSlots returns how many more connections of class s the host may open. The result shrinks
-// as the Listener fills up, so that even a greedy host leaves some for others. l.mu must be held.
+// freeConnSlots returns how many more connections the host may open in the regular or overflow
+// slots selected by s. The result shrinks as the Listener fills up, so that even a greedy host
+// leaves some slots for others. l.mu must be held.
 func (l *Listener) freeConnSlots(s slotClass, h *hostState) int {
 	switch s {
 	case slotRegular:
@@ -60,8 +63,8 @@ func (l *Listener) freeConnSlots(s slotClass, h *hostState) int {
 	}
 }
 
-// assignConnSlot gives a new connection a slot, and reports whether one was available. l.mu must be
-// held.
+// assignConnSlot counts the new connection c against the regular connection limits or, if those are
+// reached, gives it an overflow slot. It reports whether either had space. l.mu must be held.
 func (l *Listener) assignConnSlot(c *conn, h *hostState) bool {
 	if h.connectBucket.tokens >= 1 && l.freeConnSlots(slotRegular, h) > 0 {
 		h.connectBucket.spend(1, l.limits.ConnectionsPerHostMax)
@@ -82,8 +85,9 @@ func (l *Listener) assignConnSlot(c *conn, h *hostState) bool {
 }
 
 // evictOldestOverflowConn frees an overflow slot of class s for a new connection from host, and
-// reports whether it could. It evicts that host's oldest evictable connection. It evicts another
-// host's connection only if the new connection's host has no slot of that class. l.mu must be held.
+// reports whether it succeeded. It evicts the oldest evictable connection of the same host. If that
+// host holds no slot of class s, it evicts the oldest evictable connection of any host instead.
+// l.mu must be held.
 func (l *Listener) evictOldestOverflowConn(s slotClass, host string, h *hostState) bool {
 	i := slices.IndexFunc(l.evictableConns, func(c *conn) bool { return c.slotClass == s && c.host == host })
 	if i < 0 && h.connCountBySlotClass[s] == 0 {
@@ -98,7 +102,8 @@ func (l *Listener) evictOldestOverflowConn(s slotClass, host string, h *hostStat
 	return true
 }
 
-// occupyConnSlot records that c occupies a slot of class s. l.mu must be held.
+// occupyConnSlot counts c against the regular or overflow connection limit selected by s. l.mu must
+// be held.
 func (l *Listener) occupyConnSlot(c *conn, h *hostState, s slotClass) {
 	c.slotClass = s
 	c.usesOverflowSlot.Store(s != slotRegular)
@@ -106,7 +111,8 @@ func (l *Listener) occupyConnSlot(c *conn, h *hostState, s slotClass) {
 	h.connCountBySlotClass[s]++
 }
 
-// releaseConnSlot frees the slot of c, if it has one. l.mu must be held.
+// releaseConnSlot stops counting c against the connection limits, if it is still counted. l.mu must
+// be held.
 func (l *Listener) releaseConnSlot(c *conn, h *hostState) {
 	if c.slotClass == slotNone {
 		return
@@ -117,13 +123,15 @@ func (l *Listener) releaseConnSlot(c *conn, h *hostState) {
 	l.removeEvictionCandidate(c)
 }
 
-// removeEvictionCandidate removes c from the eviction candidates. l.mu must be held.
+// removeEvictionCandidate protects c from being closed to free its slot for a new connection. l.mu
+// must be held.
 func (l *Listener) removeEvictionCandidate(c *conn) {
 	l.evictableConns = slices.DeleteFunc(l.evictableConns, func(n *conn) bool { return n == c })
 }
 
-// allowsOverflowCall reports whether a call may start on a connection in an overflow slot. It moves
-// the connection to a regular slot if one is free.
+// allowsOverflowCall reports whether a call may start on a connection that was accepted above the
+// regular connection limits. If a regular slot has become free, it moves the connection there and
+// allows the call.
 func (l *Listener) allowsOverflowCall(c *conn, call *tap.Info) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -142,7 +150,8 @@ func (l *Listener) allowsOverflowCall(c *conn, call *tap.Info) bool {
 	return true
 }
 
-// logRefusedConnection logs a connection that got no regular slot, at most once per warnInterval.
+// logRefusedConnection logs a warning about a connection that exceeded the regular connection
+// limits, at most once per warnInterval.
 func (l *Listener) logRefusedConnection(c *conn) {
 	l.mu.Lock()
 	l.refusedConnsSinceWarning++
@@ -163,8 +172,9 @@ func (l *Listener) logRefusedConnection(c *conn) {
 	}
 }
 
-// markEvicted interrupts the goroutine that reads the connection, which then closes it. The caller
-// cannot close it directly, because that writes a GOAWAY frame and may block.
+// markEvicted interrupts the goroutine that reads the connection, and that goroutine then closes
+// the connection. The caller cannot close it directly, because closing writes a GOAWAY frame, which
+// may block.
 func (c *conn) markEvicted() {
 	c.evicted.Store(true)
 	_ = c.Conn.SetReadDeadline(expiredDeadline) // fails only if the connection is already closed
@@ -172,8 +182,9 @@ func (c *conn) markEvicted() {
 
 var expiredDeadline = time.Unix(1, 0)
 
-// SetDeadline implements net.Conn. An evicted connection keeps its expired read deadline, which is
-// what interrupts its reader. gRPC would otherwise clear that deadline after its handshake.
+// SetDeadline implements net.Conn, but leaves the read deadline of an evicted connection in the
+// past. Eviction uses that expired deadline to interrupt the goroutine that reads the connection,
+// and gRPC calls SetDeadline to clear all deadlines after its handshake.
 func (c *conn) SetDeadline(t time.Time) error {
 	err := c.Conn.SetDeadline(t)
 	if err == nil && c.evicted.Load() {
@@ -183,8 +194,8 @@ func (c *conn) SetDeadline(t time.Time) error {
 }
 
 // sendGoAwayAndClose sends a GOAWAY frame with the reason for the eviction, and closes the
-// connection. Writing the frame past gRPC is safe: all calls on this connection were rejected, so
-// gRPC is never in the middle of a frame.
+// connection. It writes the frame directly, bypassing gRPC. That is safe because all calls on this
+// connection were rejected, so gRPC is never in the middle of writing a frame.
 func (c *conn) sendGoAwayAndClose(to io.Writer) error {
 	payload := binary.BigEndian.AppendUint32(nil, c.lastStreamID())
 	payload = binary.BigEndian.AppendUint32(payload, codeNoError)

@@ -18,8 +18,8 @@ import (
 const operatorMethod, nodeMethod = "/any.Operators/Look", "/any.Nodes/Pass"
 
 // startServerWithOverflow starts a server that accepts two regular connections. Above that limit,
-// it accepts two more from any host, and two from the node at 127.0.0.9. It is not safe to read log
-// while the server still accepts connections.
+// it accepts two more from any host, and two from the node at 127.0.0.9. The server logs to the
+// given buffer, which is not safe to read while the server still accepts connections.
 func startServerWithOverflow(t *testing.T, log *bytes.Buffer) *testServer {
 	t.Helper()
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
@@ -88,7 +88,8 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 		}
 	}
 	s.must(full[0].Close())
-	// The connection moves to the regular slot that was just freed.
+	// The operator's connection moves from its overflow slot to the regular slot that was just
+	// freed.
 	testkit.Eventually(s.t, "a call is admitted", func() bool { return s.callForStatus(operator, testMethod) == "0 " })
 	if n := s.counters.Connections.Load(); n != 2 {
 		t.Errorf("%d connections counted, want 2", n)
@@ -111,8 +112,8 @@ func TestOverflowEvictsIdleConnection(t *testing.T) {
 	if outcome := s.callForStatus(operator, operatorMethod); outcome != "0 " {
 		t.Errorf("the operator's call: %q", outcome)
 	}
-	// A second overflow connection from this host is refused: it holds one slot and only one is
-	// free.
+	// Host 127.0.0.3 gets no second overflow slot. A host gets one only while it holds fewer slots
+	// than are free, and this host holds one and one is free.
 	s.must(s.mustDial("127.0.0.3").Await(s.ctx, isClosed))
 	if outcome := s.callForStatus(s.mustDial("127.0.0.4"), operatorMethod); outcome != "0 " {
 		t.Errorf("another operator's call: %q", outcome)
@@ -148,7 +149,8 @@ func TestOneHostCannotUseAllConnections(t *testing.T) {
 		}
 		return n
 	}
-	// Each host may hold up to three times the number of slots that remain free.
+	// A host may hold at most three times as many connections as there are free slots, so each new
+	// host gets fewer than the one before.
 	for i, want := range []int{12, 3, 1, 0} {
 		if got := enter(string(rune('a' + i))); got != want {
 			t.Errorf("host %d got %d, want %d", i, got, want)

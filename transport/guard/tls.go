@@ -47,7 +47,9 @@ var (
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (o *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	a, ok := raw.RemoteAddr().(*addrWithConn) // raw may be wrapped, so use its address to find conn
+	// raw may be a wrapper around this package's conn, so a type assertion on raw could fail. The
+	// remote address carries a pointer to the conn.
+	a, ok := raw.RemoteAddr().(*addrWithConn)
 	if !ok || a.conn.listener != o.listener {
 		return nil, nil, errWrongListener
 	}
@@ -87,7 +89,8 @@ func (o *serverCredentials) closeAfterFailedHandshake(raw net.Conn, c *conn, err
 }
 
 // These constants form the response to a client that starts HTTP/2 without TLS. Do not change the
-// words "the client speaks plaintext": released clients match them to show a hint.
+// words "the client speaks plaintext" in tlsRequiredMessage: released clients search the error for
+// them to decide whether to show a hint.
 const (
 	clientPreface          = "PRI *"
 	frameSettings          = 0x4
@@ -98,8 +101,9 @@ const (
 
 var errPlaintext = errors.New("the client sent plaintext HTTP/2 to a TLS listener")
 
-// rejectPlaintext fails the client's first call with a gRPC error and then sends GOAWAY. It ignores
-// I/O errors, which recur when the caller drains the connection.
+// rejectPlaintext responds to a client that connected without TLS. It fails the client's first call
+// with a gRPC error and then sends GOAWAY. It ignores I/O errors, because the caller reads from the
+// connection next and gets the error then.
 func rejectPlaintext(raw net.Conn, c *conn) {
 	_, _ = raw.Write(encodeFrame(frameSettings, 0, 0, nil)) // a server must start with SETTINGS
 	piece := make([]byte, frameHeaderBytes*clientPrefaceBytes)
@@ -146,9 +150,9 @@ func (c *conn) markHandshakeDone() {
 	c.tlsHandshakeBytesRead = -1
 }
 
-// enforceLimitsOnTLSRead enforces the handshake size limit on the TLS bytes just read. If they
-// start with the HTTP/2 preface instead, it marks the connection as plaintext and returns
-// errPlaintext.
+// enforceLimitsOnTLSRead enforces the handshake size limit on the raw bytes just read from a TLS
+// listener. If the client has sent the HTTP/2 preface instead of a TLS handshake, it marks the
+// connection as plaintext and returns errPlaintext.
 func (c *conn) enforceLimitsOnTLSRead(b []byte, err error) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,8 +189,8 @@ func (u *replayConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// tlsConn is a connection after its TLS handshake. It passes the decrypted bytes to the guarded
-// conn for inspection.
+// tlsConn is a connection after its TLS handshake. It passes the decrypted bytes to limitedConn,
+// which parses the HTTP/2 frames and enforces the limits.
 type tlsConn struct {
 	*tls.Conn
 	limitedConn *conn

@@ -232,7 +232,7 @@ func TestHandshakeIgnoresPortProbe(t *testing.T) {
 
 func TestHandshakeExplainsPlaintextRejection(t *testing.T) {
 	s := startEchoServer(t, veryHighLimits())
-	s.certs = nil // makes only the client use plaintext
+	s.certs = nil // the test clients now use plaintext; the server still requires TLS
 	err := s.callEcho(10)
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), tlsRequiredMessage) {
 		t.Errorf("got %v, want Unavailable with the TLS-required message", err)
@@ -245,7 +245,7 @@ func TestHandshakeAlertReachesClient(t *testing.T) {
 	bare := s.certs.client.Clone()
 	bare.Certificates = nil
 	s.certs = &testCerts{client: bare}
-	for range 20 { // repeat, because losing the alert to a TCP reset is a race
+	for range 20 { // repeat, because a TCP reset would only sometimes overtake the TLS alert
 		if err := s.callEcho(10); err == nil || !strings.Contains(err.Error(), "certificate required") {
 			t.Fatalf("got %v, want a certificate-required error", err)
 		}

@@ -101,7 +101,8 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 				offend(s, s.dial())
 			}
 			s.callAndCheckStatus(first, "/any.Known/Call", true)
-			s.callAndCheckStatus(s.dial(), "/any.Known/Stream", true) // three violations are tolerated
+			// Three violations do not block the host yet.
+			s.callAndCheckStatus(s.dial(), "/any.Known/Stream", true)
 			last := s.dial()
 			offend(s, last)
 			s.must(last.Await(s.ctx, isClosed))
@@ -120,12 +121,14 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 
 func TestEvictedPartialMessageIsViolation(t *testing.T) {
 	limits := veryHighLimits()
-	// Each partial message below counts as 1,061 bytes, so only one fits within the limit.
+	// Each partial message below counts as 1,061 bytes: 800 of data, the 5-byte prefix, and 128 of
+	// overhead for each of its 2 frames. Only one such message fits within the limit.
 	limits.PartialMessageBytesMax, limits.ProtocolViolationBurst, limits.ProtocolViolationsPerSecond = 2000, 1, 1e-9
 	s := startEchoServer(t, limits)
 	first, second := s.dial(), s.dial()
 	s.sendPartialMessage(first, 4000, 800)
-	s.sendPartialMessage(second, 4000, 800) // evicts the first connection
+	// Exceeds the memory limit, which closes the first connection.
+	s.sendPartialMessage(second, 4000, 800)
 	s.must(first.Await(s.ctx, isClosed))
 	third := s.dial()
 	s.sendPartialMessage(third, 4000, 800)

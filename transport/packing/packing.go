@@ -77,7 +77,8 @@ func (p codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 	buf := sharedBufferPool.Get(size)
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend((*buf)[:0], m)
-	if err == nil && len(b) != size { // otherwise old data in the buffer could be sent
+	if err == nil && len(b) != size {
+		// The pooled buffer is not zeroed, so sending it partly filled would leak old data.
 		err = fmt.Errorf("packing: %T was modified during encoding: expected %d bytes, wrote %d", v, size, len(b))
 	}
 	if err != nil {

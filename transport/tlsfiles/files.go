@@ -43,9 +43,10 @@ type Config struct {
 	// Optional also allows plaintext connections in both directions, for use during a migration to
 	// TLS.
 	Optional bool
-	// Lenient reports whether a client certificate is optional even though CA is set, as when
-	// clients can log in with a password. It is called for each handshake. A certificate that a
-	// client does present is still verified. If Lenient is nil, the certificate is required.
+	// Lenient reports whether clients may connect without a certificate even though CA is set, for
+	// example because they can log in with a password. It is called for each handshake. A
+	// certificate that a client does present is still verified. If Lenient is nil, a client
+	// certificate is required.
 	Lenient func() bool
 	// Logger logs reloads and failed handshakes; nil disables logging.
 	Logger *slog.Logger
@@ -71,9 +72,9 @@ type Files struct {
 	fileStamps  [3]fileStamp
 	activeCerts *loadedCerts
 	localNodeID uint64 // node ID that reloaded certificates must be valid for; 0 means any
-	// loadErr is why the last reload failed, or empty if it succeeded. A failed reload is retried
-	// even if the files look unchanged, because their permissions may be fixed or a certificate may
-	// become valid.
+	// loadErr is the error of the last reload, or empty if it succeeded. A failed reload is retried
+	// even if the files look unchanged: their permissions may have been fixed, or a certificate's
+	// validity period may have begun.
 	loadErr         string
 	lastLoadAttempt time.Time
 
@@ -93,9 +94,9 @@ func (s fileStamp) same(o fileStamp) bool {
 	return os.SameFile(s.FileInfo, o.FileInfo) && s.Size() == o.Size() && s.ModTime().Equal(o.ModTime())
 }
 
-// Load reads the files. If they are invalid, it returns nil and one message per problem, each
-// starting with the flag concerned. If no path is set, it returns a nil Files, which means
-// plaintext.
+// Load reads the certificate files named in cfg. If they are invalid, it returns nil and one
+// message per problem. Each message starts with the command-line flag that it is about. If no path
+// is set, Load returns a nil Files, which means plaintext.
 func Load(cfg Config) (*Files, []string) {
 	if !cfg.Set() {
 		return nil, nil
@@ -177,9 +178,8 @@ func (c *Config) statFiles() (all [3]fileStamp) {
 	return all
 }
 
-// Complain logs a warning about a failed handshake with the given remote address. It logs at debug
-// level instead if the same failure was the last warning, or if that warning was less than a second
-// ago.
+// Complain logs a warning about a failed TLS handshake with remoteAddr. To avoid flooding the log,
+// it uses debug level if the previous warning was identical or was logged less than a second ago.
 func (f *Files) Complain(remoteAddr string, err error) {
 	text, log, now := remoteAddr+err.Error(), f.cfg.Logger.Debug, time.Now()
 	f.mu.Lock()

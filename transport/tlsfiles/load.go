@@ -153,15 +153,18 @@ func (c *Config) checkValidityPeriod(leaf *x509.Certificate, f *configProblems) 
 func (c *Config) buildTLSConfigs(m *loadedCerts, roots *x509.CertPool) {
 	m.server = &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.keyPair}, NextProtos: []string{alpnHTTP2},
-		SessionTicketsDisabled: true, // verify every connection against the current files
+		// Without session resumption, every connection is verified against the current
+		// certificates.
+		SessionTicketsDisabled: true,
 	}
 	if roots != nil {
 		m.server.ClientAuth, m.server.ClientCAs = tls.RequireAndVerifyClientCert, roots
 	}
 	m.client = &tls.Config{
 		MinVersion: tls.VersionTLS13, RootCAs: roots, NextProtos: []string{alpnHTTP2},
-		// Send the certificate regardless of the CAs that the server lists, so that the server
-		// reports an untrusted certificate instead of a missing one.
+		// Send the certificate even if its CA is not among those that the server accepts. The
+		// server's error is then "untrusted certificate" instead of the misleading "no
+		// certificate".
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &m.keyPair, nil },
 	}
 	if c.Mutual {
@@ -169,9 +172,10 @@ func (c *Config) buildTLSConfigs(m *loadedCerts, roots *x509.CertPool) {
 	}
 }
 
-// nodeCertVerifier returns a check that the other side's certificate allows usage. A node
-// certificate must allow both server and client authentication, but the TLS handshake checks only
-// one of them. The caller passes the other one.
+// nodeCertVerifier returns a function that checks that the other side's certificate has the given
+// extended key usage. A node certificate must allow both server and client authentication, but the
+// TLS handshake checks only the usage for the role that the node is playing. The caller passes the
+// usage for the opposite role.
 func nodeCertVerifier(usage x509.ExtKeyUsage) func(tls.ConnectionState) error {
 	return func(s tls.ConnectionState) error {
 		if !allowsUsage(s.PeerCertificates[0], usage) {

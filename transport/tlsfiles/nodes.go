@@ -40,8 +40,8 @@ func NodeIDs(c *x509.Certificate) (ids []uint64, err error) {
 	return ids, nil
 }
 
-// CheckNode returns an error unless c is valid for node. A nil certificate, as on a plaintext
-// connection, is accepted.
+// CheckNode returns an error unless the certificate c may be used by the node with the given ID. A
+// nil certificate, as on a plaintext connection, is accepted.
 func CheckNode(c *x509.Certificate, node uint64) error {
 	if c == nil {
 		return nil
@@ -66,9 +66,8 @@ func CertOf(ctx context.Context) *x509.Certificate {
 	return info.State.PeerCertificates[0]
 }
 
-// Own sets the ID of the local node, and returns an error unless the current certificate is valid
-// for it. Later reloads reject certificates that are not valid for that ID. If f is nil, Own
-// returns nil.
+// Own records the ID of the local node. It returns an error unless the current certificate is valid
+// for that ID, and later reloads reject certificates that are not. If f is nil, Own returns nil.
 func (f *Files) Own(node uint64) error {
 	if f == nil {
 		return nil

@@ -47,8 +47,8 @@ func parseCerts(b []byte) (certs []*x509.Certificate, err error) {
 	return certs, nil
 }
 
-// unexpectedContentHint returns a hint for an error message about what the file content b is, such
-// as DER data. It returns "" if it does not recognize the content.
+// unexpectedContentHint describes what the file content b appears to be, such as DER data, for use
+// in an error message. It returns "" if it does not recognize the content.
 func unexpectedContentHint(b []byte) string {
 	if all := pemBlocks(b); len(all) > 0 {
 		return "; found a PEM block of type " + all[0].Type

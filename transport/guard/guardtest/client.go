@@ -27,7 +27,7 @@ type Client struct {
 	nextStreamID  uint32       // ID of the next stream
 	readerDone    chan struct{}
 
-	mu              sync.Mutex // guards received and changed
+	mu              sync.Mutex // guards received and receivedChanged
 	received        ReceivedFrames
 	receivedChanged chan struct{} // closed and replaced whenever received changes
 }
@@ -46,8 +46,8 @@ type ReceivedFrames struct {
 	Closed   bool // true once the connection has ended
 }
 
-// DialTCP connects from the given loopback address. A server treats each source address as a
-// separate host.
+// DialTCP opens a TCP connection that has the given loopback address as its source. A server treats
+// each source address as a separate host.
 func DialTCP(ctx context.Context, from, to string) (net.Conn, error) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	return d.DialContext(ctx, "tcp", to)

@@ -44,7 +44,7 @@ func NewAuthority(until time.Time) (*Authority, Pair, error) {
 	return &Authority{cert, key}, p, err
 }
 
-// OpenAuthority loads a CA from its certificate and key files.
+// OpenAuthority loads a certificate authority from its certificate and key files.
 func OpenAuthority(cert, key string) (*Authority, error) {
 	pair, err := tlsfiles.ReadPair(cert, key)
 	if err != nil {
@@ -59,8 +59,9 @@ func OpenAuthority(cert, key string) (*Authority, error) {
 // Until returns the expiry time of the CA certificate.
 func (a *Authority) Until() time.Time { return a.cert.NotAfter }
 
-// Node issues a certificate for a node with the given host names and IP addresses. It allows both
-// server and client authentication. It is bound to node ID id, or unbound if id is 0.
+// Node issues a certificate for a node with the given host names and IP addresses. The certificate
+// allows both server and client authentication. Only the node with the given ID may use it, or any
+// node if id is 0.
 func (a *Authority) Node(id uint64, hosts []string, until time.Time) (Pair, error) {
 	t := newCertTemplate("multiraftd node", until)
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
@@ -102,7 +103,9 @@ func (a *Authority) sign(t *x509.Certificate) (Pair, error) {
 func newCertTemplate(name string, until time.Time) *x509.Certificate {
 	until = until.Truncate(time.Second) // certificates store whole seconds
 	from := time.Now()
-	if until.Before(from) { // tests create expired certificates
+	if until.Before(from) {
+		// The certificate is already expired, which tests need. Keep NotBefore earlier than
+		// NotAfter.
 		from = until
 	}
 	return &x509.Certificate{
