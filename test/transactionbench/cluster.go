@@ -24,10 +24,11 @@ const (
 	profileSeconds = 4
 )
 
-// cluster is the running servers of one system, with both topics.
+// cluster is a running multiraftd or Apache Kafka cluster that has the topics narrowTopic and
+// wideTopic.
 type cluster struct{ *kafkabench.Cluster }
 
-// withClusters starts the given systems, calls f, and stops them.
+// withClusters starts one cluster for each config, calls f, and stops the clusters.
 func withClusters(ctx context.Context, configs []kafkabench.Config, f func([]*cluster) error) (err error) {
 	var clusters []*cluster
 	for _, config := range configs {
@@ -47,7 +48,7 @@ func withClusters(ctx context.Context, configs []kafkabench.Config, f func([]*cl
 	return f(clusters)
 }
 
-// nameError adds the system's name to err, which may be nil.
+// nameError prefixes err with the name of the system under test. It returns nil if err is nil.
 func (c *cluster) nameError(err error) error {
 	if err == nil {
 		return nil
@@ -89,7 +90,8 @@ func (c *cluster) newProducer(ctx context.Context, topic string, opts ...kgo.Opt
 	return client, nil
 }
 
-// newConsumer returns a read_committed consumer that starts at the given records.
+// newConsumer returns a read_committed consumer that starts at the partitions and offsets of the
+// given records.
 func (c *cluster) newConsumer(from []*kgo.Record) (*kgo.Client, error) {
 	offsets := map[int32]kgo.Offset{}
 	for _, r := range from {
@@ -126,8 +128,8 @@ func awaitRecords(ctx context.Context, consumer *kgo.Client, n int) error {
 	return nil
 }
 
-// profile runs a load once more and saves a CPU profile of each node, if the options ask for that
-// and the system is multiraftd.
+// profile calls load and saves a CPU profile of each node during that call. It does nothing unless
+// o.profileDir is set and the cluster runs multiraftd.
 func (c *cluster) profile(ctx context.Context, o *options, name string, load func(time.Duration) error) error {
 	if o.profileDir == "" || c.Nodes == nil {
 		return nil

@@ -11,7 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// measureFailover must be a cluster's last part, because it does not restart a Kafka broker.
+// measureFailover kills the transaction coordinator after a commit, and measures how soon the
+// transaction becomes visible. It must be the last measurement on a cluster, because it does not
+// restart a killed Apache Kafka broker.
 func (c *cluster) measureFailover(ctx context.Context, o *options, r *systemResults) error {
 	for kill := 1; ; kill++ {
 		victim, elapsed, err := c.killCoordinatorAfterCommit(ctx, fmt.Sprint(partFailover, kill))
@@ -32,10 +34,10 @@ func (c *cluster) measureFailover(ctx context.Context, o *options, r *systemResu
 	}
 }
 
-// killCoordinatorAfterCommit commits a transaction with a record in each partition of the wide
-// topic, and kills the coordinator's server as soon as EndTxn returns. At that time the result is
-// decided, but the markers are still being written. It returns the time until a consumer has all
-// the records.
+// killCoordinatorAfterCommit commits a transaction with one record in each partition of wideTopic.
+// As soon as EndTxn returns, it kills the server that is the transaction coordinator. At that
+// moment the commit is decided, but the transaction markers are still being written. It returns the
+// killed server and the time until a consumer has received all the records.
 func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalID string) (victim int, elapsed time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stallMax)
 	defer cancel()
@@ -44,7 +46,8 @@ func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalI
 		return 0, 0, err
 	}
 	defer producer.Close()
-	// A first transaction provides the consumer's start offsets, and opens all connections.
+	// Commit one transaction first. It opens all connections, and the offsets of its records are
+	// where the consumer starts.
 	first := recordPerPartition()
 	if _, err := commitRecords(ctx, producer, first...); err != nil {
 		return 0, 0, err
@@ -64,8 +67,8 @@ func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalI
 		return 0, 0, err
 	}
 	start, killed := time.Now(), make(chan error, 1)
-	// A consumer fetches from a server again only after a poll, so polling must not wait for the
-	// exit.
+	// Kill waits for the process to exit, so run it in a goroutine and poll meanwhile. The consumer
+	// sends its next fetch to a server only after a poll, so a late poll would inflate the result.
 	go func() { killed <- c.Kill(victim) }()
 	err = awaitRecords(ctx, consumer, widePartitions)
 	elapsed = time.Since(start)

@@ -19,8 +19,9 @@ const (
 	raftEntriesMetric  = "multiraft_replica_entries_proposed_total"
 )
 
-// protocolOptions selects version 1 or 2 of the transaction protocol, at index 0 or 1. Kafka 3.7
-// has no requests of version 2.
+// protocolOptions holds the client options that select version 1 (index 0) or version 2 (index 1)
+// of Kafka's transaction protocol. Version 1 is forced by limiting the client to the request
+// versions of Kafka 3.7, which predates version 2.
 var protocolOptions = [2][]kgo.Opt{{kgo.MaxVersions(kversion.V3_7_0())}, nil}
 
 // latencySample is the result of one run of back-to-back transactions.
@@ -36,7 +37,7 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 	for _, c := range clusters {
 		warmup := o.warmup
 		if c.Nodes != nil {
-			warmup /= 3 // Only Kafka has a JIT compiler.
+			warmup /= 3 // Only Apache Kafka needs a long warm-up, for its JIT compiler.
 		}
 		c.Logf("warming up")
 		for i := range narrowPartitions * len(protocolOptions) {
@@ -48,8 +49,8 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 	for protocol := range protocolOptions {
 		err := trial.RunInRotatingOrder(o.rounds, len(clusters), func(round, i int) error {
 			c := clusters[i]
-			// The partition changes, so that its leader is on the coordinator's server in a third
-			// of the rounds.
+			// Each round uses the next of the three partitions. In a third of the rounds, the
+			// partition's leader is then on the same server as the transaction coordinator.
 			s, err := c.runBackToBack(ctx, protocol, int32(round%narrowPartitions), o.duration)
 			if err != nil {
 				return c.nameError(err)
@@ -84,7 +85,8 @@ func (c *requestCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _
 	}
 }
 
-// runBackToBack commits one-record transactions for the given time, while a consumer reads them.
+// runBackToBack commits one-record transactions, one after another, for the duration d, while a
+// consumer reads them.
 func (c *cluster) runBackToBack(ctx context.Context, protocol int, partition int32, d time.Duration) (s latencySample, err error) {
 	ctx, cancel := context.WithTimeout(ctx, d+stallMax)
 	defer cancel()
@@ -127,7 +129,8 @@ func (c *cluster) runBackToBack(ctx context.Context, protocol int, partition int
 	return s, err
 }
 
-// timeTransactions fills in the rate and the latencies, and returns the number of transactions.
+// timeTransactions commits one-record transactions for the duration d. It returns their rate and
+// median latencies in s, and their number in count.
 func timeTransactions(ctx context.Context, producer, consumer *kgo.Client, partition int32, d time.Duration) (s latencySample, count float64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -90,15 +90,16 @@ func main() {
 		err = errors.Join(err, measureOverhead(ctx, o, &r))
 	}
 	stop()
-	// A run takes minutes, so the finished parts are printed even after a failure.
+	// A run takes minutes, so print the completed measurements even if another one failed.
 	fmt.Print(r.markdown())
 	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-// compareSystems runs all systems at the same time, so that the rounds of the part latency can
-// alternate between them. It stops each system after its other parts, which frees its disk space.
+// compareSystems starts the clusters of all systems together, so that the rounds of the latency
+// measurement can alternate between them. It then measures throughput and failover on one cluster
+// at a time, and stops that cluster afterwards to free its disk space.
 func compareSystems(ctx context.Context, o *options, r *report) error {
 	var configs []kafkabench.Config
 	for _, name := range o.systems {

@@ -9,7 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// The goals for multiraftd.
+// These are the performance goals that the report compares multiraftd's results with. The rate
+// goals are multiples of Apache Kafka's transaction rate, with and without fsync.
 const (
 	rateOfKafkaFsyncMin   = 2
 	rateOfKafkaDefaultMin = 1
@@ -20,21 +21,25 @@ const (
 	overheadRatioMin      = 0.98
 )
 
-// The indexes of the two sides of a ratio.
+// These constants index a pair of results: the configuration being measured, and the baseline that
+// it is compared with.
 const (
 	measured = iota
 	base
 )
 
-// report holds the results of a run, with one sample per round. Parts that did not run have none.
+// report holds the results of a benchmark run, with one sample per round. A benchmark that was not
+// run has no samples.
 type report struct {
 	multiraftd, kafkaDefault, kafkaFsync systemResults
-	overhead                             [2][]throughputSample // this build and the baseline
+	// Throughput of this build (index measured) and of the baseline build (index base).
+	overhead [2][]throughputSample
 }
 
 type systemResults struct {
-	latency         [2][]latencySample    // protocol versions 1 and 2
-	throughput      [2][]throughputSample // transactional and idempotent
+	latency [2][]latencySample // transaction protocol versions 1 and 2
+	// Throughput of transactional producers (index measured) and idempotent producers (index base).
+	throughput      [2][]throughputSample
 	failoverSeconds []float64
 }
 
@@ -101,7 +106,8 @@ func (r *report) markdown() string {
 		goals.Markdown("Goals for multiraftd:", "Goal", "Limit", "Measured", "Met")
 }
 
-// goals returns a row for each goal that was measured.
+// goals returns a table that compares the results with the performance goals. Goals that were not
+// measured have no row.
 func (r *report) goals() (t kafkabench.Table) {
 	atLeast := func(name string, limit float64, measured, base []float64) {
 		t.AddRatioGoal(name, fmt.Sprint("at least ", limit), measured, base, func(ratio float64) bool { return ratio >= limit })

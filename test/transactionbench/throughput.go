@@ -18,8 +18,9 @@ import (
 const (
 	throughputRecordBytes = 1024
 	commitInterval        = 100 * time.Millisecond
-	// bufferedRecordsMax is shared among the producers, and keeps the flush before a commit short.
-	// With franz-go's default, the flush would take several times the commit interval.
+	// bufferedRecordsMax limits the records that all producers together may buffer. The low limit
+	// keeps the flush before a commit short. With franz-go's default, the flush would take several
+	// times the commit interval.
 	bufferedRecordsMax = 4096
 	producersMax       = bufferedRecordsMax / recordsPerPartitionRun
 	// recordsPerPartitionRun is how many consecutive records go to one partition. They fill a batch
@@ -27,19 +28,19 @@ const (
 	recordsPerPartitionRun = 16
 )
 
-// throughputSample is the result of one run at full speed.
+// throughputSample is the result of one run in which the producers write as fast as they can.
 type throughputSample struct {
 	recordsPerSecond  float64
-	transactionMillis float64 // the mean, including the flush and the commit
+	transactionMillis float64 // mean transaction duration, including flush and commit
 }
 
-// loadGenerator is a set of producers that write to all partitions of the wide topic.
+// loadGenerator is a set of producers that write to all partitions of wideTopic.
 type loadGenerator struct {
 	producers     []*kgo.Client
 	transactional bool
 }
 
-// withLoadGenerator starts the producers, warms up the servers with them, and calls f.
+// withLoadGenerator starts the producers, runs them for the warm-up period, and then calls f.
 func (c *cluster) withLoadGenerator(ctx context.Context, o *options, transactional bool, warmup time.Duration, f func(*loadGenerator) error) error {
 	g := &loadGenerator{transactional: transactional}
 	for i := range o.producers {
@@ -60,9 +61,11 @@ func (c *cluster) withLoadGenerator(ctx context.Context, o *options, transaction
 	return f(g)
 }
 
-// run writes for about the given time, and until all records are acknowledged and committed.
+// run produces records for about the duration d, and then waits until all of them are acknowledged
+// and their transactions committed.
 func (g *loadGenerator) run(ctx context.Context, d time.Duration) (s throughputSample, err error) {
-	syscall.Sync() // Otherwise this run would pay for the unsynced writes of the previous one.
+	// Flush the previous run's unsynced writes now, so that they do not slow down this run.
+	syscall.Sync()
 	ctx, cancel := context.WithTimeout(ctx, d+stallMax)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -103,7 +106,8 @@ func (g *loadGenerator) runProducer(ctx context.Context, producer *kgo.Client, e
 	return records, commits, nil
 }
 
-// produceUntil writes to every partition at least once, and waits for all acknowledgments.
+// produceUntil produces records until the given end time, but at least one batch to every
+// partition. It returns when all records are acknowledged.
 func produceUntil(ctx context.Context, producer *kgo.Client, end time.Time) (records int, err error) {
 	value := make([]byte, throughputRecordBytes)
 	rand.Read(value) // It never fails.
@@ -120,8 +124,8 @@ func produceUntil(ctx context.Context, producer *kgo.Client, end time.Time) (rec
 	return records, nil
 }
 
-// alternate runs two load generators in alternating order, and appends one sample per round to each
-// of the results.
+// alternate runs both load generators in each round, and swaps their order between rounds. It
+// appends each sample of generators[i] to results[i].
 func alternate(ctx context.Context, rounds int, d time.Duration, generators [2]*loadGenerator, results *[2][]throughputSample) error {
 	return trial.RunInRotatingOrder(rounds, len(generators), func(_, i int) error {
 		s, err := generators[i].run(ctx, d)
@@ -151,7 +155,8 @@ func (c *cluster) measureThroughput(ctx context.Context, o *options, r *systemRe
 	})
 }
 
-// measureOverhead compares the idempotent throughput of two builds, on new clusters.
+// measureOverhead compares the throughput of idempotent (non-transactional) producers on this build
+// and on a baseline build. It starts a new cluster for each build.
 func measureOverhead(ctx context.Context, o *options, r *report) error {
 	configs := []kafkabench.Config{measured: {Name: multiraftd, BinDir: o.binDir}, base: {Name: "baseline", BinDir: o.binDir, Binary: o.baseline}}
 	return withClusters(ctx, configs, func(clusters []*cluster) error {

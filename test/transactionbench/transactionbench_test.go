@@ -15,7 +15,8 @@ func TestReportGoals(t *testing.T) {
 	}
 	r := report{
 		multiraftd: systemResults{
-			latency:         rates(300, 600, 900), // the last round failed before Kafka's turn
+			// 3 rounds; Kafka has only 2, as if the run had failed midway.
+			latency:         rates(300, 600, 900),
 			throughput:      [2][]throughputSample{measured: {{recordsPerSecond: 85}, {recordsPerSecond: 99}}, base: {{recordsPerSecond: 100}, {recordsPerSecond: 100}}},
 			failoverSeconds: []float64{0.1, 2.5, 0.2},
 		},

@@ -8,14 +8,14 @@ import (
 	"github.com/multiraftd/multiraftd/test/localcluster"
 )
 
-// writtenBytesMetric names the counter of bytes that a node's store has written to disk. For builds
-// without it, the write amplification is not reported.
+// writtenBytesMetric names the counter of bytes that a node's storage engine has written to disk.
+// If a build lacks this metric, its write amplification is not reported.
 const writtenBytesMetric = "multiraft_store_written_bytes_total"
 
 // resourceUsageSample is the resource use of a cluster's nodes since they started.
 type resourceUsageSample struct {
 	ResourceUsage
-	writtenBytes float64 // bytes written by all stores
+	writtenBytes float64 // bytes written to disk by the storage engines of all nodes
 }
 
 func sampleResourceUsage(ctx context.Context, c *localcluster.Cluster, nodes []int) (s resourceUsageSample, err error) {
@@ -35,9 +35,9 @@ func usageOfNodes(c *localcluster.Cluster, nodes []int) (ResourceUsage, error) {
 	return ReadResourceUsage(pids)
 }
 
-// MeasureResourceUse runs a load and adds the nodes' CPU, memory and disk use to its results. It
-// assumes that every node has a replica of every partition. Stores keep writing after a load ends,
-// so the final sample is taken only after settleTime.
+// MeasureResourceUse calls load, and adds the nodes' CPU, memory and disk use to the returned
+// results. It assumes that every node has a replica of every partition. The nodes keep writing to
+// disk after the load ends, so it waits for settleTime before the final sample.
 func MeasureResourceUse(ctx context.Context, c *localcluster.Cluster, nodes []int, settleTime time.Duration, load func() (Results, error)) (Results, error) {
 	before, err := sampleResourceUsage(ctx, c, nodes)
 	if err != nil {
@@ -75,8 +75,8 @@ const (
 	idleWaitMax  = 2 * time.Minute
 )
 
-// WaitUntilIdle waits until the nodes are idle. A store can compact for longer than its load ran,
-// which would slow down the next measurement.
+// WaitUntilIdle waits until the nodes are idle. Background compaction in the storage engine can
+// continue long after a load has ended, which would slow down the next measurement.
 func WaitUntilIdle(ctx context.Context, c *localcluster.Cluster, nodes []int) error {
 	ctx, cancel := context.WithTimeout(ctx, idleWaitMax)
 	defer cancel()

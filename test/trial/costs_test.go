@@ -7,7 +7,8 @@ import (
 )
 
 func TestCostsSubtractInitialSample(t *testing.T) {
-	f := Results{Records: 1000, RecordsPerS: 500, MBPerS: 0.5} // 1,000 B per record
+	// 0.5 MB/s at 500 records/s is 1,000 B per record.
+	f := Results{Records: 1000, RecordsPerS: 500, MBPerS: 0.5}
 	f.setResourceUsage(resourceUsageSample{ResourceUsage{MemoryBytes: 9e6, CPUTime: time.Second}, 5e6}, resourceUsageSample{ResourceUsage{MemoryBytes: 7e6, CPUTime: 3 * time.Second}, 14e6}, 3)
 	if f.MemoryMB != 7 || f.CPUMicrosPerRecord != 2000 || math.Abs(f.WriteAmplification-3) > 1e-9 {
 		t.Errorf("%+v", f)

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// FormatThreeDigits formats v without an exponent, with up to two decimals to reach three
-// significant digits.
+// FormatThreeDigits formats v with about three significant digits and no exponent, such as 1234,
+// 12.3, 1.23 or 0.12.
 func FormatThreeDigits(v float64) string {
 	switch {
 	case math.IsNaN(v):

@@ -23,8 +23,8 @@ type Results struct {
 	MemoryMB           float64 `json:"-"`
 	CPUMicrosPerRecord float64 `json:"-"`
 	ReadMBPerS         float64 `json:"-"`
-	// WriteAmplification is the write amplification: the bytes that one node's store wrote per byte
-	// of record values. It is 0 if unknown.
+	// WriteAmplification is the number of bytes that one node wrote to disk per byte of record
+	// values. It is 0 if unknown.
 	WriteAmplification float64 `json:"-"`
 }
 

@@ -41,7 +41,7 @@ func studentTQuantile(degrees int) float64 {
 	if degrees <= len(table) {
 		return table[degrees-1]
 	}
-	// Beyond the table, approximate the quantile. The formula approaches 1.960 and errs toward a
-	// wider interval.
+	// Beyond the table, approximate the quantile. The formula tends to the normal quantile 1.960.
+	// It overestimates slightly, so the confidence interval is never too narrow.
 	return 2.093 - 0.133*(1-float64(len(table))/float64(degrees))
 }

@@ -13,8 +13,9 @@ func TestRatioConfidenceInterval(t *testing.T) {
 	if math.Abs(ratio-0.9) > 1e-9 || math.Abs(low-0.9) > 1e-6 || math.Abs(high-0.9) > 1e-6 {
 		t.Errorf("pairs that all have the ratio 0.9: %v, %v to %v", ratio, low, high)
 	}
-	// Four log ratios of +-0.1 have a standard error of 0.057735. With t = 3.182, the interval is
-	// +-0.18371.
+	// The logarithms of the four ratios below are +0.1 or -0.1, so their mean has a standard error
+	// of 0.057735. Multiplied by the Student's t quantile 3.182, that gives a confidence interval
+	// of +-0.18371 on the log scale.
 	up, down := math.Exp(0.1), math.Exp(-0.1)
 	ratio, low, high = RatioWithConfidence([]float64{100 * up, 200 * down, 400 * up, 100 * down}, base)
 	if math.Abs(ratio-1) > 1e-9 || math.Abs(math.Log(high)-0.18371) > 1e-4 || math.Abs(math.Log(low)+0.18371) > 1e-4 {

@@ -11,8 +11,9 @@ import (
 
 const firstACLClusterVersion = 5
 
-// addRangeACLWithOldRelease stores an allow ACL for a CIDR range, which the earlier release accepts
-// but never matches. It returns a function that checks that the upgrade has not activated the ACL.
+// addRangeACLWithOldRelease stores an allow ACL whose host is a CIDR range. The earlier release
+// accepts such an ACL but never applies it to any client. The returned function checks that the ACL
+// still grants nothing after the upgrade.
 func (r *fixture) addRangeACLWithOldRelease() (verifyInactive func()) {
 	if r.oldRelease.clusterVersion < firstACLClusterVersion {
 		return func() {}
@@ -34,8 +35,9 @@ func (r *fixture) addRangeACLWithOldRelease() (verifyInactive func()) {
 	}
 }
 
-// verifyKafkaRangeACLRefused checks that, before the upgrade is finalized, CreateAcls refuses an ACL
-// with a CIDR range and still creates the other ACL of the request.
+// verifyKafkaRangeACLRefused sends a Kafka CreateAcls request with two ACLs, before the upgrade is
+// finalized. It checks that the ACL whose host is a CIDR range is refused, and that the ACL with a
+// single IP address is created.
 func (r *fixture) verifyKafkaRangeACLRefused() {
 	if r.oldRelease.clusterVersion < firstACLClusterVersion {
 		return

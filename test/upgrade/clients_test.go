@@ -18,7 +18,8 @@ func (r *fixture) runOldMrctl(stdin string, args ...string) string {
 	return string(out)
 }
 
-// verifyOldAndNewRead checks that the current and the earlier mrctl both read want from the topic.
+// verifyOldAndNewRead reads the topic with the current mrctl and with the earlier release's mrctl,
+// and checks that both outputs equal want.
 func (r *fixture) verifyOldAndNewRead(topic, want string) {
 	r.t.Helper()
 	for build, ctl := range map[string]func(string, ...string) string{"this": r.runMrctl, "the earlier": r.runOldMrctl} {
@@ -28,14 +29,16 @@ func (r *fixture) verifyOldAndNewRead(topic, want string) {
 	}
 }
 
-// The current and the earlier mrctl must each read what the other appends, compressed or not.
+// The current mrctl and an earlier release's mrctl must be able to read each other's records,
+// compressed or not.
 func TestOldAndNewClientsInteroperate(t *testing.T) {
 	forEachRelease(t, testOldAndNewClientsInteroperate)
 }
 
 func testOldAndNewClientsInteroperate(t *testing.T, r *fixture) {
 	r.runMrctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
-	// The client sends this batch uncompressed if the nodes run the earlier release.
+	// The nodes still run the earlier release. If that release does not support compression, mrctl
+	// sends this batch uncompressed.
 	r.runMrctl(numberedLines(), "append", "t", "--compress", "zstd")
 	r.verifyOldAndNewRead("t", numberedLines())
 	dir := filepath.Join(t.TempDir(), "backup")

@@ -15,7 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// createCompactTopic creates a topic with the compact policy, and appends records with one key.
+// createCompactTopic creates a topic with cleanup.policy=compact, and appends records that all have
+// the same key.
 func (r *fixture) createCompactTopic(name string) {
 	r.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(r.kafkaAddrs[1]))
@@ -47,8 +48,9 @@ func (r *fixture) awaitOnlyLastRecord(topic string) {
 	})
 }
 
-// The earlier release accepted the compact policy and kept every record. Such a topic is compacted
-// only after an operator opts in, and the earlier mrctl then fails instead of skipping records.
+// The earlier release accepted cleanup.policy=compact but never removed a record. After the
+// upgrade, a topic that it created with that policy is compacted only when an operator opts in. The
+// earlier release's mrctl must then fail to read the topic, rather than silently skip records.
 func TestCompactionRequiresOptIn(t *testing.T) {
 	r := newFixture(t, release{clusterVersion: 7})
 	r.createCompactTopic("old")

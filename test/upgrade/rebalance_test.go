@@ -22,7 +22,8 @@ func (r *fixture) rebalanceStatus() (s rebalanceStatus) {
 	return s
 }
 
-// partitionReplicasOn returns how many replicas a node has, without its replica of the metadata.
+// partitionReplicasOn returns the number of replicas on a node, excluding its replica of the
+// metadata Raft group.
 func (r *fixture) partitionReplicasOn(id int) int {
 	r.t.Helper()
 	var nodes []struct{ Replicas int }
@@ -37,7 +38,7 @@ func (r *fixture) wantMrctlError(text string, args ...string) {
 	}
 }
 
-// An upgraded cluster moves no data by itself until an operator turns rebalancing on.
+// An upgraded cluster must not move replicas automatically until an operator turns rebalancing on.
 func TestRebalancingRequiresOptIn(t *testing.T) { forEachRelease(t, testRebalancingRequiresOptIn) }
 
 func testRebalancingRequiresOptIn(t *testing.T, r *fixture) {
@@ -56,7 +57,9 @@ func testRebalancingRequiresOptIn(t *testing.T, r *fixture) {
 	}
 	r.wantMrctlError("mrctl cluster finalize", "cluster", "rebalance", "--resume")
 	r.runMrctl("", "cluster", "finalize")
-	// Version 2 has no coordinators. They must exist before the node joins, or it would get some.
+	// Cluster version 2 has no coordinator Raft groups, so they are created after the upgrade is
+	// finalized. Wait for them before adding a node. Otherwise the new node would get some of their
+	// replicas even without rebalancing.
 	testkit.Eventually(t, "there are 9 partitions, 16 coordinators and the metadata group", func() bool {
 		return strings.Contains(r.runMrctl("", "cluster", "status", "-o", "json"), `"groups":26,`)
 	})

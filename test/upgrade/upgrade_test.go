@@ -30,10 +30,12 @@ type fixture struct {
 
 const recordsPerTopic = 300
 
-// release is an earlier build.
+// release is an earlier release of multiraftd that the tests upgrade from.
 type release struct {
-	clusterVersion     uint32 // the release's cluster version; its binaries are in bin/v<version>
-	dataDirTooNewError string // the error that it prints for a data directory of a later version
+	clusterVersion uint32 // its cluster version N; its binaries are in bin/vN
+	// dataDirTooNewError is the error that the release prints when it opens a data directory
+	// written by a later version.
+	dataDirTooNewError string
 }
 
 // forEachRelease runs a test once per release, on a cluster bootstrapped with that release.
@@ -119,8 +121,8 @@ func (r *fixture) runMrctl(stdin string, args ...string) string {
 	return string(out)
 }
 
-// rollingRestart restarts the nodes one by one with the given binary, and waits for a healthy
-// cluster after each.
+// rollingRestart restarts the given nodes one by one, and waits for a healthy cluster after each.
+// build names the binary to run; "" selects the current build.
 func (r *fixture) rollingRestart(build string, ids ...int) {
 	r.t.Helper()
 	for _, id := range ids {
@@ -133,7 +135,7 @@ func (r *fixture) rollingRestart(build string, ids ...int) {
 	}
 }
 
-// writeNewTopic creates a topic, appends to it, and reads it back.
+// writeNewTopic creates a topic, appends records to it, and reads them back.
 func (r *fixture) writeNewTopic() {
 	r.t.Helper()
 	name := fmt.Sprint("t", r.topicCount)
@@ -160,7 +162,8 @@ func (r *fixture) verifyTopicRecords(topic string) {
 	}
 }
 
-// verifyTopicsAndMetadata reads every topic back, and checks that the metadata replicas agree.
+// verifyTopicsAndMetadata reads every topic back, and checks that the replicas of the metadata Raft
+// group have the same state.
 func (r *fixture) verifyTopicsAndMetadata() {
 	r.t.Helper()
 	r.must(r.Healthy(r.ctx))
@@ -185,7 +188,8 @@ func (r *fixture) verifyTopicsAndMetadata() {
 	}
 }
 
-// clusterVersion returns the cluster version, which determines the features that may be used.
+// clusterVersion returns the cluster version: the format version that all nodes use, which
+// determines the features that are enabled.
 func (r *fixture) clusterVersion() (v uint32) {
 	r.t.Helper()
 	var status struct{ Version uint32 }
@@ -193,7 +197,8 @@ func (r *fixture) clusterVersion() (v uint32) {
 	return status.Version
 }
 
-// An upgrade is rolled back and then finalized while the cluster is in use.
+// The test upgrades a cluster, rolls it back, upgrades it again and finalizes the upgrade, all
+// while the cluster is in use.
 func TestUpgradeRollbackFinalize(t *testing.T) { forEachRelease(t, testUpgradeRollbackFinalize) }
 
 func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
@@ -221,7 +226,8 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 	for id := range r.kafkaAddrs { // The order does not matter.
 		testkit.Eventually(t, fmt.Sprintf("node %d serves Kafka clients", id), func() bool { return r.servesKafka(id) })
 	}
-	// Stop one node at a time, because two nodes are a majority of a three-replica Raft group.
+	// Stop one node at a time, because a three-replica Raft group could lose its majority if two
+	// nodes were down.
 	for _, id := range []int{2, 4} {
 		_, err := r.Stop(id)
 		r.must(err)
@@ -237,8 +243,8 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 	}
 }
 
-// A node that was down while the upgrade was finalized is refused as long as it runs the earlier
-// build.
+// A node that was down while the upgrade was finalized must be refused by its peers as long as it
+// runs the earlier release.
 func TestFinalizeRefusesOldNode(t *testing.T) { forEachRelease(t, testFinalizeRefusesOldNode) }
 
 func testFinalizeRefusesOldNode(t *testing.T, r *fixture) {

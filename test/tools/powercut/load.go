@@ -106,7 +106,8 @@ func (l *producerLoad) produceUntilPowerCut(ctx context.Context, loadDuration ti
 	l.client.Close() // completes all pending callbacks
 }
 
-// readBackAndCount writes an end marker to every partition and reads all records up to it.
+// readBackAndCount reads the topic back and counts the acknowledged, lost and duplicated records.
+// To know where to stop, it first writes a sentinel record to every partition.
 func (l *producerLoad) readBackAndCount(ctx context.Context, addrs []string) (got recordCounts, err error) {
 	cl, err := connect(addrs, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {

@@ -72,14 +72,15 @@ func parseFlags(args []string) (o options, err error) {
 	return o, nil
 }
 
-// systemTotals totals a system's outcomes over all rounds.
+// systemTotals sums the outcomes of all power cuts of one system under test.
 type systemTotals struct {
 	recordCounts
 	rounds, roundsWithLoss int
 }
 
-// compareSystems runs one power cut per system and round. Rounds in the results file from earlier
-// runs count toward o.rounds. If ctx is done, it stops early and prints the results so far.
+// compareSystems runs one power cut per system and round. Rounds that earlier invocations saved in
+// the results file count toward o.rounds. If ctx is done, it stops early and prints the results so
+// far.
 func compareSystems(ctx context.Context, o options, out, progress io.Writer) error {
 	done, err := readResults(o.resultsPath)
 	if err != nil {

@@ -17,7 +17,8 @@ type roundResult struct {
 	Duplicated   int    `json:"doubled"`
 }
 
-// resultsFile holds all outcomes so far, so that a run can resume an earlier one.
+// resultsFile holds the outcomes of all power cuts so far, so that the tool can continue where an
+// earlier invocation stopped.
 type resultsFile struct {
 	path         string
 	roundResults []roundResult
@@ -33,7 +34,7 @@ func readResults(path string) (*resultsFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close() // read-only, so the error does not matter
+	defer f.Close() // the file is only read, so a close error does not matter
 	for d := json.NewDecoder(f); ; {
 		var one roundResult
 		switch err := d.Decode(&one); {
@@ -61,7 +62,7 @@ func (r *resultsFile) add(system string, o recordCounts) error {
 	return errors.Join(err, f.Close())
 }
 
-// totalsFor totals the outcomes of a system.
+// totalsFor sums the outcomes of all power cuts of the given system under test.
 func (r *resultsFile) totalsFor(system string) (s systemTotals) {
 	for _, one := range r.roundResults {
 		if one.System == system {

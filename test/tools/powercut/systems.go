@@ -78,7 +78,7 @@ func kafkaClusterFactory(settings ...string) func(context.Context, clusterLayout
 	}
 }
 
-// start does not wait for readiness, because the clients retry.
+// start starts the Kafka brokers. It does not wait until they are ready, because the clients retry.
 func (k *kafkaCluster) start(context.Context) error {
 	k.processes = nil
 	for i := range serverCount {

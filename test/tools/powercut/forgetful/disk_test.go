@@ -101,8 +101,8 @@ func writeScenarioFiles(disk string) error {
 		writePartlySynced(at("deleted"), "six", ""), os.Remove(at("deleted")))
 }
 
-// writePartlySynced creates a file. It writes the text synced and fsyncs it, unless the text is
-// empty. It then appends the text unsynced without an fsync.
+// writePartlySynced creates a file with two parts. It writes the first string and fsyncs it, unless
+// that string is empty. It then appends the second string without an fsync.
 func writePartlySynced(path, synced, unsynced string) error {
 	f, err := os.Create(path)
 	if err != nil {

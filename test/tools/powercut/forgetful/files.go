@@ -58,12 +58,14 @@ func (f *dirtyTracker) dirtyRangeOf(file *os.File) (*dirtyRange, error) {
 	return u, nil
 }
 
-// durablePath returns the path of the durable copy of a live file.
+// durablePath maps a path in liveDir (the data that programs see) to the same file in durableDir
+// (the data that survives a power cut).
 func (f *dirtyTracker) durablePath(path string) string {
 	return filepath.Join(f.durableDir, strings.TrimPrefix(path, f.liveDir))
 }
 
-// openCopies opens the live and the durable copy of a file.
+// openCopies opens both copies of a file: the live copy, which programs see, and the durable copy,
+// which survives a power cut.
 func (f *dirtyTracker) openCopies(path string) (*fileCopies, error) {
 	live, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -78,7 +80,8 @@ func (f *dirtyTracker) openCopies(path string) (*fileCopies, error) {
 	return &fileCopies{live: live, durable: durable, dirty: u}, err
 }
 
-// persistFile persists a file if it has had unsynced data for at least minAge.
+// persistFile makes a file's unsynced data survive a power cut, if the file has had unsynced data
+// for at least minAge.
 func (f *dirtyTracker) persistFile(path string, minAge time.Duration) error {
 	if Fault(f.fault.Load()) != FaultNone {
 		return nil
@@ -91,11 +94,12 @@ func (f *dirtyTracker) persistFile(path string, minAge time.Duration) error {
 	return p.persistDirty(minAge)
 }
 
-// sectorBytes is the unit of atomic writes.
+// sectorBytes is the size of a disk sector. A power cut keeps or loses each sector as a whole.
 const sectorBytes = 512
 
-// persistRandomSectors persists a random half of a file's unsynced sectors. Gaps that were never
-// written read as zeros.
+// persistRandomSectors copies a random half of a file's unsynced sectors to the file's durable copy
+// (the one that survives a power cut). If that leaves holes in the durable copy, they read as
+// zeros.
 func (f *dirtyTracker) persistRandomSectors(path string) error {
 	p, err := f.openCopies(path)
 	if err != nil {
@@ -118,7 +122,8 @@ func (f *dirtyTracker) persistRandomSectors(path string) error {
 	return nil
 }
 
-// fileCopies is the live and the durable copy of a file.
+// fileCopies holds both copies of a file: the live copy, which programs see, and the durable copy,
+// which survives a power cut.
 type fileCopies struct {
 	live, durable *os.File
 	dirty         *dirtyRange
@@ -129,7 +134,8 @@ func (p *fileCopies) close() {
 	p.durable.Close()
 }
 
-// persistDirty copies the unsynced range to the durable copy, if it is at least minAge old.
+// persistDirty copies the file's unsynced byte range from the live copy to the durable copy (the
+// one that survives a power cut). It does nothing if the range has been dirty for less than minAge.
 func (p *fileCopies) persistDirty(minAge time.Duration) error {
 	u := p.dirty
 	u.mu.Lock()
@@ -158,8 +164,8 @@ type file struct {
 	copies  *fileCopies
 }
 
-// PassthroughFd implements fuse.FilePassthroughFder. It disables passthrough, with which the kernel
-// would bypass Write.
+// PassthroughFd implements fuse.FilePassthroughFder. It disables FUSE passthrough, because in that
+// mode the kernel writes directly to the underlying file without calling Write.
 func (f *file) PassthroughFd() (int, bool) { return 0, false }
 
 // Write implements fuse.FileWriter.
@@ -188,7 +194,8 @@ func (f *file) Setattr(ctx context.Context, in *wire.SetAttrIn, out *wire.AttrOu
 	return f.LoopbackFile.Setattr(ctx, in, out)
 }
 
-// Fsync implements fuse.FileFsyncer. It also fsyncs the real file, for realistic latency.
+// Fsync implements fuse.FileFsyncer. It makes the file's unsynced data survive a simulated power
+// cut. It also fsyncs the underlying file, so that the latency is realistic.
 func (f *file) Fsync(ctx context.Context, flags uint32) syscall.Errno {
 	if errno := f.LoopbackFile.Fsync(ctx, flags); errno != 0 {
 		return errno

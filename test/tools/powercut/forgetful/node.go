@@ -10,8 +10,9 @@ import (
 	wire "github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// node is a file or directory. Creating, renaming or deleting it changes both the live and the
-// durable directory tree.
+// node is a file or directory of the FUSE file system. Creating, renaming or deleting it changes
+// both underlying directory trees: the live tree, which programs see, and the durable tree, which
+// survives a power cut.
 type node struct {
 	fuse.LoopbackNode
 	tracker *dirtyTracker
@@ -21,7 +22,8 @@ func newNode(root *fuse.LoopbackRoot, f *dirtyTracker) *node {
 	return &node{LoopbackNode: fuse.LoopbackNode{RootData: root}, tracker: f}
 }
 
-// WrapChild implements fuse.NodeWrapChilder, so that children are nodes too.
+// WrapChild implements fuse.NodeWrapChilder. It makes every child file and directory use this
+// package's node type instead of a plain LoopbackNode.
 func (n *node) WrapChild(context.Context, fuse.InodeEmbedder) fuse.InodeEmbedder {
 	return newNode(n.RootData, n.tracker)
 }
@@ -30,7 +32,9 @@ func (n *node) livePath(name string) string {
 	return filepath.Join(n.tracker.liveDir, n.Path(n.Root()), name)
 }
 
-// mirrorIfOK repeats an operation in the durable directory tree if it succeeded in the live tree.
+// mirrorIfOK takes the result of an operation on the live directory tree (the one that programs
+// see). If the operation succeeded, it calls repeat to apply it to the durable tree (the one that
+// survives a power cut).
 func mirrorIfOK(errno syscall.Errno, repeat func() error) syscall.Errno {
 	if errno != 0 {
 		return errno
@@ -127,8 +131,8 @@ func (n *node) Mknod(context.Context, string, uint32, uint32, *wire.EntryOut) (*
 	return nil, syscall.ENOTSUP
 }
 
-// Tmpfile implements fuse.NodeTmpfiler. It is unsupported, because an unnamed file has no durable
-// copy.
+// Tmpfile implements fuse.NodeTmpfiler. It is unsupported, because a file without a name cannot be
+// mirrored in the directory of data that survives a power cut.
 func (n *node) Tmpfile(context.Context, uint32, uint32, *wire.EntryOut) (*fuse.Inode, fuse.FileHandle, uint32, syscall.Errno) {
 	return nil, nil, 0, syscall.ENOTSUP
 }

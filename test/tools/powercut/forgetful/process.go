@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// The commands that a disk server process reads from stdin, one per line. The process first prints
-// its mount point. After each command it prints "done", or exits with an error. At the end of its
-// input it unmounts the disk and exits.
+// These are the commands that the child process serving the FUSE disk reads from stdin, one per
+// line. The process first prints its mount point. After each command it prints "done", or exits
+// with an error. At the end of its input it unmounts the disk and exits.
 const (
 	commandSync        = "sync"
 	commandCutPower    = "cut"
@@ -44,7 +44,8 @@ func (d *Disk) runCommand(command string) error {
 	return nil
 }
 
-// Serve mounts a disk in the empty directory dir, and executes commands from in until it ends.
+// Serve mounts a disk in the empty directory dir. It then reads and executes commands until its
+// input ends.
 func Serve(dir string, in io.Reader, out io.Writer) (err error) {
 	d, mountPoint, err := Mount(dir)
 	if err != nil {
@@ -61,7 +62,7 @@ func Serve(dir string, in io.Reader, out io.Writer) (err error) {
 	return nil
 }
 
-// Process is a child process that serves a disk.
+// Process is a child process that serves a simulated disk over FUSE.
 type Process struct {
 	// Dir is the disk's mount point.
 	Dir string
@@ -72,7 +73,8 @@ type Process struct {
 	stderr  bytes.Buffer
 }
 
-// Launch starts a program that calls Serve with its standard input and output.
+// Launch runs command as the child process that serves the disk. The command must call Serve with
+// its standard input and output.
 func Launch(command *exec.Cmd) (*Process, error) {
 	p := &Process{command: command}
 	command.Stderr = &p.stderr
@@ -92,7 +94,8 @@ func Launch(command *exec.Cmd) (*Process, error) {
 	return p, err
 }
 
-// readResponse reads one response. If there is none, the process has exited or is about to.
+// readResponse reads one line from the disk server process. If the read fails, the process is
+// exiting, so readResponse waits for it and returns its stderr in the error.
 func (p *Process) readResponse() (string, error) {
 	line, err := p.out.ReadString('\n')
 	if err != nil {
@@ -101,7 +104,7 @@ func (p *Process) readResponse() (string, error) {
 	return strings.TrimSpace(line), nil
 }
 
-// Sync persists all data.
+// Sync persists all unsynced data, so that it survives CutPower.
 func (p *Process) Sync() error { return p.sendCommand(commandSync) }
 
 // CutPower discards all unsynced data. The processes that use the disk must have exited first.
