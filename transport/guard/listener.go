@@ -130,7 +130,7 @@ func Listen(l net.Listener, cfg Config) *Listener {
 // ServerOptions returns the options that the gRPC server on l must use. A TLS server also needs
 // Credentials.
 func (l *Listener) ServerOptions() []grpc.ServerOption {
-	//lint:ignore SA1019 what is registered in its place is for the whole process, which may have other servers
+	//lint:ignore SA1019 the replacement API is process-wide and would affect other gRPC servers
 	passthrough := grpc.RPCDecompressor(passthroughDecompressor{})
 	return []grpc.ServerOption{grpc.InTapHandle(l.admitCall), grpc.ForceServerCodecV2(Codec()), experimental.BufferPool(packing.BufferPool()), grpc.MaxRecvMsgSize(l.limits.MessageBytesMax), passthrough}
 }
