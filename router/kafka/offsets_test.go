@@ -34,7 +34,7 @@ func TestProduceAfterSequenceRestart(t *testing.T) {
 	}
 }
 
-// staleViewKV is a store whose read views can be frozen at an earlier state.
+// staleViewKV is a key-value store whose read views can be frozen at an earlier state.
 type staleViewKV struct {
 	store.KV
 	mu         sync.Mutex
@@ -61,8 +61,8 @@ func (k *staleViewKV) freezeView() (err error) {
 	return err
 }
 
-// A record can be acknowledged before the store's read view includes it. A Fetch at the next offset
-// must still be valid.
+// A record can be acknowledged before the key-value store's read view includes it. A Fetch at the
+// offset after that record must not fail with OFFSET_OUT_OF_RANGE.
 func TestFetchAfterAcknowledgedRecord(t *testing.T) {
 	t.Parallel()
 	kv := &staleViewKV{KV: store.NewMem()}

@@ -24,7 +24,7 @@ type placementHandler struct {
 	metadataLookup *metadataLookup
 }
 
-const concurrentChangesMax = 16 // topics or partitions that one request changes concurrently
+const concurrentChangesMax = 16 // most topics or partitions that one request changes concurrently
 
 // Election types. An unclean election can lose records, and is never carried out.
 const (
@@ -52,8 +52,8 @@ func forEachConcurrently(n int, f func(i int)) {
 	wg.Wait()
 }
 
-// partitionChange is the work for one partition of a request. The result is stored in the response,
-// through errorCode and errorMessage.
+// partitionChange is the leader election or reassignment that a request asks for on one partition.
+// errorCode and errorMessage point to the response fields that receive the result.
 type partitionChange struct {
 	topic        string
 	partition    int32
@@ -70,7 +70,9 @@ func changePartitions(ctx context.Context, timeoutMillis int32, changes []partit
 	slices.SortStableFunc(changes, compareByPartition)
 	forEachConcurrently(len(changes), func(first int) {
 		if first > 0 && compareByPartition(changes[first-1], changes[first]) == 0 {
-			return // the call for the partition's first change applies this one too
+			// The change at index first is not the first one for its partition. The call for the
+			// partition's first change applies all of its changes.
+			return
 		}
 		for _, c := range changes[first:] {
 			if compareByPartition(c, changes[first]) != 0 {
@@ -227,7 +229,8 @@ func (h *placementHandler) parseReplicas(replicas []int32) (nodes []uint64, err 
 }
 
 // listReassignments lists the partition moves in progress, including those that were not started
-// through the Kafka API. It omits automatic rebalancing moves, which any reassignment overrides.
+// through the Kafka API. It omits the moves of automatic rebalancing, because any requested
+// reassignment overrides them.
 func (h *placementHandler) listReassignments(ctx context.Context, req *kmsg.ListPartitionReassignmentsRequest) kmsg.Response {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
 	if err := h.authorizer.authorizeCluster(ctx, req); err != nil {
@@ -265,8 +268,9 @@ func (h *placementHandler) listReassignments(ctx context.Context, req *kmsg.List
 	return resp
 }
 
-// describeReassignment describes a move to target. As in Kafka, the target's replicas come first,
-// in the requested order, and the lists of added and removed replicas are sorted.
+// describeReassignment describes the move of partition n to the nodes in target. As in Kafka, the
+// replica list starts with the target nodes in the requested order, and the lists of added and
+// removed replicas are sorted.
 func describeReassignment(n int32, v broker.Partition, target metadata.Target) kmsg.ListPartitionReassignmentsResponseTopicPartition {
 	p := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
 	p.Partition, p.AddingReplicas, p.RemovingReplicas = n, brokerIDs(v.Adding), brokerIDs(v.Removing)

@@ -50,8 +50,9 @@ func (c *cluster) awaitLeader(cl *kgo.Client, leader int32) {
 
 func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 	t.Parallel()
-	// Use a long election timeout, which also lengthens ticks. With short ticks, a slow test
-	// machine could make a node look silent for three ticks, and it would not receive leadership.
+	// Use a long election timeout, which also lengthens Raft ticks. Leadership is not transferred
+	// to a node that has been silent for three ticks. With short ticks, that could happen on a slow
+	// test machine.
 	c := startCluster(t, 3, func(cfg *node.Config) { cfg.ElectionTimeout = 3 * time.Second })
 	c.createTopic("t", 1)
 	cl := c.kafkaClient()
@@ -222,8 +223,8 @@ func TestDescribeClusterAndLogDirs(t *testing.T) {
 	if req.EndpointType = 2; sendRequestToNode[*kmsg.DescribeClusterResponse](c, cl, 1, req).ErrorCode != kerr.MismatchedEndpointType.Code {
 		t.Error("there are no controllers to be described")
 	}
-	// DescribeLogDirs reads sizes from the replica's status, which is published after an append is
-	// acknowledged.
+	// Wait, because the replica publishes the size that DescribeLogDirs reports only after it has
+	// acknowledged the append.
 	testkit.Eventually(t, "a partition's size includes the record", func() bool {
 		return slices.ContainsFunc([]int{1, 2, 3}, func(node int) bool {
 			resp := sendRequestToNode[*kmsg.DescribeLogDirsResponse](c, cl, node, kmsg.NewPtrDescribeLogDirsRequest())

@@ -27,8 +27,9 @@ type recordHandler struct {
 	replicaSelector broker.ReplicaSelector
 }
 
-// These constants bound the timeouts of Produce, ListOffsets and DeleteRecords requests. Kafka does
-// the leader's own work whatever the timeout is, so a very short timeout must not fail a request.
+// The timeout of a Produce, ListOffsets or DeleteRecords request is clamped to this range. The
+// minimum keeps a very short timeout from failing a request, because Kafka does not apply the
+// timeout to the leader's local work.
 const (
 	recordRequestTimeoutMin = time.Second
 	recordRequestTimeoutMax = 30 * time.Second
@@ -87,8 +88,8 @@ type pendingProduceBatch struct {
 	requestVersion int16
 
 	library clientLibrary
-	// resends is set for the batches of idempotent librdkafka producers. The other two fields
-	// identify the batch to it.
+	// resends is set only for a batch from an idempotent librdkafka producer. resendKey and
+	// producer identify the batch in calls to the resendTracker.
 	resends   *resendTracker
 	resendKey resendKey
 	producer  recordbatch.Producer
@@ -102,7 +103,8 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 	hintDeadline := time.Now().Add(leaderWaitMax)
 	admitCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	// The closure must not refer to req, which would keep its record batches in memory.
+	// The function returned below must not refer to req. That would keep the request's record
+	// batches in memory until the response is built.
 	started := h.startProduce(admitCtx, c, req)
 	throttledUntil := c.throttleForProduceQuota(h.broker.Quotas().Owed(ctx, access.Appends))
 	return func(ctx context.Context) kmsg.Response {
@@ -185,8 +187,8 @@ func isTransactionalBatch(p kmsg.ProduceRequestTopicPartition) bool {
 	return header.ReadFrom(p.Records) == nil && header.Magic == batchFormatVersion && header.Attributes&transactionalBatchFlag != 0
 }
 
-// findProduceTopic looks up a topic and checks that the caller may write to it. The ID of a deleted
-// topic is unknown, even if another topic now has its name.
+// findProduceTopic looks up a topic and checks that the caller may write to it. A lookup by the ID
+// of a deleted topic fails, even if a new topic has the same name.
 func (h *recordHandler) findProduceTopic(ctx context.Context, req *kmsg.ProduceRequest, key produceTopicKey) (*metav1.Topic, error) {
 	if req.Version < produceTopicIDMinVersion {
 		return h.authorizer.findTopic(ctx, req, &key.name, key.id)
@@ -201,9 +203,9 @@ func (h *recordHandler) findProduceTopic(ctx context.Context, req *kmsg.ProduceR
 	return t, nil
 }
 
-// inspectBatch records in b what the response needs to know about a batch and its sender. It
-// reports whether the batch is known to be its producer's oldest unacknowledged batch (see
-// resendTracker).
+// inspectBatch checks the framing of a batch and identifies its client library and producer. It
+// stores the results in b, for building the response. It reports whether the batch is known to be
+// its producer's oldest unacknowledged batch (see resendTracker).
 func (h *recordHandler) inspectBatch(c *conn, b *pendingProduceBatch, topic produceTopicKey, batch []byte) (oldestUnacked bool) {
 	var header kmsg.RecordBatch
 	b.wellFramed = header.ReadFrom(batch) == nil && header.Magic == batchFormatVersion && len(batch) == recordbatch.HeaderBytes+len(header.Records)
@@ -249,38 +251,42 @@ func (b *pendingProduceBatch) awaitResult(ctx context.Context, messages *message
 	return p
 }
 
-// transactionCoordinatorErrors lists the errors with which the coordinator rejects a transactional
-// batch. Kafka leaves the log start offset at -1 for them.
+// transactionCoordinatorErrors lists the errors with which the transaction coordinator rejects a
+// transactional batch. With these errors, Kafka's Produce response has a log start offset of -1.
 var transactionCoordinatorErrors = []int16{kerr.InvalidProducerEpoch.Code, kerr.InvalidProducerIDMapping.Code, kerr.InvalidTxnState.Code}
 
-// errorsWithoutLogStart lists the errors of an append for which Kafka leaves the log start offset
-// at -1.
+// errorsWithoutLogStart lists the append errors for which Kafka's Produce response has a log start
+// offset of -1.
 var errorsWithoutLogStart = []int16{
 	kerr.UnknownTopicOrPartition.Code, kerr.NotLeaderForPartition.Code, kerr.KafkaStorageError.Code, kerr.MessageTooLarge.Code, kerr.CorruptMessage.Code,
 }
 
 // unknownProducerCode returns the error code for a batch that has a non-zero sequence number
-// although the partition has no state for its producer. Either the batch has overtaken the
-// producer's first batch, or the topic was recreated or restored, or the state has expired.
+// although the partition has no state for its producer. There are three causes: the batch arrived
+// before the producer's first batch, the topic was recreated or restored, or the producer state has
+// expired.
 func (b *pendingProduceBatch) unknownProducerCode() int16 {
 	switch {
 	case b.resends != nil:
-		// librdkafka resends its batches after this code, without using up their retries.
+		// After NOT_LEADER_FOR_PARTITION, librdkafka resends its batches without counting the
+		// attempt against their retry limit.
 		return kerr.NotLeaderForPartition.Code
 	case b.library == javaLibrary:
-		// After this code, the Java client starts a new producer epoch only if no earlier batch is
-		// pending. After UNKNOWN_PRODUCER_ID it always does, and could store such a batch twice.
+		// After OUT_OF_ORDER_SEQUENCE_NUMBER, the Java client starts a new producer epoch only if
+		// it has no earlier batch pending. After UNKNOWN_PRODUCER_ID it always starts a new epoch,
+		// so a pending earlier batch could be stored twice.
 		return kerr.OutOfOrderSequenceNumber.Code
 	}
 	return kerr.UnknownProducerID.Code
 }
 
-// addProduceLeaderHint names the partition's leader and its address in the response, so that the
-// client can retry without a Metadata request (KIP-951). It does nothing if no leader with a Kafka
-// address is known by the deadline.
+// addProduceLeaderHint adds the partition's leader and its address to the response, so that the
+// client can retry without a Metadata request (KIP-951). It waits until the deadline for a leader
+// to be known. It adds nothing if there is still no leader, or if the leader has no Kafka address.
 //
-// The wait covers a leadership transfer, in which the old leader briefly knows no leader. Without a
-// hint, franz-go can pause the partition for 5 seconds, its minimum time between Metadata requests.
+// The wait is needed during a leadership transfer, when the old leader briefly does not know the
+// new one. Without a hint, franz-go can pause the partition for 5 seconds, its minimum time between
+// Metadata requests.
 func (h *recordHandler) addProduceLeaderHint(ctx context.Context, resp *kmsg.ProduceResponse, p *kmsg.ProduceResponseTopicPartition, t *metav1.Topic, deadline time.Time) {
 	if p.Partition < 0 || int(p.Partition) >= len(t.GetPartitions()) {
 		return

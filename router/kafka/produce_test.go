@@ -186,8 +186,8 @@ func testProduceInvalidBatches(t *testing.T, c *cluster, topic string) {
 	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, withS2, withSnappy)), "INVALID_RECORD -1 0", "OK 0 0")
 }
 
-// A transactional batch without a transactional ID fails the whole request. A transactional ID
-// alone has no effect.
+// If a Produce request has a transactional batch but no transactional ID, the whole request fails.
+// A transactional ID in a request without transactional batches is ignored.
 func testProduceTransactional(t *testing.T, c *cluster, topic string) {
 	w, plain := c.dialAsLibrary("test"), encodeProducerBatch(t, recordbatch.None, "v")
 	transactional := setBatchAttributes(encodeProducerBatch(t, recordbatch.Producer{ID: 1}, "v"), 0x10)
@@ -208,7 +208,9 @@ func testProduceRepeatedPartition(t *testing.T, c *cluster, topic string) {
 	}
 }
 
-// These clients restart at sequence number 0 in a new epoch. Resending the batch must not help.
+// The Java client and franz-go react to an unknown producer by restarting at sequence number 0 in a
+// new epoch. The partition must accept that restart, and must keep rejecting resends of the
+// original batch.
 func testProduceUnknownProducer(t *testing.T, c *cluster, topic string) {
 	for i, x := range [][2]string{{"apache-kafka-java", "OUT_OF_ORDER_SEQUENCE_NUMBER -1 0"}, {"kgo", "UNKNOWN_PRODUCER_ID -1 0"}} {
 		w := c.dialAsLibrary(x[0])
@@ -219,7 +221,8 @@ func testProduceUnknownProducer(t *testing.T, c *cluster, topic string) {
 	}
 }
 
-// The partition accepts librdkafka's oldest unacknowledged batch, and never one that overtakes it.
+// A partition that has no state for a librdkafka producer must accept the producer's oldest
+// unacknowledged batch when it is resent. It must never accept a later batch first.
 func testProduceLibrdkafkaResend(t *testing.T, c *cluster, topic string) {
 	const resend = "NOT_LEADER_FOR_PARTITION -1 -1"
 	produce := func(w *rawConn, sequence int32, want string) {
@@ -229,7 +232,8 @@ func testProduceLibrdkafkaResend(t *testing.T, c *cluster, topic string) {
 	}
 	w := c.dialAsLibrary("librdkafka")
 	produce(w, 8, resend)
-	produce(c.dialAsLibrary("librdkafka"), 8, resend) // another connection proves nothing about the order
+	// A resend on another connection does not show that the batch is the oldest.
+	produce(c.dialAsLibrary("librdkafka"), 8, resend)
 	produce(w, 7, resend)
 	produce(w, 8, resend)
 	produce(w, 7, "OK 0 0")
@@ -299,8 +303,9 @@ func TestInitProducerID(t *testing.T) {
 	}
 }
 
-// The Java client retries only COORDINATOR_LOAD_IN_PROGRESS without looking for a transaction
-// coordinator, which an idempotent producer does not have.
+// Without a quorum, InitProducerId must return COORDINATOR_LOAD_IN_PROGRESS. It is the only code
+// that the Java client simply retries. After other retriable codes the client looks for a
+// transaction coordinator, which an idempotent producer does not have.
 func TestInitProducerIDWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)

@@ -36,8 +36,9 @@ func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProduc
 	defer cancel()
 	id, err := h.broker.InitProducer(ctx)
 	if err != nil {
-		// Kafka also returns this code while it cannot allocate an ID, and clients retry. After
-		// COORDINATOR_NOT_AVAILABLE, the Java client would look for a transaction coordinator.
+		// Kafka also returns COORDINATOR_LOAD_IN_PROGRESS while it cannot allocate an ID, and
+		// clients retry. After COORDINATOR_NOT_AVAILABLE, the Java client would instead look for a
+		// transaction coordinator.
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		return resp
 	}
@@ -58,9 +59,9 @@ func (h *recordHandler) checkInitProducerID(ctx context.Context, req *kmsg.InitP
 	return 0
 }
 
-// clientLibrary is the Kafka client library at the other end of a connection. It selects the
-// response to a batch whose producer is unknown to the partition, because no single error code lets
-// all libraries continue safely.
+// clientLibrary is the Kafka client library at the other end of a connection. The library
+// determines the error code for a batch whose producer is unknown to the partition, because no
+// single code lets all libraries continue safely.
 type clientLibrary uint8
 
 const (
@@ -69,9 +70,9 @@ const (
 	librdkafkaLibrary
 )
 
-// identifyClientLibrary records the library that an ApiVersions request names. It ignores other
-// requests. Wrappers of librdkafka send their own names, and most mention it in the name or
-// version.
+// identifyClientLibrary records which Kafka client library sent an ApiVersions request. It ignores
+// other requests. A wrapper of librdkafka sends its own software name, but most wrappers include
+// "rdkafka" in that name or in their version.
 func (c *conn) identifyClientLibrary(r kmsg.Request) {
 	req, ok := r.(*kmsg.ApiVersionsRequest)
 	if !ok {
@@ -85,31 +86,35 @@ func (c *conn) identifyClientLibrary(r kmsg.Request) {
 	}
 }
 
-// resendTrackerPartitionsMax limits the partitions that one connection's resendTracker holds. A
-// producer whose entry is evicted needs one more retry.
+// resendTrackerPartitionsMax limits the number of partitions that one connection's resendTracker
+// tracks. If a partition's entry is evicted, the producer must resend its batch one more time.
 const resendTrackerPartitionsMax = 1024
 
 // resendTracker finds the oldest unacknowledged batch of a librdkafka producer, so that the
-// producer can continue on a partition that has no state for it.
+// producer can continue on a partition that has no state for it. That happens, for example, after a
+// topic is deleted and recreated.
 //
-// librdkafka recovers from UNKNOWN_PRODUCER_ID only on the first attempt of a batch. If any attempt
-// has failed before, for example at the leader of the deleted topic, that code is fatal, and so is
-// OUT_OF_ORDER_SEQUENCE_NUMBER. The producer continues without loss only if the partition accepts
-// the batch with the sequence number that it has.
+// librdkafka recovers from UNKNOWN_PRODUCER_ID only on the first attempt of a batch. If an earlier
+// attempt has failed, for example at the leader of the deleted topic, both UNKNOWN_PRODUCER_ID and
+// OUT_OF_ORDER_SEQUENCE_NUMBER are fatal. The producer then continues without loss only if the
+// partition accepts the batch with its current, non-zero sequence number.
 //
-// That is safe only if no earlier batch is still waiting for a retry, because librdkafka would
-// report that batch as delivered. After a failure, librdkafka waits for all responses for the
-// partition, from all brokers, and then resends its batches in order on one connection. A batch is
-// therefore the oldest if it failed and then arrives again, with no earlier batch in between.
+// Accepting the batch is safe only if no earlier batch is still waiting for a retry, because
+// librdkafka would report the earlier batch as delivered. After a failure, librdkafka waits for all
+// responses for the partition, from all brokers, and then resends its batches in order on one
+// connection. A batch is therefore the oldest if it failed and then arrives again, with no earlier
+// batch in between.
 //
-// The zero value is ready to use. The connection's two goroutines call it concurrently.
+// The zero value is ready to use. The goroutines that read a connection's requests and write its
+// responses use the tracker concurrently.
 type resendTracker struct {
 	mu sync.Mutex
 	// failing has an entry for each partition whose most recent batch failed.
 	failing map[resendKey]resendState
 }
 
-// resendKey is a hash of a topic and a partition. Topic names can be long, and need not be valid.
+// resendKey identifies a partition in a resendTracker. It is a hash of the topic and the partition
+// number, because the topic name in a request is not validated and can be long.
 type resendKey uint64
 
 var resendKeySeed = maphash.MakeSeed()
@@ -121,18 +126,20 @@ func newResendKey(topic produceTopicKey, partition int32) resendKey {
 	}{topic, partition}))
 }
 
-// resendState describes the most recent series of batches with ascending sequence numbers.
+// resendState describes the latest series of batches with ascending sequence numbers that a
+// producer has sent to one partition. A resend of an earlier batch starts a new series.
 type resendState struct {
-	first        recordbatch.Producer // the batch that began the series
-	lastSequence int32                // base sequence of the most recent batch
+	// Producer ID, epoch and base sequence of the series' first batch.
+	first        recordbatch.Producer
+	lastSequence int32 // base sequence of the most recent batch
 }
 
 func (s resendState) hasSameProducer(batch recordbatch.Producer) bool {
 	return s.first.ID == batch.ID && s.first.Epoch == batch.Epoch
 }
 
-// batchReceived must be called for each batch, in request order. It reports whether the batch is
-// known to be its producer's oldest unacknowledged batch.
+// batchReceived records the arrival of a batch. It must be called for each batch, in request order.
+// It reports whether the batch is known to be its producer's oldest unacknowledged batch.
 func (t *resendTracker) batchReceived(key resendKey, batch recordbatch.Producer) (oldest bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -150,8 +157,8 @@ func (t *resendTracker) batchReceived(key resendKey, batch recordbatch.Producer)
 	return oldest
 }
 
-// batchCompleted must be called with the result of each batch, in request order, before the
-// response is sent.
+// batchCompleted records whether a batch was stored. It must be called for each batch, in request
+// order, before the response is sent.
 func (t *resendTracker) batchCompleted(key resendKey, batch recordbatch.Producer, stored bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

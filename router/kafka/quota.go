@@ -39,8 +39,8 @@ func (c *conn) throttleForProduceQuota(wait time.Duration) time.Time {
 }
 
 // awaitProduceQuota waits until the connection's produce throttle expires. The wait ends early if
-// the quota is raised. It is never extended by the user's other connections, so no connection
-// starves.
+// the quota is raised. Traffic on the user's other connections never extends the wait, so no
+// connection starves.
 func (c *conn) awaitProduceQuota(ctx context.Context) {
 	for left := time.Until(c.produceThrottledUntil); left > 0 && ctx.Err() == nil; {
 		c.markIdle()
@@ -60,8 +60,8 @@ func millisUntil(t time.Time) int32 {
 }
 
 // awaitProduceAndFetchQuotas waits until both the produce quota and the fetch quota allow reading
-// the next request. The connection reserves no memory while it waits, and its response goroutine
-// may exit.
+// the next request. During the wait the connection counts as idle: it reserves no memory, and the
+// goroutine that writes its responses may exit.
 func (c *conn) awaitProduceAndFetchQuotas(ctx context.Context) error {
 	if !c.produceThrottledUntil.IsZero() {
 		c.awaitProduceQuota(ctx)
@@ -81,8 +81,9 @@ func (c *conn) awaitProduceAndFetchQuotas(ctx context.Context) error {
 	}
 }
 
-// chargeQuota charges the response's records to the user's quota, and returns the response's
-// throttle time in milliseconds. A user that is already over its quota gets no records.
+// chargeQuota charges the record bytes of the response to the user's fetch quota, and returns the
+// response's throttle time in milliseconds. If the user was already over the quota, the response
+// has no records and nothing is charged.
 func (f *activeFetch) chargeQuota(ctx context.Context) int32 {
 	wait := f.quotaDebt
 	if f.heldBytes > 0 {

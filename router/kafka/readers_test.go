@@ -20,14 +20,14 @@ const (
 	readerTestRecords    = 24
 )
 
-// expectedValue returns a value that repeats its partition and offset throughout, and whose size
-// depends on the offset.
+// expectedValue returns the value of the record at a partition and offset. The value is the text
+// "PARTITION-OFFSET ", repeated more often for higher offsets.
 func expectedValue(partition, offset int) string {
 	return strings.Repeat(fmt.Sprintf("%d-%d ", partition, offset), 100+400*offset)
 }
 
-// Read buffers are reused across readers and across both protocols. No reader may see another
-// reader's data.
+// Read buffers are reused across readers, and between the gRPC and Kafka protocols. No reader may
+// see another reader's data.
 func TestConcurrentReadersSeeOwnPartition(t *testing.T) {
 	t.Parallel()
 	const readers, rounds = 4, 15
@@ -103,7 +103,7 @@ func (c *cluster) readWithKafkaClient(partition, records int, bytes int32) {
 
 func TestSlowFetchBuffersAreNotReused(t *testing.T) {
 	t.Parallel()
-	const batches, batchBytes = 30, 250_000 // more than the kernel buffers for an unread socket
+	const batches, batchBytes = 30, 250_000 // more than the kernel will buffer for a socket
 	c := startCluster(t, 1)
 	c.createTopic("t", 2)
 	for p := range 2 {

@@ -23,7 +23,7 @@ const (
 )
 
 // consumedRecordHistory records the values that a consumer group has read, by partition and offset.
-// It covers both the original and the restored cluster.
+// It covers the reads both before and after a backup is restored to another cluster.
 type consumedRecordHistory struct {
 	mu                      sync.Mutex
 	valuesByPartitionOffset map[string][]string
@@ -42,8 +42,8 @@ var (
 )
 
 // consumeUntilOffsets runs a consumer group member that reads and commits each partition up to its
-// offset in stopOffsets, or until ctx is canceled. The member resets to the end of the log, so a
-// lost committed offset shows up as skipped records.
+// offset in stopOffsets, or until ctx is canceled. Without a committed offset the member starts at
+// the end of the log, so a lost committed offset shows up as skipped records.
 func (j *consumedRecordHistory) consumeUntilOffsets(ctx context.Context, c *cluster, stopOffsets [ordersPartitionCount]int64) (committed map[int32]int64) {
 	cl := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.DisableAutoCommit(),
 		kgo.BlockRebalanceOnPoll()) // commit before another member takes over the partition
@@ -142,8 +142,8 @@ func (c *cluster) offsetForTimestamp(topic string, partition int32, millis int64
 	return got.Offset
 }
 
-// A group reads half of a topic, the oldest records are deleted, and a backup is restored to
-// another cluster. The group must resume there at the next record.
+// A consumer group reads half of a topic, the oldest records are deleted, and a backup is restored
+// to another cluster. On that cluster, the consumer group must resume at its next unread record.
 func TestConsumersResumeAfterRestore(t *testing.T) {
 	t.Parallel()
 	from := startCluster(t, 1)

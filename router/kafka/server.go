@@ -88,8 +88,8 @@ func NewServer(cfg Config) *Server {
 // Serve accepts connections on lis until Close, and takes ownership of lis. It returns an error if
 // Accept fails.
 //
-// addrIndex is the position of lis in the node's list of Kafka addresses. For every node, clients
-// of this listener are given the address at that same position.
+// addrIndex is the position of lis in this node's list of Kafka addresses. Responses on lis
+// advertise, for every node, the address at that position in the node's list.
 func (s *Server) Serve(lis net.Listener, addrIndex int) error {
 	l := newListener(s, addrIndex)
 	guarded := guard.Listen(lis, guard.Config{
@@ -203,7 +203,7 @@ func newListener(s *Server, addrIndex int) *listener {
 }
 
 // tlsHandshakeByte is the first byte of a TLS connection. A valid Kafka request never starts with
-// it, because its size prefix would exceed every limit.
+// this byte, because a size prefix that starts with it exceeds every request size limit.
 const tlsHandshakeByte = 0x16
 
 // handshakeTLS performs the TLS handshake if TLS is configured. If TLS is optional and the client

@@ -24,7 +24,7 @@ import (
 // authSession holds the authentication state of one connection and runs its SASL exchange.
 type authSession struct {
 	server  *Server
-	usesTLS bool // the connection uses TLS
+	usesTLS bool
 	// caller is the client's identity, and callerCtx is the request context that carries it. Only
 	// the goroutine that reads requests changes them.
 	caller      access.Caller
@@ -32,8 +32,9 @@ type authSession struct {
 	sasl        saslState
 	tokenExpiry time.Time // zero unless the client authenticated with an OAuth token
 	closeConn   context.CancelFunc
-	// servedAnonymously is set once the client has sent a request that needs a login if the cluster
-	// requires authentication.
+	// servedAnonymously is set once the connection has served an anonymous client a request other
+	// than ApiVersions or SASL. That is allowed only while the cluster does not require
+	// authentication.
 	servedAnonymously bool
 }
 
@@ -41,7 +42,8 @@ const (
 	mechanismPlain = "PLAIN" // SASL mechanism that sends the password itself
 
 	saslMessageBytesMax = 64 << 10
-	saslMessageTimeout  = 10 * time.Second // for reading a SASL message that has no Kafka header
+	// time limit for reading a SASL message without a Kafka header.
+	saslMessageTimeout = 10 * time.Second
 	// failedLoginDelay postpones the close after a failed login, to slow down password guessing.
 	failedLoginDelay = 100 * time.Millisecond
 )

@@ -34,7 +34,8 @@ type topicHandler struct {
 const (
 	adminTimeoutMax   = 30 * time.Second
 	autoCreateTimeout = 5 * time.Second
-	// zeroTimeoutWaitMax limits the work for a request whose timeout is 0 or less.
+	// zeroTimeoutWaitMax is how long the node works on an admin request whose own timeout is 0 or
+	// less.
 	zeroTimeoutWaitMax = 5 * time.Second
 )
 
@@ -43,12 +44,12 @@ var (
 	errZeroTimeout    = &codedError{kerr.RequestTimedOut.Code, "the request's timeout is 0 or less"}
 )
 
-// changeTopics calls change for each index whose element of errs is nil, and stores the result in
-// that element.
+// changeTopics calls change(ctx, i) for each topic i that has no error yet (errs[i] is nil), and
+// stores the result in errs[i].
 //
-// If timeoutMillis is 0 or less, a successful change is reported as REQUEST_TIMED_OUT, which is
-// Kafka's response. The change must still be made, because librdkafka reports that response to the
-// application as a success.
+// If timeoutMillis is 0 or less, a successful change is reported as REQUEST_TIMED_OUT, as in Kafka.
+// The change must still be made, because librdkafka reports that response to the application as a
+// success.
 func changeTopics(ctx context.Context, timeoutMillis int32, errs []error, change func(ctx context.Context, i int) error) {
 	var onSuccess error
 	if timeoutMillis <= 0 {
@@ -93,7 +94,7 @@ func (h *topicHandler) defaultTopicSpec(name string) broker.TopicSpec {
 // newTopic is one topic of a CreateTopics request.
 type newTopic struct {
 	spec       broker.TopicSpec
-	properties settings.TopicProperties // the effective settings
+	properties settings.TopicProperties // used to report the topic's effective settings
 	id         [16]byte
 }
 
@@ -119,7 +120,7 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	for i, t := range topics {
 		if req.ValidateOnly {
-			t.id = uuid.New() // as in Kafka, an ID that no topic has
+			t.id = uuid.New() // as in Kafka, return a random ID that belongs to no topic
 		}
 		resp.Topics = append(resp.Topics, h.describeNewTopic(ctx, t, errs[i]))
 	}
@@ -158,7 +159,8 @@ func (h *topicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t n
 	t.properties = h.broker.TopicProperties(defaultTopicConfig, t.spec.ReplicationFactor)
 	placementErr := h.validatePlacement(want, t.spec)
 	if placementErr != nil {
-		// Do not reject min.insync.replicas on account of a replication factor that may be invalid.
+		// The requested replication factor may be invalid. Validate the settings against the
+		// largest possible one, so that min.insync.replicas does not cause a misleading error.
 		t.properties.ReplicationFactor = metadata.ReplicasMax
 	}
 	t.properties, err = applySettings(t.properties, t.spec.Settings)
@@ -180,7 +182,8 @@ func (h *topicHandler) validateNewName(name string) error {
 	return nil
 }
 
-// invalidFieldReason returns the text of a metadata.InvalidError without its prefix.
+// invalidFieldReason returns only the Reason of a metadata.InvalidError. For any other error, it
+// returns the whole message.
 func invalidFieldReason(err error) string {
 	if invalid, ok := errors.AsType[*metadata.InvalidError](err); ok {
 		return invalid.Reason
@@ -238,7 +241,8 @@ func mapCreateTopicError(err error) error {
 		return &codedError{kerr.TopicAlreadyExists.Code, err.Error()}
 	case failure.Reason == reason.NotEnoughNodes:
 		return &codedError{kerr.InvalidReplicationFactor.Code, err.Error()}
-	// The metadata leader can reject settings that this node has accepted.
+	// The metadata leader validates the settings again, and may reject settings that this node
+	// accepted.
 	case failure.InvalidFieldName == "settings", failure.Reason == reason.UpgradeIncomplete:
 		return invalidConfigError("%v", err)
 	case failure.Reason == reason.InvalidArgument:
@@ -247,10 +251,12 @@ func mapCreateTopicError(err error) error {
 	return mapAdminError(err)
 }
 
-// blockAutoCreateOfRejected blocks the auto-creation of each topic whose error is INVALID_CONFIG.
-// If that fails, it replaces those errors with a retriable one, so that a client never receives
-// INVALID_CONFIG for a name that is not blocked. The exception is a cluster whose version does not
-// support blocks.
+// blockAutoCreateOfRejected prevents the auto-creation of each topic whose explicit creation failed
+// with INVALID_CONFIG. It stores a block (a ban on auto-creating the name) in the cluster metadata.
+//
+// A client must not receive INVALID_CONFIG for a name that can still be auto-created. If the blocks
+// cannot be stored, a retriable error therefore replaces each INVALID_CONFIG in errs. The exception
+// is a cluster version that does not support blocks: errs then stays unchanged.
 func (h *topicHandler) blockAutoCreateOfRejected(ctx context.Context, topics []newTopic, errs []error) {
 	var blocks []*metav1.AutoCreateBlock
 	for i, err := range errs {
@@ -259,7 +265,7 @@ func (h *topicHandler) blockAutoCreateOfRejected(ctx context.Context, topics []n
 		}
 	}
 	before := h.broker.Table().Meta.AutoCreateBlocks()
-	// The blocks are needed even if the client has timed out or disconnected.
+	// Block the auto-creation even if the client has timed out or disconnected.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), autoCreateTimeout)
 	defer cancel()
 	overflowed, blockErr := h.broker.BlockAutoCreate(ctx, blocks)
@@ -288,9 +294,10 @@ func (h *topicHandler) blockAutoCreateOfRejected(ctx context.Context, topics []n
 // autoCreate creates a topic with the default settings on first use, if the caller may create it.
 // If another client creates the topic first, autoCreate returns that topic.
 //
-// The error goes into a Metadata response, where clients treat most codes as fatal. Apart from a
-// denial or an invalid name, it is therefore one of two retriable codes: UNKNOWN_TOPIC_OR_PARTITION
-// if the cluster refuses to create the topic, and LEADER_NOT_AVAILABLE if a retry may succeed.
+// The returned error goes into a Metadata response, where clients treat most codes as fatal. Unless
+// access is denied or the name is invalid, the error therefore has one of two retriable codes:
+// UNKNOWN_TOPIC_OR_PARTITION if the cluster refuses to create the topic, and LEADER_NOT_AVAILABLE
+// if a retry may succeed.
 func (h *topicHandler) autoCreate(ctx context.Context, name string) (*metav1.Topic, error) {
 	if err := h.authorizer.authorizeCreateTopic(ctx, name); err != nil {
 		return nil, err
@@ -299,7 +306,8 @@ func (h *topicHandler) autoCreate(ctx context.Context, name string) (*metav1.Top
 		return nil, &codedError{kerr.InvalidTopicException.Code, invalidFieldReason(err)}
 	}
 	code := kerr.UnknownTopicOrPartition.Code
-	// The state machine enforces blocks. Checking here saves a Raft proposal per Metadata request.
+	// The metadata state machine also refuses to auto-create a blocked name. Checking here saves a
+	// Raft proposal per Metadata request.
 	if h.validateNewName(name) == nil && !h.broker.Table().Meta.AutoCreateBlocks().Blocks(name) {
 		ctx, cancel := context.WithTimeout(ctx, autoCreateTimeout)
 		defer cancel()
@@ -440,7 +448,7 @@ func (h *topicHandler) validateNewPartitions(t *metav1.Topic, want kmsg.CreatePa
 
 func mapAddPartitionsError(err error) error {
 	switch reason.FromError(err) {
-	// Another request added partitions first, or the cluster has too many.
+	// Another request added partitions first, or the cluster would have too many partitions.
 	case reason.InvalidArgument:
 		return &codedError{kerr.InvalidPartitions.Code, err.Error()}
 	case reason.NotEnoughNodes:

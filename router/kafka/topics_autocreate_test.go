@@ -93,7 +93,7 @@ func TestAutoCreateErrorsAreRetriable(t *testing.T) {
 
 	c.wantAutoCreateResult(1, "not a name", kerr.InvalidTopicException)
 	c.wantAutoCreateResult(1, "a.b", nil)
-	c.wantAutoCreateResult(1, "a_b", nil) // Kafka rejects this name as a collision with a.b
+	c.wantAutoCreateResult(1, "a_b", nil) // Kafka would reject this name as a collision with a.b
 
 	// While a node is draining, too few nodes are left for the default replication factor.
 	_, err := c.goClient.DrainNode(c.ctx, 3, false)
@@ -111,7 +111,8 @@ func TestInternalTopicNamesAreReserved(t *testing.T) {
 			t.Errorf("topic %s was created", name)
 		}
 	}
-	// An earlier release may have created such a topic, and a backup may contain one.
+	// A topic with a reserved name can exist: an earlier release may have created it, or a backup
+	// may contain it.
 	const name = "__consumer_offsets"
 	c.createTopic(name, 1)
 	c.wantAutoCreateResult(1, name, nil)
@@ -175,7 +176,8 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 	testkit.Eventually(t, "the unblocked topic is auto-created", func() bool { return c.autoCreateOn(2, "t2") == 0 })
 	c.wantAutoCreateResult(3, "t3", kerr.UnknownTopicOrPartition)
 
-	// Without a quorum, no block can be stored, so the client must not see INVALID_CONFIG.
+	// Without a quorum, the node cannot record that auto-creation of the topic is blocked. The
+	// client must therefore get a retriable error instead of INVALID_CONFIG.
 	c.Stop(2, 3)
 	got := exchangeWithNode[*kmsg.CreateTopicsResponse](c, 1, createTopicsRequest(topicWithUnknownSetting("t4"))).Topics[0]
 	if !kerr.IsRetriable(kerr.ErrorForCode(got.ErrorCode)) {
@@ -207,13 +209,16 @@ func TestAutoCreateBlockListOverflows(t *testing.T) {
 	c.wantAutoCreateResult(1, "unlisted", nil)
 }
 
-// The Create permission on a name is enough to block it, and is required. It does not include
-// reading the settings of the new topic.
+// A CreateTopics request with invalid settings blocks auto-creation of the topic only if the user
+// has the Create permission on that topic. The Create permission does not allow reading the
+// settings of a new topic.
 func TestCreateTopicsChecksPermissions(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
 	g.createUser("ada", allowRule("ada", acl.Create, acl.Topic, "blocked"), allowRule("ada", acl.Create, acl.Topic, "created"))
-	g.createTopicAsAdmin("barrier") // returns once this node has applied the earlier changes
+	// The topic is not used. Creating it waits until this node has applied the new user and its
+	// ACLs.
+	g.createTopicAsAdmin("barrier")
 	req := createTopicsRequest(topicWithUnknownSetting("denied"), topicWithUnknownSetting("blocked"), topicToCreate("created", 1, 1))
 	got := sendRequestToNode[*kmsg.CreateTopicsResponse](g.cluster, g.kafkaClient(saslLoginAs("ada")), 1, req).Topics
 	if got[0].ErrorCode != kerr.TopicAuthorizationFailed.Code || got[1].ErrorCode != kerr.InvalidConfig.Code {

@@ -15,7 +15,8 @@ import (
 // The producer passes the trace ID in a record header, in both uncompressed and compressed batches.
 func TestTraceCoversProduceOnAllReplicas(t *testing.T) {
 	t.Parallel()
-	// A tiny ratio enables tracing, but samples only the records that have a trace header.
+	// A tiny sampling ratio enables tracing, but in practice only records with a trace header are
+	// sampled.
 	c := startCluster(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio = 1e-9 })
 	c.createTopic("t", 1)
 	for i, how := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.SnappyCompression()} {

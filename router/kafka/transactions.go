@@ -23,15 +23,16 @@ type transactionHandler struct {
 	authorizer *authorizer
 }
 
-// The first request versions that belong to version 2 of the transaction protocol (KIP-890).
+// From these API versions on, each request belongs to version 2 of the transaction protocol
+// (KIP-890).
 const (
 	produceTransactionV2Version      = 12
 	endTxnTransactionV2Version       = 5
 	offsetCommitTransactionV2Version = 5
 )
 
-// The first request versions that report a write outside a transaction as TRANSACTION_ABORTABLE
-// instead of INVALID_TXN_STATE.
+// From these request versions on, a transactional write outside an open transaction fails with
+// TRANSACTION_ABORTABLE instead of INVALID_TXN_STATE.
 const (
 	produceAbortableVersion      = 11
 	offsetCommitAbortableVersion = 4
@@ -41,9 +42,9 @@ const (
 // instead of INVALID_PRODUCER_EPOCH.
 var producerFencedMinVersions = map[kmsg.Key]int16{kmsg.InitProducerID: 4, kmsg.AddPartitionsToTxn: 2, kmsg.AddOffsetsToTxn: 2, kmsg.EndTxn: 2}
 
-// transactionErrorCodes maps the errors of package transaction to Kafka errors. The missing ones
-// become COORDINATOR_LOAD_IN_PROGRESS, after which clients repeat the request on the same
-// connection.
+// transactionErrorCodes maps the errors of package transaction to Kafka errors. An error that is
+// not listed becomes COORDINATOR_LOAD_IN_PROGRESS, after which clients repeat the request on the
+// same connection.
 var transactionErrorCodes = map[transaction.Error]*kerr.Error{
 	transaction.ErrFenced:              kerr.InvalidProducerEpoch,
 	transaction.ErrUnknownProducer:     kerr.InvalidProducerIDMapping,
@@ -68,7 +69,9 @@ func transactionErrorCode(req kmsg.Request, err error) int16 {
 	return cmp.Or(transactionErrorCodes[rejection], kerr.CoordinatorLoadInProgress).Code
 }
 
-// transactionConnection identifies c to the coordinator, for version 1 of the protocol.
+// transactionConnection identifies connection c to the transaction coordinator. In version 1 of the
+// transaction protocol, the coordinator uses it to detect delayed requests from an abandoned
+// connection.
 func (c *conn) transactionConnection() transaction.Connection {
 	return transaction.Connection{ID: c.id, NewestID: c.listener.server.lastConnID.Load()}
 }
@@ -82,7 +85,8 @@ func (h *transactionHandler) initProducerID(ctx context.Context, c *conn, req *k
 		resp.ErrorCode = transactionErrorCode(req, err)
 	case (p.ID == -1) != (p.Epoch == -1):
 		resp.ErrorCode = kerr.InvalidRequest.Code
-	case !h.broker.Transactions().Enabled(): // clients do not retry this code
+	case !h.broker.Transactions().Enabled():
+		// The cluster version does not allow transactions. Return a code that clients do not retry.
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 	default:
 		p, err = h.broker.Transactions().Init(ctx, transaction.InitRequest{ID: *req.TransactionalID, TimeoutMillis: req.TransactionTimeoutMillis, Producer: p, Connection: c.transactionConnection()})
@@ -95,7 +99,7 @@ func (h *transactionHandler) initProducerID(ctx context.Context, c *conn, req *k
 func (h *transactionHandler) addPartitions(ctx context.Context, c *conn, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
 	resp, denied := kmsg.NewPtrAddPartitionsToTxnResponse(), h.checkID(ctx, req, req.TransactionalID)
 	add := transaction.AddRequest{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Connection: c.transactionConnection()}
-	var codes []*int16 // the response's error code for each participant
+	var codes []*int16 // the error code fields in resp, one for each added partition
 	allFound := true
 	for _, t := range req.Topics {
 		found, code := h.findTopic(ctx, req, t.Topic, denied)
@@ -120,8 +124,9 @@ func (h *transactionHandler) addPartitions(ctx context.Context, c *conn, req *km
 	return resp
 }
 
-// findTopic looks up a topic of a transactional request, unless the whole request is denied. It
-// returns the error code for the topic's partitions, or 0. An unknown topic is nil.
+// findTopic looks up and authorizes a topic of a transactional request. It returns the topic, or
+// nil if it is unknown, and the error code for the topic's partitions, or 0. If denied is not nil,
+// the whole request was rejected, and the code comes from that error.
 func (h *transactionHandler) findTopic(ctx context.Context, req kmsg.Request, name string, denied error) (*metav1.Topic, int16) {
 	if denied == nil {
 		denied = h.authorizer.authorizeTopic(ctx, req, name)
@@ -134,8 +139,8 @@ func (h *transactionHandler) findTopic(ctx context.Context, req kmsg.Request, na
 	return topic, transactionErrorCode(req, denied)
 }
 
-// checkID authorizes req on a transactional ID, and rejects an invalid ID. Any node rejects it,
-// because such an ID has no coordinator that the client could look for.
+// checkID authorizes req on a transactional ID, and rejects an invalid ID. Every node rejects an
+// invalid ID itself, because such an ID has no coordinator to send the client to.
 func (h *transactionHandler) checkID(ctx context.Context, req kmsg.Request, id string) error {
 	err := h.authorizer.authorizeTransactionalID(ctx, req, id)
 	if err == nil && !transaction.IsValidID(id) {
@@ -189,7 +194,7 @@ func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *km
 		commit.Connection = c.transactionConnection()
 	}
 	resp, denied := kmsg.NewPtrTxnOffsetCommitResponse(), h.checkIDAndGroup(ctx, req, req.TransactionalID, req.Group)
-	var codes []*int16 // the response's error code for each offset
+	var codes []*int16 // the error code fields in resp, one for each offset to commit
 	for _, t := range req.Topics {
 		found, code := h.findTopic(ctx, req, t.Topic, denied)
 		topic := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, Partitions: make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(t.Partitions))}
@@ -211,7 +216,9 @@ func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *km
 	rejected, err := h.broker.Transactions().CommitOffsets(ctx, commit)
 	for i, code := range codes {
 		switch *code = transactionErrorCode(req, cmp.Or(err, rejected[i])); {
-		case *code == kerr.StaleMemberEpoch.Code: // producers do not know this code
+		case *code == kerr.StaleMemberEpoch.Code:
+			// Producers do not handle STALE_MEMBER_EPOCH, so return the classic protocol's
+			// equivalent.
 			*code = kerr.IllegalGeneration.Code
 		case *code == kerr.InvalidTxnState.Code && req.Version >= offsetCommitAbortableVersion:
 			*code = kerr.TransactionAbortable.Code

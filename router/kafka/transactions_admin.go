@@ -19,12 +19,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// describedProducersMax limits the producers without an open transaction in one DescribeProducers
-// response. A single partition can have millions.
+// describedProducersMax limits how many producers one DescribeProducers response lists, because a
+// single partition can have millions. Producers that have an open transaction do not count toward
+// the limit.
 const describedProducersMax = 100_000
 
-// describeProducers serves DescribeProducers. The partitions get equal shares of
-// describedProducersMax.
+// describeProducers serves DescribeProducers. The limit describedProducersMax is divided equally
+// among the requested partitions.
 func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.DescribeProducersRequest) kmsg.Response {
 	topics, _ := mergeRepeatedPartitions(req.Topics,
 		func(t *kmsg.DescribeProducersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
@@ -66,8 +67,8 @@ func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.De
 	return resp
 }
 
-// kafkaTransactionStates lists the states that a ListTransactions filter may name. The last two never
-// occur here.
+// kafkaTransactionStates lists the states that a ListTransactions filter may name. This server
+// never reports PrepareEpochFence or Dead.
 var kafkaTransactionStates = []transaction.State{
 	transaction.StateEmpty, transaction.StateOngoing, transaction.StatePrepareCommit, transaction.StatePrepareAbort,
 	transaction.StateCompleteCommit, transaction.StateCompleteAbort, "PrepareEpochFence", "Dead",
@@ -90,7 +91,8 @@ func (h *transactionHandler) listTransactions(ctx context.Context, req *kmsg.Lis
 	filter, unknownStates := listTransactionsFilter(req, time.Now().UnixMilli())
 	all, err := h.broker.Transactions().List(ctx, filter)
 	gate := h.authorizer.accessGate
-	// Patterns and ACLs are too slow to be evaluated on the coordinator's goroutine.
+	// Filter by ID pattern and ACL here. Both checks are too slow to run in filter, which is called
+	// on the coordinator's goroutine.
 	all = slices.DeleteFunc(all, func(s transaction.Summary) bool {
 		return ctx.Err() != nil || !gate.Sees(ctx, acl.Resource{Kind: acl.TransactionalID, Name: s.ID}) || pattern != nil && !pattern.MatchString(s.ID)
 	})
@@ -106,8 +108,9 @@ func (h *transactionHandler) listTransactions(ctx context.Context, req *kmsg.Lis
 	return resp
 }
 
-// listTransactionsFilter combines the request's filters by state, producer ID and duration. It also
-// returns the state names that Kafka does not have. Only an unfinished transaction has a duration.
+// listTransactionsFilter combines the request's state, producer ID and duration filters into one
+// function. A duration filter matches only unfinished transactions. The second result lists the
+// requested state names that Kafka does not define.
 func listTransactionsFilter(req *kmsg.ListTransactionsRequest, nowMillis int64) (filter func(transaction.Summary) bool, unknownStates []string) {
 	states, producers, millis := map[transaction.State]bool{}, map[int64]bool{}, req.DurationFilterMillis
 	for _, name := range req.StateFilters {
@@ -161,10 +164,10 @@ var (
 	errMarkerEpoch  = &codedError{kerr.InvalidProducerEpoch.Code, "cannot abort the transaction: it has another producer epoch"}
 )
 
-// markerWriter serves one WriteTxnMarkers request. It reads each partition and aborts each
-// transaction once, however often the request names them.
+// markerWriter serves one WriteTxnMarkers request. Even if the request has duplicates, it reads the
+// transaction state of each partition only once, and aborts each transaction only once.
 type markerWriter struct {
-	partitionCount int // partitions of the request so far
+	partitionCount int // number of partitions that abort has been called for
 	handler        *transactionHandler
 	denied         error
 	byPartition    map[markerPartition]*transaction.ParticipantState
@@ -181,8 +184,9 @@ type abortedTransaction struct {
 	sequence uint64
 }
 
-// writeTxnMarkers serves the abort requests of admin clients. A marker in a single partition would
-// break atomicity, so the coordinator aborts the whole transaction instead.
+// writeTxnMarkers serves WriteTxnMarkers, with which admin clients abort a transaction in one
+// partition. Aborting in only one partition would break atomicity, so the coordinator aborts the
+// whole transaction instead.
 func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
@@ -205,8 +209,8 @@ func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.Writ
 
 var errTooManyMarkers = &codedError{kerr.InvalidRequest.Code, "the request names more partitions than a transaction can have"}
 
-// abort aborts the transaction that the marker's producer has open in a partition. As in Kafka, it
-// succeeds if there is none.
+// abort aborts the transaction that the producer in marker m has open in partition p. As in Kafka,
+// it succeeds if the producer has no open transaction there.
 func (w *markerWriter) abort(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) error {
 	if w.partitionCount++; w.partitionCount > transaction.ParticipantsMax {
 		return errTooManyMarkers
@@ -227,8 +231,9 @@ func (w *markerWriter) abort(ctx context.Context, m kmsg.WriteTxnMarkersRequestM
 	return w.results[t]
 }
 
-// findTransaction returns the transaction that a marker selects, or the zero value. The sequence
-// keeps the abort from affecting a later transaction with the same producer epoch.
+// findTransaction returns the transaction that the producer in marker m has open in partition p, or
+// the zero value if there is none. The result includes the transaction's sequence number, so that
+// the abort cannot affect a later transaction with the same producer epoch.
 func (w *markerWriter) findTransaction(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) (none abortedTransaction, err error) {
 	switch {
 	case w.denied != nil:

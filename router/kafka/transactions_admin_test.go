@@ -22,7 +22,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// listTransactions returns the IDs and states that all nodes list for a request.
+// listTransactions sends a ListTransactions request to every node, after change has modified it. It
+// returns the listed transactions as sorted "ID:STATE" words, together with any error codes and
+// unknown state names.
 func (c *cluster) listTransactions(cl *kgo.Client, change func(*kmsg.ListTransactionsRequest)) string {
 	c.t.Helper()
 	var all []string
@@ -54,7 +56,8 @@ func abortMarkerRequest(topic string, producerID int64, epoch int16, partitions 
 		Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: topic, Partitions: partitions}}}}}
 }
 
-// An operator finds an open transaction with each tool, and aborts it in both protocols.
+// An operator can find an open transaction with each admin tool, and can abort it through both the
+// Kafka API and the gRPC API.
 func TestTransactionAdmin(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -121,8 +124,8 @@ func TestTransactionAdmin(t *testing.T) {
 	c.awaitClusterMetric("transactions_ended_total", 3)
 }
 
-// awaitAbortLines waits until the audit log has exactly one successful abort for each target. The
-// targets must be sorted.
+// awaitAbortLines waits until the audit log has exactly one line about a successful transaction
+// abort for each of the given audit targets. The targets must be sorted.
 func (c *auditedCluster) awaitAbortLines(targets ...string) {
 	testkit.Eventually(c.t, "each abort has one audit line", func() error {
 		var done []string
@@ -221,8 +224,8 @@ func (c *cluster) awaitClusterMetric(name string, want float64) {
 	testkit.Eventually(c.t, fmt.Sprint(name, " is ", want), func() bool { return c.clusterMetric(name) == want })
 }
 
-// Three requests need a permission on a transactional ID only if they name one. The other requests
-// are in TestRequestsRequireListedACLs.
+// FindCoordinator, InitProducerId and Produce need a permission on a transactional ID only if they
+// contain such an ID. TestRequestsRequireListedACLs covers all other requests.
 func TestOptionalTransactionalIDNeedsACL(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)

@@ -11,7 +11,7 @@ import (
 )
 
 // transactionProtocols holds the client options that select each version of the transaction
-// protocol. Kafka 3.7 has no requests of version 2.
+// protocol. A client limited to the API versions of Kafka 3.7 can use only protocol version 1.
 var transactionProtocols = map[string][]kgo.Opt{"v1": {kgo.MaxVersions(kversion.V3_7_0())}, "v2": nil}
 
 // writeTransaction writes one record with the given value to each of two partitions.
@@ -21,7 +21,8 @@ func (c *cluster) writeTransaction(producer *kgo.Client, topic, value string) {
 	must(c.t, producer.ProduceSync(c.ctx, &kgo.Record{Topic: topic, Value: []byte(value)}, &kgo.Record{Topic: topic, Partition: 1, Value: []byte(value)}).FirstErr())
 }
 
-// readUntilValue returns the offsets and values of one partition, up to the given value.
+// readUntilValue reads a partition up to and including the record with the value last. It returns
+// each record as "OFFSET:VALUE".
 func (c *cluster) readUntilValue(topic string, partition int32, level kgo.IsolationLevel, last string) (records []string) {
 	c.t.Helper()
 	consumer := c.kafkaClient(kgo.FetchIsolationLevel(level), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().AtStart()}}))
@@ -68,7 +69,8 @@ func TestTransactionsWithFranzGo(t *testing.T) {
 	}
 }
 
-// checkOffsetsCommitWithTransaction consumes the four committed records of a topic in a transaction.
+// checkOffsetsCommitWithTransaction consumes the four committed records of a topic in a
+// transaction. It checks that committing the transaction also commits the consumer's offsets.
 func checkOffsetsCommitWithTransaction(c *cluster, topic string, versions []kgo.Opt) {
 	s, err := kgo.NewGroupTransactSession(append(slices.Clone(versions), kgo.SeedBrokers(c.Configs[1].KafkaAddrs...), kgo.TransactionalID(topic+"-copy"),
 		kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
@@ -83,7 +85,8 @@ func checkOffsetsCommitWithTransaction(c *cluster, topic string, versions []kgo.
 	if committed, err := s.End(c.ctx, kgo.TryCommit); !committed || err != nil {
 		c.t.Fatalf("committed %v, error %v", committed, err)
 	}
-	// A new producer starts only when the transaction has ended at all participants.
+	// Initialize a new producer with the same transactional ID. That call returns only after the
+	// previous transaction has ended everywhere, including at the consumer group's coordinator.
 	_, _, err = c.kafkaClient(kgo.TransactionalID(topic + "-copy")).ProducerID(c.ctx)
 	must(c.t, err)
 	resp, err := (&kmsg.OffsetFetchRequest{Group: topic, RequireStable: true}).RequestWith(c.ctx, s.Client())

@@ -20,13 +20,14 @@ import (
 type txnProducer struct {
 	*fetchedTopic
 	conn         *rawConn
-	usesV2       bool // version 2 of the transaction protocol
+	usesV2       bool // uses version 2 of the transaction protocol (KIP-890)
 	producerID   int64
 	epoch        int16
 	nextSequence [2]int32
 }
 
-// startTxnProducer initializes a producer on the given node, which must be its coordinator.
+// startTxnProducer initializes a transactional producer on the given node, which must be the
+// producer's transaction coordinator.
 func (f *fetchedTopic) startTxnProducer(node int32, usesV2 bool) *txnProducer {
 	f.t.Helper()
 	p := (&txnProducer{fetchedTopic: f, usesV2: usesV2, producerID: -1, epoch: -1}).connectedTo(node)
@@ -42,7 +43,8 @@ func (p *txnProducer) connectedTo(node int32) *txnProducer {
 	return &other
 }
 
-// version returns the request version for p's protocol.
+// version returns the API version that p uses for a request. firstOfV2 is the first API version of
+// that request that belongs to version 2 of the transaction protocol.
 func (p *txnProducer) version(firstOfV2 int16) int16 {
 	if p.usesV2 {
 		return firstOfV2
@@ -97,8 +99,9 @@ func (p *txnProducer) send(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// want sends a request, and checks the error of each partition, or else that of the whole response.
-// Like a client, it repeats the request while the previous transaction is ending.
+// want sends a request and compares the error codes in the response with want. It checks one code
+// per partition, or the top-level code if the response has no partitions. Like a client, it repeats
+// the request after CONCURRENT_TRANSACTIONS.
 func (p *txnProducer) want(req kmsg.Request, want ...error) {
 	p.t.Helper()
 	var got []error
@@ -147,7 +150,8 @@ func (p *txnProducer) end(commit bool) {
 	p.want(p.endRequest(commit), nil)
 }
 
-// fetchOffset returns the consumer group's offset in partition 0, or the name of the error.
+// fetchOffset returns the consumer group's committed offset in partition 0 as text. It returns
+// "none" if there is no offset, and the name of the error if the request fails.
 func (p *txnProducer) fetchOffset(requireStable bool, topics ...kmsg.OffsetFetchRequestTopic) string {
 	p.t.Helper()
 	resp := p.send(&kmsg.OffsetFetchRequest{Version: 7, Group: p.name, RequireStable: requireStable, Topics: topics}).(*kmsg.OffsetFetchResponse)
@@ -190,8 +194,9 @@ func readCommitted(req *kmsg.FetchRequest) *kmsg.FetchRequest {
 	return req
 }
 
-// describeBatches summarizes a Fetch response. Each partition is "LAST_STABLE/HIGH_WATERMARK",
-// followed by the offset and value of each batch. A marker's value is COMMIT or ABORT.
+// describeBatches summarizes a Fetch response, for example as "2/2 0:a 1:COMMIT". Each partition
+// starts with "LAST_STABLE_OFFSET/HIGH_WATERMARK", followed by "OFFSET:VALUE" for each batch. The
+// value of a transaction marker is COMMIT or ABORT.
 func describeBatches(t testing.TB, resp kmsg.Response) string {
 	t.Helper()
 	var all []string

@@ -17,7 +17,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// Each case runs in both versions of the protocol, with a new producer and a topic of two partitions.
+// Each case runs in both versions of the transaction protocol, with a new producer and a topic of
+// two partitions.
 func TestTransactionRequests(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
@@ -36,7 +37,8 @@ func TestTransactionRequests(t *testing.T) {
 
 func testTxnInit(p *txnProducer) {
 	first, retry := p.producerID, p.initRequest()
-	wantText(p.t, fmt.Sprint(p.epoch), "0") // Flink recognizes an unused transactional ID by this epoch
+	// Flink treats epoch 0 as the sign of a previously unused transactional ID.
+	wantText(p.t, fmt.Sprint(p.epoch), "0")
 	for range 2 {
 		if p.want(retry, nil); p.producerID != first || p.epoch != 1 {
 			p.t.Errorf("got producer %d in epoch %d, want %d in epoch 1", p.producerID, p.epoch, first)
@@ -64,15 +66,16 @@ func testTxnInit(p *txnProducer) {
 
 func testTxnAddPartitions(p *txnProducer) {
 	p.want(p.addPartitionsRequest(0, 2, -1), kerr.OperationNotAttempted, kerr.UnknownTopicOrPartition, kerr.UnknownTopicOrPartition)
-	p.want(p.endRequest(true), kerr.InvalidTxnState) // the request has not opened a transaction
+	// The failed request has not opened a transaction.
+	p.want(p.endRequest(true), kerr.InvalidTxnState)
 	unknown := p.addPartitionsRequest(0)
 	unknown.TransactionalID = "unknown"
 	p.want(unknown, kerr.InvalidProducerIDMapping)
 	p.want(p.addPartitionsRequest(0, 1, 0), nil, nil, nil)
 	p.write(1, "a")
 	p.end(true)
-	p.want(p.initRequest(), nil) // returns when the transaction has ended in both partitions
-	// A partition without records in the transaction gets no marker.
+	p.want(p.initRequest(), nil) // returns once the transaction has ended in both partitions
+	// Partition 0 was added to the transaction but has no records, so it gets no commit marker.
 	p.wantBatches(readCommitted(p.request(fetchAt(0, 0), fetchAt(1, 0))), "0/0 2/2 0:a 1:COMMIT")
 }
 
@@ -117,7 +120,9 @@ func testTxnEnd(p *txnProducer) {
 		p.want(same, nil)
 		p.want(same, nil)
 		p.want(opposite, kerr.InvalidTxnState)
-		same.Version = 3 // a Flink job that recovers commits in version 1 of the protocol
+		// A recovering Flink job commits with EndTxn version 3, which belongs to transaction
+		// protocol version 1.
+		same.Version = 3
 		p.want(same, nil)
 		wantText(p.t, fmt.Sprint(p.epoch), fmt.Sprint(wantEpoch))
 	}
@@ -181,12 +186,14 @@ func testTxnDelayedRequests(abandoned *txnProducer) {
 	abandoned.commitOffset(1)
 	delayedEnd, delayedOffset := abandoned.endRequest(true), abandoned.commitOffsetRequest(1)
 	p := abandoned.connectedTo(1)
-	p.end(true) // a new connection need not repeat its request
+	p.end(true) // on the newest connection, EndTxn succeeds on the first attempt
 	p.write(0, "second")
 	p.commitOffset(2)
 	if p.usesV2 {
 		abandoned.want(delayedOffset, kerr.InvalidProducerEpoch)
-		abandoned.want(delayedEnd, nil) // the epoch identifies the first transaction
+		// The delayed EndTxn has the epoch of the first transaction, so it succeeds as a retry and
+		// does not end the second one.
+		abandoned.want(delayedEnd, nil)
 	} else {
 		abandoned.want(delayedOffset, kerr.CoordinatorLoadInProgress)
 		abandoned.want(delayedEnd, kerr.CoordinatorLoadInProgress)
@@ -194,7 +201,9 @@ func testTxnDelayedRequests(abandoned *txnProducer) {
 	p.end(false)
 	p.awaitLastStable(4)
 	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "4/4 0:first 1:COMMIT 3:ABORT")
-	if !p.usesV2 { // a client that does use an older connection succeeds when it repeats the request
+	if !p.usesV2 {
+		// In protocol version 1, a request on an older connection is rejected once. A client that
+		// really uses that connection succeeds when it repeats the request.
 		third := p.connectedTo(1)
 		third.write(0, "third")
 		p.want(p.endRequest(true), kerr.CoordinatorLoadInProgress)
@@ -221,10 +230,11 @@ func testTxnReads(p *txnProducer) {
 	wantText(p.t, fmt.Sprint(p.listOffsetAt(1, farFutureMillis)), "3")
 }
 
-// farFutureMillis is later than the timestamp of any marker.
+// farFutureMillis is later than the timestamp of any transaction marker.
 const farFutureMillis = 1 << 50
 
-// A fetch that finds only aborted records returns a marker, or the consumer would never pass them.
+// A Fetch that finds only aborted records must return a transaction marker. With an empty response,
+// the consumer would never advance past those records.
 func testTxnFetchOnlyAborted(p *txnProducer) {
 	p.write(0, "a")
 	p.write(0, "b")
@@ -237,7 +247,8 @@ func testTxnFetchOnlyAborted(p *txnProducer) {
 	}
 }
 
-// A fetch at the last stable offset waits although the partition has later records.
+// A read_committed Fetch at the last stable offset must wait, even though the partition has later
+// records from an open transaction.
 func testTxnLongPoll(p *txnProducer) {
 	p.write(0, "a")
 	response := p.startRequest(1, waiting(readCommitted(p.request(fetchAt(0, 0)))))
@@ -258,8 +269,9 @@ func testTxnFetchSession(p *txnProducer) {
 	p.wantBatches(readCommitted(s.next(fetchAt(0, 2))), "")
 }
 
-// A transaction stays open when its coordinator stops. The new coordinator does not know the
-// producer's connection, so version 1 of the protocol must repeat EndTxn.
+// A transaction stays open when its coordinator stops. In version 1 of the transaction protocol,
+// the new coordinator rejects the first EndTxn, because it does not know the producer's connection.
+// The repeated request succeeds.
 func TestTransactionSurvivesCoordinator(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, withStableLeaders)

@@ -26,8 +26,8 @@ import (
 
 // This file tests the Go client's transactions. A Kafka client reads the results.
 
-// transactorFixture is one subtest's view of a shared cluster. name is its transactional ID, its
-// consumer group and its output topic, which has two partitions.
+// transactorFixture gives one subtest access to a shared cluster. The subtest uses the field name
+// as its transactional ID, its consumer group and its output topic. That topic has two partitions.
 type transactorFixture struct {
 	*cluster
 	name string
@@ -57,7 +57,8 @@ func (f *transactorFixture) write(tx *client.Tx, value string) error {
 	return nil
 }
 
-// run runs a transaction that writes value and then calls then, unless that is nil.
+// run runs a transaction that writes value to both partitions. If the callback is not nil, it is
+// called inside the transaction, after the write.
 func (f *transactorFixture) run(t *client.Transactor, value string, then func(*client.Tx) error) error {
 	return t.Do(f.ctx, func(tx *client.Tx) error {
 		if err := f.write(tx, value); err != nil || then == nil {
@@ -67,7 +68,8 @@ func (f *transactorFixture) run(t *client.Transactor, value string, then func(*c
 	})
 }
 
-// wantResult checks that err matches want, and no other result of a transaction.
+// wantResult checks that err matches want, and matches neither of the other two errors that can end
+// a transaction.
 func (f *transactorFixture) wantResult(err, want error) {
 	f.t.Helper()
 	for _, result := range []error{client.ErrAborted, client.ProducerFenced, client.OutcomeUnknown} {
@@ -77,7 +79,8 @@ func (f *transactorFixture) wantResult(err, want error) {
 	}
 }
 
-// committedValues returns the committed values of a partition, after t has written a final one.
+// committedValues returns the committed values of each partition. To find the end of the
+// partitions, it first uses t to commit one more record, which the result omits.
 func (f *transactorFixture) committedValues(t *client.Transactor) (byPartition [2][]string) {
 	f.t.Helper()
 	must(f.t, f.run(t, "last", nil))
@@ -98,7 +101,8 @@ func (f *transactorFixture) wantCommitted(t *client.Transactor, want ...string) 
 	}
 }
 
-// newInputConsumer creates an input topic with the given values, and a Consumer for it.
+// newInputConsumer creates an input topic that holds the given values, and returns a Consumer for
+// that topic.
 func (f *transactorFixture) newInputConsumer(t *client.Transactor, cfg client.ConsumerConfig, values ...string) *client.Consumer {
 	f.t.Helper()
 	f.createTopic(f.name+"-in", 1)
@@ -202,12 +206,14 @@ func testTransactorFencing(f *transactorFixture) {
 		return nil
 	}), client.ProducerFenced)
 	f.wantResult(f.run(old, "zombie", nil), client.ProducerFenced)
-	f.newTransactor(f.goClient, client.TransactorConfig{}) // fences the successor before it writes
+	// A third producer fences successor before it writes.
+	f.newTransactor(f.goClient, client.TransactorConfig{})
 	f.wantResult(f.run(successor, "zombie", nil), client.ProducerFenced)
 	f.wantCommitted(f.newTransactor(f.goClient, client.TransactorConfig{}))
 }
 
-// The Transactor continues after a timeout, whether a commit or an append finds out about it.
+// The Transactor stays usable after a transaction times out. The timeout can be detected either by
+// the commit or by a further append.
 func testTransactorTimeout(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{Timeout: 100 * time.Millisecond})
 	for _, appendsAgain := range []bool{false, true} {
@@ -215,7 +221,9 @@ func testTransactorTimeout(f *transactorFixture) {
 			ticket, err := tx.Append(f.ctx, f.name, 0, client.Record{Value: []byte("slow")})
 			must(f.t, err)
 			offset, err := ticket.Wait(f.ctx)
-			if err != nil { // on a slow machine, the transaction times out before its first record
+			if err != nil {
+				// On a slow machine, the transaction can time out before its first record is
+				// stored.
 				return err
 			}
 			testkit.Eventually(f.t, "the abort marker is stored", func() bool {
@@ -322,7 +330,9 @@ func testTransactorRewindsConsumer(f *transactorFixture) {
 	f.wantCommitted(t, "a", "bc")
 }
 
-// Without a committed offset, going back to ConsumerConfig.From would skip the aborted record.
+// After an abort, the consumer must receive the aborted transaction's input again, even if it has
+// no committed offset. Rewinding to ConsumerConfig.From, which is the end of the log here, would
+// skip that input.
 func testTransactorRewindsWithoutOffset(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{})
 	k := f.newInputConsumer(t, client.ConsumerConfig{From: client.End()})
@@ -355,7 +365,7 @@ func testTransactorOutcomeUnknown(f *transactorFixture) {
 
 	f.wantNext(k, "a")
 	beforeLosingResponse = func() {}
-	must(f.t, f.run(t, "a", nil)) // the retry succeeds
+	must(f.t, f.run(t, "a", nil)) // the first response is lost, and the retry succeeds
 
 	f.wantNext(k, "b")
 	ctx, cancel := context.WithCancel(f.ctx)
@@ -371,7 +381,8 @@ func testTransactorOutcomeUnknown(f *transactorFixture) {
 	f.wantCommitted(successor, "a", "b", "c")
 }
 
-// A member that was removed from its consumer group cannot commit the records that it had received.
+// A member that was removed from its consumer group cannot commit offsets for the records that it
+// had received.
 func testTransactorChecksMembership(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{})
 	k := f.newInputConsumer(t, client.ConsumerConfig{}, "a")
@@ -392,7 +403,8 @@ func testTransactorChecksMembership(f *transactorFixture) {
 	f.wantCommitted(t, "a")
 }
 
-// A partition moves to another member only when the transaction of its records has ended.
+// A rebalance must not move a partition to another consumer while an open transaction includes
+// records that were consumed from that partition.
 func testTransactorDelaysRebalance(f *transactorFixture) {
 	input := f.name + "-in"
 	f.createTopic(input, 2)
@@ -440,7 +452,9 @@ func testTransactorFailover(f *transactorFixture) {
 	f.wantNext(k, "a")
 	var coordinator raftcore.NodeID
 	must(f.t, f.run(t, "before", func(tx *client.Tx) error {
-		groups, err := f.goClient.ListConsumerGroups(f.ctx) // the same name has the same coordinator
+		// The consumer group and the transactional ID have the same name, so they have the same
+		// coordinator.
+		groups, err := f.goClient.ListConsumerGroups(f.ctx)
 		must(f.t, err)
 		coordinator = raftcore.NodeID(groups[slices.IndexFunc(groups, func(g *v1.ConsumerGroupSummary) bool { return g.GetGroup() == f.name })].GetCoordinator())
 		for _, leader := range []raftcore.NodeID{coordinator%3 + 1, coordinator} {
@@ -452,6 +466,7 @@ func testTransactorFailover(f *transactorFixture) {
 		return f.write(tx, "after")
 	}))
 	f.wantCommittedOffset(1)
-	f.Start(coordinator) // node 1 is the Kafka client's seed broker
+	// The stopped node may be node 1, which the Kafka client needs as its seed broker.
+	f.Start(coordinator)
 	f.wantCommitted(t, "before", "moved", "moved", "after")
 }

@@ -24,14 +24,16 @@ func (sampleAllTracer) Start(name string, parent trace.Context) *trace.Span {
 	return trace.New(name, at, parent.SpanID, time.Now(), nil)
 }
 
-// linkedAppends is the key under which wantSpans counts the links to appends in other traces.
+// linkedAppends is a pseudo span name in the map passed to wantSpans. It counts the links from a
+// transaction's spans to appends in other traces.
 const linkedAppends = "linked appends"
 
 // wantSpans waits until the nodes have at least the given numbers of spans in a trace.
 func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
 	f.t.Helper()
 	testkit.Eventually(f.t, "the trace is complete", func() error {
-		nodes, err := f.goClient.Trace(f.t.Context(), traceID) // f.ctx would end before the last attempt
+		// F.ctx would expire before Eventually makes its last attempt, so use the test's context.
+		nodes, err := f.goClient.Trace(f.t.Context(), traceID)
 		got := map[string]int{}
 		for _, n := range nodes {
 			for _, s := range n.GetSpans() {
@@ -58,8 +60,8 @@ func testTransactorTrace(f *transactorFixture) {
 		trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 3, trace.SpanCommit: 12, "multiraft.v1.TransactionService/EndTransaction": 1})
 }
 
-// The transaction joins the trace of its first record. The second record has no trace context, and
-// the third belongs to another trace.
+// A transaction's spans belong to the trace of its first record. In this test, the second record
+// has no trace context, and the third belongs to another trace.
 func testKafkaTransactionTrace(f *transactorFixture) {
 	for name, versions := range transactionProtocols { // order does not matter
 		parent := trace.Derive(f.name + name)

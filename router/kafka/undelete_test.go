@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A group reads half of a topic, a Kafka client deletes the topic, and the group reads the rest
-// after an undelete.
+// A consumer group reads half of a topic, and a Kafka client deletes the topic. After an undelete,
+// the consumer group must read the rest.
 func TestConsumersResumeAfterUndelete(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
@@ -25,8 +25,8 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 	values := produceTestRecords(c)
 	before, err := c.goClient.Describe(c.ctx, "orders", true)
 	must(t, err)
-	// Commit offset 0 first, because a group without committed offsets would start at the end and
-	// read nothing.
+	// Commit offset 0 first, because a consumer group without committed offsets would start at the
+	// end and read nothing.
 	for _, p := range before.GetPartitions() {
 		must(t, c.goClient.CommitOffsets(c.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: before.GetTopicId(), Partition: p.GetPartition()}))
 	}
@@ -69,7 +69,7 @@ func (c *cluster) awaitReplicasStopped(group uint64) {
 }
 
 // A topic is deleted and undeleted while a consumer is halfway through it. The consumer commits
-// during the deletion, and must read every record exactly once.
+// offsets while the topic is deleted, and must read every record exactly once.
 func TestRunningConsumerSurvivesUndelete(t *testing.T) {
 	t.Parallel()
 	const records = 1000

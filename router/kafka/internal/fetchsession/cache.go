@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A request with one of these epochs is a full request: it lists all its partitions, and closes the
-// session that it names.
+// A request with one of these session epochs is a full (non-incremental) Fetch request. It lists
+// all of the consumer's partitions, and closes the session whose ID it carries.
 const (
 	epochNewSession = 0
 	epochNoSession  = -1
@@ -40,7 +40,7 @@ type Cache struct {
 	mu          sync.Mutex
 	sessions    map[int32]*Session
 	idle        list.List // the sessions that no request holds, least recently used first
-	bytes       int       // includes closed sessions that a request still holds
+	bytes       int       // memory in use, including closed sessions that a request still holds
 	bytesByHost map[string]int
 }
 
@@ -49,11 +49,12 @@ func NewCache(bytesMax int) *Cache {
 	return &Cache{bytesMax: bytesMax, sessions: map[int32]*Session{}, bytesByHost: map[string]int{}}
 }
 
-// Acquire returns the session for a request, after calling update to apply the request's
-// partitions to it. Unless Acquire fails, the caller must pass the session to Release.
+// Acquire returns the session for a request, after calling update to apply the request's partitions
+// to it. Unless Acquire fails, the caller must pass the session to Release.
 //
-// A full request gets a temporary session if it asks for none, or if the cache has no space. An
-// existing session that grows beyond the free space is closed, and the error is ErrNotFound.
+// A full (non-incremental) request gets a temporary, uncached session if it does not ask for a
+// session, or if the cache has no space. If an existing session grows beyond the free space,
+// Acquire closes it and returns ErrNotFound.
 func (c *Cache) Acquire(r Request, now time.Time, update func(*Session)) (*Session, error) {
 	if r.Epoch == epochNewSession || r.Epoch == epochNoSession {
 		s := newSession(r)
@@ -81,8 +82,9 @@ func (c *Cache) Acquire(r Request, now time.Time, update func(*Session)) (*Sessi
 	return s, nil
 }
 
-// replace closes the session that a full request names. It then adds s to the cache if the request
-// asks for a session and there is space.
+// replace handles a full (non-incremental) Fetch request. It closes the old session whose ID is in
+// the request. It then adds the new session s to the cache, if the request asks for a session and
+// there is space.
 func (c *Cache) replace(r Request, s *Session, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,7 +92,7 @@ func (c *Cache) replace(r Request, s *Session, now time.Time) {
 	case old == nil || old.owner != r.Owner:
 	case old.idleElement != nil:
 		c.close(old)
-	default: // Release closes it
+	default: // A request still holds the old session, so Release closes it later.
 		delete(c.sessions, old.id)
 	}
 	if r.Epoch == epochNoSession || !c.charge(s, now) {
@@ -102,7 +104,8 @@ func (c *Cache) replace(r Request, s *Session, now time.Time) {
 	c.sessions[s.id], s.nextEpoch = s, 1
 }
 
-// resume checks an incremental request and reserves its session for it.
+// resume validates an incremental Fetch request, and reserves the existing session for that
+// request.
 func (c *Cache) resume(r Request) (*Session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -136,8 +139,8 @@ func (c *Cache) Release(s *Session, now time.Time) {
 	}
 }
 
-// charge reserves the memory by which s has grown, and reports whether there was enough. It evicts
-// unused sessions if necessary. The caller must hold c.mu.
+// charge counts the growth of s against the cache's memory limits, and reports whether the growth
+// fits. It evicts unused sessions if necessary. The caller must hold c.mu.
 func (c *Cache) charge(s *Session, now time.Time) bool {
 	growth, host := max(0, s.bytes-s.chargedBytes), s.owner.Host
 	for c.bytes+growth > c.bytesMax || c.bytesByHost[host]+growth > c.bytesMax/hostLimitDivisor {

@@ -28,7 +28,8 @@ func sessionBytes(partitions int) int {
 	return bytesPerSession + bytesPerTopic + partitions*bytesPerPartition
 }
 
-// create sends a full request that asks for a session, and returns the session's ID.
+// create sends a full (non-incremental) request that asks for a new session, and returns the
+// session's ID.
 func create(t *testing.T, c *Cache, owner Owner, partitions int, now time.Time) int32 {
 	t.Helper()
 	s, err := c.Acquire(Request{Owner: owner}, now, putPartitions(partitions))
@@ -37,7 +38,7 @@ func create(t *testing.T, c *Cache, owner Owner, partitions int, now time.Time) 
 	return s.ID()
 }
 
-// send runs a request from start to end.
+// send simulates one Fetch request: it acquires the request's session and releases it.
 func send(c *Cache, r Request, now time.Time, update func(*Session)) error {
 	s, err := c.Acquire(r, now, update)
 	if err == nil {
@@ -63,7 +64,8 @@ func TestCacheValidatesRequests(t *testing.T) {
 		{Request{Owner: ada, ID: id + 1, Epoch: 1}, ErrNotFound},
 		{Request{Owner: Owner{"User:bob", ada.Host}, ID: id, Epoch: 1}, ErrNotFound},
 		{Request{Owner: Owner{ada.Principal, "other"}, ID: id, Epoch: 1}, ErrNotFound},
-		{Request{Owner: Owner{"User:bob", ada.Host}, ID: id, Epoch: epochNoSession}, nil}, // closes nothing
+		// Another user cannot close the session.
+		{Request{Owner: Owner{"User:bob", ada.Host}, ID: id, Epoch: epochNoSession}, nil},
 		{Request{Owner: ada, ID: id, Epoch: 2}, ErrInvalidEpoch},
 		{Request{Owner: ada, ID: id, Epoch: -2}, ErrInvalidEpoch},
 		{Request{Owner: ada, ID: id, Epoch: 1, UsesTopicIDs: true}, ErrTopicIDMismatch},

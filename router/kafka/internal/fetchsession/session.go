@@ -24,10 +24,11 @@ type TopicKey struct {
 	ID   [16]byte
 }
 
-// Topic is a topic that has partitions in a session.
+// Topic is a topic that has at least one partition in a fetch session.
 type Topic struct {
 	TopicKey
-	// ResolvedName is the name that ID last referred to. It is empty if ID was never found.
+	// ResolvedName is the topic name that TopicKey.ID most recently resolved to. It is empty if the
+	// ID has never resolved to a topic.
 	ResolvedName string
 
 	partitionCount int
@@ -45,20 +46,24 @@ type Partition struct {
 	Topic *Topic
 	Index int32
 	Position
-	// Watch must be renewed, with the Partition as its watcher, each time the partition is read.
-	// The session stops it when the partition is removed.
+	// Watch notifies the Partition when its replica changes. Each time the request reads the
+	// partition, it must start the watch again with the Partition as the watcher. The session stops
+	// the watch when the partition is removed.
 	Watch broker.PartitionWatch
-	// ResultIndex is for the use of the request that holds the session.
+	// ResultIndex is the partition's index in the results of the current request. Only that request
+	// uses it, and it can be stale from an earlier request.
 	ResultIndex int
 
-	session                                         *Session
-	rank                                            uint64 // partitions with a lower rank are read first
-	sentLogStart, sentLastStable, sentHighWatermark int64  // the bounds in the last response; -1 if there were none
+	session *Session
+	// Place in the read order; lower ranks are read first.
+	rank                                            uint64
+	sentLogStart, sentLastStable, sentHighWatermark int64 // offsets sent in the last response; -1 if none were sent
 	removed                                         bool
-	pending                                         bool // guarded by session.mu
+	// The next read must visit the partition; guarded by session.mu.
+	pending bool
 }
 
-// Compare orders the partitions of a session as they are to be read and returned.
+// Compare is the sort function for the order in which a session's partitions are read and returned.
 func Compare(a, b *Partition) int { return cmp.Compare(a.rank, b.rank) }
 
 // ReplicaChanged implements actors.Watcher. It is safe for concurrent use.
@@ -89,7 +94,7 @@ type partitionKey struct {
 // Session holds the partitions that one consumer fetches from this node. Only the request that has
 // acquired the session may call its methods.
 type Session struct {
-	id           int32 // 0 for a temporary session
+	id           int32 // 0 for a temporary session, which serves one request and is not cached
 	owner        Owner
 	usesTopicIDs bool
 	incremental  bool // the current request is not the session's first
@@ -102,12 +107,14 @@ type Session struct {
 	changed      chan struct{}
 
 	// Cache.mu guards these fields.
-	nextEpoch    int32
-	chargedBytes int           // the peak of bytes, because Go's maps do not shrink
+	nextEpoch int32
+	// chargedBytes is the memory counted against the cache's limits. It is the highest value that
+	// bytes has had, because Go's maps do not shrink.
+	chargedBytes int
 	idleElement  *list.Element // the element in Cache.idle; nil while a request holds the session
 	releasedAt   time.Time
 
-	mu      sync.Mutex // guards pending, which replicas add to
+	mu      sync.Mutex // guards pending, because replicas add to it from their own goroutines
 	pending []*Partition
 }
 
@@ -127,7 +134,8 @@ func (s *Session) Incremental() bool { return s.incremental }
 // Len returns the number of partitions.
 func (s *Session) Len() int { return len(s.partitions) }
 
-// Activity returns the session's activity for lag monitoring, or nil for a temporary session.
+// Activity returns the tracker of the session's latest request time, which consumer lag monitoring
+// reads. It returns nil for a temporary session (one that is not cached).
 func (s *Session) Activity() *broker.SessionActivity {
 	if s.id == 0 {
 		return nil
@@ -135,8 +143,9 @@ func (s *Session) Activity() *broker.SessionActivity {
 	return &s.activity
 }
 
-// Put adds or updates count partitions of a topic. It calls partition to get each of them. If a
-// request repeats a partition, the first occurrence sets its order and the last sets its position.
+// Put adds or updates count partitions of a topic. It calls partition(i) to get the index and fetch
+// position of each one. If a request lists a partition twice, the first occurrence determines its
+// place in the read order, and the last occurrence determines its fetch position.
 func (s *Session) Put(key TopicKey, count int, partition func(i int) (index int32, at Position)) {
 	t := s.topics[key]
 	if t == nil && count > 0 {
@@ -184,8 +193,9 @@ func (s *Session) Forget(key TopicKey, indexes []int32) {
 	}
 }
 
-// SetAccessState makes all partitions pending if the state differs from the previous one, so that
-// the ACLs of idle partitions are checked again.
+// SetAccessState records the current version of the ACLs. If it has changed, all partitions become
+// pending, which means that the next read visits them. The ACLs are then checked again for idle
+// partitions too.
 func (s *Session) SetAccessState(state access.State) {
 	if state == s.accessState {
 		return
@@ -199,11 +209,12 @@ func (s *Session) SetAccessState(state access.State) {
 // Changed returns a channel that receives a value after a watched replica has changed.
 func (s *Session) Changed() <-chan struct{} { return s.changed }
 
-// TakePending returns the pending partitions in the order in which to read them, and makes them
-// idle.
+// TakePending returns the partitions that need to be read (the pending partitions), in the order in
+// which to read them. It clears their pending flags.
 func (s *Session) TakePending() []*Partition {
 	select {
-	case <-s.changed: // the result includes the change that sent this signal
+	case <-s.changed:
+		// Discard any change signal, because the returned partitions already include that change.
 	default:
 	}
 	s.mu.Lock()
@@ -218,7 +229,7 @@ func (s *Session) TakePending() []*Partition {
 	return taken
 }
 
-// Outcome is the final result of one partition in a request.
+// Outcome is the final result of reading one partition for a Fetch request.
 type Outcome struct {
 	LogStart, LastStable, HighWatermark int64 // -1 after an error
 	HasRecords                          bool
@@ -228,8 +239,8 @@ type Outcome struct {
 // RecordOutcome updates the session with a partition's result, and reports whether the response
 // must include the partition.
 //
-// A partition that returned records moves to the end of the order. If responses are too small for
-// all available records, the partitions therefore take turns.
+// A partition that returned records moves to the end of the read order. If responses are too small
+// for all available records, the partitions are therefore served round-robin.
 func (s *Session) RecordOutcome(p *Partition, o Outcome) (include bool) {
 	include = !s.incremental || o.HasRecords || o.Failed || o.LogStart != p.sentLogStart || o.LastStable != p.sentLastStable || o.HighWatermark != p.sentHighWatermark
 	p.sentLogStart, p.sentLastStable, p.sentHighWatermark = o.LogStart, o.LastStable, o.HighWatermark

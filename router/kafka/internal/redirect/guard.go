@@ -7,25 +7,29 @@ import (
 )
 
 const (
-	// A consumer that returns at the same offset within returnWindow could not use the follower. The
-	// window exceeds the clients' connection timeouts, and is shorter than the 5 minutes after which
-	// they return to the leader routinely.
+	// A redirect to a follower counts as failed if the consumer returns to the leader at the same
+	// offset within returnWindow. The window is longer than the clients' connection timeouts. It is
+	// shorter than the 5 minutes after which clients routinely return to the leader.
 	returnWindow = 2 * time.Minute
-	// The leader then serves the consumer for pauseMin, and pauseFactor times longer after each
-	// further failure. The first pause is short, because a seek or a consumer group rebalance looks
-	// like a failure.
+	// After a failed redirect to a follower, the leader pauses redirects and serves the consumer
+	// itself. The first pause lasts pauseMin, and each further failure multiplies it by
+	// pauseFactor. The first pause is short, because a seek or a consumer group rebalance looks
+	// like a failed redirect.
 	pauseMin    = 15 * time.Second
 	pauseFactor = 4
 	pauseMax    = 5 * time.Minute
-	// toLeaderInterval is the minimum time between two redirects to the leader. Clients follow a
-	// redirect without a backoff, and two nodes can each consider the other the leader.
+	// toLeaderInterval is the minimum time between two redirects to the leader. It slows down
+	// redirect loops: two nodes can each consider the other to be the leader, and clients follow a
+	// redirect without a backoff.
 	toLeaderInterval = time.Second
-	// entriesMax limits the redirects that all connections of a node remember, at about 100 bytes
-	// each. Beyond it, leaders serve consumers themselves.
+	// entriesMax limits the total number of redirects that the Guards of a node remember, at about
+	// 100 bytes each. At the limit, a leader serves further consumers itself instead of redirecting
+	// them to followers.
 	entriesMax = 250_000
 )
 
-// Budget counts the entries of all Guards of a node. The zero value is ready to use.
+// Budget counts the redirects that all Guards of a node remember, so that their memory use can be
+// limited. The zero value is ready to use.
 type Budget struct{ entries atomic.Int64 }
 
 // Guard holds the recent redirects of one connection, by Raft group ID. It is not safe for
@@ -38,16 +42,18 @@ type Guard struct {
 }
 
 type entry struct {
-	offset      int64         // the fetch offset of the latest redirect to a follower
-	pause       time.Duration // the latest pause, or 0 if the consumer has made progress since
-	at          time.Time     // the time of the latest redirect, or the end of the pause
+	offset int64 // the fetch offset of the latest redirect to a follower
+	// Length of the latest pause in redirects; 0 if the consumer has made progress since then.
+	pause time.Duration
+	// time of the latest redirect; while redirects are paused, the pause's end.
+	at          time.Time
 	destination destination
 }
 
 type destination uint8
 
 const (
-	none destination = iota // redirects are paused until entry.at
+	none destination = iota // redirects are paused until the time in entry.at
 	follower
 	leader
 )
@@ -77,20 +83,22 @@ func (g *Guard) AllowToLeader(group uint64, now time.Time) bool {
 	if e.destination == leader && now.Sub(e.at) < toLeaderInterval {
 		return false
 	}
-	// A full budget must not keep the consumer on a node that refuses it.
+	// Allow the redirect even if the Budget has no space to remember it. Otherwise the consumer
+	// would be stuck on a node that does not serve the partition.
 	if ok || g.reserve() {
 		g.entries[group] = entry{at: now, destination: leader}
 	}
 	return true
 }
 
-// Close returns the guard's entries to the budget.
+// Close removes the guard's remembered redirects, and subtracts them from the node's Budget.
 func (g *Guard) Close() {
 	g.Budget.entries.Add(-int64(len(g.entries)))
 	g.entries = nil
 }
 
-// lookUp returns a Raft group's entry. Once per returnWindow, it first drops the expired entries.
+// lookUp returns the latest redirect that g remembers for a partition's Raft group. At most once
+// per returnWindow, it first deletes all expired entries.
 func (g *Guard) lookUp(group uint64, now time.Time) (entry, bool) {
 	if now.Sub(g.sweptAt) >= returnWindow {
 		// Copy the entries, because Go's maps do not shrink.

@@ -11,10 +11,12 @@ import (
 )
 
 const (
-	// SilenceMax is how long a connection may be silent before the caller must call ObserveSilence.
+	// SilenceMax is how long a connection may go without a request before the server must call
+	// ObserveSilence.
 	SilenceMax = 30 * time.Second
-	// reachedReportInterval is how often a connection in use renews its host's state in the Watcher.
-	// It keeps the Watcher's lock off the path of most requests.
+	// reachedReportInterval is the minimum time between two reports from a connection to the
+	// Watcher that its client has reached the advertised address. Most requests therefore do not
+	// take the Watcher's lock.
 	reachedReportInterval = time.Minute
 	javaSoftwareName      = "apache-kafka-java"
 )
@@ -33,15 +35,17 @@ type Conn struct {
 
 	mu       sync.Mutex
 	clientID string
-	// reachedReportedAt is when the connection last reported that it uses the advertised address. It
-	// is zero until there is evidence of that.
+	// reachedReportedAt is when this connection last reported to the Watcher that its client has
+	// reached the advertised address. It is zero until a request shows that the client has.
 	reachedReportedAt time.Time
 	isJavaClient      bool
-	// requestedProducerID and allowsAutoCreation show that the client intends to use the topics that
-	// it looks up. Admin clients do neither.
+	// requestedProducerID is set once the client has sent InitProducerId. allowsAutoCreation is set
+	// if its latest Metadata request allowed topic auto-creation. Either one shows that the client
+	// intends to use the topics that it looks up. Admin clients do neither.
 	requestedProducerID, allowsAutoCreation bool
 	requestedAllTopics                      bool // the latest Metadata request named no topic
-	// leadsAll and coordinatesAll are set if the latest response of each kind named only this node.
+	// leadsAll is set if the latest Metadata response named this node as the leader of every
+	// partition. coordinatesAll is set if the latest FindCoordinator response named only this node.
 	leadsAll, coordinatesAll bool
 	leaderLookups            retrySeries
 }
@@ -61,14 +65,18 @@ func (c *Conn) ObserveRequest(req kmsg.Request, clientID string) {
 	case *kmsg.SASLHandshakeRequest, *kmsg.SASLAuthenticateRequest, *kmsg.FindCoordinatorRequest:
 	case *kmsg.ApiVersionsRequest:
 		c.isJavaClient = r.ClientSoftwareName == javaSoftwareName
-		// A client knows the node ID only if it took the address from a response (KIP-1242).
+		// A client knows this node's ID only if it connected to an address from an earlier
+		// response, which is an advertised address (KIP-1242).
 		reached = reached || r.NodeID == c.watcher.nodeID
 	case *kmsg.InitProducerIDRequest:
 		c.requestedProducerID = true
 	case *kmsg.MetadataRequest:
-		// Versions below 4 have no such field, and always allow auto-creation.
+		// Metadata versions below 4 have no AllowAutoTopicCreation field, and always allow
+		// auto-creation.
 		c.allowsAutoCreation, c.requestedAllTopics = r.AllowAutoTopicCreation || r.Version < 4, len(r.Topics) == 0
-	default: // clients send nearly all other requests only to advertised addresses
+	default:
+		// Clients send nearly all other requests only to advertised addresses, so this client has
+		// reached one.
 		reached = true
 	}
 	if now := c.watcher.now(); reached && now.Sub(c.reachedReportedAt) >= reachedReportInterval {
@@ -77,9 +85,10 @@ func (c *Conn) ObserveRequest(req kmsg.Request, clientID string) {
 	}
 }
 
-// ObserveResponse records a response, and logs a warning if such responses have long directed the
-// client to this node without effect. Responses that name only other nodes are no evidence, because
-// the client may be connected to those nodes.
+// ObserveResponse records a Metadata or FindCoordinator response. It logs a warning if such
+// responses have directed the client to this node for retryTimeMin, and the client has not
+// connected to the advertised address. A response that names only other nodes does not count,
+// because the client may be connected to those nodes.
 func (c *Conn) ObserveResponse(resp kmsg.Response) {
 	switch r := resp.(type) {
 	case *kmsg.MetadataResponse:
@@ -103,8 +112,8 @@ func (c *Conn) ObserveResponse(resp kmsg.Response) {
 }
 
 // ObserveSilence records that the client has sent nothing for SilenceMax. It logs a warning if a
-// Java client should have sent this node a request by now: those clients look up a leader or
-// coordinator just before they use it.
+// Java client was directed to this node and has not followed up. A Java client looks up a leader or
+// coordinator just before using it, so its next request should have arrived by now.
 func (c *Conn) ObserveSilence() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -144,8 +153,9 @@ func coordinatesGroups(nodeID int32, resp *kmsg.FindCoordinatorResponse) (some, 
 	return some, all
 }
 
-// warn logs the warning, unless the client's host has reached the advertised address or was
-// reported recently. The caller must hold c.mu.
+// warn logs that the client has not connected to an advertised address. It logs nothing if the
+// client's host has reached that address, or if a recent warning named the host. The caller must
+// hold c.mu.
 func (c *Conn) warn() {
 	if !c.reachedReportedAt.IsZero() {
 		return

@@ -60,7 +60,8 @@ func (f *fixture) repeatForAMinute(interval time.Duration, step func()) {
 	}
 }
 
-// lookUpLeaders observes a Metadata exchange for a topic whose partitions have the given leaders.
+// lookUpLeaders passes a Metadata request and its response to c. The response has one topic, whose
+// partitions have the given leaders.
 func lookUpLeaders(c *Conn, allowAutoCreation bool, leaders ...int32) {
 	c.ObserveRequest(&kmsg.MetadataRequest{Version: 12, AllowAutoTopicCreation: allowAutoCreation, Topics: make([]kmsg.MetadataRequestTopic, 1)}, "client")
 	var topic kmsg.MetadataResponseTopic
@@ -193,8 +194,8 @@ func TestWatcherWarnsHourlyPerHost(t *testing.T) {
 	}}})
 }
 
-// A host that could not be tracked may have reached the advertised address, so there must be no
-// warning about it when space becomes free.
+// When the Watcher is full, it cannot record that a host has reached the advertised address. It
+// must therefore log no warnings until its hosts have expired.
 func TestWatcherLimitsTrackedHosts(t *testing.T) {
 	f := newFixture()
 	for i := range 2 * trackedHostsMax {

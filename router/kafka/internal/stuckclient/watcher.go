@@ -8,18 +8,19 @@ import (
 )
 
 const (
-	// A client is suspected once it has repeated a lookup for retryTimeMin, with no pause above
-	// retryGapMax. A lookup is a Metadata or FindCoordinator request.
+	// A client counts as stuck once it has kept repeating a Metadata or FindCoordinator request for
+	// retryTimeMin, with no pause longer than retryGapMax.
 	retryTimeMin = 10 * time.Second
 	retryGapMax  = 10 * time.Second
-	// muteDuration is how long no warning is logged about a host after it has reached the advertised
-	// address, and after a warning about it.
+	// muteDuration is how long warnings about a host are suppressed. The period starts when the
+	// host reaches the advertised address, or when a warning about the host is logged.
 	muteDuration     = time.Hour
 	trackedHostsMax  = 1024
 	clientIDBytesMax = 100 // longer client IDs are truncated in the warning
 )
 
-// Watcher holds the state of the client hosts of one listener. It is safe for concurrent use.
+// Watcher tracks, for one listener, which client hosts have reached the advertised address and
+// which seem stuck. It is safe for concurrent use.
 type Watcher struct {
 	nodeID          int32
 	advertisedAddrs func() []string
@@ -28,22 +29,25 @@ type Watcher struct {
 
 	mu    sync.Mutex
 	hosts map[string]*hostState
-	// allMutedUntil suppresses all warnings after hosts has overflowed, because an untracked host may
-	// have reached the advertised address. The warning is meant for new installations, which have few
-	// clients.
+	// allMutedUntil suppresses all warnings for a while after the hosts map was full. A host that
+	// did not fit may have reached the advertised address, so a warning could be false. Little is
+	// lost: the warning is meant for new installations, which have few clients.
 	allMutedUntil time.Time
 }
 
 type hostState struct {
 	mutedUntil time.Time
-	// coordinatorLookups is kept per host, because some clients open a new connection for each retry.
+	// coordinatorLookups tracks repeated FindCoordinator requests. They are tracked per host,
+	// because some clients open a new connection for each retry.
 	coordinatorLookups retrySeries
 }
 
-// retrySeries is a series of lookups with no pause above retryGapMax.
+// retrySeries holds the first and last time of a series of Metadata or FindCoordinator requests. A
+// pause longer than retryGapMax starts a new series.
 type retrySeries struct{ first, last time.Time }
 
-// add records a lookup, and reports whether the series has lasted for retryTimeMin.
+// add records one more request in the series, and reports whether the series has lasted at least
+// retryTimeMin.
 func (s *retrySeries) add(now time.Time) bool {
 	if now.Sub(s.last) > retryGapMax {
 		s.first = now
@@ -77,7 +81,8 @@ func (w *Watcher) stateOf(host string, now time.Time) *hostState {
 	return w.hosts[host]
 }
 
-// recordReached records that a client on host has reached the advertised address.
+// recordReached records that a client on host has connected to this node's advertised address. It
+// suppresses warnings about the host for muteDuration.
 func (w *Watcher) recordReached(host string, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -86,8 +91,8 @@ func (w *Watcher) recordReached(host string, now time.Time) {
 	}
 }
 
-// recordCoordinatorLookup records that a FindCoordinator response directed host to this node. It
-// reports whether the host has repeated such lookups for retryTimeMin.
+// recordCoordinatorLookup records that a FindCoordinator response directed a client on host to this
+// node. It reports whether the host has kept repeating FindCoordinator for at least retryTimeMin.
 func (w *Watcher) recordCoordinatorLookup(host string, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -95,7 +100,8 @@ func (w *Watcher) recordCoordinatorLookup(host string, now time.Time) bool {
 	return s != nil && s.coordinatorLookups.add(now)
 }
 
-// claimWarning reports whether a warning about host may be logged now, and if so mutes the host.
+// claimWarning reports whether a warning about host may be logged now. If so, it suppresses further
+// warnings about the host for muteDuration.
 func (w *Watcher) claimWarning(host string, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
