@@ -15,8 +15,9 @@ const (
 	// headerOverheadDivisor, plus headerOverheadBytes.
 	headerOverheadDivisor = 64
 	headerOverheadBytes   = 1 << 10
-	// ReleaseIfMostlyUnused keeps buffers of up to borrowedPerUsedByteMax times the used size, plus
-	// unusedBytesAllowance. Rounding up to a size class stays within that limit.
+	// ReleaseIfMostlyUnused keeps the buffers if their capacity is at most borrowedPerUsedByteMax
+	// times the used bytes, plus unusedBytesAllowance. The space that the pool wastes by rounding
+	// up to a size class stays within that limit.
 	borrowedPerUsedByteMax = 4
 	unusedBytesAllowance   = 8 << 10
 )
@@ -33,9 +34,9 @@ type Memory struct {
 // bufferPool holds buffers in power-of-two size classes.
 var bufferPool mem.BufferPool = packing.BufferPool()
 
-// Expect allocates space for values of about the given total size. The size is only a hint. It is
-// capped, so a bogus size from a corrupt store is harmless. Values that do not fit are allocated
-// separately.
+// Expect allocates space for values whose total size is about the given number of bytes. The size
+// is only a hint. It is capped, so a bogus size from a corrupt store is harmless. Values that do
+// not fit are allocated separately.
 func (m *Memory) Expect(bytes int) {
 	if bytes <= 0 {
 		return
@@ -50,7 +51,7 @@ func (m *Memory) Expect(bytes int) {
 }
 
 // View wraps v so that Get stores the values in m's buffers. The caller may use and modify those
-// values until it calls Release.
+// values until it calls m.Release.
 func (m *Memory) View(v store.View) store.View { return pooledView{v, m} }
 
 // Release returns the buffers to the pool. It does nothing if m is nil.
@@ -64,8 +65,9 @@ func (m *Memory) Release() {
 	m.borrowedBuffers, m.lastBufferRemainder = nil, nil
 }
 
-// ReleaseIfMostlyUnused calls Release if values, which are all that the caller still needs, fill
-// only a small part of m. It first replaces each element of values with a copy.
+// ReleaseIfMostlyUnused frees m early if most of its memory is wasted. values must list everything
+// in m that the caller still needs. If they fill only a small part of m, each element of values is
+// replaced with a copy, and m is released.
 func (m *Memory) ReleaseIfMostlyUnused(values [][]byte) {
 	borrowedBytes, usedBytes := 0, 0
 	for _, b := range m.borrowedBuffers {

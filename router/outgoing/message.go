@@ -13,7 +13,8 @@ const (
 	// refCountedBytesMin is the minimum size of a message's buffer. gRPC does not reference-count
 	// very small buffers, so it would never release them.
 	refCountedBytesMin = 2 << 10
-	// partHeaderBytes estimates the size of the header before each part.
+	// partHeaderBytes estimates the size of the protocol header before each slice that is passed to
+	// AppendBytes.
 	partHeaderBytes = 16
 )
 
@@ -28,15 +29,16 @@ type Message struct {
 	copiedBytesBuffer *[]byte // the pooled buffer that backs CopiedBytes
 }
 
-// uncopiedSlice is a large slice that is not copied. It belongs in the message after
-// CopiedBytes[:offset].
+// uncopiedSlice is a large slice that a Message refers to instead of copying it. Its place in the
+// message is after CopiedBytes[:offsetInCopiedBytes].
 type uncopiedSlice struct {
 	offsetInCopiedBytes int
 	bytes               []byte
 }
 
-// NewMessage returns an empty message that is sized for the given parts. It has capacity for one
-// header per part, and for a copy of each small part.
+// NewMessage returns an empty message with enough capacity for the given parts, which are the byte
+// slices that the caller will pass to AppendBytes. The capacity covers one header per part, and a
+// copy of each small part.
 func NewMessage(parts [][]byte) *Message {
 	copiedBytes := refCountedBytesMin
 	for _, p := range parts {
@@ -58,7 +60,8 @@ func (m *Message) AppendBytes(b []byte) {
 	m.CopiedBytes = append(m.CopiedBytes, b...)
 }
 
-// HasUncopiedSlices reports whether the message refers to any part instead of holding a copy.
+// HasUncopiedSlices reports whether the message refers to at least one large slice instead of
+// holding a copy of it.
 func (m *Message) HasUncopiedSlices() bool { return len(m.uncopiedSlices) > 0 }
 
 // Len returns the size of the message in bytes.
@@ -106,11 +109,11 @@ func (m *Message) Release() {
 	m.CopiedBytes, m.uncopiedSlices, m.copiedBytesBuffer = nil, nil, nil
 }
 
-// GRPCBuffers returns the message as gRPC buffers. It arranges for onWritten to be called once gRPC
-// has finished with all of them.
+// GRPCBuffers returns the message as gRPC buffers. onWritten is called once gRPC has finished with
+// all of them.
 //
-// Only the release of CopiedBytes is tracked. That is enough, because gRPC reads the buffers in
-// order and the message always ends in CopiedBytes.
+// onWritten runs when gRPC releases the buffer of CopiedBytes. The other buffers need no tracking,
+// because gRPC reads the buffers in order and the message's last bytes are always in CopiedBytes.
 func (m *Message) GRPCBuffers(onWritten func()) mem.BufferSlice {
 	*m.copiedBytesBuffer = m.CopiedBytes
 	own := mem.NewBuffer(m.copiedBytesBuffer, callbackOnPutPool(onWritten))

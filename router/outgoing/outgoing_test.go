@@ -14,7 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// newFilledStore returns a store with values of many sizes. Each value repeats its one-byte key.
+// newFilledStore returns a key-value store with values of many sizes. Each value consists of its
+// one-byte key, repeated.
 func newFilledStore(t *testing.T) store.View {
 	t.Helper()
 	kv, b := store.NewMem(), new(store.Batch)

@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// Error is a failed request as the broker core reports it. Each protocol adapter maps it to its own
-// error codes in one place.
+// Error describes a failed request in protocol-neutral terms. The broker core returns it, and each
+// protocol adapter (gRPC or Kafka) maps it to its own error codes in one place.
 type Error struct {
 	Reason           Reason
 	Message          string
 	InvalidFieldName string            // the request field that an InvalidArgument error is about
 	Metadata         map[string]string // details for programs, such as the leader's address
 	RetryAfter       time.Duration     // how long the client should wait before a retry; 0 = the reason's default
-	// InvalidRecordIndexes identifies records of the batch that have an invalid timestamp or no key.
+	// InvalidRecordIndexes holds the positions in the batch of records that have an invalid
+	// timestamp or lack a required key.
 	InvalidRecordIndexes []int32
 	// Cause is the underlying error, if any: another node's response, a transport error or a
 	// context error. The gRPC and Kafka adapters use Cause to keep the original status code.
@@ -30,8 +31,8 @@ func (e *Error) Error() string { return e.Message }
 // during initialization, so that the broker core does not import gRPC.
 var ToGRPCStatusError func(*Error) error
 
-// As lets errors.As and status.FromError find the gRPC status of e. In-process callers, which use
-// router.Services.Direct, may expect every error to have a gRPC status.
+// As lets errors.As and status.FromError find the gRPC status of e. This is for in-process callers
+// of router.Services.Direct, which may expect every error to have a gRPC status.
 func (e *Error) As(target any) bool {
 	return ToGRPCStatusError != nil && errors.As(ToGRPCStatusError(e), target)
 }

@@ -18,7 +18,7 @@ const (
 	DiskFull                       // this node's disk, or a majority of the disks, is full
 	SequenceGap                    // an earlier batch of the producer is missing
 	UnknownProducer                // the producer state expired or never existed
-	ProducerFenced                 // the producer has a newer epoch
+	ProducerFenced                 // the request's producer epoch is outdated
 	RecordTooLarge                 // the record exceeds --record-bytes-max
 	BatchTooLarge                  // the batch exceeds the size limit of a Raft log entry
 	InvalidBatch                   // the batch is malformed
@@ -28,11 +28,11 @@ const (
 	UnknownPartition               // the topic has no such partition
 	UnknownGroup                   // no Raft group has this ID
 	OffsetOutOfRange               // the offset is before the log start or after the log end
-	TopicExists                    // a topic of this name exists with other settings
+	TopicExists                    // a topic of this name exists with different settings
 	NotEnoughNodes                 // fewer nodes than the replication factor
 	InvalidArgument                // a request field is invalid; the error names it
 	StoreChanged                   // the node ID is registered with a different data directory
-	// The node has restarted and registered again since this request.
+	// The request comes from a node that has restarted and registered again since sending it.
 	StaleNodeStart
 	StoreCopied             // two nodes run on copies of one data directory
 	UnknownNode             // no node has this ID
@@ -40,8 +40,8 @@ const (
 	NodeDraining            // the node is being drained and accepts no new replicas
 	NodeInUse               // the node still has replicas
 	MoveInProgress          // a reassignment of the partition is in progress
-	RemovalPending          // the node has not yet deleted its old replica
-	NoSuccessor             // no replica can take over leadership
+	RemovalPending          // a move's target node is still deleting its old replica
+	NoSuccessor             // no replica can take over leadership in a transfer
 	WrongCluster            // the request is for another cluster
 	BuildTooOld             // the node's build does not support the cluster version
 	UpgradeIncomplete       // some node still runs an earlier build
@@ -54,8 +54,8 @@ const (
 	UnknownUser             // no user has this name
 	NodeUnverified          // a node has no TLS certificate bound to its ID
 	QuotaExceeded           // the user has exceeded a produce or fetch quota
-	OffsetGap               // the client cannot read offsets that have gaps
-	OffsetInUse             // an append that keeps its offsets starts below the high watermark
+	OffsetGap               // the read reached an offset gap, and the client does not support gaps
+	OffsetInUse             // an append at explicit offsets starts below the high watermark
 	UnknownTransactionalID  // the transactional ID does not exist, or has another producer ID
 	InvalidTransactionState // the request contradicts the state of the transaction
 	Count                   // the number of reasons

@@ -19,7 +19,7 @@ type AppendRules struct {
 	Codec    recordbatch.Codec
 	Level    int // Kafka's compression level for Codec; 0 selects the default
 
-	RequiresKeys bool // the topic is compacted
+	RequiresKeys bool // records must have keys, because the topic is compacted
 
 	// LogAppendTime reports whether the leader replaces the timestamps of records.
 	LogAppendTime bool
@@ -28,8 +28,8 @@ type AppendRules struct {
 	BeforeMillisMax, AfterMillisMax int64
 }
 
-// AppendRulesOf returns the rules of a topic with config c, which may be nil. It runs for every
-// append, so it reads the settings in one pass and does not allocate.
+// AppendRulesOf returns the settings in topic config c that affect an append. c may be nil.
+// AppendRulesOf runs for every append, so it reads the settings in one pass and does not allocate.
 func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
 	r := AppendRules{BatchBytesMax: math.MaxInt, DecompressedRecordBytesMax: math.MaxInt, BeforeMillisMax: math.MaxInt64, AfterMillisMax: math.MaxInt64, RequiresKeys: c.GetCompacting()}
 	var levels [recordbatch.Zstd + 1]int

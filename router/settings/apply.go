@@ -36,12 +36,13 @@ func FindByName(name string) (*Setting, bool) {
 	return &KafkaTopicSettings[i], true
 }
 
-// EffectiveValue returns the effective value of s for t, and whether it was set explicitly.
+// EffectiveValue returns the value of s that applies to topic t, and whether it was set explicitly.
 func (s *Setting) EffectiveValue(t TopicProperties) (value string, set bool) {
 	if value, set = metadata.LookupSetting(t.Config, s.Name); set {
 		return value, true
 	}
-	// The gRPC API sets the retention limits without storing a setting.
+	// The gRPC API sets the config's numeric retention fields without storing a named setting, so
+	// check those fields too.
 	switch value = s.defaultValue(t); s.Name {
 	case RetentionMs:
 		if ms := t.Config.GetRetentionMs(); ms != defaultRetentionField(t.Config) {
@@ -53,15 +54,15 @@ func (s *Setting) EffectiveValue(t TopicProperties) (value string, set bool) {
 	return value, value != s.defaultValue(t)
 }
 
-// Default returns the value of s for t when it is not set explicitly.
+// Default returns the value that s has on topic t if it is not set explicitly.
 func (s *Setting) Default(t TopicProperties) string { return s.defaultValue(t) }
 
 // ApplyChanges returns the config of topic t after the given changes. A change without a value
-// resets the setting to its default, and may have any name. If any change is invalid, ApplyChanges
-// returns a *InvalidSettingError and applies none.
+// resets the setting to its default, and is accepted even if the name is unknown. If any change is
+// invalid, ApplyChanges returns an *InvalidSettingError and applies none.
 //
-// The second result holds the changes to replicate. Their values are normalized, and resets of
-// names that cannot be set are omitted.
+// The second result holds the changes to write to the metadata Raft log. Their values are
+// normalized. A reset is omitted if the topic cannot have a setting of that name.
 //
 // min.insync.replicas is always validated, because the replication factor may have changed.
 func ApplyChanges(t TopicProperties, changes []*metav1.TopicSetting) (*metav1.TopicConfig, []*metav1.TopicSetting, error) {
@@ -99,7 +100,8 @@ func checkCompactionLags(c *metav1.TopicConfig) error {
 	return nil
 }
 
-// normalizeChanges validates each change on its own, and returns the changes to replicate.
+// normalizeChanges validates each change separately. It returns the changes with normalized values,
+// ready to be written to the metadata Raft log.
 func (t TopicProperties) normalizeChanges(changes []*metav1.TopicSetting) (normalized []*metav1.TopicSetting, err error) {
 	seen := map[string]bool{}
 	for _, c := range changes {
@@ -122,8 +124,9 @@ func (t TopicProperties) normalizeChanges(changes []*metav1.TopicSetting) (norma
 	return normalized, nil
 }
 
-// canBeSet reports whether t can have a setting with this name. The result does not depend on
-// whether a known setting is currently set, because the node's copy of the config may be stale.
+// canBeSet reports whether topic t can have a setting with this name. For a name in
+// KafkaTopicSettings, the result does not depend on whether t currently has the setting, because
+// this node's copy of the topic config may be stale.
 func (t TopicProperties) canBeSet(name string) bool {
 	if s, ok := FindByName(name); ok {
 		return s.isKnownToVersion7() || t.ClusterVersion.Has(raftcore.FeatureAllTopicSettings)
@@ -132,8 +135,8 @@ func (t TopicProperties) canBeSet(name string) bool {
 	return storedByNewerBuild
 }
 
-// parseSetting returns the normalized value of a setting, or a *InvalidSettingError if t cannot
-// have this value.
+// parseSetting returns the normalized value of a setting, or an *InvalidSettingError if topic t
+// cannot have this value.
 func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	s, ok := FindByName(name)
 	if !ok {
@@ -143,13 +146,14 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 		return "", newInvalidSettingError(name, "cannot be set to a value of %d bytes: the name and value together must not exceed %d bytes", len(text), metadata.SettingBytesMax)
 	}
 	valueType := s.Type
-	// Earlier releases accepted 64-bit sizes for Kafka's segment files, so backups can hold them.
+	// Earlier releases accepted 64-bit values for the segment settings that Kafka defines as
+	// 32-bit. Backups can contain such values, so keep accepting them.
 	if valueType == Int && (s.Description == noSegmentsText || name == compaction.SegmentBytes) {
 		valueType = Long
 	}
 	value, err := valueType.normalize(text)
-	// Kafka drops repeated items of this list only. A list of empty items is invalid, and must not
-	// turn into the empty list.
+	// Kafka removes duplicate items only from cleanup.policy. An invalid value such as "," would
+	// become the valid empty list that way, so it is left unchanged.
 	if name == metadata.CleanupPolicy {
 		value = cmp.Or(withoutRepeats(value), value)
 	}
@@ -174,7 +178,9 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 // retention.ms is set explicitly, it takes the default for the topic's cleanup policy.
 func applyRetentionChanges(before, next *metav1.TopicConfig, changes []*metav1.TopicSetting) {
 	_, hadRetentionMs := metadata.LookupSetting(before, RetentionMs)
-	// A topic that awaits the opt-in reports no time limit, so compact,delete must not add one.
+	// A topic that got cleanup.policy=compact from an earlier release, and has not opted in to
+	// compaction, reports unlimited retention. Changing its policy to compact,delete must not add a
+	// time limit.
 	staysUnlimited := awaitsCompactionOptIn(before) && metadata.CleanupPolicyOf(next).Compact
 	if !hadRetentionMs && !staysUnlimited && before.GetRetentionMs() == defaultRetentionField(before) {
 		next.RetentionMs = defaultRetentionField(next)
@@ -191,8 +197,9 @@ func applyRetentionChanges(before, next *metav1.TopicConfig, changes []*metav1.T
 	}
 }
 
-// defaultRetentionField returns the RetentionMs field of a topic whose retention.ms is not set.
-// Without the delete policy it is 0, which the gRPC API reports as unlimited.
+// defaultRetentionField returns the value of TopicConfig.RetentionMs for a topic that does not set
+// retention.ms. If the topic's cleanup policy does not include delete, the value is 0, which the
+// gRPC API reports as unlimited.
 func defaultRetentionField(c *metav1.TopicConfig) int64 {
 	if !metadata.CleanupPolicyOf(c).Delete {
 		return 0

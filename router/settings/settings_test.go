@@ -61,7 +61,8 @@ func newTopic() TopicProperties {
 
 const rejected = "(rejected)"
 
-// valueCases lists values with their normalized form, and whether they need cluster version 8.
+// valueCases lists setting values, each with its normalized form and whether it needs cluster
+// version 8.
 var valueCases = []struct {
 	name, value, want string
 	needsVersion8     bool
@@ -145,8 +146,8 @@ func TestValuesAreParsedAsInKafka(t *testing.T) {
 	}
 }
 
-// A metadata leader on a version 7 build rejects a name that it does not know, so resets of such
-// names must not reach it.
+// A metadata leader that supports only cluster version 7 rejects setting names that it does not
+// know. ApplyChanges must therefore drop a change that resets such a name to its default.
 func TestApplyOmitsResetsOfUnknownNames(t *testing.T) {
 	topic := newTopic()
 	topic.ClusterVersion = raftcore.Version7
@@ -263,7 +264,8 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 	}
 }
 
-// A version 7 node would enforce the limit, and so delete the latest records of some keys.
+// At cluster version 7, a topic must not have both cleanup.policy=compact and a retention limit. A
+// node of that version would enforce the limit, and so delete the latest records of some keys.
 func TestCompactRejectsRetentionAtVersion7(t *testing.T) {
 	topic := newTopic()
 	topic.ClusterVersion = raftcore.Version7
@@ -287,7 +289,7 @@ func TestRetentionAfterLeavingCompact(t *testing.T) {
 		{true, "retention.ms=5", "compact,delete", "5", "5"},
 		{true, "retention.ms=-1", "delete", "-1", "-1"},
 		{false, "", "compact,delete", "-1", "-1"},
-		{false, "", "delete", "-1", week}, // as in earlier releases
+		{false, "", "delete", "-1", week}, // earlier releases also switch to the default
 	} {
 		topic := newTopic()
 		config, _, err := ApplyChanges(topic, parseSettings("cleanup.policy=compact "+x.settings))

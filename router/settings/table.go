@@ -30,13 +30,15 @@ type SupportLevel uint8
 
 // The support levels.
 const (
-	TakesEffect       SupportLevel = iota // the setting takes effect
-	AlreadyGuaranteed                     // stored without effect: it tunes Kafka's internals, or asks for less than the server guarantees
-	Unsupported                           // unsupported; only the default value is accepted
+	TakesEffect SupportLevel = iota // the server implements the setting
+	// The setting is stored but has no effect. It tunes Kafka's internals, or it asks for less than
+	// this server already guarantees.
+	AlreadyGuaranteed
+	Unsupported // only the default value is accepted
 )
 
-// TopicProperties holds the properties of a topic and its cluster that the topic's settings are
-// validated against.
+// TopicProperties holds the facts about a topic and its cluster that are needed to validate the
+// topic's settings.
 type TopicProperties struct {
 	Config            *metav1.TopicConfig
 	ReplicationFactor int
@@ -165,8 +167,8 @@ var KafkaTopicSettings = []Setting{
 	{"unclean.leader.election.enable", "unclean.leader.election.enable", Boolean, Unsupported, "Only a replica that has all acknowledged records can become the leader.", fixedDefault("false"), nil},
 }
 
-// IsListed reports whether s belongs in a list of t's settings. As in Kafka 4, an internal or
-// removed setting is listed only while it is set.
+// IsListed reports whether s is included when all settings of topic t are listed. As in Kafka 4, a
+// setting that is internal, or that Kafka has removed, is listed only while it is set.
 func (s *Setting) IsListed(t TopicProperties) bool {
 	switch s.Name {
 	case internalSegmentBytes, downconversionEnable, messageFormatVersion, timestampDifferenceMaxMs:
@@ -176,7 +178,8 @@ func (s *Setting) IsListed(t TopicProperties) bool {
 	return true
 }
 
-// isKnownToVersion7 reports whether the builds of cluster version 7 know the name of s.
+// isKnownToVersion7 reports whether a node that supports only cluster version 7 knows the name of
+// s.
 func (s *Setting) isKnownToVersion7() bool {
 	switch s.Name {
 	case deadLetterQueueEnable, downconversionEnable, MaxDecompressedMessageBytes, messageFormatVersion, remoteCopyLagBytes, remoteCopyLagMs, timestampDifferenceMaxMs:
@@ -185,8 +188,9 @@ func (s *Setting) isKnownToVersion7() bool {
 	return true
 }
 
-// isAcceptedByVersion7 reports whether the builds of cluster version 7 accept a valid, normalized
-// value of s. All other values need raftcore.FeatureAllTopicSettings.
+// isAcceptedByVersion7 reports whether a node that supports only cluster version 7 accepts this
+// value of s. The value must be valid and normalized. Any other value needs
+// raftcore.FeatureAllTopicSettings.
 func (s *Setting) isAcceptedByVersion7(t TopicProperties, value string) bool {
 	switch s.Name {
 	case metadata.CleanupPolicy:
@@ -211,7 +215,8 @@ func fixedDefault(value string) func(TopicProperties) string {
 }
 
 // defaultRetentionMs returns the default of retention.ms. As in Kafka, a compacted topic reports
-// the retention that it would have with the delete policy.
+// the same default as a topic with cleanup.policy=delete. A topic that has not yet opted in to
+// compaction reports unlimited retention.
 func defaultRetentionMs(t TopicProperties) string {
 	if awaitsCompactionOptIn(t.Config) {
 		return unlimitedValue
@@ -219,8 +224,9 @@ func defaultRetentionMs(t TopicProperties) string {
 	return strconv.FormatInt(RetentionDefault.Milliseconds(), 10)
 }
 
-// awaitsCompactionOptIn reports whether a topic has only the compact policy but is not compacted.
-// Such a topic keeps every record, as it did before raftcore.FeatureCompaction.
+// awaitsCompactionOptIn reports whether a topic has cleanup.policy=compact but is not being
+// compacted. Such a topic got the policy before the cluster supported raftcore.FeatureCompaction.
+// It keeps every record until an operator opts in to compaction.
 func awaitsCompactionOptIn(c *metav1.TopicConfig) bool {
 	return metadata.CleanupPolicyOf(c) == metadata.CleanupPolicies{Compact: true} && !c.GetCompacting()
 }

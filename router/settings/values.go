@@ -83,7 +83,8 @@ func normalizeDouble(v string) (string, error) {
 	return digits + "E" + strconv.FormatInt(parseIntOrMinInt64(exponent), 10), nil
 }
 
-// withoutRepeats returns a value of type List with only the first occurrence of each item.
+// withoutRepeats removes duplicates from a comma-separated list. It keeps the first occurrence of
+// each item.
 func withoutRepeats(list string) string {
 	var distinct []string
 	for _, item := range SplitList(list) {
