@@ -23,15 +23,15 @@ var commonJVMOptions = []string{"-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis
 // defaultJVMOptions holds the options that Kafka's start scripts use.
 var defaultJVMOptions = slices.Concat([]string{"-Xmx1G", "-Xms1G"}, commonJVMOptions)
 
-// ToolCommand returns the command for a class in org.apache.kafka.tools, with the JVM options of
-// Kafka's perf-test scripts. The tool logs only warnings and errors, and prints decimal points in
-// every locale. lib is the directory of the JAR files.
+// ToolCommand returns the command that runs a class in org.apache.kafka.tools, with the JVM options
+// of Kafka's perf-test scripts. The tool logs only warnings and errors, and formats numbers with a
+// decimal point regardless of the machine's locale. lib is the directory of the JAR files.
 func ToolCommand(ctx context.Context, lib, class string, args ...string) *exec.Cmd {
 	options := []string{"-cp", filepath.Join(lib, "*"), "-Xmx512M", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Duser.language=en", "-Duser.country=US"}
 	return exec.CommandContext(ctx, "java", slices.Concat(options, commonJVMOptions, []string{"org.apache.kafka.tools." + class}, args)...)
 }
 
-// Servers describes a Kafka cluster. The fields from Lib to Controllers are required.
+// Servers describes a Kafka cluster. Lib, Dir, Data, Brokers and Controllers are required.
 type Servers struct {
 	Lib         string   // directory of the JAR files
 	Dir         string   // existing directory for the servers' settings and logs
@@ -70,7 +70,7 @@ func (s *Servers) formatServer(ctx context.Context, i int) error {
 	return nil
 }
 
-// Start starts server i, counting from 0, and appends its output to the file log.
+// Start starts server i, counting from 0, and appends its output to logFile.
 func (s *Servers) Start(i int, logFile string) (*localcluster.Process, error) {
 	return localcluster.StartProcess(exec.Command("java", s.javaArgs("kafka.Kafka", s.propertiesFilePath(i))...), logFile)
 }

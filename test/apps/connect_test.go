@@ -16,7 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// workerProperties takes the bootstrap servers and the URL of the worker's REST API.
+// workerProperties is a format string for a Kafka Connect worker's configuration. Its arguments are
+// the bootstrap servers and the URL of the worker's REST API.
 const workerProperties = `
 group.id = workers
 exactly.once.source.support = enabled
@@ -35,11 +36,12 @@ heartbeat.interval.ms = 1000
 scheduled.rebalance.max.delay.ms = 0
 `
 
-// TestConnectExactlyOnce checks that a source connector with exactly-once support writes each record
-// once, although its worker and its transaction coordinator are killed during a transaction.
+// TestConnectExactlyOnce checks that a source connector with exactly-once support writes each
+// record once, although its worker and its transaction coordinator are killed during a transaction.
 //
-// The new worker's task has the same transactional ID, so it aborts the open transaction. It then
-// continues from the source offset that was committed together with the last records.
+// The task on the restarted worker has the same transactional ID, so it aborts the open
+// transaction. It then continues from the source offset that was committed together with the last
+// records.
 func TestConnectExactlyOnce(t *testing.T) {
 	p := newPipeline(t)
 	input, err := os.Create(filepath.Join(p.dir, "input"))
@@ -91,7 +93,8 @@ func createConnector(t *testing.T, p *pipeline, workerURL, inputFile string) {
 	testkit.Must(t, callWorker(t, http.MethodPut, workerURL+"/connectors/lines/config", settings))
 }
 
-// callWorker sends a request to a worker's REST API, and returns an error unless it succeeds.
+// callWorker sends a request to the REST API of a Kafka Connect worker, and returns an error unless
+// it succeeds.
 func callWorker(t *testing.T, method, url string, body []byte) error {
 	req, err := http.NewRequestWithContext(testkit.Context(t), method, url, bytes.NewReader(body))
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// flinkProperties takes the directory for checkpoints.
+// flinkProperties is a format string for the Flink configuration. Its argument is the checkpoint
+// directory.
 const flinkProperties = `
 parallelism.default = 2
 execution.checkpointing.dir = file://%s
@@ -31,10 +32,11 @@ rest.bind-address = 127.0.0.1
 // TestFlinkExactlyOnce checks that Flink's EXACTLY_ONCE sink writes each record once, although the
 // job and a transaction coordinator are killed between a checkpoint and its commit.
 //
-// The restored job must commit the checkpoint's transaction from a new producer, and must find and
-// abort the transaction that began after the checkpoint. INCREMENTING finds it by InitProducerId on
-// successive IDs, and POOLING by DescribeProducers and ListTransactions. The transaction timeout is
-// one hour, so a transaction that the job misses stays open.
+// The restored job must commit the checkpoint's transaction from a new producer. It must also find
+// and abort the transaction that began after the checkpoint. The test covers both of Flink's naming
+// strategies for transactional IDs. INCREMENTING finds that transaction by sending InitProducerId
+// for successive IDs, and POOLING finds it with DescribeProducers and ListTransactions. The
+// transaction timeout is one hour, so a transaction that the job misses stays open.
 func TestFlinkExactlyOnce(t *testing.T) {
 	for _, naming := range []string{"INCREMENTING", "POOLING"} {
 		t.Run(naming, func(t *testing.T) {
@@ -47,7 +49,8 @@ func TestFlinkExactlyOnce(t *testing.T) {
 			p.checkCoordinatorFailover(t, checkpointed)
 			p.checkCommitted(t, checkpointed, true)
 
-			// Only the first subtask pauses. The second one writes input that no checkpoint covers.
+			// Only the first of Flink's two subtasks pauses. The second subtask keeps writing
+			// records, and no checkpoint covers them.
 			checkpointed = pauseAfterCheckpoint(t, p)
 			p.addInput(t)
 			afterCheckpoint := p.waitForLastValue(t)
@@ -63,8 +66,9 @@ func TestFlinkExactlyOnce(t *testing.T) {
 	}
 }
 
-// pauseAfterCheckpoint returns an output record whose checkpoint is complete, and whose transaction
-// the job does not commit until it is resumed.
+// pauseAfterCheckpoint pauses the Flink job between a checkpoint and its commit. It returns an
+// output record that the completed checkpoint covers. The record's transaction stays open until the
+// job is resumed.
 func pauseAfterCheckpoint(t *testing.T, p *pipeline) *kgo.Record {
 	t.Helper()
 	p.pause(t)
@@ -75,7 +79,8 @@ func pauseAfterCheckpoint(t *testing.T, p *pipeline) *kgo.Record {
 		_, err = fmt.Sscanf(string(text), "%d\n", &producerID)
 		return err
 	})
-	// POOLING reuses producer IDs, and gives each transaction a higher epoch.
+	// Flink's POOLING naming strategy reuses producer IDs and gives each transaction a higher
+	// epoch, so look for the highest epoch.
 	var newest *kgo.Record
 	for _, r := range p.readOutput(t, p.client.ReadTopic) {
 		if r.ProducerID == producerID && (newest == nil || r.ProducerEpoch > newest.ProducerEpoch) {

@@ -23,25 +23,25 @@ const (
 	outputTopic = "output"
 
 	pipelineKeyCount = 100
-	// valuesPerStep is how many records addInput adds for each key. streams-counts/Main.java pauses
-	// at the multiples of this number.
+	// valuesPerStep is how many records addInput adds for each key. The application in
+	// streams-counts/Main.java can pause only at multiples of this number.
 	valuesPerStep = 10
 )
 
 // pipeline is the fixture of the exactly-once tests. Each key of the input has the values 1, 2, 3
 // and so on, and the committed output must have exactly the same values in the same order.
 //
-// An application leaves a transaction open while the pause file exists, so a test knows which
-// records are undecided when it kills a process.
+// While the file pauseFile exists, the application leaves its transaction open. A test therefore
+// knows which records are neither committed nor aborted when it kills a process.
 type pipeline struct {
 	cluster        *localcluster.Cluster
 	client         *harness.Client
 	dir, pauseFile string
 	application    *harness.JVM
 	// writeInput passes lines of the form "KEY VALUE" to the application. Line i has the key number
-	// i % pipelineKeyCount. The default writes to the input topic.
+	// i % pipelineKeyCount. By default, writeInput produces the lines to the input topic.
 	writeInput func(t *testing.T, lines []string)
-	lastValue  int // the last value of every key in the input
+	lastValue  int // the newest value that was added to the input, for every key
 	killedNode int
 }
 
@@ -57,8 +57,8 @@ func newPipeline(t *testing.T) *pipeline {
 
 func (p *pipeline) bootstrapServers() string { return strings.Join(p.client.Addrs, ",") }
 
-// startApplication runs the application in the directory name. Its first argument is the path of a
-// file with the given properties.
+// startApplication runs the Java application in bin/apps/<name>. It writes properties to a file,
+// and passes the file's path as the application's first argument.
 func (p *pipeline) startApplication(t *testing.T, name, properties string, args ...string) {
 	t.Helper()
 	file := filepath.Join(p.dir, name+".properties")
@@ -67,7 +67,7 @@ func (p *pipeline) startApplication(t *testing.T, name, properties string, args 
 		"Main", append([]string{file}, args...)...)
 }
 
-// addInput adds the next valuesPerStep values of every key.
+// addInput adds valuesPerStep more input records for every key, with the next values in sequence.
 func (p *pipeline) addInput(t *testing.T) {
 	t.Helper()
 	var lines []string
@@ -91,8 +91,8 @@ func (p *pipeline) produceInput(t *testing.T, lines []string) {
 	testkit.Must(t, p.client.ProduceSync(testkit.Context(t), records...).FirstErr())
 }
 
-// pause adds input, and makes the application stop before it commits all of it. The application
-// must have committed all earlier input.
+// pause adds input, and makes the application stop with some of that input still uncommitted. The
+// application must already have committed all earlier input.
 func (p *pipeline) pause(t *testing.T) {
 	t.Helper()
 	testkit.Must(t, os.WriteFile(p.pauseFile, nil, 0o644))
@@ -104,8 +104,8 @@ func (p *pipeline) resume(t *testing.T) {
 	testkit.Must(t, os.Remove(p.pauseFile))
 }
 
-// waitForLastValue returns an output record that has the last value of the input. If the
-// application is paused, the record belongs to an open transaction.
+// waitForLastValue waits until the output has a record with the newest input value (p.lastValue),
+// and returns that record. If the application is paused, the record belongs to an open transaction.
 func (p *pipeline) waitForLastValue(t *testing.T) (found *kgo.Record) {
 	t.Helper()
 	p.application.WaitUntil(t, "the application has written the last value", func() error {
@@ -130,8 +130,8 @@ func valueOf(t *testing.T, record *kgo.Record) int {
 	return value
 }
 
-// killCoordinator checks that the transaction of an output record is open, and sends SIGKILL to the
-// broker that coordinates it.
+// killCoordinator sends SIGKILL to the broker that coordinates the transaction of an output record.
+// It first checks that the transaction is still open.
 func (p *pipeline) killCoordinator(t *testing.T, record *kgo.Record) {
 	t.Helper()
 	p.checkCommitted(t, record, false)
@@ -183,8 +183,8 @@ func (p *pipeline) waitForExactOutput(t *testing.T) {
 	})
 }
 
-// checkCoordinatorFailover kills the coordinator of a paused transaction, and checks that the
-// application continues without a restart.
+// checkCoordinatorFailover kills the coordinator of the transaction that the paused application has
+// open. It checks that the application then continues without a restart.
 func (p *pipeline) checkCoordinatorFailover(t *testing.T, open *kgo.Record) {
 	t.Helper()
 	p.killCoordinator(t, open)
@@ -193,7 +193,8 @@ func (p *pipeline) checkCoordinatorFailover(t *testing.T, open *kgo.Record) {
 	p.restartBroker(t)
 }
 
-// checkCommitted checks whether a read_committed consumer receives the offset of an output record.
+// checkCommitted checks that a read_committed consumer receives the given output record if want is
+// true, and does not receive it otherwise.
 func (p *pipeline) checkCommitted(t *testing.T, record *kgo.Record, want bool) {
 	t.Helper()
 	output := p.readOutput(t, p.client.ReadCommitted)
@@ -203,7 +204,8 @@ func (p *pipeline) checkCommitted(t *testing.T, record *kgo.Record, want bool) {
 	}
 }
 
-// readOutput retries a read, because a partition may be changing its leader.
+// readOutput reads the output topic with the given function. It retries after errors, because a
+// partition may be changing its leader.
 func (p *pipeline) readOutput(t *testing.T, read func(context.Context, string) (harness.Contents, error)) []*kgo.Record {
 	t.Helper()
 	var output harness.Contents
@@ -214,8 +216,10 @@ func (p *pipeline) readOutput(t *testing.T, read func(context.Context, string) (
 	return output.Records
 }
 
-// checkRecovery checks that a restarted application completes the output while the killed broker is
-// still down, that the abandoned output record is aborted, and that no transaction stays open.
+// checkRecovery checks three things after the application has restarted:
+//   - The application completes its output while the killed broker is still down.
+//   - The output record abandoned, which was written before the kill, is aborted.
+//   - No transaction stays open.
 func (p *pipeline) checkRecovery(t *testing.T, abandoned *kgo.Record) {
 	t.Helper()
 	p.checkProgress(t)

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// countsProperties takes the bootstrap servers and the state directory.
+// countsProperties is a format string for the Kafka Streams configuration. Its arguments are the
+// bootstrap servers and the state directory.
 const countsProperties = `
 application.id = counter
 processing.guarantee = exactly_once_v2
@@ -20,10 +21,12 @@ group.instance.id = only
 `
 
 // TestStreamsExactlyOnce checks that a Kafka Streams application with exactly_once_v2 outputs each
-// count once, although it and its transaction coordinator are killed during a transaction.
+// count once, although the application and its transaction coordinator are killed during a
+// transaction.
 //
-// The second instance has an empty state directory, and therefore another transactional ID. The open
-// transaction ends only by its timeout, and the counts come from a changelog with aborted records.
+// The restarted application has an empty state directory, and therefore a different transactional
+// ID. It cannot abort the old transaction, which ends only when it times out. The application must
+// restore its counts from a changelog that contains aborted records.
 func TestStreamsExactlyOnce(t *testing.T) {
 	p := newPipeline(t)
 	start := func() {

@@ -20,7 +20,7 @@ import (
 
 const (
 	applicationID = "collector"
-	// streams/Main.java defines these names. Each store has an output topic of the same name.
+	// streams/Main.java defines these names. Each state store has an output topic of the same name.
 	eventsTopic  = "events"
 	totalsStore  = "totals"
 	windowsStore = "windows"
@@ -29,10 +29,11 @@ const (
 	partitionCount = 3
 	keyCount       = 300
 	windowCount    = 3
-	updatesMax     = 20 // per key and window, before the kill
+	updatesMax     = 20 // most updates that one key gets in each window, before the kill
 )
 
-// streamsProperties takes the application ID, the bootstrap servers and the state directory.
+// streamsProperties is a format string for the Kafka Streams configuration. Its arguments are the
+// application ID, the bootstrap servers and the state directory.
 const streamsProperties = `
 application.id = %s
 bootstrap.servers = %s
@@ -53,12 +54,13 @@ var cleanupPolicyByStore = map[string]string{totalsStore: "compact", windowsStor
 func changelogOf(store string) string { return applicationID + "-" + store + "-changelog" }
 
 // TestStreamsRestoresState checks that a Kafka Streams application restores its state from
-// compacted changelogs, after it and a broker were killed and its local state was deleted.
+// compacted changelogs. The application and a broker are killed, and the application's local state
+// is deleted.
 //
 // The state consists of sets of event IDs, so processing an event again changes nothing. The early
 // events are deleted from the input before the kill, so only the changelogs can supply their IDs.
-// The last events make the application output the whole set of every key and window. A lost or
-// outdated value then lacks IDs, and a deleted key that has come back has too many.
+// The last events make the application output the whole set of every key and window. If a value was
+// lost or is outdated, its set lacks IDs. If a deleted key has come back, its set has too many.
 func TestStreamsRestoresState(t *testing.T) {
 	dir := t.ArtifactDir()
 	cluster, client := harness.StartCluster(t, dir)
@@ -68,19 +70,21 @@ func TestStreamsRestoresState(t *testing.T) {
 	s := newStreamsTest(client, dir, t.TempDir())
 	s.startApplication(t)
 
-	// Keys get different numbers of updates, so the surviving records have gaps between them.
+	// Keys get different numbers of updates, so the records that survive compaction have offset
+	// gaps between them.
 	for update := range updatesMax {
 		s.addEvents(t, func(key int) bool { return key%updatesMax >= update })
 	}
 	s.deleteKeys(t, func(key int) bool { return key%7 == 0 })
-	// Compaction keeps a partition's last record, so that record must not be a tombstone.
+	// Add one more event to each partition, so that no partition ends with a tombstone. Compaction
+	// never removes a partition's last record.
 	s.addEvents(t, func(key int) bool { return key >= 1 && key <= partitionCount })
 	s.waitUntilProcessed(t)
 	s.checkCleanupPolicies(t)
 	s.waitUntilCompacted(t)
 	s.deleteProcessedEvents(t)
 
-	// The application may have processed any part of these events when it is killed.
+	// Add more events just before the kill. The application may process none, some or all of them.
 	leader, _, err := cluster.Leader(testkit.Context(t), changelogOf(windowsStore), 0)
 	testkit.Must(t, err)
 	s.addEvents(t, func(key int) bool { return key%2 == 1 })
@@ -89,7 +93,8 @@ func TestStreamsRestoresState(t *testing.T) {
 	testkit.Must(t, err)
 	testkit.Must(t, os.RemoveAll(s.stateDir))
 
-	// The broker stays down, so a replica that did not run the compaction serves its result.
+	// The killed leader stays down. The application therefore reads the compacted changelog from a
+	// replica that did not run the compaction itself.
 	s.startApplication(t)
 	s.addEvents(t, func(int) bool { return true })
 	s.waitUntilProcessed(t)
@@ -100,7 +105,8 @@ func TestStreamsRestoresState(t *testing.T) {
 	testkit.Must(t, cluster.Healthy(testkit.Context(t)))
 }
 
-// streamsTest runs the application in streams/Main.java, and models its state.
+// streamsTest runs the Kafka Streams application in streams/Main.java, and tracks the state that
+// the application should have.
 type streamsTest struct {
 	client        *harness.Client
 	dir, stateDir string
@@ -109,7 +115,8 @@ type streamsTest struct {
 	firstWindow time.Time
 	eventCount  int
 	inputEnds   [partitionCount]int64
-	// wantIDs holds the expected event IDs, by store and by key of the store's output topic.
+	// wantIDs holds the expected event IDs, by state store name and then by record key in that
+	// store's output topic.
 	wantIDs map[string]map[string][]string
 }
 
@@ -201,8 +208,9 @@ func (s *streamsTest) checkCleanupPolicies(t *testing.T) {
 	}
 }
 
-// waitUntilCompacted waits until each changelog has gaps, and only as many records as its store has
-// keys. No outdated value and no tombstone is left then.
+// waitUntilCompacted waits until compaction has removed records from each changelog topic, and only
+// one record per key of the state store is left. The changelog then has no outdated value and no
+// tombstone.
 func (s *streamsTest) waitUntilCompacted(t *testing.T) {
 	t.Helper()
 	for store, want := range s.wantIDs {
@@ -234,7 +242,7 @@ func (s *streamsTest) deleteProcessedEvents(t *testing.T) {
 	}
 }
 
-// checkOutput compares the last output for every key with the model.
+// checkOutput checks that the latest output record of every key has the expected event IDs.
 func (s *streamsTest) checkOutput(t *testing.T) {
 	t.Helper()
 	for store, wantIDs := range s.wantIDs {

@@ -13,7 +13,8 @@ var batchingRatios = []counterRatio{
 	{"group appends per fsync", "multiraft_log_synced_appends_total", "multiraft_log_syncs_total"},
 }
 
-// formatDeltaRatio returns the ratio as text, computed from two scrapes of the nodes' metrics.
+// formatDeltaRatio returns, as text, the increase of the numerator counter divided by the increase
+// of the denominator counter. before and after are two scrapes of the nodes' metrics.
 func (r counterRatio) formatDeltaRatio(before, after map[string]float64) string {
 	of, per := after[r.numerator]-before[r.numerator], after[r.denominator]-before[r.denominator]
 	if per == 0 {

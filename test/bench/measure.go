@@ -67,8 +67,8 @@ func deleteTopic(ctx context.Context, c *localcluster.Cluster, topic string) err
 	return nil
 }
 
-// measureReadLoad measures reading the topics from start to end. It omits the write amplification
-// (WriteAmplification) from the result, because any disk writes during the run are not caused by it.
+// measureReadLoad measures reading the topics from start to end. It sets WriteAmplification to 0 in
+// the result, because the reads do not cause the disk writes that happen during the run.
 func (o options) measureReadLoad(ctx context.Context, c *localcluster.Cluster, topicPrefix string) (trial.Results, error) {
 	f, err := o.runMrbenchPerTopic(ctx, c, topicPrefix, func(topic string) []string { return []string{"read", "--topic", topic} })
 	f.WriteAmplification = 0

@@ -13,10 +13,10 @@ import (
 
 const (
 	bitFlipLoadRate    = 2000 // records per second
-	bitFlipRecordBytes = 1024 // record size
+	bitFlipRecordBytes = 1024
 	bitFlipWarmup      = 5 * time.Second
 	detectionWaitMax   = 45 * time.Second // time limit for a node to detect the corruption
-	exitCorrupt        = 4                // multiraftd's exit code for corrupt storage
+	exitCorrupt        = 4                // multiraftd's exit code when its storage is corrupt
 )
 
 // dataFileKind is a kind of file in a node's data directory in which the scenario flips a bit. By
@@ -169,7 +169,7 @@ func (c *cluster) expectCorruptionExit(ctx context.Context, id int) error {
 	return nil
 }
 
-// replaceNode removes the lost node and joins node id in its place.
+// replaceNode removes node lostID from the cluster, and joins node newID in its place.
 func (c *cluster) replaceNode(ctx context.Context, lostID, newID int) (took time.Duration, err error) {
 	began := time.Now()
 	if _, err := c.runMrctl(ctx, "node", "remove", fmt.Sprint(lostID), "--force"); err != nil {

@@ -21,7 +21,7 @@ func TestSmallScenariosLoseNothing(t *testing.T) {
 	bin := t.TempDir()
 	for cgo, what := range [][]string{{"../../cmd/mrctl", "../../cmd/mrbench", "../flood"}, append(buildFlags, "../../cmd/multiraftd")} {
 		build := exec.CommandContext(t.Context(), "go", append([]string{"build", "-o", bin + "/"}, what...)...)
-		// The race detector needs cgo.
+		// Enable cgo only for the second build (multiraftd), because the race detector needs it.
 		build.Env = append(os.Environ(), fmt.Sprint("CGO_ENABLED=", cgo))
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("building: %v\n%s", err, out)

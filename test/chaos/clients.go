@@ -17,9 +17,9 @@ const (
 	clientsPartitions  = 6
 	clientsProducers   = 3
 	clientsConsumers   = 2
-	recordPaddingBytes = 200 // filler bytes per record
-	// clientsQuota is the produce quota per second and node. The producers try to send several
-	// times as much.
+	recordPaddingBytes = 200
+	// clientsQuota is the produce quota, in bytes per second on each node. The producers try to
+	// send several times as much.
 	clientsQuota = "100kB"
 	// sequenceRestartRecords is how many records producer 0 writes to each partition before it
 	// restarts its sequence numbers from 0. The number is large enough that the broker no longer
@@ -27,8 +27,9 @@ const (
 	sequenceRestartRecords = 50
 )
 
-// runKafkaClientsScenario runs unmodified franz-go clients through leader transfers, kills and a
-// produce quota. The producers are idempotent, and the consumers may not reset their offsets.
+// runKafkaClientsScenario runs unmodified franz-go clients through leader transfers, node kills and
+// a produce quota. The producers are idempotent, and the consumers have automatic offset reset
+// disabled.
 func runKafkaClientsScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	c, addrs, err := st.newKafkaCluster()
 	if err != nil {
@@ -72,7 +73,7 @@ func cancelOnError(cancel context.CancelCauseFunc, err error) {
 }
 
 // transferLeadersAndKillNode transfers every partition's leadership and then kills and restarts a
-// node. In every other round it also limits the producers with a quota.
+// node. In even-numbered rounds it also limits the producers with a quota.
 func (c *cluster) transferLeadersAndKillNode(ctx context.Context, round int) error {
 	if _, err := c.runMrctl(ctx, "user", "quota", "--all", "--append", []string{clientsQuota, "1GB"}[round%2]); err != nil {
 		return err
@@ -97,9 +98,9 @@ func (c *cluster) transferLeadersAndKillNode(ctx context.Context, round int) err
 	return errors.Join(c.waitHealthy(ctx), sleepWithContext(ctx, time.Second))
 }
 
-// kafkaWorkload counts the records that the clients have written and read. Each producer numbers
-// its records in each partition from 0, so a consumer can detect a lost, duplicated or reordered
-// one.
+// kafkaWorkload runs the producers and consumers of the clients scenario, and counts their records.
+// Each producer numbers its records in each partition from 0, so a consumer can detect a lost,
+// duplicated or reordered record.
 type kafkaWorkload struct {
 	brokerAddrs                          []string
 	stopProducing                        atomic.Bool

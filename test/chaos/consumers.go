@@ -22,7 +22,7 @@ const (
 	consumersCount   = 6
 	consumersRate    = 2000            // records per second, over all partitions
 	nodeDowntime     = 2 * time.Second // how long a killed node stays down
-	memberKillRounds = 3               // a group member is killed once in this many rounds
+	memberKillRounds = 3               // one consumer is killed every this many rounds
 )
 
 // runConsumerGroupScenario has a consumer group read a topic that is being written, while the
@@ -98,7 +98,7 @@ func (g *consumerGroup) killOldestMember() error {
 	return nil
 }
 
-// stopOldestMember makes the oldest member leave the group cleanly.
+// stopOldestMember makes the oldest member leave the consumer group cleanly.
 func (g *consumerGroup) stopOldestMember() error {
 	id, cmd := g.popOldestMember()
 	logProgress("member %d leaves", id)
@@ -126,8 +126,8 @@ func (g *consumerGroup) killAll() {
 	g.outputReaders.Wait()
 }
 
-// killCoordinatorRepeatedly repeatedly kills the group's coordinator while records are produced. It
-// returns the scenario's one-line summary.
+// killCoordinatorRepeatedly kills the consumer group's coordinator node once per round, while
+// records are produced. It returns the scenario's one-line summary.
 func (g *consumerGroup) killCoordinatorRepeatedly(ctx context.Context, c *cluster, st *scenarioEnv) (string, error) {
 	total, err := g.produceDuring(ctx, st, func(cl *kgo.Client) error {
 		for round := 1; round <= st.nodeKillRounds; round++ {
@@ -142,7 +142,8 @@ func (g *consumerGroup) killCoordinatorRepeatedly(ctx context.Context, c *cluste
 		consumersCount, len(r.partitions), st.nodeKillRounds, g.membersStarted-consumersCount, total, r.recordsRead-total, r.longestGapBetweenReads.Round(time.Millisecond), r.longestPartitionReadGap.Round(time.Millisecond)), err
 }
 
-// produceDuring produces records while body runs, and then waits until the group has read them all.
+// produceDuring produces records while body runs, and then waits until the consumer group has read
+// them all.
 func (g *consumerGroup) produceDuring(ctx context.Context, st *scenarioEnv, body func(*kgo.Client) error) (total int64, err error) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(g.brokerAddrs, ",")...), kgo.DefaultProduceTopic(consumersTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
@@ -175,8 +176,8 @@ func (g *consumerGroup) produceDuring(ctx context.Context, st *scenarioEnv, body
 	return w.ackedRecords.Load(), errors.Join(err, wrong)
 }
 
-// killCoordinator kills and restarts the group's coordinator node. In some rounds it also replaces
-// a member.
+// killCoordinator kills and restarts the consumer group's coordinator node. Once every
+// memberKillRounds rounds, it also kills the oldest member and starts a new one.
 func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo.Client, round int) error {
 	if err := sleepWithContext(ctx, nodeDowntime); err != nil {
 		return err
@@ -229,7 +230,7 @@ func coordinatorNode(ctx context.Context, cl *kgo.Client) (id int, err error) {
 // match if there is no other producer and no record is duplicated.
 type offsetAsValueProducer struct {
 	cl                  *kgo.Client
-	producedByPartition []int64 // records produced, by partition
+	producedByPartition []int64
 	ackedRecords        atomic.Int64
 	mu                  sync.Mutex
 	produceErr          error

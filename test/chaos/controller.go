@@ -42,8 +42,8 @@ func runControllerKillScenario(ctx context.Context, st *scenarioEnv) (string, er
 	return "the controller's node killed with -9 in the middle: " + members + "; " + filled, err
 }
 
-// withControllerKiller starts a cluster in a subdirectory, calls runOperations with it, and returns
-// a summary of the operations.
+// withControllerKiller starts a cluster in a subdirectory and passes a controllerKiller for that
+// cluster to runOperations. It returns a summary of the operations that ran.
 func (st *scenarioEnv) withControllerKiller(ctx context.Context, subdir string, nodes, joiners int, replaceAfter time.Duration, runOperations func(*controllerKiller, context.Context) error) (result string, err error) {
 	own := *st
 	own.dir = filepath.Join(st.dir, subdir)
@@ -124,8 +124,8 @@ func (r *controllerKiller) joinNodes(ctx context.Context) error {
 	for id := 4; id <= 5; id++ {
 		began := time.Now()
 		joined := fmt.Sprintf("as node %d", id)
-		// Look up the controller before the join starts, because a join finishes too quickly to do
-		// it afterwards.
+		// Look up the controller before the join starts. A join finishes so quickly that a later
+		// lookup would delay the kill until the join is over.
 		s, err := r.status(ctx)
 		if err != nil {
 			return err
@@ -170,7 +170,8 @@ func (o *mrctlProcess) wait() error {
 	return nil
 }
 
-// movePartitions moves two partitions, each to two nodes that have none of its replicas.
+// movePartitions moves two partitions. Each one gains replicas on two nodes that did not have it
+// before.
 func (r *controllerKiller) movePartitions(ctx context.Context) error {
 	if err := sleepWithContext(ctx, controllerWarmup); err != nil {
 		return err

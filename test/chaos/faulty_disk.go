@@ -34,7 +34,8 @@ type faultyDisk struct {
 	stderr      bytes.Buffer
 }
 
-// newFaultyDisk starts a faulty disk and links the data directory dir to it.
+// newFaultyDisk starts a FUSE disk that can inject faults, and makes the data directory dir a link
+// to that disk.
 func newFaultyDisk(ctx context.Context, bin, dir string) (*faultyDisk, error) {
 	if os.Geteuid() != 0 {
 		return nil, errNotRoot
@@ -83,8 +84,8 @@ func (d *faultyDisk) sendCommand(command string) error {
 
 func (d *faultyDisk) close() error { return errors.Join(d.commandPipe.Close(), d.process.Wait()) }
 
-// faultyDiskCluster is a cluster in which node 3 runs on a faulty disk. A scenario may replace that
-// node with a new one.
+// faultyDiskCluster is a cluster in which node 3 runs on a faulty disk. A scenario may replace node
+// 3 with a new node.
 type faultyDiskCluster struct {
 	*suggestedFixCluster
 	disk *faultyDisk
@@ -181,9 +182,9 @@ func (p *faultyDiskCluster) injectFailingFsync(ctx context.Context) (string, err
 }
 
 // injectLostFsyncs makes the disk acknowledge fsyncs without storing the data, and then cuts the
-// power. The node loses Raft entries that it has acknowledged, so leaders must stop counting it as
-// a holder of those entries. injectLostFsyncs then runs the fixes that `mrctl cluster health`
-// suggests until the cluster is healthy.
+// power. The node loses Raft entries that it has acknowledged, so leaders must no longer assume
+// that it has them. injectLostFsyncs then runs the fixes that `mrctl cluster health` suggests until
+// the cluster is healthy.
 func (p *faultyDiskCluster) injectLostFsyncs(ctx context.Context) (string, error) {
 	if err := errors.Join(p.disk.sendCommand("lie"), sleepWithContext(ctx, diskFaultInterval)); err != nil {
 		return "", fmt.Errorf("lying: %w", err)

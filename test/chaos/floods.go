@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// Rate of the well-behaved clients, as a fraction of the cluster's peak rate.
+	// regularLoadShare is the append rate of the well-behaved clients, as a fraction of the
+	// cluster's peak rate.
 	regularLoadShare     = 0.25
 	regularTopic         = "others"
 	memorySampleInterval = 200 * time.Millisecond
@@ -26,17 +27,18 @@ var floodKinds = []string{
 	"unknown-groups", "refused-frames", "empty-frames",
 }
 
-// floodResult is the effect of one kind of flood on the flooded node and on the regular load.
+// floodResult is the effect of one kind of flood on the flooded node and on the well-behaved
+// clients.
 type floodResult struct {
 	kind                      string
-	floodOperationCount       uint64        // operations that the flood performed
-	withoutFlood, duringFlood mrbenchReport // the regular load without and with the flood
+	floodOperationCount       uint64
+	withoutFlood, duringFlood mrbenchReport // results of the well-behaved clients' load
 	extraCPUCores             float64       // additional CPU use of the flooded node
-	peakResidentBytes         int64         // peak resident bytes of the flooded node
+	peakResidentBytes         int64
 }
 
-// throughputVersusBaseline returns the regular load's rate during the flood, as a fraction of its
-// rate without it.
+// throughputVersusBaseline returns the well-behaved clients' append rate during the flood, as a
+// fraction of their rate without the flood.
 func (f floodResult) throughputVersusBaseline() float64 {
 	return f.duringFlood.Append.PerSecond / f.withoutFlood.Append.PerSecond
 }
@@ -79,8 +81,8 @@ func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) 
 		len(st.floodKinds), regularLoadShare*peak, 100*regularLoadShare, 100*worst.throughputVersusBaseline(), worst.kind), nil
 }
 
-// createFloodTopic creates a topic of a few MiB, and returns the flags that point a flood at node
-// 1, the topic and its Raft group.
+// createFloodTopic creates a topic of a few MiB. It returns the flags that make the flood command
+// (test/flood) target node 1, the topic and the topic's Raft group.
 func (c *cluster) createFloodTopic(ctx context.Context) (args []string, err error) {
 	var cl struct {
 		ID string `json:"cluster_id"`
@@ -105,7 +107,8 @@ func (c *cluster) createFloodTopic(ctx context.Context) (args []string, err erro
 		"-topic", fmt.Sprint(topic.ID), "-group", fmt.Sprint(topic.Partitions[0].Group)}, nil
 }
 
-// measureFlood runs the regular load twice, the second time during a flood.
+// measureFlood runs the append load of well-behaved clients twice: first alone, and then while a
+// flood of the given kind hits node 1.
 func (c *cluster) measureFlood(ctx context.Context, st *scenarioEnv, kind string, args []string, rate float64) (f floodResult, err error) {
 	f.kind = kind
 	cores, err := c.runFixedRateLoad(ctx, st, rate, &f.withoutFlood, nil)

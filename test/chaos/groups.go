@@ -68,7 +68,8 @@ func runManyRaftGroupsScenario(ctx context.Context, st *scenarioEnv) (result str
 // times are measured.
 type manyGroupsCluster struct{ *cluster }
 
-// waitQuiesced waits until all replicas of the given number of groups are quiesced.
+// waitQuiesced waits until all replicas of the given number of Raft groups are quiesced (idle and
+// sending no heartbeats).
 func (c *manyGroupsCluster) waitQuiesced(ctx context.Context, groups int) error {
 	return waitUntil(ctx, "all groups are quiet", func() (bool, error) {
 		n, err := c.sumMetric(ctx, "multiraft_replicas_quiet", 1, 2, 3)
@@ -132,8 +133,8 @@ func (c *manyGroupsCluster) restartAll(ctx context.Context) (time.Duration, erro
 }
 
 // measureFailover kills the node that leads the most Raft groups. It returns the time until the
-// other two nodes lead all n groups and the metadata group. It also returns how many groups the
-// killed node led.
+// other two nodes lead the metadata Raft group and all n other Raft groups. It also returns how
+// many Raft groups the killed node led.
 func (c *manyGroupsCluster) measureFailover(ctx context.Context, n int) (time.Duration, int, error) {
 	s, err := c.status(ctx)
 	if err != nil {

@@ -15,20 +15,21 @@ const (
 	growWarmup              = 3 * time.Second
 	growBaseline            = 15 * time.Second // how long latency is measured before the joins
 	growPollInterval        = 2 * time.Second
-	// growQuietPeriod is how long nothing may move before the cluster counts as settled. The
-	// controller makes several new plans in this time.
+	// growQuietPeriod is how long no replica or leader may move before the cluster counts as
+	// settled. The controller plans its rebalancing several times in this period.
 	growQuietPeriod = 4 * rebalanceAfter
-	// growTolerancePercent applies to each node's counts and to the number of moved replicas.
+	// growTolerancePercent is how far each node's replica and leader counts may differ from the
+	// average. It is also how far the number of moved replicas may exceed the necessary minimum.
 	growTolerancePercent = 10
 )
 
-// placementCounts describes the replicas of partitions and coordinators, according to the nodes'
-// metrics.
+// placementCounts counts the replicas and leaders of the partition and coordinator Raft groups,
+// according to the nodes' metrics.
 type placementCounts struct {
-	replicas, leaders []int // by node; leaders include the leader of the metadata group
-	// created counts every replica that has existed on a node, even if only briefly.
+	replicas, leaders []int // counts by node; leaders also counts the metadata Raft group's leader
+	// created counts all replicas that the nodes have ever created, including those removed since.
 	created   int
-	transfers int // leadership transfers
+	transfers int // number of leadership transfers
 }
 
 // growth records how a cluster changed after three nodes had joined it.
@@ -76,7 +77,8 @@ func runGrowScenario(ctx context.Context, st *scenarioEnv) (result string, err e
 		g.failedHealthChecks, g.healthChecks, p.sent), nil
 }
 
-// run lets the load run on three nodes, joins three more, and waits until the cluster has settled.
+// run waits while the load runs on three nodes, joins three more nodes, and waits until replicas
+// and leaders have stopped moving.
 func (g *growth) run(ctx context.Context, c *cluster) (err error) {
 	if err := sleepWithContext(ctx, growWarmup+growBaseline); err != nil {
 		return err
@@ -132,17 +134,19 @@ func (g *growth) lastChangeAt() time.Time {
 
 func (g *growth) moved() int { return g.after.created - g.before.created }
 
-// necessaryMoves returns the number of replicas that the three new nodes need for an equal share.
+// necessaryMoves returns the minimum number of replica moves that balances the cluster. The cluster
+// doubles from three nodes to six, so half of the replicas must move.
 func (g *growth) necessaryMoves() int { return sumOf(g.before.replicas) / 2 }
 
-// countPlacement reads the metrics of nodes 1 to n, none of which may have restarted.
+// countPlacement counts replicas and leaders from the metrics of nodes 1 to n. None of those nodes
+// may have restarted, because a restart resets the metrics' counters.
 func (c *cluster) countPlacement(ctx context.Context, n int) (p placementCounts, err error) {
 	for id := 1; id <= n; id++ {
 		m, err := c.Metrics(ctx, id)
 		if err != nil {
 			return p, err
 		}
-		replicas := int(m["multiraft_replicas"]) - 1 // every node has a replica of the metadata group
+		replicas := int(m["multiraft_replicas"]) - 1 // exclude the node's metadata Raft group replica
 		p.replicas, p.leaders = append(p.replicas, replicas), append(p.leaders, int(m["multiraft_replicas_leading"]))
 		p.created += replicas + int(m["multiraft_router_replicas_deleted_total"])
 		p.transfers += int(m["multiraft_replica_transfers_total"])

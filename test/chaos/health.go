@@ -20,7 +20,7 @@ type healthReport struct {
 	Reasons []healthProblem
 }
 
-const exitUnhealthy = 10 // exit code of `mrctl cluster health`
+const exitUnhealthy = 10 // exit code of `mrctl cluster health` for an unhealthy cluster
 
 // queryHealth returns the output of `mrctl cluster health`. An unhealthy cluster is not an error.
 func (c *cluster) queryHealth(ctx context.Context) (h healthReport, err error) {

@@ -7,7 +7,7 @@ import (
 
 const bankPartitions = 8
 
-// transferState is what is known about the result of a transfer's transaction.
+// transferState is the known status of the transaction that carries one money transfer.
 type transferState int
 
 const (
@@ -17,7 +17,7 @@ const (
 	transferAborted
 )
 
-// posting is one record of a transfer. It changes the balance of one account.
+// posting is one record of a money transfer. It changes the balance of one account.
 type posting struct {
 	partition int32
 	offset    int64 // from the Produce response
@@ -25,30 +25,34 @@ type posting struct {
 	amount    int64
 }
 
-// transfer is one transaction. Its postings add up to zero.
+// transfer is one Kafka transaction that moves money between accounts. Each posting is a record
+// that changes one account, and the amounts add up to zero.
 type transfer struct {
 	id       int
-	postings []posting // set when the commit is requested
+	postings []posting // the transaction's records; set when the commit is requested
 	state    transferState
-	evidence string // the first observation that showed the result
+	evidence string // the observation that first showed the transfer as committed or aborted
 }
 
-// ledger compares the transaction results that the producers received with what read_committed
-// readers see. The first observation of a transfer's result determines it, and all later ones must
-// agree. It is safe for concurrent use.
+// ledger checks the transactions scenario, in which each transaction is a money transfer. It
+// compares the transaction results that the producers received with what read_committed readers
+// see. The first observation that a transfer has committed or aborted fixes its result, and all
+// later observations must agree. It is safe for concurrent use.
 type ledger struct {
 	mu        sync.Mutex
-	transfers []*transfer                         // by ID
-	byOffset  [bankPartitions]map[int64]*transfer // the transfers whose commit was requested
-	readers   []*ledgerReader
+	transfers []*transfer // indexed by transfer ID
+	// Transfers whose commit was requested, by partition and record offset.
+	byOffset [bankPartitions]map[int64]*transfer
+	readers  []*ledgerReader
 }
 
 // ledgerReader is the state of one reader that started at offset 0 of every partition.
 type ledgerReader struct {
 	ledger    *ledger
 	positions [bankPartitions]int64 // the next offset of each partition
-	sum       int64                 // of all balances, which start at zero
-	// unread holds the number of unread postings of each transfer that the reader has partly read.
+	sum       int64                 // sum of all account balances, which start at zero
+	// unread has an entry for each transfer that the reader has partly read. The value is the
+	// number of postings (records) still to be read.
 	unread    map[*transfer]int
 	sumChecks int
 }
@@ -65,7 +69,8 @@ func (l *ledger) newTransfer() *transfer {
 	return t
 }
 
-// requestCommit must be called after all postings are acknowledged, and before EndTxn is sent.
+// requestCommit records that the producer is about to commit transfer t, which consists of the
+// given postings (records). Call it after all postings are acknowledged, and before EndTxn is sent.
 func (l *ledger) requestCommit(t *transfer, postings []posting) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,7 +92,8 @@ func (l *ledger) requestCommit(t *transfer, postings []posting) error {
 	return nil
 }
 
-// recordResult records the result that a transfer's producer has received.
+// recordResult records whether a transfer was committed or aborted, according to the response that
+// its producer received.
 func (l *ledger) recordResult(t *transfer, result transferState, evidence string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,7 +131,8 @@ func (l *ledger) newReader() *ledgerReader {
 	return r
 }
 
-// read checks the next record of a partition. value is nil for a transaction marker.
+// read checks a record that the reader has received against the ledger, and advances the reader's
+// position in the partition. value is nil for a transaction marker.
 func (r *ledgerReader) read(partition int32, offset int64, value []byte) error {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
@@ -171,9 +178,9 @@ func (r *ledgerReader) apply(t *transfer, got posting) error {
 	return nil
 }
 
-// checkSum checks that the balances and the money in transit add up to zero. Partitions are read
-// independently, so a reader can have only some postings of a transfer. The others are in transit
-// as long as the reader has not passed their offsets.
+// checkSum checks that the account balances and the money in transit add up to zero. Partitions are
+// read independently, so a reader may have read only some postings (records) of a transfer. An
+// unread posting counts as in transit until the reader passes its offset.
 func (r *ledgerReader) checkSum() error {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// runLedgerScript plays a history of one transfer, which moves 5 from offset 0 of partition 0 to
-// offset 0 of partition 1. It returns the first error.
+// runLedgerScript runs the space-separated steps in script on a ledger, and returns the first
+// error. The ledger has one transfer, which moves 5 units between two accounts. Its debit is at
+// offset 0 of partition 0, and its credit is at offset 0 of partition 1.
 func runLedgerScript(script string) error {
 	var l ledger
 	transfer, reader := l.newTransfer(), l.newReader()

@@ -12,7 +12,7 @@ const (
 	peakMeasureTime  = 5 * time.Second
 	replaceAfter     = 10 * time.Second
 	concurrentMoves  = 4
-	operationTimeout = "120s" // mrctl gives up after this long without progress
+	operationTimeout = "120s" // mrctl's --timeout: how long it waits without progress
 )
 
 // runResizeScenario grows a cluster from three nodes to five, removes two of the original nodes,
@@ -85,7 +85,8 @@ func (c *clusterResizer) growAndShrink(ctx context.Context, partitions int) (ste
 	return steps, nil
 }
 
-// formatSteps lists each step's duration and the longest partition stall that began during it.
+// formatSteps lists each step's duration, and the longest pause in one partition's appends that
+// began during the step.
 func formatSteps(steps []timedStep, stalls []appendStall) string {
 	var all []string
 	for _, s := range steps {

@@ -13,8 +13,8 @@ import (
 	"strings"
 )
 
-// recordPayloadMarker appears in every line, so that the proxy can find record payloads in a
-// stream.
+// recordPayloadMarker appears in every record that numberedLine returns, so that faultProxy can
+// find record payloads in a snapshot stream.
 var recordPayloadMarker = []byte("all work and no play makes jack a dull boy")
 
 const lineBytes = 1000
@@ -22,7 +22,7 @@ const lineBytes = 1000
 // numberedLine returns record n of a single-partition topic. It is mostly random, so that
 // compression barely reduces its size on disk.
 func numberedLine(n int) []byte {
-	// printable has 64 characters, so each one encodes 6 random bits.
+	// printable has 64 characters, so each character encodes 6 random bits.
 	const printable = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ+/"
 	l := append(fmt.Appendf(make([]byte, 0, lineBytes+1), "%010d %s ", n, recordPayloadMarker), make([]byte, lineBytes)...)[:lineBytes]
 	random := rand.NewPCG(uint64(n), 0)

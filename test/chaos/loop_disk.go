@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// loopDiskBytes is the size of a loopDeviceDisk. A node refuses appends when less than a quarter is
-// free.
+// loopDiskBytes is the size of a loopDeviceDisk. A node refuses appends when less than a quarter of
+// this disk is free.
 const loopDiskBytes = 2 << 30
 
 var errNotRoot = errors.New("this scenario makes file systems of its own, fills and freezes them: run it as root")

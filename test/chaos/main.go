@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// scenarioTimeMax limits one scenario, so that a hang becomes a failure. It grows in proportion if
-// -faults or -grow-partitions exceeds its default.
+// scenarioTimeMax limits the duration of one scenario, so that a hang becomes a failure. The limit
+// is scaled up if -faults or -grow-partitions exceeds its default.
 const scenarioTimeMax = 6 * time.Minute
 
 const faultsDefault = 200
@@ -66,7 +66,7 @@ type options struct {
 	idleMeasurementDuration  time.Duration // how long idle CPU use is measured
 	floodDuration            time.Duration // how long each kind of flood lasts
 	floodNiceLevel           int           // nice value of the flood process
-	floodKinds               []string      // kinds of flood to run
+	floodKinds               []string
 }
 
 func main() {

@@ -99,7 +99,7 @@ func pollAndCommit(ctx context.Context, cl *kgo.Client, emit func(string, ...any
 		return err
 	}
 	if cl.CommitUncommittedOffsets(context.Background()) != nil {
-		// A failed commit is allowed: it only makes another member read these records again.
+		// A failed commit is not an error: another member may just read these records again.
 		return nil
 	}
 	fetches.EachPartition(func(p kgo.FetchTopicPartition) {

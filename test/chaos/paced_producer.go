@@ -130,7 +130,8 @@ func (p *pacedProducer) verify(ctx context.Context) error {
 	return nil
 }
 
-// formatLatency returns the latency quantiles of the records that were due in a period.
+// formatLatency returns the latency quantiles of the records that were scheduled to be sent in the
+// given period.
 func (p *pacedProducer) formatLatency(from, to time.Time) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

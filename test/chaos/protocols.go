@@ -10,8 +10,8 @@ import (
 )
 
 // runProtocolSwitchScenario migrates a consumer group from the classic protocol to the consumer
-// protocol and back, one member at a time, while the topic is being written. In between it kills
-// the coordinator.
+// protocol (KIP-848) and back, one member at a time, while the topic is being written. Between the
+// two migrations it kills the coordinator.
 func runProtocolSwitchScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	return withConsumerGroup(ctx, st, func(c *cluster, g *consumerGroup) (string, error) {
 		total, err := g.produceDuring(ctx, st, func(cl *kgo.Client) error {

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// cutBytesMin is how many bytes a connection carries at least before it is cut. For comparison,
-	// a snapshot chunk is 256 KiB.
+	// cutBytesMin is the minimum number of bytes that the proxy forwards before it cuts a
+	// connection. For comparison, a snapshot chunk is 256 KiB.
 	cutBytesMin     = 64 << 10
 	copyBufferBytes = 32 << 10
 	// flipGapBytes is the distance between two bit flips in a stream. It exceeds the data that can

@@ -2,6 +2,6 @@
 
 package main
 
-// buildFlags builds the nodes with the race detector too. With GORACE=halt_on_error=1, a race stops
-// the node and fails the scenario.
+// buildFlags enables the race detector in the nodes when this test itself runs with it. With
+// GORACE=halt_on_error=1, a race stops the node and fails the scenario.
 var buildFlags = []string{"-race"}

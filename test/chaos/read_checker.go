@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// consumerReadChecker validates the events that group members print. A member that is assigned a
-// partition must start at or after the committed offset, and must read without gaps.
+// consumerReadChecker validates the events that the member processes of a consumer group print. A
+// member that is assigned a partition must start at or after the committed offset, and must read
+// without gaps.
 type consumerReadChecker struct {
 	mu                      sync.Mutex
 	partitions              []partitionReadState
@@ -20,15 +21,15 @@ type consumerReadChecker struct {
 }
 
 type partitionReadState struct {
-	committedOffset  int64 // highest acknowledged commit
+	committedOffset  int64 // highest offset commit that the coordinator acknowledged
 	readUpToOffset   int64 // all earlier offsets have been read
 	lastReadAt       time.Time
 	progressByMember map[int]*assignmentProgress
 }
 
-// assignmentProgress tracks one member's reads of a partition since the partition was assigned to
-// it. committedOffsetWhenAssigned is the committed offset at the time of the assignment. nextOffset
-// is the offset that the member must read next, or -1 before its first read.
+// assignmentProgress tracks one consumer's reads of a partition since the partition was assigned to
+// that consumer. nextOffset is the offset that the consumer must read next, or -1 before its first
+// read.
 type assignmentProgress struct{ committedOffsetWhenAssigned, nextOffset int64 }
 
 func newConsumerReadChecker(partitions int) *consumerReadChecker {

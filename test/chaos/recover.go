@@ -69,7 +69,7 @@ type diskLossCluster struct {
 	timeToRecoveryReport time.Duration // time until the recovery report was written
 	timeToFirstAppends   time.Duration // time until all partitions accepted appends again
 	timeToConsumerResume time.Duration // time until the consumer had resumed on all partitions
-	// Each partition's row in the report of `multiraftd recover`.
+	// reportRows holds each partition's row in the report of `multiraftd recover`.
 	reportRows map[int]recoveryReportRow
 }
 
@@ -96,8 +96,9 @@ func newDiskLossCluster(st *scenarioEnv, nodes, lost int) (*diskLossCluster, err
 	return d, err
 }
 
-// loseDisks starts the cluster and the load, and removes the disks. The surviving nodes stop first
-// and so miss the latest writes, which is the worst case.
+// loseDisks starts the cluster and the load, and then removes the data directories of d.lostNodes.
+// The surviving nodes are killed first, so they miss the latest writes. That is the worst case for
+// a recovery.
 func (d *diskLossCluster) loseDisks(ctx context.Context) (err error) {
 	if err := d.start(ctx); err != nil {
 		return err
@@ -176,8 +177,9 @@ func (d *diskLossCluster) runDisasterRecovery(ctx context.Context) error {
 	return nil
 }
 
-// collectRecoveryReports runs `multiraftd recover` on every survivor but the first, to write its
-// report. It then combines all reports on the first survivor and returns that output.
+// collectRecoveryReports runs `multiraftd recover` on each surviving node except the first, so that
+// the node writes its report. It then runs the command on the first survivor to combine all
+// reports, and returns that command's output.
 func (d *diskLossCluster) collectRecoveryReports(ctx context.Context, out string) (string, error) {
 	for _, id := range d.survivors[1:] {
 		line, err := findCommand(out, "--report "+recoveryReportFile(id))
@@ -263,7 +265,7 @@ func (d *diskLossCluster) runRecoverCommand(ctx context.Context, id int, line st
 }
 
 // recoveryReportRow is one partition's row in the report of `multiraftd recover`. The report
-// guarantees that all records before guaranteedSurvivingEnd survive.
+// guarantees that all records before the offset guaranteedSurvivingEnd survive.
 type recoveryReportRow struct{ guaranteedSurvivingEnd, endOffset int64 }
 
 var reportRowPattern = regexp.MustCompile(`topic ` + recoverTopic + ` partition (\d+) .*? (\d+) +(\d+) +(?:-|all|\d+ to \d+)\s*$`)

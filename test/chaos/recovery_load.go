@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	recoverRate           = 5000                   // records per second, over all partitions
-	recoverConsumerGroup  = "ledger"               // name of the consumer group
-	recoverCommitInterval = 500 * time.Millisecond // auto-commit interval
-	recoveryMarker        = "after"                // value of the records written after the recovery
+	recoverRate           = 5000 // records per second, over all partitions
+	recoverConsumerGroup  = "ledger"
+	recoverCommitInterval = 500 * time.Millisecond
+	recoveryMarker        = "after" // value of the records written after the recovery
 )
 
 // recoveryWorkload produces records whose value is their offset, and tracks the acknowledged end
@@ -25,11 +25,12 @@ type recoveryWorkload struct {
 	producer, consumer *kgo.Client
 	endOffsets         []atomic.Int64 // acknowledged end offset, by partition
 	ackedRecords       atomic.Int64
-	consumerResumed    []atomic.Bool // by partition: the consumer has read the recovery marker
-	cancel             context.CancelFunc
-	producerWaitGroup  sync.WaitGroup
-	mu                 sync.Mutex
-	loadErr            error
+	// By partition: the consumer has read the first record written after the recovery.
+	consumerResumed   []atomic.Bool
+	cancel            context.CancelFunc
+	producerWaitGroup sync.WaitGroup
+	mu                sync.Mutex
+	loadErr           error
 }
 
 func newRecoveryWorkload(brokers []string, partitions int) (*recoveryWorkload, error) {
@@ -59,7 +60,8 @@ func (l *recoveryWorkload) consume(ctx context.Context) {
 	}
 }
 
-// waitConsumerResumed waits until the consumer has read the recovery marker in every partition.
+// waitConsumerResumed waits until the consumer has read, in every partition, the marker record that
+// was written after the recovery.
 func (l *recoveryWorkload) waitConsumerResumed(ctx context.Context) error {
 	return waitUntil(ctx, "the existing consumer resumes in every partition", func() (bool, error) {
 		return len(l.partitionsNotResumed()) == 0, nil
@@ -120,7 +122,8 @@ func (l *recoveryWorkload) err() error {
 	return l.loadErr
 }
 
-// appendMarkerRecords appends the recovery marker to every partition.
+// appendMarkerRecords appends a record with the value recoveryMarker to every partition. That
+// record marks the end of the records that survived the recovery.
 func (l *recoveryWorkload) appendMarkerRecords(ctx context.Context, broker string) error {
 	cl, err := newKafkaClient(broker, kgo.DefaultProduceTopic(recoverTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
@@ -135,8 +138,8 @@ func (l *recoveryWorkload) appendMarkerRecords(ctx context.Context, broker strin
 }
 
 // readSurvivingEndOffsets reads all partitions and returns, for each one, the end offset of the
-// records that survived the recovery. The next record must be the marker that appendMarkerRecords
-// wrote.
+// records that survived the recovery. Call appendMarkerRecords first: its marker record shows where
+// the surviving records of a partition end.
 func (l *recoveryWorkload) readSurvivingEndOffsets(ctx context.Context, broker string) (kept []int64, err error) {
 	offsets := map[int32]kgo.Offset{}
 	for p := range l.endOffsets {
@@ -165,7 +168,7 @@ func (l *recoveryWorkload) readSurvivingEndOffsets(ctx context.Context, broker s
 			switch {
 			case string(r.Value) == recoveryMarker:
 				kept[p] = r.Offset
-				// The marker is the partition's first record: no earlier one survived.
+				// If the marker is the partition's first record, no earlier record survived.
 				if first[p] == r.Offset {
 					kept[p] = 0
 				}

@@ -263,15 +263,14 @@ func (w *suggestedFixCluster) testStuckDrain(ctx context.Context) error {
 	if len(lines) != 2 {
 		return fmt.Errorf("the remedy %q has %d commands, not 2", r.Try, len(lines))
 	}
-	// Run the suggested command that cancels the drain. testWipedNode covers the other suggestion,
-	// joining a node.
+	// Run the suggested command that cancels the drain. The other suggested command adds a node to
+	// the cluster, and testWipedNode covers it.
 	if err := w.runSuggestedCommand(ctx, w.binDir, lines[1]); err != nil {
 		return err
 	}
 	return w.waitHealthy(ctx)
 }
 
-// removeDirContents removes the contents of a directory.
 func removeDirContents(dir string) error {
 	all, err := os.ReadDir(dir)
 	for _, e := range all {

@@ -9,9 +9,9 @@ import (
 	"syscall"
 )
 
-// testReplicaRolledBack restores the disk of node 2 from an older copy, so that its replica of
-// "log" lacks entries that it has acknowledged. That replica must never run again, and is replaced
-// automatically.
+// testReplicaRolledBack restores the disk of node 2 from an older copy, so that the node's replica
+// of the topic "log" lacks entries that it has acknowledged. That replica must never run again, and
+// is replaced automatically.
 func (w *suggestedFixCluster) testReplicaRolledBack(ctx context.Context) error {
 	for tries := 1; ; tries++ {
 		done, err := w.rollBackDisk(ctx, 2)
@@ -101,8 +101,8 @@ func (w *suggestedFixCluster) waitRaftLogReplicated(ctx context.Context, group u
 	})
 }
 
-// replicaProgress is a replica in the output of `mrctl group describe`. On the leader, Detail holds
-// each member's match index.
+// replicaProgress is one replica in the output of `mrctl group describe`. For the leader, Detail
+// holds the Raft match index of each member.
 type replicaProgress struct {
 	Role      string
 	LastIndex uint64 `json:"last_index"`
@@ -123,7 +123,8 @@ func (a *replicaProgress) allMembersCaughtUp() bool {
 
 const metadataGroup = 1
 
-// termAndCommit holds the Raft term of the topic "log" and the commit index of the metadata group.
+// termAndCommit holds the Raft term of the only partition of the topic "log", and the commit index
+// of the metadata Raft group.
 type termAndCommit struct{ term, commit uint64 }
 
 func (w *suggestedFixCluster) readTermAndCommit(ctx context.Context) (r termAndCommit, err error) {
@@ -163,11 +164,12 @@ func (w *suggestedFixCluster) expectProblemSurvivesRestart(ctx context.Context, 
 	return r, w.Start(id)
 }
 
-// testNodeRolledBack restores an older copy of a node's data directory, like a virtual machine
-// snapshot. The node's metadata replica is then quarantined, so a new node must replace it.
+// testNodeRolledBack restores an older copy of a node's data directory, as a virtual machine
+// snapshot would. The node's metadata replica has then lost acknowledged entries and is stopped
+// permanently (quarantined), so a new node must replace the node.
 //
-// The node is only paused for the copy. If it restarted after the copy was taken, the cluster would
-// reject the copy as stale immediately.
+// While the copy is taken, the node is paused instead of stopped. The cluster immediately rejects a
+// copy that is older than the node's last restart.
 func (w *suggestedFixCluster) testNodeRolledBack(ctx context.Context) error {
 	n := w.nodeToReplace
 	back := w.DataDir(n) + ".back"

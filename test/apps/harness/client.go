@@ -89,7 +89,8 @@ func (c *Client) DescribeSettings(ctx context.Context, topic string) (explicit, 
 	return explicit, effective, kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 }
 
-// CheckCommittedOffset returns an error unless a consumer group's offset of a partition is want.
+// CheckCommittedOffset returns an error unless the consumer group's committed offset in a partition
+// equals want.
 func (c *Client) CheckCommittedOffset(ctx context.Context, group, topic string, partition int32, want int64) error {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group = group

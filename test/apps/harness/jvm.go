@@ -11,14 +11,15 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// waitTimeout allows for a JVM that starts on a busy machine.
+// waitTimeout is long enough for a JVM to start on a busy machine.
 const waitTimeout = testkit.WaitTimeout(2 * time.Minute)
 
 // JVMOptions keeps a JVM small and quick to start, and adds the time to its log lines.
 var JVMOptions = []string{"-Xms64m", "-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
 	"-Dorg.slf4j.simpleLogger.showDateTime=true"}
 
-// JVM is one run of a Java program that must keep running until the test kills it or ends.
+// JVM is the process of a Java program. The program must keep running until the test kills it or
+// the test ends.
 type JVM struct {
 	process *localcluster.Process
 	logFile string
@@ -29,7 +30,8 @@ type JVM struct {
 // The program's output is appended to logFile.
 func StartJVM(t *testing.T, logFile, lib, class string, args ...string) *JVM {
 	t.Helper()
-	// A killed JVM does not delete its temporary files, such as the native library of RocksDB.
+	// Use a temporary directory that the test removes, because a killed JVM does not delete its
+	// temporary files, such as the native library of RocksDB.
 	options := []string{"-Djava.io.tmpdir=" + t.TempDir(), "-cp", lib + ":" + filepath.Join(lib, "*"), class}
 	process, err := localcluster.StartProcess(exec.Command("java", slices.Concat(JVMOptions, options, args)...), logFile)
 	testkit.Must(t, err)

@@ -28,9 +28,9 @@ const (
 type Contents struct {
 	// Records is in offset order within each partition. It has no transaction markers.
 	Records []*kgo.Record
-	// Removed is the number of offsets that have no record, between the start and the end of each
-	// partition. Retention moves the start, so only compaction and the aborted records that
-	// ReadCommitted omits raise this number.
+	// Removed counts the offsets that have no record, between the log start offset and the end of
+	// each partition. They come from compaction, and from aborted records that ReadCommitted omits.
+	// Retention does not add to the count, because it advances the log start offset.
 	Removed int64
 }
 
@@ -68,7 +68,8 @@ func (c *Client) read(ctx context.Context, topic string, listLevel int8, fetchLe
 	if err != nil {
 		return Contents{}, err
 	}
-	// The last offset can be a marker, so the loop below must receive markers to reach the end.
+	// The last offset can hold a transaction marker. Keep control records, so that the loop below
+	// can reach the end.
 	consumer, err := newKgoClient(c.Addrs, kgo.ConsumeTopics(topic), kgo.FetchMaxWait(100*time.Millisecond),
 		kgo.FetchIsolationLevel(fetchLevel), kgo.KeepControlRecords())
 	if err != nil {
