@@ -1,4 +1,5 @@
-# Everything a developer types. `make` alone lists it. Needs Go 1.26 (also found at /usr/local/go without being on the PATH).
+# All development tasks. Run `make` without arguments to list them. Requires Go 1.26, either on the
+# PATH or installed in /usr/local/go.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -6,10 +7,13 @@ SHELL := /bin/bash
 .PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-fsync compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
-# Tests, tools and what is shipped are built alike, so that what they share is compiled once: static, which the race detector
-# alone cannot be, with Pebble's zstd in Go, as it is without cgo, and without the paths of this machine. We stamp the version
-# ourselves: Go's own stamping fails where git refuses to look into a checkout of another user. The linker drops debug information,
-# so the compiler is told not to generate it.
+# Tests, tools and releases use the same build flags, so shared packages are compiled only once.
+#   - Binaries are static. Targets that need cgo, such as the race detector, turn it back on.
+#   - pebblegozstd makes Pebble use its pure Go zstd even when cgo is on.
+#   - -trimpath keeps this machine's paths out of the binaries.
+#   - Go's version stamping is off, because it fails when git refuses to read a checkout that
+#     another user owns. LDFLAGS sets the version instead.
+#   - The compiler generates no debug information, because the linker would drop it anyway.
 export CGO_ENABLED := 0
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath -tags=pebblegozstd -gcflags=all=-dwarf=false
 
@@ -35,12 +39,13 @@ build: ## build the static binaries bin/multiraftd, bin/mrctl and bin/mrbench
 	@mkdir -p bin
 	go build -ldflags '$(LDFLAGS)' -o bin/ $(addprefix ./cmd/,$(BINARIES))
 
-# exec: the daemon takes the place of the recipe's shell, so that Ctrl-C and TERM reach it and make waits for its end.
+# exec replaces the recipe's shell with the daemon, so that Ctrl-C and SIGTERM reach the daemon and
+# make waits for it to exit.
 run: build ## run three nodes in one process (BASE_PORT=7170 for other ports; ARGS='--nodes 1 --data-dir D')
 	@exec bin/multiraftd dev $(if $(BASE_PORT),--base-port $(BASE_PORT)) $(ARGS)
 
-# Cluster tests mostly wait for elections, so more of them run at once than there are CPUs. The
-# slowest packages start first. make lint runs vet.
+# Cluster tests mostly wait for elections, so more tests run in parallel than there are CPUs. The
+# slowest packages start first. vet is off here because `make lint` runs it.
 TEST := go test -vet=off -count=1
 SLOWEST := ./node ./cmd/multiraftd ./router/kafka ./router/api
 
@@ -58,11 +63,12 @@ lint-code: deps
 	$(STATICCHECK) ./...
 	TEST_LONG=1 go test ./test/layers
 
-# What programs may import keeps its names and types, for good.
+# Checks that the public Go packages are still compatible with every earlier release.
 lint-api: deps
 	test/tools/api
 
-# The generated code and the image are made anew in a scratch folder and compared: no git needed, nothing overwritten.
+# Regenerates the protobuf code and image.binpb (see gen) in a temporary directory, and compares
+# them with the files in proto/. This check needs no git and overwrites nothing.
 lint-proto: deps
 	cd proto && $(BUF) lint
 	cd proto && $(BUF) breaking --against image.binpb
@@ -75,8 +81,9 @@ lint-proto: deps
 		[ -e "$$scratch/$$have" ] || { echo "proto/$$have has no .proto file any more: delete it"; exit 1; }; \
 	done
 
-# Servers run on Linux, and the other systems are for development. These three platforms and linux/amd64
-# cover every supported system and architecture. Optimization is off because nothing runs the result.
+# Servers run on Linux, and the other systems are for development. These three platforms and
+# linux/amd64 cover every supported system and architecture. Optimization is off because nothing
+# runs the result.
 PLATFORMS ?= linux/arm64 darwin/arm64 windows/amd64
 lint-cross: deps
 	@for platform in $(PLATFORMS); do \
@@ -84,7 +91,9 @@ lint-cross: deps
 			{ echo "does not build for $$platform"; exit 1; }; \
 	done
 
-# The image is what clients and nodes in the field may rely on; it only moves forward. To break it knowingly, delete it first and say so in the commit.
+# proto/image.binpb is the compiled protobuf schema that deployed clients and nodes rely on, so gen
+# accepts only backward-compatible changes to it. To make a breaking change on purpose, delete the
+# file first and explain the change in the commit message.
 gen: deps ## regenerate the protobuf code, the wire format image and the generated pages of docs/
 	cd proto && $(BUF) lint
 	cd proto && if [ -e image.binpb ]; then $(BUF) breaking --against image.binpb; fi
@@ -101,8 +110,9 @@ jaeger: deps bin/jaeger ## run Jaeger on loopback: OTLP on port 4317, query API 
 		--collector.grpc-server.host-port 127.0.0.1:14250 --collector.http-server.host-port 127.0.0.1:14268 \
 		--query.http-server.host-port 127.0.0.1:16686 --query.grpc-server.host-port 127.0.0.1:16685 --admin.http.host-port 127.0.0.1:14269
 
-# The query API of Jaeger, without its web page, which is not in the module. The checksum database lacks versions that
-# it needs, of these two prefixes; test/tools/jaeger/go.sum has the sums of all.
+# Builds Jaeger with its query API but without its web UI, which the Go module does not include.
+# GONOSUMDB skips Go's checksum database for two module prefixes, because the database lacks some
+# versions that Jaeger needs. test/tools/jaeger/go.sum still has the checksums of all modules.
 bin/jaeger: test/tools/jaeger/go.mod test/tools/jaeger/go.sum
 	@mkdir -p bin
 	GONOSUMDB='go.opentelemetry.io/*,github.com/open-telemetry/*' \
@@ -121,14 +131,15 @@ cc:
 
 ##@ Long tests
 
-# These packages start no goroutines (test/layers enforces that for raftcore), or only wait for other
-# programs. The race detector would find nothing there and triple the time.
+# These packages start no goroutines (test/layers enforces that for raftcore), or only wait for
+# other programs. The race detector would find nothing there and triple the time.
 SEQUENTIAL := ./proto/... ./test/sim/history \
 	$(addprefix ./raftcore,/ /coordinator /measure /metadata /partition /recovery /acl) \
 	$(addprefix ./test/,bench kafkadiff layers manifests peers ports programs prometheus protocol systemd trial)
 CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))")
-# Above this block size the race detector maps new shadow pages instead of clearing the old ones. With
-# the default of 64 KiB, that takes a third of the time of tests with large records.
+# For blocks larger than clear_shadow_mmap_threshold, the race detector maps new shadow pages
+# instead of clearing the old ones. With the default of 64 KiB, tests with large records spend a
+# third of their time on that mapping.
 RACE := CGO_ENABLED=1 GORACE=clear_shadow_mmap_threshold=67108864 $(TEST) -race -p 2 -parallel 4 -timeout 30m
 
 test-long: SEED := $(shell date +%s)
@@ -153,7 +164,8 @@ test-kafka-diff: build bin/kafka/server ## compare responses with those of Apach
 	go build -o bin/kafka/diff ./test/kafkadiff
 	@exec bin/kafka/diff $(if $(SHORT),-short) $(if $(SEQUENCES),-sequences $(SEQUENCES)) $(if $(SEED),-seed $(SEED)) $(ARGS)
 
-# Test suites of Kafka's clients, each built in a module of its own from the package that it comes in.
+# The test suites of third-party Kafka clients. Each suite is compiled from the client's own
+# package, in a separate Go module.
 bin/kafka/franz-go.test: test/tools/kafka/franzgo/go.mod test/tools/kafka/franzgo/go.sum
 	go -C $(<D) test -c -o $(CURDIR)/$@ github.com/twmb/franz-go/pkg/kgo
 
@@ -163,7 +175,7 @@ bin/kafka/kafka-go.test: test/tools/kafka/kafkago/go.mod test/tools/kafka/kafkag
 bin/kafka/goclients: $(wildcard test/tools/kafka/goclients/*)
 	go -C $(<D) build -o $(CURDIR)/$@ .
 
-# librdkafka is in the package, compiled for cgo.
+# confluent-kafka-go bundles a precompiled librdkafka, and needs cgo to link it.
 bin/kafka/confluent-kafka-go.test: test/tools/kafka/confluent/go.mod test/tools/kafka/confluent/go.sum | cc
 	CGO_ENABLED=1 go -C $(<D) test -c -o $(CURDIR)/$@ github.com/confluentinc/confluent-kafka-go/v2/kafka
 
@@ -178,7 +190,8 @@ bin/kafka/java bin/kafka/java3.9 bin/kafka/server: bin/kafka/%: test/tools/kafka
 PYTHON := /usr/lib/python3/dist-packages
 kafka-clients: deps bin/kafka/franz-go.test bin/kafka/kafka-go.test bin/kafka/confluent-kafka-go.test bin/kafka/librdkafka-follow bin/kafka/goclients bin/kafka/java bin/kafka/java3.9
 
-# What is tested here needs tools of Debian's; a test that lacks one fails.
+# These tests need tools from Debian packages. If a tool is missing, the test fails instead of being
+# skipped.
 test-deploy: deps $(HELM) ## check deploy/ with the tools and types of systemd, Prometheus, Helm and Kubernetes
 	@test/tools/need systemd-analyze=systemd strace=strace prometheus=prometheus promtool=prometheus curl=curl kcat=kcat \
 		protoc=protobuf-compiler grpc_python_plugin=protobuf-compiler-grpc /usr/lib/python3/dist-packages/grpc=python3-grpcio /usr/lib/python3/dist-packages/google/protobuf=python3-protobuf
@@ -204,7 +217,8 @@ test-apps: build $(APPS) $(MIRRORMAKER) ## run Kafka Streams, Flink, Kafka Conne
 	@test/tools/need java=default-jre-headless
 	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -p 1 -timeout 15m -v ./test/apps ./test/mirrormaker $(ARGS)
 
-# An application's classes, libraries and service manifests. The directory gets its name only once it is complete.
+# Builds a directory with a Java application's classes, libraries and service manifests. The
+# directory is built as NAME.new and then renamed, so that make never uses an incomplete one.
 bin/apps/%: test/apps/%/pom.xml test/apps/%/Main.java
 	@test/tools/need mvn=maven javac=default-jdk-headless
 	@rm -rf $@ $@.new
@@ -225,7 +239,8 @@ bin/kafka/mirror%: test/tools/kafka/mirror%/pom.xml
 test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
 	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/upgrade $(ARGS)
 
-# The releases, by cluster version. They are built from this repository's history.
+# The commit of each earlier release, named after its cluster version. The rule below builds these
+# releases from this repository's history.
 v2 := 7d1c418
 v7 := aa49b17
 bin/v%/multiraftd: export GIT_DIR = $(shell git rev-parse --absolute-git-dir)
@@ -236,7 +251,8 @@ bin/v%/multiraftd: deps
 test-s3: build deps bin/seaweedfs ## back up a cluster under load to a real object store while both are stopped and killed
 	S3_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/objectstore $(ARGS)
 
-# An object store, which is one program. It is fetched with micromamba, from conda-forge alone.
+# SeaweedFS is an S3-compatible object store in a single binary. micromamba fetches it, using only
+# the conda-forge channel.
 bin/seaweedfs:
 	@command -v micromamba >/dev/null || { echo "missing: micromamba, to fetch SeaweedFS with (https://mamba.readthedocs.io)" >&2; exit 1; }
 	micromamba create -q -y -p $(CURDIR)/$@ --override-channels -c conda-forge seaweedfs
@@ -262,7 +278,8 @@ sim-selftest: ## check that the simulator finds every mutation in test/sim/plant
 fuzz: deps ## run every fuzz target for TIME (default 30s)
 	@test/tools/fuzz $(TIME)
 
-# The race detector would measure itself; make test-long has smaller floods under it.
+# Runs without the race detector, whose own overhead would dominate the measurements.
+# `make test-long` runs smaller floods with the race detector.
 hostile: ## flood a cluster at full size and check its memory use (ARGS='-run TestFloods/pings')
 	TEST_LONG=1 HOSTILE_FULL=1 go test -count=1 -timeout 30m -v -run TestFloods $(ARGS) ./node
 
@@ -275,8 +292,9 @@ demo: build ## append text while leaders are killed with -9, and verify it (3 mi
 	@go build -o bin/demo ./test/demo
 	@exec bin/demo $(ARGS)
 
-# In a namespace of mounts of its own: a disk is only gone when nobody else has seen it.
-power-cut: compare-kafka-programs ## count acknowledged records lost in a power cut, here and in Apache Kafka (root; 20 minutes or more; ROUNDS=20)
+# Runs in its own mount namespace. Otherwise a namespace that another process creates during the run
+# would inherit the test disk's mount and prevent unmounting it.
+power-cut: compare-kafka-programs ## count acknowledged records lost in a power cut, in multiraftd and Apache Kafka (root; 20 minutes or more; ROUNDS=20)
 	@test/tools/need unshare=util-linux
 	go -C test/tools/powercut build -o ../../../bin/powercut .
 	@exec unshare --mount bin/powercut -rounds $(ROUNDS) $(ARGS)
@@ -291,8 +309,10 @@ compare: build compare-others ## compare with NATS JetStream, etcd and dragonboa
 	@go build -o bin/compare ./test/peers
 	@exec bin/compare $(ARGS)
 
-# Other systems, each a module of its own: the servers with the dependencies that they were released with, the load programs
-# in one module that also takes ours for the load. When our own dependencies have changed: go -C test/tools/peers mod tidy.
+# Builds the systems that the benchmarks compare with. Each server has its own Go module, so that it
+# keeps the dependency versions it was released with. The load generators share one module, which
+# imports this repository's cmd/mrbench/load. After changing this repository's dependencies, run:
+#   go -C test/tools/peers mod tidy
 compare-nats: deps
 	@mkdir -p bin/peers
 	go -C test/tools/peers/natsserver build -o ../../../../bin/peers/ github.com/nats-io/nats-server/v2
@@ -315,7 +335,7 @@ compare-kafka-programs: build deps bin/kafka/server
 	go -C test/tools/peers build -o ../../../bin/peers/ ./kafkaload ./kafkarestarts
 	@go build -o bin/compare ./test/peers
 
-compare-restarts: compare-kafka-programs ## restart 50 consumers of a group in turn, here and on Apache Kafka (20 minutes; ARGS='-restarts 10 -rounds 1')
+compare-restarts: compare-kafka-programs ## restart the 50 members of a consumer group one by one, on multiraftd and Apache Kafka (20 minutes; ARGS='-restarts 10 -rounds 1')
 	@exec bin/compare -restarts 50 -rounds 3 $(ARGS)
 
 compare-compaction: build bin/kafka/server ## compare log compaction with Apache Kafka's (ARGS='-parts memory' for 10 million keys; ARGS='-h')
@@ -348,7 +368,8 @@ test-dist: dist bin/debian.tar ## install, upgrade and remove the packages on a 
 	cd test/packages && TMPDIR=$$([ -w /dev/shm ] && echo /dev/shm || echo /tmp) TEST_DIST=$(CURDIR)/dist TEST_DIST_DEBIAN=$(CURDIR)/bin/debian.tar \
 		exec ../tools/alone $(CURDIR)/bin/packages.test -test.v -test.timeout 20m $(ARGS)
 
-# A bare Debian is made once; what is written to disk in it stays in memory.
+# A minimal Debian root file system, built once. test-dist puts its temporary files in /dev/shm if
+# it can, so that writes to this file system stay in memory.
 bin/debian.tar:
 	@test/tools/need mmdebstrap=mmdebstrap
 	@mkdir -p bin

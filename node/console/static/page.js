@@ -12,7 +12,8 @@ function busy(section) {
     !chosen.isCollapsed && section.contains(chosen.anchorNode) || section.querySelector("details[open] form");
 }
 
-// replace swaps in the new section, and keeps the open details, scroll position and focus.
+// replace swaps in the new section. It preserves which <details> elements are open, the scroll
+// position and the focus.
 function replace(old, young) {
   const open = new Set([...old.querySelectorAll("details[open]")].map((d) => d.id));
   for (const d of young.querySelectorAll("details")) d.open = open.has(d.id);

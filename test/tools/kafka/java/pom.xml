@@ -12,7 +12,7 @@
       <artifactId>kafka-tools</artifactId>
       <version>4.4.0</version>
       <exclusions>
-        <!-- A web server and what it needs, for a tool that is not run. -->
+        <!-- Excluded because it pulls in a web server, for a tool that the tests do not run. -->
         <exclusion>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-runtime</artifactId>
