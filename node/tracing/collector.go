@@ -47,7 +47,6 @@ func (e *otelEnvReader) resolveCollectorConfig(configuredEndpoint string) (c col
 	return c, false
 }
 
-// hasCollector reports whether a collector is configured.
 func (e *otelEnvReader) hasCollector(configuredEndpoint string) bool {
 	_, ok := e.resolveCollectorConfig(configuredEndpoint)
 	return ok

@@ -26,7 +26,7 @@ import (
 	coltrace "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc"
-	_ "google.golang.org/grpc/encoding/gzip" // as collectors have it
+	_ "google.golang.org/grpc/encoding/gzip" // lets the fake collector accept gzip requests
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
 	"google.golang.org/protobuf/proto"
@@ -216,7 +216,8 @@ func hasServiceName(want string) func(exportRequest) bool {
 var envVarTestCases = map[string]struct {
 	base map[string]string
 	more map[string]string
-	ok   func(exportRequest) bool // checks the first request; nil if nothing may be exported
+	// Checks the first export request; nil if the test expects no export.
+	ok func(exportRequest) bool
 }{
 	"ENDPOINT":                       {grpcEnv, nil, wasReceivedVia("grpc")},
 	"ENDPOINT of all signals":        {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{http}/all/"}, wasReceivedVia("/all/v1/traces")},

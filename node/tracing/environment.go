@@ -65,7 +65,8 @@ func (e *otelEnvReader) readChoice(choices []string, names ...string) string {
 	return v
 }
 
-// readInt reads an integer variable in the range lo to hi. The default is fallback.
+// readInt reads an integer environment variable that must be between lo and hi. It returns fallback
+// if the variable is unset or invalid.
 func (e *otelEnvReader) readInt(lo, hi, fallback int, names ...string) int {
 	v, ok := readEnv(e, func(s string) (int, error) {
 		n, err := strconv.Atoi(s)

@@ -30,8 +30,8 @@ type exporter struct {
 const instrumentationScope = "github.com/multiraftd/multiraftd"
 
 const (
-	// exportInterval is the default batching delay. It is short, because users look for a trace
-	// right after the append.
+	// exportInterval is how long spans are batched before export, by default. It is short, because
+	// users look up a trace right after they append the traced records.
 	exportInterval = 500 * time.Millisecond
 	// exportQueueSpansMax caps OTEL_BSP_MAX_QUEUE_SIZE, because the SDK allocates the whole queue
 	// up front.
@@ -101,8 +101,9 @@ func (e *otelEnvReader) reportInvalidVars() {
 	}
 }
 
-// LogErrors sends export errors and problems with OTEL_* variables to l. An error is logged as a
-// warning, and immediate repeats at debug level. The setting applies to the whole process.
+// LogErrors makes OpenTelemetry log export errors and problems with OTEL_* variables to l. An error
+// is logged as a warning, or at debug level if it repeats the previous error. The setting applies
+// to the whole process.
 func LogErrors(l *slog.Logger) {
 	otel.SetLogger(logr.FromSlogHandler(sdkLogFilter{l.Handler()}))
 	var last atomic.Pointer[string]
@@ -116,8 +117,8 @@ func LogErrors(l *slog.Logger) {
 }
 
 // sdkLogFilter is the log handler for the OpenTelemetry SDK's own messages. It drops messages about
-// invalid URLs and durations, which this package already reports. It also removes the invalid value
-// from each message, because an OTLP header may contain a secret.
+// invalid URLs and durations, which this package already reports. From the other messages it
+// removes the offending configuration value, because that may be an OTLP header with a secret.
 type sdkLogFilter struct{ slog.Handler }
 
 // Handle implements slog.Handler.

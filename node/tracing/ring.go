@@ -9,11 +9,13 @@ import (
 const (
 	// ringSpansMax is the default capacity of the ring, about 10 MiB.
 	ringSpansMax = 16_384
-	// traceSpansMax bounds the spans kept for one trace, so that it cannot evict all others.
+	// traceSpansMax limits the spans kept for one trace, so that one trace cannot evict all other
+	// traces.
 	traceSpansMax = 1024
 )
 
-// Ring keeps the most recent sampled traces. When it is full, it evicts the oldest trace whole.
+// Ring keeps the most recent sampled traces. When it is full, it evicts all spans of the oldest
+// trace.
 type Ring struct {
 	spansMax int
 

@@ -10,8 +10,8 @@ import (
 const RatioDefault = 0.01
 
 // Ratio returns the sampling ratio for appends that have no trace context. setting is the value of
-// --trace-ratio. If it is empty, OTEL_TRACES_SAMPLER is used. All samplers are treated as
-// parent-based.
+// --trace-ratio. If setting is empty, the ratio comes from OTEL_TRACES_SAMPLER. Every sampler is
+// treated as parent-based: a request that has a trace context keeps its own sampling decision.
 //
 // If neither is set, the ratio is RatioDefault when a collector is configured (by endpoint or by
 // the environment), and 0 otherwise.

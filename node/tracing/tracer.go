@@ -19,7 +19,8 @@ import (
 // groups lose their leader together, an operator needs a few traces, not 10,000.
 const rareTracesPerSecondMax = 20
 
-// spansExemptFromRatio lists the spans that are sampled regardless of the ratio.
+// spansExemptFromRatio lists the spans of rare operations. They are sampled regardless of the
+// sampling ratio, up to a rate limit.
 var spansExemptFromRatio = map[string]bool{
 	trace.SpanElection: true, trace.SpanMembership: true, trace.SpanMove: true, trace.SpanSnapshot: true, trace.SpanTransfer: true,
 }
@@ -32,8 +33,8 @@ type Config struct {
 	Node uint64
 	// Ratio is the sampling ratio, from 0 to 1, for appends that have no trace context.
 	Ratio float64
-	// Headers makes the node look for trace contexts in record headers even if Ratio is 0 and
-	// nothing is exported.
+	// Headers makes the node look for trace contexts in record headers even if Ratio is 0 and no
+	// exporter is configured.
 	Headers bool
 	// Endpoint is the OTLP collector: a URL, or host:port for plaintext. The default comes from
 	// OTEL_EXPORTER_OTLP_TRACES_ENDPOINT or OTEL_EXPORTER_OTLP_ENDPOINT. Without an endpoint,
@@ -47,7 +48,8 @@ type Config struct {
 	RingSpansMax int
 }
 
-// Tracer implements the tracer interfaces of the other packages. It is safe for concurrent use.
+// Tracer samples, stores and exports spans. It implements the Tracer interface that each
+// instrumented package declares. It is safe for concurrent use.
 type Tracer struct {
 	sampleThreshold    uint64 // a trace is sampled if a random uint64 is below this value
 	sampleAll          bool
@@ -79,8 +81,8 @@ func New(ctx context.Context, c Config) (*Tracer, error) {
 	return t, err
 }
 
-// Start starts a child span of parent. Without a valid parent it starts a new trace, or returns nil
-// if the trace is not sampled.
+// Start starts a child span of parent. If parent is not valid, Start begins a new trace, or returns
+// nil if the sampler does not select that trace.
 func (t *Tracer) Start(name string, parent trace.Context) *trace.Span {
 	at := trace.Context{TraceID: parent.TraceID}
 	if !parent.Valid() {
@@ -111,8 +113,9 @@ func (t *Tracer) shouldSample(name string) bool {
 	}
 }
 
-// sampleRareOperation reports whether a rare operation may be traced within rareTracesPerSecondMax.
-// A race at the start of a second may admit one extra trace.
+// sampleRareOperation reports whether to trace a rare operation, such as an election. It admits
+// rareTracesPerSecondMax operations per second; now is in Unix seconds. A race at the start of a
+// second may admit one extra trace.
 func (t *Tracer) sampleRareOperation(now int64) bool {
 	if last := t.rareOpsWindowStart.Load(); last != now && t.rareOpsWindowStart.CompareAndSwap(last, now) {
 		t.rareOpsInWindow.Store(0)

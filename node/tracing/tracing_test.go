@@ -100,7 +100,7 @@ func TestRingEvictsOldestWholeTrace(t *testing.T) {
 	if tr.recentTraces.spanCount != 9 || len(tr.recentTraces.traces) != 3 {
 		t.Errorf("%d spans of %d traces", tr.recentTraces.spanCount, len(tr.recentTraces.traces))
 	}
-	for range 2 * traceSpansMax { // a trace that is larger than the ring evicts itself
+	for range 2 * traceSpansMax { // a trace with more spans than the ring holds is itself evicted
 		tr.Start(trace.SpanVote, testParentSpanContext).End()
 	}
 	if tr.recentTraces.spanCount > 10 {

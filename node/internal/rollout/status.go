@@ -18,8 +18,8 @@ type Cluster struct {
 	Groups []raftcore.GroupID // Raft groups that have a replica on Self
 	// Alive lists the nodes that are in contact with Self, and includes Self.
 	Alive []raftcore.NodeID
-	// IsGone reports whether a node is about to stop, or has been silent for so long that it is not
-	// merely stalled.
+	// IsGone reports whether a node is about to stop, or has been silent for longer than a
+	// temporary stall could explain.
 	IsGone func(raftcore.NodeID) bool
 	// Status queries the node that the request names. It must apply its own timeout.
 	Status func(context.Context, *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error)
@@ -32,8 +32,8 @@ type statuses struct {
 	heard map[raftcore.NodeID]bool
 	// running holds the replicas that have opened and have not failed.
 	running map[replicaKey]*multiraftv1.ReplicaStatus
-	// leaders holds the leader with the highest term, because a deposed leader may not have stepped
-	// down yet.
+	// leaders holds the status of each Raft group's leader. If several replicas claim to lead, it
+	// holds the one with the highest term, because a deposed leader may not have stepped down yet.
 	leaders map[raftcore.GroupID]*multiraftv1.ReplicaStatus
 }
 
@@ -42,7 +42,7 @@ type replicaKey struct {
 	node  raftcore.NodeID
 }
 
-// queryStatuses asks every live node for its replicas of groups.
+// queryStatuses asks every live node for the status of its replicas in the given Raft groups.
 func (c *Cluster) queryStatuses(ctx context.Context, groups []raftcore.GroupID) *statuses {
 	responses := make([]*multiraftv1.NodeStatusResponse, len(c.Alive))
 	var wg sync.WaitGroup
@@ -71,8 +71,8 @@ func (c *Cluster) queryNode(ctx context.Context, n raftcore.NodeID, groups []raf
 			req.GroupIds = append(req.GroupIds, uint64(g))
 		}
 		resp, err := c.Status(ctx, req)
-		// The cause of a failure does not change the result. Another node may have taken over the
-		// address, so check the node ID too.
+		// Treat every error as no response. Also check the node ID, because another node may have
+		// taken over n's address.
 		if err != nil || resp.GetNodeId() != uint64(n) {
 			return nil
 		}

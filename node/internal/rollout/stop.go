@@ -12,17 +12,21 @@ import (
 
 var errLocalStatusUnknown = errors.New("cannot read the status of this node's replicas")
 
-// Stop checks repeatedly whether a node can stop. The zero value is ready to use.
+// Stop checks whether the local node can stop without costing a Raft group its quorum. Call Check
+// repeatedly on the same Stop. The zero value is ready to use.
 type Stop struct {
-	// previousCommits holds each Raft group's commit index at the previous check. A voter counts as
-	// in sync only if its log has reached that index. The leader's lag report alone is too coarse:
-	// it can omit a follower that needs a snapshot. The current commit index would be too strict,
-	// because some follower always trails it under load.
+	// previousCommits holds each Raft group's commit index at the previous call to Check. A voter
+	// counts as in sync only if its log has reached that index.
+	//
+	// The leader's list of lagging followers is not enough, because it can omit a follower that
+	// needs a snapshot. Requiring the current commit index would be too strict, because under load
+	// some follower always trails it.
 	previousCommits map[raftcore.GroupID]uint64
 }
 
-// Check returns an error if stopping the local node now would cost a Raft group its quorum, and
-// the group would keep it once its other voters are back and in sync.
+// Check returns an error if the local node should wait before it stops. That is the case if a Raft
+// group would lose its quorum now, but would keep it after its other voters have returned and
+// caught up.
 func (p *Stop) Check(ctx context.Context, c *Cluster) error {
 	s := c.queryStatuses(ctx, c.Groups)
 	if !s.responded[c.Self] {
@@ -43,15 +47,16 @@ func (p *Stop) Check(ctx context.Context, c *Cluster) error {
 	return nil
 }
 
-// isNeededForQuorum reports whether g needs the local node because too few other voters have
-// reached the index target.
+// isNeededForQuorum reports whether Raft group g needs the local node for its quorum, because too
+// few other voters have caught up to the log index target.
 func (c *Cluster) isNeededForQuorum(s *statuses, g raftcore.GroupID, target uint64) bool {
 	local := s.running[replicaKey{g, c.Self}]
 	voters := local.GetVoters()
 	if leader := s.leaders[g]; leader != nil {
 		voters = leader.GetVoters()
 	}
-	// A group with one or two voters loses its quorum whenever a voter stops.
+	// A Raft group with one or two voters loses its quorum whenever a voter stops, so waiting would
+	// not help it.
 	quorum := quorumSize(voters)
 	if local == nil || !slices.Contains(voters, uint64(c.Self)) || quorum == len(voters) {
 		return false
@@ -67,7 +72,7 @@ func (c *Cluster) isNeededForQuorum(s *statuses, g raftcore.GroupID, target uint
 			inSync++
 		}
 	}
-	// If too few voters stay even with this node, as when the whole cluster stops, waiting cannot
-	// preserve the quorum.
+	// Report true only if waiting can help, that is, if this node and the voters that are not gone
+	// form a quorum. They do not when the whole cluster is stopping, for example.
 	return inSync < quorum && staying+1 >= quorum
 }

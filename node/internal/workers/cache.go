@@ -8,9 +8,9 @@ import (
 // GoroutineCache is an actor dispatcher that reuses idle goroutines, with no limit on concurrency.
 // It runs all actors except partition replicas.
 //
-// protoactor's default dispatcher starts a new goroutine whenever an actor has work. Each new
-// goroutine must grow its stack, which costs a third of the time that a replica needs for one
-// record.
+// Reuse avoids stack growth. protoactor's default dispatcher starts a new goroutine whenever an
+// actor has work. Growing that goroutine's stack takes a third of the time that a replica spends on
+// one record.
 type GoroutineCache struct {
 	mu             sync.Mutex
 	idleGoroutines []chan func() // one channel of capacity 1 per idle goroutine
@@ -76,12 +76,13 @@ func (h *GoroutineCache) Close() {
 	h.idleGoroutines = nil
 }
 
-// YieldingDispatcher is the dispatcher for the log writer. It yields the CPU before each run, so
-// that entries are sent to followers before the local fsync starts.
+// YieldingDispatcher is the dispatcher for the log writer, the actor that writes the Raft logs to
+// disk. It yields the CPU before each run, so that entries are sent to followers before the local
+// fsync starts.
 //
-// Without the yield, the senders could be delayed, because Go takes a while to reclaim a CPU from a
-// blocking fsync. Sending should come first, because an entry takes longer to reach a follower's
-// disk than the local one.
+// Without the yield, the goroutines that send the entries could wait for a CPU, because Go takes a
+// while to reclaim one from a blocking fsync. Sending should come first, because an entry takes
+// longer to reach a follower's disk than the local one.
 type YieldingDispatcher struct{ *GoroutineCache }
 
 // Schedule implements actor.Dispatcher.

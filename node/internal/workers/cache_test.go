@@ -30,7 +30,7 @@ func TestCacheReusesGoroutines(t *testing.T) {
 			}
 		}
 		waiting := h.idleGoroutines[0]
-		// Reuses the two goroutines that became idle last.
+		// The cache must reuse the two goroutines that became idle most recently.
 		h.Schedule(func() { h.Schedule(func() {}) })
 		synctest.Wait()
 		if len(h.idleGoroutines) != idleGoroutinesMax || h.idleGoroutines[0] != waiting {

@@ -10,9 +10,10 @@ import (
 // queues the rest. It holds goroutines only while there is work.
 //
 // The limit keeps replicas from starving the other actors. With protoactor's default of one
-// goroutine per actor, 10,000 busy replicas would fill Go's run queues on every tick. The log
-// writer, whose commit switches goroutines six times, would then manage only about six commits per
-// second. Raft groups would lose leaders faster than they elect them.
+// goroutine per actor, 10,000 busy replicas would fill Go's run queues on every tick. Each disk
+// write of the Raft logs takes six goroutine switches, and each switch would wait in those queues.
+// The node would manage only about six writes per second, and Raft groups would lose leaders faster
+// than they elect them.
 type Pool struct {
 	goroutineCache *GoroutineCache
 	workerLimit    int           // exceeded only when all workers are stalled
@@ -33,9 +34,9 @@ const (
 	workersPerCPU       = 4
 	stallTimeoutDefault = 20 * time.Millisecond // a fifth of a Raft tick
 	workersMax          = 1000                  // well below Go's limit of 10,000 threads
-	// timeSliceNanos is how long a worker runs before it yields the CPU. Go would preempt it only
-	// after 10 ms. A much shorter time slice would make the log writer commit too often, in small
-	// batches.
+	// timeSliceNanos is how long a worker runs before it yields the CPU. The Go runtime would
+	// preempt it only after 10 ms. With a much shorter time slice, the goroutine that writes the
+	// Raft logs to disk would run too often and write small batches.
 	timeSliceNanos = 1e6
 )
 
@@ -73,7 +74,8 @@ func (c *Pool) startWorker(f func()) {
 	c.goroutineCache.Schedule(func() { c.runWorker(f, stallCount) })
 }
 
-// runWorker runs f and then queued functions. stallCount is c.stallCount at the time f was dequeued.
+// runWorker runs f, and then runs queued functions until the worker retires. stallCount is the
+// value that c.stallCount had when f was dequeued.
 func (c *Pool) runWorker(f func(), stallCount uint64) {
 	for began := time.Since(processStart); f != nil; f, stallCount = c.dequeueOrRetireWorker(stallCount) {
 		f()
@@ -87,9 +89,10 @@ func (c *Pool) runWorker(f func(), stallCount uint64) {
 // dequeueOrRetireWorker returns the next queued function. If the queue is empty, it removes the
 // calling worker from the pool and returns nil.
 //
-// A worker that was replaced during a stall retires too. A node that gets too little CPU time looks
-// stalled again and again, and its queue is never empty. It would otherwise collect hundreds of
-// workers, which starve the log writer.
+// It also removes the worker if the pool is over its limit and a stall added a worker since this
+// worker's last dequeue. Waiting for an empty queue is not enough: on a node that gets too little
+// CPU time, the pool stalls repeatedly and its queue never empties. The pool would grow to hundreds
+// of workers, which would starve the actor that writes the Raft logs.
 func (c *Pool) dequeueOrRetireWorker(stallCountAtLastDequeue uint64) (f func(), stallCount uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,9 +120,9 @@ func (c *Pool) dequeue() func() {
 	return f
 }
 
-// addWorkerIfStalled runs while the queue is not empty, and adds a worker whenever the queue has
-// not moved for stallTimeout. Otherwise, if all workers blocked on a slow disk, the queued replicas
-// would miss their heartbeats.
+// addWorkerIfStalled adds a worker whenever no function has left the queue for stallTimeout. It
+// returns when the queue is empty. Without extra workers, a slow disk could block all workers, and
+// the replicas in the queue would miss their heartbeats.
 func (c *Pool) addWorkerIfStalled() {
 	t := time.NewTicker(c.stallTimeout)
 	defer t.Stop()

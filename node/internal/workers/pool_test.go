@@ -105,6 +105,7 @@ func TestPoolShrinksAfterStallWhileBusy(t *testing.T) {
 		if n := activeWorkers(); n != 0 {
 			t.Errorf("%d workers without work", n)
 		}
-		<-time.After(2 * c.stallTimeout) // fake time, in which addWorkerIfStalled ends
+		// Advance the fake clock, so that addWorkerIfStalled returns.
+		<-time.After(2 * c.stallTimeout)
 	})
 }
