@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// PerByte is the usual limit on the bytes that a decoder may allocate per byte of input. It is this
-// high because an empty protobuf message takes two bytes encoded and about a hundred decoded.
+// PerByte is the usual limit on the bytes that a decoder may allocate per byte of input. The limit
+// is high because an empty protobuf message takes 2 bytes when encoded, but about 100 bytes when
+// decoded.
 const PerByte = 256
 
 // baseAllocAllowanceBytes is the number of bytes that a decoder may allocate regardless of the

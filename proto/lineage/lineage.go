@@ -2,33 +2,35 @@ package lineage
 
 import "bytes"
 
-// IDBytes is the length of a start ID, and EarlierMax limits the length of Start.Earlier.
+// IDBytes is the length of Start.ID, the random ID of one node startup. EarlierMax limits the
+// length of Start.Earlier.
 const (
 	IDBytes    = 16
-	EarlierMax = 64 // number of earlier starts that a node remembers
+	EarlierMax = 64 // number of earlier start IDs that a node remembers
 )
 
-// Start identifies one startup of a node on its data directory (store), and carries the IDs of
+// Start identifies one startup of a node on its data directory. It also lists the IDs of the
 // earlier startups.
 type Start struct {
-	Number uint64 // counts from 1; 0 means never started
-	ID     []byte // random; empty if unknown
-	// Earlier holds the known IDs of starts Number-1, Number-2 and so on, at most EarlierMax.
+	Number uint64 // 1 for the node's first startup; 0 means never started
+	ID     []byte // random ID of this startup; empty if unknown
+	// Earlier holds the known IDs of the previous startups, newest first: Number-1, Number-2 and so
+	// on. It has at most EarlierMax elements.
 	Earlier [][]byte
 }
 
-// Next returns the start that follows s, with the given random ID.
+// Next returns the startup that follows s, with the given random ID.
 func (s Start) Next(id []byte) Start {
 	next := Start{Number: s.Number + 1, ID: id}
-	if len(s.ID) > 0 { // if s has no ID, the new history starts empty
+	if len(s.ID) > 0 { // without s's ID, the IDs of earlier startups cannot be listed either
 		next.Earlier = append([][]byte{s.ID}, s.Earlier[:min(len(s.Earlier), EarlierMax-1)]...)
 	}
 	return next
 }
 
-// ForkedFrom reports whether s and known are starts of two diverged copies of one store. That is
-// the case if s or its history has a different ID for start number known.Number. It returns false
-// if either ID is unavailable.
+// ForkedFrom reports whether s and known come from two copies of one data directory that have
+// diverged. That is the case if s, or an earlier startup that s lists, has the same number as known
+// but a different ID. It returns false if either ID is unavailable.
 func (s Start) ForkedFrom(known Start) bool {
 	if len(known.ID) == 0 || s.Number < known.Number {
 		return false
@@ -42,12 +44,12 @@ func (s Start) ForkedFrom(known Start) bool {
 	return len(id) > 0 && !bytes.Equal(id, known.ID)
 }
 
-// Follows reports whether s is the same start as known, or a later start of the same store. It also
-// returns true if the check is impossible, because known has no ID or is more than EarlierMax
-// starts older.
+// Follows reports whether s is the same startup as known, or a later startup on the same data
+// directory. It also returns true if the check is impossible, because known has no ID or is more
+// than EarlierMax startups older.
 //
-// Otherwise a later Start without a history fails the check. Use Follows only for a node that must
-// have a history, such as one that reported known.ID itself.
+// Apart from those cases, a later s that lists no earlier IDs fails the check. Use Follows only for
+// a node that is certain to record start IDs, such as a node that reported known.ID itself.
 func (s Start) Follows(known Start) bool {
 	if len(known.ID) == 0 || s.Number > known.Number+EarlierMax {
 		return true

@@ -9,8 +9,7 @@ import (
 
 func testStartID(b byte) []byte { return bytes.Repeat([]byte{b}, IDBytes) }
 
-// newStartWithHistory returns the latest Start of a store that was started once with each of the
-// IDs.
+// newStartWithHistory simulates one node startup for each of ids, and returns the last Start.
 func newStartWithHistory(ids ...byte) (s Start) {
 	for _, b := range ids {
 		s = s.Next(testStartID(b))
@@ -43,7 +42,7 @@ func TestStartDetectsCopiedStore(t *testing.T) {
 }
 
 func TestStartHistoryIsBounded(t *testing.T) {
-	s := Start{Number: 7} // a store from a build without start IDs has no history
+	s := Start{Number: 7} // a data directory from an older build has a start number but no IDs
 	for b := range byte(2*EarlierMax + 1) {
 		if s = s.Next(testStartID(b)); len(s.Earlier) != min(int(b), EarlierMax) || !s.Valid() {
 			t.Fatalf("start %d: %d earlier ones", s.Number, len(s.Earlier))
@@ -61,8 +60,8 @@ func TestStartHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// TestRandomStoreCopiesAreDetected generates two stores whose start histories share a random
-// prefix.
+// TestRandomStoreCopiesAreDetected simulates two copies of a data directory. They share a random
+// number of startups, and are then started independently.
 func TestRandomStoreCopiesAreDetected(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		common := newStartWithHistory(rapid.SliceOfN(rapid.ByteRange(0, 99), 1, 80).Draw(t, "common")...)

@@ -115,9 +115,9 @@ func (i *Info) HasGaps() bool { return int64(i.Count) <= int64(i.LastOffsetDelta
 //   - The only attributes set are the codec and the timestamp type.
 func ParseHeader(b []byte) (Info, error) { return parseHeader(b, false) }
 
-// ParseStoredHeader is like ParseHeader, but also accepts a batch from which compaction has removed
-// records, which has fewer records than offsets, and the batches of transactions. Use it for
-// batches read from a partition.
+// ParseStoredHeader is like ParseHeader, but for batches read from a partition. It also accepts
+// transactional batches, transaction markers, and compacted batches, which have fewer records than
+// offsets.
 func ParseStoredHeader(b []byte) (Info, error) { return parseHeader(b, true) }
 
 func parseHeader(b []byte, isStored bool) (Info, error) {
@@ -190,7 +190,8 @@ func (i *Info) checkCountAndProducer(size int, allowGaps bool) error {
 // on error.
 func Check(b []byte) (Info, error) { return check(b, false) }
 
-// CheckStored is like Check, but accepts the same batches as ParseStoredHeader.
+// CheckStored is like Check, but for batches read from a partition. Like ParseStoredHeader, it also
+// accepts compacted batches, transactional batches and transaction markers.
 func CheckStored(b []byte) (Info, error) { return check(b, true) }
 
 func check(b []byte, isStored bool) (Info, error) {

@@ -131,7 +131,8 @@ const lz4BlockBytes = lz4.Block256Kb
 // lz4FastLevel is the level at which Kafka uses the fast LZ4 compressor.
 const lz4FastLevel = 9
 
-// These pools hold reusableCompressors. gzipWriters is indexed by level, with the default at 0.
+// These pools hold reusableCompressor values. gzipWriters has one pool per compression level;
+// index 0 is for the default level.
 var (
 	gzipWriters                    [gzip.BestCompression + 1]sync.Pool
 	lz4FastWriters, lz4HighWriters sync.Pool
@@ -147,8 +148,8 @@ func compressGzip(out *bytes.Buffer, level int, records []byte) error {
 func compressLZ4(out *bytes.Buffer, level int, records []byte) error {
 	writers, mode := &lz4FastWriters, lz4.Fast
 	if level != 0 && level != lz4FastLevel {
-		// The library's lowest level already tries 512 matches per position. Its higher levels
-		// gain little, and can be very slow on repetitive data.
+		// Use the library's lowest high-compression level, which already tries 512 matches per
+		// position. Its higher levels gain little, and can be very slow on repetitive data.
 		writers, mode = &lz4HighWriters, lz4.Level1
 	}
 	return compressStream(out, writers, records, func() (reusableCompressor, error) {
@@ -178,7 +179,8 @@ func compressStream(out *bytes.Buffer, writers *sync.Pool, records []byte, newWr
 // but smaller than the default of 8 MiB, which would be allocated once per CPU.
 const zstdEncodeWindowBytes = 1 << 20
 
-// The library's best mode is not used, because its tables take more than 30 MiB per CPU.
+// The zstd encoders, one per compression mode. The library's SpeedBestCompression mode is not used,
+// because its tables take more than 30 MiB per CPU.
 var (
 	zstdFastestEncoder = lazyZstdEncoder(zstd.SpeedFastest)
 	zstdDefaultEncoder = lazyZstdEncoder(zstd.SpeedDefault)
@@ -198,7 +200,8 @@ func zstdEncoderFor(level int) (*zstd.Encoder, error) {
 func lazyZstdEncoder(mode zstd.EncoderLevel) func() (*zstd.Encoder, error) {
 	return sync.OnceValues(func() (*zstd.Encoder, error) {
 		return zstd.NewWriter(nil, zstd.WithEncoderLevel(mode), zstd.WithWindowSize(zstdEncodeWindowBytes),
-			// Without this option, the fastest level does not compress batches of short records.
+			// Without this option, the fastest zstd level leaves batches of short records
+			// uncompressed.
 			zstd.WithAllLitEntropyCompression(true),
 			zstd.WithEncoderCRC(false)) // the batch has its own checksum
 	})

@@ -13,12 +13,15 @@ type Limits struct {
 }
 
 // Validate checks the header, size and checksum of b, and every record. Any client can decode a
-// batch that passes. The returned MaxTimestamp is computed from the records, not taken from the
-// header, unless the batch has the timestamp type LogAppendTime. Validate allocates only on error.
+// batch that passes. Validate allocates only on error.
+//
+// It computes the returned MaxTimestamp from the records. Only for the timestamp type LogAppendTime
+// does it use the value in the header.
 func Validate(b []byte, lim Limits) (Info, error) { return validate(b, lim, false) }
 
-// ValidateStored is like Validate, but accepts the same batches as ParseStoredHeader. The last
-// offset of the batch must have a record.
+// ValidateStored is like Validate, but for batches read from a partition. Like ParseStoredHeader,
+// it also accepts compacted batches, transactional batches and transaction markers. The last offset
+// of the batch must have a record.
 func ValidateStored(b []byte, lim Limits) (Info, error) { return validate(b, lim, true) }
 
 func validate(b []byte, lim Limits, isStored bool) (Info, error) {
@@ -52,8 +55,9 @@ func validate(b []byte, lim Limits, isStored bool) (Info, error) {
 	return info, r.checkNoTrailingBytes()
 }
 
-// Decode checks b like Validate, without limits, and returns its records. Their offsets may have
-// gaps. Keys and values alias b. Memory used is bounded by a small multiple of len(b).
+// Decode checks b like Validate, but without size limits, and returns its records. The records'
+// offsets may have gaps, as in a compacted batch. Keys and values alias b. Decode allocates at most
+// a small multiple of len(b).
 func Decode(b []byte) ([]Record, error) {
 	info, err := checkBatchRejectCompressed(b, true)
 	if err != nil {
@@ -211,8 +215,8 @@ func newRecordReader(b []byte, info *Info) recordReader {
 }
 
 // checkRecord verifies that the fields of record i exactly fill its declared length. It also
-// verifies that the offset deltas ascend and leave room for the remaining records. The caller must
-// have read or skipped the record's headers.
+// verifies that the record's offset delta is above the previous one, and leaves enough offsets for
+// the batch's remaining records. The caller must have read or skipped the record's headers.
 func (r *recordReader) checkRecord(rec *partlyDecodedRecord, i int) error {
 	if r.failed || rec.bodyReader.failed || len(rec.bodyReader.remainingBytes) != 0 {
 		return malformedError("records", "the size of record %d does not match its length field", i)

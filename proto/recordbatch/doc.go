@@ -19,10 +19,10 @@
 //
 // There are three levels of decoding:
 //
-//   - ParseHeader reads the 61-byte header and does not allocate. It is used when an entry is
+//   - ParseHeader reads the 61-byte header and does not allocate. It is used when a Raft entry is
 //     applied.
-//   - Validate also checks the checksum and every record. It is used by the node that admits a
-//     batch.
+//   - Validate also checks the checksum and every record. It is used by the node that receives a
+//     batch from a client.
 //   - Decode returns the records.
 //
 // Validate and Decode reject a compressed batch with ErrCompressed, while ParseHeader accepts it.
@@ -34,12 +34,12 @@
 // one. Readers use ParseStoredHeader and CheckStored, and take the end of a batch from
 // Info.EndOffset.
 //
-// The same functions reject the batches of transactions. Info.Transactional identifies them, and
-// Info.Control identifies the marker that ends a transaction (NewMarker).
+// ParseHeader, Check and Validate also reject transactional batches. Info.Transactional identifies
+// such a batch, and Info.Control identifies the marker that ends a transaction (NewMarker).
 //
 // In a batch of the timestamp type LogAppendTime, the header's max timestamp is the timestamp of
 // every record. Decode and Times take that into account. ToCreateTime converts such a batch for
-// readers that do not.
+// readers that do not support this timestamp type.
 //
 // The encoding is written by hand because kmsg (franz-go) expects records that are already encoded
 // and record lengths that the caller has computed. The tests check the two implementations against

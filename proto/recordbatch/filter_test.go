@@ -28,7 +28,7 @@ func keyedBatch(t testing.TB) []byte {
 	return b
 }
 
-// keepByMask keeps a record if mask has the bit of its offset modulo 8.
+// keepByMask returns a filter that keeps a record if bit (offset % 8) of mask is set.
 func keepByMask(mask uint8) func(KeyedRecord) bool {
 	return func(r KeyedRecord) bool { return mask>>(uint64(r.Offset)%8)&1 == 1 }
 }
@@ -48,7 +48,8 @@ func TestFilterKeepsEverySubset(t *testing.T) {
 	}
 }
 
-// checkFilter checks that Filter keeps exactly the selected records of the valid batch b.
+// checkFilter checks that Filter keeps exactly those records of the valid batch b that mask
+// selects.
 func checkFilter(t *testing.T, b []byte, mask uint8) {
 	original := slices.Clone(b)
 	all, err := Decode(b)
@@ -87,7 +88,7 @@ func TestBatchWithGapsIsOnlyValidAsStored(t *testing.T) {
 			t.Errorf("%v: %+v, %v", codec, info, err)
 		}
 	}
-	// The records have the offset deltas 1 and 3.
+	// The last record has offset delta 3, so a header with any other last offset delta is invalid.
 	for _, lastDelta := range []int32{-1, 0, 2, 4, math.MaxInt32} {
 		binary.BigEndian.PutUint32(b[lastOffsetDeltaAt:], uint32(lastDelta))
 		updateChecksum(b)

@@ -14,12 +14,13 @@ import (
 	"github.com/multiraftd/multiraftd/proto/decodetest"
 )
 
-// allocBytesPerInputByte is how many bytes decoding may allocate per input byte. It is this high
-// because a record header takes two bytes encoded and forty decoded.
+// allocBytesPerInputByte is how many bytes decoding may allocate per input byte. The limit is high
+// because a record header can take 2 bytes when encoded, but takes 40 bytes when decoded.
 const allocBytesPerInputByte = 64
 
-// FuzzDecode checks that no input panics and that Validate, Decode and ParseHeader agree. A valid
-// batch must re-encode to the same records and producer, within EncodedBytesMax.
+// FuzzDecode checks that no input panics and that Validate, Decode and ParseHeader agree. Encoding
+// the records of a valid batch again must preserve the records and the producer, and must stay
+// within the size that EncodedBytesMax predicts.
 //
 // If fixHeader is true, the input first gets a correct length and checksum, which random mutation
 // would never produce.

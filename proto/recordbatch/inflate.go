@@ -96,8 +96,8 @@ var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
 // zstdBlockBytesMax is the maximum size of a block in a zstd frame (RFC 8878, 3.1.1.2.4).
 const zstdBlockBytesMax = 128 << 10
 
-// zstdBuffers pools the decoder's output buffers. Each is one zstd block larger than
-// InflatedBytesMax, because the decoder stops before a block that could overflow the buffer.
+// zstdBuffers pools the decoder's output buffers. The decoder stops before any block that could
+// overflow its buffer, so each buffer holds InflatedBytesMax plus one zstd block.
 var zstdBuffers = sync.Pool{New: func() any { return new([InflatedBytesMax + zstdBlockBytesMax]byte) }}
 
 func decompressZstd(out *bytes.Buffer, b []byte) error {

@@ -72,7 +72,8 @@ func TestInflateRestoresOriginalBatch(t *testing.T) {
 	}
 }
 
-// A batch that uses the S2 extensions of Snappy is invalid as a new batch, but stays readable.
+// S2 is an extension of Snappy that most Kafka consumers cannot decompress. InflateStrict must
+// reject a batch that uses it, but Inflate must still read the batch.
 func TestInflateStrictRejectsS2(t *testing.T) {
 	b := mustEncode(t, None, Record{Value: bytes.Repeat([]byte("v"), 1000)})
 	block := s2.Encode(nil, b[HeaderBytes:])

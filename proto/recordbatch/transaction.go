@@ -3,7 +3,8 @@ package recordbatch
 import "encoding/binary"
 
 // SetTransactional sets or clears the transactional flag of b in place, and updates the checksum. b
-// must have passed CheckStored, must not be a marker, and needs a producer ID to be transactional.
+// must have passed CheckStored, and must not be a commit or abort marker. To be made transactional,
+// b must have a producer ID.
 func SetTransactional(b []byte, transactional bool) {
 	if b[attributesAt+1] &^= transactionalFlag; transactional {
 		b[attributesAt+1] |= transactionalFlag
@@ -11,8 +12,8 @@ func SetTransactional(b []byte, transactional bool) {
 	setCodecAndChecksum(b, Codec(b[attributesAt+1]&compressionMask))
 }
 
-// NewMarker returns the control batch that commits or aborts a producer's transaction. It has one
-// record, and the base offset and leader epoch of a batch from Encode.
+// NewMarker returns the control batch that commits or aborts a producer's transaction. The batch
+// has one record. Its base offset and leader epoch have the same initial values as Encode sets.
 func NewMarker(producerID int64, epoch int16, commit bool, millis int64) []byte {
 	// The key is a 16-bit version and a 16-bit type. The value is a 16-bit version and the 32-bit
 	// epoch of the coordinator, which clients ignore.

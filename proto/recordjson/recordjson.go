@@ -34,7 +34,8 @@ type jsonHeader struct {
 // omitempty would drop a nil interface.
 var jsonNull *string
 
-// encodeField returns the values of the plain field and the base64 field for b. Only one is set.
+// encodeField returns two alternative JSON values for b, and sets only one. The first is for the
+// plain field, and is set if b is nil or valid UTF-8. The second is for the base64 field.
 func encodeField(b []byte) (any, string) {
 	switch {
 	case b == nil:

@@ -57,7 +57,7 @@ type Span struct {
 	ended bool
 }
 
-// New returns a started span. End passes it to sink.
+// New returns a started span. The span's End method passes the span to sink.
 func New(name string, spanContext Context, parent [8]byte, start time.Time, sink Sink) *Span {
 	return &Span{Name: name, Context: spanContext, Parent: parent, Began: start, sink: sink}
 }
