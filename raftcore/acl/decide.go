@@ -64,8 +64,8 @@ func (r *Rules) Somewhere(caller Caller, op Operation, kind Kind) Decision {
 	return Decision{}
 }
 
-// Overrides reports whether one deny ACL of the principal, or of AnyPrincipal, denies the principal
-// everything that the allow ACL grants.
+// Overrides reports whether a single deny ACL blocks everything that the ACL allow would grant to
+// principal. It considers the deny ACLs of principal and of AnyPrincipal.
 func (r *Rules) Overrides(principal string, allow Rule) (overridden bool) {
 	for _, p := range []string{principal, AnyPrincipal} {
 		r.rulesOf(p).forEachRuleMatching(allow.Resource, func(deny Rule) bool {

@@ -19,9 +19,9 @@ func (r HostRange) contains(host string) bool {
 	return err == nil && r.prefix.Contains(addr.Unmap().WithZone(""))
 }
 
-// StoredRange returns the range of a stored ACL whose host is marked as a range. It returns the
-// zero value unless host is a CIDR range. Applying a log entry depends on the result, so the set of
-// accepted hosts must never change.
+// StoredRange parses the host of a stored ACL that was created as a CIDR range. It returns the zero
+// value if host is not a CIDR range. The set of accepted hosts must never change, because all
+// builds must get the same result when they apply a Raft entry that holds an ACL.
 func StoredRange(host string) HostRange {
 	prefix, err := netip.ParsePrefix(host)
 	if err != nil {
@@ -31,8 +31,8 @@ func StoredRange(host string) HostRange {
 }
 
 // ParseHost parses the host of a new ACL: AnyHost, an IP address or a CIDR range. It returns the
-// canonical text, in which an IPv4-mapped IPv6 address is written as IPv4, and the range if the
-// host is one. It returns an error for a host that no client can have.
+// host in canonical form, which writes an IPv4-mapped IPv6 address as IPv4. For a CIDR range it
+// also returns the parsed range. It returns an error if no client could connect from host.
 func ParseHost(host string) (canonical string, r HostRange, err error) {
 	switch {
 	case host == AnyHost:
@@ -80,15 +80,18 @@ func isMulticastRange(p netip.Prefix) bool {
 	return p.Addr().IsMulticast() && (p.Bits() >= 8 || p.Addr().Is4() && p.Bits() >= 4)
 }
 
-// canBeClient reports whether addr can be the source address of a TCP connection.
+// canBeClient reports whether addr can be the source address of a TCP connection. Unspecified,
+// multicast and broadcast addresses cannot.
 func canBeClient(addr netip.Addr) bool {
 	return !addr.WithZone("").IsUnspecified() && !addr.IsMulticast() && addr != netip.AddrFrom4([4]byte{255, 255, 255, 255})
 }
 
-// needsZone reports whether a node sees addr together with the interface that it arrived on.
+// needsZone reports whether addr is an IPv6 link-local address. A node sees such a client address
+// with a zone, which names the network interface, as in fe80::1%eth0.
 func needsZone(addr netip.Addr) bool { return addr.Is6() && addr.IsLinkLocalUnicast() }
 
-// ParseClientAddress returns an IP address in the form in which a node sees a client's address.
+// ParseClientAddress parses an IP address and returns it in the canonical form that a node uses for
+// client addresses. An IPv4-mapped IPv6 address becomes IPv4.
 func ParseClientAddress(host string) (string, error) {
 	addr, err := netip.ParseAddr(host)
 	if err != nil {

@@ -36,7 +36,9 @@ func TestParseHostRejectsUnmatchableHosts(t *testing.T) {
 	}
 }
 
-// FuzzParseHost checks that the canonical form is stable and is the form that a node loads.
+// FuzzParseHost checks that parsing the canonical form of a host gives the same result again. It
+// also checks that StoredRange, which a node uses to load a stored ACL, returns the same range as
+// ParseHost.
 func FuzzParseHost(f *testing.F) {
 	for _, tt := range canonicalHosts {
 		f.Add(tt[0])

@@ -17,8 +17,8 @@ var ClusterResource = Resource{Cluster, ClusterName}
 // String returns the command-line form, such as "topic:orders" or "cluster".
 func (r Resource) String() string { return Pattern{Resource: r}.String() }
 
-// Pattern selects the resources of an ACL: by exact name, by name prefix if Prefixed is set, or all
-// of a kind if the name is AnyName.
+// Pattern selects the resources that an ACL applies to. It matches an exact name, or a name prefix
+// if Prefixed is set. The name AnyName matches all resources of the given kind.
 type Pattern struct {
 	Resource
 	Prefixed bool
@@ -67,8 +67,9 @@ func compareBools(a, b bool) int {
 type Rule struct {
 	Principal string // User:NAME, or AnyPrincipal
 	Host      string // the client's IP address, a CIDR range, or AnyHost
-	// HostRange is the parsed Host if the ACL was created as a range. Otherwise Host is compared as
-	// text, so that a range that an earlier build stored, and never matched, grants nothing.
+	// HostRange is the parsed Host if the ACL was created as a CIDR range. If HostRange is not set,
+	// Host is compared as text. Earlier builds could store a CIDR range as text, where it matched
+	// no client, and such an ACL must not start to match after an upgrade.
 	HostRange HostRange
 	Operation Operation
 	Pattern
@@ -106,8 +107,8 @@ func (r Rule) matchesHost(host string) bool {
 	return r.Host == AnyHost || r.Host == host
 }
 
-// allows reports whether the ACL grants op, directly or by implication. It does not check the
-// principal or the pattern.
+// allows reports whether the ACL grants op, either directly or through an operation that implies op
+// (as Read implies Describe). It does not check the principal or the pattern.
 func (r Rule) allows(caller Caller, op Operation) bool {
 	if r.Deny {
 		return false

@@ -14,20 +14,23 @@ type recordFilter struct {
 	logStart, expiredEnd raftcore.Offset
 }
 
-// filteredBatch is what remains of a batch. Its Data is nil if no record survives.
+// filteredBatch is what remains of a batch after compaction has removed records. Its Data is nil if
+// no record remains.
 type filteredBatch struct {
 	partition.StoredBatch
 	plainBytes     int
-	firstTombstone raftcore.Offset // the first tombstone that is kept, or partition.NoTombstone
+	firstTombstone raftcore.Offset // offset of the first kept tombstone, or partition.NoTombstone
 	purgedEnd      raftcore.Offset // the offset after the last expired tombstone, or 0
 	removedRecords int
 }
 
-// hasRecords reports whether b is neither a transaction's marker nor aborted.
+// hasRecords reports whether b holds records that compaction may keep. Transaction markers and
+// aborted batches do not.
 func hasRecords(b *partition.StoredBatch) bool { return !b.Info.Control && !b.IsAborted }
 
-// apply returns the surviving records of b. A batch that loses no record is not encoded again. The
-// batch of a committed transaction becomes an ordinary batch, because its marker is removed.
+// apply returns b without the records that compaction removes. If b loses no record, it is not
+// re-encoded. A batch of a committed transaction becomes non-transactional, because compaction
+// removes the transaction's commit marker.
 func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 	if !hasRecords(b) {
 		return filteredBatch{}, nil
@@ -56,7 +59,8 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 	return out, batchError(b, err)
 }
 
-// keeps reports whether r survives, and records the decision in out.
+// keeps reports whether r survives compaction. It also updates the tombstone offsets and the count
+// of removed records in out.
 func (f *recordFilter) keeps(r recordbatch.KeyedRecord, out *filteredBatch) bool {
 	switch offset := raftcore.Offset(r.Offset); {
 	case offset < f.logStart, r.Key != nil && f.keys.supersedes(r.Key, offset):

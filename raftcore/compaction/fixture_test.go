@@ -16,8 +16,8 @@ const testGroup = 5
 
 var testPrefix = store.StateMachineKeyPrefix(testGroup, 1)
 
-// fixture is one replica of a partition: a Raft log and a state machine in an in-memory store. It
-// truncates the log as early as the state machine allows.
+// fixture is one replica of a partition: a Raft log and a state machine in an in-memory key-value
+// store. It truncates the Raft log as early as the state machine allows.
 type fixture struct {
 	t         testing.TB
 	kv        *store.MemKV
@@ -29,7 +29,8 @@ type fixture struct {
 	appended  []storedRecord // every record that was ever appended, in offset order
 }
 
-// storedRecord is a record with the term and time of the entry that first held it.
+// storedRecord is a record with the term and time of the Raft entry in which it was originally
+// appended.
 type storedRecord struct {
 	recordbatch.Record
 	term         uint64
@@ -103,7 +104,8 @@ func (f *fixture) appendBatches(batches ...[]byte) {
 	}
 }
 
-// put appends one batch of key and value pairs. The key "-" and the value "-" are null.
+// put appends one batch. Its arguments are alternating keys and values, and "-" stands for a null
+// key or value.
 func (f *fixture) put(keysAndValues ...string) {
 	f.t.Helper()
 	nullable := func(s string) []byte {
@@ -124,7 +126,7 @@ func (f *fixture) plan(p Policy) (plan Plan) {
 	return plan
 }
 
-// startPass returns nil if no pass is due.
+// startPass starts a compaction pass under policy p. It returns nil if no pass is due.
 func (f *fixture) startPass(p Policy) (pass *Pass) {
 	if plan := f.plan(p); plan.Due {
 		f.withSource(func(s *Source) { pass = NewPass(s, plan, f.limits) })
@@ -132,7 +134,8 @@ func (f *fixture) startPass(p Policy) (pass *Pass) {
 	return pass
 }
 
-// step runs one step of a pass. It calls meanwhile before it applies each of the step's commands.
+// step runs one step of a compaction pass and applies the step's commands. Before each command it
+// calls the function meanwhile.
 func (f *fixture) step(pass *Pass, meanwhile func()) {
 	f.t.Helper()
 	var step Step
@@ -150,7 +153,7 @@ func (f *fixture) step(pass *Pass, meanwhile func()) {
 	pass.Advance(accepted)
 }
 
-// compact runs passes until none is due, and returns their number.
+// compact runs compaction passes until none is due, and returns how many it ran.
 func (f *fixture) compact(p Policy) (passes int) {
 	f.t.Helper()
 	for pass := f.startPass(p); pass != nil; pass = f.startPass(p) {

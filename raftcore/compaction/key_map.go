@@ -11,8 +11,9 @@ import (
 // keyMapSlot holds a 96-bit hash of a key and the key's latest offset.
 //
 // A hash collision would remove a live record. With ten million keys in the map and a billion
-// records in the partition, the chance of one in a pass is about 1 in 10^13. A 128-bit hash would
-// fit a third fewer keys, and each extra pass reads the whole partition.
+// records in the partition, the chance of a collision in one compaction pass is about 1 in 10^13.
+// With a 128-bit hash, a third fewer keys would fit in the map. Compaction would then need more
+// passes, and each pass reads the whole partition.
 type keyMapSlot struct {
 	hashHigh uint64
 	hashLow  uint32
@@ -21,9 +22,11 @@ type keyMapSlot struct {
 }
 
 const (
-	// keyMapSlotBytes is the size of a slot and of its share of keyMap.superseded.
+	// keyMapSlotBytes is the memory per slot: 16 bytes for the keyMapSlot and 1 byte of
+	// keyMap.superseded.
 	keyMapSlotBytes = 16 + 1
-	// keyMapLoadPercentMax keeps the probe sequences of absent keys short.
+	// keyMapLoadPercentMax is the hash table's maximum load factor. It keeps the lookup of a
+	// missing key short.
 	keyMapLoadPercentMax = 80
 )
 
@@ -37,10 +40,12 @@ type keyMap struct {
 	keyCount, keysMax int
 	origin            raftcore.Offset // one less than the first offset that was added
 	highSeed, lowSeed maphash.Seed
-	// superseded has a bit for each of the first distances from origin. It is set if a later record
-	// has replaced that distance in a slot. Reading it in offset order avoids a cache miss per record.
+	// superseded is a bitset for the first 8*len(superseded) offsets from origin. Bit i is set if
+	// the record at offset origin+i has a later record with the same key. A scan in offset order
+	// reads the bitset sequentially, whereas a lookup in slots would cost a cache miss per record.
 	superseded []uint8
-	// prefetched keeps the compiler from removing the loads in putAll.
+	// prefetched receives the sum of the prefetch loads in putAll, so that the compiler cannot
+	// optimize them away.
 	prefetched uint32
 }
 
@@ -80,10 +85,12 @@ func (m *keyMap) find(k hashedKey) *keyMapSlot {
 	}
 }
 
-// putAll adds keys in order until the map has no room for a key or its offset, and returns how many
-// it added. Each offset must be higher than all earlier offsets.
+// putAll adds keys in order, and returns how many it added. It stops when the map is full, or when
+// an offset is too far from m.origin to fit in 32 bits. Each offset must be higher than all earlier
+// offsets.
 func (m *keyMap) putAll(keys []hashedKey) int {
-	// These loads do not depend on each other, so the processor overlaps their cache misses.
+	// Prefetch the slots of all keys. The loads do not depend on each other, so the CPU overlaps
+	// their cache misses.
 	var sum uint32
 	for _, k := range keys {
 		sum += m.slots[m.firstProbe(k)].distance
@@ -114,7 +121,8 @@ func (m *keyMap) put(k hashedKey) bool {
 	return true
 }
 
-// supersedes reports whether key, which is the key of the record at offset, occurs after offset.
+// supersedes reports whether the record with the given key and offset is superseded, that is,
+// whether the map holds a later offset for the key.
 func (m *keyMap) supersedes(key []byte, offset raftcore.Offset) bool {
 	if m.keyCount == 0 {
 		return false

@@ -15,8 +15,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestCompactionMatchesModel interleaves the steps of passes with appends, truncations, restarts
-// and new terms. After each step it compares the partition with the list of appended records.
+// TestCompactionMatchesModel runs compaction passes step by step, interleaved with appends,
+// truncations, restarts and new terms. After each step it compares the partition with the list of
+// appended records.
 func TestCompactionMatchesModel(t *testing.T) {
 	t.Parallel()
 	for run := range uint64(testkit.QuickOrLong(60, 3000)) {
@@ -162,8 +163,9 @@ func (m *model) checkTimestampSearch(s *Source, served []storedRecord) {
 	compare(latest, got, ok, err)
 }
 
-// checkEpochEnd checks that no consumer would detect a truncation, and that the end of a term
-// precedes every record of a later term.
+// checkEpochEnd checks the end offset of a random leader epoch (Raft term). All records of that
+// term or earlier must be before the end offset, or a consumer would detect log truncation. No
+// served record of a later term may be before it.
 func (m *model) checkEpochEnd(s *Source, served []storedRecord) {
 	term := 1 + m.rng.Uint64N(m.term)
 	_, end, err := partition.LeaderEpochEndOffset(s.view, testPrefix, s.entries, term)
@@ -174,7 +176,8 @@ func (m *model) checkEpochEnd(s *Source, served []storedRecord) {
 	}
 }
 
-// checkHeldEntries checks that the truncated entries in the store are exactly those of the packs.
+// checkHeldEntries checks which entries remain in storage after the Raft log is truncated. Every
+// pack (a Raft entry of compacted records) must remain, and no other truncated entry may.
 func (m *model) checkHeldEntries(s *Source) {
 	isPack := map[raftcore.Index]bool{}
 	_, found, err := partition.FindPack(s.view, testPrefix, 0, func(p *partition.Pack) bool {

@@ -8,12 +8,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// Limits bounds the memory of a pass and the size of its commands. A zero field selects the
-// default.
+// Limits bounds the memory of a compaction pass and the size of the commands that it proposes. A
+// zero field selects the default.
 type Limits struct {
-	KeyMapBytes int // default 128 MiB, which holds 6.3 million keys
-	// PackBytes is the size of a pack before compression, unless it has only one batch. The default
-	// is 1 MiB.
+	// KeyMapBytes limits the memory of the map from keys to their latest offsets. The default is
+	// 128 MiB, which holds 6.3 million keys.
+	KeyMapBytes int
+	// PackBytes limits the uncompressed size of a pack (a Raft entry of compacted records). A pack
+	// with only one batch may be larger. The default is 1 MiB.
 	PackBytes int
 }
 
@@ -22,10 +24,12 @@ const KeyMapBytesMax = 128 << 20
 
 const (
 	packBytesDefault = 1 << 20
-	// packsReadPerStepMax limits how much one step reads, in units of Limits.PackBytes, when few
-	// records survive.
+	// packsReadPerStepMax limits how much one step of a compaction pass reads, as a multiple of
+	// Limits.PackBytes. The limit matters when so few records survive that the step's output stays
+	// small.
 	packsReadPerStepMax = 16
-	// keysPerPut is how many keys are added to the key map at once. Their slots fit in the L1 cache.
+	// keysPerPut is how many keys one call to keyMap.putAll adds. That many hash table slots fit in
+	// the L1 cache.
 	keysPerPut = 128
 )
 
@@ -39,48 +43,54 @@ const (
 	finished
 )
 
-// Pass is one compaction pass over a partition. Call Step until Finished returns true. After a step
-// that returns commands, propose them in order, wait until the store shows their results, and call
-// Advance.
+// Pass is one compaction pass over a partition. Call Step until Finished returns true. If Step
+// returns commands, propose them in order, wait until their results are readable from storage, and
+// then call Advance.
 type Pass struct {
-	// progress assumes that the commands of the latest step are accepted. ifRefused[i] is the
-	// progress to return to if command i is not.
+	// progress is the position of the pass, assuming that all commands of the latest step are
+	// accepted. If the partition refuses command i, the pass resumes from ifRefused[i].
 	progress
 	ifRefused          []progress
 	hasAcceptedCommand bool
 
 	limits Limits
 	filter recordFilter
-	limit  raftcore.Offset // end of the dirty range; lowered if the key map fills up
-	// oldPacksEnd is where the packs of earlier passes end. Later packs are already filtered.
+	limit  raftcore.Offset // end of the range to compact; lowered if the key map fills up
+	// oldPacksEnd is the end offset of the packs (Raft entries of compacted records) that earlier
+	// passes wrote. This pass wrote the packs after it, so they need no more filtering.
 	oldPacksEnd raftcore.Offset
-	proposedEnd raftcore.Offset // Replacement.To of the latest command
+	proposedEnd raftcore.Offset // end offset of the range that the latest command replaces
 
-	// unpacked holds batches that were read but did not fit in the previous pack, which ended at
-	// proposedEnd.
+	// unpacked holds batches that were read but did not fit in the previous pack (a Raft entry of
+	// compacted records). They start at proposedEnd.
 	unpacked []partition.StoredBatch
 }
 
 type progress struct {
-	phase    phase
-	revision uint64          // the partition's revision after the pass's latest command
-	cursor   raftcore.Offset // next offset to map, or end of the last pack that was checked
+	phase phase
+	// Partition's count of applied compaction commands, after this pass's latest one.
+	revision uint64
+	// cursor is the next offset to add to the key map. In the rewritingPacks phase, it is the end
+	// offset of the last pack (a Raft entry of compacted records) that was checked.
+	cursor raftcore.Offset
 }
 
-// Step is the result of one step of a pass.
+// Step is the result of Pass.Step: the commands to propose, and how many bytes were read to compute
+// them.
 type Step struct {
 	Commands  []Command
 	BytesRead int64
 }
 
-// Command is an encoded partition.Replacement.
+// Command is a compaction command to propose to the partition's Raft group. Its Payload is an
+// encoded partition.Replacement.
 type Command struct {
 	Payload        []byte
 	HasRecords     bool // the command carries batches
 	RecordsRemoved int
 }
 
-// NewPass starts the pass of a plan that is due on partition s.
+// NewPass starts a compaction pass over partition s according to plan, which must be due.
 func NewPass(s *Source, plan Plan, l Limits) *Pass {
 	l = Limits{KeyMapBytes: cmp.Or(l.KeyMapBytes, KeyMapBytesMax), PackBytes: cmp.Or(l.PackBytes, packBytesDefault)}
 	return &Pass{
@@ -92,9 +102,9 @@ func NewPass(s *Source, plan Plan, l Limits) *Pass {
 // Finished reports whether the last command of the pass was accepted.
 func (p *Pass) Finished() bool { return p.phase == finished }
 
-// Advance records how many commands of the latest step were accepted. Those are always the first
-// ones, because each command names the revision that its predecessor produces. The next step
-// repeats the work of the others.
+// Advance records how many commands of the latest step the partition accepted. The accepted
+// commands are always a prefix, because each command requires the partition revision that the
+// previous command produces. The next step redoes the work of the refused commands.
 func (p *Pass) Advance(accepted int) {
 	if accepted < len(p.ifRefused) {
 		p.progress = p.ifRefused[accepted]
@@ -108,12 +118,14 @@ func (p *Pass) Step(current *Source, commandsMax int) (step Step, err error) {
 	if current.Revision != p.revision {
 		return Step{}, ErrInterrupted
 	}
-	// The log may still hold a command of an earlier leader. That command would displace this
-	// pass's first one, but produce the revision that the second one expects.
+	// Until one command of this pass is accepted, return only one at a time. The Raft log may still
+	// hold a compaction command from an earlier leader. If that command is applied, it causes this
+	// pass's first command to be refused, but it also advances the revision to the value that the
+	// second command expects. The second command would then be accepted without the first.
 	if !p.hasAcceptedCommand {
 		commandsMax = 1
 	}
-	s := *current // the state that the step's commands so far will produce
+	s := *current // a copy, updated to assume that each command built below is accepted
 	for p.phase != finished && len(step.Commands) < commandsMax && step.BytesRead < p.readBytesMax() {
 		var c commandBuilder
 		err := p.buildCommand(&s, &c)
@@ -140,7 +152,8 @@ func (p *Pass) assumeAccepted() {
 	}
 }
 
-// buildCommand does the next unit of work, which may or may not need a command.
+// buildCommand does the next unit of work in the current phase of the pass. If that work produces a
+// command to propose, buildCommand encodes it in c and sets c.isNeeded.
 func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
 	p.filter.logStart, p.cursor = s.LogStart, max(p.cursor, s.LogStart)
 	if p.phase == mappingKeys && p.cursor >= p.limit {
@@ -168,11 +181,14 @@ func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
 	return err
 }
 
-// mapKeys adds the keys of the next batches to the key map. If the map fills up, the dirty range
-// ends at the first record that is not in it. That record may be in the middle of a batch.
+// mapKeys adds the keys of the next batches to the key map. If the map fills up, mapKeys lowers
+// p.limit to the offset of the first record that did not fit. That offset may be in the middle of a
+// batch.
 func (p *Pass) mapKeys(s *Source, c *commandBuilder) error {
 	batches, err := partition.ReadStored(s.view, s.keyPrefix, s.entries, p.cursor, p.limits.PackBytes)
-	if err == nil && len(batches) == 0 { // an earlier pass has removed the last markers and aborted batches
+	if err == nil && len(batches) == 0 {
+		// No batch is left to map. The remaining offsets held only transaction markers and aborted
+		// batches, which an earlier pass has removed.
 		p.cursor = p.limit
 	}
 	for i := 0; i < len(batches) && p.cursor < p.limit && err == nil; i++ {
@@ -212,7 +228,8 @@ func (p *Pass) mapBatch(b *partition.StoredBatch) error {
 	return err
 }
 
-// packRows fills one pack with the survivors of the oldest batches that are not in a pack yet.
+// packRows builds one new pack (a Raft entry of compacted records). It fills the pack with the
+// surviving records of the oldest batches that are still in their original Raft entries.
 func (p *Pass) packRows(s *Source, c *commandBuilder) (err error) {
 	r := &c.replacement
 	if r.From, r.To, c.isNeeded = s.RowsStart(), s.RowsStart(), true; r.From != p.proposedEnd {
@@ -235,8 +252,9 @@ func (p *Pass) packRows(s *Source, c *commandBuilder) (err error) {
 	return nil
 }
 
-// rewritePacks checks the next old pack. If that pack loses a record or is small, the step replaces
-// it, together with the following packs that fit.
+// rewritePacks checks the next pack (a Raft entry of compacted records) that an earlier compaction
+// pass wrote. If the pack loses a record or is small, rewritePacks builds a new pack that replaces
+// it and as many of the following packs as fit.
 func (p *Pass) rewritePacks(s *Source, c *commandBuilder) error {
 	r, packBytes := &c.replacement, int64(p.limits.PackBytes)
 	pack, found, err := p.nextOldPack(s, p.cursor, p.mayLoseRecords)
@@ -267,13 +285,16 @@ func (p *Pass) rewritePacks(s *Source, c *commandBuilder) error {
 	return nil
 }
 
-// mayLoseRecords reports whether the pass must read a pack. A pass that only removes tombstones
-// skips most packs.
+// mayLoseRecords reports whether this pass could remove records from pack (a Raft entry of
+// compacted records), and must therefore read it. If the key map is empty, only a pack with an
+// expired tombstone qualifies.
 func (p *Pass) mayLoseRecords(pack *partition.Pack) bool {
 	return p.filter.keys.keyCount > 0 || pack.FirstTombstone < p.filter.expiredEnd
 }
 
-// nextOldPack returns the first matching pack after offset from that an earlier pass has written.
+// nextOldPack returns the first pack (a Raft entry of compacted records) that ends after the given
+// offset and satisfies matches. It returns false if there is no such pack, if the current pass
+// wrote it, or if it starts at or after p.limit.
 func (p *Pass) nextOldPack(s *Source, from raftcore.Offset, matches func(*partition.Pack) bool) (partition.Pack, bool, error) {
 	pack, found, err := partition.FindPack(s.view, s.keyPrefix, from, matches)
 	return pack, found && pack.EndOffset <= p.oldPacksEnd && pack.BaseOffset < p.limit, err
@@ -281,15 +302,16 @@ func (p *Pass) nextOldPack(s *Source, from raftcore.Offset, matches func(*partit
 
 func (p *Pass) readBytesMax() int64 { return packsReadPerStepMax * int64(p.limits.PackBytes) }
 
-// commandBuilder collects one command and its statistics.
+// commandBuilder accumulates the contents and statistics of one compaction command.
 type commandBuilder struct {
 	replacement partition.Replacement
 	command     Command
 	bytesRead   int64
-	isNeeded    bool // the command must be proposed
+	isNeeded    bool // the command has work to record, so it must be proposed
 }
 
-// add adds the survivors of the batch original to the command.
+// add adds the batch kept to the command. kept is what remains of the batch original after
+// filtering.
 func (c *commandBuilder) add(original *partition.StoredBatch, kept *filteredBatch) {
 	c.bytesRead += int64(len(original.Data))
 	c.command.RecordsRemoved += kept.removedRecords

@@ -8,7 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// BenchmarkPass measures a pass over a million updates of a million keys, per dirty byte.
+// BenchmarkPass measures a compaction pass over a million new records with random keys from a set
+// of a million. The reported throughput counts the bytes of the new records.
 func BenchmarkPass(b *testing.B) {
 	const keys, batchRecords = 1_000_000, 1000
 	f, rng, value := newFixture(b, Limits{}), rand.New(rand.NewPCG(1, 1)), make([]byte, 92)

@@ -9,7 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// eager is a policy without a head, under which any dirty record makes a pass due.
+// eager is a policy that compacts even the newest records. Any uncompacted record makes a
+// compaction pass due.
 var eager = Policy{Enabled: true, DeleteRetentionMillis: 1000, MaxLagMillis: math.MaxInt64}
 
 func TestPassKeepsLatestValueAndKeylessRecords(t *testing.T) {
@@ -21,7 +22,8 @@ func TestPassKeepsLatestValueAndKeylessRecords(t *testing.T) {
 	f.expect("1:=x 3:b=1 4:a=2 5:= 6:=2")
 }
 
-// A tombstone expires by the time of the pass that covered it, and not by its own age.
+// A tombstone's retention period starts when a compaction pass first processes the tombstone, not
+// when the tombstone was appended.
 func TestTombstoneRetentionStartsAtPass(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
@@ -89,8 +91,9 @@ func TestPassStopsAfterCommandOfAnotherPass(t *testing.T) {
 	})
 }
 
-// An earlier leader's command is applied after the new leader has computed its first step. The two
-// leaders cut their packs differently, so no command of that step may take effect.
+// A compaction command of an earlier leader is applied after the new leader has computed its first
+// commands. The two leaders split the records into packs (Raft entries of compacted records) at
+// different offsets. None of the new leader's commands may therefore take effect.
 func TestNoCommandFollowsOneOfAnotherPass(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
@@ -140,12 +143,13 @@ func TestPlanWaitsForHeadRatioAndMaxLag(t *testing.T) {
 	expectDue(1499, false)
 	expectDue(1, true)
 	f.compact(p)
-	f.put("a", "2") // less than half of the bytes are dirty
+	f.put("a", "2") // less than half of the partition's bytes are now uncompacted
 	expectDue(9999, false)
 	expectDue(1, true)
 }
 
-// An abandoned pass leaves a dirty range whose last offsets have no batch.
+// A compaction pass removes an aborted batch and its marker from the end of the log, and is then
+// abandoned. The next pass finds no batch at those offsets, and must still finish.
 func TestPassFinishesAfterRemovedTransaction(t *testing.T) {
 	t.Parallel()
 	f, p := newFixture(t, Limits{}), &modelProducer{transactions: 1}

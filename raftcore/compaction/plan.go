@@ -7,23 +7,25 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// Plan describes the next pass over a partition.
+// Plan describes the next compaction pass over a partition.
 type Plan struct {
 	Due bool
-	// Overdue reports whether a record has exceeded the maximum lag, or a tombstone has expired.
+	// Overdue is true if an uncompacted record is older than max.compaction.lag.ms, or if a
+	// tombstone has expired.
 	Overdue bool
-	// DirtyRatio is the share of the cleanable bytes that no pass has covered yet.
+	// DirtyRatio is the fraction of the compactable bytes that has not been compacted yet.
 	DirtyRatio float64
-	// Limit is the end of the dirty range. It is CleanEnd or less if the pass only removes
-	// tombstones.
+	// Limit is the offset at which the range to compact ends. If the pass only removes tombstones,
+	// Limit is at most CleanEnd, the end of the range that is already compacted.
 	Limit raftcore.Offset
 	// ExpiredEnd is the offset before which all tombstones have expired.
 	ExpiredEnd raftcore.Offset
-	// RecheckAtMillis is when to plan again if no pass is due.
+	// RecheckAtMillis is the Unix time at which to call Policy.Plan again if no pass is due now.
 	RecheckAtMillis int64
 }
 
-// Plan returns the pass that p allows on partition s at nowMillis.
+// Plan decides whether partition s is due for a compaction pass at time nowMillis, and which
+// offsets the pass may cover.
 func (p *Policy) Plan(s *Source, nowMillis int64) (Plan, error) {
 	plan := Plan{RecheckAtMillis: addMillis(nowMillis, p.HeadMillis/2)}
 	if err := p.planDirtyRange(&plan, s, nowMillis); err != nil {
@@ -43,8 +45,9 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 	if err != nil || !isDirty {
 		return err
 	}
-	// The head moves with every append. Waiting until it has moved by half its length keeps a
-	// partition with few keys from being due all the time.
+	// The head (the newest records, which are not compacted) advances with every append, so a few
+	// more records become compactable all the time. Wait until half a head's worth of them has
+	// accumulated. Otherwise a partition with few keys would always be due.
 	accumulated := plan.hasPassed(addMillis(addMillis(oldestMillis, max(p.MinLagMillis, p.HeadMillis)), p.HeadMillis/2), nowMillis)
 	overdue := plan.hasPassed(addMillis(oldestMillis, p.MaxLagMillis), nowMillis)
 	if plan.Limit, err = p.cleanableEnd(s, nowMillis); err != nil || plan.Limit <= s.DirtyStart() {
@@ -52,13 +55,19 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 	}
 	bytes, err := partition.RowBytesBefore(s.view, s.keyPrefix, plan.Limit)
 	plan.DirtyRatio = float64(bytes) / float64(max(1, bytes+s.PackBytes))
-	unfinished := s.PackedEnd > s.DirtyStart() // a pass was abandoned, or its key map was full
+	// True if an earlier pass moved records into packs (Raft entries of compacted records) but did
+	// not finish compacting them, because it was abandoned or its key map filled up.
+	unfinished := s.PackedEnd > s.DirtyStart()
 	plan.Overdue = overdue
 	plan.Due = overdue || unfinished || plan.DirtyRatio >= p.DirtyRatioMin && (accumulated || bytes >= p.HeadBytes/2)
 	return err
 }
 
-// cleanableEnd returns the first offset that is in the head, within the minimum lag or not stable.
+// cleanableEnd returns the offset up to which records may be compacted. It is the lowest of these:
+//
+//   - The start of the head (the newest records, which are not compacted yet).
+//   - The offset of the first record that is younger than MinLagMillis.
+//   - The last stable offset.
 func (p *Policy) cleanableEnd(s *Source, nowMillis int64) (raftcore.Offset, error) {
 	byLag, err := s.endOfRecordsAged(p.MinLagMillis, nowMillis)
 	if err != nil {
@@ -79,7 +88,8 @@ func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
 			plan.ExpiredEnd = pass.CleanEnd
 		}
 	}
-	// The last record stays, because some applications read until they reach the end offset.
+	// Never remove the partition's last record, even if it is an expired tombstone. Some
+	// applications keep reading until they have received the record just before the end offset.
 	plan.ExpiredEnd = min(plan.ExpiredEnd, s.HighWatermark-1)
 	if err != nil || plan.ExpiredEnd <= s.LogStart {
 		return err
@@ -89,7 +99,8 @@ func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
 	return err
 }
 
-// hasPassed reports whether a deadline has passed. If not, it schedules a recheck for the deadline.
+// hasPassed reports whether a deadline has passed. If it has not, hasPassed lowers
+// p.RecheckAtMillis to at most the deadline.
 func (p *Plan) hasPassed(deadlineMillis, nowMillis int64) bool {
 	if deadlineMillis > nowMillis {
 		p.RecheckAtMillis = min(p.RecheckAtMillis, deadlineMillis)
@@ -97,7 +108,7 @@ func (p *Plan) hasPassed(deadlineMillis, nowMillis int64) bool {
 	return deadlineMillis <= nowMillis
 }
 
-// addMillis adds a duration that is not negative to a time, without overflowing.
+// addMillis adds a non-negative duration to a time. On overflow it returns math.MaxInt64.
 func addMillis(at, duration int64) int64 {
 	if at > 0 && duration > math.MaxInt64-at {
 		return math.MaxInt64

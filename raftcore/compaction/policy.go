@@ -18,7 +18,7 @@ const (
 	SegmentBytes      = "segment.bytes"
 )
 
-// Kafka's defaults.
+// The default values of delete.retention.ms and min.cleanable.dirty.ratio, as in Kafka.
 const (
 	deleteRetentionMillisDefault = 24 * 3600 * 1000
 	dirtyRatioMinDefault         = 0.5
@@ -34,18 +34,23 @@ const (
 // Policy holds the compaction settings of a topic. The zero value disables compaction.
 type Policy struct {
 	Enabled bool
-	// DeleteRetentionMillis is how long a tombstone stays after the pass that first covered it.
+	// DeleteRetentionMillis is how long a tombstone is kept after a compaction pass first processed
+	// it (delete.retention.ms).
 	DeleteRetentionMillis int64
-	// UndeletedMillis is when the topic was last undeleted, or 0. The retention of tombstones
-	// starts again then, because consumers could not read them while the topic was deleted.
+	// UndeletedMillis is the Unix time at which the topic's deletion was last undone, or 0. The
+	// retention period of tombstones restarts at that time, because consumers could not read them
+	// while the topic was deleted.
 	UndeletedMillis int64
-	// MinLagMillis is the age below which a record is not removed and supersedes no other record.
+	// MinLagMillis is min.compaction.lag.ms. A younger record is not removed, and does not cause
+	// the removal of an earlier record with the same key.
 	MinLagMillis int64
-	// MaxLagMillis is the age of a dirty record at which a pass is due whatever the dirty ratio.
+	// MaxLagMillis is max.compaction.lag.ms. When an uncompacted record reaches this age, a
+	// compaction pass is due regardless of the dirty ratio.
 	MaxLagMillis  int64
 	DirtyRatioMin float64
-	// The head consists of the records that are both younger than HeadMillis and within the last
-	// HeadBytes.
+	// HeadMillis and HeadBytes define the head: the newest records, which are not compacted, like
+	// Kafka's active segment. A record is in the head if it is younger than HeadMillis and also
+	// within the last HeadBytes of the partition.
 	HeadMillis, HeadBytes int64
 }
 
@@ -58,7 +63,9 @@ func PolicyOf(c *metav1.TopicConfig) Policy {
 		Enabled: true, DeleteRetentionMillis: intSetting(c, DeleteRetentionMs, deleteRetentionMillisDefault), MinLagMillis: intSetting(c, MinLagMs, 0),
 		MaxLagMillis: intSetting(c, MaxLagMs, math.MaxInt64), DirtyRatioMin: dirtyRatioMinDefault, HeadBytes: min(intSetting(c, SegmentBytes, headBytesMax), headBytesMax),
 	}
-	// With a head as long as the maximum lag, a busy partition would be due again after every pass.
+	// Records younger than HeadMillis may be left uncompacted. Keep HeadMillis at most half of
+	// MaxLagMillis. If the two were equal, those records would be overdue right after each pass,
+	// and a busy partition would be compacted continuously.
 	p.HeadMillis = min(intSetting(c, SegmentMs, headMillisMax), p.MaxLagMillis/2, headMillisMax)
 	value, _ := metadata.LookupSetting(c, MinDirtyRatio)
 	if ratio, err := strconv.ParseFloat(value, 64); err == nil && ratio >= 0 {
@@ -67,7 +74,8 @@ func PolicyOf(c *metav1.TopicConfig) Policy {
 	return p
 }
 
-// intSetting returns the value of a setting that cannot be negative, or fallback if it is not set.
+// intSetting returns the value of an integer topic setting. It returns fallback if the setting is
+// missing, invalid or negative.
 func intSetting(c *metav1.TopicConfig, name string, fallback int64) int64 {
 	value, _ := metadata.LookupSetting(c, name)
 	if n, err := strconv.ParseInt(value, 10, 64); err == nil && n >= 0 {
@@ -76,6 +84,6 @@ func intSetting(c *metav1.TopicConfig, name string, fallback int64) int64 {
 	return fallback
 }
 
-// RecheckBytes returns by how many bytes a partition must grow before a pass can become due earlier
-// than Plan.RecheckAtMillis.
+// RecheckBytes returns the growth of a partition, in bytes, after which the caller should call Plan
+// again without waiting for Plan.RecheckAtMillis.
 func (p *Policy) RecheckBytes() int64 { return max(1, p.HeadBytes/8) }
