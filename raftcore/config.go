@@ -32,7 +32,8 @@ const (
 	entriesPerMessageMax = 1 << 16 // entries per message
 	// readIndexRoundBytes is the size of the counter that matches heartbeats to ReadIndex requests.
 	readIndexRoundBytes = 8
-	// votersMax limits the incoming and the outgoing voter set of a snapshot, separately.
+	// votersMax limits each of the two voter sets (incoming and outgoing) in a snapshot's
+	// membership.
 	votersMax = 64
 	// replicasMax limits the voters and learners in a snapshot's membership. It must exceed the
 	// limit of 1000 nodes (metadata.NodesMax), because every node is a member of the metadata Raft
@@ -59,21 +60,21 @@ type Config struct {
 	// ElectionTicks is the election timeout in ticks; the actual timeout is randomized to up to
 	// twice this value. It must be at least 10. A leader sends a heartbeat on every tick.
 	ElectionTicks int
-	// Members maps the group's replicas, including learners, to their nodes. It may be empty only
-	// for a new replica that has applied nothing and is waiting for a snapshot.
+	// Members maps each replica of the Raft group, including learners, to its node. It may be empty
+	// only for a new replica that has applied nothing and is waiting for a snapshot.
 	Members map[ReplicaID]NodeID
-	// AppliedTargetMembershipID is the value of Core.AppliedTargetMembershipID that the caller
-	// persisted. It identifies the newest desired membership that the Raft group has started to
-	// move to.
+	// AppliedTargetMembershipID is the ID of the newest TargetMembership (desired membership) that
+	// the Raft group has started to adopt. Pass the last persisted result of
+	// Core.AppliedTargetMembershipID.
 	AppliedTargetMembershipID uint64
-	// IsReplicaInMetadata reports whether the cluster metadata lists r as a replica of this group
-	// on node n. It is called only for requests from replicas that are not in Members, such as a
-	// leader that joined while this replica was down. If IsReplicaInMetadata is nil, those requests
-	// are rejected.
+	// IsReplicaInMetadata reports whether the cluster metadata lists r as a replica of this Raft
+	// group on node n. It is called only for requests from replicas that are not in Members, such
+	// as a leader that joined while this replica was down. If IsReplicaInMetadata is nil, those
+	// requests are rejected.
 	IsReplicaInMetadata func(r ReplicaID, n NodeID) bool
-	// IsSnapshotStaged reports whether the data of the snapshot at p has been received and is ready
-	// to be installed. If it returns false or is nil, the snapshot message is rejected (invariant
-	// 14 in docs/invariants.md).
+	// IsSnapshotStaged reports whether the data of the snapshot at position p has been received and
+	// is ready to be installed. The Core rejects the snapshot message if IsSnapshotStaged is nil or
+	// returns false (invariant 14 in docs/invariants.md).
 	IsSnapshotStaged func(p Position) bool
 	// Counters collects message validation metrics. It is optional, and any number of Cores may
 	// share it.
@@ -84,8 +85,8 @@ type Config struct {
 }
 
 // Limits holds the flow control limits of one replica. Zero selects the default. All replicas of a
-// group must use the same AppendBytesMax, because a replica rejects messages larger than it would
-// send itself.
+// Raft group must use the same AppendBytesMax, because a replica rejects messages larger than it
+// would send itself.
 type Limits struct {
 	// AppendBytesMax limits the entries in one append message; a larger entry is sent alone. The
 	// default is 1 MiB.

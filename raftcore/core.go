@@ -32,11 +32,12 @@ type Core struct {
 	membershipChanger
 	statusObserver
 
-	// emittedTermAndVote is the latest term and vote that Effects has returned for writing.
-	// syncedTermAndVote is the latest term and vote that it has returned with MustSync set.
+	// emittedTermAndVote is the latest term and vote that Effects has returned for the caller to
+	// write. syncedTermAndVote is the latest term and vote that Effects has returned with MustSync
+	// set.
 	emittedTermAndVote, syncedTermAndVote termAndVote
-	// termStartIndex is the last log index at the time this replica became leader. Every entry
-	// acknowledged in an earlier term is at or below it.
+	// termStartIndex is the index at which the log ended when this replica became leader. No entry
+	// that was acknowledged in an earlier term has a higher index.
 	termStartIndex Index
 }
 
@@ -51,8 +52,8 @@ type coreState struct {
 	// last index because etcd/raft does not expose it.
 	lastIndexInEffects, commitIndexInEffects Index
 	// lastIndexLowerBound is a lower bound on etcd/raft's last log index, used to validate
-	// messages. Each call to Effects resets it to lastIndexInEffects. Stepping an append or
-	// snapshot lowers it, because either may truncate the log. FuzzStep checks the bound.
+	// messages. Each call to Effects resets it to lastIndexInEffects. Step lowers it for a MsgApp
+	// or MsgSnap, because either may truncate the log. FuzzStep checks the bound.
 	lastIndexLowerBound Index
 	// lastApplied is the position of the last entry returned in Effects.StorageApply. That entry is
 	// committed and stored.
@@ -60,8 +61,8 @@ type coreState struct {
 	// commitPositionByCandidate holds the commit index and term that each candidate sent in its
 	// vote request since the last call to Effects (see votes.go).
 	//
-	// confChangeScanIndex caches the result of a log scan: no uncommitted entry up to that index is
-	// a membership change.
+	// confChangeScanIndex is how far the uncommitted entries have been scanned for a membership
+	// change without finding one.
 	commitPositionByCandidate map[ReplicaID]Position
 	confChangeScanIndex       Index
 	// lastReadIndexSeq is the highest ReadIndex sequence number that this leader has sent in a
@@ -102,13 +103,14 @@ type leadershipState struct {
 // termAndVote is the part of a HardState that must survive a crash.
 type termAndVote struct{ term, vote uint64 }
 
-// Effects is the work that the caller must do as a result of its calls since the last Core.Effects.
+// Effects is the work that the caller of a Core must do next: send messages, write to the log and
+// apply entries. It covers all input to the Core since the previous call to Core.Effects.
 type Effects struct {
 	// Messages may be sent to peers without waiting for the disk.
 	Messages []*raftpb.Message
-	// StorageAppend holds the entries, hard state and snapshot to write to the log, as a
-	// MsgStorageAppend. It may be nil. Vote requests are among its Responses, so that they are sent
-	// only after the write.
+	// StorageAppend is a MsgStorageAppend with the entries, hard state and snapshot to write to the
+	// log, or nil. Its Responses include this replica's vote requests, so that they are sent only
+	// after the write.
 	StorageAppend *raftpb.Message
 	// MustSync is true if the caller must fsync StorageAppend and all earlier appends before it
 	// delivers StorageAppend.Responses.
@@ -168,8 +170,8 @@ func (c *Core) loadFromStorage() (err error) {
 	}
 	c.confState = raftpb.EnsureConfState(conf)
 	c.lastIndexInEffects, c.lastIndexLowerBound, c.commitIndexInEffects = Index(last), Index(last), Index(hard.GetCommit())
-	// syncedTermAndVote stays zero, so that the stored term and vote are fsynced again. The
-	// previous process may have written them without an fsync.
+	// Leave syncedTermAndVote zero, so that the stored term and vote are fsynced again. Before the
+	// restart, the node may have written them without an fsync.
 	c.emittedTermAndVote = termAndVote{hard.GetTerm(), hard.GetVote()}
 	if c.rawNode, err = raft.NewRawNode(c.cfg.raftConfig()); err != nil {
 		return err
@@ -197,8 +199,9 @@ func (r *coreState) Propose(entries [][]byte) error {
 	return err
 }
 
-// ReadIndex asks a majority to confirm that this replica is still the leader. context must be
-// unique for each call. It is returned in Effects.ReadStates, unless leadership is lost first.
+// ReadIndex asks a majority to confirm that this replica is still the leader. The argument context
+// identifies the request, and must be unique. The confirmation appears in Effects.ReadStates with
+// that context, unless leadership is lost first.
 func (c *Core) ReadIndex(context uint64) error {
 	if err := c.requireLeader(); err != nil {
 		return err
@@ -207,9 +210,9 @@ func (c *Core) ReadIndex(context uint64) error {
 	return nil
 }
 
-// Step validates a message received from node from and passes it to etcd/raft. It returns a
-// *RejectionError if the message was rejected, in which case no state has changed, or
-// ErrReplicaQuarantined if the replica is permanently unusable.
+// Step validates the message m and passes it to etcd/raft. The argument from is the node that sent
+// m. If m is invalid, Step changes no state and returns a *RejectionError. If the replica is
+// permanently unusable, it returns ErrReplicaQuarantined.
 func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 	if c.quarantinedForLogLoss {
 		c.cfg.Counters.Refuse(ReasonQuarantine)
@@ -240,8 +243,8 @@ func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 	return err
 }
 
-// StepLocal steps a response from this replica's own log storage or state machine. These responses
-// are trusted and must never be dropped.
+// StepLocal passes etcd/raft a response from this replica's own log storage or state machine. These
+// responses are trusted and must never be dropped.
 func (c *Core) StepLocal(m *raftpb.Message) error {
 	if c.quarantinedForLogLoss {
 		return ErrReplicaQuarantined
@@ -252,7 +255,9 @@ func (c *Core) StepLocal(m *raftpb.Message) error {
 	}
 	err := c.rawNode.Step(m)
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
-		return nil // a self-acknowledgement from a replica that has since been removed
+		// This replica acknowledged its own log write, but has since been removed from the Raft
+		// group.
+		return nil
 	}
 	return err
 }
@@ -297,7 +302,7 @@ func (c *Core) CanTransferLeaderTo(r ReplicaID) bool {
 }
 
 // AbortLeaderTransfer aborts a pending leadership transfer, so that proposals are accepted again.
-// The transfer's target may still campaign.
+// The replica that was to become leader may still start an election.
 func (c *Core) AbortLeaderTransfer() {
 	if c.requireLeader() == nil {
 		c.rawNode.TransferLeader(uint64(c.cfg.SelfID))
@@ -343,8 +348,9 @@ func (c *Core) Effects() (Effects, bool) {
 	refused := c.piggybackCommitOnVotes(&e)
 	c.updateCachedLogPositions(&e)
 	// With a single voter, etcd/raft confirms a read before the leader has committed an entry of
-	// its term. The commit index can be too low at that point, because it may not have survived a
-	// crash. So raise the read index to at least termStartIndex, which covers all earlier terms.
+	// its term. The commit index can be too low at that point, because a crash may have lost its
+	// latest value. So raise the read index to at least termStartIndex, which covers the entries of
+	// all earlier terms.
 	for _, r := range rd.ReadStates {
 		e.ReadStates = append(e.ReadStates, ReadState{binary.BigEndian.Uint64(r.RequestCtx), max(Index(r.Index), c.termStartIndex)})
 	}
@@ -354,11 +360,12 @@ func (c *Core) Effects() (Effects, bool) {
 	return e, true
 }
 
-// mustSync reports whether the append m must be synced before its responses are delivered.
+// mustSync reports whether the log write m (a MsgStorageAppend) must be fsynced before its
+// responses are delivered.
 //
-// No sync is needed if m carries only a commit index and the current term and vote are already
-// synced. A follower thus syncs once per entry, and not again when it learns of the commit.
-// Pre-vote responses never need a sync, because neither they nor their term have to survive a
+// No fsync is needed if m carries only a commit index and the current term and vote are already
+// durable. A follower therefore fsyncs once per entry, and not again when it learns of the commit.
+// Pre-vote responses never need an fsync, because neither they nor their term have to survive a
 // crash.
 func (c *Core) mustSync(m *raftpb.Message) bool {
 	if m.GetTerm() != 0 { // term 0 means that m carries no HardState
@@ -373,8 +380,8 @@ func (c *Core) mustSync(m *raftpb.Message) bool {
 
 func responseRequiresFsync(m *raftpb.Message) bool { return m.GetType() != raftpb.MsgPreVoteResp }
 
-// splitStorageMessages moves the two local storage messages into e and returns the peer messages,
-// reusing the slice.
+// splitStorageMessages moves the MsgStorageAppend and the MsgStorageApply into e. It returns the
+// remaining messages, which are for peers, and reuses the input slice for them.
 func (c *Core) splitStorageMessages(all []*raftpb.Message, e *Effects) []*raftpb.Message {
 	peers := all[:0]
 	for _, m := range all {
@@ -394,11 +401,13 @@ func (c *Core) splitStorageMessages(all []*raftpb.Message, e *Effects) []*raftpb
 }
 
 // deferVoteRequestsUntilFsync moves vote requests into e.StorageAppend.Responses, so that they are
-// sent only after the candidate's term and vote are synced, as in the Raft paper. etcd/raft does
-// not require this. Without it, a candidate could win on the other votes alone, crash, lose its
-// term, and be elected again in that term. It could then write different entries at the same index
-// and term, which breaks log matching and can lose committed entries. Pre-vote requests need no
-// durability and are sent immediately.
+// sent only after the candidate's term and vote are fsynced, as in the Raft paper. It returns the
+// other messages, including pre-vote requests, which need no durability.
+//
+// etcd/raft does not require this delay. Without it, a candidate could win with the other replicas'
+// votes alone, crash before its new term is on disk, and be elected again in the same term. It
+// could then write different entries at the same index and term, which breaks log matching and can
+// lose committed entries.
 func (c *Core) deferVoteRequestsUntilFsync(all []*raftpb.Message, e *Effects) []*raftpb.Message {
 	peers := all[:0]
 	var requests []*raftpb.Message
@@ -412,8 +421,8 @@ func (c *Core) deferVoteRequestsUntilFsync(all []*raftpb.Message, e *Effects) []
 	if len(requests) == 0 {
 		return peers
 	}
-	// Create an empty append to carry the vote requests. Appends complete in order, so the requests
-	// are sent after the earlier append that wrote the term.
+	// If e has no log write, create an empty one to carry the vote requests. Log writes complete in
+	// order, so the requests are still sent after the earlier write that stored the term.
 	if e.StorageAppend == nil {
 		e.StorageAppend = &raftpb.Message{Type: raftpb.MsgStorageAppend.Enum(), To: new(uint64(localAppendID)), From: new(uint64(c.cfg.SelfID))}
 	}
@@ -421,9 +430,9 @@ func (c *Core) deferVoteRequestsUntilFsync(all []*raftpb.Message, e *Effects) []
 	return peers
 }
 
-// updateCachedLogPositions updates the Core's cached log positions to match Storage after the
-// caller has handled e. etcd/raft returns all new entries together, so the last entry in
-// e.StorageAppend is the end of the log.
+// updateCachedLogPositions sets the Core's cached log positions to the values that Storage will
+// have after the caller has handled e. etcd/raft returns all new entries together, so the last
+// entry in e.StorageAppend is the end of the log.
 func (c *Core) updateCachedLogPositions(e *Effects) {
 	if s := e.StorageAppend.GetSnapshot(); s != nil {
 		at := Position{Index(s.GetMetadata().GetIndex()), s.GetMetadata().GetTerm()}
@@ -449,8 +458,8 @@ func (c *Core) updateCachedLogPositions(e *Effects) {
 	c.commitIndexInEffects = Index(c.rawNode.BasicStatus().GetCommit())
 }
 
-// lowerLastIndexBound lowers the bound on the last log index in case the append or snapshot m
-// truncates the log. It must be called before a validated message is stepped.
+// lowerLastIndexBound lowers c.lastIndexLowerBound if m is a MsgApp or MsgSnap that could truncate
+// the log. Call it after validating m and before passing m to etcd/raft.
 func (c *Core) lowerLastIndexBound(m *raftpb.Message, st raft.BasicStatus) {
 	if m.GetTerm() < st.GetTerm() {
 		return

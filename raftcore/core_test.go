@@ -89,9 +89,10 @@ func TestProposeAppendsNothingOnError(t *testing.T) {
 	}
 }
 
-// After a single voter restarts, ReadIndex must cover all writes acknowledged before the crash. The
-// risk is that the commit index was not fsynced, and that etcd/raft confirms the read before the
-// new term's first entry commits.
+// After the only voter of a Raft group restarts, ReadIndex must cover all writes acknowledged
+// before the crash. The commit index on disk may be stale, because it is not fsynced. etcd/raft
+// would confirm the read at that stale index, without waiting for the new term's first entry to
+// commit.
 func TestReadIndexOnSingleVoterAfterCrash(t *testing.T) {
 	n := newNetworkWithLeader(t, 1, 1)
 	if err := n.core(1).Propose([][]byte{[]byte("a")}); err != nil {

@@ -10,17 +10,17 @@
 // # Usage
 //
 // In each iteration of its loop, the caller makes any number of input calls and then calls
-// Core.Effects once. An entry or message is called emitted once Effects has returned it.
+// Core.Effects once. Effects returns the work that those calls have caused.
 //
 //	Step (peer messages, validated)           +--> Messages       send to peers immediately
 //	StepLocal (storage responses)   --> Core -+--> StorageAppend  write, then deliver its Responses
 //	Tick, Propose, ReadIndex, ...             +--> StorageApply   apply to the state machine
 //	                                          +--> ReadStates     serve these reads
 //
-// A Core must be used by a single goroutine. A message must not be modified once it has been
-// stepped or emitted, because entry data is shared, without copying, between etcd/raft, the store's
-// cache and in-flight envelopes. The caller owns Storage, which must reflect each StorageAppend
-// before the next call on the Core.
+// A Core must be used by a single goroutine. A message must not be modified once it has been passed
+// to Step or returned by Effects, because etcd/raft, the storage cache and outgoing network
+// messages share its entry data without copying. The caller owns Storage, which must reflect each
+// StorageAppend before the next call on the Core.
 //
 // # States
 //
@@ -36,8 +36,8 @@
 //	                                                                        +--------+
 //
 // TimeoutNow from the leader makes a follower a candidate without a pre-vote. In any state, a
-// heartbeat whose commit index is beyond the end of the log quarantines the replica, after which no
-// call has any effect.
+// heartbeat whose commit index is beyond the end of the log shows that the log has lost entries.
+// The replica is then quarantined: no further call has any effect.
 //
 // # Message validation
 //
@@ -56,20 +56,21 @@
 //
 // # When appends are synced
 //
-// etcd/raft expects every append that has responses to be synced. However, when a follower learns
-// that an entry is committed, etcd/raft responds and the append holds only the new commit index,
-// which does not have to survive a crash (invariant 3). Such an append is synced only if an earlier
-// term or vote is still unsynced (Core.mustSync). This halves the fsyncs of a follower that
-// receives one entry at a time. The first append with responses after a restart is always synced.
+// etcd/raft expects every append (a MsgStorageAppend) that has responses to be synced. When a
+// follower learns that an entry is committed, its append has a response but holds only the new
+// commit index. That index does not have to survive a crash (invariant 3). Such an append is synced
+// only if an earlier term or vote is still unsynced (Core.mustSync). This halves the fsyncs of a
+// follower that receives one entry at a time. The first append with responses after a restart is
+// always synced.
 //
 // # Elections during membership changes
 //
 // etcd/raft counts votes by the membership that a replica has applied, whereas the Raft paper uses
 // the latest one in its log. A replica that has a membership change in its log, but does not know
-// that it is committed, therefore campaigns under the old membership. Meanwhile a replica that
-// knows of the commit may no longer be a voter, or the first replica may not yet consider itself
-// one. If the replica that cannot be elected has the longer log, it withholds its vote, and the
-// group can stay leaderless although a majority is up.
+// that it is committed, therefore campaigns under the old membership. Two kinds of replica then
+// cannot be elected: a replica that knows of the commit and is no longer a voter, and a new voter
+// that does not know of the commit. If such a replica has the longer log, it also withholds its
+// vote, and the Raft group can stay leaderless although a majority is up.
 //
 // To prevent this, vote requests and vote rejections carry the sender's committed position
 // (votes.go), as in TiKV's raft-rs. The receiver commits up to that position and applies the
@@ -78,16 +79,16 @@
 // Safety: a committed entry stays committed, and by log matching a replica that has an entry with
 // that index and term also has all earlier entries. Any later leader would therefore send the same
 // commit index. Committing changes neither term, vote nor log, and only makes the replica count
-// votes by a more recent committed membership. The replica steps an empty append addressed to
+// votes by a more recent committed membership. The replica passes etcd/raft an empty MsgApp from
 // itself, so that etcd/raft compares the entry against its current log (advanceCommitFromPeer).
 // There is no other way to raise the commit index of an existing RawNode: a heartbeat does not
 // compare entries, and creating a new RawNode would have to wait for all pending writes.
 //
 // Liveness: assume that a majority is up in every membership that a live replica knows of. Let k be
-// the last entry that any live replica knows to be committed. Every majority of the membership
-// after k includes a replica that has k, so M, the live voter of that membership with the most
-// up-to-date log, has k. A leader proposes a change only after applying the previous one, and sends
-// that commit index with it, so M is unaware of at most the last change.
+// the last entry that any live replica knows to be committed. Let M be the live voter with the most
+// up-to-date log in the membership after k. Every majority of that membership includes a replica
+// that has k, so M has k. A leader proposes a change only after applying the previous one, and
+// sends that commit index with it, so M is unaware of at most the last change.
 //
 //   - If M is a voter without that change, M campaigns. Only a departing voter can have a longer
 //     log and reject M. That voter either knows of the change and informs M, or does not know and

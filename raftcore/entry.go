@@ -9,9 +9,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// The first byte of an encoded Entry identifies its encoding. No further values will be added:
-// future builds will use entryEncodingVersioned with a higher version. Every build therefore skips
-// an entry with any other first byte.
+// The first byte of an encoded Entry identifies its encoding. No further encodings will be added,
+// because future builds will use entryEncodingVersioned with a higher version. An entry with any
+// other first byte is therefore invalid in every build, and is safe to skip.
 const (
 	entryEncodingLegacy    = 1 // used before Version3
 	entryEncodingVersioned = 2 // followed by Entry.Version as a uvarint
@@ -25,10 +25,12 @@ type Origin struct {
 }
 
 // Entry is the content of a normal Raft log entry: all payloads that were queued when the leader
-// proposed it. Payloads are record batches in a partition, and commands in the metadata group.
+// proposed it. In a partition, the payloads are record batches. In the metadata Raft group, they
+// are commands.
 //
-// Payload i has the proposal ID (Origin, FirstSeq+i). Pending proposals are matched by that ID and
-// never by log index, because another leader's entry may end up at the expected index.
+// Payload i has the proposal ID (Origin, FirstSeq+i). The proposer matches applied entries to its
+// pending proposals by that ID. It never matches by log index, because another leader's entry may
+// end up at the expected index.
 type Entry struct {
 	Origin   Origin
 	FirstSeq uint64
@@ -44,9 +46,12 @@ type Entry struct {
 // the same way.
 var ErrUndecodable = errors.New("cannot decode the Raft log entry")
 
-// AppendTo appends the encoding of e to dst. The format is the encoding byte, then as uvarints the
-// version (from Version3), origin, first sequence number, time and payload count, then the
-// length-prefixed payloads.
+// AppendTo appends the encoding of e to dst. The encoding consists of:
+//
+//  1. One byte that identifies the format.
+//  2. These uvarints: Version (omitted before Version3), Origin.Replica, Origin.Start, FirstSeq,
+//     Time and the number of payloads.
+//  3. The payloads, each prefixed with its length.
 func (e *Entry) AppendTo(dst []byte) []byte {
 	if !e.Version.Has(FeatureVersionedState) {
 		dst = append(dst, entryEncodingLegacy)
@@ -70,9 +75,9 @@ func EntryOverheadMax(n int) int {
 	return 1 + binary.MaxVarintLen32 + 5*binary.MaxVarintLen64 + n*binary.MaxVarintLen32
 }
 
-// EntryClusterVersion returns the cluster version in the header of an encoded entry. The data
-// directory must be at that version or later to store the entry. It returns Version2 if the header
-// has no version or this build cannot read it.
+// EntryClusterVersion returns the cluster version in the header of an encoded entry. A node may
+// store the entry only if its data directory is at that version or later. EntryClusterVersion
+// returns Version2 if the header has no version or this build cannot read the header.
 func EntryClusterVersion(data []byte) Version {
 	if len(data) == 0 || data[0] != entryEncodingVersioned {
 		return Version2
@@ -84,9 +89,9 @@ func EntryClusterVersion(data []byte) Version {
 	return v
 }
 
-// cutVersionPrefix strips the encoding byte and the version from an entry. For a version newer than
-// this build it returns a *NewerVersionError instead of ErrUndecodable, because such an entry must
-// not be skipped.
+// cutVersionPrefix strips the encoding byte and the cluster version from an entry. If this build
+// does not support that version, the error is a *NewerVersionError and not ErrUndecodable, because
+// the caller must not skip the entry.
 func cutVersionPrefix(data []byte) (v Version, rest []byte, err error) {
 	switch {
 	case len(data) > 0 && data[0] == entryEncodingLegacy:
@@ -145,9 +150,9 @@ func decodeCanonicalUvarint(data []byte) (v uint64, n int) {
 	return v, n
 }
 
-// ExtendEntriesHash extends a group's running hash with one applied entry of any type. Replicas
-// with equal hashes at the same applied index have applied the same entries. The hash is a 64-bit
-// xxhash, which detects faults but not tampering.
+// ExtendEntriesHash adds one applied entry of any type to a replica's running hash of its Raft log.
+// Replicas with equal hashes at the same applied index have applied the same entries. The hash is a
+// 64-bit xxhash, which detects faults but not tampering.
 func ExtendEntriesHash(hash uint64, at Position, kind int32, data []byte) uint64 {
 	var head [28]byte
 	binary.BigEndian.PutUint64(head[0:], hash)
@@ -164,7 +169,7 @@ func ExtendEntriesHash(hash uint64, at Position, kind int32, data []byte) uint64
 // Verdict is the result code of applying one payload to a state machine.
 type Verdict uint8
 
-// Result codes. Only Accepted changes state.
+// The results of applying a payload to a state machine. Only Accepted changes the state.
 const (
 	Accepted Verdict = iota
 	// Duplicate means that the record batch is already stored. Outcome.Offset is its offset, or -1
@@ -175,7 +180,7 @@ const (
 	// sequence number is not 0.
 	UnknownProducer
 	Fenced   // the producer has since written with a newer epoch
-	TooLarge // the payload exceeds a limit that is checked on apply
+	TooLarge // the payload exceeds a size limit of the state machine
 	Invalid  // the state machine cannot decode the payload
 	Refused  // a command's precondition failed; Outcome.Value holds the error
 )
@@ -187,7 +192,8 @@ func (v Verdict) String() string { return applyVerdictNames[v] }
 // Outcome is the result of applying one payload to a state machine.
 type Outcome struct {
 	Verdict Verdict
-	// Unchanged marks an Accepted metadata command that only set values that were already in effect.
+	// Unchanged is true if a metadata command was Accepted but changed nothing, because its values
+	// were already in effect.
 	Unchanged bool
 	Offset    Offset // first offset of an Accepted or Duplicate batch in a partition
 	Count     uint32 // number of records in an Accepted or Duplicate batch

@@ -86,7 +86,9 @@ func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 	}
 	hint, none := e.GetRejectHint(), e.GetCommitTerm()
 	if isVoteMessage(kind) {
-		hint, none = none, hint // vote messages reuse RejectHint for the commit term (see votes.go)
+		// In a vote message, raftpb's RejectHint carries the envelope's CommitTerm (see votes.go),
+		// and the envelope's own RejectHint must be 0.
+		hint, none = none, hint
 	}
 	if none != 0 {
 		return nil, rejectionErrorFor(ReasonField)

@@ -12,11 +12,11 @@ var (
 
 // Errors returned by Propose, ReadIndex and TransferLeader. The failed call has no effect.
 var (
-	// ErrNotLeader means that this replica is not the leader of its group.
+	// ErrNotLeader means that this replica is not the leader of its Raft group.
 	ErrNotLeader = errors.New("raftcore: not the leader")
 	// ErrProposalDropped means that the leader cannot accept proposals now: it has too many
-	// uncommitted bytes, is transferring leadership, or has been removed from the group. A retry
-	// may succeed.
+	// uncommitted bytes, is transferring leadership, or has been removed from the Raft group. A
+	// retry may succeed.
 	ErrProposalDropped = errors.New("raftcore: proposal dropped")
 	// ErrTooLarge means that an entry exceeds EntryBytesMax. A retry never succeeds.
 	ErrTooLarge = errors.New("raftcore: proposed entry exceeds the maximum entry size")

@@ -38,8 +38,9 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 	const programs = 2000
 	random := rand.New(rand.NewPCG(5, 6))
 	var sum stepFuzzer
-	// The test finally checks that every rejection reason occurred. ReasonQuarantine starts at 1 to
-	// exempt it, because a quarantine ends a run and is counted separately.
+	// At the end, the test checks that every rejection reason occurred. The count of
+	// ReasonQuarantine starts at 1 so that it passes that check. A quarantine ends the fuzzer's
+	// run, and is counted in quarantined instead.
 	refused := [reasonCount]int{ReasonQuarantine: 1}
 	quarantined := 0
 	for range programs {

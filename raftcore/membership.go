@@ -106,8 +106,9 @@ func decodeAndValidateConfChange(e *raftpb.Entry, conf *raftpb.ConfState) (*raft
 // with the map that the snapshot contains.
 func (m *membershipChanger) SetMembers(members map[ReplicaID]NodeID) { m.members = maps.Clone(members) }
 
-// SetAppliedTargetMembershipID replaces the value that AppliedTargetMembershipID returns. After
-// installing a snapshot, call it with the ID that the snapshot contains.
+// SetAppliedTargetMembershipID sets the ID of the newest TargetMembership (desired membership) that
+// the Raft group has started to adopt. After installing a snapshot, call it with the ID that the
+// snapshot contains.
 func (m *membershipChanger) SetAppliedTargetMembershipID(id uint64) {
 	m.confChange.appliedTargetMembershipID = id
 }
@@ -173,7 +174,9 @@ func newConfChanger(conf *raftpb.ConfState) (confchange.Changer, error) {
 	changer := confchange.Changer{Tracker: tracker.MakeProgressTracker(1, 0), LastIndex: 1}
 	t := &changer.Tracker
 	var err error
-	if len(conf.GetVotersOutgoing()) > 0 { // Restore already adds a joint configuration in one step
+	if len(conf.GetVotersOutgoing()) > 0 {
+		// For a joint configuration, confchange.Restore is fast enough, because it adds the
+		// incoming members in one step.
 		t.Config, t.Progress, err = confchange.Restore(changer, conf)
 		return changer, err
 	}

@@ -121,8 +121,8 @@ func TestSnapshotAllowsThousandMembers(t *testing.T) {
 	}
 }
 
-// isConfStateValid uses a faster variant of etcd/raft's confchange.Restore. Both must agree on
-// every membership of two replicas, including invalid memberships.
+// isConfStateValid uses a faster variant of etcd/raft's confchange.Restore. The two must agree on
+// every membership that can be built from replicas 1 and 2, including invalid memberships.
 func TestConfStateValidMatchesEtcdRaft(t *testing.T) {
 	sets, valid := [][]uint64{nil, {1}, {2}, {1, 2}, {1, 1}}, 0
 	for i := range 2 * 5 * 5 * 5 * 5 {

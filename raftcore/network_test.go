@@ -16,8 +16,8 @@ import (
 
 const testGroup GroupID = 7
 
-// testLog is an in-memory raft.Storage. Like the log of a new Raft group, it starts out compacted
-// at index 1, term 1 (invariant 23 in docs/invariants.md).
+// testLog is an in-memory raft.Storage. Like the log of a new Raft group, it starts out as if it
+// had been truncated through index 1, term 1 (invariant 23 in docs/invariants.md).
 type testLog struct {
 	lastCompacted Position
 	entries       []*raftpb.Entry
@@ -111,7 +111,7 @@ type testNode struct {
 	appliedIndex    Index
 }
 
-// queuedLogWrite is an append that is waiting to be written.
+// queuedLogWrite is a MsgStorageAppend that is waiting to be written to the simulated disk.
 type queuedLogWrite struct {
 	*raftpb.Message
 	mustSync bool
@@ -124,8 +124,8 @@ type testNetwork struct {
 	queuedMessages   []*raftpb.Message
 	isolatedReplicas map[ReplicaID]bool
 	trace            strings.Builder
-	// membershipHistory holds the applied memberships in index order. Restarts and snapshots
-	// restore from it.
+	// membershipHistory holds the applied memberships in index order. A replica that restarts or
+	// installs a snapshot takes its membership from this list.
 	membershipHistory []membershipAtIndex
 	// adjustConfig, if set, adjusts each replica's Config before it starts.
 	adjustConfig func(*Config)
@@ -169,8 +169,8 @@ func (n *testNetwork) startEmptyReplica(id ReplicaID) {
 	n.startReplica(id)
 }
 
-// snapshotFuncFor returns the Snapshot function for node's log, which reports a snapshot at the
-// applied index.
+// snapshotFuncFor returns the function that implements Snapshot for node's log. That function
+// returns a snapshot at the node's applied index.
 func (n *testNetwork) snapshotFuncFor(node *testNode) func() (*raftpb.Snapshot, error) {
 	return func() (*raftpb.Snapshot, error) {
 		term, err := node.log.Term(uint64(node.appliedIndex))
@@ -389,7 +389,7 @@ func (n *testNetwork) roundTripEnvelope(m *raftpb.Message) *raftpb.Message {
 	return got
 }
 
-// runUntilIdle processes effects, writes and messages until the group is idle.
+// runUntilIdle processes effects, writes and messages until the Raft group is idle.
 func (n *testNetwork) runUntilIdle() {
 	const roundsMax = 200
 	for rounds, busy := 0, true; busy; rounds++ {

@@ -7,13 +7,15 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// This file converts the RPCs of the Raft paper to etcd/raft messages and back. The caller must:
+// This file converts the RPCs of the Raft paper (AppendEntries, RequestVote and InstallSnapshot) to
+// etcd/raft messages and back. For each request, the caller must:
 //
-//   - Step a converted message before any other message.
-//   - Find the response in the next Effects with IsResponseToRequest.
-//   - Reply once that response is durable. If there is none, reply immediately, passing nil.
+//  1. Pass the converted message to Step before any other message.
+//  2. Use IsResponseToRequest to find etcd/raft's response in the next Effects.
+//  3. Convert the response and send it once it is durable. If etcd/raft did not respond, convert a
+//     nil response and send the result immediately.
 //
-// There may be no response because etcd/raft ignores stale candidates, and all candidates during a
+// etcd/raft does not respond to a candidate with a stale term, or to any candidate during a
 // leader's lease.
 
 // raftPaperRPCAdapter converts the RPCs of the Raft paper to etcd/raft messages, and converts the
@@ -25,9 +27,10 @@ type raftPaperRPCAdapter struct {
 
 // FromAppendEntries converts req to an etcd/raft message. Any error is a *RejectionError.
 //
-// Entries that this replica has already committed are compared with its log and removed from the
-// message. etcd/raft would not compare them: it responds to such an append with its commit index,
-// which the leader could mistake for an acknowledgement of conflicting entries.
+// If req has entries that this replica has already committed, FromAppendEntries compares them with
+// the local log and removes them from the message. etcd/raft would not compare them. It would
+// respond with its commit index, which the leader could mistake for an acknowledgement of
+// conflicting entries.
 func (c *raftPaperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest) (*raftpb.Message, error) {
 	from, to := req.GetHeader().GetFromReplica(), req.GetHeader().GetToReplica()
 	if req.GetLeaderId() != from {
@@ -62,9 +65,9 @@ func (c *raftPaperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest
 	return c.trimCommittedEntries(m, st)
 }
 
-// trimCommittedEntries removes from the append m the entries that this replica has already
-// committed. If those entries conflict with the local log, it returns a substitute message that
-// etcd/raft will reject.
+// trimCommittedEntries removes the entries that this replica has already committed from the MsgApp
+// m. If they conflict with the local log, it instead returns a substitute message that etcd/raft
+// will reject.
 func (c *raftPaperRPCAdapter) trimCommittedEntries(m *raftpb.Message, st raft.BasicStatus) (*raftpb.Message, error) {
 	commit := uint64(c.commitIndexInEffects)
 	commitTerm, err := c.cfg.Storage.Term(commit)
@@ -88,9 +91,9 @@ func (c *raftPaperRPCAdapter) trimCommittedEntries(m *raftpb.Message, st raft.Ba
 	return m, nil
 }
 
-// matchesCommittedEntry returns false only if the committed local entry at index has a different
-// term. It returns true for an uncommitted entry. It also returns true for a compacted entry, which
-// was checked when it was appended.
+// matchesCommittedEntry returns false only if the local entry at index is committed and has a
+// different term. An entry that has been truncated from the log counts as a match, because it was
+// checked when it was appended.
 func (c *raftPaperRPCAdapter) matchesCommittedEntry(index, term, commit uint64) bool {
 	if index > commit {
 		return true
@@ -99,9 +102,9 @@ func (c *raftPaperRPCAdapter) matchesCommittedEntry(index, term, commit uint64) 
 	return err != nil || own == term
 }
 
-// newAlwaysRejectedAppend returns an append that can never match the local log, as a substitute for
-// m, which conflicts with committed entries. On stepping the substitute, etcd/raft persists m's
-// term and responds with a rejection, as the Raft paper requires.
+// newAlwaysRejectedAppend returns a MsgApp that can never match the local log. It substitutes for
+// m, which conflicts with committed entries. When etcd/raft receives the substitute, it persists
+// m's term and responds with a rejection, as the Raft paper requires.
 //
 // It returns an error if m's term is at most commitTerm, because no real leader could have sent m.
 func newAlwaysRejectedAppend(m *raftpb.Message, commit, commitTerm uint64) (*raftpb.Message, error) {
@@ -162,7 +165,7 @@ func (c *raftPaperRPCAdapter) ToAppendEntriesResponse(req *raftv1.AppendEntriesR
 	}
 	a := &raftv1.AppendEntriesResponse{Term: resp.GetTerm()}
 	if resp.GetTerm() != m.GetTerm() {
-		// Etcd/raft responds to a stale leader with the current term, index 0 and Reject unset.
+		// etcd/raft responds to a stale leader with the current term, index 0 and Reject unset.
 		return a
 	}
 	prev := req.GetPrevLogIndex()
@@ -177,10 +180,13 @@ func (c *raftPaperRPCAdapter) ToAppendEntriesResponse(req *raftv1.AppendEntriesR
 	return a
 }
 
-// conflictHint returns the hint from section 5.3 of the Raft paper: the term of the entry at prev
-// and the first index of that term. If the log ends before prev, it returns the index after the
-// last one and term 0. etcd/raft's own hint is meant for a different search, and would make a
-// textbook leader back up one entry at a time.
+// conflictHint returns the hint for a rejected AppendEntries request, as in section 5.3 of the Raft
+// paper. The hint is the first index and the term of the local entries that have the same term as
+// the entry at index prev. If the log ends before prev, the hint is the last index plus one, and
+// term 0.
+//
+// etcd/raft's own hint is meant for a different search. With that hint, a leader that follows the
+// paper would back up only one entry per request.
 func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term uint64) {
 	last := uint64(c.lastIndexInEffects)
 	if prev > last {
@@ -189,11 +195,12 @@ func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term u
 	own, errOwn := c.cfg.Storage.Term(prev)
 	first, errFirst := c.cfg.Storage.FirstIndex()
 	if errOwn != nil || errFirst != nil || own == prevTerm {
-		// No useful hint exists. Either the entry at prev is compacted, or it matches and a later
-		// committed entry caused the conflict.
+		// No useful hint exists. Either the entry at prev was truncated from the log, or it matches
+		// and the conflict is with a later committed entry.
 		return max(1, prev), 0
 	}
-	// Binary search for the first entry of term own; terms never decrease.
+	// Binary search for the first entry that has the same term as the entry at prev. Terms never
+	// decrease along the log.
 	lo, hi := max(1, first-1), prev
 	for lo < hi {
 		mid := lo + (hi-lo)/2
@@ -213,8 +220,9 @@ func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term u
 // ToRequestVoteResponse builds the RPC response to a vote or pre-vote request m from etcd/raft's
 // response resp, which may be nil. The caller fills in the header.
 //
-// term is this replica's current term. It is sent if resp is nil, and also if resp grants a
-// pre-vote, because resp then carries the candidate's prospective term.
+// term is this replica's current term. The RPC response carries term if resp is nil. It also
+// carries term if resp grants a pre-vote, because the term in resp is then the one that the
+// candidate intends to start.
 func ToRequestVoteResponse(m, resp *raftpb.Message, term uint64) *raftv1.RequestVoteResponse {
 	if resp == nil {
 		return &raftv1.RequestVoteResponse{Term: term}

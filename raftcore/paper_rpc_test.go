@@ -99,7 +99,8 @@ func TestAppendEntriesFollowsPaperFigure2(t *testing.T) {
 	}
 }
 
-// This is follower (f) in figure 7 of the Raft paper, whose leader has terms 1 1 1 4 4 5 5 6 6 6.
+// The follower has log (f) from figure 7 of the Raft paper: terms 1 1 1 2 2 2 3 3 3 3 3. The leader
+// in that figure has terms 1 1 1 4 4 5 5 6 6 6.
 func TestAppendEntriesReturnsConflictHint(t *testing.T) {
 	for _, row := range []struct{ prev, prevTerm, index, term uint64 }{
 		{12, 8, 12, 0}, {11, 6, 7, 3}, {10, 6, 7, 3}, {7, 5, 7, 3}, {6, 5, 4, 2}, {4, 4, 4, 2}, {3, 2, 1, 1}, {2, 2, 1, 1},
@@ -143,8 +144,9 @@ func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 	}
 }
 
-// An entry committed since the last Effects is not in Storage yet, so a request that overlaps it
-// cannot be compared and must not be acknowledged.
+// An entry that was committed since the last call to Effects is not in Storage yet. The replica
+// cannot compare an AppendEntries request with that entry, so it must not acknowledge a request
+// that overlaps it.
 func TestAppendEntriesRejectedUntilCommitStored(t *testing.T) {
 	n := startFollower(t, 4, 3, 2, 2, 3)
 	app := newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) {
@@ -237,8 +239,8 @@ func TestAppendEntriesRepairsDivergentLogs(t *testing.T) {
 	t.Logf("%d pairs, %.1f RPCs each", pairs, float64(rounds)/pairs)
 }
 
-// randomLogPair returns the terms of a leader's and a follower's log, starting at index 2. The logs
-// match at least up to commit.
+// randomLogPair returns two logs, a leader's and a follower's, as the term of each entry from index
+// 2 on. The logs match at least up to index commit. term is the leader's current term.
 func randomLogPair(random *rand.Rand) (leader, log []uint64, commit, term uint64) {
 	grow := func(log []uint64, t uint64, n int, jump uint64) ([]uint64, uint64) {
 		for range n {
@@ -250,8 +252,8 @@ func randomLogPair(random *rand.Rand) (leader, log []uint64, commit, term uint64
 		return log, t
 	}
 	// After the logs diverge, the leader's entries get even terms and the follower's entries odd
-	// terms. Both logs cannot hold different entries of one term, because a term has only one
-	// leader.
+	// terms. A term has only one leader, so the two logs must not hold different entries of the
+	// same term.
 	shared, t := grow(nil, 1, random.IntN(10), 1)
 	even, odd := t+2-t%2, t+1+t%2
 	commit = 1 + uint64(random.IntN(len(shared)+1))
@@ -261,7 +263,8 @@ func randomLogPair(random *rand.Rand) (leader, log []uint64, commit, term uint64
 }
 
 func replicateUntilLogsMatch(t *testing.T, random *rand.Rand, n *testNetwork, leader []uint64, term, commit uint64) (rounds int) {
-	// Complete the leader's log with entry 1 at the start and an entry of its own term at the end.
+	// The slice leader holds the term of each entry in the leader's log. Add a first entry of term
+	// 1, and a last entry of the leader's own term.
 	leader = append(append([]uint64{1}, leader...), term)
 	termAt := func(i uint64) uint64 { return leader[i-1] }
 	last := uint64(len(leader))

@@ -5,16 +5,17 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// An idle Raft group needs no ticks. When all of its logs are equal, committed and applied, an
-// election could change nothing. The caller may then quiesce a replica, that is, stop ticking it
-// (invariants 30 and 31 in docs/invariants.md). etcd/raft only sees its clock stop.
+// An idle Raft group needs no ticks. When the logs of all replicas are equal, committed and
+// applied, an election could change nothing. The caller may then quiesce a replica, that is, stop
+// ticking it (invariants 30 and 31 in docs/invariants.md). etcd/raft needs no support for this: it
+// only observes that no time passes.
 
 // CanQuiesceLeader reports whether this leader may quiesce, that is, stop ticking. That requires:
 //
 //   - The whole log is committed, applied and acknowledged by every member.
 //   - No membership change or Ready is pending.
 //   - Every member has responded at or after sinceTick, and within the last election timeout.
-//     Otherwise the member would be reported as inactive for as long as the group is quiesced.
+//     Otherwise the member would be reported as inactive for as long as the Raft group is quiesced.
 //
 // A member is exempt if it has been silent for an election timeout and isNodeDown returns true for
 // its node. Otherwise one dead node would keep all of its Raft groups ticking. The other members
@@ -44,9 +45,9 @@ func (o *statusObserver) CanQuiesceLeader(sinceTick int, isNodeDown func(NodeID)
 // TickCount returns the number of calls to Tick so far.
 func (o *statusObserver) TickCount() int { return o.tickCount }
 
-// CanQuiesceFollower reports whether this follower may quiesce along with a leader that quiesced at
-// the given term and commit index. The follower must be in that term, and its last, commit and
-// applied indexes must all equal commit.
+// CanQuiesceFollower reports whether this follower may quiesce (stop ticking), given that its
+// leader quiesced at the given term and commit index. The follower must be in that term, and its
+// last, commit and applied indexes must all equal commit.
 func (o *statusObserver) CanQuiesceFollower(term uint64, commit Index) bool {
 	if o.quarantinedForLogLoss || o.rawNode.HasReady() {
 		return false

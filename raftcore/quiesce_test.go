@@ -2,8 +2,8 @@ package raftcore
 
 import "testing"
 
-// A leader must not quiesce while a member on a live node is inactive, because that member would be
-// reported as inactive until the group wakes up.
+// A leader must not quiesce (stop ticking) while a member on a live node is inactive. Otherwise
+// that member would be reported as inactive until the Raft group wakes up.
 func TestQuiesceRequiresResponsiveFollowers(t *testing.T) {
 	n := newNetworkWithLeader(t, 3, 1)
 	c := n.core(1)

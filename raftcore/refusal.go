@@ -12,12 +12,12 @@ const (
 	ReasonType                // a message type that peers never send
 	ReasonTo                  // addressed to another replica
 	ReasonFrom                // the sender ID is zero, reserved, or this replica's own
-	ReasonNode                // the sending replica is not on the node that sent the message
+	ReasonNode                // the replica in From is not hosted on the node that sent the message
 	ReasonNotMember           // a response from a non-member
 	ReasonTerm                // the term is 0, too far ahead, or near overflow
 	ReasonField               // a field is set that this message type does not use
 	ReasonContext             // the context has the wrong length or content
-	ReasonIndex               // exactly one of index and log term is 0, or the index is huge
+	ReasonIndex               // only one of Index and LogTerm is 0, or Index exceeds indexMax
 	ReasonLogTerm             // the log term is above the message's term
 	ReasonEntryIndex          // entries are not contiguous from Index + 1
 	ReasonEntryTerm           // entry terms are 0, decrease, or exceed the message's term
@@ -28,15 +28,16 @@ const (
 	ReasonNotLeader           // TimeoutNow from a replica that is not the current leader
 	ReasonBeyondLog           // a response to entries that this leader never sent
 	ReasonReadRound           // a heartbeat response to a ReadIndex request that was never sent
-	// Cannot be checked until pending log changes are stored; the peer retries.
+	// ReasonUnsettled means that the message cannot be validated until the replica's pending log
+	// changes are stored. The peer retries.
 	ReasonUnsettled
 	ReasonConfState        // the snapshot's membership is invalid
-	ReasonSnapshotData     // the snapshot has an invalid position or carries inline data
+	ReasonSnapshotData     // the snapshot has an invalid index or term, or carries inline data
 	ReasonSnapshotUnstaged // the snapshot's data has not been received
 	// ReasonLeaderID means that the leader or candidate ID in an RPC differs from the sender in the
 	// RPC's header.
 	ReasonLeaderID
-	ReasonQuarantine // the replica is quarantined and rejects every message
+	ReasonQuarantine // the replica's log lost acknowledged entries, so it rejects every message
 	reasonCount
 )
 
@@ -69,7 +70,7 @@ func rejectionErrorFor(r Reason) error { return rejectionErrors[r] }
 // to use.
 type Counters struct {
 	Stepped     atomic.Uint64 // peer messages that passed validation
-	Quarantines atomic.Uint64 // replicas quarantined
+	Quarantines atomic.Uint64 // replicas disabled because their log lost acknowledged entries
 	// CommitsLearned counts how often a vote message advanced the commit index (see votes.go).
 	CommitsLearned   atomic.Uint64
 	rejectedByReason [reasonCount]atomic.Uint64
@@ -82,7 +83,8 @@ func (c *Counters) Refused(r Reason) uint64 { return c.rejectedByReason[r].Load(
 // code calls it for rejections outside a Core, such as errors from FromEnvelope.
 func (c *Counters) Refuse(r Reason) { c.rejectedByReason[r].Add(1) }
 
-// Each calls f for every counter.
+// Each calls f for every counter, with its metric name, its label and label value (empty if it has
+// no label), its help text and its count.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("raft_messages_stepped_total", "", "", "Raft messages from peers that passed validation.", c.Stepped.Load())
 	f("raft_quarantines_total", "", "", "Replicas quarantined because their log is missing entries that they had acknowledged.", c.Quarantines.Load())

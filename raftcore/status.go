@@ -73,7 +73,7 @@ func (p *Progress) CaughtUp(commit Index) bool { return p.caughtUp(commit) }
 // returns nil on a non-leader.
 func (o *statusObserver) Progress() []Progress { return o.AppendProgress(nil) }
 
-// AppendProgress is like Progress but appends to all.
+// AppendProgress is like Progress, but appends the result to the given slice.
 func (o *statusObserver) AppendProgress(all []Progress) []Progress {
 	if o.requireLeader() != nil {
 		return all
@@ -86,7 +86,7 @@ func (o *statusObserver) AppendProgress(all []Progress) []Progress {
 }
 
 // recordContact records that the leader received a message from a member. On a non-leader it clears
-// all records.
+// the contact times of all members instead.
 func (o *statusObserver) recordContact(from ReplicaID) {
 	if o.rawNode.BasicStatus().RaftState != raft.StateLeader {
 		clear(o.lastContactTick)
@@ -124,7 +124,7 @@ func (o *statusObserver) CountFsyncedVoters(i Index) int {
 
 // BestTransferTarget returns the best replica to transfer leadership to, or 0 if there is none.
 // Among the active, caught-up voters it picks the highest match index, then the lowest ID. It skips
-// the nodes for which leaving returns true. leaving may be nil.
+// a node if the optional function leaving returns true for it.
 func (o *statusObserver) BestTransferTarget(leaving func(NodeID) bool) ReplicaID {
 	if o.requireLeader() != nil {
 		return noReplica

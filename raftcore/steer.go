@@ -20,11 +20,11 @@ type confChangeState struct {
 	pendingConfChangeIndex   Index
 	proposedSinceLastEffects bool
 	leaderTransferAttempts   int // leadership transfers attempted in this term
-	// lastIndexAtConfChange is the last log index at the time this replica last applied a
-	// membership change or became leader. Once a later entry is committed, a majority knows that
-	// the change is committed (see IsChangeKnownToMajority).
+	// lastIndexAtConfChange is the index at which the log ended when this replica last applied a
+	// membership change or became leader. When an entry after that index commits, a majority has
+	// learned that the change is committed (see IsChangeKnownToMajority).
 	//
-	// appliedSinceLastEffects is true if a change was applied and Effects has not updated
+	// appliedSinceLastEffects is true if a change was applied and Core.Effects has not updated
 	// lastIndexAtConfChange yet.
 	lastIndexAtConfChange   Index
 	appliedSinceLastEffects bool
@@ -56,11 +56,12 @@ func (m *membershipChanger) StepTowardTargetMembership(t TargetMembership) (Memb
 }
 
 // IsChangeKnownToMajority reports whether a majority of the current members has durably learned
-// that the latest membership change is committed. A member learns that by storing any entry
-// proposed after the change was applied.
+// that the latest membership change is committed. A member learns this when it stores any entry
+// that the leader proposed after applying the change.
 //
-// Removed replicas must not be deleted until it returns true. If the leader fails, they may be the
-// only replicas that can inform the remaining members (see votes.go).
+// The caller must not delete removed replicas until this method returns true. If the leader fails,
+// the removed replicas may be the only ones that know of the commit and can pass it on to the
+// remaining members (see votes.go).
 func (m *membershipChanger) IsChangeKnownToMajority() bool {
 	return m.requireLeader() == nil && !m.confChange.appliedSinceLastEffects && m.lastReportedLeadership.role == raft.StateLeader && m.observer.Status().Commit > m.confChange.lastIndexAtConfChange
 }
@@ -99,9 +100,10 @@ func (m *membershipChanger) proposeChange(change *raftpb.ConfChangeV2) error {
 	return err
 }
 
-// updateConfChangeState records which entries must be applied or committed before the next
-// membership step. Effects calls it every time. A new leader must apply all entries of earlier
-// terms before it proposes a change, and each change must wait for the previous change.
+// updateConfChangeState records which entries must be applied or committed before the next step of
+// a membership change. It runs on every call to Core.Effects that returns work. A new leader must
+// apply all entries of earlier terms before it proposes a change, and each change must wait for the
+// previous change.
 func (m *membershipChanger) updateConfChangeState(leaderChanged bool) {
 	if leaderChanged {
 		m.confChange.leaderTransferAttempts = 0

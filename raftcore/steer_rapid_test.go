@@ -47,7 +47,7 @@ func newReconfigSim(t rapid.TB) *reconfigSim {
 	return m
 }
 
-// pickRandomTargetMembership picks a random new target (desired) membership from existing and new
+// pickRandomTargetMembership picks a new desired membership at random from existing and new
 // replicas.
 func (m *reconfigSim) pickRandomTargetMembership(t *rapid.T) {
 	if m.lastReplicaID > 40 {
@@ -289,8 +289,8 @@ func (m *reconfigSim) stateMachineActions() map[string]func(*rapid.T) {
 	}
 }
 
-// healAndConverge stops all faults and requires the group to reach the newest target membership
-// within ticksMax ticks.
+// healAndConverge stops all faults and requires the Raft group to reach the newest desired
+// membership within ticksMax ticks.
 func (m *reconfigSim) healAndConverge() {
 	const ticksMax = 600
 	clear(m.isolatedReplicas)
@@ -331,7 +331,7 @@ func TestMembershipConvergesDespiteFaults(t *testing.T) {
 	}
 }
 
-// changeMembershipTo changes the group's membership to want without injecting faults.
+// changeMembershipTo changes the Raft group's membership to want, without injecting faults.
 func (m *reconfigSim) changeMembershipTo(t *testing.T, want TargetMembership) {
 	t.Helper()
 	for _, r := range want.replicaIDs() {

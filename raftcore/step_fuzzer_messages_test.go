@@ -36,7 +36,8 @@ func (h *stepFuzzer) randomMessage() *raftpb.Message {
 		}
 	}
 	if s.kind == raftpb.MsgHeartbeat && h.nextByte()%32 != 1 {
-		// A commit index beyond the log would quarantine the replica and end the run.
+		// A commit index beyond the log would permanently disable (quarantine) the replica, and end
+		// the fuzzer's run.
 		s.commit = min(s.commit, uint64(st.LastIndex))
 	}
 	if isVoteMessage(s.kind) && h.nextByte()%4 != 1 {
@@ -47,8 +48,8 @@ func (h *stepFuzzer) randomMessage() *raftpb.Message {
 	return m
 }
 
-// setRandomPiggybackedCommit sets the index and term that a vote message reports as committed. It
-// picks an entry near the replica's commit index, or zero.
+// setRandomPiggybackedCommit sets the commit index that a vote message carries, and the term of the
+// entry at that index. It picks an index just above the replica's commit index, or 0.
 func (h *stepFuzzer) setRandomPiggybackedCommit(s *raftMessageFields, st Status) {
 	s.commit, s.rejectHint = 0, 0
 	if n := h.nextByte() % 8; n > 1 {

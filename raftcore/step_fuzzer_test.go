@@ -38,7 +38,8 @@ type appliedCheckpoint struct {
 	conf         *raftpb.ConfState
 }
 
-// initialLogs and initialConfs are the log positions and memberships that a run can start from.
+// initialLogs and initialConfs list the log positions and memberships that the fuzzed replica can
+// start with.
 var (
 	initialLogs = []struct {
 		cut  Position
@@ -303,8 +304,8 @@ func (h *stepFuzzer) checkRejection(err error, before replicaStateSnapshot) {
 	}
 }
 
-// sendRandomRaftRPC sends one AppendEntries or RequestVote RPC to the idle replica and checks the
-// response against the disk.
+// sendRandomRaftRPC waits until the replica is idle, and sends it one AppendEntries or RequestVote
+// RPC. It checks that the response agrees with the state on the replica's disk.
 func (h *stepFuzzer) sendRandomRaftRPC() {
 	h.runUntilIdle()
 	before, kind := h.captureState(), h.nextByte()%2

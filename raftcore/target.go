@@ -31,14 +31,14 @@ type TargetMembership struct {
 // Wait is the reason why the next membership change cannot be proposed yet.
 type Wait uint8
 
-// Reasons for waiting.
+// The reasons why a membership change has to wait.
 const (
 	WaitNothing Wait = iota // a step is possible, or the desired membership is reached
 	WaitApply               // an earlier change or the leader's first entry is not applied yet
 	WaitLearner             // a learner is lagging or inactive
 	WaitQuorum              // too few of the new voters are active and caught up
 	WaitStale               // the group has already acted on a newer desired membership
-	WaitTold                // too few voters have learned that the last change is committed
+	WaitTold                // the Raft group has already acted on a newer desired membership
 )
 
 var waitReasonDescriptions = [...]string{"", "an earlier membership change to be applied", "a learner to catch up", "a majority of the new voters to be reachable and caught up", "the leader to receive newer cluster metadata", "a majority of the voters to learn that the membership change is committed"}
@@ -106,8 +106,8 @@ func (s *LeaderView) NextMembershipStep(t TargetMembership) MembershipStep {
 	return s.voterChangeStep(t)
 }
 
-// MatchesConfState reports whether conf has exactly the voters and learners of t. The move to t is
-// complete only once Core.AppliedTargetMembershipID also equals t.ID.
+// MatchesConfState reports whether conf has exactly the voters and learners of t. A match alone
+// does not complete the change to t: Core.AppliedTargetMembershipID must also equal t.ID.
 func (t *TargetMembership) MatchesConfState(conf *raftpb.ConfState) bool {
 	return !isJoint(conf) && hasSameReplicaIDs(conf.GetVoters(), t.Voters) && hasSameReplicaIDs(conf.GetLearners(), t.Learners)
 }
@@ -142,7 +142,9 @@ func (t *TargetMembership) replicaIDs() []ReplicaID {
 func (s *LeaderView) leaveJointConfigStep() MembershipStep {
 	if !slices.Contains(s.ConfState.GetVoters(), uint64(s.SelfID)) && s.LeaderTransferAttempts < leaderTransferAttemptsMax {
 		to := s.bestLeaderTransferTarget(s.ConfState.GetVoters())
-		if to == noReplica { // no new voter has caught up, so the change could not commit either
+		if to == noReplica {
+			// No new voter has caught up to take over as leader. Without one, the change that
+			// leaves the joint configuration could not commit either.
 			return MembershipStep{WaitReason: WaitQuorum}
 		}
 		return MembershipStep{TransferLeaderTo: to}
@@ -197,8 +199,8 @@ func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 }
 
 // noopConfChangeStep returns a no-op membership change that writes t.ID to the log. It is used when
-// the Raft group already has the members of t. Without it, a leader with stale metadata could still
-// move the Raft group to an older desired membership.
+// the Raft group already has the members of t. If t.ID were not in the log, a leader with stale
+// metadata could still move the Raft group to an older desired membership.
 func (s *LeaderView) noopConfChangeStep(t TargetMembership) MembershipStep {
 	if s.AppliedTargetMembershipID == t.ID {
 		return MembershipStep{}
@@ -223,8 +225,9 @@ func (s *LeaderView) splitVotersByReadiness(t TargetMembership) (next []uint64, 
 // still catching up. next is the planned voter set, and missing is the number of replacements that
 // are not ready.
 //
-// It adds at most that many old voters to next: the leader first, then caught-up voters. The voter
-// set thus never shrinks below the smaller of its current and desired sizes.
+// It adds at most one old voter to next for each missing replacement. It prefers the leader, and
+// then caught-up voters. The number of voters therefore stays at or above the smaller of the
+// current and the desired number.
 func (s *LeaderView) keepVotersAwaitingReplacement(t TargetMembership, next []uint64, missing int) []uint64 {
 	missing = min(missing, min(len(s.ConfState.GetVoters()), len(t.Voters))-len(next))
 	if missing <= 0 {
@@ -305,8 +308,10 @@ func (s *LeaderView) bestLeaderTransferTarget(ids []uint64) ReplicaID {
 	return best.Replica
 }
 
-// caughtUp implements CaughtUp. Even with a short log, the member must have acknowledged an entry
-// (Match > 0), because etcd/raft marks a new member as active before it has responded.
+// caughtUp reports whether the member is active and at most caughtUpLagEntriesMax entries behind
+// commit. The member must also have acknowledged an entry (Match > 0), because etcd/raft marks a
+// new member as active before it has responded. With a short log, such a member would otherwise
+// count as caught up.
 func (p *Progress) caughtUp(commit Index) bool {
 	return p.Active && p.Match > 0 && p.Match+caughtUpLagEntriesMax >= commit
 }

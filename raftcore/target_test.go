@@ -18,7 +18,10 @@ import (
 //	    [behind=(ID:I,...)] [silent=(ID,...)] [followed=T] [handovers=N]
 //	    target=T want=(ID,...) [want-learners=(...)]
 //
-// Members are caught up and active unless listed in behind or silent. Replica i is on node i.
+// The arguments target, want and want-learners give the desired membership. followed is
+// LeaderView.AppliedTargetMembershipID, and handovers is the number of leadership transfers
+// attempted so far. Members are caught up and active unless listed in behind (with their match
+// index) or silent. Replica i is on node i.
 func TestNextMembershipStep(t *testing.T) {
 	datadriven.Walk(t, "testdata/steer", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {

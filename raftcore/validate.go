@@ -17,7 +17,8 @@ type messageValidator struct {
 
 // validate returns the reason to reject m, or reasonNone (invariants 16 to 18 in
 // docs/invariants.md). It checks the sender, then the fields, then consistency with the local log.
-// The sender is checked first so that an unknown peer cannot put the replica into quarantine.
+// The last check can disable (quarantine) the replica permanently, so a message from an unknown
+// peer must not reach it.
 func (a *messageValidator) validate(from NodeID, m *raftpb.Message, st raft.BasicStatus) Reason {
 	if m == nil {
 		return ReasonNil
@@ -35,7 +36,7 @@ func (a *messageValidator) validate(from NodeID, m *raftpb.Message, st raft.Basi
 }
 
 // validateSender checks that m has a type that peers may send and is addressed to this replica. It
-// also checks that the sending replica is hosted on node from.
+// also checks that the sending replica is hosted on the node that m arrived from.
 //
 // A response must come from a known member. A request may also come from a replica that only the
 // cluster metadata lists, because this replica may have missed a membership change.
@@ -125,8 +126,9 @@ func (a *messageValidator) validateEntriesOrSnapshot(m *raftpb.Message) Reason {
 	}
 }
 
-// validateEntries checks that the entries of m are within the size limits and could be a contiguous
-// part of the log of a leader in m's term.
+// validateEntries checks that the entries of m are within the size limits. It also checks that a
+// leader in m's term could have them in its log: their indexes are contiguous, and their terms
+// neither decrease nor exceed m's term.
 func validateEntries(m *raftpb.Message, bytesMax int) Reason {
 	if len(m.Entries) > entriesPerMessageMax {
 		return ReasonEntriesSize
@@ -231,9 +233,9 @@ func (a *messageValidator) validateAgainstState(m *raftpb.Message, st raft.Basic
 func (a *messageValidator) validateMessageFromLeader(m *raftpb.Message) Reason {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
-		// The commit index in a heartbeat never exceeds the entries that this replica has fsynced
-		// and acknowledged. If the local log is shorter, the disk has lost data. Quarantine the
-		// replica, because clamping the commit index would hide the loss.
+		// A leader never puts a commit index in a heartbeat that exceeds what this replica has
+		// fsynced and acknowledged. If the local log is shorter, the disk has lost data. Quarantine
+		// (permanently disable) the replica, because clamping the commit index would hide the loss.
 		if Index(m.GetCommit()) > a.lastIndexInEffects {
 			return ReasonQuarantine
 		}
@@ -241,8 +243,8 @@ func (a *messageValidator) validateMessageFromLeader(m *raftpb.Message) Reason {
 			return ReasonUnsettled
 		}
 	case raftpb.MsgApp:
-		// Reject an append that contradicts the applied entries. This also keeps etcd/raft from
-		// scanning the whole log for a common entry.
+		// Reject a MsgApp that contradicts the applied entries. Rejecting it here also keeps
+		// etcd/raft from scanning the whole log for the last entry that matches the leader's log.
 		if Index(m.GetIndex()) >= a.lastApplied.Index && m.GetLogTerm() < a.lastApplied.Term {
 			return ReasonCommitted
 		}

@@ -72,7 +72,8 @@ func invalidMessageCases() []invalidMessageCase {
 	return slices.Concat(messagesUnsafeForEtcdRaft(), malformedMessageCases(), invalidFieldCases(), messagesConflictingWithState())
 }
 
-// messagesUnsafeForEtcdRaft returns messages that etcd/raft would not reject safely on its own.
+// messagesUnsafeForEtcdRaft returns invalid messages that etcd/raft would mishandle, for example by
+// panicking, if they were not validated first.
 func messagesUnsafeForEtcdRaft() []invalidMessageCase {
 	return []invalidMessageCase{
 		{name: "a heartbeat with a high commit from an unknown peer", from: 99, want: ReasonNode, panicsWithoutValidation: true,
@@ -336,9 +337,10 @@ func TestOnlyLeaderHeartbeatQuarantinesReplica(t *testing.T) {
 	}
 }
 
-// An append that was stepped after the last call to Effects may have truncated the log, so the last
-// index is uncertain. A heartbeat whose commit index may be beyond the log must then be rejected.
-// It must neither quarantine the replica nor reach etcd/raft, which could panic.
+// If Step received a MsgApp after the last call to Effects, that message may have truncated the
+// log, so the last index is uncertain. Step must then reject a heartbeat whose commit index may be
+// beyond the log. The heartbeat must not reach etcd/raft, which could panic. Nor may it quarantine
+// the replica as if the log had lost entries.
 func TestHeartbeatRejectedUntilAppendStored(t *testing.T) {
 	n := networkWithRole(t, Follower)
 	c := n.core(1)

@@ -3,14 +3,15 @@ package raftcore
 import "fmt"
 
 // Version is the cluster version: one number that determines which features all nodes may use. The
-// metadata group replicates it. It never decreases and never exceeds the version that every node
-// supports (metadata.State.Version). Once a Raft group has applied an entry of some version, all of
-// its replicas follow the rules of that version.
+// metadata Raft group replicates it. It never decreases and never exceeds the version that every
+// node supports (metadata.State.Version). Once a Raft group has applied an entry of some version,
+// all of its replicas behave as that version specifies.
 type Version uint32
 
-// Cluster versions. Each release adds at most one.
+// Cluster versions. Each release adds at most one version.
 const (
-	// Version2 is the version of builds that predate cluster versions. Their stores have format 1.
+	// Version2 stands for the builds that predate cluster versions. Their data directories have
+	// storage format 1.
 	Version2 Version = 2
 	Version3 Version = 3
 	Version4 Version = 4
@@ -27,7 +28,8 @@ const (
 // with Version.Has instead of comparing version numbers.
 type Feature Version
 
-// All features. Assign a new feature to the newest cluster version that is not yet released.
+// The features, by cluster version. Assign a new feature to the newest cluster version that is not
+// yet released.
 const (
 	// FeatureVersionedState stores the cluster version in log entries, state machines and the data
 	// directory.
@@ -44,11 +46,12 @@ const (
 	// that cannot decompress them.
 	FeatureCompression = Feature(Version4)
 	// FeatureTopicSettings stores Kafka topic settings in the cluster metadata. An earlier build
-	// would drop them when the topic's retention changes.
+	// would drop the settings when it changed a topic's retention.
 	FeatureTopicSettings = Feature(Version4)
 	// FeatureTimeIndex indexes record timestamps.
 	FeatureTimeIndex = Feature(Version4)
-	// FeatureDeleteRecords allows deleting the records before any offset.
+	// FeatureDeleteRecords allows deleting all records before a given offset, like Kafka's
+	// DeleteRecords.
 	FeatureDeleteRecords = Feature(Version4)
 	// FeatureAddPartitions allows adding partitions to a topic.
 	FeatureAddPartitions = Feature(Version4)
@@ -64,31 +67,35 @@ const (
 	// FeatureAccessControl adds users and ACLs.
 	FeatureAccessControl = Feature(Version5)
 
-	// FeatureUndelete keeps the data of a deleted topic for a while.
+	// FeatureUndelete keeps the data of a deleted topic for a while, so that the deletion can be
+	// undone.
 	FeatureUndelete = Feature(Version6)
 	// FeatureRecovery allows recovering a cluster from a minority of its nodes.
 	FeatureRecovery = Feature(Version6)
 
 	// FeatureColdValues changes the layout of a write to the journal (the node's append-only log
-	// files). Entry data written by followers goes at the end of the write, instead of in key
-	// order.
+	// files). Entries that the node stores as a follower are rarely read ("cold"). Their data goes
+	// at the end of the write instead of in key order.
 	FeatureColdValues = Feature(Version7)
 
-	// FeatureClusterProducerIDs starts producer IDs at a number that depends on the cluster.
+	// FeatureClusterProducerIDs derives the first producer ID from the cluster's random ID, so that
+	// different clusters use different ranges of producer IDs.
 	FeatureClusterProducerIDs = Feature(Version8)
 	// FeatureColonInPrincipal allows ACLs and quotas for user names that contain a colon.
 	FeatureColonInPrincipal = Feature(Version8)
-	// FeatureAutoCreateBlocks stores the topic names that must not be auto-created in the cluster
-	// metadata.
+	// FeatureAutoCreateBlocks lets the cluster metadata list topic names that must not be
+	// auto-created.
 	FeatureAutoCreateBlocks = Feature(Version8)
-	// FeatureResumeProducer lets a marked batch start a producer's state in a partition at a
-	// sequence number other than 0.
+	// FeatureResumeProducer lets a partition that has no state for a producer accept a first batch
+	// with a sequence number other than 0. The batch must be marked as the producer's oldest
+	// unacknowledged batch (see partition.MarkAsOldestUnacked).
 	FeatureResumeProducer = Feature(Version8)
-	// FeatureEntryRepair lets a node send log entries to replicas whose own copies are corrupt. It
-	// changes no stored format, so a node that supports it does so even before the cluster version
-	// is raised.
+	// FeatureEntryRepair lets a node send log entries to replicas whose own copies are corrupt. The
+	// feature changes no stored format, so a node that supports it sends the entries even before
+	// the cluster version is raised.
 	FeatureEntryRepair = Feature(Version8)
-	// FeatureStartRecord records the settings of a node's latest start in its data directory.
+	// FeatureStartRecord lets a node save, in its data directory, the settings that it was last
+	// started with.
 	FeatureStartRecord = Feature(Version8)
 	// FeatureAllTopicSettings allows the Kafka topic settings and values that an earlier build would
 	// reject or ignore, such as compression.type and the timestamp settings.
@@ -100,8 +107,8 @@ const (
 	FeatureACLHostRanges = Feature(Version8)
 	// FeatureRequiredAuthentication stores the setting that rejects unauthenticated clients.
 	FeatureRequiredAuthentication = Feature(Version8)
-	// FeatureCompaction adds log compaction by key, offsets with gaps, and Raft entries that stay
-	// in the store after the log is truncated.
+	// FeatureCompaction adds log compaction by key. Offsets may then have gaps, and Raft entries
+	// that hold compacted records stay on disk after the Raft log is truncated.
 	FeatureCompaction = Feature(Version8)
 	// FeatureTransactions adds transactional IDs, transactional batches and their markers.
 	FeatureTransactions = Feature(Version8)

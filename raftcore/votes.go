@@ -8,7 +8,8 @@ import (
 )
 
 // Vote requests and vote rejections carry the index and term of an entry that the sender knows to
-// be committed. The package comment explains why this is needed and why it is safe.
+// be committed. A replica can thus learn that a membership change is committed while there is no
+// leader. The package comment explains why this is needed and why it is safe.
 //
 // In a raftpb.Message, Commit holds the index and RejectHint holds the term. etcd/raft ignores both
 // fields in vote messages.
@@ -54,24 +55,25 @@ type commitIndexPiggybacker struct {
 	*coreState
 }
 
-// conflictsWithApplied reports whether at, a position that a peer claims is committed, contradicts
-// the entries that this replica has applied.
+// conflictsWithApplied reports whether the given position contradicts the entries that this replica
+// has applied. The position is one that a peer claims is committed.
 func (b *commitIndexPiggybacker) conflictsWithApplied(at Position) bool {
 	if at.Index > b.lastApplied.Index {
 		return at.Term < b.lastApplied.Term
 	}
 	own, err := b.cfg.Storage.Term(uint64(at.Index))
-	return err == nil && own != at.Term // a compacted entry cannot be compared
+	// An entry that was truncated from the log cannot be compared.
+	return err == nil && own != at.Term
 }
 
 // handlePiggybackedCommit handles the commit index and term that the sender attached to the vote
-// message m. Call it after stepping m.
+// message m. Call it after passing m to etcd/raft.
 //
 //   - If m is a vote request, the values are saved. They are used only if this replica rejects the
 //     request (see piggybackCommitOnVotes).
 //   - If m is a rejection of this replica's campaign, the values are used immediately. A pre-vote
-//     rejection may be from any term, because a lagging voter rejects with its own, older term. An
-//     entry that was committed in that term is still committed.
+//     rejection is used whatever its term, because a lagging voter rejects with its own, older
+//     term. An entry that was committed in that older term is still committed.
 func (b *commitIndexPiggybacker) handlePiggybackedCommit(m *raftpb.Message, roleBeforeStep raft.StateType) {
 	from := ReplicaID(m.GetFrom())
 	switch m.GetType() {
@@ -97,8 +99,8 @@ func (b *commitIndexPiggybacker) isVoter(r ReplicaID) bool {
 }
 
 // piggybackCommitOnVotes adds this replica's last applied index and term to the outgoing vote
-// requests and vote rejections in e. For each member whose request is rejected, it returns the
-// commit index and term that the member sent.
+// requests and vote rejections in e. For each rejection that goes to a member, it returns the
+// commit index and term from that member's vote request.
 func (b *commitIndexPiggybacker) piggybackCommitOnVotes(e *Effects) (candidateCommits []Position) {
 	for _, all := range [][]*raftpb.Message{e.Messages, e.StorageAppend.GetResponses()} {
 		for _, m := range all {
@@ -116,14 +118,15 @@ func (b *commitIndexPiggybacker) piggybackCommitOnVotes(e *Effects) (candidateCo
 	return candidateCommits
 }
 
-// advanceCommitFromPeer advances the commit index to at, a position that a peer reported as
-// committed. The local log must contain that entry. The newly committed entries must also include a
-// membership change, because advancing aborts a running campaign and has no other benefit.
+// advanceCommitFromPeer advances the commit index to a position that a peer reported as committed.
+// It does so only if the local log contains that entry, and the newly committed entries include a
+// membership change. Without such a change, advancing has no benefit and would abort a running
+// campaign.
 //
-// The replica steps an empty append to itself in its current term. etcd/raft compares the entry and
-// commits it if it matches, leaving term, vote and log unchanged. etcd/raft also records the sender
-// as the leader, which ForgetLeader undoes immediately. A candidate becomes a follower. That is
-// required, because its votes were counted under an obsolete membership.
+// To advance, the replica passes etcd/raft an empty MsgApp from itself in its current term.
+// etcd/raft commits the entry if it matches, and leaves term, vote and log unchanged. etcd/raft
+// also records the sender as the leader, which ForgetLeader undoes immediately. A candidate becomes
+// a follower. That is required, because its votes were counted under an obsolete membership.
 func (b *commitIndexPiggybacker) advanceCommitFromPeer(at Position) {
 	st := b.rawNode.BasicStatus()
 	if st.RaftState == raft.StateLeader || uint64(at.Index) <= st.GetCommit() || at.Index > b.lastIndexLowerBound {

@@ -20,8 +20,10 @@ type failoverSim struct {
 
 // hasQuorumWithout reports whether a majority of voters stays up if the given replica crashes. The
 // majority must exist in the latest membership, and in the membership that each other running
-// replica has applied. Deleted replicas count as up, so that the test fails if an election needs
-// one.
+// replica has applied.
+//
+// Deleted replicas count as up. If a replica was deleted too early, the crash therefore goes ahead,
+// and the test fails because no election can succeed.
 func (b *failoverSim) hasQuorumWithout(crashed ReplicaID) bool {
 	enough := func(voters []uint64) bool {
 		up := 0
@@ -87,7 +89,7 @@ func (b *failoverSim) replicasDisagreeOnMembership() bool {
 	return slices.ContainsFunc(confs, func(c *raftpb.ConfState) bool { return c.Equivalent(confs[0]) != nil })
 }
 
-// changeTargetMembership sets a new target (desired) membership that removes a voter, adds one, or
+// changeTargetMembership sets a new desired membership that removes a voter, adds a voter, or does
 // both.
 func (b *failoverSim) changeTargetMembership(source *mathrand.Rand) {
 	want := TargetMembership{ID: b.targetMembership.ID + 1, Voters: maps.Clone(b.targetMembership.Voters)}
@@ -104,8 +106,8 @@ func (b *failoverSim) changeTargetMembership(source *mathrand.Rand) {
 	b.tracef("target %d: %v", want.ID, want.replicaIDs())
 }
 
-// runUntilJointConfig runs the group until the leader enters a joint configuration, for at most 60
-// ticks.
+// runUntilJointConfig runs the Raft group until the leader enters a joint configuration, for at
+// most 60 ticks.
 func (b *failoverSim) runUntilJointConfig() {
 	for range 60 {
 		if l := b.leader(); l != noReplica && isJoint(b.core(l).ConfState()) {
@@ -117,7 +119,8 @@ func (b *failoverSim) runUntilJointConfig() {
 	}
 }
 
-// runRandomEvent performs one random small action, so that replicas progress unevenly.
+// runRandomEvent performs one random action, such as a tick, a proposal or the delivery of one
+// replica's messages. The replicas therefore progress unevenly.
 func (b *failoverSim) runRandomEvent(source *mathrand.Rand) {
 	ids := b.replicaIDs()
 	who := ids[source.IntN(len(ids))]

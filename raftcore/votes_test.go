@@ -7,9 +7,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// newNetworkWithUncommittedChange starts only replica 1, in the given role, of a group with voters
-// 1 to 3 and learner 4. It starts in term 3 with commit index 2. Its log continues with a
-// membership change at index 3 (term 2) and a normal entry at index 4 (term 3).
+// newNetworkWithUncommittedChange creates a Raft group with voters 1 to 3 and learner 4, and starts
+// only replica 1, in the given role. Replica 1 starts in term 3 with commit index 2. Its log also
+// has two uncommitted entries: a membership change at index 3 (term 2) and a normal entry at index
+// 4 (term 3).
 func newNetworkWithUncommittedChange(t *testing.T, role Role) *testNetwork {
 	n := newTestNetwork(t, 4)
 	node := n.nodes[1]
@@ -122,7 +123,8 @@ func TestVoteCommitRequiresMatchingEntry(t *testing.T) {
 			if hard := n.nodes[1].durableLog.hardState; hard.GetTerm() != st.Term || hard.GetVote() != st.Vote {
 				t.Errorf("on disk is %v, in force %+v", hard, st)
 			}
-			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit { // not fsynced
+			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit {
+				// Check log and not durableLog, because the commit index is not fsynced.
 				t.Errorf("written is %v, in force %+v", hard, st)
 			}
 		})
