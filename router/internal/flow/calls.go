@@ -19,7 +19,7 @@ const (
 )
 
 // CallTracker counts the client requests in progress on a node, so that a shutdown can reject new
-// requests and wait for the others.
+// requests and wait for those in progress to finish.
 type CallTracker struct {
 	DrainStartedCtx context.Context // canceled when Drain begins
 	DrainEndedCtx   context.Context // canceled when Drain stops waiting

@@ -13,11 +13,12 @@ import (
 // These constants configure the dispatch window, which limits the bytes of appends that have been
 // sent to the replicas but have not completed. Further appends wait in a queue.
 const (
-	// windowBytesMin is the smallest dispatch window. It lets an idle log receive enough appends to
-	// measure its write rate. An append that is larger than the window is dispatched alone.
+	// windowBytesMin is the smallest dispatch window. The window normally follows the log's
+	// measured write rate, and this minimum lets an idle log receive enough appends to measure that
+	// rate. An append that is larger than the window is dispatched alone.
 	windowBytesMin = 8 << 20
-	// dispatchWindowDivisor caps the dispatch window at a quarter of the node's limit on in-flight
-	// bytes, however fast the disk is.
+	// dispatchWindowDivisor limits the bytes of dispatched but uncompleted appends (the dispatch
+	// window) to a quarter of the node's limit on in-flight bytes, however fast the disk is.
 	dispatchWindowDivisor = 4
 	// queueTimeout is the longest that an append waits for the disk. It is shorter than the
 	// clients' request timeout, so that an append is not written after its client has given up and
@@ -36,20 +37,26 @@ const (
 // Appends are never reordered: only one goroutine at a time takes from the queue, and queuedCount
 // is 0 only after every queued append has been dispatched.
 type diskBackpressureQueue struct {
-	dispatcher             Dispatcher
-	dispatchWindowDuration time.Duration // a quarter of an election timeout
-	// Upper limit of the window; a follower buffers this many bytes per leader.
+	dispatcher Dispatcher
+	// dispatchWindowDuration is a quarter of an election timeout. The dispatch window is the number
+	// of bytes that the log can write in that time.
+	dispatchWindowDuration time.Duration
+	// dispatchWindowBytesMax is the upper limit of the dispatch window. It equals the number of
+	// bytes that a follower buffers for each leader.
 	dispatchWindowBytesMax int64
-	dispatchedBytes        atomic.Int64 // bytes dispatched and not yet released
-	queuedCount            atomic.Int64 // appends that are queued or being dispatched from the queue
-	pendingDispatchCalls   atomic.Int32 // calls to dispatchQueued that the running call has yet to serve
+	// Bytes of appends that were sent to replicas and have not completed.
+	dispatchedBytes atomic.Int64
+	queuedCount     atomic.Int64 // appends that are queued or being dispatched from the queue
+	// pendingDispatchCalls counts the dispatchQueued calls that have not been handled yet. Only one
+	// call runs at a time, and it also does the work of the calls that arrive meanwhile.
+	pendingDispatchCalls atomic.Int32
 
 	mu              sync.Mutex
 	queuedProposals []*Proposal // oldest first
 }
 
-// dispatchOrEnqueue dispatches admitted appends, or queues them if the window is full or earlier
-// appends are waiting.
+// dispatchOrEnqueue sends admitted appends to their replicas. It queues them instead if too many
+// bytes are already being written (the dispatch window is full), or if earlier appends are waiting.
 func (q *diskBackpressureQueue) dispatchOrEnqueue(ps ...*Proposal) {
 	bytes := int64(0)
 	for _, p := range ps {
@@ -89,8 +96,8 @@ func (q *diskBackpressureQueue) sendToReplicas(ps []*Proposal) {
 	}
 }
 
-// markDispatched counts a proposal against the dispatch window, and makes the caller responsible
-// for completing it. It returns false if the proposal was already dispatched or released.
+// markDispatched adds a proposal's size to dispatchedBytes, and makes the caller responsible for
+// completing the proposal. It returns false if the proposal was already dispatched or released.
 func (q *diskBackpressureQueue) markDispatched(p *Proposal) bool {
 	if !p.lifecycleStage.CompareAndSwap(stageAdmitted, stageDispatched) {
 		return false
@@ -99,8 +106,8 @@ func (q *diskBackpressureQueue) markDispatched(p *Proposal) bool {
 	return true
 }
 
-// onProposalReleased removes a completed proposal from the window and dispatches the queued appends
-// that now fit.
+// onProposalReleased subtracts a completed proposal from dispatchedBytes, and dispatches the queued
+// appends that now fit in the dispatch window.
 func (q *diskBackpressureQueue) onProposalReleased(p *Proposal) {
 	q.dispatchedBytes.Add(-p.Bytes)
 	if q.queuedCount.Load() > 0 {
@@ -127,8 +134,9 @@ func (q *diskBackpressureQueue) dispatchQueued() {
 	}
 }
 
-// dequeueWithinWindow removes and returns the oldest appends that fit in the dispatch window. It
-// also removes appends that have already failed, without counting their size.
+// dequeueWithinWindow removes and returns the oldest appends that fit in the dispatch window (the
+// limit on bytes sent to replicas and not yet completed). It also removes appends that have already
+// failed, without counting their size.
 func (q *diskBackpressureQueue) dequeueWithinWindow() []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -152,8 +160,8 @@ func (q *diskBackpressureQueue) dequeueWithinWindow() []*Proposal {
 }
 
 // rejectExpiredAppends rejects the appends that have been queued longer than queueTimeout. It also
-// rejects later appends to the same partitions, because they would be written only to fail with a
-// sequence gap.
+// rejects later appends to the same partitions. Those would be written to the Raft log and then
+// fail, because of the gap in their producer's sequence numbers.
 func (q *diskBackpressureQueue) rejectExpiredAppends(now time.Time) {
 	for _, p := range q.findExpired(now.Add(-queueTimeout)) {
 		if q.markDispatched(p) {

@@ -17,7 +17,7 @@ import (
 type fakeDispatcher struct {
 	Dispatcher
 	t                 *testing.T
-	logBytesPerSecond int64 // bytes per second
+	logBytesPerSecond int64
 	pendingProposals  []*actors.Propose
 	replicaStopped    bool // fail every append immediately, like a stopped actor's mailbox
 }
@@ -110,7 +110,8 @@ func TestDiskQueuePreservesOrder(t *testing.T) {
 	q.admitAndSend(h, third, "a", "b")
 	q.admitAndSend(h, third, "c", "d")
 	q.fakeDispatcher.wantPending("a b c")
-	q.admitAndSend(h, 1, "e") // fits in the window, but must not overtake d
+	// "e" fits in the dispatch window, but must not overtake the queued "d".
+	q.admitAndSend(h, 1, "e")
 	q.fakeDispatcher.wantPending("a b c")
 	q.fakeDispatcher.completeOldest(1)
 	q.fakeDispatcher.wantPending("b c d e")
@@ -212,7 +213,7 @@ func TestCoordinatorWaitIsLimited(t *testing.T) {
 	if err, ok := errors.AsType[*reason.Error](send().BeginCoordinatorWait()); !ok || err.Reason != reason.Overloaded {
 		t.Errorf("beyond the limit: got %v, want OVERLOADED", err)
 	}
-	last.Release() // abandoned while it waits
+	last.Release() // release the proposal while it still waits for the coordinator
 	last.EndCoordinatorWait()
 	q.fakeDispatcher.completeOldest(fitting + 1)
 	if q.wantEmpty(); q.awaitingCoordinatorBytes.Load() != 0 {

@@ -14,13 +14,14 @@ import (
 const (
 	ResponseBufferBytesMax = 64 << 20
 	HostBufferLimitDivisor = 2 // the clients of one host may use half of the buffer
-	// BufferWaitersMax limits the calls that wait in AwaitSpace, because each of them may hold data
-	// in its gRPC receive window.
+	// BufferWaitersMax limits the number of calls that wait for buffer space in AwaitSpace. Each
+	// waiting call may use memory for unread data in its gRPC receive window.
 	BufferWaitersMax = 256
-	clientStallMax   = 2 * time.Second // how long a client may stall while calls wait for space
-	// forwardedStallMax is how long a node that relays responses to a client may stop reading while
-	// other calls wait for buffer space. It is longer than clientStallMax, so that the relaying
-	// node can disconnect its own stalled client first.
+	// clientStallMax is how long a client may stop reading while other calls wait for space.
+	clientStallMax = 2 * time.Second
+	// forwardedStallMax is how long a peer node may stop reading the responses that it relays to
+	// its own client, while other calls wait for buffer space. It is longer than clientStallMax, so
+	// that the peer can disconnect its stalled client first.
 	forwardedStallMax = 15 * time.Second
 )
 
@@ -30,8 +31,8 @@ const (
 // disconnected, longest-stalled first. Closing the connection is the only way to free data that
 // gRPC has queued for a stream. While there is space, a client may read arbitrarily slowly.
 //
-// Invariant: usedBytes equals the sum of bytesByHost and the sum of all shares, so it is 0 when no
-// call is in progress.
+// Invariant: usedBytes equals the sum of bytesByHost, and also the sum of the bytes that each call
+// has reserved. It is therefore 0 when no call is in progress.
 type BufferLimiter struct {
 	bytesMax, hostBytesMax int64
 
@@ -47,18 +48,23 @@ type BufferLimiter struct {
 
 // BufferShare tracks the buffer space that one call has reserved from a [BufferLimiter].
 type BufferShare struct {
-	limiter       *BufferLimiter
-	ctx           context.Context // the call's context, which identifies its connection
-	clientHost    string
-	stallTimeout  time.Duration // how long the client may stall while other calls wait for space
+	limiter    *BufferLimiter
+	ctx        context.Context // the call's context, which identifies its connection
+	clientHost string
+	// How long the client may stop reading while other calls wait for space.
+	stallTimeout  time.Duration
 	reservedBytes int64
-	sendingSince  time.Time // start or latest known progress of the current send; zero if none
-	closed        bool
-	// evicted is set once the client's connection is being closed, which unblocks the send.
+	// sendingSince is when the current send started or last made progress. It is zero if no
+	// response is being sent.
+	sendingSince time.Time
+	closed       bool
+	// evicted is set once the limiter has decided to close the stalled client's connection. Closing
+	// it unblocks the send.
 	evicted bool
 }
 
-// NewBufferLimiter returns a buffer of bytesMax bytes. Zero selects ResponseBufferBytesMax.
+// NewBufferLimiter returns a BufferLimiter that allows bytesMax bytes in total. If bytesMax is 0,
+// the limit is ResponseBufferBytesMax.
 func NewBufferLimiter(bytesMax int) *BufferLimiter {
 	limit := int64(cmp.Or(bytesMax, ResponseBufferBytesMax))
 	o := &BufferLimiter{bytesMax: limit, hostBytesMax: limit / HostBufferLimitDivisor, bytesByHost: map[string]int64{}, sharesWithActiveSend: map[*BufferShare]struct{}{}, waitersByHost: map[string]*hostWaitQueue{}}
@@ -70,7 +76,7 @@ func NewBufferLimiter(bytesMax int) *BufferLimiter {
 // BufferUsage is a snapshot of a [BufferLimiter].
 type BufferUsage struct {
 	ReservedBytes int64 // bytes reserved by all calls
-	ClientHosts   int   // number of client hosts that hold bytes
+	ClientHosts   int   // number of client hosts that have reserved bytes
 	BlockedSends  int   // calls that are blocked sending a response
 	WaitingCalls  int   // calls that are blocked in [BufferShare.AwaitSpace]
 }
@@ -85,8 +91,8 @@ func (o *BufferLimiter) Usage() BufferUsage {
 // HostBytesMax returns how many bytes the clients of one host may reserve in total.
 func (o *BufferLimiter) HostBytesMax() int64 { return o.hostBytesMax }
 
-// OpenShare returns a new share of the buffer for one call, with no bytes reserved. forwarded is
-// true if the call comes from another node.
+// OpenShare returns a BufferShare through which one call reserves buffer space. It starts with no
+// bytes reserved. forwarded is true if the call comes from another node.
 func (o *BufferLimiter) OpenShare(ctx context.Context, host string, forwarded bool) *BufferShare {
 	s := &BufferShare{limiter: o, ctx: ctx, clientHost: host, stallTimeout: clientStallMax}
 	if forwarded {
@@ -166,8 +172,8 @@ func (s *BufferShare) Give(n int64) {
 	s.adjustReservedBytes(-n)
 }
 
-// Close releases all buffer space that the share has reserved. Later reservations and releases have
-// no effect.
+// Close releases all buffer space that s has reserved. Later reservations and releases have no
+// effect.
 func (s *BufferShare) Close() {
 	s.limiter.mu.Lock()
 	defer s.limiter.mu.Unlock()
@@ -193,7 +199,7 @@ func (s *BufferShare) setSendingSince(since time.Time) {
 	s.limiter.sharesWithActiveSend[s] = struct{}{}
 }
 
-// adjustReservedBytes changes the share's reservation by n bytes. If n is negative, it grants the
+// adjustReservedBytes changes the bytes that s has reserved by n. If n is negative, it grants the
 // freed space to waiting calls. The caller must hold s.limiter.mu.
 func (s *BufferShare) adjustReservedBytes(n int64) {
 	if s.closed || n == 0 {

@@ -84,7 +84,7 @@ func (o *BufferLimiter) cancelWaiter(w *bufferWaiter) bool {
 	}
 	first := o.waitersByHost[w.share.clientHost].first() == w
 	o.removeWaiter(w)
-	if first { // the next waiter may need less space
+	if first { // the next waiter may need less space, and so may fit now
 		o.grantSpaceToWaiters(true)
 	}
 	return true
@@ -104,9 +104,9 @@ func (o *BufferLimiter) removeWaiter(w *bufferWaiter) {
 	o.waitingHosts = slices.Delete(o.waitingHosts, i, i+1)
 }
 
-// grantSpaceToWaiters grants buffer space to waiting calls, visiting hosts round-robin. It
-// schedules a check for stalled clients if it served a call, or if headChanged reports that some
-// queue has a new first waiter. The caller must hold o.mu.
+// grantSpaceToWaiters grants buffer space to waiting calls, visiting client hosts round-robin. If
+// the first waiter of any host has changed, it also schedules a check for stalled clients.
+// headChanged is true if the caller has already caused such a change. The caller must hold o.mu.
 func (o *BufferLimiter) grantSpaceToWaiters(headChanged bool) {
 	for o.grantSpaceToNextWaiter() {
 		headChanged = true
@@ -173,7 +173,8 @@ func (o *BufferLimiter) selectEvictions(now time.Time) (victims []*BufferShare) 
 // bytes. It picks the longest-stalled clients first, until enough space would be free. The bytes of
 // clients that are already being disconnected count as free. The caller must hold o.mu.
 func (o *BufferLimiter) selectStalledClients(waiting *BufferShare, n int64, now time.Time) (victims []*BufferShare, nextCheckIn time.Duration) {
-	// If the waiter's host is over its own limit, only evicting clients of that host helps.
+	// If the waiting call would exceed its host's limit, only disconnecting clients of the same
+	// host frees space that it can use.
 	hostExcess := o.bytesByHost[waiting.clientHost] + n - o.hostBytesMax
 	need := max(hostExcess, o.usedBytes+n-o.bytesMax)
 	nextCheckIn = clientStallMax

@@ -16,7 +16,8 @@ import (
 
 const hostBufferBytesMax = ResponseBufferBytesMax / HostBufferLimitDivisor
 
-// openClientShare opens a buffer share for a call that comes from a client, not from another node.
+// openClientShare returns the BufferShare for a call that comes from a client, not from another
+// node.
 func openClientShare(ctx context.Context, o *BufferLimiter, host string) *BufferShare {
 	return o.OpenShare(ctx, host, false)
 }
@@ -46,7 +47,7 @@ func TestBufferEvictsLongestStalledClient(t *testing.T) {
 	}{
 		{1, 2 * time.Second, nil, time.Second / 2},
 		{1, 5 * time.Second, []*BufferShare{first}, clientStallMax},
-		// The bytes of the evicted client already count as free.
+		// The bytes of the client that the previous step evicted already count as free.
 		{8 << 20, 5 * time.Second, nil, clientStallMax},
 		{9 << 20, 5 * time.Second, []*BufferShare{second}, clientStallMax},
 		// A call that another node forwarded may stall for longer before it is evicted.
@@ -149,11 +150,13 @@ func TestBufferServesHostsRoundRobin(t *testing.T) {
 	a.Give(1 << 20)
 	must(t, <-asks) // AwaitSpace is served before Take, and reserves nothing
 	held(63<<20, "asked")
-	a.Give(1 << 20) // host c is next, but needs 3 MiB and only 2 MiB are free
+	a.Give(1 << 20) // it is host c's turn, but c needs 3 MiB and only 2 MiB are free
 	b.Give(1 << 20)
 	must(t, <-another)
 	held(64<<20, "another host served")
-	b.Give(4 << 20) // host a's 4 MiB waiter stays blocked: only 2 MiB of the host's limit are left
+	// Host a's call that waits for 4 MiB stays blocked, because host a is only 2 MiB below its
+	// limit.
+	b.Give(4 << 20)
 	held(60<<20, "a host that may not have more")
 	// A host at its limit does not block other hosts.
 	must(t, openClientShare(ctx, o, "d").Take(ctx, 1<<20))

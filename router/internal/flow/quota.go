@@ -9,8 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
-// throttledBytesLimitDivisor caps the appends that quotas delay at a quarter of the node's limit on
-// in-flight bytes. The rest stays available to other users.
+// throttledBytesLimitDivisor limits the bytes of appends that are waiting for their user's quota to
+// a quarter of the node's limit on in-flight bytes. The other three quarters stay available to
+// users who are within their quota.
 const throttledBytesLimitDivisor = 4
 
 // ChargeQuota charges an append to its user's quota and returns how long the append must be
