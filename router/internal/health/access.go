@@ -42,9 +42,10 @@ func (c *ClusterView) plaintextListenerNotes() []*multiraftv1.HealthReason {
 	return nodes.findingsWithOmittedCount()
 }
 
-// unmatchableACLNotes returns a note for each stored ACL that never matches. The cluster stays
-// healthy, so that the rolling upgrade that reveals such ACLs can proceed. Deny ACLs have a list of
-// their own, so that many allow ACLs cannot crowd them out of the report.
+// unmatchableACLNotes returns a note for each stored ACL that can never match. Such ACLs do not
+// make the cluster unhealthy, because they first show up during a rolling upgrade and must not
+// block it. Deny ACLs are collected separately, so that many allow ACLs cannot crowd them out of
+// the report.
 func unmatchableACLNotes(rules *acl.Rules) []*multiraftv1.HealthReason {
 	var denies, allows FindingList
 	for _, r := range rules.List() {
@@ -78,8 +79,9 @@ func removeACLCommand(r acl.Rule) string {
 	return strings.Join(words, " ")
 }
 
-// anonymousAccessNotes returns a note if an ACL for all users also admits unauthenticated clients.
-// The note also reaches operators who manage ACLs with Kafka's tools, which cannot print a warning.
+// anonymousAccessNotes returns a health note if an ACL for all users (User:*) also admits
+// unauthenticated clients. The health report is the only way to warn operators who manage ACLs with
+// Kafka's tools, because those tools cannot print a warning.
 func anonymousAccessNotes(a *metadata.Access) []*multiraftv1.HealthReason {
 	if a.AuthenticationRequired() {
 		return nil

@@ -11,8 +11,9 @@ import (
 )
 
 // uncompactedTopicNotes returns a note for each topic that has the compact policy but is not being
-// compacted. Such a topic does not make the cluster unhealthy, because it exists after every
-// upgrade from a release without compaction, and its owner may want to keep all records.
+// compacted. Such a topic does not make the cluster unhealthy. Topics are normally in this state
+// after an upgrade from a release without compaction, and their owners may want to keep all
+// records.
 func uncompactedTopicNotes(topics []*metav1.Topic, clusterVersion raftcore.Version) []*multiraftv1.HealthReason {
 	why, try := "compaction was turned off, or the topic got its policy before the cluster supported compaction", "if the topic needs only the latest record of each key, run "
 	if !clusterVersion.Has(raftcore.FeatureCompaction) {

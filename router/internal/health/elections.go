@@ -7,13 +7,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// recheckedGroupsMax limits the result of GroupsToRecheck. The controller transfers fewer
-// leaderships at a time, so more leaderless groups have another cause.
+// recheckedGroupsMax is the largest number of Raft groups that GroupsToRecheck returns. The
+// controller transfers fewer leaderships than this at a time. If more Raft groups are leaderless,
+// transfers are not the cause, and none is rechecked.
 const recheckedGroupsMax = 64
 
-// GroupsToRecheck returns the Raft groups that may only appear leaderless because their leadership
-// was being transferred: a majority of their replicas is running. The nodes respond at different
-// times, so the new leader can respond before the transfer and the old one after it.
+// GroupsToRecheck returns the Raft groups for which no node reported a leader although a majority
+// of the replicas is running. A leadership transfer can cause this, because nodes respond to the
+// status query at different times. The new leader may respond before the transfer, and the old
+// leader after it.
 func (c *ClusterView) GroupsToRecheck() (groups []uint64) {
 	for _, g := range c.raftGroups {
 		if g.leader == 0 && 2*len(g.nodesWithoutRunningReplica) < len(g.assignedNodes) {
@@ -26,8 +28,9 @@ func (c *ClusterView) GroupsToRecheck() (groups []uint64) {
 	return groups
 }
 
-// UpdateReplicas replaces the statuses of the given Raft groups with those in newer responses. A
-// node without a newer response keeps its statuses.
+// UpdateReplicas replaces the replica statuses of the given Raft groups with the statuses in newer,
+// which holds a second response from each node. A node that is missing from newer keeps its old
+// statuses.
 func (in ClusterViewInput) UpdateReplicas(groups []uint64, newer map[raftcore.NodeID]*multiraftv1.NodeStatusResponse) {
 	for _, n := range in.Nodes {
 		if status := in.StatusByNode[n]; status != nil && newer[n] != nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// kafkaAddressFindings reports each node that lacks a Kafka address while another node has one.
-// This makes the cluster unhealthy only if the node leads a partition, because otherwise no client
-// is affected. An operator can thus add addresses one node at a time.
+// kafkaAddressFindings reports each node that has no Kafka address, provided that some other node
+// has one. Such a node makes the cluster unhealthy only if it leads a partition, because otherwise
+// no client is affected. An operator can thus add addresses one node at a time.
 func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.HealthReason) {
 	var leading, idle FindingList
 	example := ""
@@ -49,7 +49,7 @@ func (c *ClusterView) kafkaListenerClosedProblems() []*multiraftv1.HealthReason 
 	return closed.findingsWithOmittedCount()
 }
 
-// leaderReplicaCount returns how many Raft groups a node leads, excluding the metadata group.
+// leaderReplicaCount returns how many Raft groups a node leads, excluding the metadata Raft group.
 func (c *ClusterView) leaderReplicaCount(n *metav1.Node) (count int) {
 	for _, st := range c.statusByNode[raftcore.NodeID(n.GetNodeId())].GetReplicas() {
 		if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetGroupId() != uint64(raftcore.MetadataGroup) {
@@ -83,8 +83,9 @@ func (c *ClusterView) kafkaNeedsUpgradeNotes() []*multiraftv1.HealthReason {
 	}}
 }
 
-// autoCreateBlockNotes returns a note for each topic name that is not auto-created. Blocks do not
-// make the cluster unhealthy, because any client that may create a topic can cause one.
+// autoCreateBlockNotes returns a health note for each topic name whose auto-creation is blocked. A
+// name is blocked after a Kafka client has tried to create it with rejected settings. This does not
+// make the cluster unhealthy, because any client that may create topics can cause it.
 func autoCreateBlockNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.HealthReason {
 	var notes FindingList
 	if blocks.Overflowed {

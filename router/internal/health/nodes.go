@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// metadataVoters returns the metadata group's voters according to its leader, or according to this
-// node's replica if there is no leader.
+// metadataVoters returns the voters of the metadata Raft group according to its leader, or
+// according to this node's replica if there is no leader.
 func (c *ClusterView) metadataVoters() []raftcore.NodeID {
 	if len(c.raftGroups[0].voters) > 0 {
 		return c.raftGroups[0].voters
@@ -36,14 +36,16 @@ func (c *ClusterView) isCutOffFromMajority() bool {
 	return len(c.respondingNodes(voters)) < len(voters)/2+1 && len(voters) > 0
 }
 
-// lostMajorityAdvice ends the advice for a Raft group whose majority does not respond. The health
-// check cannot determine whether the nodes are permanently lost.
+// lostMajorityAdvice is appended to the advice for a Raft group when a majority of its nodes does
+// not respond. It starts with "If" because the health check cannot determine whether the nodes are
+// permanently lost.
 const lostMajorityAdvice = "If the disks of a majority are permanently lost, stop all nodes and run multiraftd recover --data-dir DIR on a surviving node to preview a disaster recovery"
 
 // leaderlessAdvice returns the advice for a Raft group without a leader.
 func (c *ClusterView) leaderlessAdvice(g *raftGroupState) string {
 	const advice = "start the nodes that are not alive. If all nodes are running, wait for the leader election"
-	// If this node is cut off, the first finding already explains disaster recovery.
+	// Omit the disaster recovery advice if a majority of the replicas responded. Also omit it if
+	// this node is cut off from the majority, because the report's first finding then includes it.
 	if len(c.respondingNodes(g.assignedNodes)) > len(g.assignedNodes)/2 || c.isCutOffFromMajority() {
 		return advice
 	}
@@ -70,8 +72,8 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 
 // unresponsiveNodeProblems returns a health problem for each node that did not respond to the
 // status query. That includes a node that refuses to start because it has lost its data. The advice
-// suggests replacing the node only if no node receives its messages and this node can reach a
-// majority.
+// suggests replacing an unresponsive node only if no peer receives messages from it, and the local
+// node can reach a majority.
 func (c *ClusterView) unresponsiveNodeProblems() []*multiraftv1.HealthReason {
 	var nodes FindingList
 	heard := map[raftcore.NodeID]raftcore.NodeID{}

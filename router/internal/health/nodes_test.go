@@ -12,8 +12,8 @@ import (
 
 func TestHealthSuggestsRecoverWithoutMajority(t *testing.T) {
 	all := []raftcore.NodeID{1, 2, 3, 4, 5}
-	// The partition is on nodes 3 to 5. The value is the index of the first finding that suggests
-	// a recovery.
+	// The partition is on nodes 3 to 5. Each map value is the index of the first finding that
+	// suggests disaster recovery, or -1 if none should.
 	for runningNodes, want := range map[int]int{2: 0, 3: 2, 4: -1} {
 		c := ClusterView{localNode: 1, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{},
 			raftGroups: []raftGroupState{{id: raftcore.MetadataGroup, leader: 1, assignedNodes: all, voters: all}, {id: 7, assignedNodes: all[2:]}}}

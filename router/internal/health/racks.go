@@ -13,7 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// racksNeeded is the number of racks that a Raft group needs to survive the loss of any one.
+// racksNeeded is the number of racks that a Raft group must span to survive the loss of any one
+// rack.
 const racksNeeded = 3
 
 // rackCheck finds the Raft groups that would stop if one rack failed.
@@ -21,18 +22,20 @@ type rackCheck struct {
 	view               *ClusterView
 	layout             metadata.RackLayout
 	rebalancingEnabled bool
-	optedIn            bool // rebalancing is on or paused
+	optedIn            bool // rebalancing has been turned on, even if it is paused now
 }
 
 func newRackCheck(c *ClusterView) rackCheck {
 	return rackCheck{c, metadata.NewRackLayout(c.nodes), metadata.RebalancingEnabled(c.meta), metadata.RebalancingEverEnabled(c.meta)}
 }
 
-// findings returns a problem for each rack on which Raft groups depend needlessly, and notes on the
-// racks themselves. It returns nothing for a cluster without racks.
+// findings returns a problem for each rack whose failure would stop Raft groups that could be
+// placed more safely. It also returns notes on the rack layout. It returns nothing for a cluster
+// without racks.
 //
-// In an upgraded cluster, the problems are only notes until an operator turns rebalancing on. An
-// upgrade must not block the scripts that wait for a healthy cluster.
+// In a cluster that was upgraded from a release without rebalancing, the problems are only notes
+// until an operator turns rebalancing on. Otherwise the upgrade would block scripts that wait for a
+// healthy cluster.
 func (r rackCheck) findings() (problems, notes []*multiraftv1.HealthReason) {
 	if !slices.ContainsFunc(r.layout.Racks(), func(rack string) bool { return rack != "" }) {
 		return nil, nil
@@ -61,8 +64,9 @@ func (r rackCheck) supportsRepair() bool {
 	return max(r.view.meta.Version(), r.view.localClusterVersion).Has(raftcore.FeatureRebalancing)
 }
 
-// dependentGroupsByRack returns the Raft groups that depend on one rack although a better placement
-// exists.
+// dependentGroupsByRack returns, for each rack, the Raft groups that would lose their majority if
+// the rack failed. It includes only Raft groups that have a safer placement. Pinned partitions,
+// whose nodes an operator chose, are returned separately.
 func (r rackCheck) dependentGroupsByRack() (movable, pinned map[string]dependentGroups) {
 	movable, pinned = map[string]dependentGroups{}, map[string]dependentGroups{}
 	for i := range r.view.raftGroups {
@@ -90,7 +94,8 @@ func (r rackCheck) dependentGroupsByRack() (movable, pinned map[string]dependent
 	return movable, pinned
 }
 
-// repairAdvice returns the next step toward the automatic repair.
+// repairAdvice returns what the operator must do next, so that rebalancing spreads the replicas
+// safely over the racks.
 func (r rackCheck) repairAdvice() string {
 	const resume = "mrctl cluster rebalance --resume"
 	if !r.supportsRepair() {
@@ -111,7 +116,9 @@ func (r rackCheck) repairAdvice() string {
 	return "wait while the replicas are moved. The moves start once no node has joined, restarted or gone down for --rebalance-after. To see the progress, run mrctl cluster rebalance. If no move is planned, check that the disks in the other racks stay below 90% with the replicas"
 }
 
-// layoutNotes returns notes on racks that allow no safe or no even placement.
+// layoutNotes returns health notes if the racks prevent a safe or even placement of replicas: some
+// nodes have no rack, there are fewer than three racks, or one rack has far fewer nodes than
+// another.
 func (r rackCheck) layoutNotes() []*multiraftv1.HealthReason {
 	var notes FindingList
 	racks := r.layout.Racks()
@@ -143,11 +150,12 @@ func (r rackCheck) layoutNotes() []*multiraftv1.HealthReason {
 	return notes.findingsWithOmittedCount()
 }
 
-// dependentGroups counts the Raft groups that depend on one rack.
+// dependentGroups counts the Raft groups that would lose their majority if one particular rack
+// failed.
 type dependentGroups struct {
 	partitions, coordinators int
 	includesMetadata         bool
-	moving                   int // groups that are moving a replica out of the rack
+	moving                   int // number of Raft groups that are moving a replica out of the rack
 	example                  *raftGroupState
 	exampleVoters            []raftcore.NodeID
 }

@@ -135,7 +135,8 @@ func TestStopDuringMembershipChange(t *testing.T) {
 	}
 }
 
-// Voter 3 and learner 4 have no running replica.
+// A replica move is adding learner 4, and neither it nor voter 3 has a running replica. The learner
+// counts as missing only if the move is not automatic.
 func TestAutomaticLearnerIsNotMissing(t *testing.T) {
 	for reason, want := range map[metav1.MoveReason]nodeIDs{metav1.MoveReason_MOVE_REASON_DISK: {3}, metav1.MoveReason_MOVE_REASON_UNSPECIFIED: {3, 4}} { // order does not matter
 		g := mergeReplicaStatuses(raftGroupState{placement: metadata.Group{Moving: true, Open: metadata.Target{Reason: reason}}}, []*multiraftv1.ReplicaStatus{

@@ -13,9 +13,9 @@ import (
 // canChangeReplicationFactor reports whether the cluster version supports changing a topic's
 // replication factor.
 //
-// If it does not, a partition with too few replicas leaves the cluster healthy. The operator may
-// have removed replicas on purpose, and cannot lower the replication factor to match. An unhealthy
-// cluster would then block the rolling upgrade.
+// Without that support, a partition with too few replicas does not make the cluster unhealthy. The
+// operator may have removed replicas on purpose, and cannot lower the replication factor to match.
+// The cluster would stay unhealthy, which would block the rolling upgrade that adds the support.
 
 func (c *ClusterView) canChangeReplicationFactor() bool {
 	return max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureAlterReplicationFactor)
@@ -40,7 +40,7 @@ func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
 
 // wantedReplicaCount returns how many replicas a Raft group should have: the topic's replication
 // factor for a partition, and as many as possible for a consumer group coordinator. It returns 0
-// for the metadata group, which is checked separately.
+// for the metadata Raft group, which is checked separately.
 func wantedReplicaCount(g *raftGroupState) int {
 	if g.placement.Coordinates() {
 		return g.placement.Copies()
@@ -49,8 +49,8 @@ func wantedReplicaCount(g *raftGroupState) int {
 }
 
 // underReplicationAdvice returns how to restore a partition's missing replicas. largestReplicaCount
-// is the most replicas that any partition of the topic has. The advice never suggests a lower
-// replication factor than that, so that no other partition loses a replica.
+// is the highest replica count among the topic's partitions. The advice never suggests a
+// replication factor below that count, so that no other partition loses a replica.
 func (c *ClusterView) underReplicationAdvice(g *raftGroupState, largestReplicaCount int) string {
 	want := wantedReplicaCount(g)
 	free := c.eligibleNodesForReplica(g.assignedNodes)
@@ -82,9 +82,9 @@ func (c *ClusterView) eligibleNodesForReplica(nodesWithReplica []raftcore.NodeID
 	return spare
 }
 
-// metadataVoterFindings reports a metadata Raft group that has only one or two voters, because
-// every admin operation depends on that group. In a cluster of three or more nodes, the cause is
-// that voters were drained.
+// metadataVoterFindings reports a finding if the metadata Raft group has only one or two voters,
+// because every admin operation depends on that Raft group. In a cluster of three or more nodes,
+// this happens when nodes with a vote have been drained.
 func (c *ClusterView) metadataVoterFindings() (problems, notes []*multiraftv1.HealthReason) {
 	var few FindingList
 	voters := c.raftGroups[0].voters

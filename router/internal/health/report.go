@@ -126,9 +126,10 @@ func (c *ClusterView) describeUnresponsiveNodes(members []raftcore.NodeID) strin
 	return fmt.Sprintf("nodes %v do not respond", dead)
 }
 
-// failedReplicaAdvice returns how to fix a failed replica. The first step is to restart its node,
-// and the second to rebuild the replica with two partition moves. If the node's metadata replica
-// has failed too, the node cannot process moves, so the second step is to replace the node.
+// failedReplicaAdvice returns how to fix a failed replica. The first step is to restart its node.
+// The second is to rebuild the replica by moving the partition off the node and back. If the node's
+// replica of the metadata Raft group has failed too, the node cannot process moves, so the second
+// step is to replace the node.
 func (c *ClusterView) failedReplicaAdvice(g *raftGroupState, n raftcore.NodeID) string {
 	restart := fmt.Sprintf("restart node %d and keep its log for a bug report", n)
 	if c.raftGroups[0].hasFailedReplicaOn(n) {

@@ -26,8 +26,8 @@ func (c *ClusterView) Status() *multiraftv1.ClusterStatusResponse {
 	return resp
 }
 
-// replicaCountByNode returns how many replicas each node should have, including its metadata
-// replica.
+// replicaCountByNode returns how many replicas each node should have, including its replica of the
+// metadata Raft group.
 func (c *ClusterView) replicaCountByNode() map[raftcore.NodeID]int {
 	placed := map[raftcore.NodeID]int{}
 	for _, n := range c.nodes {

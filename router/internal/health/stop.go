@@ -41,7 +41,8 @@ type shutdownCheck struct {
 	view       *ClusterView
 	stopping   []raftcore.NodeID
 	kind, name string // what is stopped, for messages: "node" and its ID, or "rack" and its name
-	// placementAdvice returns the advice for a Raft group whose other voters are healthy but too few.
+	// placementAdvice returns the advice for a Raft group that would have too few voters left after
+	// the stop, although all of them are healthy.
 	placementAdvice func() string
 }
 
@@ -74,12 +75,13 @@ func (s shutdownCheck) reasons() []*multiraftv1.HealthReason {
 	return needs.findingsWithOmittedCount()
 }
 
-// voterSets returns the sets of voters in each of which the Raft group needs a majority. If known is
-// false, the sets only show which nodes may be voters.
+// voterSets returns the Raft group's voters: one set normally, or the incoming and outgoing sets
+// during joint consensus. The Raft group needs a majority in each set. If known is false, the sets
+// only show which nodes may be voters.
 //
-// The leader does not report the outgoing voters of a membership change. For an automatic move they
-// are taken from the metadata, because some move is nearly always in that stage while the cluster
-// rebalances.
+// The leader does not report the outgoing set, so it is taken from the metadata. That counts as
+// known only for an automatic replica move. The case matters because some move is nearly always in
+// joint consensus while the cluster rebalances.
 func (g *raftGroupState) voterSets() (sets [][]raftcore.NodeID, known bool) {
 	switch {
 	case len(g.voters) == 0:
@@ -91,21 +93,23 @@ func (g *raftGroupState) voterSets() (sets [][]raftcore.NodeID, known bool) {
 	return [][]raftcore.NodeID{g.voters, g.placedNodes()}, known
 }
 
-// remainingVoters returns the voters that would still be running and caught up.
+// remainingVoters returns the voters that would still be running and caught up after the nodes have
+// stopped.
 func (s shutdownCheck) remainingVoters(g *raftGroupState, voters []raftcore.NodeID) []raftcore.NodeID {
 	return slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool {
 		return s.stops(n) || s.isDown(g, n) || slices.Contains(g.laggingNodes, n)
 	})
 }
 
-// isDown reports whether the replica on node n is not running. Outgoing voters are never listed in
-// nodesWithoutRunningReplica, so it checks their nodes too.
+// isDown reports whether the replica on node n is not running. It also checks directly whether the
+// node responded and whether the replica has failed, because nodesWithoutRunningReplica never lists
+// the outgoing voters of a membership change.
 func (s shutdownCheck) isDown(g *raftGroupState, n raftcore.NodeID) bool {
 	return slices.Contains(g.nodesWithoutRunningReplica, n) || s.view.statusByNode[n] == nil || g.hasFailedReplicaOn(n)
 }
 
-// advice returns how to make the shutdown safe. It prefers restarting the other voters, which moves
-// no data.
+// advice returns how to make it safe to stop the nodes. It prefers restarting the Raft group's
+// other voters, because that moves no data.
 func (s shutdownCheck) advice(g *raftGroupState, voters []raftcore.NodeID) string {
 	var down, behind []raftcore.NodeID
 	for _, n := range voters {
@@ -131,8 +135,8 @@ func (s shutdownCheck) advice(g *raftGroupState, voters []raftcore.NodeID) strin
 func (c *ClusterView) canDrain(n raftcore.NodeID) bool {
 	for _, g := range c.raftGroups {
 		held := g.assignedNodes
-		// Every node has a metadata replica, so for that group look for a node that is not a voter
-		// yet.
+		// Every node already has a replica of the metadata Raft group. For that Raft group, look
+		// for a node that is not a voter yet.
 		if g.id == raftcore.MetadataGroup {
 			held = g.voters
 		}

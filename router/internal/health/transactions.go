@@ -10,13 +10,14 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// longTransactionAge is the age from which an open transaction gets a note. It is the default
-// transaction timeout of Kafka's producers.
+// longTransactionAge is how long a transaction must be open to get a note in the health report. It
+// is the default transaction timeout of Kafka's producers.
 const longTransactionAge = time.Minute
 
-// longTransactionNotes returns a note for each transactional ID that has held back the last stable
-// offset of a partition for long, oldest first. The cluster stays healthy, because an application
-// may use long transactions on purpose.
+// longTransactionNotes returns a note for each transactional ID whose transaction has been open for
+// at least longTransactionAge, oldest first. Such a transaction holds back a partition's last
+// stable offset. It does not make the cluster unhealthy, because an application may use long
+// transactions on purpose.
 func longTransactionNotes(groups []raftGroupState, nowMillis int64) []*multiraftv1.HealthReason {
 	age := func(g *raftGroupState) time.Duration {
 		return (time.Duration(nowMillis-g.oldestTransaction.GetStartMs()) * time.Millisecond).Truncate(time.Second)

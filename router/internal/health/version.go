@@ -7,9 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// upgradeProgressNotes returns informational notes on the progress of an upgrade. The cluster must
-// stay healthy during an upgrade, because a rolling upgrade waits for a healthy cluster after each
-// node.
+// upgradeProgressNotes returns informational notes on the progress of an upgrade. They do not make
+// the cluster unhealthy, because a rolling upgrade waits for a healthy cluster after each node.
 func (c *ClusterView) upgradeProgressNotes() []*multiraftv1.HealthReason {
 	known, behind := c.meta.KnownByAll()
 	switch {

@@ -15,32 +15,36 @@ import (
 type ClusterView struct {
 	localNode raftcore.NodeID // the node that collected the responses
 	meta      *metadata.State
-	// This node's cluster version; may briefly be newer than the one in meta.
+	// localClusterVersion is the cluster version of localNode. It may briefly be newer than the
+	// version in meta.
 	localClusterVersion raftcore.Version
 	nodes               []*metav1.Node // all registered nodes
 	statusByNode        map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
-	raftGroups          []raftGroupState // sorted by ID, so the metadata group is first
+	raftGroups          []raftGroupState // sorted by ID, so the metadata Raft group is first
 	nowMillis           int64
 }
 
 // raftGroupState is the state of one Raft group, combined from the responses of all nodes.
 type raftGroupState struct {
 	id          raftcore.GroupID
-	displayName string // name of the group in messages
-	// topic and partition are unset for the metadata group.
-	topic                      string
-	partition                  int
-	leader                     raftcore.NodeID
-	assignedNodes              []raftcore.NodeID // nodes that should have a replica
-	nodesWithoutRunningReplica []raftcore.NodeID // members without a running replica
-	decommissionedNodes        []raftcore.NodeID // missing members that were removed from the cluster
-	quorumLost                 bool              // the group can never elect a leader again
-	placement                  metadata.Group    // assigned replicas; zero for the metadata group
-	voters                     []raftcore.NodeID // as reported by the leader
-	laggingNodes               []raftcore.NodeID
-	inJointConsensus           bool
-	failedReplicas             []*multiraftv1.ReplicaStatus
-	corruptReplicas            []*multiraftv1.ReplicaStatus // these are not listed in failedReplicas
+	displayName string // name of the Raft group in messages
+	// topic and partition are unset for the metadata Raft group.
+	topic         string
+	partition     int
+	leader        raftcore.NodeID
+	assignedNodes []raftcore.NodeID // nodes that should have a replica
+	// Nodes of the Raft group whose replica is not running.
+	nodesWithoutRunningReplica []raftcore.NodeID
+	// Nodes of the Raft group that were removed from the cluster.
+	decommissionedNodes []raftcore.NodeID
+	quorumLost          bool // the Raft group can never elect a leader again
+	// Replicas assigned by the metadata; zero for the metadata Raft group.
+	placement        metadata.Group
+	voters           []raftcore.NodeID // as reported by the leader
+	laggingNodes     []raftcore.NodeID
+	inJointConsensus bool
+	failedReplicas   []*multiraftv1.ReplicaStatus
+	corruptReplicas  []*multiraftv1.ReplicaStatus // these are not listed in failedReplicas
 	// divergedNodes lists the nodes whose state differs from the leader's at the same applied
 	// index.
 	divergedNodes         []raftcore.NodeID
@@ -59,7 +63,7 @@ type ClusterViewInput struct {
 	StatusByNode map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
 	// ReplicaNodes returns the nodes that should have a replica of a Raft group.
 	ReplicaNodes func(raftcore.GroupID) []raftcore.NodeID
-	NowMillis    int64 // Unix time at which the responses were collected
+	NowMillis    int64 // when the responses were collected, in Unix milliseconds
 }
 
 // NewClusterView combines the nodes' responses into the state of each Raft group.
@@ -138,16 +142,19 @@ func mergeReplicaStatuses(g raftGroupState, replicas []*multiraftv1.ReplicaStatu
 	return g
 }
 
-// ignoreLearnersOfAutomaticMove keeps a Raft group from counting as under-replicated while an
-// automatic move creates an additional replica. The metadata is read before the statuses, so a
-// learner without any move belongs to a move that has only just started.
+// ignoreLearnersOfAutomaticMove removes the learners of an automatic replica move from
+// nodesWithoutRunningReplica, so that the Raft group does not count as under-replicated while the
+// new replica is created. It does the same if the metadata shows no move at all. The metadata is
+// read before the replica statuses, so the learner then belongs to a move that has only just
+// started.
 func (g *raftGroupState) ignoreLearnersOfAutomaticMove() {
 	if g.leader != 0 && (!g.placement.Moving || g.placement.Open.Automatic()) {
 		g.nodesWithoutRunningReplica = slices.DeleteFunc(g.nodesWithoutRunningReplica, func(n raftcore.NodeID) bool { return !slices.Contains(g.voters, n) })
 	}
 }
 
-// placedNodes returns the nodes of the voters that the metadata lists, before any move in progress.
+// placedNodes returns the nodes to which the cluster metadata assigns the Raft group's voters.
+// During a replica move, it returns the nodes from before the move.
 func (g *raftGroupState) placedNodes() (nodes []raftcore.NodeID) {
 	for _, m := range g.placement.Current {
 		nodes = append(nodes, m.Node)
