@@ -44,7 +44,8 @@ type fetchTracker struct {
 type fetchPosition struct {
 	fetcher            Fetcher
 	initialFetchOffset raftcore.Offset // offset at which the consumer started
-	// Offset requested by the latest fetch; all earlier records were received.
+	// latestFetchOffset is the offset that the latest fetch requested. The consumer has received
+	// the records before it.
 	latestFetchOffset raftcore.Offset
 	fetchedAt         time.Time
 	session           *SessionActivity // nil unless the partition is in a fetch session
@@ -60,14 +61,15 @@ func (p *fetchPosition) syncWithSession() {
 	}
 }
 
-// recordFetch records a fetch at offset from and returns the fetcher's updated position. session
-// may be nil.
+// recordFetch records that a consumer has fetched from the given offset, and returns the consumer's
+// updated position. session is nil if the fetch is not part of a fetch session.
 func (f *fetchTracker) recordFetch(fetcher Fetcher, session *SessionActivity, from raftcore.Offset, now time.Time) fetchPosition {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range f.positions {
 		pos := &f.positions[i]
-		if pos.fetcher.Conn != fetcher.Conn || pos.fetcher != fetcher { // Conn is the most likely to differ
+		// Compare fetcher.Conn first for speed, because that field differs most often.
+		if pos.fetcher.Conn != fetcher.Conn || pos.fetcher != fetcher {
 			continue
 		}
 		if from < pos.latestFetchOffset { // the consumer has seeked backward
@@ -86,8 +88,8 @@ func (f *fetchTracker) recordFetch(fetcher Fetcher, session *SessionActivity, fr
 	return pos
 }
 
-// leastRecentPosition returns the position whose last fetch is the oldest. With more than
-// fetchersMax consumers, it runs for nearly every fetch.
+// leastRecentPosition returns the position whose last fetch is the oldest. It must be fast, because
+// it runs for nearly every fetch when a replica has more than fetchersMax consumers.
 func (f *fetchTracker) leastRecentPosition() *fetchPosition {
 	oldest := &f.positions[0]
 	for i := range f.positions {
@@ -111,7 +113,8 @@ func (f *fetchTracker) leaveSession(session *SessionActivity) {
 	}
 }
 
-// expireStalePositions updates the fetch times of sessions, and drops the expired positions.
+// expireStalePositions drops the positions that have had no fetch for fetcherTTL. A request in a
+// position's fetch session counts as a fetch.
 func (f *fetchTracker) expireStalePositions(now time.Time) {
 	for i := range f.positions {
 		f.positions[i].syncWithSession()

@@ -20,7 +20,7 @@ func TestFetchTrackerRecordsAndExpires(t *testing.T) {
 	f.recordFetch(program, nil, 9, now)
 	other := program
 	other.Conn = "2"
-	// A second connection with the same client ID and host.
+	// Record a fetch from a second connection with the same client ID and host.
 	f.recordFetch(other, nil, 7, now.Add(time.Second))
 	f.recordFetch(Fetcher{Member: "another"}, nil, 1, now)
 	if l, ok := f.lookup(asked, now); !ok || l.initialFetchOffset != 5 || l.latestFetchOffset != 7 || !l.fetchedAt.Equal(now.Add(time.Second)) {
@@ -41,8 +41,8 @@ func TestFetchTrackerRecordsAndExpires(t *testing.T) {
 	}
 }
 
-// A session's requests count as fetches from an idle partition until the partition leaves the
-// session, as it does when the consumer pauses it.
+// Each request in a fetch session counts as a fetch from the session's idle partitions. That stops
+// when a partition leaves the session, for example because the consumer pauses it.
 func TestFetchTrackerFollowsSession(t *testing.T) {
 	var f fetchTracker
 	var session SessionActivity

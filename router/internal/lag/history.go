@@ -19,8 +19,8 @@ const (
 	// long.
 	stallIntervals = 6
 	historyLength  = 30
-	// churnMemberChanges is how often a partition must get a new member within historyLength
-	// intervals for its consumer group to count as unstable.
+	// churnMemberChanges is how many times a partition must be assigned to a new member, within
+	// historyLength measurement intervals, for its consumer group to count as unstable.
 	churnMemberChanges = 3
 )
 
@@ -43,8 +43,9 @@ type lagSample struct {
 	timeLag                       time.Duration
 }
 
-// resetForMember returns a history without samples, for a partition that has a new member. It keeps
-// the recent assignment times. member is "" if the partition is now unassigned. h may be nil.
+// resetForMember returns a new lag history for a partition that has been assigned to another
+// member. It drops the samples, but keeps the times of the recent assignments. member is "" if the
+// partition is now unassigned. h may be nil.
 func (h *lagHistory) resetForMember(member string, at time.Duration) *lagHistory {
 	n := &lagHistory{memberID: member}
 	if h != nil {
@@ -56,7 +57,8 @@ func (h *lagHistory) resetForMember(member string, at time.Duration) *lagHistory
 	return n
 }
 
-// hasMemberChurn reports whether members keep joining and leaving.
+// hasMemberChurn reports whether the partition has been reassigned to new members repeatedly and
+// recently, which suggests that members keep joining and leaving the consumer group.
 func (h *lagHistory) hasMemberChurn(now, interval time.Duration) bool {
 	n := len(h.memberAssignmentTimes)
 	return n == churnMemberChanges && now-h.memberAssignmentTimes[0] < historyLength*interval && now-h.memberAssignmentTimes[n-1] < stallIntervals*interval
@@ -72,8 +74,8 @@ func (h *lagHistory) add(p lagSample) {
 	h.samples = append(h.samples, p)
 }
 
-// isFirstCommit reports whether p is the first sample with a committed offset. Earlier samples
-// cannot be used to measure progress.
+// isFirstCommit reports whether p is the first sample that has a committed offset. Samples from
+// before the consumer group's first commit cannot be used to measure its progress.
 func (h *lagHistory) isFirstCommit(p lagSample) bool {
 	return len(h.samples) > 0 && h.samples[0].committedOffset < 0 && p.committedOffset >= 0
 }
@@ -92,7 +94,8 @@ func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Durat
 		return lagDiagnosis{}
 	}
 	sinceCommit, longestGap := h.commitIntervals(now)
-	// Allow for consumers that commit rarely, such as once a minute.
+	// Widen the window for a consumer that commits rarely, such as once a minute, so that it does
+	// not count as stalled between two commits.
 	window := max(stallTime, 2*longestGap)
 	switch {
 	case sinceCommit >= window && sinceLastFetch >= 0 && sinceLastFetch < stallTime:
@@ -122,7 +125,8 @@ func (h *lagHistory) commitIntervals(now lagSample) (sinceCommit, longestGap tim
 	return now.sinceTrackerStart - moved, longestGap
 }
 
-// minLag returns the smallest lag within the window that ends now.
+// minLag returns the smallest time lag among the current sample and the samples that are at most
+// window older.
 func (h *lagHistory) minLag(now lagSample, window time.Duration) time.Duration {
 	least := now.timeLag
 	for _, p := range h.samples {

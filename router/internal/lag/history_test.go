@@ -11,8 +11,8 @@ import (
 // log end offset and lag are functions of the elapsed seconds.
 type consumerScenario struct {
 	committedOffset, endOffset func(s int64) int64
-	lagSeconds                 func(s int64) int64 // in seconds
-	sinceLastFetch             time.Duration       // time since the last fetch, the same at every sample
+	lagSeconds                 func(s int64) int64
+	sinceLastFetch             time.Duration // time since the last fetch, the same at every sample
 }
 
 // diagnoseAfter samples the scenario for the given time and returns the diagnosis.
@@ -33,14 +33,16 @@ func linearSeries(n int64) func(int64) int64 { return func(s int64) int64 { retu
 
 func TestHistoryDiagnosesLagCause(t *testing.T) {
 	stepwise := func(s int64) int64 { return s / 60 * 60 * 100 } // commits everything once a minute
-	behindStep := func(s int64) int64 { return s % 60 }          // lag in seconds since that commit
-	hangs := func(s int64) int64 { return min(s, 100) * 50 }     // stops after 100 s
-	begins := func(s int64) int64 { return max(-1, s-200) }      // commits from 200 s on
+	// Seconds since the last once-a-minute commit.
+	behindStep := func(s int64) int64 { return s % 60 }
+	hangs := func(s int64) int64 { return min(s, 100) * 50 } // stops committing after 100 s
+	// Commits nothing during the first 200 s.
+	begins := func(s int64) int64 { return max(-1, s-200) }
 	for name, test := range map[string]struct {
 		consumerScenario
 		after int64
 		cause multiraftv1.LagCause
-		soon  time.Duration // expected catch-up time; 0 is not checked
+		soon  time.Duration // expected catch-up time, or 0 to skip that check
 	}{
 		"it has been watched for less than a minute": {consumerScenario{constantSeries(0), constantSeries(100), linearSeries(1), -1}, 50, 0, 0},
 		"it asks for nothing":                        {consumerScenario{constantSeries(0), constantSeries(100), linearSeries(1), -1}, 60, multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING, 0},

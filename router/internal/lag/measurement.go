@@ -53,7 +53,8 @@ func (st *Measurement) computeLag() {
 	lag, millis := st.LeaderResponse.GetEnd()-st.LeaderResponse.GetNext(), int64(0)
 	st.Position.End, st.Position.Lag = st.LeaderResponse.End, &lag
 	if lag > 0 && (st.cachedAppendTimeMillis == 0 || st.leaderRespondedAtMillis == 0) {
-		return // the lag in milliseconds cannot be computed without both times
+		// The lag in milliseconds needs the record's append time and the leader's response time.
+		return
 	}
 	if lag > 0 {
 		millis = max(0, st.leaderRespondedAtMillis-st.cachedAppendTimeMillis)
@@ -61,7 +62,8 @@ func (st *Measurement) computeLag() {
 	st.Position.LagMs = &millis
 }
 
-// toSample returns the measurement as an entry for the lag history.
+// toSample converts the measurement to a lag history sample. The parameter is the time since the
+// Tracker was created.
 func (st *Measurement) toSample(at time.Duration) lagSample {
 	p := lagSample{sinceTrackerStart: at, committedOffset: -1, logEndOffset: st.LeaderResponse.GetEnd(), timeLag: time.Duration(st.Position.GetLagMs()) * time.Millisecond}
 	if st.Position.Committed != nil {
@@ -70,9 +72,9 @@ func (st *Measurement) toSample(at time.Duration) lagSample {
 	return p
 }
 
-// hasNoConsumer reports whether an unassigned partition really has no consumer. It returns false
-// during a rebalance. It also returns false after a recent offset commit, because some clients
-// commit without joining the group.
+// hasNoConsumer reports whether a partition without an assigned member really has no consumer. It
+// returns false during a rebalance. It also returns false after a recent offset commit, because
+// some clients commit without joining the consumer group.
 func (st *Measurement) hasNoConsumer(interval time.Duration) bool {
 	settled := st.groupState == multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY || st.groupState == multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE
 	return settled && st.leaderRespondedAtMillis-st.Position.GetCommittedTimeMs() >= (stallIntervals*interval).Milliseconds()

@@ -45,7 +45,7 @@ type lagQueryEvaluator struct {
 	now          time.Time
 	storeView    store.View
 
-	searchBytesLeft int // see searchBytesPerCallMax
+	searchBytesLeft int // bytes of Raft entries that may still be read; see searchBytesPerCallMax
 }
 
 func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.LagAnswer, error) {
@@ -79,9 +79,12 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 	return a, m.measureFrom(h, st, min(max(next, st.LogStart), st.HighWatermark), q, a)
 }
 
-// measureFrom sets the offsets and the time in a, for a consumer group whose position is from.
+// measureFrom computes the lag of a consumer group that will next read at the given offset. It
+// stores in the response the end offset, the offset of the next record that a consumer would
+// receive, and that record's append time.
 func (m *lagQueryEvaluator) measureFrom(h *dispatch.Hosted, st *actors.Status, from raftcore.Offset, q *multiraftv1.LagQuestion, a *multiraftv1.LagAnswer) error {
-	// Only a consumer of uncommitted records can be beyond the last stable offset.
+	// A consumer group can be past the last stable offset only if it uses read_uncommitted.
+	// Otherwise, assume read_committed.
 	committedOnly, invisible := from <= st.LastStable, &consumerActivityOf(h).invisibleOffsets
 	next, end := from, st.HighWatermark
 	if committedOnly {
@@ -101,15 +104,16 @@ func (m *lagQueryEvaluator) measureFrom(h *dispatch.Hosted, st *actors.Status, f
 	if err == nil && next < end && (q.Timed == nil || q.GetTimed() != int64(next)) {
 		a.TimeMs, err = m.logAppendTime(p, next)
 	}
-	// The store reports a corrupt Raft entry for repair. One such entry must not fail the queries for
-	// all other partitions.
+	// Ignore a corrupt Raft entry, so that it does not fail the lag queries of all other
+	// partitions. The store itself reports the entry for repair.
 	if errors.Is(err, store.ErrDamaged) {
 		return nil
 	}
 	return err
 }
 
-// openPartition returns the stored partition of g, or nil if it has just been deleted.
+// openPartition returns the stored partition of Raft group g, or nil if the partition has just been
+// deleted.
 func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartition, err error) {
 	if m.storeView == nil {
 		if m.storeView, err = m.localNode.View(); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// corruptView reports the values under a key prefix as corrupt.
+// corruptView is a store.View that reports the values under a key prefix as corrupt.
 type corruptView struct {
 	store.View
 	prefix []byte

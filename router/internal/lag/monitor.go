@@ -26,10 +26,11 @@ type LocalNode interface {
 	Time() actors.Time
 }
 
-// Cluster gives a [Monitor] access to the group coordinators and to other nodes.
+// Cluster gives a [Monitor] access to the consumer group coordinators and to other nodes.
 type Cluster interface {
 	// CoordinatedGroups describes the consumer groups that this node coordinates, with at most
-	// offsetsMax committed offsets in total. skippedGroups counts the groups that did not fit.
+	// offsetsMax committed offsets in total. skippedGroups counts the consumer groups that were
+	// omitted to stay within that limit.
 	CoordinatedGroups(ctx context.Context, offsetsMax int) (groups []*multiraftv1.DescribeConsumerGroupResponse, skippedGroups int)
 	// RaftGroupOf returns the Raft group of a partition.
 	RaftGroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error)
@@ -52,7 +53,8 @@ func NewMonitor(w *Tracker, core LocalNode, cluster Cluster, tracer actors.Trace
 	return &Monitor{tracker: w, localNode: core, cluster: cluster, tracer: tracer}
 }
 
-// Run measures all groups once per interval, until ctx ends.
+// Run measures the lag of the consumer groups that this node coordinates, once per interval, until
+// ctx ends.
 func (mon *Monitor) Run(ctx context.Context) {
 	t := time.NewTicker(mon.tracker.measurementInterval)
 	defer t.Stop()
@@ -67,7 +69,7 @@ func (mon *Monitor) Run(ctx context.Context) {
 }
 
 // MeasureCoordinatedGroups measures the lag of the consumer groups that this node coordinates.
-// skippedGroups counts the groups that were omitted to stay within trackedOffsetsMax.
+// skippedGroups counts the consumer groups that were omitted to stay within trackedOffsetsMax.
 func (mon *Monitor) MeasureCoordinatedGroups(ctx context.Context) (groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, skippedGroups int) {
 	groups, skippedGroups = mon.cluster.CoordinatedGroups(ctx, trackedOffsetsMax)
 	return groups, mon.MeasureConsumerGroups(ctx, groups), skippedGroups
@@ -91,16 +93,16 @@ func (mon *Monitor) MeasureConsumerGroups(ctx context.Context, groups []*multira
 	}
 	mon.tracker.propagateSlowConsumerCause(all)
 	for _, g := range groups {
-		// A truncated list of notes is fine, because the response also has the cause for each
+		// Ignore the number of omitted notes, because the response also has the lag cause of each
 		// partition.
 		g.Notes, _ = findingsToHealthNotes(lagFindingsOf(g, func(*multiraftv1.ConsumerPosition) bool { return true }))
 	}
 	return all
 }
 
-// queriesForFollowers returns the lag queries to repeat on follower replicas, by node. A consumer
-// may fetch from a follower, often after a first fetch from the leader. The followers are therefore
-// queried for each lagging partition whose leader has seen no recent fetch from the assigned member.
+// queriesForFollowers returns the lag queries to repeat on follower replicas, by node. It selects
+// each lagging partition for which the leader has seen no recent fetch from the assigned member.
+// That member may be fetching from a follower, often after a first fetch from the leader.
 func (mon *Monitor) queriesForFollowers(all []*Measurement) map[raftcore.NodeID][]*Measurement {
 	table, others := mon.localNode.Table(), map[raftcore.NodeID][]*Measurement{}
 	for _, st := range all {

@@ -9,7 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// twoReplicas is node 1's view of a partition that it leads and node 2 follows.
+// twoReplicas is a fake LocalNode and Cluster for one partition. Node 1, the local node, is the
+// leader, and node 2 is a follower.
 type twoReplicas struct {
 	LocalNode
 	Cluster
@@ -23,7 +24,8 @@ func (twoReplicas) ReplicaNodes(*dispatch.Table, raftcore.GroupID) []raftcore.No
 	return []raftcore.NodeID{1, 2}
 }
 
-// A consumer that the leader has redirected leaves an old fetch on the leader.
+// A consumer that was redirected to a follower leaves only an old fetch time on the leader. The
+// monitor must then also query the followers.
 func TestFollowersAreQueriedAfterOldFetch(t *testing.T) {
 	mon := NewMonitor(NewTracker(0), twoReplicas{}, twoReplicas{}, nil)
 	for sinceLastFetch, want := range map[time.Duration]int{-1: 1, time.Second: 0, lagInterval: 1} { // order does not matter

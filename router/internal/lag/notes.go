@@ -13,19 +13,19 @@ import (
 )
 
 // These thresholds decide which consumer lag appears in the health report. They are meant to
-// exclude nightly batch jobs and abandoned test groups. Consumer lag never makes the cluster
-// unhealthy.
+// exclude nightly batch jobs and consumer groups left over from tests. Consumer lag never makes the
+// cluster unhealthy.
 const (
 	reportedLagMin = 10 * time.Minute
 	// A slow consumer is not reported if it is expected to catch up within catchUpTimeMax.
 	catchUpTimeMax = time.Hour
-	// A consumer group has abandoned a partition if it has had no consumer and no commit for this
-	// long.
+	// abandonedAfter is how long a partition must have had no consumer and no commit to count as
+	// abandoned by its consumer group.
 	abandonedAfter = 24 * time.Hour
 )
 
-// lagFinding combines a group's lagging partitions that have the same topic, cause and assigned
-// member.
+// lagFinding combines a consumer group's lagging partitions that have the same topic, cause and
+// assigned member.
 type lagFinding struct {
 	group           *multiraftv1.DescribeConsumerGroupResponse
 	topic           string

@@ -41,8 +41,8 @@ func LeaveSession(h *dispatch.Hosted, session *SessionActivity) {
 	consumerActivityOf(h).fetches.leaveSession(session)
 }
 
-// RecordTracedAppend remembers a sampled append, so that its trace can continue when the records
-// are fetched and committed. It does nothing if span is nil.
+// RecordTracedAppend remembers an append that was sampled for tracing, so that its trace can
+// continue when the records are fetched and committed. It does nothing if span is nil.
 func RecordTracedAppend(h *dispatch.Hosted, span *trace.Span, receipt *multiraftv1.Receipt) {
 	consumerActivityOf(h).tracedAppends.add(span, receipt, time.Now())
 }

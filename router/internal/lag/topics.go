@@ -18,8 +18,8 @@ type TopicLag struct {
 }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates,
-// sorted by group and topic. skippedGroups counts the groups that were omitted to stay within
-// trackedOffsetsMax.
+// sorted by consumer group and topic. skippedGroups counts the consumer groups that were omitted to
+// stay within trackedOffsetsMax.
 func (w *Tracker) ConsumerLag() (all []TopicLag, skippedGroups int) {
 	groups, skippedGroups := w.latestMeasuredGroups()
 	for _, g := range groups {
@@ -29,7 +29,8 @@ func (w *Tracker) ConsumerLag() (all []TopicLag, skippedGroups int) {
 	return all, skippedGroups
 }
 
-// LagMillisByGroup returns the age of each group's oldest uncommitted record, in milliseconds.
+// LagMillisByGroup returns the age of each consumer group's oldest uncommitted record, in
+// milliseconds.
 func (w *Tracker) LagMillisByGroup() map[string]*int64 {
 	ages := map[string]*int64{}
 	groups, _ := w.latestMeasuredGroups()
@@ -43,7 +44,8 @@ func (w *Tracker) LagMillisByGroup() map[string]*int64 {
 	return ages
 }
 
-// AddLaggingTopics adds to each group summary the topics on which the group is lagging.
+// AddLaggingTopics adds to each consumer group's summary the topics on which that consumer group is
+// lagging.
 func (w *Tracker) AddLaggingTopics(groups []*multiraftv1.ConsumerGroupSummary) {
 	behind := map[string][]*multiraftv1.TopicLag{}
 	measured, _ := w.latestMeasuredGroups()
@@ -59,8 +61,8 @@ func (w *Tracker) AddLaggingTopics(groups []*multiraftv1.ConsumerGroupSummary) {
 	}
 }
 
-// latestMeasuredGroups returns the groups of the latest measurement, and the number of groups that
-// it skipped.
+// latestMeasuredGroups returns the consumer groups with their most recently measured lag, and the
+// number of consumer groups that the measurement skipped.
 func (w *Tracker) latestMeasuredGroups() ([]*multiraftv1.DescribeConsumerGroupResponse, int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -86,8 +88,8 @@ func lagByTopic(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 	return all
 }
 
-// isNoLongerConsumed reports whether a group stopped consuming a partition long ago, for example
-// because it switched to another topic.
+// isNoLongerConsumed reports whether a consumer group stopped consuming a partition long ago, for
+// example because it switched to another topic.
 func isNoLongerConsumed(p *multiraftv1.ConsumerPosition) bool {
 	return p.GetMemberId() == "" && time.Since(time.UnixMilli(p.GetCommittedTimeMs())) > abandonedAfter
 }

@@ -11,22 +11,23 @@ import (
 )
 
 const (
-	tracedAppendsMax = 64               // per replica; the oldest is dropped first
+	tracedAppendsMax = 64               // limit per replica; the oldest traced append is dropped first
 	tracedAppendTTL  = 10 * time.Minute // how long to wait for a fetch and an offset commit
 	// consumerSpansMax limits the fetch spans of one traced append, and separately its consume
 	// spans.
 	consumerSpansMax = 16
 )
 
-// tracedAppends holds a replica's recent sampled appends. Their traces get a fetch span when a
-// consumer fetches the records, and a consume span when a consumer group commits them. The zero
-// value is ready to use.
+// tracedAppends holds a replica's recent appends that were sampled for tracing. Their traces get a
+// "fetch" span when a consumer fetches the records, and a "consume" span when a consumer group
+// commits them. The zero value is ready to use.
 type tracedAppends struct {
 	mu      sync.Mutex
 	appends []*tracedAppend
 }
 
-// tracedAppend is a sampled append that covers the offsets [firstOffset, endOffsetExclusive).
+// tracedAppend is an append that was sampled for tracing. It covers the offsets [firstOffset,
+// endOffsetExclusive).
 type tracedAppend struct {
 	span                            trace.Context
 	firstOffset, endOffsetExclusive raftcore.Offset
@@ -42,7 +43,8 @@ type tracedFetch struct {
 	span      trace.Context
 }
 
-// add starts tracking a stored append, unless it is unsampled or a duplicate.
+// add starts tracking an append that has been stored. It ignores an append that was not sampled for
+// tracing (span is nil) or that was a duplicate.
 func (ts *tracedAppends) add(span *trace.Span, r *multiraftv1.Receipt, now time.Time) {
 	if span == nil || r.GetDuplicate() {
 		return
@@ -63,7 +65,8 @@ func (ts *tracedAppends) expire(now time.Time) {
 	}
 }
 
-// recordFetch emits a fetch span for each traced append that the consumer has received completely.
+// recordFetch emits a "fetch" trace span for each traced append whose records the consumer at
+// position f has all received.
 func (ts *tracedAppends) recordFetch(t actors.Tracer, f fetchPosition, now time.Time) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -104,8 +107,8 @@ func (f Fetcher) spanAttrs() (all []trace.Attr) {
 	return all
 }
 
-// recordCommit emits a consume span for each traced append whose records the consumer group in q
-// has fetched and committed.
+// recordCommit emits a "consume" trace span for each traced append that a consumer group has
+// fetched and committed. The lag query q holds the consumer group's committed offset.
 func (ts *tracedAppends) recordCommit(t actors.Tracer, q *multiraftv1.LagQuestion) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -116,9 +119,9 @@ func (ts *tracedAppends) recordCommit(t actors.Tracer, q *multiraftv1.LagQuestio
 	}
 }
 
-// emitConsumeSpan emits the span that ends at a consumer group's offset commit, at most once per
-// group. Its parent is the assigned member's fetch span, or the first fetch span if that member has
-// none.
+// emitConsumeSpan emits the trace span that ends at a consumer group's offset commit, at most once
+// per consumer group. Its parent is the fetch span of the member that is assigned the partition, or
+// the first fetch span if that member has none.
 func (ta *tracedAppend) emitConsumeSpan(t actors.Tracer, q *multiraftv1.LagQuestion) {
 	for _, g := range ta.committedByGroups {
 		if g == q.GetConsumerGroup() {

@@ -10,16 +10,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// These constants limit the search for a consumer group's first visible record. A query reads at
-// least one Raft entry, so that it makes progress whatever the other queries have read.
+// These constants limit the search for the first record that a consumer group would receive, past
+// transaction markers and aborted records. Each lag query reads at least one Raft entry, even if
+// other queries have used up the byte limit, so that it always makes progress.
 const (
 	searchReadsPerQueryMax = 256
-	searchBytesPerCallMax  = 32 << 20 // Raft entries read by all queries of one MeasureLag call
+	// Bytes of Raft entries that all queries of one MeasureLag call may read.
+	searchBytesPerCallMax = 32 << 20
 )
 
 // invisibleRange caches the latest known range of offsets that holds only transaction markers and
-// aborted records. Such a range never changes. An idle consumer group therefore costs no read, and
-// a search that has reached its limit continues in the next measurement.
+// aborted records, which consumers never receive. Such a range never changes. With the cache,
+// measuring an idle consumer group needs no read. A search for the first visible record that has
+// reached its read limit can also continue in the next measurement.
 type invisibleRange struct {
 	mu       sync.Mutex
 	from, to raftcore.Offset
@@ -35,7 +38,8 @@ func (r *invisibleRange) skip(o raftcore.Offset) raftcore.Offset {
 	return o
 }
 
-// add merges [from, to) with the cached range. If they do not touch, it keeps the later one.
+// add merges the range [from, to) into the cached range. If there is a gap between the two ranges,
+// it keeps only the range with the higher offsets.
 func (r *invisibleRange) add(from, to raftcore.Offset) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -48,7 +52,8 @@ func (r *invisibleRange) add(from, to raftcore.Offset) {
 	}
 }
 
-// storedPartition is one partition in a read view of the store.
+// storedPartition gives access to one partition's data in a read-only view of the node's key-value
+// store.
 type storedPartition struct {
 	view      store.View
 	keyPrefix []byte
@@ -56,8 +61,9 @@ type storedPartition struct {
 }
 
 // firstVisibleOffset returns the offset of the first record in [from, end) that a consumer would
-// receive, or end if there is none. At a search limit, it returns the offset that it has reached.
-// It subtracts the size of the Raft entries that it reads from bytesLeft.
+// receive, or end if there is none. If it reaches searchReadsPerQueryMax or uses up bytesLeft
+// first, it returns the offset at which it stopped. It subtracts the size of the Raft entries that
+// it reads from bytesLeft.
 func (p *storedPartition) firstVisibleOffset(from, end raftcore.Offset, committedOnly bool, bytesLeft *int) (raftcore.Offset, error) {
 	if has, err := partition.HasTransactions(p.view, p.keyPrefix); !has || err != nil {
 		return from, err
@@ -71,7 +77,8 @@ func (p *storedPartition) firstVisibleOffset(from, end raftcore.Offset, committe
 		c, err := partition.Read(p.view, p.keyPrefix, countedEntries, from, partition.ReadOptions{MaxBytes: 1, IndexRowsPerScan: 2, CommittedOnly: committedOnly})
 		var outOfRange *partition.OutOfRangeError
 		switch {
-		case errors.As(err, &outOfRange): // the view is older or newer than the replica's status
+		case errors.As(err, &outOfRange):
+			// The offset came from the replica's status, which may be older or newer than p.view.
 			return from, nil
 		case err != nil || c.Next == from:
 			return from, err

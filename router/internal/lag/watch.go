@@ -8,8 +8,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// trackedOffsetsMax limits the committed offsets that a node monitors, over all groups that it
-// coordinates.
+// trackedOffsetsMax limits the number of committed offsets whose lag a node monitors, over all
+// consumer groups that it coordinates.
 const trackedOffsetsMax = 50_000
 
 // Tracker holds the latest lag of the consumer groups that this node coordinates, so that metrics
@@ -22,7 +22,8 @@ type Tracker struct {
 	createdAt           time.Time
 
 	mu sync.Mutex
-	// Results of the latest measurement; must not be modified.
+	// latestGroupDescriptions holds the consumer groups with their most recently measured lag. The
+	// descriptions must not be modified.
 	latestGroupDescriptions []*multiraftv1.DescribeConsumerGroupResponse
 	// skippedGroupCount counts the consumer groups that were omitted to stay within
 	// trackedOffsetsMax.
@@ -76,7 +77,8 @@ func (w *Tracker) diagnoseLagCause(st *Measurement) {
 	}
 }
 
-// storeMeasurements replaces the previous measurement with a new one and extends the histories.
+// storeMeasurements replaces the previous results with the new ones, and adds a sample to the lag
+// history of each lagging partition.
 func (w *Tracker) storeMeasurements(groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, skippedGroups int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,9 +105,9 @@ func (w *Tracker) storeMeasurements(groups []*multiraftv1.DescribeConsumerGroupR
 	w.latestGroupDescriptions, w.skippedGroupCount, w.histories = groups, skippedGroups, histories
 }
 
-// propagateSlowConsumerCause marks all lagging partitions of a member as "slow consumer" if one of
-// them is. Otherwise a partition could look stalled only because its member is busy with other
-// partitions.
+// propagateSlowConsumerCause marks all lagging partitions of a member as "slow consumer" if any of
+// them has that cause. Otherwise a partition could look stalled only because its member is busy
+// with other partitions.
 func (w *Tracker) propagateSlowConsumerCause(all []*Measurement) {
 	type member struct{ group, id string }
 	slow := map[member]*multiraftv1.ConsumerPosition{}
