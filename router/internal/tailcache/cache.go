@@ -10,14 +10,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// These limits bound a Cache at 16 MiB of records. Each Raft group always uses the same slot, and
-// replaces whatever another group has left there.
+// These limits keep a Cache within 16 MiB of records. Each Raft group maps to one fixed slot. Raft
+// groups that map to the same slot overwrite each other's records.
 const (
 	slotCount    = 512
 	slotBytesMax = 32 << 10
 )
 
-// Key holds everything, except the offset and the byte limit, that determines the result of a read.
+// Key identifies a cached read. It holds everything that determines the result of a read, except
+// the offset and the byte limit.
 type Key struct {
 	Group   raftcore.GroupID
 	Version actors.StoreVersion
@@ -32,7 +33,7 @@ type Cache struct{ slots [slotCount]slot }
 type slot struct {
 	mu   sync.Mutex
 	key  Key
-	read *cachedRead // nil until the second read with this key
+	read *cachedRead // nil until key has been read twice; a single read is not cached
 }
 
 // cachedRead is the result of a read that reached the end of the partition. It is immutable.
@@ -61,9 +62,9 @@ func (c *Cache) Get(key Key, from raftcore.Offset, bytesMax int) (partition.Chun
 	return chunk, true
 }
 
-// Put offers the result of a read from the given offset. The cache keeps a copy if the result is small
-// and reaches the end of the partition. It ignores the first result for each key, so that a partition
-// with one consumer pays for no copy.
+// Put caches a copy of the result of a read from the given offset, if the result is small and
+// reaches the end of the partition. It ignores the first result for each key, so that a partition
+// with only one consumer does not pay for the copy.
 func (c *Cache) Put(key Key, from raftcore.Offset, chunk partition.Chunk) {
 	end := chunk.HighWatermark
 	if key.CommittedOnly {

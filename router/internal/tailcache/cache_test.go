@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// readToEnd returns the result of a read from offset from, in a partition that has the batches
-// [10, 12), [12, 14) and [14, 16).
+// readToEnd returns the result of reading from the given offset to the end of a partition that has
+// the batches [10, 12), [12, 14) and [14, 16).
 func readToEnd(t *testing.T, from raftcore.Offset, valueBytes int) partition.Chunk {
 	t.Helper()
 	chunk := partition.Chunk{LogStart: 10, Next: 16, LastStable: 16, HighWatermark: 16}
@@ -39,10 +39,11 @@ func TestHitEqualsReadFromStore(t *testing.T) {
 	if _, ok := c.Get(key, 12, slotBytesMax); ok {
 		t.Error("the first read was cached")
 	}
-	for _, from := range []raftcore.Offset{14, 11, 13} { // the cache keeps the longest read
+	// The cache keeps the read that starts earliest, at 11.
+	for _, from := range []raftcore.Offset{14, 11, 13} {
 		offered := readToEnd(t, from, 1)
 		c.Put(key, from, offered)
-		clear(offered.Batches[0]) // the reader reuses its buffer
+		clear(offered.Batches[0]) // the cache must keep a copy, because readers reuse their buffers
 	}
 	for from := raftcore.Offset(10); from <= 17; from++ {
 		got, ok := c.Get(key, from, slotBytesMax)
@@ -51,7 +52,8 @@ func TestHitEqualsReadFromStore(t *testing.T) {
 		} else if ok && !reflect.DeepEqual(got, readToEnd(t, from, 1)) {
 			t.Errorf("offset %d: got %+v, want %+v", from, got, readToEnd(t, from, 1))
 		} else if ok {
-			clear(got.Batches[len(got.Batches)-1]) // the caller owns the batches
+			// Overwriting the result must not affect later hits.
+			clear(got.Batches[len(got.Batches)-1])
 		}
 	}
 }
