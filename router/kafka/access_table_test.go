@@ -18,8 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// sampleRequestPerAPI returns one request of each type. The requests use name for the topic, the
-// group and the transactional ID.
+// sampleRequestPerAPI returns one request of each type. The requests use the given name as the
+// topic name, the consumer group ID and the transactional ID.
 func sampleRequestPerAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 	batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("x")}})
 	must(t, err)
@@ -175,8 +175,8 @@ func (g *authCluster) isDenied(cl *kgo.Client, req kmsg.Request) bool {
 	return hasAuthorizationError(reflect.ValueOf(resp).Elem())
 }
 
-// retargetConfigToBroker changes a config request to name broker 1 instead of a topic. It returns
-// other requests unchanged.
+// retargetConfigToBroker changes a request that describes or alters configs so that it refers to
+// broker 1 instead of a topic. It returns other requests unchanged.
 func retargetConfigToBroker(req kmsg.Request) kmsg.Request {
 	switch r := req.(type) {
 	case *kmsg.DescribeConfigsRequest:
@@ -189,8 +189,9 @@ func retargetConfigToBroker(req kmsg.Request) kmsg.Request {
 	return req
 }
 
-// sufficientACLSets returns sets of ACLs, each of which should be enough to authorize a request.
-// One set has the ACLs on named resources, and the other has only the cluster ACL.
+// sufficientACLSets returns up to two sets of ACLs, each of which should be enough to authorize a
+// request. The first has the required ACLs on the named consumer group, topic and transactional ID.
+// The second has only the ACL on the cluster.
 func sufficientACLSets(required map[acl.Kind]acl.Operation, name string) (sets [][]*multiraftv1.AccessRule) {
 	var own []*multiraftv1.AccessRule
 	for _, kind := range []acl.Kind{acl.Group, acl.Topic, acl.TransactionalID} {

@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// aclFilter selects ACLs in DescribeAcls and DeleteAcls requests. A field that is nil or ANY
-// matches every value.
+// aclFilter selects ACLs in DescribeAcls and DeleteAcls requests. A field that is nil or has
+// Kafka's enum value ANY matches every value.
 type aclFilter struct {
 	resourceType kmsg.ACLResourceType
 	resourceName *string

@@ -17,9 +17,9 @@ type securityHandler struct {
 	authorizer *authorizer
 }
 
-// securityResult returns the error code and message for the result of a security request. Without
-// an error the message is empty instead of null, which is what Kafka sends in the responses that
-// use this function.
+// securityResult returns the error code and message for the response to an ACL, credential or quota
+// request. If err is nil, the message is empty instead of null, as in Kafka's responses to these
+// requests.
 func securityResult(err error) (int16, *string) {
 	if err == nil {
 		return 0, new(string)
@@ -78,8 +78,9 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	if err == nil && len(rules) > 0 {
 		err = h.broker.ChangeRules(ctx, rules, nil)
 	}
-	// Only the metadata leader knows for certain whether the cluster version supports an ACL.
-	// If it does not, the other ACLs of the request are still created.
+	// The metadata leader may reject the change because some ACLs need a newer cluster version.
+	// Only the leader knows the version for certain. In that case, retry without those ACLs, so
+	// that the remaining ones are still created.
 	newTypeErr := err
 	if err != nil && reason.FromError(err) == reason.UpgradeIncomplete && slices.Contains(isNewType, true) {
 		if rules = slices.DeleteFunc(rules, needsVersion8); len(rules) > 0 {
@@ -99,7 +100,8 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	return resp
 }
 
-// needsVersion8 reports whether an ACL is of a type that earlier cluster versions cannot store.
+// needsVersion8 reports whether an ACL requires cluster version 8, because it has a host range or
+// applies to a transactional ID.
 func needsVersion8(r acl.Rule) bool { return r.HostRange.IsSet() || r.Kind == acl.TransactionalID }
 
 // deleteACLs deletes all matching ACLs in one change, and returns the matches of each filter.
@@ -150,7 +152,8 @@ func toDeletedACLResults(rules []acl.Rule) (all []kmsg.DeleteACLsResponseResultM
 
 // selectMatching returns the ACLs that match the filter.
 func (f aclFilter) selectMatching(rules []acl.Rule) (matching []acl.Rule) {
-	// A client may spell the host as it did in CreateAcls, which stored the canonical form.
+	// CreateAcls stores hosts in canonical form, but the filter may use the client's original
+	// spelling. Match both spellings.
 	canonical := f
 	if host, _, err := acl.ParseHost(stringOrEmpty(f.host)); err == nil {
 		canonical.host = &host

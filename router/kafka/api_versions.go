@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// The Kafka features that ApiVersions lists. Clients assume level 0 for all others, and so do not
-// use share groups or Streams groups.
+// These are the Kafka feature flags that ApiVersions lists. Clients assume level 0 for any feature
+// that is not listed, and so do not use share groups or Streams groups.
 const (
 	groupVersionFeature       = "group.version"       // level 1 enables the KIP-848 consumer protocol
 	transactionVersionFeature = "transaction.version" // level 2 enables the KIP-890 protocol
@@ -20,7 +20,8 @@ const (
 func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	if req.Version < 0 { // conn.startRequest passes -1 if the client's version is unsupported
-		// List only ApiVersions itself, so that the client retries with a version that it finds there.
+		// List only the supported versions of ApiVersions itself, so that the client can retry with
+		// one of them.
 		self, _ := l.supportedAPIs.find(req.Key())
 		resp.ErrorCode, resp.ApiKeys = kerr.UnsupportedVersion.Code, []kmsg.ApiVersionsResponseApiKey{advertisedVersions(self)}
 		return resp
@@ -38,7 +39,8 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 	if version.Has(raftcore.FeatureTransactions) {
 		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: transactionVersionFeature, MinVersionLevel: 2, MaxVersionLevel: 2})
 	}
-	// Clients keep the features that have the highest epoch. The cluster version never decreases.
+	// Clients keep the features that have the highest epoch. The cluster version can serve as that
+	// epoch because it never decreases.
 	resp.FinalizedFeaturesEpoch = int64(version)
 	return resp
 }

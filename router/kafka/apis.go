@@ -9,12 +9,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// buildResponseFunc is the second phase of a request handler: it builds the response. It returns
-// nil if the request gets no response.
+// buildResponseFunc builds the response to a request that a startRequestFunc has started. It
+// returns nil if the request gets no response.
 type buildResponseFunc func(context.Context) kmsg.Response
 
-// startRequestFunc is the first phase of a request handler. It starts the work without blocking,
-// and returns the second phase, which builds the response.
+// startRequestFunc starts handling a request without blocking. It returns the function that later
+// builds the response.
 type startRequestFunc func(context.Context, *conn, kmsg.Request) buildResponseFunc
 
 // apiSpec describes one supported Kafka request type: its versions, handler and required ACLs. The

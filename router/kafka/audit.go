@@ -20,9 +20,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// auditedAPIs holds, for each administrative request type, the function that logs the items of a
-// request with their results. audit.Request skips the items that the broker has executed, because
-// the broker logs them.
+// auditedAPIs maps each administrative request type to the function that writes its audit log
+// lines: one for each item of the request (such as a topic or an ACL), with the item's result. The
+// broker package logs the items that it executes itself, so audit.Request does not log those again.
 var auditedAPIs = map[kmsg.Key]func(*requestAudit, kmsg.Request, kmsg.Response){
 	kmsg.CreateTopics:              itemLogger((*requestAudit).createTopics),
 	kmsg.DeleteTopics:              itemLogger((*requestAudit).deleteTopics),
@@ -47,7 +47,8 @@ func itemLogger[Req kmsg.Request, Resp kmsg.Response](log func(*requestAudit, Re
 }
 
 // withAuditLog makes the administrative handlers of apis write to the node's audit log, if it has
-// one. These handlers must do all their work in their second phase.
+// one. These handlers must do all their work in their buildResponseFunc, because only that function
+// is audited.
 func withAuditLog(l *listener, apis apiTable) apiTable {
 	for i, api := range apis {
 		logItems := auditedAPIs[api.key]
@@ -57,7 +58,8 @@ func withAuditLog(l *listener, apis apiTable) apiTable {
 		apis[i].startRequest = func(ctx context.Context, c *conn, req kmsg.Request) buildResponseFunc {
 			buildResponse := api.startRequest(ctx, c, req)
 			if commit, ok := req.(*kmsg.OffsetCommitRequest); ok && commit.MemberID != "" && commit.Generation >= 0 {
-				return buildResponse // a member's commit is not administrative
+				// A member's regular commit is not audited. Only offset resets are.
+				return buildResponse
 			}
 			return func(ctx context.Context) kmsg.Response {
 				a := &requestAudit{metadataLookup: l.groupHandler.metadataLookup, meta: l.broker.Table().Meta, unconfirmedGroups: map[string]bool{}}
@@ -85,7 +87,8 @@ func (h *topicHandler) autoCreateAndAudit(ctx context.Context, name string) (*me
 	return t, err
 }
 
-// requestAudit logs the items of one administrative request.
+// requestAudit writes the audit log lines of one administrative request: one for each item, such as
+// a topic or an ACL.
 type requestAudit struct {
 	metadataLookup *metadataLookup
 	meta           *metadata.State // as of the start of the request
@@ -96,14 +99,15 @@ type requestAudit struct {
 	// offsetsBefore holds the partitions that had a committed offset before an OffsetDelete request.
 	// It is nil if they are unknown.
 	offsetsBefore map[coordinator.Partition]bool
-	// aborts holds the items of a WriteTxnMarkers request, whose response has no transactional IDs.
+	// aborts holds the audit log items for the transactions that a WriteTxnMarkers request aborts.
+	// They cannot be built from the response, which has no transactional IDs.
 	aborts []audit.Item
 }
 
 type requestAuditContextKey struct{}
 
-// auditCoordinatorError records whether a coordinator's error leaves the outcome of an
-// administrative request unknown. It returns err.
+// auditCoordinatorError marks the consumer group's outcome as unknown for the audit log, if err
+// leaves it open whether the coordinator made the change. It returns err.
 func auditCoordinatorError(ctx context.Context, group string, err error) error {
 	if err == nil {
 		return nil
@@ -122,7 +126,8 @@ func (a *requestAudit) readOffsetsBefore(ctx context.Context, h *groupHandler, g
 		return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
 	})
 	if err != nil {
-		return // a successful deletion is then logged as done
+		// Without the earlier offsets, a successful deletion is logged as done, never as unchanged.
+		return
 	}
 	a.offsetsBefore = map[coordinator.Partition]bool{}
 	for _, o := range offsets {
@@ -130,9 +135,9 @@ func (a *requestAudit) readOffsetsBefore(ctx context.Context, h *groupHandler, g
 	}
 }
 
-// newAuditItem returns an item with the error code and message from the response. The item's
-// decision applies only if the item did not reach the broker, so a success means that nothing
-// changed.
+// newAuditItem returns an audit log item with the error code and message from the response. The
+// item's Decision is used only if the broker package did not execute the action. A success code
+// then means that there was nothing to do, so it maps to Unchanged.
 func newAuditItem(action audit.Action, code int16, message *string, resources ...acl.Resource) audit.Item {
 	item := audit.Item{Action: action, Resources: resources, Err: kerr.ErrorForCode(code), Decision: access.Failed}
 	if code != 0 && valueOr(message, "") != "" {
@@ -141,7 +146,7 @@ func newAuditItem(action audit.Action, code int16, message *string, resources ..
 	switch code {
 	case 0, kerr.ElectionNotNeeded.Code, kerr.NoReassignmentInProgress.Code:
 		item.Decision = access.Unchanged
-	case kerr.ClusterAuthorizationFailed.Code: // from the metadata leader
+	case kerr.ClusterAuthorizationFailed.Code: // the metadata leader denied the forwarded request
 		item.Decision = access.Refused
 	}
 	return item
@@ -151,7 +156,8 @@ func (a *requestAudit) log(action audit.Action, code int16, message *string, res
 	a.request.LogItem(newAuditItem(action, code, message, resources...))
 }
 
-// logGroupItem logs an item that the adapter sends directly to a consumer group's coordinator.
+// logGroupItem logs an action that this package sent directly to a consumer group's coordinator.
+// The broker package does not log such actions.
 func (a *requestAudit) logGroupItem(action audit.Action, group string, r itemResult, resources ...acl.Resource) {
 	item := newAuditItem(action, r.code, nil, append([]acl.Resource{{Kind: acl.Group, Name: group}}, resources...)...)
 	if r.code == 0 && !r.unchanged {
@@ -249,7 +255,8 @@ func (a *requestAudit) electLeaders(_ *kmsg.ElectLeadersRequest, resp *kmsg.Elec
 			a.log(audit.New(audit.TransferLeader, audit.Partition(audit.Topic(t.Topic), p.Partition)), p.ErrorCode, p.ErrorMessage)
 		}
 	}
-	// A request for all partitions lists none if it was rejected or needed no election.
+	// If a request for all partitions was rejected or needed no election, its response lists no
+	// partitions. Log one line for the whole cluster in that case.
 	if !slices.ContainsFunc(resp.Topics, func(t kmsg.ElectLeadersResponseTopic) bool { return len(t.Partitions) > 0 }) {
 		a.log(audit.New(audit.TransferLeader, audit.Cluster), resp.ErrorCode, nil)
 	}
@@ -268,8 +275,8 @@ func (a *requestAudit) alterReassignments(req *kmsg.AlterPartitionAssignmentsReq
 	}
 }
 
-// partitionResults groups the partitions of one topic by their result, so that a consumer group
-// with many partitions does not get a line for each.
+// partitionResults groups the partitions of one topic by their result, so that the audit log gets
+// one line for each distinct result instead of one for each partition.
 type partitionResults struct {
 	order   []itemResult
 	entries map[itemResult][]string
@@ -314,7 +321,7 @@ func (a *requestAudit) offsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg.Of
 		var results partitionResults
 		for j, p := range t.Partitions {
 			r := itemResult{code: resp.ErrorCode}
-			if r.code == 0 { // otherwise the response lists no topics
+			if r.code == 0 { // a response with a top-level error lists no topics
 				r.code = resp.Topics[i].Partitions[j].ErrorCode
 			}
 			key, exists := a.metadataLookup.coordinatorPartitionKey(t.Topic, p.Partition)
@@ -334,7 +341,8 @@ func (a *requestAudit) deleteGroups(_ *kmsg.DeleteGroupsRequest, resp *kmsg.Dele
 	}
 }
 
-// auditAbort records the result of one partition of a WriteTxnMarkers request.
+// auditAbort records, for the audit log, the result of aborting a transaction on one partition of a
+// WriteTxnMarkers request.
 func auditAbort(ctx context.Context, action audit.Action, err error) {
 	if a, isAudited := ctx.Value(requestAuditContextKey{}).(*requestAudit); isAudited {
 		code, message := codeAndMessage(err)
@@ -350,14 +358,16 @@ func (a *requestAudit) writeTxnMarkers(*kmsg.WriteTxnMarkersRequest, *kmsg.Write
 
 func (a *requestAudit) createACLs(req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {
 	for i, got := range resp.Results {
-		if got.ErrorCode != 0 { // the broker has logged the others
-			rule, _ := aclFromCreateRequest(req.Creations[i], a.meta.Version()) // the response has the error
+		if got.ErrorCode != 0 { // successful creations were already logged by the broker package
+			// Ignore a validation error, because the response already has it.
+			rule, _ := aclFromCreateRequest(req.Creations[i], a.meta.Version())
 			a.log(audit.New(audit.AddACL, audit.ACL(rule)), got.ErrorCode, got.ErrorMessage)
 		}
 	}
 }
 
-// deleteACLs logs the filters that failed or matched nothing. The broker logs each deleted ACL.
+// deleteACLs logs the filters that failed or matched no ACL. The broker package has already logged
+// each deleted ACL.
 func (a *requestAudit) deleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
 	for i, f := range req.Filters {
 		got := resp.Results[i]
@@ -367,7 +377,9 @@ func (a *requestAudit) deleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.Delete
 		action := audit.New(audit.RemoveACL, "acl-filter").With("permission", f.PermissionType).With("principal", valueOr(f.Principal, "(any)")).
 			With("operation", f.Operation).With("type", f.ResourceType).With("name", valueOr(f.ResourceName, "(any)")).
 			With("pattern", f.ResourcePatternType).With("host", valueOr(f.Host, "(any)"))
-		// The broker's result is recorded for the matched ACLs, which an error response omits.
+		// Derive the outcome from the filter's error code. The broker call's result is recorded
+		// under each matched ACL, and cannot be looked up because an error response omits those
+		// ACLs.
 		item := newAuditItem(action, got.ErrorCode, got.ErrorMessage)
 		if got.ErrorCode == kerr.RequestTimedOut.Code {
 			item.Decision = access.Unknown
@@ -405,7 +417,8 @@ func (a *requestAudit) alterClientQuotas(req *kmsg.AlterClientQuotasRequest, res
 	}
 }
 
-// quotaDetailsMax limits the entity types and the quota keys in one line. Kafka defines fewer.
+// quotaDetailsMax limits how many entity types, and how many quota keys, one audit log line lists.
+// Kafka defines fewer than that.
 const quotaDetailsMax = 8
 
 func (a *requestAudit) alterCredentials(_ *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {

@@ -15,8 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// notAdministrative lists the requests that have no outcome line, by protocol. Every other request
-// needs a case in auditCases.
+// notAdministrative lists, by protocol, the requests whose outcome is not written to the audit log.
+// Every other request needs a case in auditCases.
 var notAdministrative = map[string]string{
 	"gRPC": `InitProducer Append AppendOnce Read Describe ListDeletedTopics ListAutoCreateBlocks ListTopics ClusterStatus
 		InitTransactions CommitTransactionOffsets EndTransaction
@@ -30,14 +30,18 @@ var notAdministrative = map[string]string{
 	"POST": `/append /v1/topics/{topic}/records`,
 }
 
-// auditCase is a request, and its outcome lines in a cluster of three nodes without authorization.
-// The lines are separated by " | ". Each has the decision, the operation, the target and the details.
+// auditCase is a request, and the audit log lines that it must produce in a cluster of three nodes
+// without authorization. The lines are separated by " | ". Each has the decision, the operation,
+// the target and the details, as in "done add-partitions topic:k partitions=2".
 type auditCase struct {
-	request any // a gRPC request, a Kafka request, a kafkaRequestTo or a form
+	// request is a gRPC request, a Kafka request, a kafkaRequestTo (a Kafka request for a specific
+	// node) or a form (a form submission in the web console).
+	request any
 	want    string
 }
 
-// auditSecret is sent where a client may put a secret.
+// auditSecret is sent in request fields that may hold a secret. It must never appear in the audit
+// log.
 const auditSecret = "do-not-log-this-32-byte-password"
 
 // auditCases creates the topics and consumer groups that the cases need, and returns the cases in
@@ -51,7 +55,8 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 	must(c.t, err)
 	moved := c.addTopic("moved", uint32(len(c.Nodes)))
 	c.awaitTopic("moved")
-	c.addGroup("g", moved) // the group outlives the deletion of its offset in topic t
+	// A second offset keeps consumer group g alive when a case deletes its offset in topic t.
+	c.addGroup("g", moved)
 	leader, coordinator := c.awaitTopic("t"), c.addGroup("g", id)
 	for _, more := range [][]auditCase{
 		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(c, id, leader), kafkaTopicCases(leader), kafkaGroupCases(coordinator), kafkaAccessCases(),
@@ -113,7 +118,8 @@ func grpcAccessCases(c *auditedCluster) []auditCase {
 	}
 }
 
-// abortTransactionCases has no open transaction. TestTransactionAdmin checks the lines of real aborts.
+// abortTransactionCases returns requests that try to abort a transaction when none is open.
+// TestTransactionAdmin checks the audit log lines of real aborts.
 func abortTransactionCases(leader raftcore.NodeID) []auditCase {
 	return []auditCase{
 		{&v1.AbortTransactionRequest{TransactionalId: "none"}, "failed abort-transaction transactional-id:none"},
@@ -131,7 +137,7 @@ func grpcGroupCases(id uint64) []auditCase {
 	}
 }
 
-// grpcNodeCases adds and removes a node that never runs.
+// grpcNodeCases returns the requests that add and then remove a node. That node is never started.
 func grpcNodeCases(addr string) []auditCase {
 	const version = uint32(raftcore.VersionKnown)
 	addrs := fmt.Sprintf("client_addr=%s peer_addr=%[1]s", addr)
@@ -189,7 +195,7 @@ func kafkaTopicCases(leader raftcore.NodeID) []auditCase {
 			"done add-partitions topic:k partitions=2 | failed add-partitions topic:none partitions=2"},
 		{&kmsg.DeleteTopicsRequest{TimeoutMillis: timeout, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: text("k-gone")}, {Topic: text("none")}}},
 			"done delete-topic topic:k-gone | failed delete-topic topic:none"},
-		// The client receives REQUEST_TIMED_OUT, although the topic is deleted.
+		// With a timeout of 0, the client receives REQUEST_TIMED_OUT although the topic is deleted.
 		{&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: text("k-zero")}}}, "done delete-topic topic:k-zero"},
 		{truncate, "done delete-records topic:t/0 before=1 | failed delete-records topic:t/9 before=0"},
 		{truncate, "unchanged delete-records topic:t/0 before=1 | failed delete-records topic:t/9 before=0"},
@@ -216,7 +222,8 @@ func kafkaGroupCases(coordinator raftcore.NodeID) []auditCase {
 	deleteOffset := kafkaRequestTo{coordinator, &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}}
 	return []auditCase{
 		{commit("", -1), reset},
-		{commit("member", -1), reset}, // the coordinator ignores this member ID
+		// Generation -1 makes this an offset reset despite the member ID.
+		{commit("member", -1), reset},
 		{commit("member", 1), ""},
 		{deleteOffset, "done delete-offsets group:g topic=t partitions=0"},
 		{deleteOffset, "unchanged delete-offsets group:g topic=t partitions=0"},

@@ -37,7 +37,7 @@ const auditUser = "ada"
 type auditedCluster struct {
 	*authCluster
 	dir   string
-	entry raftcore.NodeID // receives the requests; not the metadata leader, if there is a choice
+	entry raftcore.NodeID // node that receives the requests; not the metadata leader, if possible
 	conn  *grpc.ClientConn
 	kafka *kgo.Client
 }
@@ -73,8 +73,8 @@ func (c *auditedCluster) addTopic(name string, replicas uint32) uint64 {
 	return id
 }
 
-// awaitTopic waits until every node has a topic, and so also all earlier changes to the metadata.
-// It returns the leader of the first partition.
+// awaitTopic waits until every node knows the named topic, and returns the leader of its first
+// partition. By then, every node has also applied all earlier metadata changes.
 func (c *auditedCluster) awaitTopic(name string) (leader raftcore.NodeID) {
 	var login []kgo.Opt
 	if c.Configs[1].Authorization {
@@ -126,7 +126,8 @@ type kafkaRequestTo struct {
 	kmsg.Request
 }
 
-// requestName returns the name under which a request is classified.
+// requestName returns a request's protocol and name, such as "Kafka CreateTopics" or "POST
+// /create".
 func requestName(req any) string {
 	switch r := req.(type) {
 	case proto.Message:
@@ -144,7 +145,8 @@ func (c *auditedCluster) send(ctx context.Context, req any) (err error) {
 	case proto.Message:
 		m := rpcs()[proto.MessageName(r)]
 		ctx = metadata.NewOutgoingContext(ctx, metadata.Pairs("authorization", login))
-		err = c.conn.Invoke(ctx, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()), r, new(multiraftv1.DeleteConsumerGroupResponse)) // an empty message can hold any response
+		// The response is ignored, so an empty message type can decode it for any method.
+		err = c.conn.Invoke(ctx, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()), r, new(multiraftv1.DeleteConsumerGroupResponse))
 	case kafkaRequestTo:
 		_, err = c.kafka.Broker(int(r.node)).Request(ctx, r.Request)
 	case kmsg.Request:
@@ -174,7 +176,8 @@ func (l auditLine) String() string {
 	return strings.TrimSpace(strings.Join([]string{l.Decision, l.Operation, l.Target, l.Details}, " "))
 }
 
-// lines returns the complete lines of all nodes that are about a principal.
+// lines returns the audit log lines about a principal from all nodes. It skips a line that is only
+// partly written.
 func (c *auditedCluster) lines(principal string) (all []auditLine) {
 	for _, id := range c.IDs() {
 		text, err := os.ReadFile(filepath.Join(c.dir, fmt.Sprint(id)))

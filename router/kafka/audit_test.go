@@ -22,7 +22,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// changingRoutePattern matches the http.ServeMux patterns whose method can change something.
+// changingRoutePattern matches the http.ServeMux patterns in Go source code that have a modifying
+// HTTP method, such as POST.
 var changingRoutePattern = regexp.MustCompile(`"((?:POST|PUT|PATCH|DELETE) /[^" ]*)"`)
 
 // allRequestNames returns every gRPC method, every Kafka API, and every HTTP route that can change
@@ -72,7 +73,8 @@ func checkAllRequestsAreClassified(t *testing.T, cases []auditCase) {
 	}
 }
 
-// difference compares two multisets.
+// difference returns the strings that got lacks and the strings that got has in excess, compared
+// with want. It ignores order but counts duplicates.
 func difference(want, got []string) (missing, extra []string) {
 	extra = slices.Clone(got)
 	for _, w := range want {
@@ -85,7 +87,8 @@ func difference(want, got []string) (missing, extra []string) {
 	return missing, extra
 }
 
-// sendAll sends the requests of the cases, and returns their expected lines.
+// sendAll sends the requests of the cases, and returns the audit log lines that they should
+// produce.
 func (c *auditedCluster) sendAll(cases []auditCase) (want []string) {
 	for _, tc := range cases {
 		if err := c.send(c.ctx, tc.request); err != nil {
@@ -98,8 +101,8 @@ func (c *auditedCluster) sendAll(cases []auditCase) (want []string) {
 	return want
 }
 
-// checkOutcomeLines stops the cluster, which flushes the audit logs. It then checks that the
-// outcome lines of auditUser are exactly the wanted ones.
+// checkOutcomeLines stops the cluster, which flushes the audit logs. It then checks that the lines
+// that record the outcomes of auditUser's requests equal want.
 func (c *auditedCluster) checkOutcomeLines(want []string, format func(auditLine) string) {
 	c.Stop(c.IDs()...)
 	var got []string
@@ -127,8 +130,9 @@ func (c *auditedCluster) checkOutcomeLines(want []string, format func(auditLine)
 	}
 }
 
-// Every administrative request of every protocol gets exactly one line for each of its actions,
-// with the real caller, although the node that receives the request has to forward it.
+// For every administrative request of every protocol, the audit log has exactly one line per
+// action. The line names the original caller, even though the receiving node has to forward the
+// request.
 func TestAuditLogHasEveryAdminRequest(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -142,8 +146,8 @@ func TestAuditLogHasEveryAdminRequest(t *testing.T) {
 	}
 }
 
-// Without permissions, each action of the same requests gets one line that has the action and the
-// missing permission.
+// A user without permissions sends every administrative request. The audit log must have one line
+// per action, which names the action and the missing permission.
 func TestAuditLogHasEveryRefusal(t *testing.T) {
 	t.Parallel()
 	c := startAuditedAuthCluster(t)
@@ -160,7 +164,8 @@ func TestAuditLogHasEveryRefusal(t *testing.T) {
 	})
 }
 
-// A form for a topic that the user may not even describe never reaches the services.
+// The web console rejects a form for a topic that the user may not describe, without calling any
+// service. The audit log must still record the attempt.
 func TestAuditLogHasRefusedFormForHiddenTopic(t *testing.T) {
 	t.Parallel()
 	c := startAuditedAuthCluster(t)
@@ -180,14 +185,15 @@ func (s *pausableStore) Commit(b *store.Batch, sync bool) error {
 	return s.KV.Commit(b, sync)
 }
 
-// A client that gives up while its change waits for the disk leaves the outcome unknown.
+// If a client gives up while its change is waiting for the disk, the audit log records the outcome
+// as unknown.
 func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 	t.Parallel()
 	kv := &pausableStore{KV: store.NewMem()}
 	c := startAuditedAuthCluster(t, func(cfg *node.Config) { cfg.KV = kv })
 	c.changeACLs([]*multiraftv1.AccessRule{allowRule(auditUser, acl.All, acl.Topic, "*"), allowRule(auditUser, acl.All, acl.Group, "*")}, nil)
-	// Each request goes to a different Raft group, because a group rejects further proposals once
-	// one has waited too long for the disk.
+	// Each request goes to a different Raft group, because a Raft group rejects further proposals
+	// once a proposal has waited too long for the disk.
 	topic := c.addTopic("t", 1)
 	c.addGroup("g", topic)
 	c.addGroup("h", topic)
@@ -216,7 +222,8 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 	c.checkOutcomeLines([]string{"unknown delete-group group:h", "unknown delete-group group:g", "unknown delete-topic topic:t"}, auditLine.String)
 }
 
-// awaitLines waits until auditUser has count lines with this decision.
+// awaitLines waits until the audit logs have at least count lines for auditUser with the given
+// decision, such as "allowed".
 func (c *auditedCluster) awaitLines(decision string, count int) {
 	testkit.Eventually(c.t, fmt.Sprintf("%d lines have the decision %s", count, decision), func() bool {
 		return len(slices.DeleteFunc(c.lines("User:"+auditUser), func(l auditLine) bool { return l.Decision != decision })) >= count

@@ -26,8 +26,8 @@ type authorizer struct {
 }
 
 // requiredACLOps holds the ACL operations that a request type requires. The caller needs them on
-// each topic, consumer group and transactional ID in the request. If the cluster operation is set,
-// having that permission on the cluster is enough by itself for topics and consumer groups.
+// each topic, consumer group and transactional ID in the request. If the cluster field is set, a
+// caller with that permission on the cluster needs no permission on the topics and consumer groups.
 type requiredACLOps struct{ topic, group, cluster, transactionalID acl.Operation }
 
 // noACLRequired marks the requests that any client may send, such as ApiVersions and the SASL
@@ -89,7 +89,7 @@ func (a *authorizer) describableTopics(ctx context.Context) (visible []*metav1.T
 }
 
 // canDescribeTopic reports whether the caller may know that the topic exists. Responses omit the
-// topics and groups that the caller cannot see.
+// topics and consumer groups that the caller may not describe.
 func (a *authorizer) canDescribeTopic(ctx context.Context, name string) bool {
 	return a.accessGate.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: name})
 }
@@ -184,9 +184,9 @@ func (a *authorizer) authorizeConsumerHeartbeat(ctx context.Context, req *kmsg.C
 	return err
 }
 
-// errGroupReadsUnauthorizedTopics is returned when the caller describes a consumer group that reads
-// a topic which the caller may not describe. As in Kafka, a group is described completely or not at
-// all.
+// errGroupReadsUnauthorizedTopics is the error for describing a consumer group that reads a topic
+// which is hidden from the caller by ACLs. As in Kafka, a consumer group is described completely or
+// not at all.
 var errGroupReadsUnauthorizedTopics = errors.New("cannot describe the consumer group: it reads topics that you are not authorized to describe")
 
 // groupUsesUnauthorizedTopic reports whether a KIP-848 consumer group uses a topic that the caller

@@ -74,7 +74,7 @@ func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.JoinResponse, err er
 }
 
 func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kmsg.Response {
-	// SyncGroup waits until the group leader sends the assignment or is removed.
+	// SyncGroup waits until the consumer group's leader sends the assignment or is removed.
 	ctx, cancel := context.WithTimeout(ctx, rebalanceTimeoutMargin+coordinator.RebalanceMillisMax*time.Millisecond)
 	defer cancel()
 	resp := kmsg.NewPtrSyncGroupResponse()
@@ -110,8 +110,8 @@ func (h *groupHandler) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest
 	return resp
 }
 
-// leaveGroup removes members from a group. A request names one member up to version 2, and a list
-// of members from version 3.
+// leaveGroup removes members from a consumer group. A request names one member up to version 2, and
+// a list of members from version 3.
 func (h *groupHandler) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) kmsg.Response {
 	if req.Version < 3 {
 		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}

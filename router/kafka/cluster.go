@@ -24,7 +24,7 @@ import (
 type brokerList struct {
 	// available and fenced are sorted by node ID. "Fenced" is Kafka's term for a broker that is down.
 	available, fenced []kmsg.MetadataResponseBroker
-	controllerID      int32 // an available broker, or -1
+	controllerID      int32 // node ID of an available broker, or -1
 }
 
 func (l brokerList) isAvailable(id int32) bool {
@@ -32,12 +32,11 @@ func (l brokerList) isAvailable(id int32) bool {
 	return found
 }
 
-// listBrokers divides the brokers into available and fenced ones. Admin clients send some requests
-// to every available broker, and fail if one of them is down.
+// listBrokers divides the brokers into available and fenced (down) ones. Admin clients send some
+// requests to every available broker, and fail if one of them is down.
 //
-// A node that cannot reach a majority reports no broker as fenced, because it may be the one that
-// is cut off. If it listed only itself, its clients would discard the addresses of the healthy
-// nodes.
+// A node that cannot reach a majority reports no broker as fenced, because the node itself may be
+// cut off. If it listed only itself, its clients would discard the addresses of the healthy nodes.
 func (h *metadataHandler) listBrokers() brokerList {
 	list, reachesMajority := brokerList{controllerID: -1}, h.reachesMetadataMajority()
 	for _, n := range h.broker.Table().Meta.Nodes() {
@@ -50,8 +49,8 @@ func (h *metadataHandler) listBrokers() brokerList {
 			list.available = append(list.available, b)
 		}
 	}
-	// Every node forwards admin requests to the metadata leader, so this node can act as the
-	// controller for a leader that has no Kafka address.
+	// Report the metadata leader as the controller. If that leader has no Kafka address, report
+	// this node instead, because every node forwards admin requests to the metadata leader.
 	switch leader := h.metadataLookup.metadataLeader(); {
 	case leader == 0 || !h.broker.Alive(raftcore.NodeID(leader)):
 	case list.isAvailable(int32(leader)):
@@ -78,7 +77,8 @@ func (h *metadataHandler) reachesMetadataMajority() bool {
 	return alive > len(voters)/2
 }
 
-// advertisedAddrs returns this listener's advertised address of every node that has one.
+// advertisedAddrs returns the Kafka address that each node advertises for this listener. It skips
+// nodes that have none.
 func (c *metadataLookup) advertisedAddrs() (addrs []string) {
 	for _, n := range c.broker.Table().Meta.Nodes() {
 		if c.listenerIndex < len(n.GetKafkaAddrs()) {
@@ -240,7 +240,8 @@ func (h *metadataHandler) describeLogDirs(ctx context.Context, req *kmsg.Describ
 	for _, t := range req.Topics {
 		requested[t.Topic] = append(requested[t.Topic], t.Partitions...)
 	}
-	// Unknown and hidden partitions are omitted, because the response has no per-partition error.
+	// Omit partitions that do not exist or that the caller may not describe, because the response
+	// has no per-partition error.
 	for _, t := range h.authorizer.describableTopics(ctx) {
 		numbers := requested[t.GetName()]
 		if req.Topics == nil {

@@ -25,7 +25,8 @@ import (
 
 func TestCompactedTopics(t *testing.T) {
 	t.Parallel()
-	// An idle leader checks for compaction only once in ten election timeouts.
+	// Shorten the election timeout, because an idle leader checks whether to compact only once
+	// every ten election timeouts.
 	c := startCluster(t, 1, func(cfg *node.Config) { cfg.ElectionTimeout = 100 * time.Millisecond })
 	t.Run("RequireKeys", func(t *testing.T) { testCompactedRequiresKeys(t, c) })
 	t.Run("OptIn", func(t *testing.T) { testCompactionOptIn(t, c) })
@@ -82,8 +83,8 @@ func testCompactedRequiresKeys(t *testing.T, c *cluster) {
 	}
 }
 
-// A topic that an earlier release created with the compact policy behaves as it did then, until its
-// policy changes.
+// A topic that got the compact policy in a release without compaction is not compacted, and accepts
+// records without keys. That lasts until its cleanup policy changes.
 func testCompactionOptIn(t *testing.T, c *cluster) {
 	s := c.newSettingsTopic(t, "old", "cleanup.policy=compact")
 	conn, err := grpc.NewClient(c.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -105,11 +106,12 @@ func testCompactionOptIn(t *testing.T, c *cluster) {
 	if code := s.produce(keyless).ErrorCode; code != kerr.InvalidRecord.Code {
 		t.Errorf("after the policy change, a record without a key gets %v", kerr.ErrorForCode(code))
 	}
-	s.mustAlter("cleanup.policy+=delete") // must not wait for a change that never comes
+	// Repeating the request changes nothing, and must not block.
+	s.mustAlter("cleanup.policy+=delete")
 }
 
-// A compacted topic stores Kafka's retention settings, also through a backup, but rejects the
-// retention fields of the gRPC API.
+// A compacted topic stores Kafka's retention settings without applying them, and keeps them across
+// a backup and restore. Setting its retention through the gRPC API fails.
 func testIgnoredRetention(t *testing.T, c *cluster) {
 	hour := time.Hour
 	topic := client.NewTopic{Name: "ignoring", Partitions: 1, Replicas: 1, Retention: client.Retention{Age: hour}, Settings: map[string]string{"cleanup.policy": "compact"}}
@@ -152,7 +154,7 @@ func (f *fetchedTopic) fetchOffsets(p kmsg.FetchRequestTopicPartition) string {
 	}
 	var batches []string
 	for rest := got.RecordBatches; len(rest) > 0; {
-		size, _ := recordbatch.Size(rest) // Keys rejects a wrong size
+		size, _ := recordbatch.Size(rest) // recordbatch.Keys below fails if the size is invalid
 		var offsets []int64
 		must(f.t, recordbatch.Keys(rest[:size], func(r recordbatch.KeyedRecord) bool {
 			offsets = append(offsets, r.Offset)
@@ -182,7 +184,8 @@ func testRequestsInGaps(t *testing.T, c *cluster) {
 			t.Errorf("a fetch of one batch from offset %d returns %q, want %q", offset, got, want)
 		}
 	}
-	// The minimum is never reached, but a Fetch does not wait while records remain unread.
+	// MinBytes cannot be reached within the 1-byte partition limit. The Fetch must still respond
+	// immediately, because the limit leaves records unread.
 	limited := waiting(f.request(fetchAt(0, 4)))
 	limited.MinBytes, limited.Topics[0].Partitions[0].PartitionMaxBytes = 1<<20, 1
 	f.expect(limited, "0:[0,9)+")

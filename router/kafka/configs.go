@@ -40,7 +40,8 @@ var kafkaResourceTypes = []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeTopic,
 func (h *configHandler) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsRequest) kmsg.Response {
 	var requestErr error
 	for _, r := range req.Resources {
-		// As in Kafka, a type that is not part of the protocol fails all resources.
+		// As in Kafka, a resource type that the Kafka protocol does not define fails every resource
+		// in the request.
 		if requestErr == nil && !slices.Contains(kafkaResourceTypes, r.ResourceType) {
 			requestErr = unsupportedResourceError(r.ResourceType)
 		}
@@ -203,8 +204,8 @@ func topicConfigs(t settings.TopicProperties) (all []kmsg.DescribeConfigsRespons
 	return all
 }
 
-// brokerSettingsWithoutDefault lists the broker settings whose default is null in Kafka, which
-// therefore does not report them as synonyms.
+// brokerSettingsWithoutDefault lists the broker settings whose default is null in Kafka. Kafka
+// omits them from the synonyms in a DescribeConfigs response.
 var brokerSettingsWithoutDefault = []string{"log.flush.interval.ms", "log.retention.ms", "log.roll.jitter.ms", "log.roll.ms"}
 
 // describeSetting converts a topic setting to a DescribeConfigs entry. The entry's synonyms

@@ -39,8 +39,8 @@ func newSetting(name, value string) *metav1.TopicSetting {
 	return &metav1.TopicSetting{Name: name, Value: &value}
 }
 
-// invalidRecords returns the record errors for the Produce response of a batch that violates a
-// topic's timestamp bounds or lacks keys. It returns nil for any other error.
+// invalidRecords returns the per-record errors for a Produce response, if err rejects a batch
+// because of out-of-range timestamps or missing keys. It returns nil for any other error.
 func invalidRecords(err error) (records []kmsg.ProduceResponseTopicPartitionErrorRecord) {
 	if e, ok := errors.AsType[*reason.Error](err); ok {
 		message := "the timestamp is out of range"
@@ -61,7 +61,7 @@ type configOp = kmsg.IncrementalAlterConfigsRequestResourceConfig
 type configUpdate struct {
 	configResource
 	ops           []configOp
-	resetsOmitted bool // configs that ops does not name return to their defaults
+	resetsOmitted bool // if true, configs that are missing from ops are reset to their defaults
 	validateOnly  bool
 }
 
@@ -216,7 +216,8 @@ func (u *configUpdate) settingChanges(t settings.TopicProperties) (changes []*me
 	if !u.resetsOmitted {
 		return changes, nil
 	}
-	// Also reset the settings that appear to be unset, because this node's metadata may be stale.
+	// Reset every setting that the request omits. Include those that already appear to be unset,
+	// because this node's metadata may be stale.
 	for _, s := range settings.KafkaTopicSettings {
 		if !slices.ContainsFunc(u.ops, func(o configOp) bool { return o.Name == s.Name }) {
 			changes = append(changes, &metav1.TopicSetting{Name: s.Name})

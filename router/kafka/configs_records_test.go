@@ -25,14 +25,15 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// settingsTopic is a topic with one partition on a one-node cluster.
+// settingsTopic is a test topic with configurable settings. It has one partition, on a one-node
+// cluster.
 type settingsTopic struct {
 	*cluster
 	name string
 }
 
-// newSettingsTopic creates a topic with settings such as "compression.type=lz4 retention.ms=5".
-// Failures are reported to t.
+// newSettingsTopic creates a topic with settings such as "compression.type=lz4 retention.ms=5". The
+// returned topic reports test failures to t, which may be a subtest, instead of to c.t.
 func (c *cluster) newSettingsTopic(t *testing.T, name, settings string) settingsTopic {
 	t.Helper()
 	topic := client.NewTopic{Name: name, Partitions: 1, Replicas: 1, Settings: map[string]string{}}
@@ -75,8 +76,8 @@ func (s settingsTopic) mustProduce(batch []byte) kmsg.ProduceResponseTopicPartit
 	return p
 }
 
-// consume reads the first n records with a Kafka client, and describes each as "TIMESTAMP
-// TIMESTAMP_TYPE CODEC".
+// consume reads the first n records with a Kafka client, and returns a string for each in the form
+// "TIMESTAMP TIMESTAMP_TYPE CODEC".
 func (s settingsTopic) consume(n int) (all []string) {
 	s.t.Helper()
 	cl := s.kafkaClient(kgo.ConsumeTopics(s.name))
@@ -264,7 +265,7 @@ func testRestoreKeepsCompression(t *testing.T, c *cluster) {
 	}
 }
 
-// Bypassing a topic's timestamp settings needs the permission to change them.
+// A client needs the AlterConfigs permission on a topic to bypass the topic's timestamp settings.
 func TestKeepTimestampsNeedsAlterConfigs(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)

@@ -73,7 +73,7 @@ func TestTopicConfigsAlterAndDescribe(t *testing.T) {
 		change       string
 		validateOnly bool
 		want         *kerr.Error
-		name, value  string // the config expected after the change
+		name, value  string // a config's name and its expected value after the change
 		set          bool
 	}{
 		// The topic was created over gRPC, with unlimited retention.
@@ -128,7 +128,7 @@ func checkRetentionChangeUpdatesConfig(t *testing.T, c *cluster, cl *kgo.Client)
 	if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.ms=5000", false); code != 0 {
 		t.Error(text)
 	}
-	day := 24 * time.Hour // the next change goes through the Go client
+	day := 24 * time.Hour // set over gRPC in the next line
 	_, _, err := c.goClient.AlterTopic(c.ctx, "t", client.RetentionChange{Age: &day})
 	must(t, err)
 	testkit.Eventually(t, "Describe shows the change", func() error {

@@ -30,19 +30,21 @@ import (
 const (
 	requestPrefixBytes = 8 // the start of a request: size, API key and version
 	correlationIDBytes = 4 // the correlation ID follows the prefix
-	// readBufferBytes lets one system call read a small request, such as an incremental Fetch. Every
-	// connection has such a buffer.
+	// readBufferBytes is the size of each connection's read buffer. It is large enough for one
+	// system call to read a small request, such as an incremental Fetch.
 	readBufferBytes = 512
 	// decodedSizeFactor is the memory reserved for a decoded request, as a multiple of its encoded
 	// size. It does not apply to Produce requests, which consist mostly of records.
 	decodedSizeFactor = 32
-	// waitingItemBytes is the memory reserved for each array element of a request that is waiting,
-	// such as a partition of a Fetch. It covers the decoded element and the handler's state for it.
+	// waitingItemBytes is the memory reserved for each array element of a request that waits for
+	// records or for other members, such as each partition of a Fetch. It covers the decoded
+	// element and the handler's state for it.
 	waitingItemBytes     = 256
 	pendingRequestsMax   = 64               // requests per connection that are queued for a response
 	idleTimeout          = 10 * time.Minute // maximum time between two requests; Kafka's default
 	responderIdleTimeout = time.Second      // idle time after which the response goroutine exits
-	// A request must be received within uploadTimeout, plus 1 s per uploadBytesPerSecond bytes.
+	// Receiving a request may take at most uploadTimeout, plus one second for every
+	// uploadBytesPerSecond bytes of the request.
 	uploadTimeout        = 10 * time.Second
 	uploadBytesPerSecond = 1 << 20
 )
@@ -52,7 +54,7 @@ const (
 // because most connections are idle and goroutine stacks are their largest cost.
 type conn struct {
 	net.Conn
-	id                            uint64 // position among the node's connections, from 1
+	id                            uint64 // sequence number of the connection on this node, from 1
 	reader                        *bufio.Reader
 	remoteAddr                    string
 	listener                      *listener
@@ -62,7 +64,7 @@ type conn struct {
 	stuckClientObserver           *stuckclient.Conn
 	clientLibrary                 clientLibrary
 	resends                       resendTracker
-	redirects                     redirect.Guard // used only by the responder
+	redirects                     redirect.Guard // used only by the goroutine that writes responses
 	// produceThrottledUntil is the time until which no request is read, because the user has
 	// exceeded the produce quota. It is zero if the connection is not throttled.
 	produceThrottledUntil time.Time
@@ -74,8 +76,9 @@ type conn struct {
 	pendingRequestsChanged sync.Cond  // signaled when pendingRequests or idle changes
 	pendingRequests        []pendingRequest
 	responderRunning       bool
-	idle                   bool      // the responder should exit when pendingRequests is empty
-	fetchThrottledUntil    time.Time // no request is read before this time, to enforce the fetch quota
+	// The goroutine that writes responses should exit once pendingRequests is empty.
+	idle                bool
+	fetchThrottledUntil time.Time // no request is read before this time, to enforce the fetch quota
 }
 
 // pendingRequest is a request that has started and is waiting for its response.
@@ -84,7 +87,7 @@ type pendingRequest struct {
 	version            int16
 	flexibleHeader     bool // the response header has tagged fields
 	headerlessSASL     bool // a SASL message without a Kafka header
-	closeAfterResponse bool // close the connection after the response
+	closeAfterResponse bool
 	callerCtx          context.Context
 	buildResponse      buildResponseFunc
 	reservedBytes      int // memory reserved for the request in conn.requestBuffer
@@ -115,8 +118,8 @@ func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
 	return err
 }
 
-// readLoop reads and starts requests until the connection closes. It counts each request as in
-// flight with the broker, until respondLoop has sent the response.
+// readLoop reads requests and starts their handlers until the connection closes. Each request
+// counts as in flight, so that a shutdown waits for it, until respondLoop has sent the response.
 func (c *conn) readLoop(ctx context.Context) error {
 	for {
 		r, err := c.readRequest(ctx)
@@ -135,14 +138,14 @@ func (c *conn) readLoop(ctx context.Context) error {
 			c.responderWaitGroup.Go(c.respondLoop)
 		}
 		if p.closeAfterResponse {
-			<-ctx.Done() // the responder cancels ctx after the last response
+			<-ctx.Done() // respondLoop cancels ctx after the last response
 			return c.authSession.sasl.err
 		}
 	}
 }
 
-// enqueueRequest queues a request for the responder, and reports whether the caller must start the
-// responder. It blocks while pendingRequestsMax requests are queued.
+// enqueueRequest queues a request for the goroutine that writes responses, and reports whether the
+// caller must start that goroutine. It blocks while pendingRequestsMax requests are queued.
 func (c *conn) enqueueRequest(p pendingRequest) (startResponder bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -173,7 +176,7 @@ func (c *conn) dequeueRequest() (p pendingRequest, ok bool) {
 	return p, true
 }
 
-// markIdle lets the responder exit after it has sent all pending responses.
+// markIdle lets the goroutine that writes responses exit once it has sent all pending responses.
 func (c *conn) markIdle() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -264,9 +267,10 @@ func detectNonKafkaProtocol(prefix [requestPrefixBytes]byte) error {
 	return nil
 }
 
-// readSizeAndAPIKey waits for the next request and reads its first bytes into b. If no data arrives
-// for responderIdleTimeout, it lets the response goroutine exit. If none arrives for a further
-// stuckclient.SilenceMax, it checks whether the client is unable to reach the advertised addresses.
+// readSizeAndAPIKey waits for the next request and reads its first bytes into b. After
+// responderIdleTimeout without data, it lets the goroutine that writes responses exit. After a
+// further stuckclient.SilenceMax without data, it checks whether the client may be silent because
+// it cannot reach the advertised addresses.
 func (c *conn) readSizeAndAPIKey(b []byte) error {
 	n, err := c.readWithTimeout(b, responderIdleTimeout)
 	b = b[n:]
@@ -292,7 +296,8 @@ func (c *conn) readWithTimeout(b []byte, timeout time.Duration) (int, error) {
 	return io.ReadFull(c.reader, b)
 }
 
-// startRequest decodes a request and runs the first phase of its handler.
+// startRequest decodes a request and starts its handler, without blocking. The response is built
+// later, by the buildResponse function of the result.
 func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	p.callerCtx, p.reservedBytes, p.headerlessSASL, p.version = c.authSession.callerCtx, r.reservedBytes, r.headerlessSASL, r.version
 	defer func() { p.closeAfterResponse = c.authSession.sasl.err != nil }()
@@ -327,15 +332,17 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	return p, nil
 }
 
-// retainedBytes returns the memory that a decoded request occupies while it waits for other group
-// members or for records. waits is false for the request types that do not wait.
+// retainedBytes returns the memory that a decoded request occupies while it waits for other
+// consumer group members or for records. waits is false for the request types that do not wait.
 //
 // A waiting request must not keep the worst-case reservation that was made for decoding it.
 // Otherwise the members of one consumer group could fill the request buffer, and the node could not
 // read the JoinGroup request that they are all waiting for.
 func retainedBytes(req kmsg.Request, encodedBytes int) (retained int, waits bool) {
 	items := 0
-	// Tagged fields are decoded into a map, which needs about as much memory as two elements.
+	// count adds one item for a struct of the request, and two for each of its tagged fields.
+	// Tagged fields are decoded into a map, which needs about twice as much memory as an array
+	// element.
 	count := func(tags *kmsg.Tags) { items += 1 + 2*tags.Len() }
 	switch req := req.(type) {
 	case *kmsg.JoinGroupRequest:
@@ -363,7 +370,8 @@ func retainedBytes(req kmsg.Request, encodedBytes int) (retained int, waits bool
 	default:
 		return 0, false
 	}
-	// Byte fields point into the encoded request, while strings and integer arrays are copies.
+	// Count the encoded size twice. The encoded request stays in memory because decoded byte slices
+	// point into it, and decoded strings and integer arrays are additional copies.
 	return 2*encodedBytes + items*waitingItemBytes, true
 }
 

@@ -37,7 +37,9 @@ func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.Co
 		resp.ErrorCode, resp.ErrorMessage = kerr.InvalidRequest.Code, &why
 		return resp
 	}
-	if req.ServerAssignor != nil && *req.ServerAssignor == "" { // the coordinator reads "" as "unchanged"
+	if req.ServerAssignor != nil && *req.ServerAssignor == "" {
+		// Reject an empty assignor name here, because the coordinator would treat it as
+		// "unchanged".
 		resp.ErrorCode, resp.ErrorMessage = kerr.UnsupportedAssignor.Code, kmsg.StringPtr(coordinator.ErrUnsupportedAssignor.Error())
 		return resp
 	}
@@ -62,9 +64,10 @@ func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.Co
 	return resp
 }
 
-// describableTopicFilter limits a subscription pattern to the topics that the subscriber may
-// describe. It uses the node's ACLs even if they may be stale, so that a metadata outage does not
-// revoke partitions. Heartbeats are denied during such an outage, so the member gains no access.
+// describableTopicFilter limits a regular-expression subscription to the topics that the subscriber
+// may describe. It uses the node's ACLs even if they may be stale, so that an outage of the
+// metadata Raft group does not revoke partitions. That gives the member no extra access, because
+// its heartbeats are denied during such an outage.
 type describableTopicFilter struct {
 	gate       *access.Gate
 	subscriber access.Caller
@@ -147,8 +150,8 @@ func (h *groupHandler) toHeartbeatAssignment(all []coordinator.Partition) []kmsg
 // defaultAssignor is the assignor that is reported for a consumer group without members.
 const defaultAssignor = "uniform"
 
-// describeConsumerGroups describes groups that use the consumer protocol (KIP-848). Clients use
-// DescribeGroups for classic groups.
+// describeConsumerGroups describes consumer groups that use the KIP-848 protocol. Clients use
+// DescribeGroups for classic consumer groups.
 func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	mentions := repeatCounter[string]{}

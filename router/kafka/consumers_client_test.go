@@ -17,8 +17,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// newConsumer adds a group member that uses the Go client, with its own connections. Closing the
-// returned client simulates a crash of the member.
+// newConsumer adds a consumer group member that uses the Go client, with its own connections.
+// Closing the returned client simulates a crash of the member.
 func (c *cluster) newConsumer(cfg client.ConsumerConfig) (*client.Consumer, *client.Client) {
 	c.t.Helper()
 	conns := c.Client(client.Config{})
@@ -27,8 +27,8 @@ func (c *cluster) newConsumer(cfg client.ConsumerConfig) (*client.Consumer, *cli
 	return k, conns
 }
 
-// awaitAssignment waits until the group has the given number of members, each with the given number
-// of partitions. It returns the coordinator's node ID.
+// awaitAssignment waits until the consumer group has the given number of members, each with the
+// given number of partitions. It returns the coordinator's node ID.
 func (c *cluster) awaitAssignment(members, partitions int) (coordinator uint64) {
 	c.t.Helper()
 	testkit.Eventually(c.t, fmt.Sprintf("%d members have %d partitions each", members, partitions), func() bool {

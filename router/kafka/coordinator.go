@@ -30,9 +30,9 @@ const (
 	// JoinGroup and SyncGroup, which wait for other members.
 	coordinatorTimeout = 30 * time.Second
 
-	// repeatsMax limits how often a request may name the same consumer group, or the same partition
-	// of a group, when it reads their state. Each mention gets its own copy of that state, so a
-	// small request could otherwise cause a response of gigabytes.
+	// repeatsMax limits how often one request that reads consumer group state may name the same
+	// consumer group, or the same partition of a consumer group. The response repeats the state for
+	// each mention, so a small request could otherwise cause a response of gigabytes.
 	repeatsMax = 8
 )
 
@@ -71,8 +71,8 @@ func groupErrorCode(err error) int16 {
 		return 0
 	}
 	if isTemporaryDenial(err) {
-		// Use this code for topics too, because consumers do not expect partition leadership errors
-		// from a coordinator.
+		// Use this code even if the denied resource is a topic. The usual code for a topic is
+		// LEADER_NOT_AVAILABLE, which consumers do not expect from a coordinator.
 		return kerr.CoordinatorNotAvailable.Code
 	}
 	if code, ok := authorizationErrorCode(err); ok {

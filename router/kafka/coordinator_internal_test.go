@@ -10,7 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
-// Stale ACLs and an invalidated login must yield codes that consumers retry in these responses.
+// If a request to a coordinator is denied because of stale ACLs or an invalidated login, the
+// response must have an error code that consumers retry.
 func TestTemporaryDenialIsRetriable(t *testing.T) {
 	t.Parallel()
 	req := kmsg.OffsetFetchRequestGroup{Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}}}

@@ -70,15 +70,16 @@ func TestOffsetsSurviveLossOfFirstNode(t *testing.T) {
 	}
 }
 
-// committedOffset returns a group's committed offset for partition 0. It queries the nodes at addrs
-// until the group has a coordinator.
+// committedOffset returns a consumer group's committed offset for partition 0. It queries the nodes
+// at addrs until the consumer group has a coordinator.
 func (c *cluster) committedOffset(group, topic string, addrs []string) int64 {
 	c.t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: group, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: topic, Partitions: []int32{0}}}}}
 	var resp *kmsg.OffsetFetchResponse
 	testkit.Eventually(c.t, "the group has a coordinator that is up", func() (err error) {
-		cl := c.kafkaClient(kgo.SeedBrokers(addrs...)) // a new client, because each one caches the coordinator
+		// Use a new client, because clients cache the coordinator.
+		cl := c.kafkaClient(kgo.SeedBrokers(addrs...))
 		resp, err = req.RequestWith(c.ctx, cl)
 		return err
 	})

@@ -47,8 +47,10 @@ const errorCounterArrayLen = 192
 type Counters struct {
 	OpenConnections atomic.Int64
 
-	requestsByAPI [len(countedAPIs) + 1]atomic.Uint64 // indexed like countedAPIs; the last is "other"
-	errorsByCode  [errorCounterArrayLen]atomic.Uint64 // indexed by error code; 0 is "other"
+	// Indexed like countedAPIs; the last element counts all other APIs.
+	requestsByAPI [len(countedAPIs) + 1]atomic.Uint64
+	// Indexed by error code; index 0 counts the codes that are not in countedErrorCodes.
+	errorsByCode [errorCounterArrayLen]atomic.Uint64
 
 	fetchedBytesSameRack, fetchedBytesOtherRack atomic.Uint64
 }

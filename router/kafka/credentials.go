@@ -89,7 +89,8 @@ func (h *securityHandler) alterCredentials(ctx context.Context, c *conn, req *km
 	resp, denied := kmsg.NewPtrAlterUserSCRAMCredentialsResponse(), h.authorizer.authorizeCluster(ctx, req)
 	if logins := &c.listener.server.logins; denied == nil {
 		logins.keepOpen(&c.authSession, coordinatorTimeout)
-		defer logins.keepOpen(&c.authSession, loginCheckInterval) // time to write the response
+		// Keep the connection open long enough to send the response.
+		defer logins.keepOpen(&c.authSession, loginCheckInterval)
 	}
 	var order []string
 	changes := map[string]*credentialChange{}
@@ -146,8 +147,8 @@ func (k *credentialChange) upsert(u kmsg.AlterUserSCRAMCredentialsRequestUpserti
 	}
 }
 
-// validateTarget checks the user name and mechanism of one change. It returns false if this or an
-// earlier change for the user is invalid.
+// validateTarget checks the user name and SCRAM mechanism of one credential change. It returns
+// false if this change or an earlier change for the same user is invalid.
 func (k *credentialChange) validateTarget(user string, mechanism int8) (scram.Mechanism, bool) {
 	m, known := scramMechanisms[mechanism]
 	switch {

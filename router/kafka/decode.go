@@ -32,8 +32,9 @@ func decodeRequest(req kmsg.Request, b []byte) (clientID string, err error) {
 	return clientID, req.ReadFrom(r.remaining)
 }
 
-// produceSpareElementsMax limits the topics and partitions of a Produce request that have no record
-// batch. Up to this number, they get an error code each instead of closing the connection.
+// produceSpareElementsMax limits how many topics and partitions without a record batch one Produce
+// request may contain. Up to this limit, each of them gets an error code. Beyond it, the node
+// closes the connection.
 const produceSpareElementsMax = 64
 
 // produceElementBytesMin is the size of the smallest element of a Produce request: a topic with an
@@ -80,7 +81,7 @@ type wireReader struct {
 	remaining            []byte
 	flexibleEncoding     bool // flexible version: varint lengths and tagged fields
 	failed, arrayTooLong bool
-	elementsLeft         int // number of elements that all further arrays may declare together
+	elementsLeft         int // limit on the total length of the arrays that are still to be read
 }
 
 func (r *wireReader) skip(n int) {
@@ -170,9 +171,9 @@ type mergedPartition struct {
 
 // mergeRepeatedPartitions gives each topic and each partition of a request a single entry, as Kafka
 // does for Produce, ListOffsets and DeleteRecords. It keeps the last entry of a repeated partition,
-// and drops topics without partitions. It reuses the memory of topics.
+// and drops topics without partitions. The result overwrites the topics slice.
 //
-// fields returns the name or ID of a topic and the address of its partition list.
+// The fields function returns a topic's name or ID, and a pointer to its partition list.
 func mergeRepeatedPartitions[T, P any, K comparable](topics []T, fields func(*T) (K, *[]P), number func(P) int32) (merged []T, repeated map[mergedPartition]bool) {
 	merged = topics[:0]
 	topicIndexes, partitionIndexes := map[K]int{}, map[mergedPartition]int{}

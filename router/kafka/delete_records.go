@@ -46,8 +46,9 @@ func (h *recordHandler) deletePartitionRecords(ctx context.Context, req kmsg.Req
 	if err != nil {
 		return -1, errorCode(err)
 	}
-	// As in Kafka, compaction alone forbids deleting records by offset. A topic that has the compact
-	// policy but is not compacted allows it, as it did in earlier releases.
+	// As in Kafka, a compacted topic rejects DeleteRecords unless its cleanup policy also includes
+	// "delete". A topic that has the compact policy but is not being compacted accepts the request,
+	// as it did in earlier releases.
 	if c := topic.GetConfig(); c.GetCompacting() && !metadata.CleanupPolicyOf(c).Delete {
 		return -1, kerr.PolicyViolation.Code
 	}

@@ -16,8 +16,8 @@ import (
 const describedPartitionsMax = 2000
 
 // describeTopicPartitions returns one page of the partitions of the requested topics, or of all
-// topics, ordered by topic name and partition number. If more remain, the response has a cursor at
-// which the next request continues.
+// topics, ordered by topic name and partition number. If more partitions remain, the response has a
+// cursor at which the next request continues.
 func (h *metadataHandler) describeTopicPartitions(ctx context.Context, c *conn, req *kmsg.DescribeTopicPartitionsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
 	if !hasValidCursor(req) {
@@ -45,7 +45,9 @@ func (h *metadataHandler) describeTopicPartitions(ctx context.Context, c *conn, 
 		}
 		t, err := h.broker.Topic(name)
 		if err != nil {
-			if len(req.Topics) > 0 { // in a listing of all topics, omit a topic that was just deleted
+			if len(req.Topics) > 0 {
+				// Report the error only for a topic that the request names. A listing of all topics
+				// omits a topic that was just deleted.
 				resp.Topics = append(resp.Topics, topicPartitionsError(h.describeMissingTopic(ctx, kmsg.MetadataRequestTopic{Topic: &name}, err, true)))
 			}
 			continue
@@ -119,7 +121,8 @@ func (h *metadataHandler) describePartitionRange(ctx context.Context, t *metav1.
 		p := h.describePartition(int32(i), h.broker.Partition(t.GetPartitions()[i]), brokers)
 		got.Partitions = append(got.Partitions, kmsg.DescribeTopicPartitionsResponseTopicPartition{
 			Partition: p.Partition, LeaderID: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, OfflineReplicas: p.OfflineReplicas,
-			// Raft needs no eligible leader replicas (KIP-966). The Java client fails on null lists.
+			// Raft needs no eligible leader replicas (KIP-966). Send empty lists, because the Java
+			// client fails on null lists.
 			EligibleLeaderReplicas: []int32{}, LastKnownELR: []int32{},
 		})
 	}

@@ -55,8 +55,8 @@ func TestThePageOnKafkaListsSupportedAPIs(t *testing.T) {
 	checkDocTable(t, "../../docs/kafka.md", "| Request | Versions |\n|---|---|\n", want.String())
 }
 
-// withoutOptionalID returns the ACL operations of a request that names a transactional ID only if
-// it must.
+// withoutOptionalID returns the ACL operations that a request type always requires. It omits the
+// operation on the transactional ID if the request can be sent without such an ID.
 func withoutOptionalID(o apiSpec) requiredACLOps {
 	if o.key == kmsg.Produce || o.key == kmsg.FindCoordinator || o.key == kmsg.InitProducerID {
 		o.requiredACLs.transactionalID = 0

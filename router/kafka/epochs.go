@@ -15,11 +15,11 @@ var (
 	errClientEpochNewer = &codedError{kerr.UnknownLeaderEpoch.Code, "the request's leader epoch is newer than this node's"}
 )
 
-// findPartitionInEpoch returns a handle for a partition that this node leads, and checks the leader
-// epoch that the client sent as the current one.
+// findPartitionInEpoch returns a handle for a partition that this node leads. It returns an error
+// if clientEpoch is not the partition's current leader epoch.
 //
-// Epoch 0 skips the check, as -1 does. No leader has Raft term 0, so a client that sends it has
-// left the field unset, which works with a new topic in Kafka.
+// A clientEpoch of -1 or 0 skips the check. No multiraftd leader has epoch (Raft term) 0, so a
+// client that sends 0 has left the field unset. Kafka accepts 0 for a new topic.
 func (h *recordHandler) findPartitionInEpoch(topic string, partition, clientEpoch int32) (*broker.Led, error) {
 	led, err := h.broker.Led(topic, partition)
 	switch {
@@ -60,8 +60,10 @@ func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.Offs
 
 // lookUpEpochEndOffset returns the end offset of a leader epoch. Consumers request it after a
 // leader change to detect log truncation. Raft never truncates committed records, so the result is
-// never below a consumer's position. The result is -1, which makes consumers reset their position,
-// only for epoch -1 and for an epoch that is later than the current one.
+// never below a consumer's position.
+//
+// The result is -1 only if the requested epoch is -1 or later than the current epoch. A result of
+// -1 makes consumers reset their position.
 func lookUpEpochEndOffset(ctx context.Context, lookups *partitionLookupQueue, requested kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	got := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 	got.Partition, got.LeaderEpoch, got.EndOffset = requested.Partition, -1, -1
@@ -83,8 +85,9 @@ func lookUpEpochEndOffset(ctx context.Context, lookups *partitionLookupQueue, re
 		got.ErrorCode = errorCode(err)
 		return got
 	}
-	// Return the requested epoch itself if no records are left up to it (last is 0), and also if it
-	// is the current epoch, which exists even before its first record.
+	// Return the requested epoch unchanged in two cases:
+	//   - No records of that epoch or an earlier one remain (last is 0).
+	//   - It is the current epoch, which exists even before its first record.
 	if got.LeaderEpoch, got.EndOffset = leaderEpoch(last), int64(end); last == 0 || requested.LeaderEpoch == current {
 		got.LeaderEpoch = requested.LeaderEpoch
 	}

@@ -79,14 +79,15 @@ func codeAndMessage(err error) (code int16, text *string) {
 	return errorCode(err), kmsg.StringPtr(err.Error())
 }
 
-// errorMessagesMax limits the partitions of one response that get an error message. A small request
-// can name millions of partitions. The others get only their error codes.
+// errorMessagesMax limits how many partitions in one response get an error message, because a small
+// request can name millions of partitions. Further partitions get only an error code.
 const errorMessagesMax = 1000
 
 // messageLimiter enforces errorMessagesMax for one response. The zero value is ready to use.
 type messageLimiter struct{ count int }
 
-// codeAndMessage is like the function of the same name, but omits the messages beyond the limit.
+// codeAndMessage returns the Kafka error code and the message for err. After errorMessagesMax
+// errors, it returns only the code.
 func (l *messageLimiter) codeAndMessage(err error) (code int16, text *string) {
 	if err == nil {
 		return 0, nil

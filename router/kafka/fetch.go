@@ -17,42 +17,46 @@ import (
 )
 
 const (
-	// A Fetch waits for fetchReservationBytes of the response buffer, and its response has at most that
-	// size unless a single batch is larger. If the buffer has space to spare, the response may grow to
-	// fetchBytesMax.
+	// A Fetch reserves fetchReservationBytes in the node's response buffer, and waits for that
+	// space if necessary. Its response has at most that size, unless a single batch is larger. If
+	// the buffer has space to spare, the response may grow to fetchBytesMax.
 	fetchReservationBytes = 8 << 20
 	fetchBytesMax         = 2 * fetchReservationBytes
 	fetchWaitMax          = 30 * time.Second // caps how long a Fetch waits for records
-	// rereadInterval is the minimum time between two read rounds of a Fetch that has found fewer
-	// than MinBytes. A round reads a changed partition from its fetch offset again, so frequent
-	// rounds would be expensive.
+	// rereadInterval is the minimum time between two reads of the partitions by a Fetch that has
+	// found fewer than MinBytes. Each time, a changed partition is read again from its fetch
+	// offset, so frequent reads would be expensive.
 	rereadInterval = 20 * time.Millisecond
 	// fetchElectionWaitMax is how long a Fetch waits for a leader election before it reports an
 	// error. It covers a leadership transfer, so that the response can name the new leader.
 	fetchElectionWaitMax = 100 * time.Millisecond
-	// fetchStoreWait is how long a Fetch may wait for acknowledged records to become readable, if its
-	// own maximum wait is shorter. That normally takes a single store write. A follower waits as long
-	// for the records that precede the fetch offset.
+	// fetchStoreWait is how long a Fetch may wait for acknowledged records to be written to the
+	// key-value store, even if the request's maximum wait is shorter. That normally takes a single
+	// write. A follower also waits this long for the records before the fetch offset.
 	fetchStoreWait = time.Second
-	// The size of a batch is known only after reading it. Once a Fetch has discarded this many
-	// bytes because they did not fit in the response, it reads no more partitions.
+	// discardedBytesMax limits the bytes that a Fetch reads and then discards because they do not
+	// fit in the response. That happens because the size of a batch is known only after reading it.
+	// At the limit, the Fetch reads no more partitions.
 	discardedBytesMax = 256 << 10
-	// A batch of more than largeBatchBytes may exceed its partition's byte limit if it fits in the
-	// response. Kafka rejects such batches by default, so the clients' default limit is too small
-	// for them, and each response would hold only one.
+	// A batch larger than largeBatchBytes may exceed the Fetch's per-partition byte limit, as long
+	// as it fits in the response. Kafka rejects such batches by default, so the clients' default
+	// per-partition limit is too small for them. Without this exception, each response would hold
+	// only one such batch.
 	largeBatchBytes = 1 << 20
 )
 
-// The first versions of Fetch that have each feature.
+// These are the first Fetch versions that support KAFKA_STORAGE_ERROR, topic IDs and leader hints
+// (KIP-951).
 const (
 	fetchVersionStorageError = 6
 	fetchVersionTopicIDs     = 13
 	fetchVersionLeaderHints  = 16
 )
 
-// activeFetch is a Fetch request in progress. It works in rounds: each round reads only the
-// session's pending partitions, and replaces their results. Between rounds, it waits for a replica
-// to change, and holds no records.
+// activeFetch is a Fetch request in progress. It reads in rounds. Each round reads only the
+// partitions that the fetch session marks as pending, such as those that have changed, and replaces
+// their results. Between rounds, the Fetch waits for a replica to change and holds no records in
+// memory.
 type activeFetch struct {
 	*recordHandler
 	conn               *conn
@@ -66,17 +70,20 @@ type activeFetch struct {
 	electionDeadline   time.Time // zero unless a partition is waiting for an election
 
 	results                      []fetchResult
-	rejectedCount, electingCount int // the number of results that have each flag
-	foundBytes                   int // the size of the records of all results, held or released
-	heldBytes                    int // the size of the records that are in memory
-	discardedBytes               int // the size of the batches that were read but did not fit
+	rejectedCount, electingCount int // number of results with rejected set, and with electing set
+	// Bytes of records found so far, including those released during a wait.
+	foundBytes     int
+	heldBytes      int // bytes of records that are currently in memory
+	discardedBytes int // the size of the batches that were read but did not fit
 
-	// unread holds the partitions that the first round has not read yet. It is empty in later rounds,
-	// and after awaitAcknowledgedRecords.
+	// unread holds the partitions that the Fetch has not read even once. It is emptied by
+	// awaitAcknowledgedRecords, so that the Fetch waits for acknowledged records at most once.
 	unread []*fetchsession.Partition
 
-	lastTopic  topicLookup   // avoids repeating the lookup for each partition; valid for one round
-	quotaDebt  time.Duration // how long the user will stay over its quota
+	// lastTopic caches the latest topic lookup, so that it is not repeated for each partition. It
+	// is cleared before each round of reading the partitions.
+	lastTopic  topicLookup
+	quotaDebt  time.Duration // how long the user will stay over its fetch quota
 	hasWaited  bool
 	respondNow bool
 }
@@ -91,17 +98,18 @@ type fetchResult struct {
 	divergence                          *broker.Divergence
 	errorCode                           int16
 	preferredReplica                    int32 // the node to which the consumer is redirected, or 0
-	// rejected means that the partition does not exist or the ACLs deny it. As in Kafka, that does
-	// not end the wait for the other partitions, because the client would retry in a tight loop.
+	// rejected means that the partition does not exist or the ACLs deny access to it. As in Kafka,
+	// the Fetch still waits for records on its other partitions. An immediate response would make
+	// the client retry in a tight loop.
 	rejected bool
-	electing bool // the error may be resolved by an election that is in progress
+	electing bool // the partition is electing a leader, which may resolve the error
 }
 
 func (r *fetchResult) setBounds(logStart, lastStable, highWatermark raftcore.Offset) {
 	r.logStart, r.lastStable, r.highWatermark = int64(logStart), int64(lastStable), int64(highWatermark)
 }
 
-// topicLookup is the result of finding and authorizing a topic of the session.
+// topicLookup is the result of looking up and authorizing one topic of a fetch session.
 type topicLookup struct {
 	key   *fetchsession.Topic
 	topic *metav1.Topic
@@ -145,7 +153,8 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 	return f.responseFromResults(ctx)
 }
 
-// updateSession applies the request's added, changed and forgotten partitions to its session.
+// updateSession applies the request's added, changed and removed (ForgottenTopics) partitions to
+// its fetch session.
 func (f *activeFetch) updateSession(s *fetchsession.Session) {
 	for _, t := range f.req.Topics {
 		s.Put(fetchsession.TopicKey{Name: t.Topic, ID: t.TopicID}, len(t.Partitions), func(i int) (int32, fetchsession.Position) {
@@ -208,7 +217,8 @@ func (f *activeFetch) releaseRecords() {
 	f.shrinkResponseMemoryReservation(0)
 }
 
-// rereadReleasedRecords reads the partitions whose records were released in an earlier round.
+// rereadReleasedRecords reads again each partition whose records the Fetch released before it
+// waited.
 func (f *activeFetch) rereadReleasedRecords(ctx context.Context) {
 	for i := range f.results {
 		if r := &f.results[i]; r.records == nil && r.recordBytes > 0 {
@@ -238,7 +248,8 @@ func (f *activeFetch) responseBytesMax() int {
 	return min(f.bytesMax, max(c.reservedResponseBytes, fetchReservationBytes))
 }
 
-// readPendingPartitions runs one round.
+// readPendingPartitions reads each partition that the fetch session marks as pending, such as one
+// that has changed, and updates its result.
 func (f *activeFetch) readPendingPartitions(ctx context.Context) {
 	f.lastTopic, f.quotaDebt = topicLookup{}, f.broker.Quotas().Owed(ctx, access.Reads)
 	f.session.SetAccessState(f.authorizer.accessGate.State())
@@ -253,14 +264,15 @@ func (f *activeFetch) readPendingPartitions(ctx context.Context) {
 	}
 }
 
-// awaitAcknowledgedRecords waits until the unread partitions have stored the records that were
-// acknowledged before the request arrived. A leader acknowledges a record before its store write
-// has completed. The waits are concurrent, so that many busy partitions take no longer than one.
+// awaitAcknowledgedRecords waits until the partitions that the Fetch has yet to read have stored
+// every record that was acknowledged before the request arrived. This is needed because a leader
+// acknowledges a record before its write to the key-value store has completed. The waits are
+// concurrent, so that many busy partitions take no longer than one.
 func (f *activeFetch) awaitAcknowledgedRecords(ctx context.Context) {
 	deadline := f.startedAt.Add(max(fetchStoreWait, f.deadline.Sub(f.startedAt)))
 	var waits sync.WaitGroup
 	for _, p := range f.unread {
-		// readPartition reports the errors of both lookups.
+		// Ignore lookup errors here. readPartition repeats both lookups and reports their errors.
 		if topic, err := f.findTopic(ctx, p.Topic); err == nil {
 			if led, err := f.broker.LedByID(topic.GetTopicId(), p.Index); err == nil && led.HasWriteInFlight() {
 				waits.Go(func() { led.AwaitAcknowledged(ctx, deadline) })
@@ -282,13 +294,16 @@ func (f *activeFetch) updateResult(ctx context.Context, p *fetchsession.Partitio
 	if err := f.readPartition(ctx, r); err != nil {
 		r.errorCode, r.logStart, r.lastStable, r.highWatermark = fetchErrorCode(err, f.req.Version), -1, -1, -1
 		r.rejected = r.metadata == nil && r.errorCode != kerr.NotLeaderForPartition.Code
-		// A partition that is rejected during the wait ends the wait, like any other new error.
+		// An error normally causes an immediate response, with two exceptions: an election may
+		// resolve the error, or the partition is rejected (unknown or denied by ACLs) before the
+		// Fetch has started to wait.
 		f.respondNow = f.respondNow || !r.electing && (!r.rejected || f.hasWaited)
 	}
 	f.addToTotals(r, 1)
 }
 
-// addToTotals adds a result to the totals if sign is 1, and subtracts it if sign is -1.
+// addToTotals adds r to the Fetch's counts of bytes found and of rejected and electing partitions.
+// If sign is -1 instead of 1, it subtracts r.
 func (f *activeFetch) addToTotals(r *fetchResult, sign int) {
 	f.foundBytes += sign * r.recordBytes
 	if r.rejected {
@@ -299,7 +314,8 @@ func (f *activeFetch) addToTotals(r *fetchResult, sign int) {
 	}
 }
 
-// readPartition renews the watch on r's partition, validates the client's position, and fills in r.
+// readPartition validates the client's leader epoch and position, and reads the partition into r.
+// It also subscribes to the replica's next change, which wakes a waiting Fetch.
 func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 	p := r.partition
 	topic, err := f.findTopic(ctx, p.Topic)
@@ -336,7 +352,7 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 	return f.readRecords(ctx, replica.Led, r)
 }
 
-// findTopic looks up a topic of the session, and checks that the caller may read it.
+// findTopic looks up a topic of the fetch session, and checks that the caller may read it.
 func (f *activeFetch) findTopic(ctx context.Context, t *fetchsession.Topic) (*metav1.Topic, error) {
 	if last := &f.lastTopic; last.key != t {
 		if last.key = t; f.req.Version >= fetchVersionTopicIDs {
@@ -348,8 +364,9 @@ func (f *activeFetch) findTopic(ctx context.Context, t *fetchsession.Topic) (*me
 	return f.lastTopic.topic, f.lastTopic.err
 }
 
-// findTopicByID never returns another topic that has taken a deleted topic's name. As in Kafka, the
-// error for a deleted topic depends on whether the session has seen the topic before.
+// findTopicByID looks up a topic by its ID, and checks that the caller may read it. If the topic
+// was deleted, it returns an error even if a new topic has the same name. As in Kafka, that error
+// depends on whether the fetch session has seen the topic before.
 func (f *activeFetch) findTopicByID(ctx context.Context, t *fetchsession.Topic) (*metav1.Topic, error) {
 	meta := f.broker.Table().Meta
 	topic, exists := meta.Topic(f.authorizer.metadataLookup.topicIDFromUUID(t.ID))
@@ -361,19 +378,22 @@ func (f *activeFetch) findTopicByID(ctx context.Context, t *fetchsession.Topic) 
 	if err := f.authorizer.authorizeTopic(ctx, f.req, t.ResolvedName); err != nil || exists {
 		return topic, err
 	}
-	// librdkafka uses no sessions, and reports INCONSISTENT_TOPIC_ID to the application.
+	// Return INCONSISTENT_TOPIC_ID only within a fetch session. librdkafka, which uses no sessions,
+	// would report that error to the application.
 	if _, recreated := meta.TopicByName(t.ResolvedName); recreated && f.session.Incremental() {
 		return nil, kerr.InconsistentTopicID
 	}
 	return nil, kerr.UnknownTopicOrPartition
 }
 
-// isLeaderEpochSet reports whether a request field holds a leader epoch. No leader has epoch 0, so
-// a client that sends 0 has left the field unset. Kafka accepts that until the first leader change.
+// isLeaderEpochSet reports whether a request field holds a leader epoch. It treats 0 as unset, like
+// -1, because no multiraftd leader has epoch 0. Some clients leave the field at 0, which works in
+// Kafka until the partition's first leader change.
 func isLeaderEpochSet(epoch int32) bool { return epoch != -1 && epoch != 0 }
 
-// checkFetchLeader returns an error unless the local replica leads its partition in the epoch that
-// the client expects. As in Kafka, a follower also checks the epoch first.
+// checkFetchLeader returns an error unless the local replica leads its partition in the leader
+// epoch that the client expects. As in Kafka, a wrong epoch is reported in preference to
+// NOT_LEADER_OR_FOLLOWER, even on a follower.
 func checkFetchLeader(replica broker.WatchedReplica, clientEpoch int32, version int16) error {
 	checkEpoch := isLeaderEpochSet(clientEpoch) && replica.Term != 0
 	switch epoch := leaderEpoch(replica.Term); {
@@ -401,7 +421,7 @@ func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led
 		return kerr.OffsetOutOfRange
 	}
 	term := uint64(epoch)
-	if epoch == current { // the term can be higher, because leaderEpoch caps it
+	if epoch == current { // use the real Raft term, which can exceed the 32-bit leader epoch
 		term = led.Term
 	}
 	r.setBounds(b.LogStart, b.LastStable, b.HighWatermark)
@@ -410,7 +430,8 @@ func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led
 	return err
 }
 
-// partitionReader reads a partition's local replica. It is a *broker.Led or a *broker.Follower.
+// partitionReader reads a partition's local replica. It is a *broker.Led if this node is the
+// leader, and a *broker.Follower otherwise.
 type partitionReader interface {
 	Read(ctx context.Context, from raftcore.Offset, bytesMax int) (broker.Records, error)
 	ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (broker.Records, error)
@@ -418,9 +439,9 @@ type partitionReader interface {
 	ReadableEnd(lastStable, highWatermark raftcore.Offset) raftcore.Offset
 }
 
-// readRecords reads a partition within the byte limits. The first batch of a response is returned
-// even if it exceeds them. If a limit leaves records unread, the Fetch does not wait for MinBytes,
-// because whole batches may never add up to it.
+// readRecords reads a partition within the Fetch's byte limits. The first batch of a response is
+// returned even if it exceeds the limits. If a limit leaves records unread, the Fetch responds
+// immediately, because the whole batches that fit may never reach MinBytes.
 func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, r *fetchResult) error {
 	from, spaceLeft := raftcore.Offset(r.partition.Offset), f.responseBytesMax()-f.heldBytes
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
@@ -443,8 +464,9 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 	switch size := totalBytes(records.Batches); {
 	case size == 0:
 	case f.heldBytes == 0 || size <= limit || size > largeBatchBytes && size <= spaceLeft:
-		// heldBytes counts only the batches, but they may be a small part of a large Raft entry.
-		// That is usual in a compacted partition.
+		// The batches may be a small part of a large Raft entry, as is usual in a compacted
+		// partition. Release the entry's buffer in that case, because heldBytes counts only the
+		// batches.
 		records.ReleaseIfMostlyUnused(records.Batches)
 		r.records, r.recordBytes = &records, size
 		f.heldBytes += size

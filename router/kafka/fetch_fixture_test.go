@@ -18,8 +18,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A Fetch that must end for another reason than its maximum wait gets longFetchWait. The test gives
-// up on a response before that wait is over.
+// longFetchWait is the maximum wait of a Fetch that a test expects to be woken early.
+// responseTimeout is shorter, so that the test fails if the Fetch waits until longFetchWait
+// expires.
 const (
 	longFetchWait   = 30 * time.Second
 	responseTimeout = longFetchWait - time.Second
@@ -76,7 +77,8 @@ func fetchAt(partition int32, offset int64) kmsg.FetchRequestTopicPartition {
 	return p
 }
 
-// request returns a Fetch of the latest version that has no session and does not wait.
+// request returns a Fetch request in the latest version. The request uses no fetch session and does
+// not wait for records.
 func (f *fetchedTopic) request(partitions ...kmsg.FetchRequestTopicPartition) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MinBytes, req.Topics = 18, 1, []kmsg.FetchRequestTopic{{Topic: f.name, TopicID: f.id, Partitions: partitions}}
@@ -138,8 +140,8 @@ func (f *fetchedTopic) awaitWaitingReaders(node int32, partition int, readers ui
 	})
 }
 
-// describeFetch summarizes a response. A partition is "NUMBER:ERROR", or "NUMBER:[START,HIGH)"
-// followed by "+" for each batch.
+// describeFetch summarizes a response as a string. Each partition appears as "NUMBER:ERROR", or as
+// "NUMBER:[LOG_START,HIGH_WATERMARK)" followed by one "+" for each batch, as in "0:[0,2)++".
 func describeFetch(resp *kmsg.FetchResponse) string {
 	if resp.ErrorCode != 0 {
 		return kerr.TypedErrorForCode(resp.ErrorCode).Message
@@ -164,13 +166,14 @@ func describeFetch(resp *kmsg.FetchResponse) string {
 	return strings.Join(all, " ")
 }
 
-// fetchSession numbers the requests of one fetch session.
+// fetchSession is the client side of a fetch session. It supplies the session ID and epoch of each
+// request.
 type fetchSession struct {
 	*fetchedTopic
 	sessionID, epoch int32
 }
 
-// openSession creates a session on node 1, and checks its first response.
+// openSession creates a fetch session on node 1, and checks its first response.
 func (f *fetchedTopic) openSession(want string, partitions ...kmsg.FetchRequestTopicPartition) *fetchSession {
 	f.t.Helper()
 	req := f.request(partitions...)
@@ -190,7 +193,7 @@ func (s *fetchSession) next(partitions ...kmsg.FetchRequestTopicPartition) *kmsg
 	return req
 }
 
-// waiting makes a request wait for records.
+// waiting sets the request's maximum wait to longFetchWait, so that the Fetch waits for records.
 func waiting(req *kmsg.FetchRequest) *kmsg.FetchRequest {
 	req.MaxWaitMillis = int32(longFetchWait.Milliseconds())
 	return req

@@ -46,8 +46,9 @@ func (f *activeFetch) locateConsumer() consumerLocation {
 	return otherRack
 }
 
-// redirectToFollower makes r a redirect without records, if the consumer's rack has a suitable
-// follower. The leader validates the offset first, because a follower cannot.
+// redirectToFollower sets the preferred read replica in r to a follower in the consumer's rack, if
+// there is a suitable one. The result then has no records. The leader validates the fetch offset
+// before it redirects, because a follower cannot.
 func (f *activeFetch) redirectToFollower(ctx context.Context, led *broker.Led, r *fetchResult) (redirected bool, err error) {
 	nodes := slices.DeleteFunc(f.replicaSelector.FollowersInRack(led, f.req.Rack), func(n *metav1.Node) bool {
 		_, hasAddress := f.metadataLookup.brokerForNode(n)
@@ -66,11 +67,11 @@ func (f *activeFetch) redirectToFollower(ctx context.Context, led *broker.Led, r
 	return true, nil
 }
 
-// readFromFollower fills in r from a local replica that is not the leader. leaderErr is the result
-// of checkFetchLeader.
+// readFromFollower reads a partition into r from this node's replica, which is not the leader.
+// leaderErr is the error with which checkFetchLeader refused to serve the partition as its leader.
 func (f *activeFetch) readFromFollower(ctx context.Context, r *fetchResult, leaderErr error) error {
-	// After UNKNOWN_LEADER_EPOCH, the Java client would stay with this follower, which has missed an
-	// election.
+	// UNKNOWN_LEADER_EPOCH means that this follower has missed an election. The Java client would
+	// keep fetching from the follower after that error, so return NOT_LEADER_OR_FOLLOWER instead.
 	if errors.Is(leaderErr, kerr.UnknownLeaderEpoch) {
 		return kerr.NotLeaderForPartition
 	}
@@ -94,9 +95,10 @@ func (f *activeFetch) readFromFollower(ctx context.Context, r *fetchResult, lead
 	return err
 }
 
-// redirectToLeader names the leader in r, if r has an error that the leader would not return. A
-// follower that is cut off names the last leader that it knew. If that node no longer leads, it
-// redirects the consumer again.
+// redirectToLeader sets the preferred read replica in r to the leader, if r has an error that is
+// specific to this node (NOT_LEADER_OR_FOLLOWER or a storage error). A follower that is cut off
+// from the cluster names the last leader that it knew. If that node no longer leads, it redirects
+// the consumer again.
 func (f *activeFetch) redirectToLeader(r *fetchResult) {
 	if r.metadata == nil || r.errorCode != kerr.NotLeaderForPartition.Code && r.errorCode != kerr.KafkaStorageError.Code {
 		return
@@ -108,7 +110,8 @@ func (f *activeFetch) redirectToLeader(r *fetchResult) {
 	}
 }
 
-// countFetchedBytes counts the records of a response to a consumer with a rack.
+// countFetchedBytes adds the record bytes of a Fetch response to the same-rack or other-rack
+// metric, depending on the consumer's location.
 func (c *Counters) countFetchedBytes(location consumerLocation, bytes int) {
 	switch location {
 	case sameRack:

@@ -38,8 +38,9 @@ func describeRackFetch(resp kmsg.Response) string {
 	return fmt.Sprint(describeFetch(r), " to ", r.Topics[0].Partitions[0].PreferredReadReplica)
 }
 
-// awaitResponses waits until observe returns want, in which LEADER and FOLLOWER stand for those
-// nodes. Any node may refuse a fetch around an election, so a single attempt proves nothing.
+// awaitResponses calls observe until it returns want. In want, the words LEADER and FOLLOWER are
+// replaced by the IDs of the partition's leader and of a follower. Retries are needed because any
+// node may refuse a fetch around an election.
 func (f *fetchedTopic) awaitResponses(t *testing.T, want string, observe func(leader, follower int32) string) {
 	t.Helper()
 	testkit.Eventually(t, "the responses are "+want, func() error {
@@ -160,7 +161,8 @@ func TestFetchFromFollowerInCompactionGap(t *testing.T) {
 	})
 }
 
-// Each event must end the wait of a fetch on a follower. Otherwise reading the response times out.
+// An append, a replica move, an election or a topic deletion must wake a Fetch that is waiting on a
+// follower. If the Fetch keeps waiting, the test times out while reading the response.
 func TestFetchFromFollowerWakes(t *testing.T) {
 	testkit.SkipUnlessLong(t, "starts a cluster, and needs its leaders to stay")
 	t.Parallel()

@@ -21,14 +21,14 @@ const isolationReadCommitted = 1
 
 // The tags of the tagged fields that a Fetch response uses.
 const (
-	tagDivergingEpoch = 0 // in a partition
-	tagCurrentLeader  = 1 // in a partition
+	tagDivergingEpoch = 0 // in each partition entry
+	tagCurrentLeader  = 1 // in each partition entry
 	tagNodeEndpoints  = 0 // at the top level
 )
 
 // fetchErrorCode returns the error code for one partition of a Fetch. The Java consumer throws an
-// exception for any code that it does not expect, even a retriable one. Other transient errors
-// therefore become NOT_LEADER_OR_FOLLOWER.
+// exception for any code that it does not expect, even a retriable one. Transient errors without an
+// expected code therefore become NOT_LEADER_OR_FOLLOWER.
 func fetchErrorCode(err error, version int16) int16 {
 	var kafkaErr *kerr.Error
 	if errors.As(err, &kafkaErr) {
@@ -59,8 +59,9 @@ func sessionErrorResponse(err error) kmsg.Response {
 	return resp
 }
 
-// responseFromResults builds the response, and records in the session what the client receives. As
-// in Kafka, the partitions are in session order, except that rejected partitions come last.
+// responseFromResults builds the response, and updates the fetch session with what the response
+// contains. As in Kafka, the partitions are in the session's order, except that unknown and denied
+// partitions come last.
 func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 	resp := &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse(), records: make([]*broker.Records, 0, len(f.results))}
 	resp.SessionID, resp.ThrottleMillis = f.session.ID(), f.chargeQuota(ctx)
@@ -107,7 +108,8 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 	case r.divergence != nil:
 		p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = leaderEpoch(r.divergence.Term), int64(r.divergence.EndOffset)
 	case r.rejected && r.errorCode != kerr.InconsistentTopicID.Code, r.errorCode == 0 && f.req.IsolationLevel == isolationReadCommitted:
-		// Kafka sends an empty list in these two cases, and null otherwise.
+		// Kafka sends an empty list of aborted transactions for an unknown or denied partition, and
+		// for a successful read_committed fetch. Otherwise it sends null.
 		p.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
 	case r.errorCode == kerr.NotLeaderForPartition.Code, r.errorCode == kerr.FencedLeaderEpoch.Code:
 		if f.req.Version >= fetchVersionLeaderHints && r.metadata != nil {
@@ -137,7 +139,8 @@ func (f *activeFetch) addLeaderHint(partition *metav1.Partition, p *kmsg.FetchRe
 // holds them, and the RecordBatches fields of the embedded FetchResponse are ignored.
 type fetchResponse struct {
 	*kmsg.FetchResponse
-	records []*broker.Records // one element per partition, in response order; nil for no records
+	// One element per partition, in response order; nil if the partition has no records.
+	records []*broker.Records
 }
 
 // batches returns the record batches of all partitions. The receiver may be nil.
@@ -205,7 +208,9 @@ func encodeFetchPartition(m *outgoing.Message, p *kmsg.FetchResponseTopicPartiti
 	if version >= 5 {
 		m.CopiedBytes = binary.BigEndian.AppendUint64(m.CopiedBytes, uint64(p.LogStartOffset))
 	}
-	abortedTransactions := 0 // the partition omits aborted records, so the list is empty or null
+	// Reads omit aborted records, so the list of aborted transactions is always empty (length 0) or
+	// null (length -1).
+	abortedTransactions := 0
 	if p.AbortedTransactions == nil {
 		abortedTransactions = -1
 	}

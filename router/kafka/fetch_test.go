@@ -77,7 +77,8 @@ func TestFetchResponseGrowsIntoSpareBuffer(t *testing.T) {
 	}
 }
 
-// A Fetch that does not wait still returns every acknowledged record.
+// Every Fetch version returns a record that has just been acknowledged, even if the request's
+// maximum wait is 0.
 func testFetchVersions(f *fetchedTopic) {
 	for version := int16(4); version <= 18; version++ {
 		offset := int64(version - 4)
@@ -97,7 +98,8 @@ func testFetchVersions(f *fetchedTopic) {
 
 func testFetchInvalidPartitions(f *fetchedTopic) {
 	f.appendBatch(0, 1)
-	// The last duplicate wins, and unknown partitions come last.
+	// If a partition is named twice, its last entry wins. Unknown partitions come last in the
+	// response.
 	f.expect(f.request(fetchAt(-1, 0), fetchAt(0, 9), fetchAt(2, 0), fetchAt(1, -1), fetchAt(0, 0)),
 		"0:[0,1)+ 1:OFFSET_OUT_OF_RANGE -1:UNKNOWN_TOPIC_OR_PARTITION 2:UNKNOWN_TOPIC_OR_PARTITION")
 	req := f.request(fetchAt(0, 0))
@@ -105,7 +107,7 @@ func testFetchInvalidPartitions(f *fetchedTopic) {
 	f.expect(req, "0:UNKNOWN_TOPIC_ID")
 	f.expect(f.request(), "")
 
-	// An unknown partition does not end the wait for the others.
+	// A request that includes an unknown partition still waits for records on its valid partition.
 	response := f.startRequest(1, waiting(f.request(fetchAt(2, 0), fetchAt(1, 0))))
 	f.awaitWaitingReaders(1, 1, 1)
 	f.appendBatch(1, 1)
@@ -152,7 +154,8 @@ func testFetchMinBytes(f *fetchedTopic) {
 	}
 	f.check(response(), "0:[0,2)++ 1:[0,1)+")
 
-	// Whole batches never add up to a minimum that equals the partition's limit.
+	// The Fetch must not wait for MinBytes here. Only two batches fit in the partition's limit of
+	// 2500 bytes, so they can never reach a minimum of 2500 bytes.
 	f.appendBatch(0, 1000)
 	req = waiting(f.request(fetchAt(0, 0)))
 	req.MinBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = 2500, 2500
@@ -229,7 +232,7 @@ func testFetchSessionWakes(f *fetchedTopic) {
 	f.deleteRecords(2, f.name, 2)
 	f.expect(s.next(), "0:[2,2)")
 
-	// A truncation wakes a Fetch that is waiting for more bytes.
+	// Deleting records from the start of the log wakes a Fetch that is waiting for more bytes.
 	f.appendBatch(0, 1)
 	req := waiting(f.request(fetchAt(0, 2)))
 	req.MinBytes = 1000
@@ -239,8 +242,9 @@ func testFetchSessionWakes(f *fetchedTopic) {
 	f.check(response(), "0:OFFSET_OUT_OF_RANGE")
 }
 
-// Idle partitions need no view of the store, with or without a session. The node's background work
-// opens a few views too, so the test allows fewer than one per partition.
+// A Fetch must not open a view of the key-value store for a partition without new records, with or
+// without a fetch session. The node's background work opens a few views too, so the test only
+// requires fewer views than partitions.
 func testFetchIdlePartitions(f *fetchedTopic, partitions int, kv *viewCountingKV) {
 	req := f.request()
 	for p := range int32(partitions) {
@@ -290,7 +294,8 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 			t.Errorf("node %d, epoch %d: hint %+v and addresses %+v, want node %d in epoch %d", c.node, c.epoch, hint, resp.Brokers, leader, epoch)
 		}
 	}
-	f.check(f.fetchFrom(leader, atEpochs(1, epoch, epoch)), "0:[0,1)") // the epoch has no records yet
+	// The new leader epoch has no records yet.
+	f.check(f.fetchFrom(leader, atEpochs(1, epoch, epoch)), "0:[0,1)")
 	f.appendBatch(0, 1)
 	for _, c := range []struct {
 		req  *kmsg.FetchRequest
@@ -307,7 +312,8 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 	}
 }
 
-// A session belongs to its user, and its idle partitions follow changes to the ACLs.
+// Only the user who created a fetch session can use it. ACL changes also take effect on the
+// session's idle partitions.
 func TestFetchSessionAuthorization(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
@@ -348,8 +354,8 @@ func (k *holdingKV) Commit(b *store.Batch, sync bool) error {
 	return k.KV.Commit(b, sync)
 }
 
-// A Fetch returns every acknowledged record, even if older records already satisfy its minimum size
-// while the last record is still being written to the store.
+// A Fetch returns every acknowledged record. If the last record is still being written to the
+// key-value store, the Fetch waits for it, even if older records already satisfy MinBytes.
 func TestFetchAwaitsAcknowledgedRecords(t *testing.T) {
 	t.Parallel()
 	kv := &holdingKV{KV: store.NewMem(), released: make(chan struct{})}
@@ -365,7 +371,9 @@ func TestFetchAwaitsAcknowledgedRecords(t *testing.T) {
 
 	f.appendBatch(0, 1)
 	response := f.startRequest(1, waiting(f.request(fetchAt(0, 0))))
-	f.awaitWaitingReaders(1, 0, 2) // the watch on the partition, and the wait for the store
+	// The Fetch counts as two waiting readers: it watches the partition for changes, and it waits
+	// for the blocked store write.
+	f.awaitWaitingReaders(1, 0, 2)
 	release()
 	f.check(response(), "0:[0,2)++")
 }

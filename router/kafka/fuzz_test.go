@@ -65,7 +65,8 @@ func TestDecodeAcceptsValidProduce(t *testing.T) {
 	}
 }
 
-// The limit on entries without a record batch applies to the whole request, not to each array.
+// A Produce request may have only a limited number of topics and partitions without a record batch.
+// The limit applies to the whole request, not to each array.
 func TestDecodeLimitsEmptyProduceEntries(t *testing.T) {
 	for topics, want := range map[int]error{2: nil, 50: errArrayTooLong} { // order does not matter
 		req := &kmsg.ProduceRequest{Version: 13, Topics: make([]kmsg.ProduceRequestTopic, topics)}

@@ -22,10 +22,12 @@ type offsetRequestByName struct{ kmsg.Request }
 
 func (offsetRequestByName) MaxVersion() int16 { return 9 }
 
-// groupConn sends consumer group requests in exact versions to a one-node cluster.
+// groupConn is a connection to a one-node cluster. It sends consumer group requests in exactly the
+// version that the test sets.
 type groupConn struct{ *rawConn }
 
-// dialGroupConn returns a connection on which the given groups can be used without retries.
+// dialGroupConn connects to node 1 and waits until the coordinators of the given consumer groups
+// are elected, so that requests need no retries.
 func (c *cluster) dialGroupConn(t testing.TB, groups ...string) groupConn {
 	t.Helper()
 	w := groupConn{c.dial(c.Nodes[1].KafkaAddrs()[0])}
@@ -130,7 +132,8 @@ func wantErrorCode(t *testing.T, what string, code int16, want error) {
 	wantErrors(t, what, []error{kerr.ErrorForCode(code)}, want)
 }
 
-// The subtests share a cluster. Each uses the consumer group and the topic that have its name.
+// The subtests share a cluster. Each subtest uses its own name as its consumer group ID and topic
+// name.
 func TestGroupRequestsMatchKafka(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, func(cfg *node.Config) { cfg.MemoryBytes = 1 << 30 })
@@ -180,7 +183,8 @@ func testPartialCommit(t *testing.T, _ *cluster, w groupConn, name string) {
 	wantErrors(t, "commit by a member of the empty group", w.commit(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.UnknownMemberID, kerr.UnknownMemberID)
 }
 
-// A KIP-848 member commits its own partition together with another member's.
+// A KIP-848 member commits offsets for its own partition and for another member's partition in one
+// request. Only the offset of its own partition is stored.
 func testCommitOfForeignPartition(t *testing.T, c *cluster, w groupConn, name string) {
 	c.createTopic(name+"2", 1)
 	own, foreign := offsetsToCommit(name, w.topicID(name), 1), offsetsToCommit(name+"2", w.topicID(name+"2"), 0)
@@ -207,7 +211,8 @@ func testUnknownGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 		t.Errorf("LeaveGroup 3: %+v", left)
 	}
 	wantErrorCode(t, "LeaveGroup 2", groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{Version: 2, Group: name, MemberID: "m"}).ErrorCode, kerr.UnknownMemberID)
-	// A client that has only been given a member ID does not keep the group from being deleted.
+	// A client that has received a member ID but has not joined does not prevent the deletion of
+	// the consumer group.
 	if joined := groupRoundTrip[*kmsg.JoinGroupResponse](w, joinGroupRequest(7, name, "", nil)); joined.ErrorCode != kerr.MemberIDRequired.Code || joined.Protocol != nil {
 		t.Errorf("JoinGroup 7: %+v", joined)
 	}
@@ -271,7 +276,7 @@ func testConsumerGroupDescribe(t *testing.T, _ *cluster, w groupConn, name strin
 	join.SubscribedTopicNames = []string{name, name}
 	epoch := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, join).MemberEpoch
 	groupRoundTrip[kmsg.Response](w, patternJoinRequest(name, "second", name))
-	heartbeat("first", epoch) // revokes one of the two partitions
+	heartbeat("first", epoch) // this heartbeat revokes one of the member's two partitions
 	first := describe().Members[0]
 	if assigned := first.Assignment.TopicPartitions; len(first.SubscribedTopics) != 1 || len(assigned) != 1 || len(assigned[0].Partitions) != 2 {
 		t.Errorf("a member that has not released its revoked partition: %+v", first)
@@ -294,7 +299,8 @@ func testRepeatedNames(t *testing.T, _ *cluster, w groupConn, name string) {
 	}
 }
 
-// A pattern subscription protects only the offsets of the topics that match it.
+// If a member subscribes with a regular expression, OffsetDelete is refused only for the topics
+// that match the expression.
 func testOffsetDeleteWithPattern(t *testing.T, c *cluster, w groupConn, name string) {
 	other := name + "2"
 	c.createTopic(other, 2)
@@ -313,14 +319,16 @@ func testOffsetDeleteWithPattern(t *testing.T, c *cluster, w groupConn, name str
 	}
 }
 
-// Decoding one of these requests reserves half of the host's request buffer. The rebalance can
-// finish only if the requests release most of that while they wait.
+// Six members send large JoinGroup and SyncGroup requests. Decoding one such request reserves half
+// of the client host's request buffer. The rebalance can finish only if each request releases most
+// of its reservation while it waits.
 func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string) {
 	large := make([]byte, 300_000)
 	conns, joins, syncs := make([]groupConn, 6), make([]*kmsg.JoinGroupRequest, 6), make([]*kmsg.SyncGroupRequest, 6)
 	for i := range conns {
 		conns[i] = c.dialGroupConn(t)
-		// The coordinator waits for every client that has been given a member ID.
+		// Get a member ID for each client first, so that the coordinator waits for all clients to
+		// join.
 		joins[i] = joinGroupRequest(4, name, groupRoundTrip[*kmsg.JoinGroupResponse](conns[i], joinGroupRequest(4, name, "", nil)).MemberID, large)
 	}
 	for i, w := range conns {
@@ -363,7 +371,8 @@ func testInvalidConsumerHeartbeat(t *testing.T, _ *cluster, w groupConn, name st
 	}
 }
 
-// A pattern matches only the topics that the subscriber may describe, and follows ACL changes.
+// A regular-expression subscription matches only the topics that the subscriber may describe. The
+// matched topics are updated when the ACLs change.
 func TestPatternSubscriptionObeysACLs(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)

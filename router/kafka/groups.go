@@ -12,7 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
 
-// Kafka's group types. "consumer" is also the protocol type of classic groups that consume topics.
+// These are Kafka's consumer group types. "consumer" is also the protocol type of a classic group
+// that consumes topics.
 const (
 	groupTypeClassic  = "classic"
 	groupTypeConsumer = "consumer"
@@ -27,8 +28,8 @@ func groupTypeOf(g coordinator.Description) string {
 	return groupTypeClassic
 }
 
-// describeGroup authorizes req on the group and returns the coordinator's description of it.
-// mentions counts the groups that req has named so far.
+// describeGroup authorizes req on a consumer group and returns the coordinator's description of
+// that group. mentions counts how often req has named each consumer group so far.
 func (h *groupHandler) describeGroup(ctx context.Context, req kmsg.Request, group string, mentions repeatCounter[string]) (coordinator.Description, error) {
 	if err := mentions.add(group); err != nil {
 		return coordinator.Description{}, err
@@ -40,15 +41,17 @@ func (h *groupHandler) describeGroup(ctx context.Context, req kmsg.Request, grou
 	})
 }
 
-// checkACLsCurrent returns a retriable error if the ACLs cannot be evaluated for the caller now.
-// Call it after filtering a response by ACLs, because the filter then hides everything.
+// checkACLsCurrent returns a retriable error if the node cannot evaluate the caller's ACLs at the
+// moment. In that state, filtering a response by ACLs removes every entry. Call it after such
+// filtering, so that the client retries instead of accepting an empty result.
 func (h *groupHandler) checkACLsCurrent(ctx context.Context) error {
 	return h.authorizer.accessGate.CheckCurrent(ctx, acl.Resource{Kind: acl.Group, Name: acl.AnyName})
 }
 
-// describeGroups describes classic groups. An unknown group has the state Dead, and from version 6
-// on it is also an error (KIP-1043). Unlike Kafka, it presents KIP-848 groups as classic groups, so
-// that lag monitors which send only this request can see them.
+// describeGroups describes classic consumer groups. An unknown consumer group has the state Dead,
+// and from version 6 on it is also an error (KIP-1043). Unlike Kafka, this function presents
+// KIP-848 consumer groups as classic ones, so that lag monitors which send only DescribeGroups can
+// see them.
 func (h *groupHandler) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	resp, mentions := kmsg.NewPtrDescribeGroupsResponse(), repeatCounter[string]{}
 	for _, group := range req.Groups {
@@ -72,9 +75,9 @@ func (h *groupHandler) describeGroups(ctx context.Context, req *kmsg.DescribeGro
 	return resp
 }
 
-// fillGroupDescription copies a group's state and members to a DescribeGroups response. As in
-// Kafka, a rebalancing classic group has no protocol or subscriptions, but keeps its last
-// assignments.
+// fillGroupDescription copies a consumer group's state and members to a DescribeGroups response. As
+// in Kafka, a classic consumer group that is rebalancing has no protocol or subscriptions, but
+// keeps its last assignments.
 func (h *groupHandler) fillGroupDescription(ctx context.Context, got *kmsg.DescribeGroupsResponseGroup, d coordinator.Description) {
 	rebalancing := d.State == coordinator.PreparingRebalance || d.State == coordinator.CompletingRebalance
 	got.State, got.ProtocolType = d.State.String(), d.ProtocolType
@@ -102,14 +105,15 @@ func memberMetadata(m *coordinatorv1.Member) []byte {
 	return m.GetProtocols()[0].GetMetadata()
 }
 
-// listGroups lists only the groups that this node coordinates. Clients query every node.
+// listGroups lists only the consumer groups that this node coordinates. Clients query every node.
 func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	results := make(chan []coordinator.Description, len(h.broker.Table().Meta.Coordinators().GetPartitions()))
 	asked := h.broker.CoordinateAll(func() coordinator.Request {
-		// An error means that the coordinator has moved to another node, which now lists its groups.
-		// Admin clients would fail the whole listing on NOT_COORDINATOR.
+		// Ignore errors, because admin clients would fail the whole listing on NOT_COORDINATOR. An
+		// error means that the coordinator has moved to another node, and that node now lists its
+		// consumer groups.
 		return &coordinator.ListGroupsRequest{Reply: func(all []coordinator.Description, _ error) { results <- all }}
 	})
 	resp, mayListAll := kmsg.NewPtrListGroupsResponse(), h.authorizer.hasClusterPermission(ctx, req)
@@ -135,8 +139,8 @@ func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsReque
 	return resp
 }
 
-// listGroupsFilter returns a function that reports whether a group state or type is among names,
-// ignoring case and surrounding spaces. An empty list matches everything.
+// listGroupsFilter returns a function that reports whether a consumer group's state or type is
+// among names, ignoring case and surrounding spaces. An empty list matches everything.
 func listGroupsFilter(names []string) func(string) bool {
 	wanted := map[string]bool{}
 	for _, name := range names {
@@ -145,7 +149,8 @@ func listGroupsFilter(names []string) func(string) bool {
 	return func(name string) bool { return len(wanted) == 0 || wanted[strings.ToLower(name)] }
 }
 
-// deleteGroups deletes empty groups. A group that is named more than once gets one result.
+// deleteGroups deletes consumer groups that have no members. A consumer group that the request
+// names more than once gets one result.
 func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) kmsg.Response {
 	resp, seen := kmsg.NewPtrDeleteGroupsResponse(), map[string]bool{}
 	for _, group := range req.Groups {
@@ -168,8 +173,8 @@ func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsR
 	return resp
 }
 
-// offsetDelete deletes a group's committed offsets, except for topics that a member subscribes to.
-// If the request fails as a whole, the response lists no topics.
+// offsetDelete deletes a consumer group's committed offsets, except for topics that a member
+// subscribes to. If the request fails as a whole, the response lists no topics.
 func (h *groupHandler) offsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetDeleteResponse()
 	topics, err := h.deleteOffsets(ctx, req)
@@ -241,7 +246,8 @@ func subscriptionMatcher(d coordinator.Description) func(name string, id uint64)
 		for _, t := range m.GetTopics() {
 			names[t] = true
 		}
-		// Every topic that matches a member's pattern is in some member's target assignment.
+		// The target assignments cover regular-expression subscriptions, because every matching
+		// topic is assigned to some member.
 		for _, t := range m.GetTarget() {
 			ids[t.GetTopicId()] = true
 		}

@@ -20,7 +20,8 @@ func (c *cluster) produceN(topic string, records int) {
 	must(c.t, cl.Flush(c.ctx))
 }
 
-// consumedValueCounter counts how often the members of a group have read each record value.
+// consumedValueCounter counts how often the members of a consumer group have read each record
+// value.
 type consumedValueCounter struct {
 	mu                 sync.Mutex
 	readCountByValue   map[string]int
@@ -40,8 +41,8 @@ func (r *consumedValueCounter) add(rec *kgo.Record) {
 	}
 }
 
-// startGroupConsumer starts a group member that reads until ctx is canceled. It commits what it has
-// read before another member takes over its partitions.
+// startGroupConsumer starts a consumer group member that reads until ctx is canceled. It commits
+// what it has read before another member takes over its partitions.
 func (c *cluster) startGroupConsumer(ctx context.Context, r *consumedValueCounter, opts ...kgo.Opt) *kgo.Client {
 	cl := c.kafkaClient(append([]kgo.Opt{kgo.ConsumerGroup("readers"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.GreedyAutoCommit()}, opts...)...)
 	go func() {

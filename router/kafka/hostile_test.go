@@ -21,8 +21,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// malformedInputDocPath is the page that lists the expected response to each kind of malformed
-// input. This file tests its table for the Kafka protocol.
+// malformedInputDocPath is the document that lists the expected response to each kind of malformed
+// input. The tests in this file check the document's table for the Kafka protocol.
 const malformedInputDocPath = "../../node/testdata/hostile.md"
 
 // disconnectReasonRecorder is a slog.Handler that collects the reasons why a node closed
@@ -122,7 +122,7 @@ var batchCorruptions = map[string]func(b []byte) []byte{
 	},
 }
 
-// invalidGroupIDs holds group IDs that the node must reject.
+// invalidGroupIDs holds consumer group IDs that the node must reject.
 var invalidGroupIDs = map[string]string{"a group without a name": "", "a group with a name of 10 KiB": strings.Repeat("g", 10<<10)}
 
 // Each malformed input must have the result that malformedInputDocPath documents, and must not

@@ -59,7 +59,7 @@ func (c *cluster) checkProduceAndConsume(t *testing.T, topic string, codec kgo.C
 	}
 }
 
-// readTopic reads a whole topic with the Go client.
+// readTopic reads a whole topic with multiraftd's own Go client.
 func (c *cluster) readTopic(topic string, partitions int) (values []string) {
 	c.t.Helper()
 	for p := range partitions {

@@ -15,8 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// wantLagCauses maps each consumer group to the expected diagnosis. The group's name selects the
-// fault that its consumer simulates.
+// wantLagCauses maps each consumer group to the expected cause of its lag. The consumer group's
+// name selects the fault that its consumer simulates.
 var wantLagCauses = map[string]multiraftv1.LagCause{
 	"nobody": multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER, "idle": multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING,
 	"careless": multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING, "slow": multiraftv1.LagCause_LAG_CAUSE_SLOW,
@@ -60,7 +60,7 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 	c.checkLagMetrics(stored)
 }
 
-// pollAndCommit makes a group read the available records and commit their offsets.
+// pollAndCommit makes a consumer group read the available records and commit their offsets.
 func (c *cluster) pollAndCommit(group string) {
 	c.t.Helper()
 	cl := c.newManualCommitMember(group)
@@ -75,7 +75,8 @@ func (c *cluster) newManualCommitMember(group string) *kgo.Client {
 		kgo.FetchMaxWait(250*time.Millisecond))
 }
 
-// consumeWithFault runs a consumer that simulates the named fault, until ctx is canceled.
+// consumeWithFault runs a consumer that simulates a fault, until ctx is canceled. The faults are
+// the keys of wantLagCauses, such as "idle" (never fetches) or "careless" (never commits).
 func consumeWithFault(ctx context.Context, cl *kgo.Client, fault string) {
 	if fault == "idle" {
 		cl.PauseFetchTopics("t")
@@ -101,7 +102,7 @@ func (c *cluster) hasLagCause(group string, appendTimeRange [2]time.Time) bool {
 	before := time.Now()
 	d, err := c.goClient.DescribeConsumerGroup(c.ctx, group)
 	if err != nil || len(d.GetPositions()) == 0 {
-		return false // the group has not started yet
+		return false // the consumer group has not started yet
 	}
 	p := d.GetPositions()[0]
 	lag := time.Duration(p.GetLagMs()) * time.Millisecond

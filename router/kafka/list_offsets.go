@@ -17,8 +17,8 @@ const (
 	timestampEarliest = -2
 	timestampLargest  = -3 // selects the record with the largest timestamp
 
-	// The remaining values refer to tiered storage. They get the results of a Kafka topic that does
-	// not use it.
+	// The following special timestamps refer to tiered storage. multiraftd responds to them as
+	// Kafka does for a topic without tiered storage.
 	timestampEarliestLocal         = -4
 	timestampLatestTiered          = -5
 	timestampEarliestPendingUpload = -6
@@ -38,9 +38,9 @@ var (
 	errUnsupportedTimestamp = &codedError{kerr.UnsupportedVersion.Code, "this request version does not define the negative timestamp"}
 )
 
-// partitionLookupQueue queues the lookup results for the partitions of a request, in request order.
-// All partitions are looked up first, so that the node can confirm its leadership of them
-// concurrently.
+// partitionLookupQueue holds the lookup result (a partition handle or an error) for each partition
+// of a request, in request order. All partitions are looked up before any is read, so that the node
+// can confirm concurrently that it still leads them.
 type partitionLookupQueue struct {
 	partitions []*broker.Led
 	errs       []error

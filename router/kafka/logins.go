@@ -24,12 +24,14 @@ var (
 
 // activeLogin holds the data needed to check that a connection's login is still valid.
 type activeLogin struct {
-	// The user's record when it logged in with a password; nil for a token login.
+	// userAtLogin is the user's metadata at the time of a password login. It is nil for a token
+	// login.
 	userAtLogin *metav1.User
-	tokenExpiry time.Time // expiry time of the token
+	tokenExpiry time.Time // expiry time of the OAuth token, if the login used one
 	anonymous   bool      // the client sends requests without having logged in
-	// keepOpenUntil postpones the check, so that a client which changes its own password gets the
-	// response. Its other requests are denied meanwhile.
+	// keepOpenUntil is the time until which the connection stays open even if its login is invalid.
+	// A client that changes its own password can thus still receive the response. The client's
+	// other requests are denied meanwhile.
 	keepOpenUntil time.Time
 }
 
@@ -66,7 +68,8 @@ func (l *loginRegistry) remove(c *authSession) {
 	delete(l.bySession, c)
 }
 
-// keepOpen keeps a password change from closing c for the given time.
+// keepOpen exempts the connection of c from login revalidation for the duration d, so that a
+// password change does not close it during that time.
 func (l *loginRegistry) keepOpen(c *authSession, d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

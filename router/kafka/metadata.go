@@ -25,7 +25,7 @@ type metadataHandler struct {
 	broker           *broker.Direct
 	authorizer       *authorizer
 	metadataLookup   *metadataLookup
-	topicHandler     *topicHandler // creates topics on first use
+	topicHandler     *topicHandler // auto-creates missing topics
 	autoCreateTopics bool
 	dataDir          string
 }
@@ -63,7 +63,8 @@ func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.Metad
 		return nil // the connection has closed
 	}
 	h.awaitLeaders(ctx, topics)
-	brokers := h.listBrokers() // after the waits above, during which nodes can fail or return
+	// List brokers after the waits, during which nodes can fail or return.
+	brokers := h.listBrokers()
 	resp.ClusterID, resp.Brokers, resp.ControllerID = kmsg.StringPtr(h.broker.Cluster()), brokers.available, brokers.controllerID
 	for _, t := range topics {
 		resp.Topics = append(resp.Topics, h.describeTopic(ctx, req, t, brokers))
@@ -86,7 +87,8 @@ func (h *metadataHandler) awaitLeaders(ctx context.Context, topics []*metav1.Top
 	}
 }
 
-// awaitLeader describes a partition once it has a leader, or at the deadline if it still has none.
+// awaitLeader waits until a partition has a leader or the deadline has passed, and returns the
+// partition's state.
 func awaitLeader(ctx context.Context, b *broker.Direct, p *metav1.Partition, deadline time.Time) broker.Partition {
 	for {
 		partition := b.Partition(p)
@@ -143,8 +145,9 @@ func (h *metadataHandler) describeMissingTopic(ctx context.Context, want kmsg.Me
 	got := kmsg.NewMetadataResponseTopic()
 	got.Topic, got.TopicID = want.Topic, want.TopicID
 	got.ErrorCode, _ = codeAndMessage(err)
-	// This node's metadata may be stale. librdkafka would treat the usual code for that,
-	// NOT_LEADER_OR_FOLLOWER, as a permanent error of the topic.
+	// NoLeader means that this node's metadata may be stale. It usually maps to
+	// NOT_LEADER_OR_FOLLOWER, but librdkafka would treat that code as a permanent error of the
+	// topic.
 	if reason.FromError(err) == reason.NoLeader {
 		got.ErrorCode = kerr.LeaderNotAvailable.Code
 	}
@@ -152,7 +155,8 @@ func (h *metadataHandler) describeMissingTopic(ctx context.Context, want kmsg.Me
 		return got
 	}
 	name := *want.Topic
-	if metadata.ValidateTopic(name, 1, 1) != nil { // only the name can be invalid
+	if metadata.ValidateTopic(name, 1, 1) != nil {
+		// The partition and replica counts (1 and 1) are valid, so the name must be invalid.
 		got.ErrorCode = kerr.InvalidTopicException.Code
 	}
 	got.IsInternal = slices.Contains(kafkaInternalTopics, name)
@@ -189,9 +193,9 @@ func omitUnavailableReplicas(p *kmsg.MetadataResponseTopicPartition, brokers bro
 }
 
 // describePartition builds the Metadata entry of one partition. It lists the preferred leader as
-// the first replica, as tools expect. Replicas that a reassignment is adding are listed too, as in
-// Kafka. They are not in the ISR unless they are the leader. A leader is named only if it is
-// among the available brokers.
+// the first replica, as tools expect. As in Kafka, it also lists the replicas that a reassignment
+// is adding, but such a replica is in the ISR only if it is the leader. It names the leader only if
+// the leader is an available broker.
 func (h *metadataHandler) describePartition(number int32, v broker.Partition, brokers brokerList) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.NewMetadataResponseTopicPartition()
 	p.Partition, p.Leader, p.LeaderEpoch = number, -1, leaderEpoch(v.Term)
@@ -215,8 +219,8 @@ func (h *metadataHandler) describePartition(number int32, v broker.Partition, br
 // coordinatorElectionTimeout is how long FindCoordinator waits for a coordinator to be elected.
 const coordinatorElectionTimeout = 2 * time.Second
 
-// findCoordinator returns the coordinator node of each requested consumer group. Requests below
-// version 4 name a single group.
+// findCoordinator returns the coordinator node of each requested consumer group or transactional
+// ID. Requests below version 4 name only one.
 func (h *metadataHandler) findCoordinator(ctx context.Context, req *kmsg.FindCoordinatorRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorElectionTimeout)
 	defer cancel()
@@ -239,7 +243,8 @@ func (h *metadataHandler) lookUpCoordinator(ctx context.Context, req *kmsg.FindC
 	if req.CoordinatorType == coordinatorTypeTransaction && h.broker.Transactions().Enabled() {
 		authorize = h.authorizer.authorizeTransactionalID
 	} else if req.CoordinatorType != coordinatorTypeGroup {
-		// Clients would retry COORDINATOR_NOT_AVAILABLE until they time out, and hide the message.
+		// Return INVALID_REQUEST rather than COORDINATOR_NOT_AVAILABLE. Clients would retry the
+		// latter until they time out, and never show the message.
 		one.ErrorCode, one.ErrorMessage = kerr.InvalidRequest.Code, kmsg.StringPtr(unsupportedCoordinatorMessage(req.CoordinatorType))
 		return one
 	}
@@ -260,7 +265,7 @@ func (h *metadataHandler) lookUpCoordinator(ctx context.Context, req *kmsg.FindC
 	return one
 }
 
-// The FindCoordinator key types other than consumer groups.
+// These are the FindCoordinator key types for transactions and for Kafka's share groups (KIP-932).
 const (
 	coordinatorTypeTransaction = 1
 	coordinatorTypeShare       = 2

@@ -46,7 +46,8 @@ func TestMetadataHasLeaderDuringTransfer(t *testing.T) {
 		select {
 		case err := <-ended:
 			must(t, err)
-			// Allow a few leaderless responses, because Metadata waits only briefly.
+			// Tolerate a few responses without a leader, because the node waits only briefly for a
+			// new leader before it responds to Metadata.
 			if leaderless > handovers {
 				t.Errorf("of %d answers during %d handovers, %d name no leader", asked, handovers, leaderless)
 			}
@@ -60,7 +61,8 @@ func TestMetadataHasLeaderDuringTransfer(t *testing.T) {
 	}
 }
 
-// stuckClientWarnings is a log destination that counts the warnings about stuck clients.
+// stuckClientWarnings is a log destination that counts the warnings about clients that fetch
+// metadata but never reach an advertised address.
 type stuckClientWarnings struct{ atomic.Int32 }
 
 func (w *stuckClientWarnings) Write(line []byte) (int, error) {

@@ -34,8 +34,8 @@ type transactionalTopic struct {
 	producer *kgo.Client
 }
 
-// TestNativeReadsOfTransactions reads the transactions of a Kafka client through gRPC, HTTP, the
-// console and backups.
+// TestNativeReadsOfTransactions writes transactions with a Kafka client, and reads them through
+// gRPC, HTTP, the web console and backups.
 func TestNativeReadsOfTransactions(t *testing.T) {
 	t.Parallel()
 	shared := startCluster(t, 3)
@@ -49,7 +49,7 @@ func TestNativeReadsOfTransactions(t *testing.T) {
 			c := &cluster{Cluster: shared.Cluster, t: t, ctx: testkit.Context(t), goClient: shared.goClient}
 			c.createTopic(name, 1)
 			p := &transactionalTopic{c, name, c.kafkaClient(kgo.TransactionalID(name), kgo.DefaultProduceTopic(name), kgo.ProducerLinger(0))}
-			// Every test starts with the markers at the offsets 2 and 4.
+			// Every subtest starts with transaction markers at offsets 2 (commit) and 4 (abort).
 			p.appendPlain("plain")
 			p.transact(kgo.TryCommit, committedValue)
 			p.transact(kgo.TryAbort, "aborted")
@@ -76,7 +76,8 @@ func (p *transactionalTopic) begin(values ...string) {
 	}
 }
 
-// end ends the open transaction, and waits until the partition has its marker.
+// end commits or aborts the open transaction, and waits until the transaction marker is in the
+// partition.
 func (p *transactionalTopic) end(result kgo.TransactionEndTry) {
 	must(p.t, p.producer.EndTransaction(p.ctx, result))
 	testkit.Eventually(p.t, "the transaction has ended in the partition", func() bool {
@@ -128,11 +129,11 @@ func testCommittedReader(p *transactionalTopic) {
 	defer r.Close()
 	batch, err := r.NextBatch(p.ctx)
 	must(p.t, err)
-	_, err = recordbatch.Check(batch) // rejects the transactional flag
+	_, err = recordbatch.Check(batch) // fails if the batch still has the transactional flag
 	must(p.t, err)
 }
 
-// readStream is a Read call on one node.
+// readStream is the response stream of a gRPC Read call.
 type readStream = grpc.ServerStreamingClient[multiraftv1.ReadResponse]
 
 func (p *transactionalTopic) openStream(addr string, req *multiraftv1.ReadRequest) (readStream, *multiraftv1.ReadResponse) {
@@ -147,8 +148,8 @@ func (p *transactionalTopic) openStream(addr string, req *multiraftv1.ReadReques
 	return stream, first
 }
 
-// receiveBatches returns the base offsets of a stream's batches, until the stream reaches the offset
-// end or fails.
+// receiveBatches reads from a stream until it reaches the given end offset or fails, and returns
+// the base offset of each batch.
 func (p *transactionalTopic) receiveBatches(stream readStream, end int64) (offsets []int64, err error) {
 	for {
 		resp, err := stream.Recv()
@@ -245,8 +246,8 @@ func (p *transactionalTopic) commitOffset(offset int64) {
 	must(p.t, p.goClient.CommitOffsets(p.ctx, p.name, &multiraftv1.OffsetToCommit{TopicId: p.describe().GetTopicId(), Offset: offset}))
 }
 
-// consume starts a consumer. The returned function waits until it has ended, and returns the offsets
-// of its records.
+// consume starts a consumer that reads until it receives lastValue or io.EOF. The returned function
+// waits for the consumer to finish, and returns the offsets of the records that it read.
 func (p *transactionalTopic) consume(cfg client.ConsumerConfig, lastValue string) (wait func() []int64) {
 	consumer, err := p.goClient.NewConsumer(p.ctx, p.name, []string{p.name}, cfg)
 	must(p.t, err)
@@ -307,7 +308,8 @@ func testLagOfTransactions(p *transactionalTopic) {
 	wantLag := func(committed, lag, end int64) {
 		p.t.Helper()
 		p.commitOffset(committed)
-		// The leader's store can briefly lag behind its status.
+		// Retry, because the leader can report new offsets shortly before its key-value store has
+		// them.
 		testkit.Eventually(p.t, fmt.Sprintf("the lag from offset %d is %d, up to offset %d", committed, lag, end), func() bool {
 			at := p.position()
 			return at.GetLag() == lag && at.GetEnd() == end && (lag > 0 || at.LagMs != nil && at.GetLagMs() == 0)
@@ -342,7 +344,8 @@ func (p *transactionalTopic) backUp(runs map[string]backup.Options) {
 	}
 }
 
-// restore restores a backup twice, as a test restore does, and returns the name of the new topic.
+// restore restores a backup to a new topic and returns the topic's name. Like a test restore (mrctl
+// backup rehearse), it then repeats the restore and checks that no record was missing.
 func (p *transactionalTopic) restore(name string, o backup.Options) string {
 	p.t.Helper()
 	as := p.name + "-" + name
@@ -362,7 +365,7 @@ func testBackupOfTransactions(p *transactionalTopic) {
 	p.commitOffset(5)
 	p.backUp(runs)
 	p.transact(kgo.TryAbort, "aborted")
-	p.backUp(runs) // adds only a gap
+	p.backUp(runs) // this run backs up only the offsets of the aborted transaction, no records
 	p.transact(kgo.TryCommit, "second")
 	p.commitOffset(9)
 	p.backUp(runs)
@@ -399,8 +402,8 @@ func testBackupAwaitsTransaction(p *transactionalTopic) {
 	p.wantRead(p.restore("copy", o), client.ReadConfig{From: client.Offset(2)}, 6, "5:open")
 }
 
-// testBackupAfterMarkerExpired deletes the markers after the last record that a backup holds. No
-// record is lost, so the backup must continue.
+// testBackupAfterMarkerExpired deletes the transaction markers that follow the last backed-up
+// record. No application record is lost, so the next backup run must succeed.
 func testBackupAfterMarkerExpired(p *transactionalTopic) {
 	runs := p.backupOptions()
 	p.backUp(runs)

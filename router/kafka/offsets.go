@@ -16,16 +16,18 @@ import (
 
 // These request versions change the format of OffsetCommit and OffsetFetch.
 const (
-	offsetFetchGroupErrorVersion = 2  // OffsetFetch has an error code for the whole group
-	offsetFetchBatchVersion      = 8  // OffsetFetch can name several groups
-	offsetTopicIDVersion         = 10 // both requests identify topics by ID instead of by name
+	offsetFetchGroupErrorVersion = 2 // OffsetFetch has an error code per consumer group
+	offsetFetchBatchVersion      = 8 // OffsetFetch can name several consumer groups
+	// OffsetCommit and OffsetFetch identify topics by ID, not by name.
+	offsetTopicIDVersion = 10
 )
 
 // findOffsetTopic returns the topic that an OffsetCommit or OffsetFetch request names, and checks
-// the caller's permission on it. The topic is nil without an error if its name is unknown.
+// the caller's permission on it. If no topic has the given name, the result is nil and that is not
+// an error.
 //
-// An ID finds the same topics as a name does: a live topic, or a deleted one that can be undeleted
-// and whose name has not been reused.
+// A lookup by ID or by name also finds a deleted topic, as long as it can be undeleted and its name
+// has not been reused.
 func (h *groupHandler) findOffsetTopic(ctx context.Context, req kmsg.Request, meta *metadata.State, name string, uuid [16]byte) (*metav1.Topic, error) {
 	if req.GetVersion() < offsetTopicIDVersion {
 		return findLiveOrDeletedTopic(meta, name), h.authorizer.authorizeTopic(ctx, req, name)
@@ -42,7 +44,7 @@ func (h *groupHandler) findOffsetTopic(ctx context.Context, req kmsg.Request, me
 	return topic, h.authorizer.authorizeTopic(ctx, req, topic.GetName())
 }
 
-// offsetCommit stores a group's offsets. Partitions fail individually if they are unknown,
+// offsetCommit stores a consumer group's offsets. Partitions fail individually if they are unknown,
 // unauthorized or assigned to another member, or if their metadata is too large.
 func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	commit := &coordinator.OffsetCommitRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID)}
@@ -82,8 +84,9 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 	return resp
 }
 
-// commitOffsets sends a commit to the coordinator. It returns the errors of the offsets that were
-// rejected individually, by their index in commit.Offsets, and the result for the other offsets.
+// commitOffsets sends an offset commit to the coordinator. The map holds the error of each offset
+// that was rejected individually, by its index in commit.Offsets. The returned error applies to all
+// other offsets.
 func (h *groupHandler) commitOffsets(ctx context.Context, commit *coordinator.OffsetCommitRequest) (map[int]error, error) {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
@@ -95,8 +98,8 @@ func (h *groupHandler) commitOffsets(ctx context.Context, commit *coordinator.Of
 	})
 }
 
-// offsetFetch returns committed offsets. A request below version 8 names a single group, and is
-// converted to and from the multi-group format.
+// offsetFetch returns committed offsets. A request below version 8 names a single consumer group.
+// It is converted to the format for several consumer groups, and its response is converted back.
 func (h *groupHandler) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	if req.Version >= offsetFetchBatchVersion {
@@ -130,8 +133,8 @@ func (h *groupHandler) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchReq
 	return resp
 }
 
-// fetchOffsets returns one group's committed offsets for the requested partitions, or all its
-// offsets if the topic list is null.
+// fetchOffsets returns one consumer group's committed offsets for the requested partitions, or all
+// its offsets if the topic list is null.
 func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
@@ -149,12 +152,14 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetc
 	return resp
 }
 
-// offsetFetchGroupError returns the response for a group whose offsets could not be fetched.
+// offsetFetchGroupError returns the response for a consumer group whose offsets could not be
+// fetched.
 func offsetFetchGroupError(parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup, err error) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group, resp.ErrorCode = req.Group, groupErrorCode(err)
 	if resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {
-		// Older Java consumers throw an exception for COORDINATOR_NOT_AVAILABLE in this response.
+		// Older Java consumers throw an exception for COORDINATOR_NOT_AVAILABLE in an OffsetFetch
+		// response.
 		resp.ErrorCode = kerr.NotCoordinator.Code
 	}
 	if parent.Version < offsetFetchGroupErrorVersion {
@@ -186,7 +191,9 @@ func newOffsetFetchTopic(req kmsg.OffsetFetchRequestGroupTopic, code int16) kmsg
 func (h *groupHandler) fetchRequestedOffsets(ctx context.Context, parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetFetchResponseGroupTopic, error) {
 	meta, mentions := h.broker.Table().Meta, repeatCounter[coordinator.Partition]{}
 	var topics, failed []kmsg.OffsetFetchResponseGroupTopic
-	keys := []coordinator.Partition{} // one for each partition in topics; not nil, which would mean all
+	// keys has one element for each partition in topics. It must not be nil, because nil selects
+	// all partitions.
+	keys := []coordinator.Partition{}
 	for _, t := range req.Topics {
 		found, err := h.findOffsetTopic(ctx, parent, meta, t.Topic, t.TopicID)
 		if isTemporaryDenial(err) {
@@ -222,8 +229,8 @@ func (h *groupHandler) fetchRequestedOffsets(ctx context.Context, parent *kmsg.O
 	return append(topics, failed...), nil
 }
 
-// fetchAllOffsets returns all offsets of a group. It omits deleted topics and topics that the
-// caller may not describe.
+// fetchAllOffsets returns all offsets of a consumer group. It omits deleted topics and topics that
+// the caller may not describe.
 func (h *groupHandler) fetchAllOffsets(ctx context.Context, req kmsg.OffsetFetchRequestGroup, requireStable bool) (topics []kmsg.OffsetFetchResponseGroupTopic, err error) {
 	meta := h.broker.Table().Meta
 	offsets, err := h.readCommittedOffsets(ctx, meta, req, nil, requireStable)
@@ -247,12 +254,12 @@ func (h *groupHandler) fetchAllOffsets(ctx context.Context, req kmsg.OffsetFetch
 	return topics, h.checkACLsCurrent(ctx)
 }
 
-// readCommittedOffsets returns a group's offsets for the partitions, or all its offsets if
-// partitions is nil.
+// readCommittedOffsets returns a consumer group's offsets for the given partitions, or all its
+// offsets if partitions is nil.
 //
-// It returns errMetadataBehindOffsets if a partition has no offset while the group has an offset
-// for a topic that is newer than meta. The response could otherwise report "no offset" for that
-// topic, and the consumer would reset its position.
+// It returns errMetadataBehindOffsets if a requested partition has no offset and the consumer group
+// has an offset for a topic that meta does not contain yet. That unknown topic may be the requested
+// one. Reporting "no offset" for it would make the consumer reset its position.
 func (h *groupHandler) readCommittedOffsets(ctx context.Context, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, partitions []coordinator.Partition, requireStable bool) ([]fetchedOffset, error) {
 	read := func(partitions []coordinator.Partition) ([]fetchedOffset, error) {
 		return callCoordinator(ctx, h, req.Group, func(reply func([]fetchedOffset, error)) coordinator.Request {
@@ -281,7 +288,8 @@ type fetchedOffset struct {
 	isUnstable bool
 }
 
-// newOffsetFetchRequest returns a request whose reply is sorted by topic.
+// newOffsetFetchRequest builds the coordinator request that reads a consumer group's committed
+// offsets. It passes the offsets to reply, sorted by topic ID.
 func newOffsetFetchRequest(req kmsg.OffsetFetchRequestGroup, partitions []coordinator.Partition, requireStable bool, reply func([]fetchedOffset, error)) coordinator.Request {
 	var all []fetchedOffset
 	return &coordinator.OffsetFetchRequest{
@@ -303,8 +311,8 @@ func hasTopicNewerThanMetadata(meta *metadata.State, offsets []fetchedOffset) bo
 	return slices.ContainsFunc(offsets, func(o fetchedOffset) bool { return o.GetTopicId() >= meta.Allocators().Topic })
 }
 
-// newOffsetFetchPartition builds the response entry of one partition. The offset is -1 if o is zero
-// or unstable.
+// newOffsetFetchPartition builds the response entry of one partition. The offset is -1 if o is the
+// zero value (nothing is committed), or if an open transaction may still change it.
 func newOffsetFetchPartition(partition int32, o fetchedOffset) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = partition, -1, -1, kmsg.StringPtr(o.GetMetadata())
