@@ -20,15 +20,15 @@ const storeOpsPerEntry = 4
 type applier struct {
 	*sharedState
 	proposer          *proposer
-	disk              *diskTracker
+	disk              *diskWriteTracker
 	readWaiters       *readWaiters
 	linearizableReads *readIndexQueue
 	outgoingSnapshots *outgoingSnapshots
 	membershipChanger *membershipChanger
 	traces            *traces
 
-	appliedSizes appliedEntrySizes
-	catchUp      catchUpWindow
+	appliedEntrySizes appliedEntrySizes
+	catchUpWindow     catchUpWindow
 }
 
 // openStateMachine loads the applied state from the log and opens the state machine.
@@ -63,10 +63,10 @@ func (a *applier) apply(m *raftpb.Message) {
 		a.applyEntry(e, w.Batch, began)
 	}
 	a.cfg.Counters.observeSince(&a.cfg.Counters.Apply, began)
-	a.appliedSizes.recordAppliedEntries(a.cfg.Keep, m.GetEntries())
+	a.appliedEntrySizes.recordAppliedEntries(a.cfg.Keep, m.GetEntries())
 	a.truncateLog()
 	a.putAppliedState(w.Batch)
-	b := a.bounds()
+	b := a.appliedOffsetBounds()
 	w.CompletionMessage = &WriteCompleted{ActorIncarnation: a.cfg.Incarnation, Responses: m.GetResponses(), IsStateMachineWrite: true, ReadableEndOffset: b.HighWatermark, logStart: b.LogStart, lastStable: b.LastStable, appliedIndex: a.appliedState.AppliedIndex}
 	a.disk.pendingWrites++
 	a.submitWrite(w)
@@ -83,7 +83,7 @@ func (a *applier) putAppliedState(b *store.Batch) {
 	if records, ok := a.stateMachine.(CompactedStateMachine); ok {
 		entries = records.TakeHeldEntries()
 	}
-	a.log.PutAppliedStateHolding(b, a.appliedState, entries)
+	a.log.PutAppliedStateKeepingEntries(b, a.appliedState, entries)
 }
 
 func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos int64) {
@@ -94,7 +94,7 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 	a.appliedState.AppliedEntriesHash = raftcore.ExtendEntriesHash(a.appliedState.AppliedEntriesHash, at, int32(e.GetType()), e.GetData())
 	a.appliedState.AppliedIndex, a.appliedState.AppliedTerm = at.Index, at.Term
 	a.cfg.Counters.Applied.Add(1)
-	a.catchUp.appliedBytes += int64(len(e.GetData()))
+	a.catchUpWindow.appliedBytes += int64(len(e.GetData()))
 	if a.traces.tracedEntries != nil {
 		defer endSpans(a.traces.startApplySpans(at))
 	}
@@ -146,7 +146,7 @@ func (a *applier) applyConfChange(e *raftpb.Entry) {
 	}
 	a.appliedState.ConfState, a.appliedState.Members, a.membersChanged = cs, members, true
 	a.traces.endConfChangeSpan(cs)
-	a.appliedState.LastAppliedAssignmentID = a.raftCore.AppliedTargetMembershipID()
+	a.appliedState.LastAppliedAssignmentID = a.raftCore.MembershipTargetID()
 	clear(a.nonMemberPeers)
 }
 
@@ -158,12 +158,12 @@ func (a *applier) reloadFromSnapshot() {
 	}
 	a.reloadingSnapshot = false
 	a.raftCore.SetMembers(a.appliedState.Members)
-	a.raftCore.SetAppliedTargetMembershipID(a.appliedState.LastAppliedAssignmentID)
+	a.raftCore.SetMembershipTargetID(a.appliedState.LastAppliedAssignmentID)
 	a.membersChanged = true
 	clear(a.nonMemberPeers)
-	b := a.bounds()
+	b := a.appliedOffsetBounds()
 	a.cfg.Board.watches.resetBounds(b, a.cfg.Incarnation)
-	a.readWaiters.setReadable(b)
+	a.readWaiters.setReadableBounds(b)
 	a.cfg.Logger.Debug("reloaded the state machine from the installed snapshot", appendTraceID(a.traces.snapshotInstallSpan, "group", a.cfg.Group, "applied", a.appliedState.AppliedIndex, "end", b.HighWatermark)...)
 	a.traces.snapshotInstallSpan.End()
 	a.traces.snapshotInstallSpan = nil

@@ -19,7 +19,7 @@ type Backlog struct {
 	// are valid only while pendingWrites is above 0.
 	oldestQueuedTick, lastProgressTick atomic.Int64
 	bytesPerSecond                     atomic.Int64
-	lateReplicas                       atomic.Int64
+	lateReplicaCount                   atomic.Int64
 
 	lastBackgroundWorkCount uint64 // result of the Progress function at the latest tick
 
@@ -76,12 +76,12 @@ func (b *Backlog) Stalled() int {
 // Overloaded reports whether the node is short of CPU time: when the latest tick arrived, many replicas
 // had not yet processed the previous one.
 func (b *Backlog) Overloaded() bool {
-	return b != nil && b.lateReplicas.Load() >= overloadLateReplicasMin
+	return b != nil && b.lateReplicaCount.Load() >= overloadLateReplicasMin
 }
 
 func (b *Backlog) recordLateReplicas(count int) {
 	if b != nil {
-		b.lateReplicas.Store(int64(count))
+		b.lateReplicaCount.Store(int64(count))
 	}
 }
 

@@ -172,7 +172,7 @@ func TestLogWriterCommitsVotesFirst(t *testing.T) {
 	one, two := actor.NewPID("here", "one"), actor.NewPID("here", "two")
 	large := func(key string, of *actor.PID) *WriteRequest {
 		w := newTestWrite(key, true, of, nil)
-		w.Batch.Set([]byte(key), make([]byte, commitBytesMax))
+		w.Batch.Set([]byte(key), make([]byte, commitBytesMaxDefault))
 		return w
 	}
 	vote := func(key string, of *actor.PID) *WriteRequest {

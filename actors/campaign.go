@@ -18,8 +18,8 @@ const earlyCampaignAttemptsMax = 10
 // leader is lost. Like Raft's randomized election timeouts, the delay avoids split votes.
 const campaignStaggerTicks = 3
 
-// overloadSlowdown is the factor by which Raft's clock slows down on an overloaded node.
-const overloadSlowdown = 3
+// overloadTickDivisor is the factor by which Raft's clock slows down on an overloaded node.
+const overloadTickDivisor = 3
 
 // campaigner starts early campaigns, which are elections that do not wait for the election timeout.
 type campaigner struct {
@@ -34,7 +34,7 @@ type campaigner struct {
 // advanceTicks ticks Raft, which may start an election, and then starts a scheduled campaign if one
 // is due.
 func (c *campaigner) advanceTicks(ticks int) {
-	ticks = c.ticksToCount(ticks)
+	ticks = c.ticksToPassToRaft(ticks)
 	if ticks > 0 && !c.isEarlyCampaignPending() && !c.isDiskBacklogged() {
 		c.raftCore.Tick()
 	}
@@ -43,22 +43,22 @@ func (c *campaigner) advanceTicks(ticks int) {
 	}
 }
 
-// ticksToCount returns how many of the ticks in one loop iteration are passed to Raft, which uses
-// them for heartbeats and election timeouts.
+// ticksToPassToRaft returns how many of the ticks in one loop iteration are passed to Raft, which
+// uses them for heartbeats and election timeouts.
 //
 // At most one tick is passed. Several ticks mean that the replica had to wait for a CPU. Its peers'
 // messages are then probably late too, so timeouts must grow with the delay.
 //
-// On an overloaded node, only one in overloadSlowdown ticks is passed, because a round trip
+// On an overloaded node, only one in overloadTickDivisor ticks is passed, because a round trip
 // includes several such waits. Heartbeats and repeated campaigns would otherwise use the CPU time
 // that the elections in progress need. The leader of the metadata Raft group is exempt, and keeps
 // its heartbeat interval.
-func (c *campaigner) ticksToCount(ticks int) int {
+func (c *campaigner) ticksToPassToRaft(ticks int) int {
 	isMetadataLeader := c.cfg.Group == raftcore.MetadataGroup && c.leaderTerm != 0
 	if ticks == 0 || !c.cfg.Backlog.Overloaded() || isMetadataLeader {
 		return min(ticks, 1)
 	}
-	if c.ticksIgnoredInOverload++; c.ticksIgnoredInOverload < overloadSlowdown {
+	if c.ticksIgnoredInOverload++; c.ticksIgnoredInOverload < overloadTickDivisor {
 		return 0
 	}
 	c.ticksIgnoredInOverload = 0
@@ -136,7 +136,7 @@ func (c *campaigner) onVoteRequest(m *raftpb.Message) {
 	switch {
 	case err != nil: // the logs cannot be compared; keep any scheduled campaign
 	case term > m.GetLogTerm() || term == m.GetLogTerm() && last > m.GetIndex():
-		c.campaignAfterLaggingCandidate(m.GetFrom())
+		c.campaignInsteadOfCandidate(m.GetFrom())
 	case m.GetType() == raftpb.MsgVote:
 		// Cancel the scheduled campaign. Granting the vote restarts the election timeout.
 		c.campaignAttemptsLeft = 0
@@ -145,13 +145,13 @@ func (c *campaigner) onVoteRequest(m *raftpb.Message) {
 	}
 }
 
-// campaignAfterLaggingCandidate schedules this replica's own campaign after a vote request from a
+// campaignInsteadOfCandidate schedules this replica's own campaign after a vote request from a
 // candidate whose log is too old to win. Other voters may do the same, so each voter uses a
 // different delay to avoid repeated split votes (simulator seed 340013316).
 //
 // Each repeated vote request shortens the delay by one tick. The delay might otherwise never
 // expire, because a replica may not receive ticks yet while its node is starting.
-func (c *campaigner) campaignAfterLaggingCandidate(candidate uint64) {
+func (c *campaigner) campaignInsteadOfCandidate(candidate uint64) {
 	lost := uint64(c.exitedLeader)
 	if c.campaignAttemptsLeft == 0 {
 		lost = 0

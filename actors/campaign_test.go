@@ -134,7 +134,7 @@ func TestOverloadSlowsElectionTimeout(t *testing.T) {
 	backlog := new(Backlog)
 	r := newFollowerFixture(t, backlog)
 	backlog.recordLateReplicas(overloadLateReplicasMin)
-	for tick := 1; tick <= 2*overloadSlowdown*ElectionTicksDefault; tick++ {
+	for tick := 1; tick <= 2*overloadTickDivisor*ElectionTicksDefault; tick++ {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{})
 		if countMessagesOfType(r.runUntilIdle(), preVoteMsgType) == 0 {

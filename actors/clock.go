@@ -119,13 +119,13 @@ func WithSteadyClock(c Clock) SteadyClock {
 	if s, ok := c.(SteadyClock); ok {
 		return s
 	}
-	return processClock{c, time.Now()}
+	return monotonicClockAdapter{c, time.Now()}
 }
 
-type processClock struct {
+type monotonicClockAdapter struct {
 	Clock
 	startTime time.Time
 }
 
 // SteadyMillis implements SteadyClock.
-func (c processClock) SteadyMillis() int64 { return time.Since(c.startTime).Milliseconds() }
+func (c monotonicClockAdapter) SteadyMillis() int64 { return time.Since(c.startTime).Milliseconds() }

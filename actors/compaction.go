@@ -63,22 +63,23 @@ func (j *CompactionJob) Result() (recheckAtMillis int64, finished bool) {
 	return j.recheckAtMillis.Load(), finished
 }
 
-// ProposeReplacement asks a partition's leader to propose the next commands of a compaction job.
+// ProposeCompaction asks a partition's leader to propose the next commands of a compaction job.
 // Each command replaces a range of records with the compacted records. The leader either sends
-// ReplacementStored to the Cleaner actor, or cancels the job.
-type ProposeReplacement struct {
+// CompactionStored to the Cleaner actor, or cancels the job.
+type ProposeCompaction struct {
 	Job      *CompactionJob
 	Payloads [][]byte
 	Cleaner  *actor.PID
 }
 
-// ReplacementStored notifies the cleaner that the compaction commands in a ProposeReplacement have
+// CompactionStored notifies the cleaner that the compaction commands in a ProposeCompaction have
 // finished, and that their results can be read from the store.
-type ReplacementStored struct {
+type CompactionStored struct {
 	Job *CompactionJob
-	// Accepted is the number of commands that took effect, counted from the first. The remaining
-	// commands were rejected, because the partition had changed or the leader was overloaded.
-	Accepted int
+	// AcceptedCommands is the number of commands that took effect, counted from the first. The
+	// remaining commands were rejected, because the partition had changed or the leader was
+	// overloaded.
+	AcceptedCommands int
 }
 
 // CompactionCounters holds a node's log compaction metrics.
@@ -106,43 +107,43 @@ type compactionScheduler struct {
 	proposer        *proposer
 	settingsChecker *retentionSettingsChecker
 
-	ticksUntilCheck int
-	job             *CompactionJob // the latest compaction job, or nil if it was canceled
-	rowBytesAtJob   int64          // the partition's uncompacted bytes when job was created
+	ticksUntilJobCheck         int
+	job                        *CompactionJob // the latest compaction job, or nil if it was canceled
+	uncompactedBytesAtJobStart int64          // the partition's uncompacted bytes when job was created
 
-	// inPass is set while a compaction pass is in progress: from the job's first command until
-	// advanceTicks finds that the job has ended. It keeps the Raft group awake, so that a pass that
-	// follows immediately does not have to wait for a quiesced leader.
-	inPass bool
+	// passInProgress is set while a compaction pass is in progress: from the job's first command
+	// until advanceTicks finds that the job has ended. It keeps the Raft group awake, so that a
+	// pass that follows immediately does not have to wait for a quiesced leader.
+	passInProgress bool
 
-	// unconfirmed holds compaction commands that wait until the leader has confirmed that its topic
-	// settings are current. The compaction pass pauses for the confirmation instead of ending.
-	// Otherwise it might never complete, because a tool such as MirrorMaker can resend unchanged
-	// settings periodically.
-	unconfirmed *ProposeReplacement
+	// commandsAwaitingSettings holds compaction commands that wait until the leader has confirmed
+	// that its topic settings are current. The compaction pass pauses for the confirmation instead
+	// of ending. Otherwise it might never complete, because a tool such as MirrorMaker can resend
+	// unchanged settings periodically.
+	commandsAwaitingSettings *ProposeCompaction
 
-	pending *ProposeReplacement // the compaction commands in progress, or nil
-	// answered counts the commands in pending that have a result. accepted counts the commands that
-	// took effect.
-	answered, accepted int
+	commandsInFlight *ProposeCompaction // the compaction commands in progress, or nil
+	// completedCommandCount counts the commands in pending that have a result. accepted counts the
+	// commands that took effect.
+	completedCommandCount, acceptedCommandCount int
 	// Index of the last applied entry of the commands in pending, or 0.
-	lastAppliedAt raftcore.Index
+	lastCommandIndex raftcore.Index
 	// Applied index of the latest state that can be read from the store.
-	storedIndex raftcore.Index
+	storedAppliedIndex raftcore.Index
 }
 
 // advanceTicks creates a compaction job if the partition may need a compaction pass. It checks once
 // per election timeout. The retention check interval would be too long, because a busy partition
 // can grow by hundreds of megabytes in that time.
 func (c *compactionScheduler) advanceTicks(ticks int) {
-	if c.ticksUntilCheck -= ticks; c.ticksUntilCheck > 0 {
+	if c.ticksUntilJobCheck -= ticks; c.ticksUntilJobCheck > 0 {
 		return
 	}
-	c.ticksUntilCheck = min(c.cfg.ElectionTicks, c.cfg.RetentionTicks)
+	c.ticksUntilJobCheck = min(c.cfg.ElectionTicks, c.cfg.RetentionTicks)
 	if c.job != nil && c.job.finished.Load() {
-		c.inPass, c.unconfirmed = false, nil
+		c.passInProgress, c.commandsAwaitingSettings = false, nil
 	}
-	if !c.cfg.Compaction.Enabled || c.leaderTerm == 0 || c.pending != nil || c.cfg.Compact == nil || !c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
+	if !c.cfg.Compaction.Enabled || c.leaderTerm == 0 || c.commandsInFlight != nil || c.cfg.Compact == nil || !c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
 		return
 	}
 	records, ok := c.stateMachine.(CompactedStateMachine)
@@ -155,7 +156,7 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 		return
 	}
 	c.job = &CompactionJob{Group: c.cfg.Group, Replica: c.selfPID, Voters: c.cfg.Board.Load().Voters, Policy: c.cfg.Compaction, NowMillis: now.Millis}
-	c.rowBytesAtJob = s.RowBytes
+	c.uncompactedBytesAtJobStart = s.RowBytes
 	c.cfg.Compact(c.job)
 }
 
@@ -164,7 +165,7 @@ func (c *compactionScheduler) needsNewJob(rowBytes, nowMillis int64) bool {
 		return true
 	}
 	recheckAtMillis, finished := c.job.Result()
-	return finished && (nowMillis >= recheckAtMillis || !c.job.failed.Load() && rowBytes-c.rowBytesAtJob >= c.cfg.Compaction.RecheckBytes())
+	return finished && (nowMillis >= recheckAtMillis || !c.job.failed.Load() && rowBytes-c.uncompactedBytesAtJobStart >= c.cfg.Compaction.RecheckBytes())
 }
 
 // cancelJob abandons the current compaction job, for example because the leader or the compaction
@@ -172,7 +173,7 @@ func (c *compactionScheduler) needsNewJob(rowBytes, nowMillis int64) bool {
 func (c *compactionScheduler) cancelJob() {
 	if c.job != nil {
 		c.job.Cancel()
-		c.job, c.inPass, c.unconfirmed = nil, false, nil
+		c.job, c.passInProgress, c.commandsAwaitingSettings = nil, false, nil
 	}
 }
 
@@ -183,17 +184,17 @@ func (c *compactionScheduler) setPolicy(p compaction.Policy) {
 	}
 }
 
-func (c *compactionScheduler) propose(m *ProposeReplacement) {
+func (c *compactionScheduler) propose(m *ProposeCompaction) {
 	if m.Job == c.job {
-		c.unconfirmed, c.inPass = m, true
-		c.proposeIfConfirmed()
+		c.commandsAwaitingSettings, c.passInProgress = m, true
+		c.proposeIfSettingsConfirmed()
 	}
 }
 
-// proposeIfConfirmed proposes the waiting compaction commands, but only if the leader has confirmed
-// that its topic settings are current.
-func (c *compactionScheduler) proposeIfConfirmed() {
-	m := c.unconfirmed
+// proposeIfSettingsConfirmed proposes the waiting compaction commands, but only if the leader has
+// confirmed that its topic settings are current.
+func (c *compactionScheduler) proposeIfSettingsConfirmed() {
+	m := c.commandsAwaitingSettings
 	if m == nil || !c.settingsChecker.checkOrRequestConfirmation() {
 		return
 	}
@@ -203,9 +204,9 @@ func (c *compactionScheduler) proposeIfConfirmed() {
 		c.cancelJob()
 		return
 	}
-	c.pending, c.answered, c.accepted, c.lastAppliedAt, c.unconfirmed = m, 0, 0, 0, nil
+	c.commandsInFlight, c.completedCommandCount, c.acceptedCommandCount, c.lastCommandIndex, c.commandsAwaitingSettings = m, 0, 0, 0, nil
 	for _, payload := range m.Payloads {
-		c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{Payload: payload, Reply: c, Term: c.leaderTerm, isReplacement: true})
+		c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{Payload: payload, Reply: c, Term: c.leaderTerm, isCompactionCommand: true})
 	}
 }
 
@@ -213,33 +214,35 @@ func (c *compactionScheduler) proposeIfConfirmed() {
 func (c *compactionScheduler) Proposed(res ProposeResult) {
 	switch v := res.Outcome.Verdict; {
 	case res.Err == nil && v == raftcore.Accepted:
-		c.accepted, c.lastAppliedAt = c.accepted+1, res.EntryPosition.Index
+		c.acceptedCommandCount, c.lastCommandIndex = c.acceptedCommandCount+1, res.EntryPosition.Index
 	case res.Err == nil && v == raftcore.Refused:
-		c.lastAppliedAt = res.EntryPosition.Index
+		c.lastCommandIndex = res.EntryPosition.Index
 	case errors.Is(res.Err, ErrOverloaded): // the leader was overloaded; the cleaner will retry
 	case res.Err == nil || errors.Is(res.Err, ErrPayloadTooLarge):
 		c.cfg.Counters.Compaction.Failures.Add(1)
 		c.cfg.Logger.Error("compaction command was rejected", "group", c.cfg.Group, "at", res.EntryPosition.Index, "err", res.Err)
-		c.ticksUntilCheck = c.cfg.MinuteTicks
+		c.ticksUntilJobCheck = c.cfg.MinuteTicks
 		c.cancelJob()
 	default:
 		c.cancelJob()
 	}
-	c.answered++
-	c.onStateStored(c.storedIndex)
+	c.completedCommandCount++
+	c.onAppliedStateStored(c.storedAppliedIndex)
 }
 
-// onStateStored records the applied index that has been written to the store. Once the store holds
-// the results of all pending compaction commands, it notifies the cleaner, which then continues its
-// pass.
-func (c *compactionScheduler) onStateStored(appliedIndex raftcore.Index) {
-	c.storedIndex = appliedIndex
-	if c.pending != nil && c.answered == len(c.pending.Payloads) && appliedIndex >= c.lastAppliedAt {
-		c.rootContext.Send(c.pending.Cleaner, &ReplacementStored{Job: c.pending.Job, Accepted: c.accepted})
-		c.pending = nil
+// onAppliedStateStored records the applied index that has been written to the store. Once the store
+// holds the results of all pending compaction commands, it notifies the cleaner, which then
+// continues its pass.
+func (c *compactionScheduler) onAppliedStateStored(appliedIndex raftcore.Index) {
+	c.storedAppliedIndex = appliedIndex
+	if c.commandsInFlight != nil && c.completedCommandCount == len(c.commandsInFlight.Payloads) && appliedIndex >= c.lastCommandIndex {
+		c.rootContext.Send(c.commandsInFlight.Cleaner, &CompactionStored{Job: c.commandsInFlight.Job, AcceptedCommands: c.acceptedCommandCount})
+		c.commandsInFlight = nil
 	}
 }
 
-func (c *compactionScheduler) hasPendingWork() bool { return c.pending != nil || c.inPass }
+func (c *compactionScheduler) hasPendingWork() bool {
+	return c.commandsInFlight != nil || c.passInProgress
+}
 
 func (c *compactionScheduler) shutdown() { c.cancelJob() }

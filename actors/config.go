@@ -175,12 +175,12 @@ func (c ReplicaConfig) withDefaults() ReplicaConfig {
 		c.CacheBytes = cacheBytesDefault
 	}
 	if c.ChunkBytes == 0 {
-		c.ChunkBytes = snapshotChunkBytes
+		c.ChunkBytes = snapshotChunkBytesDefault
 	}
 	if c.RetentionTicks == 0 {
 		c.RetentionTicks = retentionCheckTicksDefault
 	}
-	c.TurnMessagesMax = cmp.Or(c.TurnMessagesMax, iterationMessagesMax)
+	c.TurnMessagesMax = cmp.Or(c.TurnMessagesMax, messagesPerIterationMax)
 	c.ShortEntriesBytesMax = cmp.Or(c.ShortEntriesBytesMax, lowDiskAppendBytesMax)
 	c.MinuteTicks = cmp.Or(c.MinuteTicks, TicksPerMinuteDefault)
 	return c

@@ -58,15 +58,15 @@ func (m *sharedState) repairStatus() RepairStatus {
 	return m.latestRepairStatus
 }
 
-// stopAfterRollback permanently stops a replica whose disk was rolled back to an earlier state. The
-// replica has lost entries that it acknowledged, so it must not vote after a restart.
+// stopAfterDiskRollback permanently stops a replica whose disk was rolled back to an earlier state.
+// The replica has lost entries that it acknowledged, so it must not vote after a restart.
 //
 // The replica is also marked as corrupt, so that it is replaced. In two cases it is only stopped:
 //
 //   - It belongs to the metadata Raft group. Marking it would stop the whole node.
 //   - Its Raft group has two voters. The other voter has every committed entry, but lacks the
 //     quorum that is needed to replace this replica.
-func (r *Replica) stopAfterRollback() {
+func (r *Replica) stopAfterDiskRollback() {
 	if r.cfg.Group == raftcore.MetadataGroup || len(r.appliedState.ConfState.GetVoters()) == 2 {
 		r.fail(ErrQuarantined)
 		return
@@ -83,7 +83,7 @@ func (r *Replica) stopAfterRollback() {
 type raftStorage struct {
 	*store.Log
 	replicaState *sharedState
-	disk         *diskTracker
+	disk         *diskWriteTracker
 
 	lastReadCorrupt bool // the latest read hit a corrupt entry
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// diskTracker submits a replica's writes to the LogWriter, tracks them until they complete, and
-// reacts to a stalled disk.
-type diskTracker struct {
+// diskWriteTracker submits a replica's writes to the LogWriter, tracks them until they complete,
+// and reacts to a stalled disk.
+type diskWriteTracker struct {
 	*sharedState
 	unaryRPCs        *unaryRPCQueue
 	leaderTransfer   *leaderTransfer
@@ -34,7 +34,7 @@ type diskTracker struct {
 // submitStorageAppend submits Raft's MsgStorageAppend to the LogWriter, along with the responses to
 // send after the write is durable. answered reports whether one of those responses is for the RPC
 // u.
-func (d *diskTracker) submitStorageAppend(effects *raftcore.Effects, u *UnaryRPC) (answered bool) {
+func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *UnaryRPC) (answered bool) {
 	m := effects.StorageAppend
 	w := d.newWrite()
 	w.Sync = effects.MustSync
@@ -42,7 +42,7 @@ func (d *diskTracker) submitStorageAppend(effects *raftcore.Effects, u *UnaryRPC
 	d.log.Append(w.Batch, m)
 	// Let the store treat a follower's entries as rarely read (cold), because most clients read from
 	// the leader.
-	if d.leaderTerm == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureColdValues) {
+	if d.leaderTerm == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureColdJournalValues) {
 		w.Batch.MarkCold()
 	}
 	done := &WriteCompleted{ActorIncarnation: d.cfg.Incarnation, SnapshotInstalled: m.GetSnapshot() != nil}
@@ -85,7 +85,7 @@ func (d *diskTracker) submitStorageAppend(effects *raftcore.Effects, u *UnaryRPC
 //
 // Dropping is safe even if the previous response was lost. The leader resends its append after the
 // next heartbeat. That append does not change the commit index, so its response is sent.
-func (d *diskTracker) isRedundantAck(write, resp *raftpb.Message) bool {
+func (d *diskWriteTracker) isRedundantAck(write, resp *raftpb.Message) bool {
 	if resp.GetType() != raftpb.MsgAppResp || resp.GetReject() {
 		return false
 	}
@@ -96,7 +96,7 @@ func (d *diskTracker) isRedundantAck(write, resp *raftpb.Message) bool {
 }
 
 // submitOrSkipWrite sends a write to the LogWriter. A write with nothing to store bypasses it.
-func (d *diskTracker) submitOrSkipWrite(w *WriteRequest, done *WriteCompleted) {
+func (d *diskWriteTracker) submitOrSkipWrite(w *WriteRequest, done *WriteCompleted) {
 	if w.Sync {
 		d.fsyncBarrier.registerPendingFsync(w)
 	} else if len(w.Batch.Ops()) == 0 {
@@ -109,22 +109,22 @@ func (d *diskTracker) submitOrSkipWrite(w *WriteRequest, done *WriteCompleted) {
 
 // advanceTicks checks for a disk stall. It must run before Raft is ticked. A Raft tick can clear
 // the followers' RecentActive flags, which are needed to choose the next leader.
-func (d *diskTracker) advanceTicks(ticks int) {
+func (d *diskWriteTracker) advanceTicks(ticks int) {
 	if d.pendingWrites > 0 {
 		d.updateStallTicks(ticks)
 		d.transferLeadershipIfStalled()
 	}
 }
 
-func (d *diskTracker) hasPendingWork() bool { return d.pendingWrites > 0 }
+func (d *diskWriteTracker) hasPendingWork() bool { return d.pendingWrites > 0 }
 
-func (d *diskTracker) shutdown() {}
+func (d *diskWriteTracker) shutdown() {}
 
 // updateStallTicks counts how long a pending write has waited while the disk made no progress at
 // all. Time spent queued behind other Raft groups' writes does not count. A disk that is merely
 // busy is no reason to transfer leadership, and the next leader would have to write everything
 // again.
-func (d *diskTracker) updateStallTicks(ticks int) {
+func (d *diskWriteTracker) updateStallTicks(ticks int) {
 	before := d.stallTicks
 	if d.stallTicks += ticks; d.cfg.Backlog != nil {
 		d.stallTicks = min(d.stallTicks, d.cfg.Backlog.Stalled())
@@ -137,12 +137,12 @@ func (d *diskTracker) updateStallTicks(ticks int) {
 // isStalled reports whether a write is pending and the disk has made no progress for an election
 // timeout. State machine writes count as well as log writes. Until they are stored, Raft counts
 // their entries toward its limit on uncommitted data, which can block new appends.
-func (d *diskTracker) isStalled() bool { return d.stallTicks >= d.cfg.ElectionTicks }
+func (d *diskWriteTracker) isStalled() bool { return d.stallTicks >= d.cfg.ElectionTicks }
 
 // transferLeadershipIfStalled transfers leadership after each election timeout without disk
 // progress. The transfer succeeds only if a follower has stored everything that this replica sent.
 // Otherwise the followers elect a new leader, because a stalled leader sends no heartbeats.
-func (d *diskTracker) transferLeadershipIfStalled() {
+func (d *diskWriteTracker) transferLeadershipIfStalled() {
 	if d.leaderTerm == 0 || d.stallTicks < d.leaderTransferThresholdTicks || d.leaderTransfer.hasPendingWork() {
 		return
 	}
@@ -155,14 +155,14 @@ func (d *diskTracker) transferLeadershipIfStalled() {
 	d.cfg.Logger.Warn("disk stalled; transferring leadership to another node", "group", d.cfg.Group, "ticks", d.stallTicks, "to", d.appliedState.Members[to])
 	d.leaderTransfer.beginTransfer(&TransferLeadership{ToReplica: to})
 	// Do not wait for pending appends before the transfer, because the stalled disk blocks them.
-	d.leaderTransfer.transferState.ticksUntilTimeout = 0
+	d.leaderTransfer.leaderTransferState.ticksUntilTimeout = 0
 	d.leaderTransfer.advancePhase()
 }
 
 // lacksSpaceFor reports whether m is a MsgApp that is too large for a nearly full disk. Dropping m
 // loses no data. The leader retries once per heartbeat, and replication resumes when there is
 // space.
-func (d *diskTracker) lacksSpaceFor(m *raftpb.Message) bool {
+func (d *diskWriteTracker) lacksSpaceFor(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgApp || d.cfg.Space.Level() != SpaceShort {
 		return false
 	}
@@ -230,7 +230,7 @@ func (a *fsyncBarrier) popUnblockedWrite(w *WriteRequest) *WriteRequest {
 
 // sendResponsesAfterFsync handles a write that has responses but no data. It sends the responses as
 // soon as this replica's earlier writes are durable.
-func (d *diskTracker) sendResponsesAfterFsync(w *WriteRequest) {
+func (d *diskWriteTracker) sendResponsesAfterFsync(w *WriteRequest) {
 	if w.traceState != nil {
 		w.traceState.spans = nil // there is no write or fsync to trace
 	}

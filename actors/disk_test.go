@@ -14,7 +14,7 @@ import (
 func TestBlockedApplyWriteIsDiskStall(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()
-	r.holdAppliedWrites = true
+	r.holdStateMachineWrites = true
 	ms, ends := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))

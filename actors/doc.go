@@ -22,7 +22,7 @@
 //	applier                   applies committed entries and truncates the Raft log
 //	readIndexQueue            serves linearizable reads with ReadIndex
 //	readWaiters               holds long polls that wait for the next record
-//	diskTracker               submits writes to the LogWriter and detects disk stalls
+//	diskWriteTracker               submits writes to the LogWriter and detects disk stalls
 //	followerLagTracker        decides whether a follower is in sync and may serve consumers
 //	campaigner                starts elections before the election timeout
 //	leaderTransfer            transfers leadership to another replica
@@ -68,8 +68,8 @@
 // # Overload
 //
 // A node can fall behind, for example with thousands of concurrent elections on shared CPUs. Late
-// work must not create more work, or the node would never catch up. Therefore (campaign.go, disk.go,
-// backlog.go, logwriter.go):
+// work must not create more work, or the node would never catch up. Therefore (campaign.go,
+// disk.go, backlog.go, logwriter.go):
 //
 //   - Raft's clock advances by at most one tick per loop iteration, and more slowly still while
 //     many of the node's replicas run late.

@@ -55,19 +55,19 @@ type fixture struct {
 	diskStalled  bool // collect all writes in heldWrites instead of storing them
 	heldWrites   []any
 	nowMillis    int64 // fake clock, in milliseconds since the start
-	// holdAppliedWrites collects state machine writes in heldWrites instead of storing them. Raft
-	// log writes are still stored.
-	holdAppliedWrites   bool
-	replicaPID          *actor.PID
-	replicaActor        *Replica // for direct access to internal state
-	publishedStatus     *Board
-	ticks               *TickCount
-	counters            Counters
-	raftCounters        raftcore.Counters
-	sentMessages        []sentMessage
-	sentControlMessages []sentControlMessage
-	writerErrors        []error
-	panics              []any
+	// holdStateMachineWrites collects state machine writes in heldWrites instead of storing them.
+	// Raft log writes are still stored.
+	holdStateMachineWrites bool
+	replicaPID             *actor.PID
+	replicaActor           *Replica // for direct access to internal state
+	publishedStatus        *Board
+	ticks                  *TickCount
+	counters               Counters
+	raftCounters           raftcore.Counters
+	sentMessages           []sentMessage
+	sentControlMessages    []sentControlMessage
+	writerErrors           []error
+	panics                 []any
 }
 
 // testGroupID must be even, because the campaign order depends on the Raft group ID. With an even
@@ -148,7 +148,7 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 		if !ok {
 			return
 		}
-		if done, ok := w.CompletionMessage.(*WriteCompleted); r.diskStalled || ok && done.IsStateMachineWrite && r.holdAppliedWrites {
+		if done, ok := w.CompletionMessage.(*WriteCompleted); r.diskStalled || ok && done.IsStateMachineWrite && r.holdStateMachineWrites {
 			r.heldWrites = append(r.heldWrites, w)
 			return
 		}

@@ -24,19 +24,19 @@ import (
 // A quiesced follower can miss an election, if it is cut off from the new leader's node but not
 // from the old one's. A deposed leader therefore sends KIND_BEHIND with the new term.
 
-// deposedNoticesMax is the number of times that a deposed leader announces the new term. It repeats
-// the announcement in case a message is lost.
-const deposedNoticesMax = 3
+// newTermAnnouncementsMax is the number of times that a deposed leader announces the new term. It
+// repeats the announcement in case a message is lost.
+const newTermAnnouncementsMax = 3
 
-// unconfirmedElectionTimeouts is the number of election timeouts for which a follower stays out of
-// sync after it regains contact with the leader, unless it learns the leader's commit index sooner.
-// A lagging follower would receive a lag notice (KIND_BEHIND) within that time.
-const unconfirmedElectionTimeouts = 2
+// reconnectWaitElectionTimeouts is the number of election timeouts for which a follower stays out
+// of sync after it regains contact with the leader, unless it learns the leader's commit index
+// sooner. A lagging follower would receive a lag notice (KIND_BEHIND) within that time.
+const reconnectWaitElectionTimeouts = 2
 
-// FollowerBehind notifies a follower that it may be out of sync, because the Raft group has reached
-// Term. If Commit is not 0, it is the commit index of that term's leader, and the follower has not
-// caught up to it.
-type FollowerBehind struct {
+// FollowerLagNotice notifies a follower that it may be out of sync, because the Raft group has
+// reached Term. If Commit is not 0, it is the commit index of that term's leader, and the follower
+// has not caught up to it.
+type FollowerLagNotice struct {
 	Term   uint64
 	Commit raftcore.Index
 }
@@ -47,53 +47,54 @@ type followerLagTracker struct {
 	*sharedState
 	membershipChanger *membershipChanger
 
-	// A lag check runs once per election timeout. checkedCommit is the commit index at the latest
-	// check. overdueCommit is the commit index at the previous check, and a follower that has not
-	// reached it is lagging.
-	ticksSinceCheck              int
-	checkedCommit, overdueCommit raftcore.Index
+	// A lag check runs once per election timeout. commitAtLastCheck is the commit index at the
+	// latest check. commitAtPreviousCheck is the commit index at the previous check, and a follower
+	// that has not reached it is lagging.
+	ticksSinceLagCheck                       int
+	commitAtLastCheck, commitAtPreviousCheck raftcore.Index
 
-	ledTerm            uint64 // the latest term in which this replica was leader, or 0
-	deposedNoticesLeft int
+	lastTermAsLeader         uint64 // the latest term in which this replica was leader, or 0
+	newTermAnnouncementsLeft int
 
-	contactTerm       uint64 // the term of the latest message from a leader
-	ticksSinceContact int
-	// unconfirmedTicksLeft counts down the ticks for which a follower stays out of sync after it
+	lastLeaderMessageTerm   uint64 // the term of the latest message from a leader
+	ticksSinceLeaderMessage int
+	// reconnectWaitTicksLeft counts down the ticks for which a follower stays out of sync after it
 	// regains contact with the leader. It drops to 0 early if the follower learns the leader's
 	// commit index.
-	unconfirmedTicksLeft int
-	// The follower is out of sync until it has reached requiredTerm and applied requiredIndex.
-	requiredTerm  uint64
-	requiredIndex raftcore.Index
+	reconnectWaitTicksLeft int
+	// The follower is out of sync until it has reached inSyncTermMin and applied
+	// inSyncAppliedIndexMin.
+	inSyncTermMin         uint64
+	inSyncAppliedIndexMin raftcore.Index
 }
 
 // onRaftMessage records contact with the leader if m is an append or a heartbeat. Call it only for
 // messages that Raft has accepted.
 func (t *followerLagTracker) onRaftMessage(m *raftpb.Message) {
 	kind := m.GetType()
-	if kind != raftpb.MsgApp && kind != raftpb.MsgHeartbeat || m.GetTerm() < t.contactTerm {
+	if kind != raftpb.MsgApp && kind != raftpb.MsgHeartbeat || m.GetTerm() < t.lastLeaderMessageTerm {
 		return
 	}
-	if m.GetTerm() > t.contactTerm {
-		t.contactTerm = m.GetTerm()
-		t.loseContact()
+	if m.GetTerm() > t.lastLeaderMessageTerm {
+		t.lastLeaderMessageTerm = m.GetTerm()
+		t.recordLostLeaderContact()
 	}
-	t.ticksSinceContact = 0
-	if kind == raftpb.MsgApp && t.unconfirmedTicksLeft > 0 {
+	t.ticksSinceLeaderMessage = 0
+	if kind == raftpb.MsgApp && t.reconnectWaitTicksLeft > 0 {
 		// Only an append carries the leader's real commit index. A heartbeat's commit index is
 		// capped at the last entry that this follower has acknowledged.
-		t.requiredIndex, t.unconfirmedTicksLeft = max(t.requiredIndex, raftcore.Index(m.GetCommit())), 0
+		t.inSyncAppliedIndexMin, t.reconnectWaitTicksLeft = max(t.inSyncAppliedIndexMin, raftcore.Index(m.GetCommit())), 0
 	}
 }
 
-func (t *followerLagTracker) loseContact() {
-	t.unconfirmedTicksLeft = unconfirmedElectionTimeouts * t.cfg.ElectionTicks
+func (t *followerLagTracker) recordLostLeaderContact() {
+	t.reconnectWaitTicksLeft = reconnectWaitElectionTimeouts * t.cfg.ElectionTicks
 }
 
-func (t *followerLagTracker) onBehind(m FollowerBehind) {
-	t.requiredTerm = max(t.requiredTerm, m.Term)
-	if m.Commit != 0 && m.Term == t.contactTerm {
-		t.requiredIndex, t.unconfirmedTicksLeft = m.Commit, 0
+func (t *followerLagTracker) onLagNotice(m FollowerLagNotice) {
+	t.inSyncTermMin = max(t.inSyncTermMin, m.Term)
+	if m.Commit != 0 && m.Term == t.lastLeaderMessageTerm {
+		t.inSyncAppliedIndexMin, t.reconnectWaitTicksLeft = m.Commit, 0
 	}
 }
 
@@ -102,11 +103,11 @@ func (t *followerLagTracker) onBehind(m FollowerBehind) {
 // entries. A follower that has all entries stays in sync, even if the final commit index update is
 // still in flight.
 func (t *followerLagTracker) onLeaderQuiesced(m *LeaderQuiesced) {
-	if m.Term == t.contactTerm {
-		t.ticksSinceContact = 0
+	if m.Term == t.lastLeaderMessageTerm {
+		t.ticksSinceLeaderMessage = 0
 	}
-	if st := t.raftCore.Status(); m.Term != st.Term || st.LastIndex < m.Commit || t.unconfirmedTicksLeft > 0 {
-		t.onBehind(FollowerBehind{m.Term, m.Commit})
+	if st := t.raftCore.Status(); m.Term != st.Term || st.LastIndex < m.Commit || t.reconnectWaitTicksLeft > 0 {
+		t.onLagNotice(FollowerLagNotice{m.Term, m.Commit})
 	}
 }
 
@@ -117,36 +118,36 @@ func (t *followerLagTracker) isInSync(st raftcore.Status, quiesced bool) bool {
 	// follower receives no heartbeats and counts no ticks, so these counters would never reset by
 	// themselves.
 	if quiesced {
-		t.ticksSinceContact, t.unconfirmedTicksLeft = 0, 0
+		t.ticksSinceLeaderMessage, t.reconnectWaitTicksLeft = 0, 0
 	}
-	if st.Role != raftcore.Follower || st.Leader == 0 || st.Term != t.contactTerm || t.ticksSinceContact >= t.cfg.ElectionTicks {
-		t.loseContact()
+	if st.Role != raftcore.Follower || st.Leader == 0 || st.Term != t.lastLeaderMessageTerm || t.ticksSinceLeaderMessage >= t.cfg.ElectionTicks {
+		t.recordLostLeaderContact()
 		return false
 	}
-	return t.unconfirmedTicksLeft == 0 && st.Term >= t.requiredTerm && st.Applied >= t.requiredIndex && t.appliedState.AppliedTerm == st.Term &&
+	return t.reconnectWaitTicksLeft == 0 && st.Term >= t.inSyncTermMin && st.Applied >= t.inSyncAppliedIndexMin && t.appliedState.AppliedTerm == st.Term &&
 		t.fatalErr == nil && !t.reloadingSnapshot && slices.Contains(t.appliedState.ConfState.GetVoters(), uint64(t.log.Replica()))
 }
 
 func (t *followerLagTracker) advanceTicks(ticks int) {
 	if t.leaderTerm != 0 {
-		t.ledTerm, t.deposedNoticesLeft = t.leaderTerm, deposedNoticesMax
-	} else if t.deposedNoticesLeft == deposedNoticesMax {
+		t.lastTermAsLeader, t.newTermAnnouncementsLeft = t.leaderTerm, newTermAnnouncementsMax
+	} else if t.newTermAnnouncementsLeft == newTermAnnouncementsMax {
 		t.announceNewTerm()
 	}
-	t.ticksSinceContact += ticks
-	t.unconfirmedTicksLeft = max(0, t.unconfirmedTicksLeft-ticks)
-	if t.ticksSinceCheck += ticks; t.ticksSinceCheck < t.cfg.ElectionTicks {
+	t.ticksSinceLeaderMessage += ticks
+	t.reconnectWaitTicksLeft = max(0, t.reconnectWaitTicksLeft-ticks)
+	if t.ticksSinceLagCheck += ticks; t.ticksSinceLagCheck < t.cfg.ElectionTicks {
 		return
 	}
 	st := t.raftCore.Status()
-	t.ticksSinceCheck, t.overdueCommit, t.checkedCommit = 0, t.checkedCommit, st.Commit
+	t.ticksSinceLagCheck, t.commitAtPreviousCheck, t.commitAtLastCheck = 0, t.commitAtLastCheck, st.Commit
 	if t.leaderTerm != 0 {
-		t.notifyLaggingVoters(t.overdueCommit)
+		t.notifyLaggingVoters(t.commitAtPreviousCheck)
 		return
 	}
 	t.announceNewTerm()
-	if st.Applied < t.overdueCommit { // the follower has the entries, but is slow to apply them
-		t.requiredIndex = max(t.requiredIndex, st.Commit)
+	if st.Applied < t.commitAtPreviousCheck { // the follower has the entries, but is slow to apply them
+		t.inSyncAppliedIndexMin = max(t.inSyncAppliedIndexMin, st.Commit)
 	}
 }
 
@@ -155,25 +156,25 @@ func (t *followerLagTracker) advanceTicks(ticks int) {
 func (t *followerLagTracker) notifyLaggingVoters(index raftcore.Index) {
 	for _, p := range t.membershipChanger.memberProgress {
 		if p.Voter && p.Match < index {
-			t.sendBehind(p.Replica, FollowerBehind{t.leaderTerm, t.raftCore.Status().Commit})
+			t.sendLagNotice(p.Replica, FollowerLagNotice{t.leaderTerm, t.raftCore.Status().Commit})
 		}
 	}
 }
 
 // announceNewTerm sends the current term to the other voters, if this replica was recently deposed.
 func (t *followerLagTracker) announceNewTerm() {
-	if t.deposedNoticesLeft == 0 {
+	if t.newTermAnnouncementsLeft == 0 {
 		return
 	}
-	if term := t.raftCore.Status().Term; term > t.ledTerm {
-		t.deposedNoticesLeft--
+	if term := t.raftCore.Status().Term; term > t.lastTermAsLeader {
+		t.newTermAnnouncementsLeft--
 		for _, id := range t.appliedState.ConfState.GetVoters() {
-			t.sendBehind(raftcore.ReplicaID(id), FollowerBehind{Term: term})
+			t.sendLagNotice(raftcore.ReplicaID(id), FollowerLagNotice{Term: term})
 		}
 	}
 }
 
-func (t *followerLagTracker) sendBehind(to raftcore.ReplicaID, m FollowerBehind) {
+func (t *followerLagTracker) sendLagNotice(to raftcore.ReplicaID, m FollowerLagNotice) {
 	if to != t.log.Replica() && t.cfg.Group != raftcore.MetadataGroup && t.cfg.Gate.Version().Has(raftcore.FeatureFollowerFetch) {
 		t.cfg.Sender.SendControl(t.nodeOf(to), &raftv1.Control{
 			Kind: raftv1.Control_KIND_BEHIND, GroupId: uint64(t.cfg.Group), ReplicaId: uint64(to), Term: m.Term, Commit: uint64(m.Commit)})
@@ -188,5 +189,5 @@ func (t *followerLagTracker) shutdown() {}
 // voter. Such a voter responds to the leader, and has every entry that was committed more than two
 // election timeouts ago.
 func (s *Status) IsInSyncVoter(p raftcore.Progress) bool {
-	return p.Active && p.Match > 0 && p.Match >= s.overdueCommit && slices.Contains(s.VoterIDs, p.Replica)
+	return p.Active && p.Match > 0 && p.Match >= s.inSyncMatchIndexMin && slices.Contains(s.VoterIDs, p.Replica)
 }

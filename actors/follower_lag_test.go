@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-const staleTicksMax = 4 * ElectionTicksDefault
+const lagDetectionTicksMax = 4 * ElectionTicksDefault
 
 // newFollowerFetchGroup returns a Raft group whose followers are in sync, at a cluster version that
 // lets consumers fetch from followers (FeatureFollowerFetch).
@@ -40,7 +40,7 @@ func TestFollowerWithoutAppendsIsOutOfSync(t *testing.T) {
 	g := newFollowerFetchGroup(t, true)
 	g.nodes[3].dropsIncoming = isAppend
 	g.propose("two")
-	g.tick(staleTicksMax)
+	g.tick(lagDetectionTicksMax)
 	g.wantInSync(false, true, false)
 	if st := g.nodes[1].status(); !st.IsInSyncVoter(st.Progress[1]) || st.IsInSyncVoter(st.Progress[2]) {
 		t.Errorf("the leader's view: %+v", st)
@@ -50,12 +50,12 @@ func TestFollowerWithoutAppendsIsOutOfSync(t *testing.T) {
 	g.wantInSync(false, true, true)
 }
 
-func TestFollowerLagIsNotSentBeforeItsFeature(t *testing.T) {
+func TestLagNoticeRequiresClusterVersion(t *testing.T) {
 	g := newFollowerFetchGroup(t, true)
 	g.nodes[1].gate.setVersion(raftcore.Version7)
 	g.nodes[3].dropsIncoming = isAppend
 	g.propose("two")
-	g.tick(staleTicksMax)
+	g.tick(lagDetectionTicksMax)
 	// Node 3 stays in sync, because no lag notice (KIND_BEHIND) is sent.
 	g.wantInSync(false, true, true)
 }
@@ -65,7 +65,7 @@ func TestFollowerWithoutLeaderIsOutOfSync(t *testing.T) {
 	g.isolatedNodes[3] = true
 	g.tick(ElectionTicksDefault)
 	g.wantInSync(false, true, false)
-	g.tick(staleTicksMax)
+	g.tick(lagDetectionTicksMax)
 	if st := g.nodes[3].status(); st.Leader != 0 || st.LastLeader != 1 {
 		t.Errorf("the leader is %d and the last leader %d, want 0 and 1", st.Leader, st.LastLeader)
 	}
@@ -78,7 +78,7 @@ func TestRestartedFollowerWaitsForCommitIndex(t *testing.T) {
 	g.nodes[3].dropsIncoming = isAppend
 	g.propose("two")
 	g.nodes[3].crash()
-	for range staleTicksMax {
+	for range lagDetectionTicksMax {
 		g.tick(1)
 		g.wantInSync(false, true, false)
 	}
@@ -135,7 +135,7 @@ func TestIdleFollowerStaysInSyncWithoutMessages(t *testing.T) {
 	if g.wantInSync(false, true, true); g.sentMessageCount != before || watcher.visibleChanges != 0 || !g.allQuiesced() {
 		t.Fatalf("%d messages and %d notifications while idle", g.sentMessageCount-before, watcher.visibleChanges)
 	}
-	follower.queueForReplica(&FollowerBehind{Term: follower.status().Term, Commit: follower.status().Commit + 1})
+	follower.queueForReplica(&FollowerLagNotice{Term: follower.status().Term, Commit: follower.status().Commit + 1})
 	g.runUntilIdle()
 	if g.wantInSync(false, true, false); watcher.visibleChanges != 1 || !g.allQuiesced() {
 		t.Errorf("%d notifications of a waiting fetch, want 1; quiesced: %v", watcher.visibleChanges, g.allQuiesced())

@@ -113,7 +113,7 @@ func TestProposalUsesStoreClusterVersion(t *testing.T) {
 func TestApplyUnknownVersionStopsReplica(t *testing.T) {
 	r, _ := newClusterVersion2Fixture(t, nil)
 	r.runUntilIdle()
-	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Version: raftcore.VersionKnown + 1, Payloads: [][]byte{[]byte("much later")}}))
+	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Version: raftcore.LatestSupportedVersion + 1, Payloads: [][]byte{[]byte("much later")}}))
 	r.runUntilIdle()
 	var newer *raftcore.NewerVersionError
 	if len(r.panics) != 1 || !errors.As(r.panics[0].(error), &newer) || storedVersion(t, r.kv) != raftcore.Version2 {

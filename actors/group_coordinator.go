@@ -36,8 +36,8 @@ type groupCoordinator struct {
 	// metrics already include.
 	rebalancesAlreadyCounted int
 
-	clock            SteadyClock
-	lastActiveMillis int64 // monotonic time of the last check for a process pause
+	clock                SteadyClock
+	lastPauseCheckMillis int64 // monotonic time of the last check for a process pause
 	// processResumedAtMillis is the time at which the process resumed after a long pause, such as a
 	// frozen VM. It is reset to 0 once a quorum has confirmed that this replica is still the
 	// leader.
@@ -85,10 +85,10 @@ func (c *groupCoordinator) handleRequest(m *ConsumerGroupRequest) {
 // wait until a quorum has confirmed this leader.
 func (c *groupCoordinator) detectProcessPause() {
 	now := c.clock.SteadyMillis()
-	if now-c.lastActiveMillis > int64(c.cfg.ElectionTicks)*60_000/int64(c.cfg.MinuteTicks) {
+	if now-c.lastPauseCheckMillis > int64(c.cfg.ElectionTicks)*60_000/int64(c.cfg.MinuteTicks) {
 		c.processResumedAtMillis = now
 	}
-	c.lastActiveMillis = now
+	c.lastPauseCheckMillis = now
 }
 
 // mayHaveBeenDeposed reports whether the process has been paused since leadership was last confirmed.
@@ -133,7 +133,7 @@ func (c *groupCoordinator) activateIfLeader() {
 	if !ok || c.activeCoordinator != nil || c.leaderTerm == 0 || c.appliedState.AppliedTerm != c.leaderTerm {
 		return
 	}
-	c.rebalancesAlreadyCounted, c.lastActiveMillis, c.processResumedAtMillis = 0, c.clock.SteadyMillis(), 0
+	c.rebalancesAlreadyCounted, c.lastPauseCheckMillis, c.processResumedAtMillis = 0, c.clock.SteadyMillis(), 0
 	c.activeCoordinator = coordinator.NewCoordinator(machine, c.leaderTerm, c.cfg.Coordinator, c.cfg.Topics, c.proposeCommand)
 	waiting := c.requestsAwaitingActivation
 	c.requestsAwaitingActivation = nil

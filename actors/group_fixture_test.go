@@ -192,7 +192,7 @@ func (m *testNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 	case raftv1.Control_KIND_QUIESCE:
 		m.group.nodes[to].queueForReplica(&LeaderQuiesced{From: m.id, Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
 	case raftv1.Control_KIND_BEHIND:
-		m.group.nodes[to].queueForReplica(&FollowerBehind{Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
+		m.group.nodes[to].queueForReplica(&FollowerLagNotice{Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
 	case raftv1.Control_KIND_WAKE:
 		m.group.nodes[to].queueForReplica(&WakeReplica{})
 	}

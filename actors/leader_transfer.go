@@ -12,10 +12,10 @@ type leaderTransfer struct {
 	proposer *proposer
 	traces   *traces
 
-	transferState
+	leaderTransferState
 }
 
-// transferState is the state of a leadership transfer, which has two phases:
+// leaderTransferState is the state of a leadership transfer, which has two phases:
 //
 //  1. Wait up to half an election timeout for the proposals in the log to commit.
 //  2. Call TransferLeader, and wait up to an election timeout for the new leader.
@@ -23,7 +23,7 @@ type leaderTransfer struct {
 // New proposals stay queued during the transfer. If the transfer fails, this leader proposes them.
 // If the transfer succeeds, they are rejected with an error that names the new leader. Either way,
 // no append has an unknown outcome.
-type transferState struct {
+type leaderTransferState struct {
 	newLeader           raftcore.ReplicaID // the intended leader; 0 if no transfer is in progress
 	term                uint64             // this leader's term
 	raftTransferStarted bool               // TransferLeader was called
@@ -31,7 +31,7 @@ type transferState struct {
 	replies             []TransferReply
 }
 
-func (t *transferState) hasPendingWork() bool { return t.newLeader != 0 }
+func (t *leaderTransferState) hasPendingWork() bool { return t.newLeader != 0 }
 
 func (h *leaderTransfer) beginTransfer(m *TransferLeadership) {
 	to, err := h.resolveNewLeader(m)
@@ -40,12 +40,12 @@ func (h *leaderTransfer) beginTransfer(m *TransferLeadership) {
 		return
 	}
 	if m.Reply != nil {
-		h.transferState.replies = append(h.transferState.replies, m.Reply)
+		h.leaderTransferState.replies = append(h.leaderTransferState.replies, m.Reply)
 	}
 	if h.hasPendingWork() {
 		return
 	}
-	h.transferState.newLeader, h.transferState.term, h.transferState.ticksUntilTimeout = to, h.leaderTerm, h.cfg.ElectionTicks/2
+	h.leaderTransferState.newLeader, h.leaderTransferState.term, h.leaderTransferState.ticksUntilTimeout = to, h.leaderTerm, h.cfg.ElectionTicks/2
 	h.cfg.Counters.Transfers.Add(1)
 	if h.cfg.Tracing.Tracer != nil {
 		h.traces.startLeaderTransferSpan(to)
@@ -69,19 +69,19 @@ func (h *leaderTransfer) resolveNewLeader(m *TransferLeadership) (raftcore.Repli
 			}
 		}
 	} else if to == 0 {
-		if to = h.transferState.newLeader; to == 0 {
+		if to = h.leaderTransferState.newLeader; to == 0 {
 			to = h.pickSuccessor(m.AvoidNodes)
 		}
 	}
 	switch {
-	case to != 0 && h.transferState.newLeader == to:
+	case to != 0 && h.leaderTransferState.newLeader == to:
 		return to, nil
 	case to == 0:
 		return 0, ErrNoEligibleNewLeader
 	case h.hasPendingWork():
 		return 0, ErrTransferInProgress
 	// Reject a transfer that cannot succeed, because it would block proposals until it timed out.
-	case !h.raftCore.CanTransferLeaderTo(to) || callNodePredicate(h.cfg.Silent, h.nodeOf(to)):
+	case !h.raftCore.CanTransferLeaderTo(to) || matchesOptionalPredicate(h.cfg.Silent, h.nodeOf(to)):
 		return 0, ErrNoEligibleNewLeader
 	}
 	return to, nil
@@ -92,22 +92,22 @@ func (h *leaderTransfer) resolveNewLeader(m *TransferLeadership) (raftcore.Repli
 // catching up.
 func (h *leaderTransfer) pickSuccessor(avoid []raftcore.NodeID) raftcore.ReplicaID {
 	out := func(n raftcore.NodeID) bool {
-		return slices.Contains(avoid, n) || callNodePredicate(h.cfg.Leaving, n) || callNodePredicate(h.cfg.Silent, n)
+		return slices.Contains(avoid, n) || matchesOptionalPredicate(h.cfg.Leaving, n) || matchesOptionalPredicate(h.cfg.Silent, n)
 	}
-	if to := h.raftCore.BestTransferTarget(func(n raftcore.NodeID) bool { return out(n) || callNodePredicate(h.cfg.Returned, n) }); to != 0 {
+	if to := h.raftCore.BestTransferTarget(func(n raftcore.NodeID) bool { return out(n) || matchesOptionalPredicate(h.cfg.Returned, n) }); to != 0 {
 		return to
 	}
 	return h.raftCore.BestTransferTarget(out)
 }
 
-// callNodePredicate reports whether the optional predicate is set and true for n.
-func callNodePredicate(pred func(raftcore.NodeID) bool, n raftcore.NodeID) bool {
+// matchesOptionalPredicate reports whether the optional predicate is set and true for n.
+func matchesOptionalPredicate(pred func(raftcore.NodeID) bool, n raftcore.NodeID) bool {
 	return pred != nil && pred(n)
 }
 
 func (h *leaderTransfer) advanceTicks(ticks int) {
 	if h.hasPendingWork() {
-		h.transferState.ticksUntilTimeout -= ticks
+		h.leaderTransferState.ticksUntilTimeout -= ticks
 	}
 }
 
@@ -115,13 +115,13 @@ func (h *leaderTransfer) shutdown() { h.finish(0, ErrStopped) }
 
 // advancePhase moves the transfer to its next phase, or finishes it.
 func (h *leaderTransfer) advancePhase() {
-	t := &h.transferState
+	t := &h.leaderTransferState
 	if !t.hasPendingWork() {
 		return
 	}
 	st := h.raftCore.Status()
 	switch {
-	case st.Role == raftcore.Leader && st.Term == t.term && callNodePredicate(h.cfg.Silent, h.nodeOf(t.newLeader)):
+	case st.Role == raftcore.Leader && st.Term == t.term && matchesOptionalPredicate(h.cfg.Silent, h.nodeOf(t.newLeader)):
 		h.raftCore.AbortLeaderTransfer()
 		h.finish(0, ErrNoEligibleNewLeader)
 		return
@@ -149,15 +149,15 @@ func (h *leaderTransfer) advancePhase() {
 // waiting for proposals to commit, and all have. The transfer then continues without waiting for a
 // tick.
 func (h *leaderTransfer) continueIfProposalsCommitted() {
-	if h.hasPendingWork() && !h.transferState.raftTransferStarted && h.proposer.waiters.len() == 0 {
+	if h.hasPendingWork() && !h.leaderTransferState.raftTransferStarted && h.proposer.waiters.len() == 0 {
 		h.scheduleLoopIteration()
 	}
 }
 
 // finish ends the transfer and reports its result to the requesters.
 func (h *leaderTransfer) finish(to raftcore.NodeID, err error) {
-	t := h.transferState
-	h.transferState = transferState{}
+	t := h.leaderTransferState
+	h.leaderTransferState = leaderTransferState{}
 	h.traces.endLeaderTransferSpan(err)
 	if t.hasPendingWork() && err != nil {
 		h.cfg.Counters.TransfersLost.Add(1)

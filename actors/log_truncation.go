@@ -23,9 +23,9 @@ type appliedEntrySizes struct {
 	lastIndex  raftcore.Index
 	entrySizes []int // sizes of consecutive entries, ending at lastIndex
 	totalBytes int
-	// reachedLogLimits is set once entrySizes has been trimmed to the limits in Keep. The entries
+	// trimmedToLogLimits is set once entrySizes has been trimmed to the limits in Keep. The entries
 	// that precede entrySizes may then be truncated from the Raft log.
-	reachedLogLimits bool
+	trimmedToLogLimits bool
 }
 
 // recordAppliedEntries records the sizes of newly applied entries. When the tracked entries exceed
@@ -49,7 +49,7 @@ func (t *appliedEntrySizes) recordAppliedEntries(keep Keep, applied []*raftpb.En
 	for ; len(t.entrySizes)-n > keep.Entries || t.totalBytes > keep.Bytes; n++ {
 		t.totalBytes -= t.entrySizes[n]
 	}
-	t.entrySizes, t.reachedLogLimits = t.entrySizes[n:], true
+	t.entrySizes, t.trimmedToLogLimits = t.entrySizes[n:], true
 }
 
 // highestTruncatableIndex returns the highest index up to which the limits in keep allow the Raft
@@ -59,7 +59,7 @@ func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex ra
 	switch {
 	case keep.Entries == 0:
 		return 0
-	case t.reachedLogLimits:
+	case t.trimmedToLogLimits:
 		return t.lastIndex - raftcore.Index(len(t.entrySizes))
 	case t.lastIndex > truncatedIndex+raftcore.Index(keep.Entries+keep.Entries/4):
 		return t.lastIndex - raftcore.Index(keep.Entries)
@@ -82,14 +82,14 @@ func (a *applier) truncateLog() bool {
 	if a.reloadingSnapshot {
 		return false
 	}
-	to := a.appliedSizes.highestTruncatableIndex(a.cfg.Keep, a.appliedState.LastTruncated.Index)
+	to := a.appliedEntrySizes.highestTruncatableIndex(a.cfg.Keep, a.appliedState.LastTruncated.Index)
 	if records, ok := a.stateMachine.(RecordStateMachine); ok {
 		to = max(to, records.Discarded())
 	}
 	if to <= a.appliedState.LastTruncated.Index {
 		return false
 	}
-	to = a.limitForLaggingMembers(min(to, a.raftCore.Status().Applied))
+	to = a.capTruncationForLag(min(to, a.raftCore.Status().Applied))
 	if floor, busy := a.outgoingSnapshots.highestTruncatableIndex(); busy && a.cfg.Space.Level() != SpaceShort {
 		to = min(to, floor)
 	}
@@ -123,37 +123,38 @@ const (
 type catchUpWindow struct {
 	nowTicks, appliedBytes int64 // elapsed ticks and applied bytes since the replica started
 
-	// awaitedIndex is the entry that all members must have before the leader stops waiting. It is
-	// the index up to which the log could have been truncated when the wait began. sinceTick and
-	// sinceBytes are the values of nowTicks and appliedBytes at that time.
-	awaitedIndex          raftcore.Index
-	sinceTick, sinceBytes int64
+	// catchUpTargetIndex is the entry that all members must have before the leader stops waiting.
+	// It is the index up to which the log could have been truncated when the wait began.
+	// waitStartTick and appliedBytesAtWaitStart are the values of nowTicks and appliedBytes at that
+	// time.
+	catchUpTargetIndex                     raftcore.Index
+	waitStartTick, appliedBytesAtWaitStart int64
 }
 
-// limitForLaggingMembers lowers the given truncation index so that the log keeps the entries which
+// capTruncationForLag lowers the given truncation index so that the log keeps the entries which
 // a lagging member still needs. The leader stops waiting for a member once a snapshot is cheaper
 // than the missed entries.
 //
 // The leader also does not wait while one of its own entries is corrupt. The followers may have
 // truncated that entry already, so it could not be repaired. Keeping the entry would then block
 // both appends and snapshots.
-func (a *applier) limitForLaggingMembers(to raftcore.Index) raftcore.Index {
+func (a *applier) capTruncationForLag(to raftcore.Index) raftcore.Index {
 	records, ok := a.stateMachine.(CompactedStateMachine)
 	if !ok || a.leaderTerm == 0 {
 		return to
 	}
-	s, w, slowest := records.Summary(), &a.catchUp, to
+	s, w, slowest := records.Summary(), &a.catchUpWindow, to
 	for _, p := range a.membershipChanger.memberProgress {
 		slowest = min(slowest, p.Match)
 	}
 	if s.Revision == 0 || slowest == to || a.repairStatus().State != NoRepair {
-		w.awaitedIndex = 0
+		w.catchUpTargetIndex = 0
 		return to
 	}
-	if slowest >= w.awaitedIndex {
-		w.awaitedIndex, w.sinceTick, w.sinceBytes = to, w.nowTicks, w.appliedBytes
+	if slowest >= w.catchUpTargetIndex {
+		w.catchUpTargetIndex, w.waitStartTick, w.appliedBytesAtWaitStart = to, w.nowTicks, w.appliedBytes
 	}
-	if w.nowTicks-w.sinceTick >= catchUpMinutesMax*int64(a.cfg.MinuteTicks) || w.appliedBytes-w.sinceBytes > max(s.RowBytes+s.PackBytes, catchUpBytesMin) || a.cfg.Space.Level() != SpaceEnough {
+	if w.nowTicks-w.waitStartTick >= catchUpMinutesMax*int64(a.cfg.MinuteTicks) || w.appliedBytes-w.appliedBytesAtWaitStart > max(s.RowBytes+s.PackBytes, catchUpBytesMin) || a.cfg.Space.Level() != SpaceEnough {
 		return to
 	}
 	return slowest

@@ -24,11 +24,11 @@ func TestCatchUpWindowEndsOnCorruption(t *testing.T) {
 		sharedState:       &sharedState{cfg: ReplicaConfig{MinuteTicks: 600}, log: &store.Log{}, stateMachine: compactedOnceMachine{}, leaderTerm: 2},
 		membershipChanger: &membershipChanger{memberProgress: []raftcore.Progress{{Match: discarded}, {Match: matched}}},
 	}
-	if got := a.limitForLaggingMembers(discarded); got != matched {
+	if got := a.capTruncationForLag(discarded); got != matched {
 		t.Errorf("an intact leader truncates its log up to entry %d, want %d", got, matched)
 	}
 	a.latestRepairStatus.State = Repairing
-	if got := a.limitForLaggingMembers(discarded); got != discarded {
+	if got := a.capTruncationForLag(discarded); got != discarded {
 		t.Errorf("a leader with a corrupt entry truncates its log up to entry %d, want %d", got, discarded)
 	}
 }

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// commitBytesMax is the default size limit of one batch committed to the store. It is a quarter
-	// of the store's 64 MiB memtable.
-	commitBytesMax = 16 << 20
+	// commitBytesMaxDefault is the default size limit of one batch committed to the store. It is a
+	// quarter of the store's 64 MiB memtable.
+	commitBytesMaxDefault = 16 << 20
 	// writesPerIterationMax limits the writes collected before a commit. It is reached only if
 	// writes arrive faster than the LogWriter can dequeue them.
 	writesPerIterationMax = 1 << 18
@@ -66,7 +66,7 @@ type LogWriter struct {
 
 // LogWriterProps returns the Props for spawning a LogWriter.
 func LogWriterProps(cfg LogWriterConfig, opts ...actor.PropsOption) *actor.Props {
-	cfg.CommitBytesMax = cmp.Or(cfg.CommitBytesMax, commitBytesMax)
+	cfg.CommitBytesMax = cmp.Or(cfg.CommitBytesMax, commitBytesMaxDefault)
 	opts = append(opts, actor.WithMailbox(func() actor.Mailbox {
 		b := newBatchingMailbox(cmp.Or(cfg.TurnMessagesMax, writesPerIterationMax))
 		b.onUserMessagePosted = func(m any) {

@@ -28,7 +28,7 @@ func (r *Replica) runLoopIteration() {
 	r.groupCoordinator.activateIfLeader()
 	r.transactions.activateIfLeader()
 	r.proposer.proposeQueued()
-	r.settingsChecker.queueRechecksForReadIndex()
+	r.settingsChecker.queueRechecksAsReads()
 	r.linearizableReads.startRound()
 	r.processRaftReady(nil)
 	r.groupCoordinator.runCommandCallbacks()
@@ -47,7 +47,7 @@ func (r *Replica) runLoopIteration() {
 func (r *Replica) processPendingTicks() {
 	n := r.cfg.Ticks.takePendingTicks()
 	if r.quiescence.quiesced {
-		r.tickQuiesced(n)
+		r.tickWhileQuiesced(n)
 		return
 	}
 	r.quiescence.ticksSinceQuiesceRequest += n
@@ -61,7 +61,7 @@ func (r *Replica) processPendingTicks() {
 	for _, p := range r.components() {
 		p.advanceTicks(n)
 	}
-	r.applier.catchUp.nowTicks += int64(n)
+	r.applier.catchUpWindow.nowTicks += int64(n)
 	r.traces.advanceTicks(n)
 	if n > 0 {
 		r.quiescence.allowQuiescingAfterTick()
@@ -69,9 +69,9 @@ func (r *Replica) processPendingTicks() {
 	}
 }
 
-// tickQuiesced handles the ticks that a quiesced (idle) leader receives every RetentionTicks. It
-// runs the retention and expiry checks, and wakes the Raft group if a check proposes a command.
-func (r *Replica) tickQuiesced(ticks int) {
+// tickWhileQuiesced handles the ticks that a quiesced (idle) leader receives every RetentionTicks.
+// It runs the retention and expiry checks, and wakes the Raft group if a check proposes a command.
+func (r *Replica) tickWhileQuiesced(ticks int) {
 	if ticks >= r.cfg.RetentionTicks {
 		// Notify the voters that lack entries. A follower on an unresponsive node may have missed
 		// the quiesce message (KIND_QUIESCE), and so may not know that it lags.
@@ -88,7 +88,7 @@ func (r *Replica) advanceExpiryTimers(ticks int) {
 	if ticks > 0 {
 		r.retention.advanceTicks(ticks)
 		r.compaction.advanceTicks(ticks)
-		r.applier.catchUp.nowTicks += int64(ticks)
+		r.applier.catchUpWindow.nowTicks += int64(ticks)
 		r.producerExpiry.advanceTicks(ticks)
 		r.transactions.advanceExpiryTimers(ticks)
 		r.groupCoordinator.advanceTicks(ticks)
@@ -198,8 +198,8 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 	if m.IsStateMachineWrite {
 		stored := StoredBounds{LogStart: m.logStart, LastStable: m.lastStable, HighWatermark: m.ReadableEndOffset}
 		r.cfg.Board.watches.endWrite(stored)
-		r.readWaiters.setReadable(stored)
-		r.compaction.onStateStored(m.appliedIndex)
+		r.readWaiters.setReadableBounds(stored)
+		r.compaction.onAppliedStateStored(m.appliedIndex)
 		return
 	}
 	r.metrics.recordWriteLatency(m)

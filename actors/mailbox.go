@@ -13,10 +13,10 @@ import (
 // messages. The actor then processes, as one batch, the work that those messages queued.
 type mailboxDrained struct{}
 
-// iterationMessagesMax is the default limit on the messages that an actor receives before it
+// messagesPerIterationMax is the default limit on the messages that an actor receives before it
 // processes their work as one batch. A limit is needed because the mailbox never becomes empty
 // under sustained load.
-const iterationMessagesMax = 1024
+const messagesPerIterationMax = 1024
 
 // batchingMailbox is a protoactor Mailbox that lets an actor batch its work. After each batch of
 // messages, it delivers mailboxDrained. The mailbox is unbounded, because storage responses must
@@ -50,7 +50,7 @@ type batchingMailbox struct {
 
 // newBatchingMailbox returns an empty mailbox. If batchMessagesMax is 0, the default applies.
 func newBatchingMailbox(batchMessagesMax int) *batchingMailbox {
-	return &batchingMailbox{batchMessagesMax: cmp.Or(batchMessagesMax, iterationMessagesMax)}
+	return &batchingMailbox{batchMessagesMax: cmp.Or(batchMessagesMax, messagesPerIterationMax)}
 }
 
 // RegisterHandlers implements actor.Mailbox.

@@ -39,8 +39,8 @@ type Propose struct {
 	MailboxSpan *trace.Span
 
 	proposeSpan *trace.Span
-	// isReplacement marks a compaction command, which needs a Raft entry of its own.
-	isReplacement bool
+	// isCompactionCommand marks a compaction command, which needs a Raft entry of its own.
+	isCompactionCommand bool
 }
 
 // ProposeReply receives the result of a Propose. It must not block.
@@ -311,7 +311,7 @@ func FailRequest(msg any, err error) {
 	case *RecheckRetentionSettings:
 		m.Reply.ReadEnd(0, 0, 0, err)
 	case *ReadAppliedIndex:
-		m.Reply.Confirmed(0, err)
+		m.Reply.OnAppliedIndex(0, err)
 	case *ConsumerGroupRequest:
 		m.Request.Refuse(err)
 	case *TransactionRequest:

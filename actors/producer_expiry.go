@@ -12,10 +12,11 @@ type ProducerStateMachine interface {
 	Machine
 	// IdleMillis is how long a producer must be idle before its state may expire.
 	IdleMillis() int64
-	// Forgetting returns the command that expires the state of idle producers. It returns false if
-	// the partition is within its limit on producers. oldHighWatermark is the high watermark as it
-	// was at least IdleMillis ago, so a producer whose last write is below it counts as idle.
-	Forgetting(oldHighWatermark raftcore.Offset) (partition.ProducerExpiry, bool)
+	// BuildProducerExpiry returns the command that expires the state of idle producers. It returns
+	// false if the partition is within its limit on producers. oldHighWatermark is the high
+	// watermark as it was at least IdleMillis ago, so a producer whose last write is below it
+	// counts as idle.
+	BuildProducerExpiry(oldHighWatermark raftcore.Offset) (partition.ProducerExpiry, bool)
 }
 
 // retryDelayMarginDivisor sets a safety margin for the time that a retried batch needs to reach the
@@ -50,7 +51,7 @@ func (p *producerExpiry) advanceTicks(ticks int) {
 	if p.leaderTerm == 0 || p.expiryInFlight {
 		return
 	}
-	f, ok := producers.Forgetting(p.highWatermarkHistory.watermarkTicksAgo(p.millisToTicks(producers.IdleMillis())))
+	f, ok := producers.BuildProducerExpiry(p.highWatermarkHistory.watermarkTicksAgo(p.millisToTicks(producers.IdleMillis())))
 	if !ok {
 		return
 	}
@@ -75,11 +76,11 @@ func (e producerExpiryReply) Proposed(res ProposeResult) {
 	}
 }
 
-// addRetryOffsetBound marks a retried batch with the lowest offset at which its first attempt could
-// have been stored. From that offset, the partition can detect that it may have stored the first
-// attempt and then expired the producer's state. A retry within IdleMillis is left unchanged,
+// markRetryWithMinOffset marks a retried batch with the lowest offset at which its first attempt
+// could have been stored. From that offset, the partition can detect that it may have stored the
+// first attempt and then expired the producer's state. A retry within IdleMillis is left unchanged,
 // because no producer expires that soon.
-func (p *producerExpiry) addRetryOffsetBound(m *Propose) {
+func (p *producerExpiry) markRetryWithMinOffset(m *Propose) {
 	producers, ok := p.stateMachine.(ProducerStateMachine)
 	if !ok {
 		return

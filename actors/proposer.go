@@ -12,7 +12,7 @@ import (
 // proposer batches proposals into Raft entries, and replies to each when its entry is applied.
 type proposer struct {
 	*sharedState
-	disk           *diskTracker
+	disk           *diskWriteTracker
 	leaderTransfer *leaderTransfer
 	metrics        *replicaMetrics
 	traces         *traces
@@ -153,7 +153,7 @@ func (a *proposer) rejectInvalidProposals() {
 // EntryBytesMax by the size of its header, because it must be able to carry a record batch of the
 // maximum size.
 func (a *proposer) payloadBytesMax(p *Propose) int {
-	if p.isReplacement {
+	if p.isCompactionCommand {
 		return a.cfg.EntryBytesMax + partition.ReplacementOverheadMax
 	}
 	return a.cfg.EntryBytesMax
@@ -201,7 +201,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 	for _, p := range proposals {
 		total += len(p.Payload)
 	}
-	rest := slices.Grow((*buf)[:0], total+(total/a.cfg.EntryBytesMax+2)*raftcore.EntryOverheadMax(len(proposals)))
+	rest := slices.Grow((*buf)[:0], total+(total/a.cfg.EntryBytesMax+2)*raftcore.EntryOverheadBytesMax(len(proposals)))
 	*buf = rest
 	e := raftcore.Entry{Origin: a.proposalOrigin, FirstSeq: a.nextProposalSeq, Time: nowMillis, Version: a.cfg.Gate.Version()}
 	size := 0
@@ -213,7 +213,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 		e.Payloads, size = e.Payloads[:0], 0
 	}
 	for i, p := range proposals {
-		needsNewEntry := i > 0 && (p.isReplacement || proposals[i-1].isReplacement)
+		needsNewEntry := i > 0 && (p.isCompactionCommand || proposals[i-1].isCompactionCommand)
 		if needsNewEntry || size > 0 && size+len(p.Payload) > a.cfg.EntryBytesMax || len(e.Payloads) == a.cfg.TurnMessagesMax {
 			cut()
 		}

@@ -121,7 +121,7 @@ func wakesReplica(msg any) bool {
 	switch m := msg.(type) {
 	case *ConsumerGroupRequest:
 		return !m.isInternalOffsetPoll()
-	case mailboxDrained, ticksPending, loopIterationRequest, *InspectReplica, *WaitReadable, *CancelWaitReadable, *SetRetention, *LeaderQuiesced, *FollowerBehind, *PeerUnreachable, *SuspectNode, *NodeReachable, actor.AutoReceiveMessage, actor.SystemMessage:
+	case mailboxDrained, ticksPending, loopIterationRequest, *InspectReplica, *WaitReadable, *CancelWaitReadable, *SetRetention, *LeaderQuiesced, *FollowerLagNotice, *PeerUnreachable, *SuspectNode, *NodeReachable, actor.AutoReceiveMessage, actor.SystemMessage:
 		return false
 	}
 	return true
@@ -187,7 +187,7 @@ func (q *quiescence) wakeForMessage(msg any) {
 	leaderAwake := q.leaderAwaitsResponse(msg)
 	q.wake()
 	switch msg.(type) {
-	case *Propose, *ProposeReplacement, *ReadEndOffset, *ConsumerGroupRequest, *TransactionRequest, *TransactionalOffsetCommit, *TransactionMessage:
+	case *Propose, *ProposeCompaction, *ReadEndOffset, *ConsumerGroupRequest, *TransactionRequest, *TransactionalOffsetCommit, *TransactionMessage:
 	default:
 		q.mustTickBeforeQuiescing = true
 	}

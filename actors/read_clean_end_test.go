@@ -9,37 +9,37 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// alwaysCleanMachine is a state machine that is compacted up to its high watermark.
-type alwaysCleanMachine struct{ Machine }
+// fullyCompactedMachine is a state machine that is compacted up to its high watermark.
+type fullyCompactedMachine struct{ Machine }
 
-func (m alwaysCleanMachine) Summary() (s partition.Summary) {
+func (m fullyCompactedMachine) Summary() (s partition.Summary) {
 	_, s.CleanEnd = m.Bounds()
 	return s
 }
 
-func (alwaysCleanMachine) HasTombstonesToExpire() bool        { return false }
-func (alwaysCleanMachine) TakeHeldEntries() store.HeldEntries { return store.HeldEntries{} }
+func (fullyCompactedMachine) HasTombstonesToExpire() bool        { return false }
+func (fullyCompactedMachine) TakeHeldEntries() store.HeldEntries { return store.HeldEntries{} }
 
-type cleanEndResult struct {
+type compactedOffsetRecorder struct {
 	readEndOffsetResult
 	cleanEnd raftcore.Offset
 }
 
-func (c *cleanEndResult) ReadSummary(s partition.Summary, _ uint64) {
+func (c *compactedOffsetRecorder) ReadSummary(s partition.Summary, _ uint64) {
 	c.cleanEnd = s.CleanEnd
 }
 
 // A linearizable read must return the current CleanEnd (the offset up to which compaction is
 // complete). In this test, an entry advances CleanEnd in the same loop iteration that completes the
 // read.
-func TestLinearizableReadReturnsCleanEnd(t *testing.T) {
+func TestLinearizableReadHasCompactedOffset(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()
-	r.replicaActor.stateMachine = alwaysCleanMachine{r.replicaActor.stateMachine}
+	r.replicaActor.stateMachine = fullyCompactedMachine{r.replicaActor.stateMachine}
 	proposals, _ := newProposals(t, "a")
 	r.queueForReplica(proposals...)
 	ack := newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2))
-	read := &cleanEndResult{}
+	read := &compactedOffsetRecorder{}
 	r.queueForReplica(&ReadEndOffset{read})
 	beat := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	r.queueForReplica(ack, newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: beat.Term, Context: beat.Context}))

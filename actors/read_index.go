@@ -83,7 +83,7 @@ type SummaryReply interface {
 
 // completeAppliedRounds completes the confirmed rounds whose index has been applied.
 func (r *readIndexQueue) completeAppliedRounds() {
-	s := r.summary()
+	s := r.partitionSummary()
 	r.rounds = slices.DeleteFunc(r.rounds, func(round readIndexRound) bool {
 		if !round.leadershipConfirmed || round.readIndex > r.appliedState.AppliedIndex {
 			return false

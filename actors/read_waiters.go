@@ -9,12 +9,12 @@ import (
 
 // readWaiters holds the long polls that wait for records which are not readable yet.
 type readWaiters struct {
-	readable     StoredBounds
-	waitingReads []WaitReadable
+	readableBounds StoredBounds
+	waitingReads   []WaitReadable
 }
 
 func (r *readWaiters) isReadable(w WaitReadable) bool {
-	return w.Offset < r.readable.LastStable || !w.Stable && w.Offset < r.readable.HighWatermark
+	return w.Offset < r.readableBounds.LastStable || !w.Stable && w.Offset < r.readableBounds.HighWatermark
 }
 
 // addWaiter registers w, or replies immediately if its offset is already readable.
@@ -30,8 +30,8 @@ func (r *readWaiters) cancelWaiter(id uint64) {
 	r.waitingReads = slices.DeleteFunc(r.waitingReads, func(w WaitReadable) bool { return w.ID == id })
 }
 
-func (r *readWaiters) setReadable(b StoredBounds) {
-	r.readable = b
+func (r *readWaiters) setReadableBounds(b StoredBounds) {
+	r.readableBounds = b
 	r.waitingReads = slices.DeleteFunc(r.waitingReads, func(w WaitReadable) bool {
 		if !r.isReadable(w) {
 			return false

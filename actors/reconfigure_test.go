@@ -133,10 +133,10 @@ func TestTransferTimeoutKeepsLeader(t *testing.T) {
 
 func TestTransferTimeoutResumesAllAppends(t *testing.T) {
 	const size = 128
-	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.EntryBytesMax = 4 * iterationMessagesMax * size })
+	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.EntryBytesMax = 4 * messagesPerIterationMax * size })
 	r.electAsLeader()
 	r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
-	ms, held := newProposals(t, slices.Repeat([]string{strings.Repeat("x", size)}, 5*iterationMessagesMax)...)
+	ms, held := newProposals(t, slices.Repeat([]string{strings.Repeat("x", size)}, 5*messagesPerIterationMax)...)
 	r.queueForReplica(ms...)
 	r.tickAndCollectMessages(ElectionTicksDefault + 3)
 	for i, res := range held {
@@ -262,7 +262,7 @@ func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 	}
 	r.tickAndCollectMessages(3)
 	st := r.status()
-	if !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{4}) || st.Joint || st.FollowedTarget != 1 || st.Waits != raftcore.WaitLearner || st.WaitsFor != 4 {
+	if !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{4}) || st.Joint || st.FollowedTarget != 1 || st.Waits != raftcore.WaitForLearnerCatchUp || st.WaitsFor != 4 {
 		t.Fatalf("the new one is no learner: %+v", st)
 	}
 	if r.tickAndCollectMessages(20); r.counters.Changes.Load() != 1 {
@@ -363,7 +363,7 @@ func TestResponseReachesNonMemberLeader(t *testing.T) {
 
 // Each CheckQuorum clears Raft's RecentActive flags. The published status must still show healthy
 // followers as active.
-func TestCheckQuorumNeverShowsUnderReplicated(t *testing.T) {
+func TestCheckQuorumKeepsFollowersActive(t *testing.T) {
 	g := newTestRaftGroup(t, Keep{})
 	g.propose("a")
 	g.tickUntil("all have it", func() bool { return !g.nodes[1].status().UnderReplicated() })

@@ -23,7 +23,7 @@ type Replica struct {
 	proposer          proposer
 	linearizableReads readIndexQueue
 	readWaiters       readWaiters
-	disk              diskTracker
+	disk              diskWriteTracker
 	applier           applier
 	campaigner        campaigner
 	leaderTransfer    leaderTransfer
@@ -92,8 +92,8 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.recordCorruption(m.Err)
 	case *RepairStatus:
 		r.latestRepairStatus = *m
-	case *SetRetention, *RetentionSettingsConfirmed, *RecheckRetentionSettings, *ProposeReplacement:
-		r.receiveCleanupMessage(m)
+	case *SetRetention, *RetentionSettingsConfirmed, *RecheckRetentionSettings, *ProposeCompaction:
+		r.handleCleanupPolicyMessage(m)
 	case *ReadAppliedIndex:
 		r.linearizableReads.pendingReads = append(r.linearizableReads.pendingReads, appliedIndexReplyAdapter{&r.sharedState, m.Reply})
 	case *PeerUnreachable:
@@ -110,8 +110,8 @@ func (r *Replica) Receive(ctx actor.Context) {
 	case *LeaderQuiesced:
 		r.quiescence.quiesceRequest, r.quiescence.ticksSinceQuiesceRequest = m, 0
 		r.followerLag.onLeaderQuiesced(m)
-	case *FollowerBehind:
-		r.followerLag.onBehind(*m)
+	case *FollowerLagNotice:
+		r.followerLag.onLagNotice(*m)
 	case *SuspectNode:
 		r.quiescence.onSuspectNode(m.Node, m.CampaignAfterTicks)
 	case *NodeReachable:
@@ -129,7 +129,7 @@ func (r *Replica) queueProposal(m *Propose) {
 		r.traces.startProposeSpan(m)
 	}
 	if m.FirstSentAgoMillis > 0 {
-		r.producerExpiry.addRetryOffsetBound(m)
+		r.producerExpiry.markRetryWithMinOffset(m)
 	}
 	if m.Transaction != nil {
 		r.transactions.receive(m)
@@ -138,8 +138,8 @@ func (r *Replica) queueProposal(m *Propose) {
 	r.proposer.queuedProposals = append(r.proposer.queuedProposals, m)
 }
 
-// receiveCleanupMessage handles the messages that concern retention and compaction.
-func (r *Replica) receiveCleanupMessage(msg any) {
+// handleCleanupPolicyMessage handles the messages that concern retention and compaction.
+func (r *Replica) handleCleanupPolicyMessage(msg any) {
 	switch m := msg.(type) {
 	case *SetRetention:
 		r.cfg.Retention = m.Retention
@@ -148,7 +148,7 @@ func (r *Replica) receiveCleanupMessage(msg any) {
 		r.settingsChecker.onSettingsConfirmed(m.RequestID)
 	case *RecheckRetentionSettings:
 		r.settingsChecker.requestRecheck(m.Reply)
-	case *ProposeReplacement:
+	case *ProposeCompaction:
 		r.compaction.propose(m)
 	}
 }
@@ -182,8 +182,8 @@ func (r *Replica) start(ctx actor.Context) {
 	if r.cfg.Campaign {
 		r.campaigner.campaignAttemptsLeft = earlyCampaignAttemptsMax
 	}
-	r.readWaiters.readable = r.bounds()
-	r.cfg.Board.watches.resetBounds(r.bounds(), r.cfg.Incarnation)
+	r.readWaiters.readableBounds = r.appliedOffsetBounds()
+	r.cfg.Board.watches.resetBounds(r.appliedOffsetBounds(), r.cfg.Incarnation)
 	r.disk.leaderTransferThresholdTicks = r.cfg.ElectionTicks
 	r.metrics.role, r.metrics.term = raftcore.Follower, r.raftCore.Status().Term
 	// Spread the retention checks of the node's Raft groups over different ticks.
@@ -202,7 +202,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	m := &r.sharedState
 	r.proposer = proposer{sharedState: m, disk: &r.disk, leaderTransfer: &r.leaderTransfer, metrics: &r.metrics, traces: &r.traces}
 	r.linearizableReads.sharedState = m
-	r.disk = diskTracker{sharedState: m, unaryRPCs: &r.unaryRPCs, leaderTransfer: &r.leaderTransfer, snapshotReceiver: &r.snapshotReceiver, metrics: &r.metrics, traces: &r.traces}
+	r.disk = diskWriteTracker{sharedState: m, unaryRPCs: &r.unaryRPCs, leaderTransfer: &r.leaderTransfer, snapshotReceiver: &r.snapshotReceiver, metrics: &r.metrics, traces: &r.traces}
 	r.applier = applier{sharedState: m, proposer: &r.proposer, disk: &r.disk, readWaiters: &r.readWaiters, linearizableReads: &r.linearizableReads, outgoingSnapshots: &r.outgoingSnapshots, membershipChanger: &r.membershipChanger, traces: &r.traces}
 	r.campaigner.sharedState = m
 	r.leaderTransfer = leaderTransfer{sharedState: m, proposer: &r.proposer, traces: &r.traces}
@@ -236,8 +236,8 @@ func (r *Replica) openLogAndRaft() (err error) {
 	r.raftCore, err = raftcore.New(raftcore.Config{
 		Group: r.cfg.Group, SelfID: r.log.Replica(), Storage: &raftStorage{Log: r.log, replicaState: &r.sharedState, disk: &r.disk}, AppliedIndex: r.appliedState.AppliedIndex,
 		ElectionTicks: r.cfg.ElectionTicks,
-		Members:       r.appliedState.Members, AppliedTargetMembershipID: r.appliedState.LastAppliedAssignmentID, IsReplicaInMetadata: r.cfg.Vouch, Counters: r.cfg.Core, IsSnapshotStaged: r.snapshotReceiver.isStaged,
-		EntryBytesMax: r.cfg.EntryBytesMax + max(raftcore.EntryOverheadMax(r.cfg.TurnMessagesMax), raftcore.EntryOverheadMax(1)+partition.ReplacementOverheadMax), Limits: r.cfg.Raft,
+		Members:       r.appliedState.Members, MembershipTargetID: r.appliedState.LastAppliedAssignmentID, IsReplicaInMetadata: r.cfg.Vouch, Counters: r.cfg.Core, IsSnapshotStaged: r.snapshotReceiver.isStaged,
+		EntryBytesMax: r.cfg.EntryBytesMax + max(raftcore.EntryOverheadBytesMax(r.cfg.TurnMessagesMax), raftcore.EntryOverheadBytesMax(1)+partition.ReplacementOverheadMax), Limits: r.cfg.Raft,
 	})
 	return err
 }
@@ -286,7 +286,7 @@ type replicaComponent interface {
 
 // components returns the replica's components in the order in which they receive ticks:
 //
-//   - diskTracker is first. After a disk stall it transfers leadership to a recently active
+//   - diskWriteTracker is first. After a disk stall it transfers leadership to a recently active
 //     follower, and a Raft tick can clear the followers' RecentActive flags.
 //   - campaigner is next. It ticks Raft, and the later components need the resulting leader.
 //   - leaderTransfer precedes membershipChanger. If the latter starts a transfer, these ticks

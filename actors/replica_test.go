@@ -132,7 +132,7 @@ func TestCommitBeyondLogMarksReplicaCorrupt(t *testing.T) {
 	}
 }
 
-func TestLogLossWithTwoVotersIsNotMarkedCorrupt(t *testing.T) {
+func TestLogLossWithTwoVotersOnlyStopsReplica(t *testing.T) {
 	r := newFixture(t, nil)
 	r.dispatcher.runUntilIdle()
 	r.replicaActor.appliedState.ConfState.Voters = []uint64{1, 2}

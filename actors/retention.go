@@ -98,7 +98,7 @@ func (r *retentionEnforcer) buildTruncationIfDue(records RecordStateMachine) (t 
 		}
 	}()
 	prefix := store.StateMachineKeyPrefix(r.cfg.Group, r.log.KeyGeneration())
-	entries := partition.EntriesIn(v, r.cfg.Group, r.log.KeyGeneration())
+	entries := partition.NewRaftEntrySource(v, r.cfg.Group, r.log.KeyGeneration())
 	if r.oldestRecord, err = partition.LoadOldestRecord(v, prefix, entries); err != nil {
 		return t, false, err
 	}

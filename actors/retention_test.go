@@ -214,7 +214,7 @@ func (r *fixture) replicateFromNode2(term uint64, entries ...[]byte) {
 func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	r := newPartitionFixture(t, func(*ReplicaConfig) {})
 	r.dispatcher.runUntilIdle()
-	r.holdAppliedWrites = true
+	r.holdStateMachineWrites = true
 	r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)),
 		encodeTestEntry(3, partition.Truncation{To: 1, Bytes: uint64(len(encodeTestBatch(1))), Discard: 2}.AppendTo(nil)))
 	if s := r.status(); s.LogStart != 1 || s.FirstIndex != 2 {
@@ -231,7 +231,7 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	if role := r.status().Role; role != raftcore.PreCandidate {
 		t.Fatalf("it is a %v: it should have campaigned", role)
 	}
-	r.holdAppliedWrites = false
+	r.holdStateMachineWrites = false
 	for _, w := range r.heldWrites {
 		r.system.Root.Send(r.logWriterPID, w)
 	}

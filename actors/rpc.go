@@ -48,7 +48,7 @@ func (r *Replica) stepRaftMessage(from raftcore.NodeID, m *raftpb.Message) {
 	}
 	switch {
 	case errors.Is(err, raftcore.ErrReplicaQuarantined):
-		r.stopAfterRollback()
+		r.stopAfterDiskRollback()
 	case err == nil:
 		r.recordNonMemberPeer(raftcore.ReplicaID(m.GetFrom()), from)
 		r.metrics.recordReplicationLatency(m)

@@ -47,7 +47,7 @@ type ReadAppliedIndex struct{ Reply AppliedIndexReply }
 
 // AppliedIndexReply receives the result of a ReadAppliedIndex. It must not block.
 type AppliedIndexReply interface {
-	Confirmed(applied raftcore.Index, err error)
+	OnAppliedIndex(applied raftcore.Index, err error)
 }
 
 // appliedIndexReplyAdapter adapts an AppliedIndexReply to EndOffsetReply, so that both kinds of
@@ -59,7 +59,7 @@ type appliedIndexReplyAdapter struct {
 
 // ReadEnd implements EndOffsetReply.
 func (c appliedIndexReplyAdapter) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
-	c.reply.Confirmed(c.replicaState.appliedState.AppliedIndex, err)
+	c.reply.OnAppliedIndex(c.replicaState.appliedState.AppliedIndex, err)
 }
 
 // checkOrRequestConfirmation reports whether the local retention settings are confirmed. If they
@@ -85,7 +85,7 @@ func (s *retentionSettingsChecker) invalidate() {
 func (s *retentionSettingsChecker) onSettingsConfirmed(requestID uint64) {
 	if s.requestInFlight && requestID == s.requestID {
 		s.settingsConfirmed, s.requestInFlight, s.retention.ticksUntilRetentionCheck = true, false, 0
-		s.compaction.proposeIfConfirmed()
+		s.compaction.proposeIfSettingsConfirmed()
 	}
 }
 
@@ -94,16 +94,16 @@ func (s *retentionSettingsChecker) requestRecheck(reply EndOffsetReply) {
 	s.pendingRechecks = append(s.pendingRechecks, reply)
 	// If compaction commands are waiting for confirmed settings, this call requests a new
 	// confirmation.
-	s.compaction.proposeIfConfirmed()
+	s.compaction.proposeIfSettingsConfirmed()
 }
 
-// queueRechecksForReadIndex queues the pending RecheckRetentionSettings requests as linearizable
+// queueRechecksAsReads queues the pending RecheckRetentionSettings requests as linearizable
 // reads. It does nothing while a truncation or a compaction command is in flight.
 //
 // The read confirms that this replica is still the leader. Otherwise a newer leader, which never
 // received the request, could still be using the old settings.
-func (s *retentionSettingsChecker) queueRechecksForReadIndex() {
-	if !s.retention.truncationInFlight && s.compaction.pending == nil {
+func (s *retentionSettingsChecker) queueRechecksAsReads() {
+	if !s.retention.truncationInFlight && s.compaction.commandsInFlight == nil {
 		s.linearizableReads.pendingReads = append(s.linearizableReads.pendingReads, s.pendingRechecks...)
 		s.pendingRechecks = nil
 	}

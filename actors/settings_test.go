@@ -10,9 +10,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// newUnconfirmedRetentionFixture returns a leader whose only record has expired, but which has not
+// newUnconfirmedSettingsFixture returns a leader whose only record has expired, but which has not
 // yet confirmed its retention settings. requestIDs records the leader's AskSettings calls.
-func newUnconfirmedRetentionFixture(t *testing.T) (r *fixture, requestIDs *[]uint64) {
+func newUnconfirmedSettingsFixture(t *testing.T) (r *fixture, requestIDs *[]uint64) {
 	requestIDs = new([]uint64)
 	r = newPartitionFixture(t, func(c *ReplicaConfig) {
 		c.Retention = partition.Retention{Millis: 1000}
@@ -36,7 +36,7 @@ func (r *fixture) wantLogStart(what string, start int64) {
 }
 
 func TestSettingsConfirmedBeforeRetentionDeletes(t *testing.T) {
-	r, questions := newUnconfirmedRetentionFixture(t)
+	r, questions := newUnconfirmedSettingsFixture(t)
 	r.tickWithFollowerAcks(5 * testRetentionCheckTicks)
 	r.wantLogStart("there is no answer", 0)
 	if !slices.Equal(*questions, []uint64{1}) {
@@ -54,7 +54,7 @@ func TestSettingsConfirmedBeforeRetentionDeletes(t *testing.T) {
 }
 
 func TestSettingsStaleResponseIsIgnored(t *testing.T) {
-	r, questions := newUnconfirmedRetentionFixture(t)
+	r, questions := newUnconfirmedSettingsFixture(t)
 	r.tickWithFollowerAcks(2 * testRetentionCheckTicks)
 	end := &readErrorRecorder{err: errNoReplyYet}
 	r.queueForReplica(&RecheckRetentionSettings{Reply: end}, &RetentionSettingsConfirmed{RequestID: 1})
@@ -71,7 +71,7 @@ func TestSettingsStaleResponseIsIgnored(t *testing.T) {
 // The reply to RecheckRetentionSettings must wait for a truncation in flight, because the
 // truncation may delete records that the new settings would keep.
 func TestSettingsRecheckWaitsForTruncation(t *testing.T) {
-	r, _ := newUnconfirmedRetentionFixture(t)
+	r, _ := newUnconfirmedSettingsFixture(t)
 	r.tickWithFollowerAcks(2 * testRetentionCheckTicks)
 	r.queueForReplica(&RetentionSettingsConfirmed{RequestID: 1})
 	out := r.runUntilIdle() // the messages that replicate the truncation; not acknowledged yet
@@ -97,7 +97,7 @@ func TestSettingsRecheckPausesCompaction(t *testing.T) {
 		var requestID uint64
 		var job *CompactionJob
 		r := newPartitionFixture(t, func(c *ReplicaConfig) {
-			c.Gate, c.Compaction = NewGate(raftcore.VersionKnown, nil), compaction.Policy{Enabled: true}
+			c.Gate, c.Compaction = NewGate(raftcore.LatestSupportedVersion, nil), compaction.Policy{Enabled: true}
 			c.AskSettings = func(id uint64) { requestID = id }
 			c.Compact = func(j *CompactionJob) { job = j }
 		})
@@ -108,7 +108,7 @@ func TestSettingsRecheckPausesCompaction(t *testing.T) {
 			t.Fatal("the leader created no compaction job")
 		}
 		before := r.counters.Proposals.Load()
-		r.queueForReplica(&ProposeReplacement{Job: job, Payloads: [][]byte{[]byte("command")}})
+		r.queueForReplica(&ProposeCompaction{Job: job, Payloads: [][]byte{[]byte("command")}})
 		r.queueForReplica(&RecheckRetentionSettings{Reply: &readErrorRecorder{}})
 		r.ackUntilIdle(r.runUntilIdle())
 		if r.counters.Proposals.Load() != before || job.Canceled() {

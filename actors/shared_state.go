@@ -46,9 +46,9 @@ type sharedState struct {
 	nonMemberPeers map[raftcore.ReplicaID]raftcore.NodeID
 }
 
-// summary returns the partition's offsets, such as the log start offset and the high watermark.
-// They are 0 if the state machine stores no records.
-func (m *sharedState) summary() (s partition.Summary) {
+// partitionSummary returns the partition's offsets, such as the log start offset and the high
+// watermark. They are 0 if the state machine stores no records.
+func (m *sharedState) partitionSummary() (s partition.Summary) {
 	if records, ok := m.stateMachine.(CompactedStateMachine); ok {
 		return records.Summary()
 	}
@@ -57,10 +57,10 @@ func (m *sharedState) summary() (s partition.Summary) {
 	return s
 }
 
-// bounds returns the range of offsets that will be readable from the store once the entries applied
-// so far are written.
-func (m *sharedState) bounds() StoredBounds {
-	s := m.summary()
+// appliedOffsetBounds returns the range of offsets that will be readable from the store once the
+// entries applied so far are written.
+func (m *sharedState) appliedOffsetBounds() StoredBounds {
+	s := m.partitionSummary()
 	return StoredBounds{LogStart: s.LogStart, LastStable: s.LastStable, HighWatermark: s.HighWatermark}
 }
 

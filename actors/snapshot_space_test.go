@@ -14,7 +14,7 @@ type spacePinningView struct {
 	pinsSpace bool
 }
 
-func (v *spacePinningView) KeepsSpace() bool { return v.pinsSpace }
+func (v *spacePinningView) RetainsDiskSpace() bool { return v.pinsSpace }
 
 func TestSnapshotRestartsToFreePinnedSpace(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 400<<10)

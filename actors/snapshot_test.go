@@ -225,17 +225,17 @@ func TestSnapshotInvalidRequestStagesNothing(t *testing.T) {
 		spoil func(*raftv1.InstallSnapshotRequest)
 		want  raftcore.Reason
 	}{
-		"for another replica":        {func(r *raftv1.InstallSnapshotRequest) { r.Header.ToReplica = 2 }, raftcore.ReasonTo},
-		"from an unknown peer":       {func(r *raftv1.InstallSnapshotRequest) { r.Header.FromReplica, r.LeaderId = 9, 9 }, raftcore.ReasonNode},
-		"from another node's":        {func(r *raftv1.InstallSnapshotRequest) { r.Header.FromReplica, r.LeaderId = 2, 2 }, raftcore.ReasonNode},
-		"a leader by another name":   {func(r *raftv1.InstallSnapshotRequest) { r.LeaderId = 2 }, raftcore.ReasonLeaderID},
-		"term 0":                     {func(r *raftv1.InstallSnapshotRequest) { r.Term = 0 }, raftcore.ReasonTerm},
-		"a term that kills a group":  {func(r *raftv1.InstallSnapshotRequest) { r.Term = 1 << 60 }, raftcore.ReasonTerm},
-		"without a membership":       {func(r *raftv1.InstallSnapshotRequest) { r.ConfState = nil }, raftcore.ReasonConfState},
-		"an entry of a later term":   {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = r.Term + 1 }, raftcore.ReasonSnapshotData},
-		"without a position":         {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedIndex = 0 }, raftcore.ReasonSnapshotData},
-		"an entry of an older term":  {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = 1 }, raftcore.ReasonCommitted},
-		"a membership without sense": {func(r *raftv1.InstallSnapshotRequest) { r.ConfState.Learners = []uint64{1} }, raftcore.ReasonConfState},
+		"for another replica":        {func(r *raftv1.InstallSnapshotRequest) { r.Header.ToReplica = 2 }, raftcore.ReasonWrongRecipient},
+		"from an unknown peer":       {func(r *raftv1.InstallSnapshotRequest) { r.Header.FromReplica, r.LeaderId = 9, 9 }, raftcore.ReasonWrongSenderNode},
+		"from another node's":        {func(r *raftv1.InstallSnapshotRequest) { r.Header.FromReplica, r.LeaderId = 2, 2 }, raftcore.ReasonWrongSenderNode},
+		"a leader by another name":   {func(r *raftv1.InstallSnapshotRequest) { r.LeaderId = 2 }, raftcore.ReasonSenderIDMismatch},
+		"term 0":                     {func(r *raftv1.InstallSnapshotRequest) { r.Term = 0 }, raftcore.ReasonInvalidTerm},
+		"a term that kills a group":  {func(r *raftv1.InstallSnapshotRequest) { r.Term = 1 << 60 }, raftcore.ReasonInvalidTerm},
+		"without a membership":       {func(r *raftv1.InstallSnapshotRequest) { r.ConfState = nil }, raftcore.ReasonInvalidConfState},
+		"an entry of a later term":   {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = r.Term + 1 }, raftcore.ReasonInvalidSnapshot},
+		"without a position":         {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedIndex = 0 }, raftcore.ReasonInvalidSnapshot},
+		"an entry of an older term":  {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = 1 }, raftcore.ReasonConflictsWithCommitted},
+		"a membership without sense": {func(r *raftv1.InstallSnapshotRequest) { r.ConfState.Learners = []uint64{1} }, raftcore.ReasonInvalidConfState},
 	} {
 		c.baseRequest = nil
 		g.modifyChunk = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) { row.spoil(req) }
@@ -445,7 +445,7 @@ func TestSnapshotMessageWithoutDataIsRejected(t *testing.T) {
 		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(open.GetLastIncludedIndex()), Term: new(open.GetLastIncludedTerm()), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}}}})
 	g.nodes[3].queueForReplica(&InboundMessages{From: 1, Envelopes: []*raftv1.Envelope{env}})
 	g.runUntilIdle()
-	if n := g.nodes[3].raftCounters.Refused(raftcore.ReasonSnapshotUnstaged); n != 1 {
+	if n := g.nodes[3].raftCounters.Refused(raftcore.ReasonSnapshotNotReceived); n != 1 {
 		t.Fatalf("%d refused", n)
 	}
 }

@@ -24,11 +24,11 @@ type SnapshotSender interface {
 }
 
 // SnapshotChunkBytesMax is the size of the largest snapshot chunk that a node accepts.
-// snapshotChunkBytes is the default size of the chunks that it sends. Larger chunks mean more data
-// to resend after a stream breaks, and longer waits for other Raft groups' writes.
+// snapshotChunkBytesDefault is the default size of the chunks that it sends. Larger chunks mean
+// more data to resend after a stream breaks, and longer waits for other Raft groups' writes.
 const (
-	SnapshotChunkBytesMax = 1 << 20
-	snapshotChunkBytes    = 256 << 10
+	SnapshotChunkBytesMax     = 1 << 20
+	snapshotChunkBytesDefault = 256 << 10
 )
 
 // Errors in sending a snapshot.
@@ -147,7 +147,7 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 // must then restart with a new view.
 func (s *SnapshotSource) blocksFreeingSpace() bool {
 	v, ok := s.storeView.(store.SpaceRetainingView)
-	return ok && s.diskSpace.Level() == SpaceShort && v.KeepsSpace()
+	return ok && s.diskSpace.Level() == SpaceShort && v.RetainsDiskSpace()
 }
 
 // Ended closes the view of the store and reports the transfer's result to the replica. resp is the

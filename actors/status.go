@@ -85,7 +85,7 @@ type Status struct {
 	LastLeader raftcore.NodeID
 
 	// On a leader, the commit index as it was 1 to 2 election timeouts ago.
-	overdueCommit raftcore.Index
+	inSyncMatchIndexMin raftcore.Index
 }
 
 // Board holds a replica's published Status. Any goroutine can read it, or watch it for changes.
@@ -140,7 +140,7 @@ func (r *Replica) publishStatus() {
 		Last: st.LastIndex, Commit: st.Commit, Applied: r.appliedState.AppliedIndex, AppliedTerm: r.appliedState.AppliedTerm, Hash: r.appliedState.AppliedEntriesHash,
 	}
 	s.Version, s.MachineHash = r.appliedState.ClusterVersion, r.appliedState.StateMachineHash
-	offsets := r.summary()
+	offsets := r.partitionSummary()
 	s.LogStart, s.LastStable, s.HighWatermark, s.CleanEnd = offsets.LogStart, offsets.LastStable, offsets.HighWatermark, offsets.CleanEnd
 	repair := r.repairStatus()
 	if s.Damage, s.Repair = repair.File, repair.State; r.corruption != nil {
@@ -158,14 +158,14 @@ func (r *Replica) publishStatus() {
 	s.Target = r.membershipChanger.targetMembership.ID
 	s.Progress, s.Waits, s.WaitsFor = r.membershipChanger.memberProgress, r.membershipChanger.lastMembershipStep.WaitReason, r.membershipChanger.lastMembershipStep.LaggingLearner
 	if r.leaderTransfer.hasPendingWork() {
-		s.Transfer = r.nodeOf(r.leaderTransfer.transferState.newLeader)
+		s.Transfer = r.nodeOf(r.leaderTransfer.leaderTransferState.newLeader)
 	}
 	s.InSync = r.followerLag.isInSync(st, r.quiescence.quiesced) && !s.Stalled && s.Damage == ""
 	if s.LastLeader = s.Leader; s.Leader == 0 && last != nil {
 		s.LastLeader = last.LastLeader
 	}
 	if r.leaderTerm != 0 {
-		s.overdueCommit = r.followerLag.overdueCommit
+		s.inSyncMatchIndexMin = r.followerLag.commitAtPreviousCheck
 	}
 	r.groupCoordinator.fillStatus(&s)
 	r.transactions.fillStatus(&s)
@@ -198,7 +198,7 @@ func (s *Status) equal(o *Status) bool {
 		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled && s.Bytes == o.Bytes &&
 		s.Failure == o.Failure && s.Damage == o.Damage && s.Repair == o.Repair && s.Joint == o.Joint && s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits && s.WaitsFor == o.WaitsFor &&
 		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers && s.TransactionalIDs == o.TransactionalIDs && s.OpenTransactions == o.OpenTransactions &&
-		s.InSync == o.InSync && s.overdueCommit == o.overdueCommit &&
+		s.InSync == o.InSync && s.inSyncMatchIndexMin == o.inSyncMatchIndexMin &&
 		slices.Equal(s.VoterIDs, o.VoterIDs) && slices.Equal(s.LearnerIDs, o.LearnerIDs) &&
 		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress)
 }

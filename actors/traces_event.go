@@ -35,8 +35,8 @@ type eventTraces struct {
 // electionTrace covers a campaign, from the first pre-vote request until the replica becomes leader
 // or follower.
 type electionTrace struct {
-	span  *trace.Span
-	votes []voteSpan
+	span      *trace.Span
+	voteSpans []voteSpan
 }
 
 // voteSpan covers a vote or pre-vote request to one member.
@@ -56,7 +56,7 @@ func (t *eventTraces) startVoteSpan(m *raftpb.Message) []trace.Carried {
 	preVote := kind == raftpb.MsgPreVote
 	s := t.cfg.Tracing.startSpan(trace.SpanVote, e.span.At()).Set(trace.Number(trace.AttrTo, uint64(t.nodeOf(raftcore.ReplicaID(m.GetTo())))),
 		trace.Text(trace.AttrPreVote, fmt.Sprint(preVote)), trace.Number(trace.AttrTerm, m.GetTerm()))
-	e.votes = append(e.votes, voteSpan{raftcore.ReplicaID(m.GetTo()), preVote, s})
+	e.voteSpans = append(e.voteSpans, voteSpan{raftcore.ReplicaID(m.GetTo()), preVote, s})
 	return []trace.Carried{{Context: s.At()}}
 }
 
@@ -95,7 +95,7 @@ func (t *eventTraces) updateElectionTrace(effects *raftcore.Effects) {
 func (t *eventTraces) endElectionTrace(result string, term uint64) {
 	e := t.election
 	t.election = nil
-	for _, a := range e.votes {
+	for _, a := range e.voteSpans {
 		if result != "won" {
 			a.span.Fail(errNoVoteResponse)
 		}
@@ -178,7 +178,7 @@ func (t *eventTraces) endConfChangeSpan(cs *raftpb.ConfState) {
 // or if a newer move has replaced this one.
 func (t *eventTraces) endFinishedReplicaMoveSpan() {
 	m := t.replicaMove
-	if m.targetMembershipID == t.membershipChanger.targetMembership.ID && t.raftCore.AppliedTargetMembershipID() >= m.targetMembershipID && t.membershipChanger.targetMembership.MatchesConfState(t.appliedState.ConfState) {
+	if m.targetMembershipID == t.membershipChanger.targetMembership.ID && t.raftCore.MembershipTargetID() >= m.targetMembershipID && t.membershipChanger.targetMembership.MatchesConfState(t.appliedState.ConfState) {
 		m.span.End()
 		t.replicaMove = nil
 	} else if m.targetMembershipID != t.membershipChanger.targetMembership.ID {

@@ -210,7 +210,7 @@ func (t *traces) recordResponse(m *raftpb.Message) {
 	if e == nil || kind != raftpb.MsgVoteResp && kind != raftpb.MsgPreVoteResp {
 		return
 	}
-	for _, a := range e.votes {
+	for _, a := range e.voteSpans {
 		if uint64(a.to) == m.GetFrom() && a.preVote == (kind == raftpb.MsgPreVoteResp) {
 			result := "granted"
 			if m.GetReject() {
@@ -219,7 +219,7 @@ func (t *traces) recordResponse(m *raftpb.Message) {
 			a.span.Set(trace.Text(trace.AttrResult, result)).End()
 		}
 	}
-	e.votes = slices.DeleteFunc(e.votes, func(a voteSpan) bool {
+	e.voteSpans = slices.DeleteFunc(e.voteSpans, func(a voteSpan) bool {
 		return uint64(a.to) == m.GetFrom() && a.preVote == (kind == raftpb.MsgPreVoteResp)
 	})
 }

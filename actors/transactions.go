@@ -68,10 +68,10 @@ type transactionLeader struct {
 	// the process.
 	groupCoordinator *groupCoordinator
 
-	coordinator        *transaction.Coordinator // nil until the transaction coordinator role starts
-	participant        *transaction.Participant // nil until the transaction participant role starts
-	traces             *transaction.Traces      // nil until a role starts, and if tracing is disabled
-	awaitingActivation []any
+	coordinator                *transaction.Coordinator // nil until the transaction coordinator role starts
+	participant                *transaction.Participant // nil until the transaction participant role starts
+	traces                     *transaction.Traces      // nil until a role starts, and if tracing is disabled
+	messagesAwaitingActivation []any
 
 	ticksUntilOrphanCheck, ticksUntilIDExpiry int
 }
@@ -84,8 +84,8 @@ func (t *transactionLeader) receive(msg any) {
 		failTransactionRequest(msg, t.notLeaderError())
 	case t.cfg.TransactionCluster == nil || !t.cfg.Gate.Version().Has(raftcore.FeatureTransactions):
 		failTransactionRequest(msg, transaction.ErrNotEnabled)
-	case t.appliedState.AppliedTerm != t.leaderTerm || len(t.awaitingActivation) > 0:
-		t.awaitingActivation = append(t.awaitingActivation, msg)
+	case t.appliedState.AppliedTerm != t.leaderTerm || len(t.messagesAwaitingActivation) > 0:
+		t.messagesAwaitingActivation = append(t.messagesAwaitingActivation, msg)
 	default:
 		t.serve(msg)
 	}
@@ -118,7 +118,7 @@ func (t *transactionLeader) serve(msg any) {
 		}
 		t.coordinator.Serve(m.Request)
 	case *TransactionMessage:
-		t.traces.BeforeReceive(m.Message)
+		t.traces.BeforeParticipantReceive(m.Message)
 		t.participant.Receive(m.From, m.Message)
 		t.deliverToCoordinator(m)
 	}
@@ -143,7 +143,7 @@ func (r tracedWriteReply) Proposed(res ProposeResult) {
 
 func (t *transactionLeader) admitAppend(m *Propose) {
 	observer, isObserved := m.Reply.(CoordinatorWaitObserver)
-	if isObserved = isObserved && t.participant.MustWait(*m.Transaction); isObserved {
+	if isObserved = isObserved && t.participant.MustWaitForCoordinator(*m.Transaction); isObserved {
 		if err := observer.BeginCoordinatorWait(); err != nil {
 			m.reject(err)
 			return
@@ -223,8 +223,8 @@ func (t *transactionLeader) activateIfLeader() {
 	if _, ok := t.stateMachine.(*coordinator.StateMachine); ok && t.cfg.TransactionCluster != nil {
 		t.activate()
 	}
-	waiting := t.awaitingActivation
-	t.awaitingActivation = nil
+	waiting := t.messagesAwaitingActivation
+	t.messagesAwaitingActivation = nil
 	for _, m := range waiting {
 		t.serve(m)
 	}
@@ -263,11 +263,11 @@ func (t *transactionLeader) deactivate(err error) {
 	if t.participant != nil {
 		t.participant.Shutdown(err)
 	}
-	for _, m := range t.awaitingActivation {
+	for _, m := range t.messagesAwaitingActivation {
 		failTransactionRequest(m, err)
 	}
 	t.traces.Shutdown(err)
-	t.coordinator, t.participant, t.traces, t.awaitingActivation = nil, nil, nil, nil
+	t.coordinator, t.participant, t.traces, t.messagesAwaitingActivation = nil, nil, nil, nil
 }
 
 // ProposeTransaction implements transaction.Replica.
@@ -306,8 +306,8 @@ func proposeTransactionCommand[T any](t *transactionLeader, payload []byte, enco
 }
 
 type transactionCommandReply[T any] struct {
-	callbacks *groupCoordinator
-	then      func(T, error)
+	callbackRunner *groupCoordinator
+	callback       func(T, error)
 }
 
 var errInvalidTransactionCommand = errors.New("the state machine cannot apply the transaction command")
@@ -319,22 +319,22 @@ func (r transactionCommandReply[T]) Proposed(res ProposeResult) {
 	if res.Outcome.Verdict == raftcore.Invalid {
 		rejection = errInvalidTransactionCommand
 	}
-	r.callbacks.queueCallback(func(err error) { r.then(value, err) }, cmp.Or(res.Err, rejection))
+	r.callbackRunner.queueCallback(func(err error) { r.callback(value, err) }, cmp.Or(res.Err, rejection))
 }
 
 // ConfirmLeadership implements transaction.Replica.
 func (t *transactionLeader) ConfirmLeadership(then func(error)) {
-	t.linearizableReads.pendingReads = append(t.linearizableReads.pendingReads, leadershipReply{t.groupCoordinator, then})
+	t.linearizableReads.pendingReads = append(t.linearizableReads.pendingReads, leadershipCheckReply{t.groupCoordinator, then})
 }
 
-type leadershipReply struct {
-	callbacks *groupCoordinator
-	then      func(error)
+type leadershipCheckReply struct {
+	callbackRunner *groupCoordinator
+	callback       func(error)
 }
 
 // ReadEnd implements EndOffsetReply.
-func (r leadershipReply) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
-	r.callbacks.queueCallback(r.then, err)
+func (r leadershipCheckReply) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
+	r.callbackRunner.queueCallback(r.callback, err)
 }
 
 func (t *transactionLeader) advanceTicks(ticks int) {
@@ -353,7 +353,7 @@ func (t *transactionLeader) advanceExpiryTimers(ticks int) {
 	}
 	if t.coordinator != nil {
 		t.coordinator.AdvanceClock(t.ticksToMillis(ticks))
-		t.traces.DropFinished()
+		t.traces.DropFinishedTransactions()
 		if t.ticksUntilIDExpiry -= ticks; t.ticksUntilIDExpiry <= 0 {
 			t.ticksUntilIDExpiry = t.cfg.MinuteTicks
 			if now := t.timeFromVoterClocks(); now.Agreed {
@@ -369,7 +369,7 @@ func (t *transactionLeader) advanceExpiryTimers(ticks int) {
 		t.activate()
 	}
 	if t.participant != nil {
-		t.participant.CheckForOrphans(t.timeFromVoterClocks().Millis)
+		t.participant.CheckOrphanedTransactions(t.timeFromVoterClocks().Millis)
 	}
 }
 
@@ -388,7 +388,7 @@ func (t *transactionLeader) fillStatus(s *Status) {
 // timeout needs ticks. A participant (a Raft group that the transaction writes to) may quiesce
 // while the transaction is open.
 func (t *transactionLeader) hasPendingWork() bool {
-	return t.coordinator != nil && t.coordinator.IsBusy() || t.participant != nil && t.participant.IsBusy() || len(t.awaitingActivation) > 0
+	return t.coordinator != nil && t.coordinator.IsBusy() || t.participant != nil && t.participant.IsBusy() || len(t.messagesAwaitingActivation) > 0
 }
 
 func (t *transactionLeader) shutdown() { t.deactivate(ErrStopped) }

@@ -14,27 +14,27 @@ import (
 // fakeTransactionCluster records the messages that a participant sends to its coordinator.
 type fakeTransactionCluster struct {
 	transaction.Cluster
-	sent []*coordinatorv1.TransactionMessage
+	sentMessages []*coordinatorv1.TransactionMessage
 }
 
 func (c *fakeTransactionCluster) CoordinatorOf(string) (raftcore.GroupID, bool) { return 2, true }
 
 func (c *fakeTransactionCluster) Send(_ raftcore.GroupID, m *coordinatorv1.TransactionMessage, _ bool) {
-	c.sent = append(c.sent, m)
+	c.sentMessages = append(c.sentMessages, m)
 }
 
-// observedAppend records the result of a transactional append, and whether the append is waiting
-// for its transaction coordinator. If waitErr is set, the append fails with waitErr instead of
-// waiting.
-type observedAppend struct {
+// appendWaitRecorder records the result of a transactional append, and whether the append is
+// waiting for its transaction coordinator. If waitErr is set, the append fails with waitErr instead
+// of waiting.
+type appendWaitRecorder struct {
 	proposalResult
 	waitErr   error
 	isWaiting bool
 }
 
-func (a *observedAppend) EndCoordinatorWait() { a.isWaiting = false }
+func (a *appendWaitRecorder) EndCoordinatorWait() { a.isWaiting = false }
 
-func (a *observedAppend) BeginCoordinatorWait() error {
+func (a *appendWaitRecorder) BeginCoordinatorWait() error {
 	a.isWaiting = a.waitErr == nil
 	return a.waitErr
 }
@@ -47,13 +47,13 @@ func newTransactionFixture(t *testing.T, v raftcore.Version) (*fixture, *fakeTra
 }
 
 // queueTransactionalAppend queues the first batch of producer 1.
-func (r *fixture) queueTransactionalAppend(waitErr error) *observedAppend {
+func (r *fixture) queueTransactionalAppend(waitErr error) *appendWaitRecorder {
 	b, err := recordbatch.Encode(nil, recordbatch.Producer{ID: 1}, make([]recordbatch.Record, 1))
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	recordbatch.SetTransactional(b, true)
-	a := &observedAppend{proposalResult: proposalResult{t: r.t}, waitErr: waitErr}
+	a := &appendWaitRecorder{proposalResult: proposalResult{t: r.t}, waitErr: waitErr}
 	r.queueForReplica(&Propose{Payload: b, Reply: a, Transaction: &transaction.Writer{ID: "id", Producer: transaction.Producer{ID: 1}}})
 	return a
 }
@@ -61,10 +61,10 @@ func (r *fixture) queueTransactionalAppend(waitErr error) *observedAppend {
 func TestTransactionalAppendAwaitsCoordinator(t *testing.T) {
 	r, cluster := newTransactionFixture(t, raftcore.Version8)
 	refused, a := r.queueTransactionalAppend(ErrOverloaded), r.queueTransactionalAppend(nil)
-	if r.runUntilIdle(); !errors.Is(refused.Err, ErrOverloaded) || !a.isWaiting || a.completed || len(cluster.sent) != 1 {
-		t.Fatalf("got %+v and %+v after sending %v, want one refused and one waiting append", refused, a, cluster.sent)
+	if r.runUntilIdle(); !errors.Is(refused.Err, ErrOverloaded) || !a.isWaiting || a.completed || len(cluster.sentMessages) != 1 {
+		t.Fatalf("got %+v and %+v after sending %v, want one refused and one waiting append", refused, a, cluster.sentMessages)
 	}
-	request := cluster.sent[0].GetBeginRequest()
+	request := cluster.sentMessages[0].GetBeginRequest()
 	begin := &coordinatorv1.ParticipantCommand{Id: "id", Producer: request.GetProducer(), Number: &coordinatorv1.TransactionNumber{Sequence: 1}}
 	r.queueForReplica(&TransactionMessage{Message: &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_BeginResponse_{
 		BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Begin: begin}}}})
@@ -88,7 +88,7 @@ func TestTransactionalAppendFailsWithLeadership(t *testing.T) {
 func TestTransactionalAppendNeedsVersion8(t *testing.T) {
 	r, cluster := newTransactionFixture(t, raftcore.Version7)
 	a := r.queueTransactionalAppend(nil)
-	if r.runUntilIdle(); !errors.Is(a.Err, transaction.ErrNotEnabled) || len(cluster.sent) > 0 {
-		t.Errorf("got error %v after sending %v, want ErrNotEnabled", a.Err, cluster.sent)
+	if r.runUntilIdle(); !errors.Is(a.Err, transaction.ErrNotEnabled) || len(cluster.sentMessages) > 0 {
+		t.Errorf("got error %v after sending %v, want ErrNotEnabled", a.Err, cluster.sentMessages)
 	}
 }

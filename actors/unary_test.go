@@ -110,7 +110,7 @@ func TestUnaryMalformedRequestIsRejected(t *testing.T) {
 	}})
 	r.runUntilIdle()
 	var refusal *raftcore.RejectionError
-	if !errors.As(res.Err, &refusal) || refusal.Reason != raftcore.ReasonLeaderID {
+	if !errors.As(res.Err, &refusal) || refusal.Reason != raftcore.ReasonSenderIDMismatch {
 		t.Fatalf("%+v", res.UnaryResponse)
 	}
 	if after := *r.status(); !after.equal(&before) {

@@ -27,7 +27,7 @@ func TestWatermarkHistoryStaysAccurateAndSmall(t *testing.T) {
 	}
 }
 
-func TestWatermarkHistoryUnknownBeforeStart(t *testing.T) {
+func TestWatermarkHistoryIsZeroBeforeFirstSample(t *testing.T) {
 	var w watermarkHistory
 	w.record(100)
 	w.nowTicks = 50

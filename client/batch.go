@@ -89,13 +89,13 @@ type batch struct {
 
 	// True if the batch arrived encoded, from AppendBatch or the compressor; builder is then
 	// unused.
-	preEncoded           bool
+	isAlreadyEncoded     bool
 	bytesWithoutSequence []byte // the encoded batch, until it gets a sequence number
-	compressing          bool   // whether the batch must wait for compression before it is sent
-	traceparentSampled   bool   // whether recordTraceparent belongs to a sampled trace
-	// recordTraceparent is the traceparent header of the first sampled record. If no record is
+	awaitsCompression    bool   // whether the batch must wait for compression before it is sent
+	traceparentSampled   bool   // whether traceparentFromRecords belongs to a sampled trace
+	// traceparentFromRecords is the traceparent header of the first sampled record. If no record is
 	// sampled, it is the last valid traceparent header.
-	recordTraceparent string
+	traceparentFromRecords string
 	// requestTraceparent is the trace context that is sent in the append request of a compressed
 	// batch. It is needed because nodes do not decompress a batch to read the traceparent headers
 	// of its records.
@@ -143,7 +143,7 @@ func (b *batch) saveTraceparent(headers []Header) {
 			continue
 		}
 		if _, d := trace.Parse(string(h.Value)); d == trace.Sampled || d == trace.Dropped {
-			b.recordTraceparent, b.traceparentSampled = string(h.Value), d == trace.Sampled
+			b.traceparentFromRecords, b.traceparentSampled = string(h.Value), d == trace.Sampled
 		}
 	}
 }

@@ -58,9 +58,9 @@ func (b *clusterBinding) withClusterID(ctx context.Context) (_ context.Context, 
 	return metadata.AppendToOutgoingContext(ctx, clusterIDHeader, *id), true
 }
 
-// isFromPreRecoveryNode reports whether a response comes from a stale node that missed a disaster
+// senderMissedRecovery reports whether a response comes from a stale node that missed a disaster
 // recovery of this cluster. It also remembers the highest recovery number seen in any response.
-func (b *clusterBinding) isFromPreRecoveryNode(header metadata.MD) bool {
+func (b *clusterBinding) senderMissedRecovery(header metadata.MD) bool {
 	id, known := header.Get(clusterIDHeader), b.clusterID.Load()
 	if len(id) == 0 || known == nil || id[0] != *known {
 		return false
@@ -100,7 +100,7 @@ func (b *clusterBinding) interceptUnary(ctx context.Context, method string, req,
 		var header metadata.MD
 		err := call(ctx, method, req, reply, conn, append(opts, grpc.Header(&header))...)
 		sameCluster := b.learnOrVerifyClusterID(header, err)
-		if b.isFromPreRecoveryNode(header) && err == nil {
+		if b.senderMissedRecovery(header) && err == nil {
 			return errNodeMissedDisasterRecovery
 		}
 		if sameCluster || known {

@@ -33,10 +33,10 @@ const traceparentKey = "traceparent"
 func (p *Producer) Compresses() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.isCompressingLocked()
+	return p.shouldCompressLocked()
 }
 
-func (p *Producer) isCompressingLocked() bool {
+func (p *Producer) shouldCompressLocked() bool {
 	return p.cfg.Compression != NoCompression && p.clusterAcceptsCompression
 }
 
@@ -51,10 +51,10 @@ type compressor struct {
 // uncompressed. Such a batch is not sent until it has been compressed.
 func (c *compressor) enqueue(q *partitionQueue) {
 	for _, b := range q.closedBatches {
-		if b.preEncoded || b.compressing || b.bytesWithSequence != nil || b.completed {
+		if b.isAlreadyEncoded || b.awaitsCompression || b.bytesWithSequence != nil || b.completed {
 			continue
 		}
-		b.compressing = true
+		b.awaitsCompression = true
 		c.pendingBatches = append(c.pendingBatches, b)
 		signalWithoutBlocking(c.wake)
 	}
@@ -111,14 +111,14 @@ func (c *compressor) nextQueuedBatch() (*batch, func(recordbatch.Producer) ([]by
 func (c *compressor) storeCompressionResult(b *batch, raw []byte, err error) {
 	c.producer.mu.Lock()
 	defer c.producer.mu.Unlock()
-	b.compressing = false
+	b.awaitsCompression = false
 	switch {
 	case b.completed:
 		return
 	case err != nil:
 		b.complete(Receipt{}, err)
 	default:
-		b.preEncoded, b.bytesWithoutSequence, b.builder, b.requestTraceparent = true, raw, recordbatch.Builder{}, b.recordTraceparent
+		b.isAlreadyEncoded, b.bytesWithoutSequence, b.builder, b.requestTraceparent = true, raw, recordbatch.Builder{}, b.traceparentFromRecords
 	}
 	c.producer.sendAndScheduleQueue(b.queue, time.Now())
 }

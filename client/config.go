@@ -20,27 +20,27 @@ const (
 	// appendRequestBytesMax is a soft size limit for one message on an Append stream. A message
 	// always holds at least one batch, however large.
 	appendRequestBytesMax = 1 << 20
-	// dedupWindowBatches is how many batches per producer a partition keeps for deduplication.
+	// dedupWindowBatchCount is how many batches per producer a partition keeps for deduplication.
 	// A Producer must not have more batches than this unacknowledged.
-	dedupWindowBatches = 5
+	dedupWindowBatchCount = 5
 
-	retryDelayMin    = 20 * time.Millisecond  // first backoff after an error
-	retryDelayMax    = 250 * time.Millisecond // longest backoff that the client chooses
-	retryAfterMax    = 5 * time.Second        // longest backoff that a node can request
-	overloadDelayMax = time.Second            // longest backoff after repeated Overloaded errors
+	retryDelayMin          = 20 * time.Millisecond  // first backoff after an error
+	retryDelayMax          = 250 * time.Millisecond // longest backoff that the client chooses
+	requestedRetryDelayMax = 5 * time.Second        // longest backoff that a node can request
+	overloadDelayMax       = time.Second            // longest backoff after repeated Overloaded errors
 
 	// Retry limits for "unknown topic" and "access denied" errors. These errors can be temporary,
 	// because a node may learn of a new topic, user or ACL slightly later than other nodes.
 	unknownTopicTriesMax = 10
 	accessDeniedTriesMax = 2
 
-	attemptTimeout    = 5 * time.Second  // limits one attempt of a unary RPC
-	createTimeout     = 10 * time.Second // limits one attempt to create a topic or partitions
-	appendTimeout     = 10 * time.Second // limits the wait for an append response
-	connectTimeout    = 2 * time.Second  // limits one connection attempt
-	reconnectDelayMax = time.Second      // longest delay between connection attempts
-	keepaliveInterval = 10 * time.Second // shortest ping interval that nodes accept
-	keepaliveTimeout  = 3 * time.Second  // a connection is closed if a ping takes longer
+	attemptTimeout     = 5 * time.Second  // limits one attempt of a unary RPC
+	createTopicTimeout = 10 * time.Second // limits one attempt to create a topic or partitions
+	appendTimeout      = 10 * time.Second // limits the wait for an append response
+	connectTimeout     = 2 * time.Second  // limits one connection attempt
+	reconnectDelayMax  = time.Second      // longest delay between connection attempts
+	keepaliveInterval  = 10 * time.Second // shortest ping interval that nodes accept
+	keepaliveTimeout   = 3 * time.Second  // a connection is closed if a ping takes longer
 
 	// streamWindowBytes is the gRPC flow-control window of one RPC. It limits the unread response
 	// data, unless a single response is larger. A smaller window slows down Readers.
@@ -160,8 +160,8 @@ func (c *ProducerConfig) Validate() error {
 	if c.BatchBytes < 0 || c.BufferBytes < 0 {
 		errs = append(errs, errors.New("client: ProducerConfig.BatchBytes and ProducerConfig.BufferBytes must not be negative"))
 	}
-	if c.InFlight < 0 || c.InFlight > dedupWindowBatches {
-		errs = append(errs, fmt.Errorf("client: ProducerConfig.InFlight is %d, but must be between 0 and %d", c.InFlight, dedupWindowBatches))
+	if c.InFlight < 0 || c.InFlight > dedupWindowBatchCount {
+		errs = append(errs, fmt.Errorf("client: ProducerConfig.InFlight is %d, but must be between 0 and %d", c.InFlight, dedupWindowBatchCount))
 	}
 	if c.DeliveryTimeout < 0 {
 		errs = append(errs, errors.New("client: ProducerConfig.DeliveryTimeout must not be negative"))
@@ -175,7 +175,7 @@ func (c *ProducerConfig) Validate() error {
 func (c ProducerConfig) withDefaults() ProducerConfig {
 	setDefault(&c.BatchBytes, 256<<10)
 	setDefault(&c.BufferBytes, 32<<20)
-	setDefault(&c.InFlight, dedupWindowBatches)
+	setDefault(&c.InFlight, dedupWindowBatchCount)
 	setDefault(&c.Linger, 2*time.Millisecond)
 	c.Linger = max(c.Linger, 0)
 	if c.Unary {

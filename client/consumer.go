@@ -99,7 +99,7 @@ func (k *Consumer) Next(ctx context.Context) (Consumed, error) {
 		if r, ok := k.nextBufferedRecord(); ok {
 			return r, nil
 		}
-		endOfRecords, _ := k.member.assignment.endState()
+		endOfRecords, _ := k.member.assignment.endOfRecordsState()
 		select {
 		case <-ctx.Done():
 		case <-endOfRecords:

@@ -29,15 +29,15 @@ type assignedPartition struct {
 
 	// These fields are used only with a Transactor.
 	// Whether the current transaction must commit this partition's offset.
-	inTransaction          bool
-	transactionStartOffset int64 // offset of the first record in the transaction
-	offsetInTransaction    int64 // offset that the transaction commits for this partition
+	inTransaction           bool
+	transactionStartOffset  int64 // offset of the first record in the transaction
+	transactionCommitOffset int64 // offset that the transaction commits for this partition
 	// Set when the partition is revoked only so that this member can read it again from the
 	// committed offset.
 	isRewound bool
-	// startCommitted is not nil while the Consumer waits to commit the offset at which it starts
-	// reading this partition. It is closed once that offset is committed.
-	startCommitted chan struct{}
+	// startOffsetCommitted is not nil while the Consumer waits to commit the offset at which it
+	// starts reading this partition. It is closed once that offset is committed.
+	startOffsetCommitted chan struct{}
 }
 
 // assignment holds the partitions of a Consumer. It is shared by the application's goroutine and
@@ -54,12 +54,12 @@ type assignment struct {
 	endOfRecords chan struct{}
 	isAtEnd      bool
 
-	transactionalAssignment
+	consumerTransactionState
 }
 
 func newAssignment(isTransactional bool) *assignment {
 	return &assignment{partitions: map[topicPartition]*assignedPartition{}, endOfRecords: make(chan struct{}),
-		transactionalAssignment: transactionalAssignment{isTransactional: isTransactional, resumeOffsets: map[topicPartition]int64{}}}
+		consumerTransactionState: consumerTransactionState{isTransactional: isTransactional, resumeOffsets: map[topicPartition]int64{}}}
 }
 
 // markRecordInProgress records that the application is processing a record of partition s.
@@ -134,18 +134,18 @@ func (a *assignment) markGapProcessed(s *assignedPartition, gapEnd int64) {
 
 // uncommittedOffsets returns the offsets to commit, by topic ID. If the Consumer belongs to a
 // Transactor, transactions commit its progress, so the result holds only the offsets that
-// scheduleStartCommit has scheduled.
+// scheduleStartOffsetCommit has scheduled.
 func (a *assignment) uncommittedOffsets() map[uint64][]*multiraftv1.OffsetToCommit {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	all := map[uint64][]*multiraftv1.OffsetToCommit{}
 	for _, s := range a.partitions { // all offsets are committed, so order does not matter
-		if a.isTransactional && s.startCommitted == nil {
+		if a.isTransactional && s.startOffsetCommitted == nil {
 			continue
 		}
 		// The processed offset can also be below the committed offset, after a disaster recovery
 		// has truncated the partition. It must be committed in that case too.
-		if s.startCommitted != nil || s.offsetAfterLastProcessed >= 0 && s.offsetAfterLastProcessed != s.committedOffset {
+		if s.startOffsetCommitted != nil || s.offsetAfterLastProcessed >= 0 && s.offsetAfterLastProcessed != s.committedOffset {
 			all[s.topicID] = append(all[s.topicID], &multiraftv1.OffsetToCommit{TopicId: s.topicID, Partition: s.partition, Offset: s.offsetAfterLastProcessed})
 		}
 	}
@@ -158,9 +158,9 @@ func (a *assignment) markCommitted(offsets []*multiraftv1.OffsetToCommit) {
 	for _, o := range offsets {
 		if s := a.partitions[topicPartition{o.GetTopicId(), o.GetPartition()}]; s != nil {
 			s.committedOffset = o.GetOffset()
-			if s.startCommitted != nil {
-				close(s.startCommitted)
-				s.startCommitted = nil
+			if s.startOffsetCommitted != nil {
+				close(s.startOffsetCommitted)
+				s.startOffsetCommitted = nil
 			}
 		}
 	}
@@ -258,7 +258,7 @@ func (a *assignment) dropAllPartitions() (willRedeliver bool) {
 		willRedeliver = willRedeliver || s.committedOffset >= 0 && s.offsetAfterLastProcessed > s.committedOffset || s == a.processingPartition
 		if s.inTransaction {
 			a.hasLostPartitions = true
-			a.rewind(s)
+			a.rewindPartition(s)
 		}
 		s.revoked = true
 		s.stopFetch()
@@ -267,8 +267,8 @@ func (a *assignment) dropAllPartitions() (willRedeliver bool) {
 	return willRedeliver
 }
 
-// allReadToEnd reports whether all partitions have been read to their end.
-func (a *assignment) allReadToEnd() bool {
+// allPartitionsReadToEnd reports whether all partitions have been read to their end.
+func (a *assignment) allPartitionsReadToEnd() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, s := range a.partitions { // the order of partitions does not matter
@@ -293,9 +293,9 @@ func (a *assignment) markEndOfRecords() {
 	close(a.endOfRecords)
 }
 
-// endState reports whether the Consumer has run out of records, which happens only with
+// endOfRecordsState reports whether the Consumer has run out of records, which happens only with
 // ConsumerConfig.ToEnd. It also returns the channel that is closed at that moment.
-func (a *assignment) endState() (endOfRecords <-chan struct{}, isAtEnd bool) {
+func (a *assignment) endOfRecordsState() (endOfRecords <-chan struct{}, isAtEnd bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.endOfRecords, a.isAtEnd

@@ -18,16 +18,16 @@ const (
 	// rebalancePollInterval is how often a Consumer checks whether a rebalance has finished. Only a
 	// Consumer with ConsumerConfig.ToEnd polls, after it has read all its partitions.
 	rebalancePollInterval = 200 * time.Millisecond
-	// closeTimeout limits the final commit and the request to leave the consumer group.
-	closeTimeout = 10 * time.Second
+	// consumerCloseTimeout limits the final commit and the request to leave the consumer group.
+	consumerCloseTimeout = 10 * time.Second
 	// abortJoinTimeout limits the request to leave the consumer group after a failed join.
 	abortJoinTimeout = time.Second
 )
 
 // Special member epochs with which a heartbeat joins or leaves a consumer group.
 const (
-	epochJoin  = 0
-	epochLeave = -1
+	joinMemberEpoch  = 0
+	leaveMemberEpoch = -1
 )
 
 // groupMember runs the consumer group protocol for a Consumer: it commits offsets, sends heartbeats
@@ -57,11 +57,11 @@ type groupMember struct {
 	// When the Consumer finished reading and began to wait for a rebalance.
 	rebalanceWaitSince  time.Time
 	rebalanceWaitLogged bool // whether the Consumer has logged that it is waiting for a rebalance
-	// unstableOffsetsSince is when the coordinator began to withhold a partition from this member,
-	// because an open transaction may still change its committed offset. It is zero if no partition
-	// is withheld.
-	unstableOffsetsSince  time.Time
-	unstableOffsetsLogged bool
+	// partitionWithheldSince is when the coordinator began to withhold a partition from this
+	// member, because an open transaction may still change its committed offset. It is zero if no
+	// partition is withheld.
+	partitionWithheldSince  time.Time
+	partitionWithheldLogged bool
 
 	commitRequests     chan chan error // each Commit call sends a channel for its result
 	heartbeatRequested chan struct{}   // requests an early heartbeat; capacity 1
@@ -144,7 +144,7 @@ func (m *groupMember) run(interval time.Duration) {
 // checks whether the Consumer has finished. It returns the delay until the next heartbeat.
 func (m *groupMember) runHeartbeatCycle(ctx context.Context) (interval time.Duration, err error) {
 	interval, err = m.commitAndHeartbeat(ctx)
-	if _, isAtEnd := m.assignment.endState(); err == nil && m.endOffsetsAtJoin != nil && !isAtEnd {
+	if _, isAtEnd := m.assignment.endOfRecordsState(); err == nil && m.endOffsetsAtJoin != nil && !isAtEnd {
 		return m.stopIfAllPartitionsRead(ctx, interval)
 	}
 	return interval, err
@@ -173,13 +173,13 @@ func (m *groupMember) commitAndHeartbeat(ctx context.Context) (interval time.Dur
 		}
 		if errors.Is(err, ConsumerReplaced) {
 			m.handleRemovalFromGroup()
-			resp, err = m.heartbeat(ctx, epochJoin)
+			resp, err = m.heartbeat(ctx, joinMemberEpoch)
 		}
 		if err != nil {
 			return 0, err
 		}
 		m.memberEpoch = resp.GetMemberEpoch()
-		m.trackUnstableOffsets(resp.GetAwaitsStableOffsets(), time.Now())
+		m.trackWithheldPartition(resp.GetAwaitsStableOffsets(), time.Now())
 		interval = time.Duration(resp.GetHeartbeatIntervalMs()) * time.Millisecond
 		if !m.applyAssignment(resp) {
 			return interval, nil
@@ -249,7 +249,7 @@ func (m *groupMember) startFetch(s *assignedPartition) {
 // stopIfAllPartitionsRead implements ConsumerConfig.ToEnd. It signals that no more records will
 // follow once this member has read all its partitions to the end and no rebalance is in progress.
 func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time.Duration) (time.Duration, error) {
-	if !m.assignment.allReadToEnd() || !m.unstableOffsetsSince.IsZero() {
+	if !m.assignment.allPartitionsReadToEnd() || !m.partitionWithheldSince.IsZero() {
 		return interval, nil
 	}
 	group, err := m.client.DescribeConsumerGroup(ctx, m.groupName)
@@ -265,17 +265,17 @@ func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time
 	return interval, nil
 }
 
-// trackUnstableOffsets records whether the coordinator is withholding a partition from this member,
-// because an open transaction may still change the partition's committed offset. It logs once per
-// wait, after the wait has lasted a few seconds.
-func (m *groupMember) trackUnstableOffsets(isWaiting bool, now time.Time) {
+// trackWithheldPartition records whether the coordinator is withholding a partition from this
+// member, because an open transaction may still change the partition's committed offset. It logs
+// once per wait, after the wait has lasted a few seconds.
+func (m *groupMember) trackWithheldPartition(isWaiting bool, now time.Time) {
 	switch {
 	case !isWaiting:
-		m.unstableOffsetsSince, m.unstableOffsetsLogged = time.Time{}, false
-	case m.unstableOffsetsSince.IsZero():
-		m.unstableOffsetsSince = now
-	case !m.unstableOffsetsLogged && now.Sub(m.unstableOffsetsSince) > outageLogDelay:
-		m.unstableOffsetsLogged = true
+		m.partitionWithheldSince, m.partitionWithheldLogged = time.Time{}, false
+	case m.partitionWithheldSince.IsZero():
+		m.partitionWithheldSince = now
+	case !m.partitionWithheldLogged && now.Sub(m.partitionWithheldSince) > outageLogDelay:
+		m.partitionWithheldLogged = true
 		m.client.cfg.Logger.Info("multiraftd: this consumer is waiting for an open transaction that commits offsets of its consumer group", "group", m.groupName)
 	}
 }
@@ -301,18 +301,18 @@ func (m *groupMember) abortJoin(cause error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), abortJoinTimeout)
 	defer cancel()
 	if m.joinSent {
-		_, _ = m.heartbeat(ctx, epochLeave) // best effort: the join may have had no effect
+		_, _ = m.heartbeat(ctx, leaveMemberEpoch) // best effort: the join may have had no effect
 	}
 	return errors.Join(cause, m.fetcher.client.Close())
 }
 
 // leave commits the offsets of processed records and leaves the consumer group.
 func (m *groupMember) leave() error {
-	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), consumerCloseTimeout)
 	defer cancel()
 	err := m.commitProcessedOffsets(ctx)
 	m.assignment.dropAllPartitions()
-	if _, gone := m.heartbeat(ctx, epochLeave); !errors.Is(gone, ConsumerReplaced) {
+	if _, gone := m.heartbeat(ctx, leaveMemberEpoch); !errors.Is(gone, ConsumerReplaced) {
 		err = errors.Join(err, gone)
 	}
 	return errors.Join(err, m.fetcher.client.Close())

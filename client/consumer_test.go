@@ -219,7 +219,7 @@ func TestConsumerSurvivesClusterOutage(t *testing.T) {
 	closeConsumer(t, k)
 }
 
-func TestBoundedConsumerReadsOnlyOwnPartitions(t *testing.T) {
+func TestConsumerToEndReadsOnlyOwnPartitions(t *testing.T) {
 	_, c := startClusterWithPartitions(t, 1, 3, 20)
 	// This consumer starts with all three partitions and gives up one when a second consumer joins.
 	other := newTestConsumer(t, c, ConsumerConfig{})
@@ -348,7 +348,7 @@ func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
 	ctx, cancel := context.WithCancel(testContext(t))
 	lost := func(call context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		err := invoke(call, method, req, reply, conn, opts...)
-		if r, ok := req.(*multiraftv1.ConsumerHeartbeatRequest); ok && r.GetMemberEpoch() == epochJoin {
+		if r, ok := req.(*multiraftv1.ConsumerHeartbeatRequest); ok && r.GetMemberEpoch() == joinMemberEpoch {
 			cancel()
 			return errors.Join(err, status.FromContextError(call.Err()).Err())
 		}

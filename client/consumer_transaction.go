@@ -21,9 +21,9 @@ import (
 // transaction's outcome is unknown, because the coordinator withholds a partition while a
 // transaction may still change its committed offset.
 
-// transactionalAssignment holds the extra assignment state of a Consumer that belongs to a
+// consumerTransactionState holds the extra assignment state of a Consumer that belongs to a
 // Transactor.
-type transactionalAssignment struct {
+type consumerTransactionState struct {
 	isTransactional bool
 	// A copy of groupMember.memberEpoch that the Transactor's goroutine can read under
 	// assignment.mu.
@@ -50,7 +50,7 @@ func (s *assignedPartition) joinTransaction(offset int64) {
 // The commit matters if no transaction ever commits. The partition's next owner would then start at
 // ConsumerConfig.From, such as the current end, and skip the records that this member has returned.
 func (m *groupMember) commitStartOffset(ctx context.Context, s *assignedPartition) error {
-	committed := m.assignment.scheduleStartCommit(s)
+	committed := m.assignment.scheduleStartOffsetCommit(s)
 	if committed == nil {
 		return nil
 	}
@@ -69,15 +69,16 @@ func (m *groupMember) commitStartOffset(ctx context.Context, s *assignedPartitio
 	}
 }
 
-// scheduleStartCommit adds the offset at which reading of s starts to the next offset commit. It
-// returns a channel that is closed after that commit, or nil if s already has a committed offset.
-func (a *assignment) scheduleStartCommit(s *assignedPartition) <-chan struct{} {
+// scheduleStartOffsetCommit adds the offset at which reading of s starts to the next offset commit.
+// It returns a channel that is closed after that commit, or nil if s already has a committed
+// offset.
+func (a *assignment) scheduleStartOffsetCommit(s *assignedPartition) <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if s.committedOffset < 0 {
-		s.startCommitted = make(chan struct{})
+		s.startOffsetCommitted = make(chan struct{})
 	}
-	return s.startCommitted
+	return s.startOffsetCommitted
 }
 
 func (a *assignment) setMemberEpoch(epoch int32) {
@@ -101,8 +102,8 @@ func (a *assignment) offsetsForTransaction() (offsets []*multiraftv1.OffsetToCom
 			s.joinTransaction(s.offsetAfterLastProcessed)
 		}
 		if s.inTransaction {
-			s.offsetInTransaction = s.offsetAfterLastProcessed
-			offsets = append(offsets, &multiraftv1.OffsetToCommit{TopicId: s.topicID, Partition: s.partition, Offset: s.offsetInTransaction})
+			s.transactionCommitOffset = s.offsetAfterLastProcessed
+			offsets = append(offsets, &multiraftv1.OffsetToCommit{TopicId: s.topicID, Partition: s.partition, Offset: s.transactionCommitOffset})
 		}
 	}
 	return offsets, a.memberEpoch, !a.hasLostPartitions
@@ -129,18 +130,19 @@ func (a *assignment) endTransaction(committed bool) (canRelease bool) {
 			continue
 		}
 		if s.inTransaction = false; committed {
-			s.committedOffset = s.offsetInTransaction
+			s.committedOffset = s.transactionCommitOffset
 		} else {
-			a.rewind(s)
+			a.rewindPartition(s)
 		}
 		canRelease = canRelease || s.revoked
 	}
 	return canRelease
 }
 
-// rewind makes the Consumer read s again after a transaction did not commit. It stops the fetch and
-// marks s as revoked, so that the next heartbeat assigns s again. The caller must hold a.mu.
-func (a *assignment) rewind(s *assignedPartition) {
+// rewindPartition makes the Consumer read s again after a transaction did not commit. It stops the
+// fetch and marks s as revoked, so that the next heartbeat assigns s again. The caller must hold
+// a.mu.
+func (a *assignment) rewindPartition(s *assignedPartition) {
 	if s.committedOffset < 0 {
 		a.resumeOffsets[s.topicPartition] = s.transactionStartOffset
 	}

@@ -107,7 +107,7 @@ func (c *Client) DescribeRebalancing(ctx context.Context) (*multiraftv1.Describe
 		resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeRebalancing(ctx, &multiraftv1.DescribeRebalancingRequest{})
 		return err
 	}})
-	return resp, explainMissingRebalancing(err)
+	return resp, addRebalancingUpgradeHint(err)
 }
 
 // SetRebalancing turns automatic replica moves on or off. Moves in progress continue.
@@ -115,7 +115,7 @@ func (c *Client) SetRebalancing(ctx context.Context, enabled bool) error {
 	_, err := callAdmin(ctx, c, "turn rebalancing on or off", func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.SetRebalancingResponse, error) {
 		return a.SetRebalancing(ctx, &multiraftv1.SetRebalancingRequest{Enabled: enabled})
 	})
-	return explainMissingRebalancing(err)
+	return addRebalancingUpgradeHint(err)
 }
 
 // UnpinPartition allows automatic moves of a partition that [Client.MovePartition] has pinned. It
@@ -134,12 +134,12 @@ func (c *Client) unpinPartitions(ctx context.Context, req *multiraftv1.UnpinPart
 	resp, err := callAdmin(ctx, c, "unpin partitions of "+req.GetTopic(), func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.UnpinPartitionsResponse, error) {
 		return a.UnpinPartitions(ctx, req)
 	})
-	return resp.GetUnpinned(), explainMissingRebalancing(err)
+	return resp.GetUnpinned(), addRebalancingUpgradeHint(err)
 }
 
-// explainMissingRebalancing adds upgrade advice to err if the node does not implement the RPCs for
+// addRebalancingUpgradeHint adds upgrade advice to err if the node does not implement the RPCs for
 // automatic rebalancing.
-func explainMissingRebalancing(err error) error {
+func addRebalancingUpgradeHint(err error) error {
 	if e := (*Error)(nil); errors.As(err, &e) && e.Code == codes.Unimplemented && !e.isNonClientAddress() {
 		return fmt.Errorf("%w: the node runs a build without automatic rebalancing; upgrade all nodes, then run mrctl cluster finalize", err)
 	}

@@ -29,25 +29,25 @@ type partitionQueue struct {
 	producerIDAndSequence recordbatch.Producer
 	needsProducerID       bool // new batches must wait for a new producer ID
 
-	openBatch      *batch
-	closedBatches  []*batch // batches that accept no more records, oldest first
-	inFlightCount  int
-	inFlightSender appendSender // the sender of the batches in flight
-	flushRequested bool         // close the open batch without waiting for Linger
-	inActiveQueues bool         // whether the queue is listed in Producer.activeQueues
-	lastBatchBytes int          // size of the last batch from Append, to preallocate the next one
+	openBatch          *batch
+	closedBatches      []*batch // batches that accept no more records, oldest first
+	inFlightBatchCount int
+	inFlightSender     appendSender // the sender of the batches in flight
+	flushRequested     bool         // close the open batch without waiting for Linger
+	inActiveQueues     bool         // whether the queue is listed in Producer.activeQueues
+	lastBatchBytes     int          // size of the last batch from Append, to preallocate the next one
 
 	pausedAfterError bool
 	hasSequenceGap   bool // a rejected batch has left a gap in the sequence numbers
-	// pendingBatchesKnownUnstored is true if the partition has certainly stored none of the pending
+	// noPendingBatchWasStored is true if the partition has certainly stored none of the pending
 	// batches, so they can all be resent with a new producer ID. It is set only together with
 	// hasSequenceGap.
-	pendingBatchesKnownUnstored bool
-	retryOnOtherNode            bool // whether to retry on another node without backoff
-	consecutiveFailures         int
-	backoffUntil                time.Time
-	deliveryTimeoutStart        time.Time // when DeliveryTimeout started for the oldest batch
-	lastErr                     error
+	noPendingBatchWasStored bool
+	retryOnOtherNode        bool // whether to retry on another node without backoff
+	consecutiveFailures     int
+	backoffUntil            time.Time
+	deliveryTimeoutStart    time.Time // when DeliveryTimeout started for the oldest batch
+	lastErr                 error
 	// fatalErr is set if access is denied or the node addresses now belong to another cluster. All
 	// batches fail with this error as soon as none is in flight.
 	fatalErr error
@@ -93,7 +93,7 @@ func (q *partitionQueue) nextSendableBatch(now time.Time, inFlightMax int) *batc
 		if !b.isWaitingToBeSent() {
 			continue
 		}
-		if b.bytesWithSequence == nil && (q.needsProducerID || b.compressing) {
+		if b.bytesWithSequence == nil && (q.needsProducerID || b.awaitsCompression) {
 			return nil
 		}
 		return b
@@ -114,7 +114,7 @@ func (q *partitionQueue) assignSequence(b *batch, isTransactional bool) error {
 	if isTransactional {
 		recordbatch.SetTransactional(b.bytesWithSequence, true)
 	}
-	if !b.preEncoded {
+	if !b.isAlreadyEncoded {
 		q.lastBatchBytes = len(b.bytesWithSequence)
 	}
 	q.producerIDAndSequence.Sequence = recordbatch.NextSequence(q.producerIDAndSequence.Sequence, b.ack.Records)
@@ -127,12 +127,12 @@ func (q *partitionQueue) markSent(b *batch, sender appendSender, requestID uint6
 		b.firstSentAt = now
 	}
 	q.inFlightSender = sender
-	q.inFlightCount++
+	q.inFlightBatchCount++
 }
 
 func (q *partitionQueue) clearInFlight(b *batch) {
 	b.inFlightSender = nil
-	q.inFlightCount--
+	q.inFlightBatchCount--
 }
 
 func (q *partitionQueue) handleAck(b *batch, r Receipt) {
@@ -241,12 +241,12 @@ func (q *partitionQueue) pauseForRetry(e *Error, now time.Time) {
 }
 
 func (q *partitionQueue) markSequenceGap(noSentBatchStored bool) {
-	q.pausedAfterError, q.hasSequenceGap, q.pendingBatchesKnownUnstored, q.needsProducerID = true, true, noSentBatchStored, true
+	q.pausedAfterError, q.hasSequenceGap, q.noPendingBatchWasStored, q.needsProducerID = true, true, noSentBatchStored, true
 }
 
 // resumeAfterError lets q send again after an error, once no batch is in flight.
 func (q *partitionQueue) resumeAfterError() {
-	if !q.pausedAfterError || q.inFlightCount > 0 {
+	if !q.pausedAfterError || q.inFlightBatchCount > 0 {
 		return
 	}
 	if q.hasSequenceGap {
@@ -256,19 +256,19 @@ func (q *partitionQueue) resumeAfterError() {
 		q.retryOnOtherNode = false
 		q.consecutiveFailures++
 	}
-	q.pausedAfterError, q.hasSequenceGap, q.pendingBatchesKnownUnstored = false, false, false
+	q.pausedAfterError, q.hasSequenceGap, q.noPendingBatchWasStored = false, false, false
 }
 
 // clearSequences removes the producer ID and sequence numbers from the pending batches, so that
 // they can be resent with a new producer ID. A batch that may have been stored fails with
 // OutcomeUnknown instead, because resending it could create a duplicate. If
-// q.pendingBatchesKnownUnstored is set, no batch was stored, so none fails.
+// q.noPendingBatchWasStored is set, no batch was stored, so none fails.
 func (q *partitionQueue) clearSequences() {
 	for _, b := range q.closedBatches {
 		if b.completed || b.bytesWithSequence == nil {
 			continue
 		}
-		if b.maybeStored && !q.pendingBatchesKnownUnstored {
+		if b.maybeStored && !q.noPendingBatchWasStored {
 			b.complete(Receipt{}, unknownOutcomeError(q.lastErr))
 			continue
 		}
@@ -311,7 +311,7 @@ func (q *partitionQueue) failAllBatches(cause error) {
 		b.inFlightSender = nil
 		b.complete(Receipt{}, batchErrorForCaller(b, cause))
 	}
-	q.openBatch, q.inFlightCount, q.flushRequested, q.pausedAfterError, q.hasSequenceGap, q.retryOnOtherNode = nil, 0, false, false, false, false
+	q.openBatch, q.inFlightBatchCount, q.flushRequested, q.pausedAfterError, q.hasSequenceGap, q.retryOnOtherNode = nil, 0, false, false, false, false
 	q.consecutiveFailures, q.backoffUntil, q.lastErr, q.fatalErr, q.needsProducerID = 0, time.Time{}, nil, nil, true
 }
 

@@ -221,7 +221,7 @@ func TestQueueRenewsExpiredProducerID(t *testing.T) {
 	}
 }
 
-func TestQueueFailsMaybeStoredBatchIfIDExpired(t *testing.T) {
+func TestQueueUnknownOutcomeOnExpiredProducerID(t *testing.T) {
 	qt := newQueueFixture(t, 2)
 	out := qt.markSendableBatchesSent()
 	qt.queue.handleSenderFailure(qt.sender, &Error{Op: "append", Code: codes.Unavailable}, qt.now)

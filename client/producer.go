@@ -49,9 +49,9 @@ type Producer struct {
 	transactionalID  string
 	transactionTrace trace.Context // guarded by mu; invalid unless the transaction is sampled
 
-	// keepsTimestampType is true if AppendBatch sends batches with LogAppendTime timestamps
+	// keepsLogAppendTime is true if AppendBatch sends batches with LogAppendTime timestamps
 	// unchanged, instead of converting them to CreateTime.
-	keepsTimestampType bool
+	keepsLogAppendTime bool
 
 	recordBytesMax int
 	ctx            context.Context
@@ -141,7 +141,7 @@ func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeRespon
 	p.metadataRefresher = metadataRefresher{producer: p, wake: make(chan struct{}, 1)}
 	p.ackNotifier = ackNotifier{producer: p, wake: make(chan struct{}, 1)}
 	p.compressor = compressor{producer: p, wake: make(chan struct{}, 1)}
-	p.keepsTimestampType = cfg.KeepTimestamps && slices.ContainsFunc(desc.GetSettings(), func(s *multiraftv1.TopicSetting) bool {
+	p.keepsLogAppendTime = cfg.KeepTimestamps && slices.ContainsFunc(desc.GetSettings(), func(s *multiraftv1.TopicSetting) bool {
 		return s.GetName() == "message.timestamp.type" && s.GetValue() == "LogAppendTime"
 	})
 	if p.recordBytesMax == 0 {
@@ -250,7 +250,7 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	if err != nil {
 		return Ticket{}, newClientSideAppendError(InvalidBatch, codes.InvalidArgument, "%v", err)
 	}
-	if info.LogAppendTime && !p.keepsTimestampType {
+	if info.LogAppendTime && !p.keepsLogAppendTime {
 		// The conversion decompresses the batch. Compress it again, so that it does not exceed the
 		// topic's size limit.
 		if encoded, err = recordbatch.ToCreateTime(encoded); err == nil {
@@ -271,7 +271,7 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	now := time.Now()
 	q := p.partitionQueues[partition]
 	b := newBatch(q, now)
-	b.preEncoded, b.bytesWithoutSequence, b.reservedBufferBytes, b.ack.Records = true, slices.Clone(encoded), len(encoded), info.Count
+	b.isAlreadyEncoded, b.bytesWithoutSequence, b.reservedBufferBytes, b.ack.Records = true, slices.Clone(encoded), len(encoded), info.Count
 	q.enqueue(b, now)
 	p.sendAndScheduleQueue(q, now)
 	return Ticket{batch: b}, nil

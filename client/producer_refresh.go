@@ -25,7 +25,7 @@ func (r *metadataRefresher) run() {
 		}
 		r.renewProducerIDs()
 		r.refreshPartitionLeaders()
-		if sleep(r.producer.ctx, refreshIntervalMin) != nil {
+		if sleep(r.producer.ctx, metadataRefreshIntervalMin) != nil {
 			return
 		}
 		// Wake runTimerLoop, which requests another refresh if one is still needed.

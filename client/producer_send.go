@@ -12,7 +12,7 @@ const (
 	// How often runTimerLoop runs when no queue has an earlier deadline.
 	idleTickInterval = time.Second
 	// Minimum time between runs of the metadataRefresher.
-	refreshIntervalMin = 100 * time.Millisecond
+	metadataRefreshIntervalMin = 100 * time.Millisecond
 	// How often to check whether the topic has more partitions.
 	metadataRefreshInterval = time.Minute
 )
@@ -22,25 +22,25 @@ const (
 func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 	q.resumeAfterError()
 	// Fail the batches if the Client is closed, because it never reconnects.
-	if q.inFlightCount == 0 && p.client.rpcClient.closed.Load() {
+	if q.inFlightBatchCount == 0 && p.client.rpcClient.closed.Load() {
 		q.failAllBatches(ErrClosed)
 	}
-	if q.inFlightCount == 0 && q.fatalErr != nil {
+	if q.inFlightBatchCount == 0 && q.fatalErr != nil {
 		q.failAllBatches(q.fatalErr)
 	}
-	if q.inFlightCount == 0 && q.needsProducerID && p.transactionalID != "" && !q.idle() {
-		q.failAllBatches(errCannotContinueTransaction(q.partition))
+	if q.inFlightBatchCount == 0 && q.needsProducerID && p.transactionalID != "" && !q.idle() {
+		q.failAllBatches(cannotContinueTransactionError(q.partition))
 	}
 	// Remove the completed batches first, so that they do not count against the in-flight limit.
 	p.collectCompletedBatches(q, now)
-	if q.inFlightCount == 0 && q.keepOffsetsErr != nil && !q.idle() {
+	if q.inFlightBatchCount == 0 && q.keepOffsetsErr != nil && !q.idle() {
 		q.failAllBatches(q.keepOffsetsErr)
 		p.collectCompletedBatches(q, now)
 	}
 	if q.shouldCloseOpenBatch(now, p.cfg.Linger, p.cfg.InFlight) {
 		q.closeOpenBatch(now)
 	}
-	if p.isCompressingLocked() {
+	if p.shouldCompressLocked() {
 		p.compressor.enqueue(q)
 	}
 	for b := q.nextSendableBatch(now, p.cfg.InFlight); b != nil; b = q.nextSendableBatch(now, p.cfg.InFlight) {
@@ -113,7 +113,7 @@ func (p *Producer) senderFor(q *partitionQueue, now time.Time) appendSender {
 		addr = p.client.addressBook.addrsToTry(q.leader, now)[0]
 	}
 	sender := p.sendersByAddr[addr]
-	if q.inFlightCount > 0 && sender != q.inFlightSender {
+	if q.inFlightBatchCount > 0 && sender != q.inFlightSender {
 		return nil
 	}
 	if sender != nil {

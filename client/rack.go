@@ -23,10 +23,10 @@ const (
 	// for a while. That delay starts at redirectDelayMin and doubles up to redirectDelayMax.
 	redirectDelayMin = 5 * time.Second
 	redirectDelayMax = time.Minute
-	// redirectsInRowMax is the longest useful chain of redirects: from a follower in another rack
-	// to the leader, and from there to the nearest replica. A longer chain means that the nodes
-	// disagree about which replica should serve the read.
-	redirectsInRowMax = 2
+	// consecutiveRedirectsMax is the longest useful chain of redirects: from a follower in another
+	// rack to the leader, and from there to the nearest replica. A longer chain means that the
+	// nodes disagree about which replica should serve the read.
+	consecutiveRedirectsMax = 2
 
 	probeInterval = time.Second     // time between the health checks of a node that serves reads
 	probeTimeout  = 3 * time.Second // a node that takes longer to respond counts as unreachable
@@ -80,24 +80,24 @@ func (c *Client) warnIfRackUnknown(nodes []*multiraftv1.NodeAddress) {
 // the client knows which replicas it can reach, so the Reader decides how soon it accepts the next
 // redirect.
 type redirectState struct {
-	// received is the replica to which the current stream's node has redirected the Reader, or nil.
-	// The Reader waits for the node to end the stream before it follows the redirect. It does not
-	// cancel the stream, because nodes limit the rate at which a host may cancel calls.
-	received *multiraftv1.NodeAddress
+	// receivedRedirect is the replica to which the current stream's node has redirected the Reader,
+	// or nil. The Reader waits for the node to end the stream before it follows the redirect. It
+	// does not cancel the stream, because nodes limit the rate at which a host may cancel calls.
+	receivedRedirect *multiraftv1.NodeAddress
 	// target is the replica that the current or next stream reads from because of a redirect, or
 	// nil.
-	target     *multiraftv1.NodeAddress
-	followedAt time.Time // when target was set
-	inRow      int       // number of redirects since the last response with records
-	delay      time.Duration
-	notBefore  time.Time // the Reader accepts no redirect before this time
+	target               *multiraftv1.NodeAddress
+	followedAt           time.Time // when target was set
+	consecutiveRedirects int       // number of redirects since the last response with records
+	redirectBackoff      time.Duration
+	backoffUntil         time.Time // the Reader accepts no redirect before this time
 }
 
-// follow accepts a redirect: the next read stream goes to node. After too many consecutive
+// followRedirect accepts a redirect: the next read stream goes to node. After too many consecutive
 // redirects, it postpones further ones.
-func (s *redirectState) follow(node *multiraftv1.NodeAddress, now time.Time) {
+func (s *redirectState) followRedirect(node *multiraftv1.NodeAddress, now time.Time) {
 	s.target, s.followedAt = node, now
-	if s.inRow++; s.inRow > redirectsInRowMax {
+	if s.consecutiveRedirects++; s.consecutiveRedirects > consecutiveRedirectsMax {
 		s.postponeRedirects(now)
 	}
 }
@@ -106,21 +106,21 @@ func (s *redirectState) follow(node *multiraftv1.NodeAddress, now time.Time) {
 // that replica has failed. It also postpones further redirects.
 func (s *redirectState) abandonTarget(now time.Time) {
 	if now.Sub(s.followedAt) >= redirectDelayMax {
-		s.delay = 0 // the target worked for a while, so reset the backoff
+		s.redirectBackoff = 0 // the target worked for a while, so reset the backoff
 	}
 	s.target = nil
 	s.postponeRedirects(now)
 }
 
 func (s *redirectState) postponeRedirects(now time.Time) {
-	s.delay = min(max(2*s.delay, redirectDelayMin), redirectDelayMax)
-	s.notBefore, s.inRow = now.Add(s.delay), 0
+	s.redirectBackoff = min(max(2*s.redirectBackoff, redirectDelayMin), redirectDelayMax)
+	s.backoffUntil, s.consecutiveRedirects = now.Add(s.redirectBackoff), 0
 }
 
 // remainingDelayMillis returns for how much longer the Reader does not want to be redirected. The
 // value is sent in ReadRequest.redirect_after_ms.
 func (s *redirectState) remainingDelayMillis(now time.Time) uint32 {
-	return uint32(max(s.notBefore.Sub(now), 0).Milliseconds())
+	return uint32(max(s.backoffUntil.Sub(now), 0).Milliseconds())
 }
 
 // handleRedirect chooses the next node after a read stream has ended with e. It handles two cases:
@@ -138,7 +138,7 @@ func (r *Reader) handleRedirect(received *multiraftv1.NodeAddress, e *Error, now
 			r.leader = s.target.GetNodeId()
 		}
 		r.client.addressBook.setAddr(received.GetNodeId(), received.GetClientAddr())
-		s.follow(received, now)
+		s.followRedirect(received, now)
 	case s.target != nil:
 		s.abandonTarget(now)
 		if e.Reason == "" {
@@ -162,9 +162,9 @@ type nodeProber struct {
 
 type nodeProbe struct {
 	// Canceled when the node is unreachable, or when no read stream uses the probe any more.
-	ctx     context.Context
-	cancel  context.CancelFunc
-	streams int
+	ctx         context.Context
+	cancel      context.CancelFunc
+	streamCount int
 }
 
 // watch calls cancelStream if the node at conn stops responding before streamCtx ends.
@@ -178,13 +178,13 @@ func (p *nodeProber) watch(streamCtx context.Context, conn *grpc.ClientConn, can
 		p.probes[conn] = probe
 		go p.run(probe, conn)
 	}
-	probe.streams++
+	probe.streamCount++
 	stop := context.AfterFunc(probe.ctx, cancelStream)
 	context.AfterFunc(streamCtx, func() {
 		stop()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if probe.streams--; probe.streams == 0 {
+		if probe.streamCount--; probe.streamCount == 0 {
 			probe.cancel()
 		}
 	})

@@ -48,23 +48,23 @@ func startRackCluster(t *testing.T, size int, options ...nodes.Option) *rackClus
 // rackReader reads the test partition from its start, through a Client that has a rack. It records
 // which node served the records.
 type rackReader struct {
-	cluster *rackCluster
-	client  *client.Client
-	reader  *client.Reader
-	next    int64
-	source  string // address of the node that sent the latest batches
+	cluster        *rackCluster
+	client         *client.Client
+	reader         *client.Reader
+	nextOffset     int64
+	lastSourceAddr string // address of the node that sent the latest batches
 }
 
 type sourceTrackingStream struct {
 	grpc.ClientStream
-	target string
-	source *string
+	nodeAddr       string
+	lastSourceAddr *string
 }
 
 func (s sourceTrackingStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	if err == nil && len(m.(*v1.ReadResponse).GetBatches()) > 0 {
-		*s.source = s.target
+		*s.lastSourceAddr = s.nodeAddr
 	}
 	return err
 }
@@ -74,7 +74,7 @@ func (c *rackCluster) newReader(id raftcore.NodeID) *rackReader {
 	r := &rackReader{cluster: c}
 	track := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 		s, err := open(ctx, desc, conn, method, opts...)
-		return sourceTrackingStream{s, conn.Target(), &r.source}, err
+		return sourceTrackingStream{s, conn.Target(), &r.lastSourceAddr}, err
 	}
 	cl, err := client.OpenInRack(client.Config{Addrs: []string{c.Configs[1].ClientAddr}, DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(track)}}, rackOf(id))
 	testkit.Must(c.t, err)
@@ -92,7 +92,7 @@ func (r *rackReader) reopen() {
 		testkit.Must(t, r.reader.Close())
 	}
 	var err error
-	r.reader, err = r.client.NewReader(testkit.Context(t), "t", client.ReadConfig{From: client.Offset(r.next), Follow: true})
+	r.reader, err = r.client.NewReader(testkit.Context(t), "t", client.ReadConfig{From: client.Offset(r.nextOffset), Follow: true})
 	testkit.Must(t, err)
 }
 
@@ -106,12 +106,12 @@ func (r *rackReader) appendAndRead(id raftcore.NodeID) bool {
 	testkit.Must(t, err)
 	last, err := ticket.Wait(ctx)
 	testkit.Must(t, err)
-	for ; r.next <= last; r.next++ {
-		if rec, err := r.reader.Next(ctx); err != nil || rec.Offset != r.next {
-			t.Fatalf("offset %d, %v, want %d", rec.Offset, err, r.next)
+	for ; r.nextOffset <= last; r.nextOffset++ {
+		if rec, err := r.reader.Next(ctx); err != nil || rec.Offset != r.nextOffset {
+			t.Fatalf("offset %d, %v, want %d", rec.Offset, err, r.nextOffset)
 		}
 	}
-	return strings.HasSuffix(r.source, r.cluster.Configs[id].ClientAddr)
+	return strings.HasSuffix(r.lastSourceAddr, r.cluster.Configs[id].ClientAddr)
 }
 
 func (r *rackReader) awaitReadsFrom(id raftcore.NodeID) {
@@ -129,7 +129,7 @@ func TestRackReadsFromRealFollower(t *testing.T) {
 		r := c.newReader(id)
 		testkit.Eventually(t, fmt.Sprint("node ", id, " serves and counts records"), func() bool {
 			r.reopen()
-			return r.appendAndRead(id) && c.hasCountedBytes(id, "same")
+			return r.appendAndRead(id) && c.hasReadBytesMetric(id, "same")
 		})
 	}
 
@@ -138,11 +138,11 @@ func TestRackReadsFromRealFollower(t *testing.T) {
 	r := c.newReader(9)
 	testkit.Eventually(t, "a node counts bytes for another rack", func() bool {
 		r.appendAndRead(9)
-		return slices.ContainsFunc(c.IDs(), func(id raftcore.NodeID) bool { return c.hasCountedBytes(id, "other") })
+		return slices.ContainsFunc(c.IDs(), func(id raftcore.NodeID) bool { return c.hasReadBytesMetric(id, "other") })
 	})
 }
 
-func (c *rackCluster) hasCountedBytes(id raftcore.NodeID, rackLabel string) bool {
+func (c *rackCluster) hasReadBytesMetric(id raftcore.NodeID, rackLabel string) bool {
 	resp, err := http.Get("http://" + c.Nodes[id].HTTPAddr() + "/metrics")
 	testkit.Must(c.t, err)
 	metrics, err := io.ReadAll(resp.Body)
@@ -153,12 +153,12 @@ func (c *rackCluster) hasCountedBytes(id raftcore.NodeID, rackLabel string) bool
 // stallingKV is a node's key-value store whose writes block while the test holds the stall lock.
 type stallingKV struct {
 	store.KV
-	stall *sync.RWMutex
+	stallLock *sync.RWMutex
 }
 
 func (kv stallingKV) Commit(b *store.Batch, sync bool) error {
-	kv.stall.RLock()
-	defer kv.stall.RUnlock()
+	kv.stallLock.RLock()
+	defer kv.stallLock.RUnlock()
 	return kv.KV.Commit(b, sync)
 }
 

@@ -23,30 +23,30 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const rackTestRecords = 100
+const rackTestRecordCount = 100
 
-// rackFixture is a cluster whose nodes 1, 2 and 3 are in the racks a, b and c. Node 1 leads the only
-// partition of topic "t", which holds rackTestRecords records.
+// rackFixture is a cluster whose nodes 1, 2 and 3 are in the racks a, b and c. Node 1 leads the
+// only partition of topic "t", which holds rackTestRecordCount records.
 type rackFixture struct {
 	cluster *clienttest.Cluster
 	client  *Client
 	log     strings.Builder
 
-	mu       sync.Mutex
-	requests []*multiraftv1.ReadRequest
-	sources  []uint64 // the nodes that sent batches, in order and without consecutive duplicates
-	// breakAfter, if positive, makes each stream from node 3 fail after that many responses that
-	// contain batches.
-	breakAfter int
-	// skipDelays lets the nodes redirect the Reader immediately, even if it is backing off after a
-	// failed redirect. It removes redirect_after_ms from the read requests.
-	skipDelays bool
+	mu            sync.Mutex
+	requests      []*multiraftv1.ReadRequest
+	sourceNodeIDs []uint64 // the nodes that sent batches, in order and without consecutive duplicates
+	// failAfterResponses, if positive, makes each stream from node 3 fail after that many responses
+	// that contain batches.
+	failAfterResponses int
+	// skipRedirectDelays lets the nodes redirect the Reader immediately, even if it is backing off
+	// after a failed redirect. It removes redirect_after_ms from the read requests.
+	skipRedirectDelays bool
 }
 
 func newRackFixture(t *testing.T, rack string, options ...grpc.DialOption) *rackFixture {
 	t.Helper()
 	f := &rackFixture{}
-	f.cluster, _ = startClusterWithRecords(t, 3, rackTestRecords)
+	f.cluster, _ = startClusterWithRecords(t, 3, rackTestRecordCount)
 	for i, name := range []string{"a", "b", "c"} {
 		f.cluster.SetRack(uint64(i+1), name)
 	}
@@ -71,51 +71,51 @@ func (f *rackFixture) intercept(ctx context.Context, desc *grpc.StreamDesc, conn
 		return s, err
 	}
 	node := slices.IndexFunc(f.cluster.Addrs(), func(addr string) bool { return strings.HasSuffix(conn.Target(), addr) }) + 1
-	return &observedRead{ClientStream: s, fixture: f, node: uint64(node)}, nil
+	return &observedReadStream{ClientStream: s, fixture: f, node: uint64(node)}, nil
 }
 
-type observedRead struct {
+type observedReadStream struct {
 	grpc.ClientStream
-	fixture   *rackFixture
-	node      uint64
-	responses int // number of responses that contained batches
+	fixture            *rackFixture
+	node               uint64
+	batchResponseCount int // number of responses that contained batches
 }
 
-func (s *observedRead) SendMsg(m any) error {
+func (s *observedReadStream) SendMsg(m any) error {
 	f, req := s.fixture, m.(*multiraftv1.ReadRequest)
 	f.mu.Lock()
 	f.requests = append(f.requests, req)
-	if f.skipDelays {
+	if f.skipRedirectDelays {
 		req.RedirectAfterMs = 0
 	}
 	f.mu.Unlock()
 	return s.ClientStream.SendMsg(m)
 }
 
-func (s *observedRead) RecvMsg(m any) error {
+func (s *observedReadStream) RecvMsg(m any) error {
 	if err := s.ClientStream.RecvMsg(m); err != nil || len(m.(*multiraftv1.ReadResponse).GetBatches()) == 0 {
 		return err
 	}
 	f := s.fixture
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if s.responses++; s.node == 3 && f.breakAfter > 0 && s.responses > f.breakAfter {
+	if s.batchResponseCount++; s.node == 3 && f.failAfterResponses > 0 && s.batchResponseCount > f.failAfterResponses {
 		return status.Error(codes.Unavailable, "connection broken")
 	}
-	f.sources = slices.Compact(append(f.sources, s.node))
+	f.sourceNodeIDs = slices.Compact(append(f.sourceNodeIDs, s.node))
 	return nil
 }
 
-func (f *rackFixture) wantSources(t *testing.T, want ...uint64) {
+func (f *rackFixture) wantSourceNodes(t *testing.T, want ...uint64) {
 	t.Helper()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !slices.Equal(f.sources, want) {
-		t.Errorf("batches came from the nodes %v, want %v", f.sources, want)
+	if !slices.Equal(f.sourceNodeIDs, want) {
+		t.Errorf("batches came from the nodes %v, want %v", f.sourceNodeIDs, want)
 	}
 }
 
-func TestRackSelectsReplica(t *testing.T) {
+func TestRackReaderUsesReplicaInRack(t *testing.T) {
 	for _, tt := range []struct {
 		name, rack  string
 		older       bool
@@ -131,9 +131,9 @@ func TestRackSelectsReplica(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newRackFixture(t, tt.rack)
 			f.cluster.SetPlainOnly(tt.older)
-			wantReadRange(t, newTestReader(t, f.client, ReadConfig{}), 0, rackTestRecords)
+			wantReadRange(t, newTestReader(t, f.client, ReadConfig{}), 0, rackTestRecordCount)
 			wantReadRange(t, newTestReader(t, f.client, ReadConfig{From: Offset(17), To: Offset(42)}), 17, 42)
-			f.wantSources(t, tt.wantSource)
+			f.wantSourceNodes(t, tt.wantSource)
 			if log := f.log.String(); !strings.Contains(log, tt.wantWarning) || strings.Count(log, "\n") != min(len(tt.wantWarning), 1) {
 				t.Errorf("log %q, want the warning %q once", log, tt.wantWarning)
 			}
@@ -153,7 +153,7 @@ func TestRackAppliesToConsumer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for want := range int64(rackTestRecords) {
+	for want := range int64(rackTestRecordCount) {
 		if rec, err := k.Next(testContext(t)); err != nil || rec.Offset != want {
 			t.Errorf("offset %d, %v, want %d", rec.Offset, err, want)
 		}
@@ -164,7 +164,7 @@ func TestRackAppliesToConsumer(t *testing.T) {
 	if err := k.Close(); err != nil {
 		t.Error(err)
 	}
-	f.wantSources(t, 3)
+	f.wantSourceNodes(t, 3)
 }
 
 // After any error from a follower, the Reader falls back to the leader. That includes errors that
@@ -181,8 +181,8 @@ func TestRackFallsBackOnAnyFollowerError(t *testing.T) {
 			injected.Store(true)
 			return fault
 		})
-		wantReadRange(t, newTestReader(t, f.client, ReadConfig{RetryTimeout: time.Nanosecond}), 0, rackTestRecords)
-		f.wantSources(t, 1)
+		wantReadRange(t, newTestReader(t, f.client, ReadConfig{RetryTimeout: time.Nanosecond}), 0, rackTestRecordCount)
+		f.wantSourceNodes(t, 1)
 		if !injected.Load() {
 			t.Errorf("fault %d was not injected", fault)
 		}
@@ -193,15 +193,15 @@ func TestRackFallsBackOnAnyFollowerError(t *testing.T) {
 // therefore refuses to serve a Reader that has a rack.
 type refusingStream struct {
 	grpc.ClientStream
-	err    error
-	opened bool
+	err               error
+	sentFirstResponse bool
 }
 
 func (s *refusingStream) RecvMsg(m any) error {
-	if s.opened {
+	if s.sentFirstResponse {
 		return s.err
 	}
-	s.opened = true
+	s.sentFirstResponse = true
 	return s.ClientStream.RecvMsg(m)
 }
 
@@ -223,24 +223,24 @@ func TestRackReaderWaitsForLeader(t *testing.T) {
 			return &refusingStream{ClientStream: s, err: refusal.Err()}, nil
 		}
 		f := newRackFixture(t, "a", grpc.WithChainStreamInterceptor(refuse))
-		wantReadRange(t, newTestReader(t, f.client, ReadConfig{Follow: true, RetryTimeout: time.Nanosecond}), 0, rackTestRecords)
+		wantReadRange(t, newTestReader(t, f.client, ReadConfig{Follow: true, RetryTimeout: time.Nanosecond}), 0, rackTestRecordCount)
 	}
 }
 
 func TestRackResumesOnLeaderAtNextOffset(t *testing.T) {
 	f := newRackFixture(t, "c")
-	f.breakAfter = 1
-	wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecords)
-	if len(f.sources) < 2 || f.sources[0] != 3 || f.sources[1] != 1 {
-		t.Errorf("batches came from the nodes %v, want 3 and then 1", f.sources)
+	f.failAfterResponses = 1
+	wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecordCount)
+	if len(f.sourceNodeIDs) < 2 || f.sourceNodeIDs[0] != 3 || f.sourceNodeIDs[1] != 1 {
+		t.Errorf("batches came from the nodes %v, want 3 and then 1", f.sourceNodeIDs)
 	}
 }
 
 func TestRackReturnsToFollowerAfterDelay(t *testing.T) {
 	f := newRackFixture(t, "c")
-	f.breakAfter, f.skipDelays = 1, true
-	wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecords)
-	f.wantSources(t, 3)
+	f.failAfterResponses, f.skipRedirectDelays = 1, true
+	wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecordCount)
+	f.wantSourceNodes(t, 3)
 	if want := 2 * f.cluster.Batches("t", 0); len(f.requests) != want {
 		t.Errorf("%d read requests, want %d: one redirect and one read per batch", len(f.requests), want)
 	}
@@ -258,18 +258,18 @@ func TestRedirectDelayBacksOff(t *testing.T) {
 	}
 	wantDelay(0)
 	for _, millis := range []uint32{5000, 10000, 20000, 40000, 60000, 60000} {
-		s.follow(node, now)
+		s.followRedirect(node, now)
 		s.abandonTarget(now)
 		wantDelay(millis)
 	}
-	s.follow(node, now)
+	s.followRedirect(node, now)
 	now = now.Add(redirectDelayMax)
 	s.abandonTarget(now)
 	wantDelay(5000)
 
 	// Simulate nodes that redirect to each other. The third consecutive redirect starts a delay.
 	for _, millis := range []uint32{0, 0, 10000} {
-		s.follow(node, now)
+		s.followRedirect(node, now)
 		wantDelay(millis)
 	}
 }
@@ -288,7 +288,7 @@ func (c mutedConn) Read(p []byte) (int, error) {
 	}
 }
 
-func TestRackLeavesUnresponsiveFollower(t *testing.T) {
+func TestRackReaderLeavesUnresponsiveFollower(t *testing.T) {
 	var f *rackFixture
 	var muted, probeTimedOut atomic.Bool
 	dial := func(ctx context.Context, addr string) (net.Conn, error) {
@@ -317,14 +317,14 @@ func TestRackLeavesUnresponsiveFollower(t *testing.T) {
 	f.client.prober.interval = 10 * time.Millisecond
 	producer := newTestProducer(t, f.client, "t", ProducerConfig{})
 	r := newTestReader(t, f.client, ReadConfig{Follow: true})
-	wantReadRange(t, r, 0, rackTestRecords)
+	wantReadRange(t, r, 0, rackTestRecordCount)
 
 	muted.Store(true)
 	appendNumberedRecords(t, producer, 0, 1)
-	if rec, err := r.Next(testContext(t)); err != nil || rec.Offset != rackTestRecords {
-		t.Fatalf("offset %d, %v, want %d", rec.Offset, err, rackTestRecords)
+	if rec, err := r.Next(testContext(t)); err != nil || rec.Offset != rackTestRecordCount {
+		t.Fatalf("offset %d, %v, want %d", rec.Offset, err, rackTestRecordCount)
 	}
-	f.wantSources(t, 3, 1)
+	f.wantSourceNodes(t, 3, 1)
 	if !probeTimedOut.Load() {
 		t.Error("the Reader left the follower, but no health check timed out")
 	}

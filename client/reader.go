@@ -114,11 +114,11 @@ type Reader struct {
 	// endOffset is the offset at which the read stops, exclusive. It is -1 before the first
 	// response, and stays -1 with ReadConfig.Follow.
 	nextOffset, endOffset, logStart, highWatermark int64
-	// coveredEnd is the offset at which the range of the latest response ends. Any offset in that
-	// range that the response omits has no record. Older nodes do not report the range, so
-	// coveredEnd is 0, and the Reader treats a skipped offset as an error.
-	coveredEnd int64
-	compaction *multiraftv1.CompactionProgress
+	// responseEndOffset is the offset at which the range of the latest response ends. Any offset in
+	// that range that the response omits has no record. Older nodes do not report the range, so
+	// responseEndOffset is 0, and the Reader treats a skipped offset as an error.
+	responseEndOffset  int64
+	compactionProgress *multiraftv1.CompactionProgress
 
 	stream grpc.ServerStreamingClient[multiraftv1.ReadResponse]
 	cancel context.CancelFunc
@@ -188,7 +188,7 @@ func (r *Reader) Offset() int64 {
 
 // Compaction returns how far the partition was compacted when the latest batches were read. It
 // returns nil if the partition was never compacted, or no batch has been read.
-func (r *Reader) Compaction() *multiraftv1.CompactionProgress { return r.compaction }
+func (r *Reader) Compaction() *multiraftv1.CompactionProgress { return r.compactionProgress }
 
 // NextBatch returns the next encoded record batch, or io.EOF at the end. The batch has its base
 // offset set, and is decompressed unless ReadConfig.Compressed is set. The first batch may start
@@ -305,7 +305,7 @@ func (r *Reader) forEachBatchUntil(ctx context.Context, take func(batch []byte) 
 			continue
 		}
 		gapStart := r.nextOffset
-		r.advanceTo(r.coveredEnd)
+		r.advanceTo(r.responseEndOffset)
 		if r.startOffsetKnown && r.endOffset >= 0 && r.nextOffset >= r.endOffset {
 			r.terminalErr = io.EOF
 			break
@@ -332,17 +332,17 @@ func (r *Reader) decodeIntoRecordBuffer(batch []byte) error {
 	if err != nil {
 		return r.wrapDecodeError(err)
 	}
-	if base := records[0].Offset; base > r.nextOffset && r.coveredEnd == 0 {
+	if base := records[0].Offset; base > r.nextOffset && r.responseEndOffset == 0 {
 		return r.offsetGapError(base)
 	}
 	from := r.nextOffset
 	r.advanceTo(records[len(records)-1].Offset + 1)
-	r.bufferedRecords, r.nextRecordIndex, r.hasReadRecords = records[countBefore(records, from):countBefore(records, r.nextOffset)], 0, true
+	r.bufferedRecords, r.nextRecordIndex, r.hasReadRecords = records[countRecordsBeforeOffset(records, from):countRecordsBeforeOffset(records, r.nextOffset)], 0, true
 	return nil
 }
 
-// countBefore returns the number of records whose offsets are less than offset.
-func countBefore(records []Record, offset int64) int {
+// countRecordsBeforeOffset returns the number of records whose offsets are less than offset.
+func countRecordsBeforeOffset(records []Record, offset int64) int {
 	return sort.Search(len(records), func(i int) bool { return records[i].Offset >= offset })
 }
 
@@ -361,7 +361,7 @@ func (r *Reader) advancePastBatch(batch []byte) (hasUnread bool, err error) {
 	if err != nil {
 		return false, r.wrapDecodeError(err)
 	}
-	if info.BaseOffset > r.nextOffset && r.coveredEnd == 0 {
+	if info.BaseOffset > r.nextOffset && r.responseEndOffset == 0 {
 		return false, r.offsetGapError(info.BaseOffset)
 	}
 	if end := info.EndOffset(); end > r.nextOffset {

@@ -29,7 +29,7 @@ func newScriptedReader(responses ...*multiraftv1.ReadResponse) *Reader {
 	return &Reader{topic: "t", startOffsetKnown: true, endOffset: 10, stream: &scriptedReadStream{responses: responses}, cancel: func() {}}
 }
 
-func TestReaderChecksThatResponsesJoin(t *testing.T) {
+func TestReaderDetectsGapBetweenResponses(t *testing.T) {
 	batch, err := recordbatch.Encode(nil, recordbatch.None, make([]Record, 1))
 	testkit.Must(t, err)
 	recordbatch.SetBase(batch, 5, 0)
@@ -46,7 +46,7 @@ func TestReaderChecksThatResponsesJoin(t *testing.T) {
 	}
 }
 
-func TestConsumerCommitsGapBeforeEnd(t *testing.T) {
+func TestConsumerCommitsPastTrailingGap(t *testing.T) {
 	for revoked, want := range map[bool]int64{false: 10, true: 3} { // the order does not matter
 		s := &assignedPartition{offsetAfterLastProcessed: 3, revoked: revoked}
 		k := &Consumer{member: &groupMember{assignment: &assignment{}}}

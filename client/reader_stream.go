@@ -27,10 +27,10 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 		return r.handleError(ctx, err)
 	}
 	if resp.Redirect != nil {
-		r.redirect.received = resp.Redirect
+		r.redirect.receivedRedirect = resp.Redirect
 		return nil
 	}
-	r.consecutiveFailures, r.redirect.inRow = 0, 0
+	r.consecutiveFailures, r.redirect.consecutiveRedirects = 0, 0
 	r.undecodedBatches, r.logStart, r.highWatermark = resp.GetBatches(), resp.GetLogStart(), resp.GetHighWatermark()
 	if resp.FromOffset == nil {
 		return nil
@@ -40,17 +40,17 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 		r.disconnect()
 		return r.terminalErr
 	}
-	r.coveredEnd, r.compaction = resp.GetNextOffset(), resp.GetCompaction()
-	if r.endMayMove() {
+	r.responseEndOffset, r.compactionProgress = resp.GetNextOffset(), resp.GetCompaction()
+	if r.endOffsetMayIncrease() {
 		r.endOffset = max(r.endOffset, resp.GetEndOffset())
 	}
 	return nil
 }
 
-// endMayMove reports whether a node may raise the offset at which the read stops, as happens on a
-// compacted topic. That is allowed if the read stops at the end of the partition, but not if it
-// stops at a fixed offset.
-func (r *Reader) endMayMove() bool {
+// endOffsetMayIncrease reports whether a node may raise the offset at which the read stops, as
+// happens on a compacted topic. That is allowed if the read stops at the end of the partition, but
+// not if it stops at a fixed offset.
+func (r *Reader) endOffsetMayIncrease() bool {
 	return !r.cfg.Follow && (r.cfg.To.kind != positionOffset || r.cfg.EndMayMove)
 }
 
@@ -61,7 +61,7 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 	if wasOpen && time.Since(r.streamOpenedAt) > streamOpenTimeout {
 		r.consecutiveFailures = 0 // the stream worked for a while, so reset the backoff
 	}
-	redirect := r.redirect.received
+	redirect := r.redirect.receivedRedirect
 	r.disconnect()
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -205,7 +205,7 @@ func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
 		if r.endOffset >= 0 {
 			end = r.endOffset // keep the end offset from the first stream
 		}
-		req.ToOffset, req.EndMayMove = &end, r.endMayMove()
+		req.ToOffset, req.EndMayMove = &end, r.endOffsetMayIncrease()
 	}
 	return req
 }
@@ -226,5 +226,5 @@ func (r *Reader) applyFirstResponse(first *multiraftv1.ReadResponse) {
 
 func (r *Reader) disconnect() {
 	r.cancel()
-	r.stream, r.undecodedBatches, r.coveredEnd, r.redirect.received = nil, nil, 0, nil
+	r.stream, r.undecodedBatches, r.responseEndOffset, r.redirect.receivedRedirect = nil, nil, 0, nil
 }

@@ -223,7 +223,7 @@ func backoffDelay(failures int, requested time.Duration) time.Duration {
 		d = retryDelayMin << shift
 	}
 	if requested > 0 {
-		d = min(requested, retryAfterMax)
+		d = min(requested, requestedRetryDelayMax)
 	}
 	return d + rand.N(d/4+1)
 }

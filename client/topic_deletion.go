@@ -135,7 +135,7 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 		req.Topic = &multiraftv1.UndeleteTopicRequest_Name{Name: u.Name}
 	}
 	var resp *multiraftv1.UndeleteTopicResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: createTopicTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).UndeleteTopic(ctx, req)
 		return err
 	}})

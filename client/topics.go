@@ -126,7 +126,7 @@ func offsetOrZero(offsets []int64, i int) int64 {
 func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]byte, t NewTopic) (id uint64, ready bool, err error) {
 	req := t.toCreateRequest(requestID[:])
 	var resp *multiraftv1.CreateTopicResponse
-	err = c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "create topic " + t.Name, attemptTimeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err = c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "create topic " + t.Name, attemptTimeout: createTopicTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).CreateTopic(ctx, req)
 		return err
 	}})
@@ -134,14 +134,15 @@ func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]by
 		err = t.checkFirstOffsets(resp.GetFirstOffsets())
 	}
 	if err == nil && req.GetCompacting() {
-		err = c.rpcClient.checkCompacting(ctx, t.Name, resp.GetTopicId())
+		err = c.rpcClient.checkTopicIsCompacted(ctx, t.Name, resp.GetTopicId())
 	}
 	return resp.GetTopicId(), resp.GetReady(), err
 }
 
-// checkCompacting returns an error unless a topic that was just created is compacted. It looks the
-// topic up by ID, because a node with stale metadata may know a deleted topic of the same name.
-func (c *rpcClient) checkCompacting(ctx context.Context, name string, id uint64) error {
+// checkTopicIsCompacted returns an error unless a topic that was just created is compacted. It
+// looks the topic up by ID, because a node with stale metadata may know a deleted topic of the same
+// name.
+func (c *rpcClient) checkTopicIsCompacted(ctx context.Context, name string, id uint64) error {
 	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: id}, Partitions: []uint32{0}}
 	var desc *multiraftv1.DescribeResponse
 	err := c.callWithRetries(ctx, unaryRequest{operationName: "check that the new topic " + name + " is compacted", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
@@ -149,14 +150,14 @@ func (c *rpcClient) checkCompacting(ctx context.Context, name string, id uint64)
 		return err
 	}})
 	if err == nil && !desc.GetCompacting() {
-		return errOlderRelease("create topic "+name, "the topic was created without compaction", "log compaction")
+		return olderReleaseError("create topic "+name, "the topic was created without compaction", "log compaction")
 	}
 	return err
 }
 
-// errOlderRelease returns the error for a request field that a node has ignored, because the node
+// olderReleaseError returns the error for a request field that a node has ignored, because the node
 // runs an earlier release.
-func errOlderRelease(op, outcome, feature string) error {
+func olderReleaseError(op, outcome, feature string) error {
 	return &Error{Op: op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
 		Message: fmt.Sprintf("%s, because a node runs an earlier release that does not support %s; upgrade all nodes, then run mrctl cluster finalize", outcome, feature)}
 }
@@ -199,9 +200,9 @@ func (c *Client) AlterTopicWith(ctx context.Context, name string, change TopicCh
 	rejectedAsEmpty := ok && e.Reason == InvalidArgument && strings.HasPrefix(e.Message, "retention_ms: ") && change.Retention == RetentionChange{}
 	switch op := "alter topic " + name; {
 	case rejectedAsEmpty && len(change.Settings)+len(change.ResetSettings) > 0, err == nil && len(change.Settings) > 0 && len(resp.GetSettings()) == 0:
-		return nil, errOlderRelease(op, "the settings were not changed", "topic settings")
+		return nil, olderReleaseError(op, "the settings were not changed", "topic settings")
 	case rejectedAsEmpty && change.Compacting != nil, err == nil && change.Compacting != nil && *change.Compacting != resp.GetCompacting():
-		return nil, errOlderRelease(op, "compaction was not changed", "log compaction")
+		return nil, olderReleaseError(op, "compaction was not changed", "log compaction")
 	}
 	return resp, err
 }
@@ -263,7 +264,7 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id uint64, ready bool, err error) {
 	id, err = c.withTopicID(ctx, name, func(id uint64) error {
 		req := &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: id}, Partitions: n}
-		return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "add partitions to topic " + name, attemptTimeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "add partitions to topic " + name, attemptTimeout: createTopicTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			resp, err := multiraftv1.NewAdminServiceClient(conn).AddPartitions(ctx, req)
 			ready = resp.GetReady()
 			return err

@@ -26,8 +26,8 @@ type Tx struct {
 	producers map[string]*Producer // the Producers that this transaction has used, by topic
 	firstErr  error                // the first error that Append has returned
 	// Whether a write was attempted, so the transaction may be open on the coordinator.
-	hasWrites  bool
-	isComplete bool // no more appends are accepted
+	hasWrites         bool
+	isClosedToAppends bool // no more appends are accepted
 }
 
 // Append adds a record to the transaction. Like [Producer.Append], it only buffers the record, and
@@ -57,7 +57,7 @@ func (tx *Tx) TraceID() string { return tx.span.At().ID() }
 func (tx *Tx) beginAppend(ctx context.Context, topic string) (*Producer, error) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	if tx.isComplete {
+	if tx.isClosedToAppends {
 		return nil, fmt.Errorf("append: the transaction has ended: %w", ErrClosed)
 	}
 	if tx.firstErr == nil && tx.producers[topic] == nil {
@@ -85,17 +85,17 @@ func (tx *Tx) addProducer(ctx context.Context, topic string) error {
 		p.startGoroutines()
 		t.producers[topic] = p
 	}
-	p.beginTransaction(recordbatch.Producer{ID: t.identity.GetProducerId(), Epoch: int16(t.identity.GetEpoch())}, tx.span.At())
+	p.beginTransaction(recordbatch.Producer{ID: t.producerIDAndEpoch.GetProducerId(), Epoch: int16(t.producerIDAndEpoch.GetEpoch())}, tx.span.At())
 	tx.producers[topic] = p
 	return nil
 }
 
-// complete stops tx from accepting appends, and waits for the Append calls in progress. If cause is
-// nil, it then flushes the buffered records and adds the Consumers' offsets to the transaction. It
-// returns the error for which tx must be aborted, or nil if tx can commit.
-func (tx *Tx) complete(ctx context.Context, cause error) error {
+// finishWrites stops tx from accepting appends, and waits for the Append calls in progress. If
+// cause is nil, it then flushes the buffered records and adds the Consumers' offsets to the
+// transaction. It returns the error for which tx must be aborted, or nil if tx can commit.
+func (tx *Tx) finishWrites(ctx context.Context, cause error) error {
 	tx.mu.Lock()
-	tx.isComplete = true
+	tx.isClosedToAppends = true
 	tx.mu.Unlock()
 	tx.appendsInProgress.Wait()
 	if err := cmp.Or(cause, tx.firstErr); err != nil {
@@ -129,10 +129,10 @@ func (tx *Tx) commitOffsets(ctx context.Context, m *groupMember) error {
 		return nil
 	}
 	t := tx.transactor
-	req := &multiraftv1.CommitTransactionOffsetsRequest{TransactionalId: t.id, Producer: t.identity,
+	req := &multiraftv1.CommitTransactionOffsetsRequest{TransactionalId: t.id, Producer: t.producerIDAndEpoch,
 		Commit: &multiraftv1.CommitOffsetsRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: epoch, Offsets: offsets}}
 	tx.hasWrites = true
-	return t.call(ctx, "commit offsets of consumer group "+m.groupName+" in transaction of", 0, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
+	return t.callTransactionService(ctx, "commit offsets of consumer group "+m.groupName+" in transaction of", 0, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
 		_, err := s.CommitTransactionOffsets(ctx, req)
 		return err
 	})
@@ -163,8 +163,8 @@ func (p *Producer) discard() {
 	p.wg.Wait()
 }
 
-// errCannotContinueTransaction returns the error for batches that need a new producer ID in the
+// cannotContinueTransactionError returns the error for batches that need a new producer ID in the
 // middle of a transaction. Only a Producer outside a transaction can get a new ID and continue.
-func errCannotContinueTransaction(partition uint32) error {
+func cannotContinueTransactionError(partition uint32) error {
 	return newClientSideAppendError(UnknownProducer, codes.FailedPrecondition, "the transaction cannot continue in partition %d: an earlier batch has failed, or the partition has expired the producer's state", partition)
 }

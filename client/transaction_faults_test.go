@@ -36,7 +36,7 @@ func TestTransactionFaults(t *testing.T) {
 		"start-offset": testConsumerCommitsStartOffset,
 		"lost-abort":   testAbortIsNotRepeated,
 		"lost-commit":  testTransactorEndsUnconfirmedCommit,
-		"withheld":     testWithheldPartitionIsNotStable,
+		"withheld":     testRebalanceAwaitsWithheldPartition,
 		"old-reader":   testOldReaderFailsAtOpenTransaction,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -61,12 +61,12 @@ func (f *transactionFixture) newClient(interceptors ...grpc.UnaryClientIntercept
 	return f.cluster.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(interceptors...)}})
 }
 
-func (f *transactionFixture) appendPlain() {
+func (f *transactionFixture) appendOutsideTransaction() {
 	_, err := f.client.AppendOnce(f.ctx, f.name, 0, client.Record{})
 	testkit.Must(f.t, err)
 }
 
-func (f *transactionFixture) describeGroup() *v1.DescribeConsumerGroupResponse {
+func (f *transactionFixture) describeConsumerGroup() *v1.DescribeConsumerGroupResponse {
 	g, err := f.client.DescribeConsumerGroup(f.ctx, f.name)
 	testkit.Must(f.t, err)
 	return g
@@ -74,13 +74,13 @@ func (f *transactionFixture) describeGroup() *v1.DescribeConsumerGroupResponse {
 
 // The next owner of a partition must not skip a record whose transaction was aborted.
 func testConsumerCommitsStartOffset(f *transactionFixture) {
-	f.appendPlain()
+	f.appendOutsideTransaction()
 	t := f.newTransactor()
 	k, err := t.NewConsumer(f.ctx, f.name, []string{f.name}, client.ConsumerConfig{From: client.End()})
 	testkit.Must(f.t, err)
 	var first client.Consumed
 	testkit.Eventually(f.t, "the consumer has started", func() (err error) {
-		f.appendPlain()
+		f.appendOutsideTransaction()
 		ctx, cancel := context.WithTimeout(f.ctx, 100*time.Millisecond)
 		defer cancel()
 		first, err = k.Next(ctx)
@@ -90,13 +90,13 @@ func testConsumerCommitsStartOffset(f *transactionFixture) {
 		f.t.Errorf("got %v, want %v", err, client.ErrAborted)
 	}
 	testkit.Must(f.t, k.Close())
-	if at := f.describeGroup().GetPositions(); len(at) != 1 || at[0].GetCommitted() != first.Offset {
+	if at := f.describeConsumerGroup().GetPositions(); len(at) != 1 || at[0].GetCommitted() != first.Offset {
 		f.t.Errorf("the positions are %v, want the committed offset %d", at, first.Offset)
 	}
 }
 
-// write appends a record to tx, and waits until it is stored.
-func (f *transactionFixture) write(tx *client.Tx) error {
+// appendInTransaction appends a record to tx, and waits until it is stored.
+func (f *transactionFixture) appendInTransaction(tx *client.Tx) error {
 	ticket, err := tx.Append(f.ctx, f.name, 0, client.Record{})
 	if err == nil {
 		_, err = ticket.Wait(f.ctx)
@@ -118,7 +118,7 @@ func testAbortIsNotRepeated(f *transactionFixture) {
 		return err
 	})
 	err := f.newTransactor().Do(f.ctx, func(tx *client.Tx) error {
-		testkit.Must(f.t, f.write(tx))
+		testkit.Must(f.t, f.appendInTransaction(tx))
 		if err := operator.AbortTransaction(f.ctx, f.name); !errors.Is(err, client.OutcomeUnknown) || attempts != 1 {
 			f.t.Errorf("got %v after %d attempts, want %v after one", err, attempts, client.OutcomeUnknown)
 		}
@@ -142,13 +142,13 @@ func testTransactorEndsUnconfirmedCommit(f *transactionFixture) {
 		}
 		return invoke(ctx, method, req, resp, conn, opts...)
 	})
-	f.appendPlain()
+	f.appendOutsideTransaction()
 	k, err := t.NewConsumer(f.ctx, f.name, []string{f.name}, client.ConsumerConfig{})
 	testkit.Must(f.t, err)
 	defer func() { testkit.Must(f.t, k.Close()) }()
 	_, err = k.Next(f.ctx)
 	testkit.Must(f.t, err)
-	if err := t.Do(ctx, f.write); !errors.Is(err, client.OutcomeUnknown) {
+	if err := t.Do(ctx, f.appendInTransaction); !errors.Is(err, client.OutcomeUnknown) {
 		f.t.Fatalf("got %v, want %v", err, client.OutcomeUnknown)
 	}
 	if r, err := k.Next(f.ctx); err != nil || r.Offset != 0 {
@@ -173,7 +173,7 @@ func (f *transactionFixture) topicID() uint64 {
 // committed offset. The consumer group must not be reported as stable during that wait. A Consumer
 // of an earlier release with ToEnd would exit at that point without reading the partition, because
 // it ignores awaits_stable_offsets in the heartbeat response.
-func testWithheldPartitionIsNotStable(f *transactionFixture) {
+func testRebalanceAwaitsWithheldPartition(f *transactionFixture) {
 	// This first commit retries until the consumer group's coordinator is ready.
 	testkit.Must(f.t, f.client.CommitOffsets(f.ctx, f.name, &v1.OffsetToCommit{TopicId: f.topicID()}))
 	conn := f.dial()
@@ -190,7 +190,7 @@ func testWithheldPartitionIsNotStable(f *transactionFixture) {
 	}
 	wantState := func(want v1.ConsumerGroupState) {
 		f.t.Helper()
-		if got := f.describeGroup().GetState(); got != want {
+		if got := f.describeConsumerGroup().GetState(); got != want {
 			f.t.Errorf("the state is %v, want %v", got, want)
 		}
 	}
@@ -217,11 +217,11 @@ func testWithheldPartitionIsNotStable(f *transactionFixture) {
 // transaction, so that the client does not mistake the last stable offset for the end of the
 // partition.
 func testOldReaderFailsAtOpenTransaction(f *transactionFixture) {
-	f.appendPlain()
+	f.appendOutsideTransaction()
 	log := v1.NewLogServiceClient(f.dial())
 	testkit.Must(f.t, f.newTransactor().Do(f.ctx, func(tx *client.Tx) error {
-		testkit.Must(f.t, f.write(tx))
-		f.appendPlain()
+		testkit.Must(f.t, f.appendInTransaction(tx))
+		f.appendOutsideTransaction()
 		for _, tt := range []struct {
 			req         *v1.ReadRequest
 			wantBatches int

@@ -56,20 +56,20 @@ type Transactor struct {
 	id     string
 	cfg    TransactorConfig
 
-	semaphore chan struct{} // one slot; guards the fields below
-	identity  *multiraftv1.ProducerEpoch
-	// needsInit is set if the coordinator has not confirmed the end of the last transaction. The
-	// producer epoch in identity may then be out of date, so initProducer must run before the next
-	// transaction.
-	needsInit       bool
-	coordinatorNode uint64               // the node to try first for coordinator requests
-	producers       map[string]*Producer // by topic
-	consumers       []*Consumer
-	terminalErr     error // set once the Transactor is fenced or closed
-	// stopBackgroundInit, if set, stops the background goroutine that Transactor.release has
-	// started to end an open transaction, and waits for it to exit. That goroutine uses the fields
-	// above without holding the semaphore.
-	stopBackgroundInit func()
+	semaphore          chan struct{} // one slot; guards the fields below
+	producerIDAndEpoch *multiraftv1.ProducerEpoch
+	// needsInitProducer is set if the coordinator has not confirmed the end of the last
+	// transaction. The producer epoch in identity may then be out of date, so initProducer must run
+	// before the next transaction.
+	needsInitProducer bool
+	coordinatorNode   uint64               // the node to try first for coordinator requests
+	producers         map[string]*Producer // by topic
+	consumers         []*Consumer
+	terminalErr       error // set once the Transactor is fenced or closed
+	// stopBackgroundAbort, if set, stops the background goroutine that Transactor.releaseSemaphore
+	// has started to end an open transaction, and waits for it to exit. That goroutine uses the
+	// fields above without holding the semaphore.
+	stopBackgroundAbort func()
 }
 
 // NewTransactor registers a producer with a transactional ID. That fences any earlier producer with
@@ -107,10 +107,10 @@ func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorCon
 // transaction ends, or until ConsumerConfig.ReleaseTimeout has passed. Read from the Consumer and
 // call Do in the same goroutine. Do not call NewConsumer inside Do.
 func (t *Transactor) NewConsumer(ctx context.Context, group string, topics []string, cfg ConsumerConfig) (*Consumer, error) {
-	if err := t.acquire(ctx); err != nil {
+	if err := t.acquireSemaphore(ctx); err != nil {
 		return nil, err
 	}
-	defer t.release()
+	defer t.releaseSemaphore()
 	if t.terminalErr != nil {
 		return nil, t.terminalErr
 	}
@@ -139,10 +139,10 @@ func (t *Transactor) NewConsumer(ctx context.Context, group string, topics []str
 // Do waits while another transaction of t is running, so fn must not call the methods of t. If ctx
 // has ended, Do takes up to 5 s more to abort.
 func (t *Transactor) Do(ctx context.Context, fn func(tx *Tx) error) (err error) {
-	if err := t.acquire(ctx); err != nil {
+	if err := t.acquireSemaphore(ctx); err != nil {
 		return &abortedError{t.id, err}
 	}
-	defer t.release()
+	defer t.releaseSemaphore()
 	if t.terminalErr != nil {
 		return t.terminalErr
 	}
@@ -150,7 +150,7 @@ func (t *Transactor) Do(ctx context.Context, fn func(tx *Tx) error) (err error) 
 	// If fn panics, err keeps this value, so the deferred call aborts the transaction.
 	err = errFunctionPanicked
 	defer func() { err = t.finish(ctx, tx, err) }()
-	if t.needsInit {
+	if t.needsInitProducer {
 		if err := t.initProducer(tx.withTrace(ctx)); err != nil {
 			t.stopIfFenced(err)
 			return err
@@ -165,7 +165,7 @@ var errFunctionPanicked = errors.New("the transaction's function did not return"
 // the result of Do.
 func (t *Transactor) finish(ctx context.Context, tx *Tx, cause error) (err error) {
 	ctx = tx.withTrace(ctx)
-	if cause = tx.complete(ctx, cause); cause == nil && tx.hasWrites {
+	if cause = tx.finishWrites(ctx, cause); cause == nil && tx.hasWrites {
 		cause, err = t.commit(ctx)
 	}
 	if cause != nil {
@@ -204,8 +204,8 @@ func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
 	return nil, unknown
 }
 
-// abort aborts tx because of cause. If the coordinator cannot be reached, Transactor.release later
-// starts a goroutine that keeps trying to end the transaction.
+// abort aborts tx because of cause. If the coordinator cannot be reached,
+// Transactor.releaseSemaphore later starts a goroutine that keeps trying to end the transaction.
 func (t *Transactor) abort(ctx context.Context, tx *Tx, cause error) error {
 	// Do not reuse these Producers. After a failed transaction they may have gaps in their sequence
 	// numbers, or belong to deleted topics.
@@ -237,11 +237,11 @@ func (t *Transactor) stopIfFenced(coordinatorErr error) {
 // initProducer obtains a producer ID and epoch from the coordinator. If t already has a producer
 // ID, the request also ends any transaction that t has left open, and fails if t has been fenced.
 func (t *Transactor) initProducer(ctx context.Context) error {
-	req := &multiraftv1.InitTransactionsRequest{TransactionalId: t.id, TimeoutMs: int32(t.cfg.Timeout.Milliseconds()), Producer: t.identity}
-	return t.call(ctx, "start transactional producer", t.coordinatorNode, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
+	req := &multiraftv1.InitTransactionsRequest{TransactionalId: t.id, TimeoutMs: int32(t.cfg.Timeout.Milliseconds()), Producer: t.producerIDAndEpoch}
+	return t.callTransactionService(ctx, "start transactional producer", t.coordinatorNode, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
 		resp, err := s.InitTransactions(ctx, req)
 		if err == nil {
-			t.identity, t.coordinatorNode, t.needsInit = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
+			t.producerIDAndEpoch, t.coordinatorNode, t.needsInitProducer = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
 		}
 		return err
 	})
@@ -250,13 +250,13 @@ func (t *Transactor) initProducer(ctx context.Context) error {
 // endTransaction asks the coordinator to commit or abort the open transaction. If err is not nil,
 // mayHaveEnded reports whether an attempt may have taken effect anyway.
 func (t *Transactor) endTransaction(ctx context.Context, commit bool) (mayHaveEnded bool, err error) {
-	req := &multiraftv1.EndTransactionRequest{TransactionalId: t.id, Producer: t.identity, Commit: commit}
-	t.needsInit = true
-	err = t.call(ctx, "end transaction of", t.coordinatorNode, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
+	req := &multiraftv1.EndTransactionRequest{TransactionalId: t.id, Producer: t.producerIDAndEpoch, Commit: commit}
+	t.needsInitProducer = true
+	err = t.callTransactionService(ctx, "end transaction of", t.coordinatorNode, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
 		var p peer.Peer // has no address if the request never got a connection
 		resp, err := s.EndTransaction(ctx, req, grpc.Peer(&p))
 		if err == nil {
-			t.identity, t.coordinatorNode, t.needsInit = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
+			t.producerIDAndEpoch, t.coordinatorNode, t.needsInitProducer = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
 		} else if e := errorFromStatus("", err); e.maybeStored() && (p.Addr != nil || !e.isUnreachable()) {
 			mayHaveEnded = true
 		}
@@ -265,8 +265,9 @@ func (t *Transactor) endTransaction(ctx context.Context, commit bool) (mayHaveEn
 	return mayHaveEnded, err
 }
 
-// call makes a TransactionService RPC with retries. All RPCs of that service are safe to repeat.
-func (t *Transactor) call(ctx context.Context, op string, preferredNode uint64, rpc func(context.Context, multiraftv1.TransactionServiceClient) error) error {
+// callTransactionService makes a TransactionService RPC with retries. All RPCs of that service are
+// safe to repeat.
+func (t *Transactor) callTransactionService(ctx context.Context, op string, preferredNode uint64, rpc func(context.Context, multiraftv1.TransactionServiceClient) error) error {
 	return t.client.rpcClient.callWithRetries(ctx, unaryRequest{operationName: fmt.Sprintf("%s %q", op, t.id), preferredNode: preferredNode, attemptTimeout: attemptTimeout, changesState: true,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			return rpc(ctx, multiraftv1.NewTransactionServiceClient(conn))
@@ -281,9 +282,10 @@ func (t *Transactor) discardProducers(byTopic map[string]*Producer) {
 	}
 }
 
-// acquire takes t.semaphore. If the semaphore is free, acquire succeeds even if ctx has ended. Do
-// then still aborts the transaction, which rewinds the Consumers to their committed offsets.
-func (t *Transactor) acquire(ctx context.Context) error {
+// acquireSemaphore takes t.semaphore. If the semaphore is free, acquire succeeds even if ctx has
+// ended. Do then still aborts the transaction, which rewinds the Consumers to their committed
+// offsets.
+func (t *Transactor) acquireSemaphore(ctx context.Context) error {
 	select {
 	case t.semaphore <- struct{}{}:
 	default:
@@ -293,25 +295,25 @@ func (t *Transactor) acquire(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	if t.stopBackgroundInit != nil {
-		t.stopBackgroundInit()
-		t.stopBackgroundInit = nil
+	if t.stopBackgroundAbort != nil {
+		t.stopBackgroundAbort()
+		t.stopBackgroundAbort = nil
 	}
 	return nil
 }
 
-// release frees t.semaphore. If the last transaction may still be open, release starts a goroutine
-// that ends it. Leaving that to the next Do could block the program: the open transaction stops the
-// Consumers from returning records, so the program would have no reason to call Do.
-func (t *Transactor) release() {
-	if t.needsInit && t.terminalErr == nil {
+// releaseSemaphore frees t.semaphore. If the last transaction may still be open, release starts a
+// goroutine that ends it. Leaving that to the next Do could block the program: the open transaction
+// stops the Consumers from returning records, so the program would have no reason to call Do.
+func (t *Transactor) releaseSemaphore() {
+	if t.needsInitProducer && t.terminalErr == nil {
 		ctx, cancel := context.WithCancel(context.Background())
 		done := make(chan struct{})
-		t.stopBackgroundInit = func() { cancel(); <-done }
+		t.stopBackgroundAbort = func() { cancel(); <-done }
 		go func() {
 			defer close(done)
-			// Retry only while no node is reachable. After any other error, needsInit stays set, so
-			// the next Do calls initProducer again and reports the error.
+			// Retry only while no node is reachable. After any other error, needsInitProducer stays
+			// set, so the next Do calls initProducer again and reports the error.
 			for errors.Is(t.initProducer(ctx), ErrUnreachable) {
 				if sleep(ctx, retryDelayMax) != nil {
 					return
@@ -325,8 +327,8 @@ func (t *Transactor) release() {
 // Close waits for the running transaction, if any, and stops the Transactor's goroutines. It does
 // not close the Transactor's Consumers.
 func (t *Transactor) Close() {
-	_ = t.acquire(context.Background()) // fails only if the context ends
-	defer t.release()
+	_ = t.acquireSemaphore(context.Background()) // fails only if the context ends
+	defer t.releaseSemaphore()
 	t.discardProducers(t.producers)
 	t.terminalErr = fmt.Errorf("transaction of %q: %w", t.id, ErrClosed)
 }

@@ -25,7 +25,7 @@ func TestTransactorConfigValidate(t *testing.T) {
 	}
 }
 
-func TestAbortedErrorMatchesOneResult(t *testing.T) {
+func TestAbortedErrorHidesOtherOutcomes(t *testing.T) {
 	t.Parallel()
 	var err error = &abortedError{"id", errors.Join(unknownOutcomeError(nil), &Error{Reason: ProducerFenced}, fs.ErrExist)}
 	_, hasDetails := errors.AsType[*Error](err)

@@ -92,7 +92,7 @@ func (g *authCluster) awaitStatusCodeOnAllNodes(what string, want codes.Code) {
 	g.t.Logf("%s: in effect on all nodes after %v", what, time.Since(began).Round(time.Millisecond))
 }
 
-func TestRevocationReachesOpenConnections(t *testing.T) {
+func TestRevokedAccessAppliesToOpenConnections(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
 	create := func() error {

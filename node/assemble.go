@@ -85,7 +85,7 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 	cfg := dispatch.Config{
 		Replica: actors.ReplicaConfig{
 			Node: self.NodeID, Start: self.Start, Log: p.KV, Clock: p.Clock, Snapshots: p.Snapshots, Space: p.Space, Tracing: p.Tracing,
-			ElectionTicks: electionTicks, GoesQuiet: true, MinuteTicks: p.Controller.MinuteTicks, EntryBytesMax: cmp.Or(p.EntryBytesMax, entryBytesMax), CacheBytes: p.CacheBytes, Recent: p.Recent, ChunkBytes: p.ChunkBytes, RetentionTicks: p.RetentionTicks,
+			ElectionTicks: ticksPerElectionTimeout, GoesQuiet: true, MinuteTicks: p.Controller.MinuteTicks, EntryBytesMax: cmp.Or(p.EntryBytesMax, entryBytesMax), CacheBytes: p.CacheBytes, Recent: p.Recent, ChunkBytes: p.ChunkBytes, RetentionTicks: p.RetentionTicks,
 			Counters: p.ActorCounters, Core: p.CoreCounters, Logger: p.Logger, Gate: actors.NewGate(self.Version(), p.Raise),
 		},
 		Sender: p.Sender, Tables: dispatch.NewTables(), Counters: p.RouterCounters,
@@ -100,7 +100,7 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 }
 
 // ElectionTicks is the number of clock ticks in one election timeout.
-const ElectionTicks = electionTicks
+const ElectionTicks = ticksPerElectionTimeout
 
 func (n *Node) actorDependencies() Parts {
 	run, partitions, disk := n.cfg.Dispatcher, n.cfg.Dispatcher, n.cfg.Dispatcher
@@ -112,12 +112,12 @@ func (n *Node) actorDependencies() Parts {
 		OnFailure: n.onStoreFailure, Raise: n.raiseClusterVersion, Logger: n.cfg.Logger, Tracing: actors.Tracing{Tracer: n.tracer, Carrier: transportSender{n.peerTransport}, Seed: n.self.Cluster},
 		Controller: actors.ControllerConfig{
 			ReplaceAfterTicks: n.durationToTicks(max(0, n.cfg.ReplaceAfter)), RebalanceAfterTicks: n.durationToTicks(n.cfg.RebalanceAfter),
-			MinuteTicks: n.durationToTicks(time.Minute), RaiseAfter: autoUpgradeDelay,
+			MinuteTicks: n.durationToTicks(time.Minute), RaiseAfter: clusterVersionUpgradeDelay,
 		},
-		CacheBytes: n.memoryBudget.partitionEntryCacheBytes, Recent: n.entryCache, CommitBytesMax: n.memoryBudget.memtableBytes / commitsPerMemtable, RetentionTicks: n.cfg.retentionCheckTicks,
+		CacheBytes: n.memoryBudget.partitionEntryCacheBytes, Recent: n.entryCache, CommitBytesMax: n.memoryBudget.memtableBytes / writeBatchesPerMemtable, RetentionTicks: n.cfg.retentionCheckTicks,
 		Adjust: func(c *dispatch.Config) {
 			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
-			c.Cleaner.BytesPerSecond, c.Cleaner.KeyMapBytes = int64(n.cfg.CompactionBytesPerSecond), n.memoryBudget.keyMapBytes
+			c.Cleaner.BytesPerSecond, c.Cleaner.KeyMapBytes = int64(n.cfg.CompactionBytesPerSecond), n.memoryBudget.compactionKeyMapBytes
 		},
 		ActorCounters: &n.counters.actors, CoreCounters: &n.counters.raftCore, RouterCounters: &n.counters.router,
 	}

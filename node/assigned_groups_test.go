@@ -14,7 +14,7 @@ import (
 )
 
 // A node can know from the metadata that it has a replica before it has started that replica. This
-// happens if the topic was created while the node was down. assignedGroups must include such
+// happens if the topic was created while the node was down. assignedRaftGroups must include such
 // replicas.
 func TestAssignedGroupsIncludesReplicasNotYetStarted(t *testing.T) {
 	view, err := store.NewMem().View()
@@ -30,7 +30,7 @@ func TestAssignedGroupsIncludesReplicasNotYetStarted(t *testing.T) {
 		machine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Payloads: [][]byte{payload}}, new(store.Batch))
 	}
 	table := &dispatch.Table{Meta: machine.State()}
-	if own, other := assignedGroups(table, 1), assignedGroups(table, 2); !slices.Equal(own, []raftcore.GroupID{2, 3}) || len(other) > 0 {
+	if own, other := assignedRaftGroups(table, 1), assignedRaftGroups(table, 2); !slices.Equal(own, []raftcore.GroupID{2, 3}) || len(other) > 0 {
 		t.Errorf("node 1 has Raft groups %v and node 2 has %v, want [2 3] and none", own, other)
 	}
 }

@@ -140,10 +140,11 @@ func (l auditLine) encode() []byte {
 	return append(text, '\n')
 }
 
-// checkConsoleClient calls checkClientOnSameHost for a request to the web console. If that check
-// refuses a form submission (POST), checkConsoleClient records the refusal in the audit log. The
-// gRPC services normally write the audit log, but a refused request never reaches them.
-func (p *httpHandlers) checkConsoleClient(r *http.Request, caller access.Caller) error {
+// checkAndAuditConsoleRequest calls checkClientOnSameHost for a request to the web console. If that
+// check refuses a form submission (POST), checkAndAuditConsoleRequest records the refusal in the
+// audit log. The gRPC services normally write the audit log, but a refused request never reaches
+// them.
+func (p *httpHandlers) checkAndAuditConsoleRequest(r *http.Request, caller access.Caller) error {
 	err := p.checkClientOnSameHost(r, caller)
 	if err != nil && r.Method == http.MethodPost {
 		p.authorizer.Note(access.Event{Who: caller, Act: "submit-form " + r.URL.Path, Decision: access.Refused, Why: err, Operation: "submit-form", Target: r.URL.Path})

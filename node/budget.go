@@ -2,9 +2,9 @@ package node
 
 import "github.com/multiraftd/multiraftd/raftcore/compaction"
 
-// fullBudgetMemoryBytes is the amount of memory that a node needs for its default buffer and
+// defaultBuffersMemoryBytes is the amount of memory that a node needs for its default buffer and
 // cache sizes. With less memory, the sizes shrink proportionally.
-const fullBudgetMemoryBytes = 4 << 30
+const defaultBuffersMemoryBytes = 4 << 30
 
 // memoryBudget holds the sizes of a node's buffers and caches, in bytes. Zero selects the
 // component's default.
@@ -15,9 +15,9 @@ const fullBudgetMemoryBytes = 4 << 30
 type memoryBudget struct {
 	nodeInFlightBytesMax      int // limit on the appends in flight on the whole node
 	partitionInFlightBytesMax int // limit on the appends in flight for one partition
-	// partlyReceivedBytesMax limits the memory that each listener uses for incoming messages while
+	// receiveBufferBytesMax limits the memory that each listener uses for incoming messages while
 	// it receives or decompresses them.
-	partlyReceivedBytesMax int
+	receiveBufferBytesMax  int
 	unreadResponseBytesMax int // limit on responses that clients have not read yet
 	// peerSendQueueBytes limits the send queue for one peer. Messages other than AppendEntries may
 	// exceed the limit by 25%.
@@ -29,7 +29,7 @@ type memoryBudget struct {
 	// Size of the cache of recent log entries that all partitions share.
 	sharedEntryCacheBytes int
 	// Map of record keys for log compaction; allocated only while compacting.
-	keyMapBytes int
+	compactionKeyMapBytes int
 }
 
 // keyMapMemoryDivisor sizes the map of record keys that log compaction builds. The map gets the
@@ -39,17 +39,17 @@ const keyMapMemoryDivisor = 16
 // memoryBudgetFor divides the given memory among the node's buffers and caches. An argument of 0
 // means that no memory limit is known, and selects the default sizes.
 func memoryBudgetFor(bytes int64) memoryBudget {
-	if bytes <= 0 || bytes >= fullBudgetMemoryBytes {
+	if bytes <= 0 || bytes >= defaultBuffersMemoryBytes {
 		return memoryBudget{}
 	}
-	part := func(full, floor int) int { return max(int(int64(full)*bytes/fullBudgetMemoryBytes), floor) }
+	part := func(full, floor int) int { return max(int(int64(full)*bytes/defaultBuffersMemoryBytes), floor) }
 	return memoryBudget{
-		nodeInFlightBytesMax: part(256<<20, 32<<20), partitionInFlightBytesMax: part(64<<20, 16<<20), partlyReceivedBytesMax: part(128<<20, 40<<20), unreadResponseBytesMax: part(64<<20, 20<<20),
+		nodeInFlightBytesMax: part(256<<20, 32<<20), partitionInFlightBytesMax: part(64<<20, 16<<20), receiveBufferBytesMax: part(128<<20, 40<<20), unreadResponseBytesMax: part(64<<20, 20<<20),
 		peerSendQueueBytes: part(64<<20, 16<<20), memtableBytes: part(64<<20, 8<<20), blockCacheBytes: part(64<<20, 4<<20), partitionEntryCacheBytes: part(16<<20, 1<<20), sharedEntryCacheBytes: part(128<<20, 16<<20),
-		keyMapBytes: int(min(max(bytes/keyMapMemoryDivisor, 1), compaction.KeyMapBytesMax)),
+		compactionKeyMapBytes: int(min(max(bytes/keyMapMemoryDivisor, 1), compaction.KeyMapBytesMax)),
 	}
 }
 
-// commitsPerMemtable is how many maximum-size write batches of Raft log entries fit in one memtable
-// of the key-value store.
-const commitsPerMemtable = 4
+// writeBatchesPerMemtable is how many maximum-size write batches of Raft log entries fit in one
+// memtable of the key-value store.
+const writeBatchesPerMemtable = 4

@@ -78,41 +78,41 @@ func catchUpStageOf(st *actors.Status) int {
 	return 1
 }
 
-// caughtUpProbeError implements the /readyz/caught-up probe. It returns nil if the node is ready
+// checkNodeCaughtUp implements the /readyz/caught-up probe. It returns nil if the node is ready
 // and its voting replicas have caught up with their leaders since the node started.
-func (p *httpHandlers) caughtUpProbeError(ctx context.Context) error {
+func (p *httpHandlers) checkNodeCaughtUp(ctx context.Context) error {
 	if err := p.registration.readinessProbeError(); err != nil {
 		return err
 	}
 	// Finish the check even if the HTTP client disconnects. The check remembers which replicas have
 	// caught up, which saves work for the next probe.
-	return p.catchUp.Check(context.WithoutCancel(ctx), p.rolloutCluster())
+	return p.replicaCatchUp.Check(context.WithoutCancel(ctx), p.clusterViewForRollingRestart())
 }
 
-// stallElectionTimeoutsMax is how many election timeouts may pass without a message from a peer
-// before a stopping node concludes that the peer has stopped too.
-const stallElectionTimeoutsMax = 10
+// peerGoneAfterElectionTimeouts is how many election timeouts may pass without a message from a
+// peer before a stopping node concludes that the peer has stopped too.
+const peerGoneAfterElectionTimeouts = 10
 
-// rolloutCluster returns this node's view of the cluster, which package rollout uses for its safety
-// checks during a rolling restart. Call it only after the actors have started.
-func (h *sharedNodeState) rolloutCluster() *rollout.Cluster {
+// clusterViewForRollingRestart returns this node's view of the cluster, which package rollout uses
+// for its safety checks during a rolling restart. Call it only after the actors have started.
+func (h *sharedNodeState) clusterViewForRollingRestart() *rollout.ClusterView {
 	t, live := h.core.Table(), h.core.Liveness()
-	c := &rollout.Cluster{Self: h.ID(), Groups: assignedGroups(t, h.ID()), Alive: []raftcore.NodeID{h.ID()}, Status: h.grpcServices.NodeStatus}
-	c.IsGone = func(n raftcore.NodeID) bool {
+	c := &rollout.ClusterView{SelfID: h.ID(), LocalRaftGroups: assignedRaftGroups(t, h.ID()), LiveNodes: []raftcore.NodeID{h.ID()}, QueryNodeStatus: h.grpcServices.NodeStatus}
+	c.IsNodeGone = func(n raftcore.NodeID) bool {
 		silentTicks, isKnown := live.Silence(n)
-		return live.Leaving(n) || !isKnown || silentTicks >= stallElectionTimeoutsMax*electionTicks
+		return live.Leaving(n) || !isKnown || silentTicks >= peerGoneAfterElectionTimeouts*ticksPerElectionTimeout
 	}
 	for _, n := range t.Meta.Nodes() {
-		if id := raftcore.NodeID(n.GetNodeId()); id != c.Self && live.Alive(id) {
-			c.Alive = append(c.Alive, id)
+		if id := raftcore.NodeID(n.GetNodeId()); id != c.SelfID && live.Alive(id) {
+			c.LiveNodes = append(c.LiveNodes, id)
 		}
 	}
 	return c
 }
 
-// assignedGroups returns the Raft groups that have a replica on this node. A replica counts as soon
-// as the metadata assigns it to the node, even if the node has not started it yet.
-func assignedGroups(t *dispatch.Table, self raftcore.NodeID) []raftcore.GroupID {
+// assignedRaftGroups returns the Raft groups that have a replica on this node. A replica counts as
+// soon as the metadata assigns it to the node, even if the node has not started it yet.
+func assignedRaftGroups(t *dispatch.Table, self raftcore.NodeID) []raftcore.GroupID {
 	groups := slices.Clone(t.Groups())
 	t.Meta.Groups(func(g metadata.Group) bool {
 		if _, started := t.Hosted(g.ID); !started && slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node == self }) {

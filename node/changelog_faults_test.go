@@ -25,54 +25,56 @@ func TestChangelogKeepsKeyDeletedAfterOutage(t *testing.T) {
 	// The leaders must not change. Only the current leader retains the Raft log entries that a
 	// lagging replica needs, so after an election the replica could catch up only from a snapshot.
 	c := newProxiedCluster(t, func(c *proxiedCluster) { c.configureNode = withStableLeaders })
-	byLog, bySnapshot := newChangelog(t, c, "by-log", 3), newChangelog(t, c, "by-snapshot", 3)
-	forBoth := func(f func(*changelog)) { f(byLog); f(bySnapshot) }
-	forBoth(func(l *changelog) { l.put("deleted=1", "kept=1", "changed=1") })
-	forBoth(func(l *changelog) { l.awaitCompacted(3) })
+	byLog, bySnapshot := newCompactedTestTopic(t, c, "by-log", 3), newCompactedTestTopic(t, c, "by-snapshot", 3)
+	forBoth := func(f func(*compactedTestTopic)) { f(byLog); f(bySnapshot) }
+	forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted=1", "kept=1", "changed=1") })
+	forBoth(func(l *compactedTestTopic) { l.awaitCompacted(3) })
 	down := raftcore.NodeID(1)
 	for down == byLog.leader() || down == bySnapshot.leader() {
 		down++
 	}
-	logGeneration, snapshotGeneration := byLog.replica(down).keyGeneration, bySnapshot.replica(down).keyGeneration
+	logGeneration, snapshotGeneration := byLog.mustLoadReplica(down).keyGeneration, bySnapshot.mustLoadReplica(down).keyGeneration
 	last := c.replicaStatus(down, bySnapshot.group).Last
 	c.stopNode(down)
-	forBoth(func(l *changelog) { l.put("deleted", "changed=2") })
-	forBoth(func(l *changelog) { l.awaitCompacted(2) })
+	forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted", "changed=2") })
+	forBoth(func(l *compactedTestTopic) { l.awaitCompacted(2) })
 	// Force a snapshot by writing 2 MiB. The leader drops the log entries that a lagging replica
 	// needs once they are larger than a snapshot would be.
-	bySnapshot.put("changed="+strings.Repeat("x", 2<<20), "changed=3")
+	bySnapshot.appendKeyValues("changed="+strings.Repeat("x", 2<<20), "changed=3")
 	bySnapshot.awaitCompacted(2)
 	leader := bySnapshot.leader()
 	testkit.Eventually(t, "the leader has truncated its log", func() bool { return c.replicaStatus(leader, bySnapshot.group).FirstIndex > last+1 })
 
 	c.startNodes(down)
-	forBoth(func(l *changelog) { l.awaitCompacted(3) })
-	if byLog.replica(down).keyGeneration != logGeneration || bySnapshot.replica(down).keyGeneration == snapshotGeneration {
-		t.Errorf("want a snapshot only of the second partition, got %+v and %+v", byLog.replica(down), bySnapshot.replica(down))
+	forBoth(func(l *compactedTestTopic) { l.awaitCompacted(3) })
+	if byLog.mustLoadReplica(down).keyGeneration != logGeneration || bySnapshot.mustLoadReplica(down).keyGeneration == snapshotGeneration {
+		t.Errorf("want a snapshot only of the second partition, got %+v and %+v", byLog.mustLoadReplica(down), bySnapshot.mustLoadReplica(down))
 	}
-	forBoth(func(l *changelog) { l.moveLeaderTo(down) })
+	forBoth(func(l *compactedTestTopic) { l.moveLeaderTo(down) })
 }
 
 func TestChangelogSurvivesDisasterRecovery(t *testing.T) {
 	t.Parallel()
 	c := newProxiedCluster(t, nil)
-	l := newChangelog(t, c, "t", 3)
-	l.put("deleted=1", "kept=1", "changed=1", "deleted", "changed=2")
+	l := newCompactedTestTopic(t, c, "t", 3)
+	l.appendKeyValues("deleted=1", "kept=1", "changed=1", "deleted", "changed=2")
 	l.awaitCompacted(3)
-	l.awaitFirstPackTruncated(1)
+	l.awaitLogTruncatedPastFirstPack(1)
 	c.stopNode(2)
 	c.stopNode(3)
 	c.recoverOnNode1(func(*recovery.Report) {})
-	l.wantSurvivorsReadable()
-	l.put("kept", "changed=3")
+	l.wantCompactedRecordsReadable()
+	l.appendKeyValues("kept", "changed=3")
 	l.awaitCompacted(1)
 }
 
-// awaitFirstPackTruncated waits until a node has truncated its Raft log past the first pack (a Raft
-// entry of compacted records).
-func (l *changelog) awaitFirstPackTruncated(id raftcore.NodeID) {
+// awaitLogTruncatedPastFirstPack waits until a node has truncated its Raft log past the first pack
+// (a Raft entry of compacted records).
+func (l *compactedTestTopic) awaitLogTruncatedPastFirstPack(id raftcore.NodeID) {
 	l.t.Helper()
-	testkit.Eventually(l.t, "the Raft log starts after the pack", func() bool { return l.cluster.replicaStatus(id, l.group).FirstIndex > l.replica(id).firstPack })
+	testkit.Eventually(l.t, "the Raft log starts after the pack", func() bool {
+		return l.cluster.replicaStatus(id, l.group).FirstIndex > l.mustLoadReplica(id).firstCompactedEntryIndex
+	})
 }
 
 // TestChangelog runs end-to-end scenarios on compacted topics. The subtests share a cluster, and
@@ -98,8 +100,8 @@ func TestChangelog(t *testing.T) {
 }
 
 func testChangelogNewReplica(t *testing.T, c *proxiedCluster) {
-	l := newChangelog(t, c, "new-replica", 1)
-	l.put("deleted=1", "kept=1", "deleted", "last=1")
+	l := newCompactedTestTopic(t, c, "new-replica", 1)
+	l.appendKeyValues("deleted=1", "kept=1", "deleted", "last=1")
 	l.awaitCompacted(1)
 	added := l.leader()%3 + 1
 	_, err := c.client.AlterReplicas(c.ctx, l.name, 3)
@@ -113,67 +115,67 @@ func testChangelogNewReplica(t *testing.T, c *proxiedCluster) {
 }
 
 func testChangelogRepair(t *testing.T, c *proxiedCluster) {
-	l := newChangelog(t, c, "repair", 3)
-	l.put("kept=1", "kept=2")
+	l := newCompactedTestTopic(t, c, "repair", 3)
+	l.appendKeyValues("kept=1", "kept=2")
 	l.awaitCompacted(3)
 	id := l.leader()
-	l.awaitFirstPackTruncated(id)
-	before, disk := l.replica(id), c.Configs[id].KV.(*rot.KV)
-	if n, err := disk.CorruptMatchingValues(l.group, rot.MatchEntryAt(before.firstPack)); n != 1 || err != nil {
+	l.awaitLogTruncatedPastFirstPack(id)
+	before, disk := l.mustLoadReplica(id), c.Configs[id].KV.(*rot.KV)
+	if n, err := disk.CorruptMatchingValues(l.group, rot.MatchEntryAt(before.firstCompactedEntryIndex)); n != 1 || err != nil {
 		t.Fatalf("corrupted %d entries: %v", n, err)
 	}
-	l.wantSurvivorsReadable()
+	l.wantCompactedRecordsReadable()
 	testkit.Eventually(t, "the pack is repaired", func() bool { return disk.ReportAllCorruption() == 0 })
-	if after := l.replica(id); after != before {
+	if after := l.mustLoadReplica(id); after != before {
 		t.Errorf("the replica was not repaired in place: %+v became %+v", before, after)
 	}
 }
 
 func testChangelogUndelete(t *testing.T, c *proxiedCluster) {
-	old := newChangelog(t, c, "recreated", 3)
-	old.put("a=1", "b=1", "a=2")
+	old := newCompactedTestTopic(t, c, "recreated", 3)
+	old.appendKeyValues("a=1", "b=1", "a=2")
 	old.awaitCompacted(3)
 	id, err := c.client.DeleteTopic(c.ctx, old.name)
 	must(t, err)
 	for _, n := range c.Nodes { // the order does not matter
 		testkit.Eventually(t, "the topic is deleted", func() bool { _, ok := n.core.Table().Meta.Topic(id); return !ok })
 	}
-	recreated := newChangelog(t, c, old.name, 3)
-	recreated.put("b=2", "b=3")
+	recreated := newCompactedTestTopic(t, c, old.name, 3)
+	recreated.appendKeyValues("b=2", "b=3")
 	old.name = "undeleted"
 	_, err = c.client.UndeleteTopic(c.ctx, client.Undelete{ID: id, As: old.name})
 	must(t, err)
-	old.awaitMetadata()
-	old.wantSurvivorsReadable()
-	old.put("a=3")
+	old.awaitTopicInMetadata()
+	old.wantCompactedRecordsReadable()
+	old.appendKeyValues("a=3")
 	old.awaitCompacted(3)
 	recreated.awaitCompacted(3)
-	recreated.wantSurvivorsReadable()
+	recreated.wantCompactedRecordsReadable()
 }
 
 // Compaction must handle a record batch of the maximum size. It copies the batch into a pack (a
 // Raft entry of compacted records), and the command for that is larger than any client append.
 func testChangelogLargestBatch(t *testing.T, c *proxiedCluster) {
-	l := newChangelog(t, c, "largest", 3)
+	l := newCompactedTestTopic(t, c, "largest", 3)
 	value := strings.Repeat("x", appendBytesMax/3)
 	changes := []string{"a=" + value, "b=" + value, "c=" + value}
-	batch, err := recordbatch.Encode(nil, recordbatch.None, recordsOfChanges(changes))
+	batch, err := recordbatch.Encode(nil, recordbatch.None, parseKeyValueRecords(changes))
 	must(t, err)
 	changes[0] = changes[0][:len(changes[0])-(len(batch)-appendBytesMax)]
-	l.put(changes...)
+	l.appendKeyValues(changes...)
 	l.awaitCompacted(3)
-	if s := l.replica(1); s.PackBytes != appendBytesMax {
+	if s := l.mustLoadReplica(1); s.PackBytes != appendBytesMax {
 		t.Errorf("the pack has %d bytes, want %d", s.PackBytes, appendBytesMax)
 	}
-	l.wantSurvivorsReadable()
+	l.wantCompactedRecordsReadable()
 }
 
-// awaitTwoPasses creates a new topic with the given name and waits until it has been compacted
+// awaitTwoCompactions creates a new topic with the given name and waits until it has been compacted
 // twice. By then, any compaction that was due on another partition has had time to start.
-func awaitTwoPasses(t *testing.T, c *proxiedCluster, name string) {
-	l := newChangelog(t, c, name, 3)
+func awaitTwoCompactions(t *testing.T, c *proxiedCluster, name string) {
+	l := newCompactedTestTopic(t, c, name, 3)
 	for range 2 {
-		l.put("a=1")
+		l.appendKeyValues("a=1")
 		l.awaitCompacted(3)
 	}
 }
@@ -181,37 +183,37 @@ func awaitTwoPasses(t *testing.T, c *proxiedCluster, name string) {
 // Compaction never removes the last record of a partition, even if it is an expired tombstone. Such
 // a tombstone must not cause the idle partition to be compacted again and again.
 func testChangelogQuiesces(t *testing.T, c *proxiedCluster) {
-	l := newChangelog(t, c, "idle", 3)
-	l.put("a=1", "a")
+	l := newCompactedTestTopic(t, c, "idle", 3)
+	l.appendKeyValues("a=1", "a")
 	l.awaitCompacted(3)
-	before := l.replica(1)
-	awaitTwoPasses(t, c, "idle-control")
+	before := l.mustLoadReplica(1)
+	awaitTwoCompactions(t, c, "idle-control")
 	for id := range c.Nodes { // the order does not matter
 		testkit.Eventually(t, "the replica is quiesced", func() bool { return c.replicaStatus(id, l.group).Quiet })
 	}
-	if after := l.replica(1); after != before {
+	if after := l.mustLoadReplica(1); after != before {
 		t.Errorf("an idle partition was compacted again: %+v became %+v", before, after)
 	}
 }
 
 func testChangelogPolicyChange(t *testing.T, c *proxiedCluster) {
-	l := newChangelog(t, c, "to-delete", 3)
-	l.put("a=1", "a=2")
+	l := newCompactedTestTopic(t, c, "to-delete", 3)
+	l.appendKeyValues("a=1", "a=2")
 	l.awaitCompacted(3)
 	conn, err := grpc.NewClient(c.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(t, err)
-	l.put("a=3", "a=4")
+	l.appendKeyValues("a=3", "a=4")
 	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: l.name},
 		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("delete")}}})
 	must(t, errors.Join(err, conn.Close()))
 	// Wait for any compaction command that was proposed before the policy change. Such a command
 	// precedes the following append in the Raft log, so it is applied first.
-	l.put("b=1")
-	testkit.Eventually(t, "node 1 has stored the append", func() bool { return l.replica(1).endOffset == l.endOffset })
-	before := l.replica(1).CompactionState
-	l.put("a=5", "a=6")
-	awaitTwoPasses(t, c, "to-delete-control")
-	if after := l.replica(1).CompactionState; after != before {
+	l.appendKeyValues("b=1")
+	testkit.Eventually(t, "node 1 has stored the append", func() bool { return l.mustLoadReplica(1).endOffset == l.endOffset })
+	before := l.mustLoadReplica(1).CompactionState
+	l.appendKeyValues("a=5", "a=6")
+	awaitTwoCompactions(t, c, "to-delete-control")
+	if after := l.mustLoadReplica(1).CompactionState; after != before {
 		t.Errorf("compaction continued after the change: %+v became %+v", before, after)
 	}
 }

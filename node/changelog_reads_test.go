@@ -28,17 +28,17 @@ func openClientWithReadHook(t *testing.T, c *proxiedCluster, wrap func(grpc.Clie
 	return openClient(t, client.Config{Addrs: clientAddrs(c.testCluster), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(intercept)}})
 }
 
-// breakingStream is a gRPC stream that simulates a broken connection. It delivers one response, and
-// then calls beforeBreak and fails.
-type breakingStream struct {
+// failAfterOneResponseStream is a gRPC stream that simulates a broken connection. It delivers one
+// response, and then calls beforeFailure and fails.
+type failAfterOneResponseStream struct {
 	grpc.ClientStream
-	beforeBreak func()
-	hasReceived bool
+	beforeFailure func()
+	hasReceived   bool
 }
 
-func (s *breakingStream) RecvMsg(m any) error {
+func (s *failAfterOneResponseStream) RecvMsg(m any) error {
 	if s.hasReceived {
-		s.beforeBreak()
+		s.beforeFailure()
 		return status.Error(codes.Unavailable, "the test broke the connection")
 	}
 	s.hasReceived = true
@@ -47,22 +47,22 @@ func (s *breakingStream) RecvMsg(m any) error {
 
 // A key is overwritten and compacted while a Reader reconnects. The Reader must not miss the key.
 func testChangelogReader(t *testing.T, c *proxiedCluster) {
-	l := newChangelog(t, c, "reader", 3)
-	l.put("a=1", "b=1", "c=1", "d=1")
+	l := newCompactedTestTopic(t, c, "reader", 3)
+	l.appendKeyValues("a=1", "b=1", "c=1", "d=1")
 	var between time.Time
 	broken := openClientWithReadHook(t, c, func(s grpc.ClientStream) grpc.ClientStream {
 		if !between.IsZero() {
 			return s
 		}
-		return &breakingStream{ClientStream: s, beforeBreak: func() {
+		return &failAfterOneResponseStream{ClientStream: s, beforeFailure: func() {
 			between = time.Now().Add(2 * time.Millisecond)
 			testkit.Eventually(t, "time passes", func() bool { return time.Now().After(between) })
-			l.put("a=2", "a=3", "c=2")
+			l.appendKeyValues("a=2", "a=3", "c=2")
 			l.awaitCompacted(3)
 		}}
 	})
-	if got := l.read(broken, client.ReadConfig{}); got != l.survivors() || between.IsZero() {
-		t.Errorf("after reconnecting: %s, want %s", got, l.survivors())
+	if got := l.read(broken, client.ReadConfig{}); got != l.expectedCompactedRecords() || between.IsZero() {
+		t.Errorf("after reconnecting: %s, want %s", got, l.expectedCompactedRecords())
 	}
 	for _, x := range []struct {
 		cfg  client.ReadConfig
@@ -79,7 +79,7 @@ func testChangelogReader(t *testing.T, c *proxiedCluster) {
 		for _, key := range x.keys {
 			want = append(want, l.latestByKey[string(key)])
 		}
-		if got := l.read(c.client, x.cfg); got != formatChanges(want) {
+		if got := l.read(c.client, x.cfg); got != formatKeyValueRecords(want) {
 			t.Errorf("%+v: %s, want the keys %s", x.cfg, got, x.keys)
 		}
 	}
@@ -88,8 +88,8 @@ func testChangelogReader(t *testing.T, c *proxiedCluster) {
 // A key is overwritten and compacted after a Consumer has joined its consumer group, but before its
 // first read. The Consumer must still get the key's latest value.
 func testChangelogConsumer(t *testing.T, c *proxiedCluster) {
-	l := newChangelog(t, c, "consumer", 3)
-	l.put("a=1", "b=1")
+	l := newCompactedTestTopic(t, c, "consumer", 3)
+	l.appendKeyValues("a=1", "b=1")
 	compacted, resume := context.WithCancel(t.Context())
 	delayed := openClientWithReadHook(t, c, func(s grpc.ClientStream) grpc.ClientStream {
 		<-compacted.Done()
@@ -97,7 +97,7 @@ func testChangelogConsumer(t *testing.T, c *proxiedCluster) {
 	})
 	k, err := delayed.NewConsumer(c.ctx, "g", []string{l.name}, client.ConsumerConfig{ToEnd: true})
 	must(t, err)
-	l.put("a=2", "a=3")
+	l.appendKeyValues("a=2", "a=3")
 	l.awaitCompacted(3)
 	resume()
 	var got []client.Record
@@ -107,8 +107,8 @@ func testChangelogConsumer(t *testing.T, c *proxiedCluster) {
 			got = append(got, r.Record)
 		}
 	}
-	if must(t, k.Close()); !errors.Is(err, io.EOF) || formatChanges(got) != l.survivors() {
-		t.Errorf("consumed %s, %v; want %s", formatChanges(got), err, l.survivors())
+	if must(t, k.Close()); !errors.Is(err, io.EOF) || formatKeyValueRecords(got) != l.expectedCompactedRecords() {
+		t.Errorf("consumed %s, %v; want %s", formatKeyValueRecords(got), err, l.expectedCompactedRecords())
 	}
 	position := func() (p *multiraftv1.ConsumerPosition) {
 		// The lag is absent while the coordinator's node cannot reach the partition's leader.

@@ -22,9 +22,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// changelog is a test topic with one partition, configured to compact records and expire tombstones
-// as soon as possible. It tracks the records that must survive compaction.
-type changelog struct {
+// compactedTestTopic is a test topic with one partition, configured to compact records and expire
+// tombstones as soon as possible. It tracks the records that must survive compaction.
+type compactedTestTopic struct {
 	t           *testing.T
 	ctx         context.Context
 	cluster     *proxiedCluster
@@ -39,18 +39,18 @@ type changelog struct {
 // check about once a second whether compaction is due.
 func withStableLeaders(cfg *Config) { cfg.ElectionTimeout, cfg.retentionCheckTicks = 3*time.Second, 3 }
 
-func newChangelog(t *testing.T, c *proxiedCluster, name string, replicas uint32) *changelog {
+func newCompactedTestTopic(t *testing.T, c *proxiedCluster, name string, replicas uint32) *compactedTestTopic {
 	t.Helper()
 	_, _, err := c.client.CreateTopicOf(c.ctx, [client.RequestIDBytes]byte([]byte(rand.Text())), client.NewTopic{Name: name, Partitions: 1, Replicas: replicas,
 		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1", "delete.retention.ms": "1"}})
 	must(t, err)
-	l := &changelog{t: t, ctx: c.ctx, cluster: c, name: name, latestByKey: map[string]client.Record{}}
-	l.awaitMetadata()
+	l := &compactedTestTopic{t: t, ctx: c.ctx, cluster: c, name: name, latestByKey: map[string]client.Record{}}
+	l.awaitTopicInMetadata()
 	return l
 }
 
-// awaitMetadata waits until all running nodes know the topic, and sets l.group.
-func (l *changelog) awaitMetadata() {
+// awaitTopicInMetadata waits until all running nodes know the topic, and sets l.group.
+func (l *compactedTestTopic) awaitTopicInMetadata() {
 	l.t.Helper()
 	for _, n := range l.cluster.Nodes { // the order does not matter
 		testkit.Eventually(l.t, "the node knows the topic", func() bool {
@@ -63,12 +63,12 @@ func (l *changelog) awaitMetadata() {
 	}
 }
 
-// put appends one batch. Each change is "key=value", or a key alone for a tombstone.
-func (l *changelog) put(changes ...string) {
+// appendKeyValues appends one batch. Each change is "key=value", or a key alone for a tombstone.
+func (l *compactedTestTopic) appendKeyValues(changes ...string) {
 	l.t.Helper()
 	p, err := l.cluster.client.NewProducer(l.ctx, l.name, client.ProducerConfig{BufferBytes: 4 * appendBytesMax})
 	must(l.t, err)
-	records := recordsOfChanges(changes)
+	records := parseKeyValueRecords(changes)
 	batch, err := recordbatch.Encode(nil, recordbatch.None, records)
 	must(l.t, err)
 	_, err = p.AppendBatch(l.ctx, 0, batch)
@@ -79,7 +79,7 @@ func (l *changelog) put(changes ...string) {
 	}
 }
 
-func recordsOfChanges(changes []string) (records []client.Record) {
+func parseKeyValueRecords(changes []string) (records []client.Record) {
 	for _, change := range changes {
 		key, value, hasValue := strings.Cut(change, "=")
 		r := client.Record{Key: []byte(key), TimestampMillis: 1}
@@ -91,13 +91,13 @@ func recordsOfChanges(changes []string) (records []client.Record) {
 	return records
 }
 
-// survivors returns the records that remain once compaction is complete.
-func (l *changelog) survivors() string {
+// expectedCompactedRecords returns the records that remain once compaction is complete.
+func (l *compactedTestTopic) expectedCompactedRecords() string {
 	all := slices.SortedFunc(maps.Values(l.latestByKey), func(a, b client.Record) int { return cmp.Compare(a.Offset, b.Offset) })
-	return formatChanges(slices.DeleteFunc(all, func(r client.Record) bool { return r.Value == nil && r.Offset < l.endOffset-1 }))
+	return formatKeyValueRecords(slices.DeleteFunc(all, func(r client.Record) bool { return r.Value == nil && r.Offset < l.endOffset-1 }))
 }
 
-func formatChanges(records []client.Record) string {
+func formatKeyValueRecords(records []client.Record) string {
 	var text []string
 	for _, r := range records {
 		text = append(text, fmt.Sprintf("%d:%s=%.8s(%x)", r.Offset, r.Key, r.Value, crc32.ChecksumIEEE(r.Value)))
@@ -108,13 +108,13 @@ func formatChanges(records []client.Record) string {
 // storedReplica is the state of a partition as read from one node's key-value store.
 type storedReplica struct {
 	partition.CompactionState
-	records       string
-	endOffset     int64
-	keyGeneration uint64 // changes when the replica installs a snapshot
-	firstPack     raftcore.Index
+	records                  string
+	endOffset                int64
+	keyGeneration            uint64 // changes when the replica installs a snapshot
+	firstCompactedEntryIndex raftcore.Index
 }
 
-func (l *changelog) loadReplica(id raftcore.NodeID) (s storedReplica, err error) {
+func (l *compactedTestTopic) loadReplica(id raftcore.NodeID) (s storedReplica, err error) {
 	v, err := l.cluster.Configs[id].KV.View()
 	if err != nil {
 		return s, err
@@ -125,18 +125,18 @@ func (l *changelog) loadReplica(id raftcore.NodeID) (s storedReplica, err error)
 	}
 	prefix := store.StateMachineKeyPrefix(l.group, s.keyGeneration)
 	pack, _, packErr := partition.FindPack(v, prefix, 0, nil)
-	chunk, err := partition.Read(v, prefix, partition.EntriesIn(v, l.group, s.keyGeneration), 0, partition.ReadOptions{MaxBytes: math.MaxInt})
+	chunk, err := partition.Read(v, prefix, partition.NewRaftEntrySource(v, l.group, s.keyGeneration), 0, partition.ReadOptions{MaxBytes: math.MaxInt})
 	var all []client.Record
 	for _, b := range chunk.Batches {
 		records, decodeErr := recordbatch.Decode(b)
 		all, err = append(all, records...), errors.Join(err, decodeErr)
 	}
-	s.CompactionState, s.records, s.firstPack = chunk.Compaction, formatChanges(all), pack.RaftIndex
+	s.CompactionState, s.records, s.firstCompactedEntryIndex = chunk.Compaction, formatKeyValueRecords(all), pack.RaftIndex
 	s.endOffset = int64(chunk.HighWatermark)
 	return s, errors.Join(err, packErr)
 }
 
-func (l *changelog) replica(id raftcore.NodeID) storedReplica {
+func (l *compactedTestTopic) mustLoadReplica(id raftcore.NodeID) storedReplica {
 	l.t.Helper()
 	s, err := l.loadReplica(id)
 	must(l.t, err)
@@ -145,9 +145,9 @@ func (l *changelog) replica(id raftcore.NodeID) storedReplica {
 
 // awaitCompacted waits until at least the given number of running nodes have compacted the
 // partition. Each of those nodes must store exactly the records that should survive compaction.
-func (l *changelog) awaitCompacted(replicas int) {
+func (l *compactedTestTopic) awaitCompacted(replicas int) {
 	l.t.Helper()
-	want := l.survivors()
+	want := l.expectedCompactedRecords()
 	testkit.Eventually(l.t, "the replicas hold only "+want, func() error {
 		var problems []error
 		for id := range l.cluster.Nodes { // the order does not matter
@@ -164,14 +164,14 @@ func (l *changelog) awaitCompacted(replicas int) {
 	})
 }
 
-func (l *changelog) leader() raftcore.NodeID {
+func (l *compactedTestTopic) leader() raftcore.NodeID {
 	l.t.Helper()
 	desc, err := l.cluster.client.Describe(l.ctx, l.name, true)
 	must(l.t, err)
 	return raftcore.NodeID(desc.GetPartitions()[0].GetLeader())
 }
 
-func (l *changelog) read(c *client.Client, cfg client.ReadConfig) string {
+func (l *compactedTestTopic) read(c *client.Client, cfg client.ReadConfig) string {
 	l.t.Helper()
 	r, err := c.NewReader(l.ctx, l.name, cfg)
 	must(l.t, err)
@@ -181,23 +181,23 @@ func (l *changelog) read(c *client.Client, cfg client.ReadConfig) string {
 		all = append(all, record)
 	}
 	must(l.t, r.Close())
-	return formatChanges(all)
+	return formatKeyValueRecords(all)
 }
 
-func (l *changelog) wantSurvivorsReadable() {
+func (l *compactedTestTopic) wantCompactedRecordsReadable() {
 	l.t.Helper()
-	if got := l.read(l.cluster.client, client.ReadConfig{}); got != l.survivors() {
-		l.t.Errorf("topic %s has %s, want %s", l.name, got, l.survivors())
+	if got := l.read(l.cluster.client, client.ReadConfig{}); got != l.expectedCompactedRecords() {
+		l.t.Errorf("topic %s has %s, want %s", l.name, got, l.expectedCompactedRecords())
 	}
 }
 
 // moveLeaderTo transfers the partition's leadership to a node. It checks that the new leader serves
 // the records that survived compaction, and that compaction continues.
-func (l *changelog) moveLeaderTo(id raftcore.NodeID) {
+func (l *compactedTestTopic) moveLeaderTo(id raftcore.NodeID) {
 	l.t.Helper()
 	_, err := l.cluster.client.TransferLeader(l.ctx, l.name, 0, uint64(id))
 	must(l.t, err)
-	l.wantSurvivorsReadable()
-	l.put("kept=later")
+	l.wantCompactedRecordsReadable()
+	l.appendKeyValues("kept=later")
 	l.awaitCompacted(3)
 }

@@ -72,7 +72,7 @@ func (c *Config) checkAuditLogPath() error {
 	if c.KV == nil && (filepath.Dir(file) == dataDir && !isDataDirEntry(filepath.Base(file)) || strings.HasPrefix(dataDir+separator, file+separator)) {
 		return fmt.Errorf("%s overlaps the data directory %s, which must contain only the node's data; put the audit log in another directory", c.AuditLog, c.DataDir)
 	}
-	return hostcheck.WritableFile(c.AuditLog)
+	return hostcheck.CheckFileWritable(c.AuditLog)
 }
 
 // resolvePath returns name as an absolute path. It resolves the symbolic links in the part of the
@@ -94,44 +94,45 @@ func resolvePath(name string) (string, error) {
 func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 	lockFile := filepath.Join(c.DataDir, storeDir, storeLockFile)
 	isRunning, lockErr := hostcheck.MayBeLocked(lockFile)
-	if err := cmp.Or(checkDataDir(c.DataDir), checkNotExcludedByRecovery(c.DataDir), hostcheck.WritableDir(c.DataDir),
-		hostcheck.WritableDir(filepath.Join(c.DataDir, storeDir)), hostcheck.WritableDir(filepath.Join(c.DataDir, journalDir)), lockErr); err != nil {
+	if err := cmp.Or(checkDataDir(c.DataDir), checkNotExcludedByRecovery(c.DataDir), hostcheck.CheckDirWritable(c.DataDir),
+		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, storeDir)), hostcheck.CheckDirWritable(filepath.Join(c.DataDir, journalDir)), lockErr); err != nil {
 		return isRunning, err
 	}
 	if isRunning {
 		// The running node has locked its key-value store, so read its identity from the separate
 		// file that it wrote at startup (the start record).
-		last, ok := readStartRecord(c.DataDir)
+		last, ok := readLastStartInfo(c.DataDir)
 		if !ok {
 			return true, nil
 		}
-		return true, c.checkIdentity(resolveIdentity(store.Node{NodeID: last.NodeID, Bootstrap: last.Bootstrap}, true, *c))
+		return true, c.checkPeerCertMatchesNode(resolveIdentity(store.Node{NodeID: last.NodeID, Bootstrap: last.Bootstrap}, true, *c))
 	}
 	if _, err := os.Stat(filepath.Join(c.DataDir, storeDir)); errors.Is(err, fs.ErrNotExist) {
-		return false, c.checkIdentity(resolveIdentity(store.Node{}, false, *c))
+		return false, c.checkPeerCertMatchesNode(resolveIdentity(store.Node{}, false, *c))
 	}
-	return false, cmp.Or(hostcheck.WritableFile(lockFile), c.checkStoppedStore())
+	return false, cmp.Or(hostcheck.CheckFileWritable(lockFile), c.checkStoreOfStoppedNode())
 }
 
-// checkStoppedStore checks that the key-value store of a stopped node can be opened and that its
-// identity and metadata are valid. It opens the store as Start does, but changes nothing on disk.
-func (c *Config) checkStoppedStore() (err error) {
+// checkStoreOfStoppedNode checks that the key-value store of a stopped node can be opened and that
+// its identity and metadata are valid. It opens the store as Start does, but changes nothing on
+// disk.
+func (c *Config) checkStoreOfStoppedNode() (err error) {
 	kv, err := store.OpenReadOnly(store.PebbleOptions{Dir: filepath.Join(c.DataDir, storeDir), JournalDir: filepath.Join(c.DataDir, journalDir), ReadWithoutLock: true})
 	if err != nil {
 		return storeOpenError(err, c.DataDir, c.ID)
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
 	self, err := loadIdentity(kv, *c)
-	if err := c.checkIdentity(self, err); err != nil {
+	if err := c.checkPeerCertMatchesNode(self, err); err != nil {
 		return err
 	}
 	return checkMetadataIntact(kv, self.NodeID)
 }
 
-// checkIdentity verifies that the peer TLS certificate is not for a different node than self. Its
-// arguments are the results of resolveIdentity or loadIdentity. If err is not nil, checkIdentity
-// returns it unchanged.
-func (c *Config) checkIdentity(self store.Node, err error) error {
+// checkPeerCertMatchesNode verifies that the peer TLS certificate is not for a different node than
+// self. Its arguments are the results of resolveIdentity or loadIdentity. If err is not nil,
+// checkPeerCertMatchesNode returns it unchanged.
+func (c *Config) checkPeerCertMatchesNode(self store.Node, err error) error {
 	if err != nil || self.NodeID == 0 {
 		return err
 	}
@@ -155,7 +156,7 @@ func (c *Config) listenAddrs() []listenAddr {
 // listenAddrProblems returns a message for each address that Start could not listen on. If a node is
 // running on the data directory, the addresses of that node count as free.
 func (c *Config) listenAddrProblems(isRunning bool) (problems []string) {
-	last, hasRecord := readStartRecord(c.DataDir)
+	last, hasRecord := readLastStartInfo(c.DataDir)
 	all := c.listenAddrs()
 	for i, l := range all {
 		overlaps := func(other string) bool { return listenAddrsOverlap(l.addr, other) }

@@ -45,8 +45,8 @@ func (n *Node) close() error {
 		select {
 		case err := <-ended:
 			errs = append(errs, err)
-		case <-time.After(closeAfterStoreFailureTimeout):
-			errs = append(errs, fmt.Errorf("%w after %v; the storage has failed and is blocking that read or write", ErrStoreInUse, closeAfterStoreFailureTimeout))
+		case <-time.After(failedStorageCloseTimeout):
+			errs = append(errs, fmt.Errorf("%w after %v; the storage has failed and is blocking that read or write", ErrStoreInUse, failedStorageCloseTimeout))
 		}
 		n.stopTracing()
 		return errors.Join(append(errs, n.closeListeners())...)
@@ -62,9 +62,9 @@ func (n *Node) close() error {
 	return errors.Join(append(errs, n.closeListeners())...)
 }
 
-// closeAfterStoreFailureTimeout bounds how long Close waits, after a storage failure, for
+// failedStorageCloseTimeout bounds how long Close waits, after a storage failure, for
 // goroutines that may be stuck in disk I/O.
-const closeAfterStoreFailureTimeout = 3 * time.Second
+const failedStorageCloseTimeout = 3 * time.Second
 
 func (n *Node) stopActors() error {
 	if n.core == nil {

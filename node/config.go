@@ -30,20 +30,20 @@ import (
 // peer), and a frame must fit in a gRPC message (invariant 2 in docs/invariants.md). Validate
 // checks the configurable limits.
 const (
-	recordBytesMaxDefault    = 4 << 20
-	recordBytesMaxUpperBound = 7 << 20
-	appendBytesMax           = 8 << 20
-	entryBytesMax            = 8 << 20
-	electionTimeoutDefault   = time.Second
-	electionTimeoutMin       = 50 * time.Millisecond
-	electionTimeoutMax       = time.Minute
-	consumerSessionMin       = coordinator.SessionMillisMin * time.Millisecond
-	consumerSessionMax       = coordinator.SessionMillisMax * time.Millisecond
-	replaceAfterDefault      = 5 * time.Minute
-	rebalanceAfterDefault    = 5 * time.Minute
-	joinAddrsMax             = 16
+	recordBytesMaxDefault     = 4 << 20
+	recordBytesMaxUpperBound  = 7 << 20
+	appendBytesMax            = 8 << 20
+	entryBytesMax             = 8 << 20
+	electionTimeoutDefault    = time.Second
+	electionTimeoutMin        = 50 * time.Millisecond
+	electionTimeoutMax        = time.Minute
+	consumerSessionTimeoutMin = coordinator.SessionTimeoutMillisMin * time.Millisecond
+	consumerSessionTimeoutMax = coordinator.SessionTimeoutMillisMax * time.Millisecond
+	replaceAfterDefault       = 5 * time.Minute
+	rebalanceAfterDefault     = 5 * time.Minute
+	joinAddrsMax              = 16
 	// Clock ticks per election timeout; a leader sends one heartbeat per tick.
-	electionTicks = 10
+	ticksPerElectionTimeout = 10
 	// Equals the maximum voters of the metadata Raft group, in which every bootstrap node votes.
 	bootstrapNodesMax = 5
 )
@@ -242,8 +242,8 @@ func (c *Config) Validate() error {
 	if t := c.ElectionTimeout; t != 0 && (t < electionTimeoutMin || t > electionTimeoutMax) {
 		reportProblem("--election-timeout %v is out of range: the Raft election timeout must be between %v and %v", t, electionTimeoutMin, electionTimeoutMax)
 	}
-	if t := c.ConsumerSessionTimeout; t != 0 && (t < consumerSessionMin || t > consumerSessionMax) {
-		reportProblem("Config.ConsumerSessionTimeout %v is out of range: the timeout must be between %v and %v", t, consumerSessionMin, consumerSessionMax)
+	if t := c.ConsumerSessionTimeout; t != 0 && (t < consumerSessionTimeoutMin || t > consumerSessionTimeoutMax) {
+		reportProblem("Config.ConsumerSessionTimeout %v is out of range: the timeout must be between %v and %v", t, consumerSessionTimeoutMin, consumerSessionTimeoutMax)
 	}
 	if n := c.RecordBytesMax; n < 0 || n > recordBytesMaxUpperBound {
 		reportProblem("--record-bytes-max %d is out of range: the maximum record size must be between 1 and %d bytes", n, recordBytesMaxUpperBound)

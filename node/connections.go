@@ -11,15 +11,15 @@ import (
 // the store needs the remaining descriptors. One gRPC connection, with its buffers and goroutines,
 // uses up to bytesPerConnection.
 const (
-	bytesPerConnection      = 128 << 10
-	connectionMemoryDivisor = 8 // connections may use an eighth of the memory
-	connectionFilesDivisor  = 2
+	bytesPerConnection         = 128 << 10
+	connectionMemoryDivisor    = 8 // connections may use an eighth of the memory
+	connectionFileLimitDivisor = 2
 )
 
 // clientConnectionLimit returns the limit on client connections. A result of 0 makes the gRPC
 // server use its default.
 func (c *Config) clientConnectionLimit() int {
-	memoryBytes, openFilesMax := systemLimits()
+	memoryBytes, openFilesMax := memoryAndOpenFileLimits()
 	if limit := debug.SetMemoryLimit(-1); c.MemoryBytes > 0 {
 		memoryBytes = uint64(c.MemoryBytes)
 	} else if limit < math.MaxInt64 {
@@ -34,14 +34,14 @@ func connectionLimitFor(memoryBytes, openFilesMax uint64) int {
 	if memoryBytes == 0 || openFilesMax == 0 {
 		return 0
 	}
-	return int(max(1, min(memoryBytes/connectionMemoryDivisor/bytesPerConnection, openFilesMax/connectionFilesDivisor)))
+	return int(max(1, min(memoryBytes/connectionMemoryDivisor/bytesPerConnection, openFilesMax/connectionFileLimitDivisor)))
 }
 
 // checkConnectionLimit rejects a connection limit that would leave the store too few file
 // descriptors.
 func (c *Config) checkConnectionLimit() error {
-	_, openFilesMax := systemLimits()
-	if most := openFilesMax / connectionFilesDivisor; openFilesMax > 0 && uint64(c.ClientConnectionsMax) > most {
+	_, openFilesMax := memoryAndOpenFileLimits()
+	if most := openFilesMax / connectionFileLimitDivisor; openFilesMax > 0 && uint64(c.ClientConnectionsMax) > most {
 		return &UsageError{[]string{fmt.Sprintf("--client-connections-max %d exceeds half of the open file limit of %d: lower the setting, or raise the limit (ulimit -n, LimitNOFILE=)", c.ClientConnectionsMax, openFilesMax)}}
 	}
 	return nil

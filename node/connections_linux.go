@@ -2,8 +2,9 @@ package node
 
 import "syscall"
 
-// systemLimits returns the machine's memory in bytes and the open file limit. Zero means unknown.
-func systemLimits() (memoryBytes, openFilesMax uint64) {
+// memoryAndOpenFileLimits returns the machine's memory in bytes and the open file limit. Zero means
+// unknown.
+func memoryAndOpenFileLimits() (memoryBytes, openFilesMax uint64) {
 	var info syscall.Sysinfo_t
 	if syscall.Sysinfo(&info) == nil {
 		memoryBytes = uint64(info.Totalram) * uint64(info.Unit)

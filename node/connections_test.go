@@ -26,7 +26,7 @@ func TestConnectionLimitFromMemoryAndFiles(t *testing.T) {
 }
 
 func TestStartRejectsConnectionsOverFileLimit(t *testing.T) {
-	if _, files := systemLimits(); files == 0 || files > 1<<40 {
+	if _, files := memoryAndOpenFileLimits(); files == 0 || files > 1<<40 {
 		t.Skip("this system has no limit of open files")
 	}
 	_, err := Start(t.Context(), Config{ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", DataDir: t.TempDir(), ClientConnectionsMax: 1 << 40})

@@ -19,9 +19,9 @@ import (
 // Corruption in any other Raft group stops only the affected replica, which is replaced
 // automatically.
 
-// withRecoveryHint adds the commands for replacing the node to a corruption error. Other errors are
-// returned unchanged.
-func withRecoveryHint(err error, id raftcore.NodeID) error {
+// withNodeReplacementHint adds the commands for replacing the node to a corruption error. Other
+// errors are returned unchanged.
+func withNodeReplacementHint(err error, id raftcore.NodeID) error {
 	if !errors.Is(err, store.ErrDamaged) {
 		return err
 	}
@@ -40,12 +40,12 @@ func checkMetadataIntact(kv store.KV, id raftcore.NodeID) error {
 	}
 	marks, err := store.LoadCorruptMarks(v)
 	if err := errors.Join(err, v.Close()); err != nil {
-		return &StorageError{withRecoveryHint(err, id)}
+		return &StorageError{withNodeReplacementHint(err, id)}
 	}
 	i := slices.IndexFunc(marks, func(m store.Mark) bool { return m.Group == raftcore.MetadataGroup })
 	if i < 0 {
 		return nil
 	}
 	damage := &store.CorruptionError{Group: raftcore.MetadataGroup, File: marks[i].File, Err: errors.New(cmp.Or(marks[i].Reason, "unknown"))}
-	return &StorageError{withRecoveryHint(fmt.Errorf("cannot start this node's replica of the metadata Raft group: %w", damage), id)}
+	return &StorageError{withNodeReplacementHint(fmt.Errorf("cannot start this node's replica of the metadata Raft group: %w", damage), id)}
 }

@@ -246,7 +246,7 @@ func TestCorruptMetadataStopsNode(t *testing.T) {
 	t.Parallel()
 	r := newCorruptibleCluster(t)
 	r.Stop(2)
-	if n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup, rot.IsStateKey); n == 0 || err != nil {
+	if n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup, rot.IsAppliedStateKey); n == 0 || err != nil {
 		t.Fatalf("%d values are lost: %v", n, err)
 	}
 	r.StartWithoutWaiting(2)

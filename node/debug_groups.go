@@ -28,11 +28,11 @@ type httpHandlers struct {
 	console      atomic.Pointer[console.Console] // nil until the node has started its replicas
 }
 
-// registerDebugGroups adds the debug endpoints for Raft groups. /debug/groups lists the latest
-// status of all local replicas. /debug/groups/ID sends a message to one replica's actor to get more
-// details. Both endpoints return text. If the request has ?format=json or Accept: application/json,
-// they return multiraft.v1 protobuf messages as JSON instead.
-func (p *httpHandlers) registerDebugGroups(mux *http.ServeMux) {
+// registerRaftGroupEndpoints adds the debug endpoints for Raft groups. /debug/groups lists the
+// latest status of all local replicas. /debug/groups/ID sends a message to one replica's actor to
+// get more details. Both endpoints return text. If the request has ?format=json or Accept:
+// application/json, they return multiraft.v1 protobuf messages as JSON instead.
+func (p *httpHandlers) registerRaftGroupEndpoints(mux *http.ServeMux) {
 	mux.HandleFunc("GET /debug/groups", p.requireNodeStarted(p.requirePermission(p.checkDescribeAllPermission, p.serveRaftGroupList)))
 	mux.HandleFunc("GET /debug/groups/{id}", p.requireNodeStarted(p.requirePermission(p.checkDescribeAllPermission, p.serveRaftGroupDetail)))
 }

@@ -25,20 +25,20 @@ type faultProxy struct {
 	disconnectsToInject atomic.Int32
 	bitFlipsToInject    atomic.Int32
 	dropNewConns        atomic.Bool // accept new connections but do not forward them
-	// If snapshotReleaseSignal is set, snapshot traffic is held until the channel is closed.
-	snapshotReleaseSignal atomic.Pointer[chan struct{}]
-	goroutines            sync.WaitGroup
-	mu                    sync.Mutex
-	openConns             map[net.Conn]bool
-	random                *rand.Rand
-	bytesUntilFault       int
+	// If holdSnapshotsUntilClosed is set, snapshot traffic is held until the channel is closed.
+	holdSnapshotsUntilClosed atomic.Pointer[chan struct{}]
+	goroutines               sync.WaitGroup
+	mu                       sync.Mutex
+	openConns                map[net.Conn]bool
+	random                   *rand.Rand
+	bytesUntilFault          int
 }
 
 func newFaultProxy(t *testing.T, to string) *faultProxy {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	w := &faultProxy{t: t, listener: l, targetAddr: to, openConns: map[net.Conn]bool{}, random: rand.New(rand.NewPCG(1, 2)), bytesUntilFault: 600 << 10}
-	w.goroutines.Go(w.accept)
+	w.goroutines.Go(w.acceptLoop)
 	t.Cleanup(func() {
 		must(t, l.Close())
 		w.closeAllConns()
@@ -49,7 +49,7 @@ func newFaultProxy(t *testing.T, to string) *faultProxy {
 
 func (w *faultProxy) addr() string { return w.listener.Addr().String() }
 
-func (w *faultProxy) accept() {
+func (w *faultProxy) acceptLoop() {
 	for {
 		near, err := w.listener.Accept()
 		if err != nil {
@@ -80,7 +80,7 @@ func (w *faultProxy) forward(to, from net.Conn, injectFaults bool) {
 	for {
 		n, err := from.Read(buf)
 		snapshot = snapshot || injectFaults && bytes.Contains(buf[:n], installSnapshotPathHPACK)
-		if held := w.snapshotReleaseSignal.Load(); snapshot && held != nil {
+		if held := w.holdSnapshotsUntilClosed.Load(); snapshot && held != nil {
 			<-*held
 		}
 		if snapshot && !w.injectFaultIfDue(buf[:n]) {

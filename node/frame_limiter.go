@@ -20,18 +20,18 @@ import (
 // Unknown peers also share a rate limit of about 170,000 messages per second, because rejecting
 // their messages costs CPU. A legitimate node sends little before it is registered.
 const (
-	peerQueuedBytesMax         = 1 << 20
-	unknownPeersBytesMax       = 64 << 10
-	unknownPeersBytesPerSecond = 32 << 20
-	splitFrameMessagesMax      = 256
-	heartbeatSizeEstimate      = 192
-	envelopeSizeEstimate       = 384
-	entrySizeEstimate          = 128
-	controlSizeEstimate        = 96
+	peerQueuedBytesMax           = 1 << 20
+	unknownPeersQueuedBytesMax   = 64 << 10
+	unknownPeersBytesPerSecond   = 32 << 20
+	messagesPerFramePieceMax     = 256
+	estimatedHeartbeatBytes      = 192
+	estimatedEnvelopeBytes       = 384
+	estimatedEntryBytes          = 128
+	estimatedControlMessageBytes = 96
 	// unknownPeersKey is the key in inboundFrameLimiter.queuedBytesByPeer that all unknown peers
 	// share.
 	unknownPeersKey    = 0
-	frameBytesOverhead = 512
+	frameOverheadBytes = 512
 )
 
 // inboundFrameLimiter applies backpressure to peers. It passes their frames (batches of Raft
@@ -82,22 +82,22 @@ func (i *inboundFrameLimiter) Frame(from uint64, f *raftv1.Frame) {
 }
 
 // splitFrame splits a frame (a batch of messages from one peer) into smaller frames of at most
-// splitFrameMessagesMax messages, so that each is processed quickly. Heartbeats come first, then
+// messagesPerFramePieceMax messages, so that each is processed quickly. Heartbeats come first, then
 // Raft messages, then control messages. The last frame carries the sender's node status report. A
 // Raft group's trace contexts go in the first frame that has a message for that Raft group.
 func splitFrame(f *raftv1.Frame) (all []*raftv1.Frame) {
-	if len(f.GetHeartbeats())+len(f.GetEnvelopes())+len(f.GetControls()) <= splitFrameMessagesMax {
+	if len(f.GetHeartbeats())+len(f.GetEnvelopes())+len(f.GetControls()) <= messagesPerFramePieceMax {
 		return []*raftv1.Frame{f}
 	}
-	for part := range slices.Chunk(f.GetHeartbeats(), splitFrameMessagesMax) {
+	for part := range slices.Chunk(f.GetHeartbeats(), messagesPerFramePieceMax) {
 		all = append(all, &raftv1.Frame{Header: f.GetHeader(), Heartbeats: part})
 	}
 	first := len(all)
-	for part := range slices.Chunk(f.GetEnvelopes(), splitFrameMessagesMax) {
+	for part := range slices.Chunk(f.GetEnvelopes(), messagesPerFramePieceMax) {
 		all = append(all, &raftv1.Frame{Header: f.GetHeader(), Envelopes: part})
 	}
 	distributeTraceContexts(f.GetTraces(), all[first:])
-	for part := range slices.Chunk(f.GetControls(), splitFrameMessagesMax) {
+	for part := range slices.Chunk(f.GetControls(), messagesPerFramePieceMax) {
 		all = append(all, &raftv1.Frame{Header: f.GetHeader(), Controls: part})
 	}
 	all[len(all)-1].Report = f.GetReport()
@@ -142,7 +142,7 @@ func (i *inboundFrameLimiter) tryReserveQueueBytes(peerKey uint64, size int64) (
 	defer i.mu.Unlock()
 	limit := int64(peerQueuedBytesMax)
 	if peerKey == unknownPeersKey {
-		limit = unknownPeersBytesMax
+		limit = unknownPeersQueuedBytesMax
 	}
 	if held := i.queuedBytesByPeer[peerKey]; held > 0 && held+size > limit {
 		if i.capacityFreed == nil {
@@ -167,9 +167,9 @@ func (i *inboundFrameLimiter) releaseQueueBytes(peerKey uint64, size int64) {
 }
 
 func estimateFrameBytes(f *raftv1.Frame) int64 {
-	n := frameBytesOverhead + len(f.GetHeartbeats())*heartbeatSizeEstimate + len(f.GetControls())*controlSizeEstimate
+	n := frameOverheadBytes + len(f.GetHeartbeats())*estimatedHeartbeatBytes + len(f.GetControls())*estimatedControlMessageBytes
 	for _, e := range f.GetEnvelopes() {
-		n += envelopeSizeEstimate + len(e.GetEntries())*entrySizeEstimate
+		n += estimatedEnvelopeBytes + len(e.GetEntries())*estimatedEntryBytes
 		for _, entry := range e.GetEntries() {
 			n += len(entry.GetData())
 		}

@@ -92,7 +92,7 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 	var reports []*raftv1.NodeReport
 	hand := i.deliverFrame
 	i.deliverFrame = func(from uint64, f *raftv1.Frame, then func()) {
-		if n := len(f.GetHeartbeats()) + len(f.GetEnvelopes()) + len(f.GetControls()); n > splitFrameMessagesMax {
+		if n := len(f.GetHeartbeats()) + len(f.GetEnvelopes()) + len(f.GetControls()); n > messagesPerFramePieceMax {
 			t.Errorf("a piece of %d messages", n)
 		}
 		if len(got.GetEnvelopes()) > 0 && len(f.GetHeartbeats()) > 0 || len(got.GetControls()) > 0 && len(f.GetEnvelopes()) > 0 {

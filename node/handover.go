@@ -65,7 +65,7 @@ func (n *Node) Handover(ctx context.Context) error {
 			return &HandoverError{n.groupsWithTransferableLeadership(), errors.Join(lastErr, ctx.Err())}
 		case <-n.done:
 			return n.Err()
-		case <-time.After(n.cfg.ElectionTimeout / electionTicks):
+		case <-time.After(n.cfg.ElectionTimeout / ticksPerElectionTimeout):
 		}
 	}
 }
@@ -82,15 +82,15 @@ func (n *Node) WaitUntilSafeToStop(ctx context.Context) error {
 	if !n.actorsStarted.Load() {
 		return nil
 	}
-	var stop rollout.Stop
+	var stop rollout.StopChecker
 	for round := 0; ; round++ {
 		// Do not let ctx cancel the check, or it would report a failed query instead of the real
 		// reason to wait. The check's status queries have their own timeout.
-		reason := stop.Check(context.WithoutCancel(ctx), n.rolloutCluster())
+		reason := stop.Check(context.WithoutCancel(ctx), n.clusterViewForRollingRestart())
 		if reason == nil {
 			return nil
 		}
-		if round%stopChecksPerLogLine == 0 {
+		if round%safeToStopChecksPerLogLine == 0 {
 			n.cfg.Logger.Info("delaying the shutdown", "node", n.ID(), "waiting", reason)
 		}
 		select {
@@ -103,8 +103,8 @@ func (n *Node) WaitUntilSafeToStop(ctx context.Context) error {
 	}
 }
 
-// stopChecksPerLogLine is the number of checks between two log lines of WaitUntilSafeToStop.
-const stopChecksPerLogLine = 10
+// safeToStopChecksPerLogLine is the number of checks between two log lines of WaitUntilSafeToStop.
+const safeToStopChecksPerLogLine = 10
 
 // groupsWithTransferableLeadership returns the Raft groups whose leadership this node can transfer.
 // The node must be the leader, and another voter must be alive and not shutting down.

@@ -134,15 +134,15 @@ func (l *inProcessCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID)
 	return *s
 }
 
-// groupStatuses maps each Raft group to the status that all of its replicas report alike. The
+// raftGroupStatuses maps each Raft group to the status that all of its replicas report alike. The
 // status includes the applied index and the hash of the applied entries.
-type groupStatuses map[raftcore.GroupID]actors.Status
+type raftGroupStatuses map[raftcore.GroupID]actors.Status
 
 // awaitReplicasAgree waits until, in each Raft group, all replicas report the same status and have
 // applied their whole log.
-func (l *inProcessCluster) awaitReplicasAgree() groupStatuses {
+func (l *inProcessCluster) awaitReplicasAgree() raftGroupStatuses {
 	l.t.Helper()
-	s := groupStatuses{}
+	s := raftGroupStatuses{}
 	for _, g := range []raftcore.GroupID{raftcore.MetadataGroup, l.partitionRaftGroup} {
 		testkit.Eventually(l.t, "the replicas agree", func() bool {
 			var all []actors.Status
@@ -165,7 +165,7 @@ func (l *inProcessCluster) awaitReplicasAgree() groupStatuses {
 
 // wantNoEntriesApplied checks that no Raft group has applied an entry between the two sets of
 // statuses, except for the empty entries of newly elected leaders.
-func (l *inProcessCluster) wantNoEntriesApplied(before, after groupStatuses) {
+func (l *inProcessCluster) wantNoEntriesApplied(before, after raftGroupStatuses) {
 	l.t.Helper()
 	for g, b := range before {
 		hash := b.Hash

@@ -55,7 +55,7 @@ func (s *hostileClient) sendHandshake(to raftcore.NodeID, h *raftv1.Handshake) e
 // validHandshake returns the handshake that a real node would send. from is the sender's node ID,
 // and to is the receiver's.
 func (s *hostileClient) validHandshake(from, to raftcore.NodeID) *raftv1.Handshake {
-	return &raftv1.Handshake{Header: s.peerIdentityHeader(from), StoreId: s.storeIDOf(from), ToNode: uint64(to), Version: uint32(raftcore.VersionKnown)}
+	return &raftv1.Handshake{Header: s.peerIdentityHeader(from), StoreId: s.storeIDOf(from), ToNode: uint64(to), Version: uint32(raftcore.LatestSupportedVersion)}
 }
 
 func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
@@ -143,7 +143,7 @@ func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) err
 		return err
 	}
 	f.Header = header
-	for _, m := range []*raftv1.ExchangeRequest{handshakeRequest(&raftv1.Handshake{Header: header, StoreId: s.storeIDOf(from), ToNode: uint64(to), Version: uint32(raftcore.VersionKnown)}), frameRequest(f)} {
+	for _, m := range []*raftv1.ExchangeRequest{handshakeRequest(&raftv1.Handshake{Header: header, StoreId: s.storeIDOf(from), ToNode: uint64(to), Version: uint32(raftcore.LatestSupportedVersion)}), frameRequest(f)} {
 		if err := stream.Send(m); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}

@@ -45,7 +45,7 @@ func (l *inProcessCluster) openStreamAsUnknownPeer(ctx context.Context, id uint6
 	stream, err := l.dial(l.peerAddr(1)).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/multiraft.raft.v1.RaftService/Exchange", grpc.ForceCodecV2(rawCodec{}))
 	l.must(err)
 	h := &raftv1.Header{ClusterId: l.Nodes[1].Cluster(), FromNode: id, StartNumber: 1, BootId: make([]byte, 16)}
-	b, err := proto.Marshal(handshakeRequest(&raftv1.Handshake{Header: h, StoreId: "another", ToNode: 1, Version: uint32(raftcore.VersionKnown)}))
+	b, err := proto.Marshal(handshakeRequest(&raftv1.Handshake{Header: h, StoreId: "another", ToNode: 1, Version: uint32(raftcore.LatestSupportedVersion)}))
 	l.must(err)
 	l.must(stream.SendMsg(b))
 	l.must(stream.RecvMsg(new([]byte)))

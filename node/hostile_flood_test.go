@@ -18,15 +18,15 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
-// fullSizeFloods is true if the environment variable HOSTILE_FULL is set, which selects large
+// useFullSizeFloods is true if the environment variable HOSTILE_FULL is set, which selects large
 // floods. The default floods are smaller, but hit the same limits.
 //
 // The floods run in the same process as the nodes, so they cannot show how a flood affects
 // throughput. To measure that, run `make chaos ARGS=strangers`.
-var fullSizeFloods = os.Getenv("HOSTILE_FULL") != ""
+var useFullSizeFloods = os.Getenv("HOSTILE_FULL") != ""
 
 func chooseFloodSize[T any](fullSize, reduced T) T {
-	if fullSizeFloods {
+	if useFullSizeFloods {
 		return fullSize
 	}
 	return reduced

@@ -18,15 +18,15 @@ const (
 	kindTimeoutNow        = raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW
 )
 
-func makeSnapshotMessage(e *raftv1.Envelope, c *raftv1.ConfState) {
+func convertToSnapshotMessage(e *raftv1.Envelope, c *raftv1.ConfState) {
 	// The index is far beyond the follower's log, so the snapshot would be installed if it were
 	// accepted.
 	e.Type, e.Snapshot = kindSnapshot, &raftv1.SnapshotMetadata{Index: 1 << 20, Term: 1, ConfState: c}
 }
 
-// setAppendEntries turns e into an AppendEntries message that adds the entries es at the end of the
-// follower's log.
-func (s *hostileClient) setAppendEntries(e *raftv1.Envelope, es ...*raftv1.LogEntry) {
+// convertToAppendEntries turns e into an AppendEntries message that adds the entries es at the end
+// of the follower's log.
+func (s *hostileClient) convertToAppendEntries(e *raftv1.Envelope, es ...*raftv1.LogEntry) {
 	b := s.replicaStatus(s.follower, s.partitionRaftGroup)
 	e.Type, e.Index, e.LogTerm, e.Entries = kindAppend, uint64(b.Last), b.Term, es
 }
@@ -47,13 +47,13 @@ func (s *hostileClient) unsafeRaftMessageCases() (all []invalidInputCase) {
 	})
 	f.addCaseFromLeader("a vote in a term 2^32+1 ahead", func(e *raftv1.Envelope) { e.Type, e.Term = kindVote, e.GetTerm()+excessiveTermIncrease })
 	f.addCaseFromLeader("an append with a gap", func(e *raftv1.Envelope) {
-		s.setAppendEntries(e, &raftv1.LogEntry{Index: 1_000_007, Term: e.GetTerm()}, &raftv1.LogEntry{Index: 1_000_009, Term: e.GetTerm()})
+		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: 1_000_007, Term: e.GetTerm()}, &raftv1.LogEntry{Index: 1_000_009, Term: e.GetTerm()})
 	})
 	f.addCaseFromLeader("an append at index 2^64-2", func(e *raftv1.Envelope) {
 		e.Type, e.Index, e.LogTerm, e.Commit, e.Entries = kindAppend, math.MaxUint64-1, 1, math.MaxUint64, []*raftv1.LogEntry{{Index: 5, Term: 1}}
 	})
 	f.addCaseFromLeader("a snapshot whose learner is a voter", func(e *raftv1.Envelope) {
-		makeSnapshotMessage(e, &raftv1.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{1}})
+		convertToSnapshotMessage(e, &raftv1.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{1}})
 	})
 	f.addCaseFromLeader("a snapshot without content", func(e *raftv1.Envelope) { e.Type = kindSnapshot })
 	f.addCaseFromFollower("a proposal of a membership change", func(e *raftv1.Envelope) {
@@ -72,23 +72,23 @@ func (s *hostileClient) unsafeRaftMessageCases() (all []invalidInputCase) {
 	return all
 }
 
-// raftPanicMessageCases returns Raft messages that would make etcd/raft panic if the node did not
+// casesThatWouldPanicRaft returns Raft messages that would make etcd/raft panic if the node did not
 // validate them first, and a few similar messages. A heartbeat with a commit index beyond the log
 // is not included, because it stops the replica; TestHeartbeatBeyondLogFailsOneReplica covers it.
-func (s *hostileClient) raftPanicMessageCases() (all []invalidInputCase) {
+func (s *hostileClient) casesThatWouldPanicRaft() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
 	f.addCaseFromLeader("a vote of term 0", func(e *raftv1.Envelope) { e.Type, e.Term, e.Index, e.LogTerm = kindVote, 0, 9, 9 })
 	f.addCaseFromLeader("an append that skips its first entry", func(e *raftv1.Envelope) {
-		s.setAppendEntries(e, &raftv1.LogEntry{Index: 1_000_000, Term: e.GetTerm()})
+		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: 1_000_000, Term: e.GetTerm()})
 	})
 	f.addHeartbeatCase("a read round of 7 bytes at the leader", s.followerID, s.leaderID, func(h *raftv1.GroupHeartbeat) { h.Response, h.Context = true, make([]byte, 7) })
 	f.addHeartbeatCase("a read round of 1 byte", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) { h.Context = make([]byte, 1) })
 	f.addCaseFromFollower("a proposal without entries", func(e *raftv1.Envelope) { e.Type = 98 })
 	f.addCaseFromLeader("a membership change that can't be decoded", func(e *raftv1.Envelope) {
-		s.setAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1, Term: e.GetTerm(),
+		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1, Term: e.GetTerm(),
 			Type: raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE, Data: []byte{0xff}})
 	})
-	f.addCaseFromLeader("an entry that is empty", func(e *raftv1.Envelope) { s.setAppendEntries(e, &raftv1.LogEntry{}) })
+	f.addCaseFromLeader("an entry that is empty", func(e *raftv1.Envelope) { s.convertToAppendEntries(e, &raftv1.LogEntry{}) })
 	f.addCaseFromLeader("an append of the replica itself", func(e *raftv1.Envelope) { e.Type, e.FromReplica = kindAppend, e.GetToReplica() })
 	f.addCaseFromLeader("an append of nobody", func(e *raftv1.Envelope) { e.Type, e.FromReplica = kindAppend, 0 })
 	f.addCaseFromLeader("a response of the replica's own disk", func(e *raftv1.Envelope) { e.Type, e.FromReplica = kindAppendResponse, math.MaxUint64 })
@@ -107,7 +107,7 @@ func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 	f.addCaseFromLeader("a type that does not exist", func(e *raftv1.Envelope) { e.Type = math.MaxInt32 })
 	f.addCaseFromLeader("a heartbeat with entries", func(e *raftv1.Envelope) { e.Type, e.Entries = kindHeartbeat, []*raftv1.LogEntry{{Index: 1, Term: 1}} })
 	f.addCaseFromLeader("an append with a snapshot", func(e *raftv1.Envelope) {
-		makeSnapshotMessage(e, nil)
+		convertToSnapshotMessage(e, nil)
 		e.Type = kindAppend
 	})
 	f.addCaseFromLeader("a pre-vote by transfer", func(e *raftv1.Envelope) { e.Type, e.Context = kindPreVote, []byte("CampaignTransfer") })
@@ -115,14 +115,14 @@ func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 	f.addCaseFromLeader("an index without a term", func(e *raftv1.Envelope) { e.Type, e.Index = kindAppend, 2 })
 	f.addCaseFromLeader("a log term above the term", func(e *raftv1.Envelope) { e.Type, e.Index, e.LogTerm = kindAppend, 9, e.GetTerm()+1 })
 	f.addCaseFromLeader("entries above the term", func(e *raftv1.Envelope) {
-		s.setAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1, Term: e.GetTerm() + 1})
+		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1, Term: e.GetTerm() + 1})
 	})
 	f.addCaseFromLeader("an entry of unknown type", func(e *raftv1.Envelope) {
-		s.setAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1, Term: e.GetTerm(), Type: 99})
+		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1, Term: e.GetTerm(), Type: 99})
 	})
-	f.addCaseFromLeader("a snapshot without voters", func(e *raftv1.Envelope) { makeSnapshotMessage(e, &raftv1.ConfState{Learners: []uint64{1}}) })
+	f.addCaseFromLeader("a snapshot without voters", func(e *raftv1.Envelope) { convertToSnapshotMessage(e, &raftv1.ConfState{Learners: []uint64{1}}) })
 	f.addCaseFromLeader("a snapshot with voter 2^64-1", func(e *raftv1.Envelope) {
-		makeSnapshotMessage(e, &raftv1.ConfState{Voters: []uint64{1, math.MaxUint64}})
+		convertToSnapshotMessage(e, &raftv1.ConfState{Voters: []uint64{1, math.MaxUint64}})
 	})
 	return all
 }
@@ -131,11 +131,11 @@ func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 // replica's log or term, name unknown Raft groups, or report a false replica state.
 func (s *hostileClient) inconsistentRaftMessageCases() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
-	f.addCaseFromOtherFollower("an append of a second leader of the term", func(e *raftv1.Envelope) { s.setAppendEntries(e) })
+	f.addCaseFromOtherFollower("an append of a second leader of the term", func(e *raftv1.Envelope) { s.convertToAppendEntries(e) })
 	f.addCaseFromOtherFollower("an order to campaign that is not the leader's", func(e *raftv1.Envelope) { e.Type = kindTimeoutNow })
 	f.addCaseFromLeader("an order to campaign in a later term", func(e *raftv1.Envelope) { e.Type, e.Term = kindTimeoutNow, e.GetTerm()+1 })
 	f.addCaseFromLeader("an append that contradicts what is applied", func(e *raftv1.Envelope) {
-		s.setAppendEntries(e)
+		s.convertToAppendEntries(e)
 		e.LogTerm--
 	})
 	f.addCaseFromFollower("an acknowledgement beyond the leader's log", func(e *raftv1.Envelope) { e.Type, e.Index = kindAppendResponse, 1<<40 })
@@ -143,7 +143,7 @@ func (s *hostileClient) inconsistentRaftMessageCases() (all []invalidInputCase) 
 	f.addHeartbeatCase("a read round that was never begun", s.followerID, s.leaderID, func(h *raftv1.GroupHeartbeat) {
 		h.Response, h.Context = true, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 	})
-	f.addCaseFromLeader("a snapshot whose data nobody has sent", func(e *raftv1.Envelope) { makeSnapshotMessage(e, &raftv1.ConfState{Voters: []uint64{1, 2, 3}}) })
+	f.addCaseFromLeader("a snapshot whose data nobody has sent", func(e *raftv1.Envelope) { convertToSnapshotMessage(e, &raftv1.ConfState{Voters: []uint64{1, 2, 3}}) })
 	f.addCaseFromLeader("a group that is not here", func(e *raftv1.Envelope) { e.Type, e.GroupId = kindVote, 4711 })
 	f.addCaseFromLeader("group 0", func(e *raftv1.Envelope) { e.Type, e.GroupId = kindHeartbeatResponse, 0 })
 	f.addCaseFromLeader("group 2^64-1", func(e *raftv1.Envelope) { e.Type, e.GroupId = kindVote, math.MaxUint64 })

@@ -57,7 +57,7 @@ func (s *hostileClient) partitionTerm() uint64 {
 
 // awaitOriginalLeader waits until all replicas agree and s.leader leads the partition, as the test
 // cases assume. If another node leads, it transfers the leadership back.
-func (s *hostileClient) awaitOriginalLeader() (now groupStatuses) {
+func (s *hostileClient) awaitOriginalLeader() (now raftGroupStatuses) {
 	testkit.Eventually(s.t, "the same node leads again", func() bool {
 		now = s.awaitReplicasAgree()
 		if now[s.partitionRaftGroup].Leader == s.leader {
@@ -99,7 +99,7 @@ func (s *hostileClient) allCases() (all []invalidInputCase) {
 	all = append(all, s.invalidInstallSnapshotCases()...)
 	all = append(all, s.invalidHandshakeCases()...)
 	all = append(all, s.unsafeRaftMessageCases()...)
-	all = append(all, s.raftPanicMessageCases()...)
+	all = append(all, s.casesThatWouldPanicRaft()...)
 	all = append(all, s.malformedFrameCases()...)
 	all = append(all, s.inconsistentRaftMessageCases()...)
 	all = append(all, s.invalidAppendCases()...)
@@ -111,10 +111,10 @@ func (s *hostileClient) allCases() (all []invalidInputCase) {
 
 // Names of the inputs in testdata/hostile.md that apply to any RPC.
 const (
-	inputMalformed       = "bytes that are no message"
-	inputTooLarge        = "a message above the limit"
-	inputCompressionBomb = "a small message that inflates above the limit"
-	inputWrongAddress    = "on the other address"
+	inputMalformed           = "bytes that are no message"
+	inputTooLarge            = "a message above the limit"
+	inputCompressionBomb     = "a small message that inflates above the limit"
+	inputSentToWrongListener = "on the other address"
 )
 
 // rawCodec is a gRPC codec that sends arbitrary bytes.
@@ -213,7 +213,7 @@ func (s *hostileClient) casesForEveryRPC() (all []invalidInputCase) {
 			add(inputTooLarge, func() error { return s.callWithRawBytes(addr(s.follower), path, make([]byte, 20<<20)) })
 			add(inputCompressionBomb, func() error { return s.sendCompressionBomb(addr(s.follower), path) })
 			if i == 0 {
-				add(inputWrongAddress, func() error { return s.callWithRawBytes(elsewhere(s.follower), path, nil) })
+				add(inputSentToWrongListener, func() error { return s.callWithRawBytes(elsewhere(s.follower), path, nil) })
 			}
 		}
 	}

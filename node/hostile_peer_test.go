@@ -23,9 +23,9 @@ func (s *hostileClient) replicaMessageHeader(from, to raftcore.NodeID) *raftv1.H
 	return h
 }
 
-// invalidHeaders lists ways to make a message header invalid. Each applies to AppendEntries,
-// RequestVote and InstallSnapshot.
-func (s *hostileClient) invalidHeaders() []struct {
+// invalidHeaderMutations lists ways to make a message header invalid. Each applies to
+// AppendEntries, RequestVote and InstallSnapshot.
+func (s *hostileClient) invalidHeaderMutations() []struct {
 	input  string
 	mutate func(*raftv1.Header)
 } {
@@ -75,7 +75,7 @@ func (s *hostileClient) invalidAppendEntriesCases() (all []invalidInputCase) {
 		}})
 	}
 	add("no header", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Header = nil })
-	for _, row := range s.invalidHeaders() {
+	for _, row := range s.invalidHeaderMutations() {
 		add(row.input, s.leaderID, func(r *raftv1.AppendEntriesRequest) {
 			row.mutate(r.GetHeader())
 			r.LeaderId = r.GetHeader().GetFromReplica()
@@ -137,7 +137,7 @@ func (s *hostileClient) invalidRequestVoteCases() (all []invalidInputCase) {
 		}})
 	}
 	add("no header", func(r *raftv1.RequestVoteRequest) { r.Header = nil })
-	for _, row := range s.invalidHeaders() {
+	for _, row := range s.invalidHeaderMutations() {
 		add(row.input, func(r *raftv1.RequestVoteRequest) {
 			row.mutate(r.GetHeader())
 			r.CandidateId = r.GetHeader().GetFromReplica()
@@ -167,12 +167,12 @@ func (s *hostileClient) invalidRequestVoteCases() (all []invalidInputCase) {
 	return all
 }
 
-// impersonateStoppedNodeCases returns test cases that impersonate a stopped node. A running node
+// casesImpersonatingStoppedNode returns test cases that impersonate a stopped node. A running node
 // would reconnect and replace the forged stream before a large frame has arrived.
-func (s *hostileClient) impersonateStoppedNodeCases() (all []invalidInputCase) {
+func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase) {
 	h := s.replicaMessageHeader(s.leader, s.follower)
 	e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: s.stoppedReplicaID, ToReplica: h.GetToReplica(), Term: s.replicaStatus(s.follower, s.partitionRaftGroup).Term}
-	s.setAppendEntries(e, &raftv1.LogEntry{Term: e.GetTerm(), Data: make([]byte, 15<<20)})
+	s.convertToAppendEntries(e, &raftv1.LogEntry{Term: e.GetTerm(), Data: make([]byte, 15<<20)})
 	e.Entries[0].Index = e.GetIndex() + 1
 	all = append(all, invalidInputCase{"RaftService.Exchange", "entries above the limit", s.followerID, func() error {
 		return s.sendFrame(s.otherFollower, s.follower, &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
@@ -203,7 +203,7 @@ func (s *hostileClient) impersonateStoppedNodeCases() (all []invalidInputCase) {
 				return s.sendSnapshot(&raftv1.InstallSnapshotRequest{Header: header(), Term: 5})
 			}},
 			invalidInputCase{"RaftService.Exchange", row.input, s.followerID, func() error {
-				return s.sendHandshake(s.follower, &raftv1.Handshake{Header: withoutReplicaFields(header()), StoreId: s.storeIDOf(s.otherFollower), ToNode: uint64(s.follower), Version: uint32(raftcore.VersionKnown)})
+				return s.sendHandshake(s.follower, &raftv1.Handshake{Header: withoutReplicaFields(header()), StoreId: s.storeIDOf(s.otherFollower), ToNode: uint64(s.follower), Version: uint32(raftcore.LatestSupportedVersion)})
 			}})
 	}
 	return all

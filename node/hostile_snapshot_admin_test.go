@@ -28,7 +28,7 @@ func (s *hostileClient) invalidInstallSnapshotCases() (all []invalidInputCase) {
 		})
 	}
 	one("no header", func(r *raftv1.InstallSnapshotRequest) { r.Header = nil })
-	for _, row := range s.invalidHeaders() {
+	for _, row := range s.invalidHeaderMutations() {
 		one(row.input, func(r *raftv1.InstallSnapshotRequest) {
 			row.mutate(r.GetHeader())
 			r.LeaderId = r.GetHeader().GetFromReplica()
@@ -187,11 +187,11 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 	remove("a topic that is not there", &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody's"}})
 	remove("topic 2^64-1", &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: math.MaxUint64}})
 	remove("a name of 1 MiB", &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: strings.Repeat("n", 1<<20)}})
-	return append(all, s.deletedTopicCases()...)
+	return append(all, s.invalidDeletedTopicCases()...)
 }
 
-// deletedTopicCases returns invalid UndeleteTopic and KeepDeletedTopics calls.
-func (s *hostileClient) deletedTopicCases() (all []invalidInputCase) {
+// invalidDeletedTopicCases returns invalid UndeleteTopic and KeepDeletedTopics calls.
+func (s *hostileClient) invalidDeletedTopicCases() (all []invalidInputCase) {
 	add := func(rpc, input string, send func() error) {
 		all = append(all, invalidInputCase{"AdminService." + rpc, input, s.followerID, send})
 	}

@@ -37,8 +37,8 @@ type invalidInputCase struct {
 func (c invalidInputCase) name() string { return c.rpc + ": " + c.inputDescription }
 
 var (
-	hostileRowPattern = regexp.MustCompile("^\\| `([A-Za-z]+\\.[A-Za-z]+)` \\| (.+) \\| (.+) \\| (.+) \\|$")
-	codeSpanPattern   = regexp.MustCompile("`([^`]+)`")
+	rejectionTableRowPattern = regexp.MustCompile("^\\| `([A-Za-z]+\\.[A-Za-z]+)` \\| (.+) \\| (.+) \\| (.+) \\|$")
+	codeSpanPattern          = regexp.MustCompile("`([^`]+)`")
 )
 
 // loadExpectedRejections parses testdata/hostile.md. The map key is the RPC name and the input's
@@ -51,7 +51,7 @@ func loadExpectedRejections(t *testing.T) map[string]expectedRejection {
 	}
 	rows := map[string]expectedRejection{}
 	for line := range strings.Lines(string(page)) {
-		cells := hostileRowPattern.FindStringSubmatch(strings.TrimSpace(line))
+		cells := rejectionTableRowPattern.FindStringSubmatch(strings.TrimSpace(line))
 		if cells == nil {
 			continue
 		}
@@ -143,7 +143,7 @@ func (s *hostileClient) runAllCases(t *testing.T, cases []invalidInputCase, rows
 			outer := s.t
 			s.t = t
 			defer func() { s.t = outer }()
-			before, after := s.runCaseWithoutElection(c, row)
+			before, after := s.runCaseRetryingOnElection(c, row)
 			refused++
 			if !row.entersRaftLog {
 				s.wantNoEntriesApplied(before, after)
@@ -155,10 +155,10 @@ func (s *hostileClient) runAllCases(t *testing.T, cases []invalidInputCase, rows
 	return refused, unchanged
 }
 
-// runCaseWithoutElection runs a test case and returns the Raft group statuses before and after it.
-// A busy disk can cause an election during the case, which then addresses the wrong leader. If the
-// case fails and the term has changed, the case is therefore run again.
-func (s *hostileClient) runCaseWithoutElection(c invalidInputCase, row expectedRejection) (before, after groupStatuses) {
+// runCaseRetryingOnElection runs a test case and returns the Raft group statuses before and after
+// it. A busy disk can cause an election during the case, which then addresses the wrong leader. If
+// the case fails and the term has changed, the case is therefore run again.
+func (s *hostileClient) runCaseRetryingOnElection(c invalidInputCase, row expectedRejection) (before, after raftGroupStatuses) {
 	for {
 		before = s.awaitOriginalLeader()
 		err := s.runCase(c, row)
@@ -241,7 +241,7 @@ func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 	// The remaining cases impersonate a node, which must be stopped first. A running node would
 	// reconnect, and its new stream would replace the forged one.
 	s.stopOtherFollower()
-	more, moreUnchanged := s.runAllCases(t, s.impersonateStoppedNodeCases(), rows)
+	more, moreUnchanged := s.runAllCases(t, s.casesImpersonatingStoppedNode(), rows)
 	l.Start(s.otherFollower)
 	for name := range rows {
 		t.Errorf("nothing tests the row %q of testdata/hostile.md", name)

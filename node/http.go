@@ -29,7 +29,7 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 		writeHealthProbeResult(w, p.registration.readinessProbeError())
 	})
 	mux.HandleFunc("GET /readyz/caught-up", func(w http.ResponseWriter, r *http.Request) {
-		writeHealthProbeResult(w, p.caughtUpProbeError(r.Context()))
+		writeHealthProbeResult(w, p.checkNodeCaughtUp(r.Context()))
 	})
 	serveMetrics := func(w http.ResponseWriter, r *http.Request) {
 		if !p.storeOpened.Load() {
@@ -43,7 +43,7 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 	}
 	mux.HandleFunc("GET /metrics", serveMetrics)
 	mux.Handle("/v1/", p.authenticateAPI(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.httpAPIHandler().ServeHTTP(w, r) })))
-	p.registerDebugGroups(mux)
+	p.registerRaftGroupEndpoints(mux)
 	mux.HandleFunc("/", p.serveConsole)
 	// Map order does not matter.
 	for path, page := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
@@ -52,14 +52,14 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w = perWriteDeadlineWriter{w}
 		if strings.HasPrefix(r.URL.Path, "/debug/") {
-			if err := p.checkDebugHost(r); err != nil {
+			if err := p.checkDebugHostHeader(r); err != nil {
 				http.Error(w, err.Error(), http.StatusForbidden)
 				return
 			}
 		}
 		mux.ServeHTTP(w, r)
 	})
-	conns := &httpConnLimiter{idleSequenceByConn: map[net.Conn]uint64{}}
+	conns := &httpConnLimiter{idleOrderByConn: map[net.Conn]uint64{}}
 	return &http.Server{Handler: handler, ReadHeaderTimeout: httpHeaderTimeout, IdleTimeout: httpIdleTimeout, ConnState: conns.onStateChange, ConnContext: contextWithConn}, nil
 }
 
@@ -78,7 +78,7 @@ func (p *httpHandlers) newConsole() *console.Console {
 	if p.httpListener == nil {
 		return nil
 	}
-	return console.New(console.Config{Node: p.self.NodeID, Cluster: p.self.Cluster, Version: p.cfg.Version, Services: p.grpcServices, Gate: p.authorizer, Near: p.checkConsoleClient,
+	return console.New(console.Config{Node: p.self.NodeID, Cluster: p.self.Cluster, Version: p.cfg.Version, Services: p.grpcServices, Gate: p.authorizer, Near: p.checkAndAuditConsoleRequest,
 		Meta:  func() *metadata.State { return p.core.Table().Meta },
 		Alive: func(n raftcore.NodeID) bool { return p.core.Liveness().Alive(n) },
 		Who:   func(r *http.Request) (access.Caller, error) { return p.grpcServices.Caller(requestCredentials(r)) },

@@ -20,11 +20,11 @@ const (
 // connection that has been idle longest, so that idle connections cannot lock out health probes.
 type httpConnLimiter struct {
 	mu sync.Mutex
-	// idleSequenceByConn orders the open connections by how long they have been idle. A connection
-	// that becomes idle gets the next sequence number from lastIdleSequence, so the lowest number
+	// idleOrderByConn orders the open connections by how long they have been idle. A connection
+	// that becomes idle gets the next sequence number from lastIdleOrder, so the lowest number
 	// has been idle longest. An active connection has the value 0.
-	idleSequenceByConn map[net.Conn]uint64
-	lastIdleSequence   uint64
+	idleOrderByConn map[net.Conn]uint64
+	lastIdleOrder   uint64
 }
 
 // onStateChange is used as http.Server.ConnState.
@@ -33,24 +33,24 @@ func (h *httpConnLimiter) onStateChange(c net.Conn, s http.ConnState) {
 	defer h.mu.Unlock()
 	switch s {
 	case http.StateNew, http.StateIdle:
-		h.lastIdleSequence++
-		h.idleSequenceByConn[c] = h.lastIdleSequence
+		h.lastIdleOrder++
+		h.idleOrderByConn[c] = h.lastIdleOrder
 	case http.StateActive:
-		h.idleSequenceByConn[c] = 0
+		h.idleOrderByConn[c] = 0
 	default:
-		delete(h.idleSequenceByConn, c)
+		delete(h.idleOrderByConn, c)
 	}
-	if len(h.idleSequenceByConn) <= httpConnectionsMax {
+	if len(h.idleOrderByConn) <= httpConnectionsMax {
 		return
 	}
 	var oldest net.Conn
-	for c, since := range h.idleSequenceByConn {
-		if since > 0 && (oldest == nil || since < h.idleSequenceByConn[oldest]) {
+	for c, since := range h.idleOrderByConn {
+		if since > 0 && (oldest == nil || since < h.idleOrderByConn[oldest]) {
 			oldest = c
 		}
 	}
 	if oldest != nil {
-		delete(h.idleSequenceByConn, oldest)
+		delete(h.idleOrderByConn, oldest)
 		closeImmediately(oldest)
 	}
 }

@@ -25,7 +25,7 @@ func (p *httpHandlers) checkClientOnSameHost(r *http.Request, caller access.Call
 	if !isLoopback(caller.Host) {
 		return errors.New("the HTTP API serves only local clients while authorization is disabled: " + remedy)
 	}
-	if sign := proxySign(r); sign != "" {
+	if sign := describeProxyEvidence(r); sign != "" {
 		return fmt.Errorf("the HTTP API serves only local clients while authorization is disabled, and the request appears to come through a proxy (%s): connect directly, %s", sign, remedy)
 	}
 	if host := hostName(r.Host); !isLoopback(host) && host != hostName(p.cfg.HTTPAddr) {
@@ -37,10 +37,10 @@ func (p *httpHandlers) checkClientOnSameHost(r *http.Request, caller access.Call
 // proxyHeaders are the request headers that proxies add, in canonical form.
 var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Proto", "X-Forwarded-Server", "X-Real-Ip"}
 
-// proxySign describes the evidence that a proxy forwarded the request, or returns "" if there is
-// none. A forwarded request may come from a remote client, even if the proxy connects from the
-// node's own host.
-func proxySign(r *http.Request) string {
+// describeProxyEvidence describes the evidence that a proxy forwarded the request, or returns "" if
+// there is none. A forwarded request may come from a remote client, even if the proxy connects from
+// the node's own host.
+func describeProxyEvidence(r *http.Request) string {
 	for _, name := range proxyHeaders {
 		// Check that the header is present, not that its first value is set. A client could send an
 		// empty header line, and HAProxy adds its own line after the client's.
@@ -57,10 +57,10 @@ func proxySign(r *http.Request) string {
 	return ""
 }
 
-// checkDebugHost protects the /debug/ endpoints from DNS rebinding while authorization is disabled.
-// A request over loopback must address the node by IP address or by one of its own names. Other
-// hosts may use any name, because the node cannot know all the DNS names that point to it.
-func (p *httpHandlers) checkDebugHost(r *http.Request) error {
+// checkDebugHostHeader protects the /debug/ endpoints from DNS rebinding while authorization is
+// disabled. A request over loopback must address the node by IP address or by one of its own names.
+// Other hosts may use any name, because the node cannot know all the DNS names that point to it.
+func (p *httpHandlers) checkDebugHostHeader(r *http.Request) error {
 	authEnabled := p.cfg.Authorization
 	if p.actorsStarted.Load() {
 		authEnabled = p.authorizer.On()

@@ -67,7 +67,7 @@ type remoteAddrConn struct {
 
 func (c remoteAddrConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(c.ip)} }
 
-func TestDebugHostAllowsNodeNames(t *testing.T) {
+func TestDebugEndpointsAcceptNodeHostNames(t *testing.T) {
 	t.Parallel()
 	machine, err := os.Hostname()
 	must(t, err)
@@ -85,7 +85,7 @@ func TestDebugHostAllowsNodeNames(t *testing.T) {
 	} {
 		p := &httpHandlers{sharedNodeState: &sharedNodeState{cfg: tc.cfg}}
 		r := httptest.NewRequestWithContext(contextWithConn(t.Context(), remoteAddrConn{ip: tc.client}), http.MethodGet, "http://"+tc.host+":7091/debug/groups", nil)
-		if err := p.checkDebugHost(r); (err == nil) != tc.allowed {
+		if err := p.checkDebugHostHeader(r); (err == nil) != tc.allowed {
 			t.Errorf("%+v: %v", tc, err)
 		}
 	}

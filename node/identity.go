@@ -69,7 +69,7 @@ func storeOpenError(err error, dir string, id raftcore.NodeID) error {
 	case errors.Is(err, store.ErrForeignDirectory), errors.Is(err, store.ErrNewerFormat):
 		return &DataError{fmt.Sprintf("cannot use data directory %s: %v", dir, err)}
 	}
-	return &StorageError{withRecoveryHint(fmt.Errorf("cannot open the store in %s: %w", dir, err), id)}
+	return &StorageError{withNodeReplacementHint(fmt.Errorf("cannot open the store in %s: %w", dir, err), id)}
 }
 
 // makeDurableDir creates dir and any missing parents with mode 0700, and fsyncs each parent.
@@ -115,7 +115,7 @@ func checkDataDir(dir string) error {
 
 // isDataDirEntry reports whether a data directory may contain a file or directory with this name.
 func isDataDirEntry(name string) bool {
-	return slices.Contains([]string{storeDir, journalDir, reserveFile, clusterVersionFileName, excludedByRecoveryFile}, name) || strings.HasPrefix(name, preRecoveryBackupPrefix) || isCreatedByFileSystem(name)
+	return slices.Contains([]string{storeDir, journalDir, reserveFileName, clusterVersionFileName, excludedByRecoveryFile}, name) || strings.HasPrefix(name, preRecoveryBackupPrefix) || isCreatedByFileSystem(name)
 }
 
 // loadIdentity reads the node's identity from the store and checks it against cfg. For an empty
@@ -127,7 +127,7 @@ func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 	}
 	self, ok, err := store.LoadNodeRecord(v)
 	if err := errors.Join(err, v.Close()); err != nil {
-		return store.Node{}, &DataError{withRecoveryHint(err, cfg.ID).Error()}
+		return store.Node{}, &DataError{withNodeReplacementHint(err, cfg.ID).Error()}
 	}
 	return resolveIdentity(self, ok, cfg)
 }
@@ -139,7 +139,7 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 		if isStored {
 			return self, nil
 		}
-		cfg = cfg.withRoleFromPeerAddr()
+		cfg = cfg.chooseBootstrapOrJoin()
 	}
 	if self.NodeID == 0 && cfg.ID != 0 && len(cfg.Join) > 0 {
 		return store.Node{}, &UsageError{[]string{fmt.Sprintf("--node-id %d cannot be combined with --join: the cluster assigns the ID of a joining node, so remove --node-id", cfg.ID)}}
@@ -168,10 +168,10 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 	return self, nil
 }
 
-// withRoleFromPeerAddr decides whether a node with BootstrapOrJoin and an empty data directory
+// chooseBootstrapOrJoin decides whether a node with BootstrapOrJoin and an empty data directory
 // bootstraps a cluster or joins one. If the Bootstrap list has the node's peer address, the
 // returned configuration bootstraps, with the node ID from that list. Otherwise it joins.
-func (c Config) withRoleFromPeerAddr() Config {
+func (c Config) chooseBootstrapOrJoin() Config {
 	for _, id := range sortedIDs(c.Bootstrap) {
 		if c.Bootstrap[id] == c.advertisedPeerAddr() {
 			c.ID = id

@@ -34,14 +34,14 @@ func TestStartRejectsNewerFormat(t *testing.T) {
 	}
 	kv := open()
 	b := new(store.Batch)
-	store.PutNodeRecord(b, store.Node{Format: uint32(raftcore.VersionKnown) + 1, NodeID: 1})
+	store.PutNodeRecord(b, store.Node{Format: uint32(raftcore.LatestSupportedVersion) + 1, NodeID: 1})
 	if err := errors.Join(kv.Commit(b, true), kv.Close()); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 { // the second attempt shows that the first changed nothing
 		_, err := Start(t.Context(), singleNodeConfig(t, dir))
 		var data *DataError
-		if !errors.As(err, &data) || !strings.Contains(err.Error(), fmt.Sprintf("format %d", raftcore.VersionKnown+1)) {
+		if !errors.As(err, &data) || !strings.Contains(err.Error(), fmt.Sprintf("format %d", raftcore.LatestSupportedVersion+1)) {
 			t.Fatalf("%v, want a refusal that names the format", err)
 		}
 	}
@@ -51,7 +51,7 @@ func TestStartRejectsUnrelatedDirectory(t *testing.T) {
 	for name, free := range map[string]uint64{"with room for a reserve": 100 << 30, "on a full disk": 0} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			for _, file := range []string{"thesis.txt", reserveFile} {
+			for _, file := range []string{"thesis.txt", reserveFileName} {
 				must(t, os.WriteFile(filepath.Join(dir, file), []byte("mine"), 0o600))
 			}
 			cfg := singleNodeConfig(t, dir)
@@ -61,7 +61,7 @@ func TestStartRejectsUnrelatedDirectory(t *testing.T) {
 			if !errors.As(err, &data) || !strings.Contains(err.Error(), "thesis.txt") {
 				t.Errorf("%v, want a refusal that names what is there", err)
 			}
-			if mine, err := os.ReadFile(filepath.Join(dir, reserveFile)); err != nil || string(mine) != "mine" {
+			if mine, err := os.ReadFile(filepath.Join(dir, reserveFileName)); err != nil || string(mine) != "mine" {
 				t.Errorf("an unrelated file was changed: %d bytes, %v", len(mine), err)
 			}
 		})

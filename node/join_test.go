@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func TestCallAdminAcceptsIPv6Zone(t *testing.T) {
+func TestAdminClientAcceptsIPv6Zone(t *testing.T) {
 	asked := false
 	err := newNode().withAdminClient("[fe80::1%eth0]:7070", func(multiraftv1.AdminServiceClient) error { asked = true; return nil })
 	if err != nil || !asked {

@@ -13,9 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/kafka"
 )
 
-// kafkaConnectionsMaxDefault limits Kafka connections if no limit is configured and the system's
+// defaultKafkaConnectionsMax limits Kafka connections if no limit is configured and the system's
 // memory and open file limit are unknown.
-const kafkaConnectionsMaxDefault = 4096
+const defaultKafkaConnectionsMax = 4096
 
 func (c *Config) validateKafka(reportProblem func(string, ...any)) {
 	if n := len(c.KafkaAddrs); n > api.KafkaAddrsMax {
@@ -141,8 +141,8 @@ func (n *Node) awaitKafkaRegistration(ctx context.Context) bool {
 func (n *Node) newKafkaServer() *kafka.Server {
 	limit := n.cfg.clientConnectionLimit()
 	if limit == 0 {
-		limit = kafkaConnectionsMaxDefault
+		limit = defaultKafkaConnectionsMax
 	}
-	return kafka.NewServer(kafka.Config{Broker: n.grpcServices.Direct(n.memoryBudget.partlyReceivedBytesMax), TLS: n.certs.client, AutoCreateTopics: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
+	return kafka.NewServer(kafka.Config{Broker: n.grpcServices.Direct(n.memoryBudget.receiveBufferBytesMax), TLS: n.certs.client, AutoCreateTopics: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
 		AccessGate: n.authorizer, PasswordAuthenticator: n.passwordVerifier, OAuthTokenChecker: n.oauthTokenChecker, ConnectionsMax: limit, Counters: &n.counters.kafka, LoadSheddingCounters: &n.counters.router.Shed, Logger: n.cfg.Logger})
 }

@@ -104,7 +104,7 @@ func (s *metricSet) add(k metricKind, name, help string, labels []string, p metr
 
 func (s *metricSet) addCounterSource(c counterSource) {
 	c.Each(func(name, label, value, help string, v uint64) {
-		labels, values := labelAsSlices(label, value)
+		labels, values := labelNameAndValueSlices(label, value)
 		s.add(counter, name, help, labels, metricPoint{labelValues: values, value: float64(v)})
 	})
 	h, ok := c.(histogramSource)
@@ -112,12 +112,12 @@ func (s *metricSet) addCounterSource(c counterSource) {
 		return
 	}
 	h.EachHistogram(func(name, label, value, help string, r measure.Reading) {
-		labels, values := labelAsSlices(label, value)
+		labels, values := labelNameAndValueSlices(label, value)
 		s.add(histogram, name, help, labels, metricPoint{labelValues: values, histogramSnapshot: r})
 	})
 }
 
-func labelAsSlices(label, value string) (labels, values []string) {
+func labelNameAndValueSlices(label, value string) (labels, values []string) {
 	if label == "" {
 		return nil, nil
 	}

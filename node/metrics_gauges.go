@@ -38,18 +38,18 @@ type scrapeSnapshot struct {
 	liveness     *dispatch.Liveness
 	replicas     []scrapedReplica
 
-	leaderReplicas, leaderlessReplicas, failedReplicas, corruptReplicas, quiescedReplicas, underReplicatedGroups int
-	maxReplicationLag, maxApplyLag                                                                               raftcore.Index
-	queuedMailboxMessages                                                                                        int
-	consumerGroups, consumerGroupMembers                                                                         int
+	leaderReplicas, leaderlessReplicas, failedReplicas, corruptReplicas, quiescedReplicas, underReplicatedRaftGroups int
+	maxReplicationLag, maxApplyLag                                                                                   raftcore.Index
+	queuedMailboxMessages                                                                                            int
+	consumerGroups, consumerGroupMembers                                                                             int
 
 	transactionalIDs, openTransactions int
 	// Maximum over the partitions that this node leads.
 	oldestTransactionAge time.Duration
 
-	racks               metadata.RackLayout
-	rackDependentGroups int
-	rebalancing         rebalance.Status // zero unless this node leads the metadata Raft group
+	racks                        metadata.RackLayout
+	raftGroupsDependentOnOneRack int
+	rebalancing                  rebalance.Status // zero unless this node leads the metadata Raft group
 }
 
 // scrapedReplica is the state of one local replica during a scrape.
@@ -99,11 +99,11 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 		if t := st.OldestTransaction; t != nil {
 			s.oldestTransactionAge = max(s.oldestTransactionAge, time.Since(time.UnixMilli(t.GetTimeMs())))
 		}
-		if st.UnderReplicated() && !lagsOnlyByAutomaticMove(st, s.routingTable.Meta) {
-			s.underReplicatedGroups++
+		if st.UnderReplicated() && !onlyRebalanceLearnerLags(st, s.routingTable.Meta) {
+			s.underReplicatedRaftGroups++
 		}
-		if s.racks.Repairable(st.Voters) {
-			s.rackDependentGroups++
+		if s.racks.CanRelieveCriticalRack(st.Voters) {
+			s.raftGroupsDependentOnOneRack++
 		}
 	}
 	if st.Quiet {
@@ -114,11 +114,11 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 	s.maxApplyLag = max(s.maxApplyLag, st.Commit-st.Applied)
 }
 
-// lagsOnlyByAutomaticMove reports whether the controller is moving a replica of the Raft group to
+// onlyRebalanceLearnerLags reports whether the controller is moving a replica of the Raft group to
 // balance the cluster, and all voters are caught up. st is the leader's status. In that case only
 // the new replica, a learner, can be lagging. It is an extra replica, so the Raft group is not
 // under-replicated.
-func lagsOnlyByAutomaticMove(st *actors.Status, meta *metadata.State) bool {
+func onlyRebalanceLearnerLags(st *actors.Status, meta *metadata.State) bool {
 	g, _ := meta.Group(st.Group)
 	return g.Open.Automatic() && !slices.ContainsFunc(st.Progress, func(p raftcore.Progress) bool { return p.Voter && !p.CaughtUp(st.Commit) })
 }
@@ -216,8 +216,8 @@ var gaugeDefinitions = []gaugeDefinition{
 	{"replicas_failed", "Replicas on this node that have failed and stopped.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.failedReplicas) })},
 	{"replicas_damaged", "Replicas on this node that have corrupt data and are not yet repaired or replaced.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.corruptReplicas) })},
 	{"replicas_quiet", "Quiesced replicas on this node. A Raft group quiesces (stops ticks and heartbeats) when it is idle and no follower lags.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.quiescedReplicas) })},
-	{"groups_under_replicated", "Raft groups led by this node in which a replica is unreachable or is missing committed entries. The new replica of an automatic move does not count.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.underReplicatedGroups) })},
-	{"groups_rack_dependent", "Raft groups led by this node that would stop if one rack failed, although moving a replica would spread them better.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.rackDependentGroups) })},
+	{"groups_under_replicated", "Raft groups led by this node in which a replica is unreachable or is missing committed entries. The new replica of an automatic move does not count.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.underReplicatedRaftGroups) })},
+	{"groups_rack_dependent", "Raft groups led by this node that would stop if one rack failed, although moving a replica would spread them better.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.raftGroupsDependentOnOneRack) })},
 	{"rebalance_moves", "Automatic replica moves that are planned or running. Only the metadata leader reports more than 0.", []string{"state"}, rebalanceGauge(func(rebalance.Move) float64 { return 1 })},
 	{"rebalance_bytes", "Size of the replicas whose automatic moves are planned or running. Only the metadata leader reports more than 0.", []string{"state"}, rebalanceGauge(func(m rebalance.Move) float64 { return float64(m.Bytes) })},
 	{"groups_without_series", "Raft groups on this node that have no multiraft_group_* metrics. A node exports those metrics for at most 256 Raft groups.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {

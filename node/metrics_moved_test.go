@@ -28,10 +28,10 @@ var metricsTestedElsewhere = map[string]string{
 	"store_commit_failures_total":           "../raftcore/store/pebble_counters_test.go TestFailedCommitIsCounted",
 	"store_reclaims_total":                  "../raftcore/store/pebble_counters_test.go TestReclaimedRangeIsCounted",
 	"replica_messages_without_member_total": "../actors/telemetry_test.go TestMetricsCountMessageToUnknownMember",
-	"transport_controls_folded_total":       "../transport/outbox_test.go TestOutboxCoalescesAndLimitsControls",
+	"transport_controls_folded_total":       "../transport/outbox_test.go TestOutboxCoalescesAndCapsControlMessages",
 	"tls_reloads_total":                     "../transport/tlsfiles/files_test.go TestReloadAcceptsOnlyValidFiles",
 	"tls_reload_failures_total":             "../transport/tlsfiles/files_test.go TestReloadAcceptsOnlyValidFiles",
-	"stderr_lines_lost_total":               "../cmd/multiraftd/stderr_linux_test.go TestStderrUnreadDoesNotBlockNode",
+	"stderr_lines_lost_total":               "../cmd/multiraftd/stderr_linux_test.go TestUnreadStderrDoesNotBlockNode",
 	"log_rack_read_bytes_total":             "../client/rack_cluster_test.go TestRackReadsFromRealFollower",
 	"audit_lines_lost_total":                "http_access_test.go TestAuditLogCountsLostLines",
 	"router_replicas_damaged_total":         "corruption_test.go TestCorruptReplicaReplacedWithoutLoss",
@@ -57,7 +57,7 @@ var metricsTestedElsewhere = map[string]string{
 	"consumer_lag_records":                  "../router/kafka/lag_test.go TestConsumerLagReportsCauseAndDuration",
 	"consumer_lag_seconds":                  "../router/kafka/lag_test.go TestConsumerLagReportsCauseAndDuration",
 	"consumer_groups_without_lag":           "metrics_consumers_test.go TestCountGroupsMissingLagMetrics",
-	"raft_commits_learned_from_votes_total": "../raftcore/votes_test.go TestVoteCommitRequiresMatchingEntry",
+	"raft_commits_learned_from_votes_total": "../raftcore/votes_test.go TestPiggybackedCommitRequiresMatchingEntry",
 }
 
 // metricsFixture runs scenarios on a cluster and records which metrics change.
@@ -75,16 +75,16 @@ type metricsFixture struct {
 // faultInjectingKV wraps a store to block commits or inject errors.
 type faultInjectingKV struct {
 	store.KV
-	// If commitReleaseSignal is set, Commit waits until the channel is closed.
-	commitReleaseSignal atomic.Pointer[chan struct{}]
-	failViews           atomic.Bool
-	failCommits         atomic.Bool
+	// If holdCommitsUntilClosed is set, Commit waits until the channel is closed.
+	holdCommitsUntilClosed atomic.Pointer[chan struct{}]
+	failReadViews          atomic.Bool
+	failCommits            atomic.Bool
 }
 
 var errInjected = errors.New("injected error")
 
 func (k *faultInjectingKV) Commit(b *store.Batch, sync bool) error {
-	if held := k.commitReleaseSignal.Load(); held != nil {
+	if held := k.holdCommitsUntilClosed.Load(); held != nil {
 		<-*held
 	}
 	if k.failCommits.Load() {
@@ -94,7 +94,7 @@ func (k *faultInjectingKV) Commit(b *store.Batch, sync bool) error {
 }
 
 func (k *faultInjectingKV) View() (store.View, error) {
-	if k.failViews.Load() {
+	if k.failReadViews.Load() {
 		return nil, errInjected
 	}
 	return k.KV.View()
@@ -107,9 +107,9 @@ func (k *faultInjectingKV) DiskBytes() uint64 {
 // blockCommits makes the store's Commit calls block until the returned function is called.
 func (k *faultInjectingKV) blockCommits() (release func()) {
 	gate := make(chan struct{})
-	k.commitReleaseSignal.Store(&gate)
+	k.holdCommitsUntilClosed.Store(&gate)
 	return sync.OnceFunc(func() {
-		k.commitReleaseSignal.Store(nil)
+		k.holdCommitsUntilClosed.Store(nil)
 		close(gate)
 	})
 }
@@ -181,7 +181,7 @@ func (m *metricsFixture) recordChangedMetrics(source string, all []*metric) {
 	}
 }
 
-func (m *metricsFixture) metricsChangedCondition(names ...string) func() bool {
+func (m *metricsFixture) haveMetricsChangedFunc(names ...string) func() bool {
 	return func() bool {
 		m.scrape()
 		return !slices.ContainsFunc(names, func(n string) bool { return !m.changedMetrics[n] })
@@ -196,7 +196,7 @@ func (m *metricsFixture) runScenario(what string, scenario func(), names ...stri
 	scenario()
 	m.t.Logf("%s: %v", what, time.Since(began).Round(time.Millisecond))
 	testkit.Eventually(m.t, what+" has moved its metrics", func() error {
-		if m.metricsChangedCondition(names...)() {
+		if m.haveMetricsChangedFunc(names...)() {
 			return nil
 		}
 		return fmt.Errorf("not moved: %v", slices.DeleteFunc(slices.Clone(names), func(n string) bool { return m.changedMetrics[n] }))
@@ -307,7 +307,7 @@ func (m *metricsFixture) compactSlowly() {
 	}
 	setFreeSpace(fakeDiskBytes/8, actors.SpaceLow)
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
-	testkit.Eventually(m.t, "a pass has failed", m.metricsChangedCondition("compaction_failures_total"))
+	testkit.Eventually(m.t, "a pass has failed", m.haveMetricsChangedFunc("compaction_failures_total"))
 	// Turn compaction off and on, so that the failed compaction is retried without a delay.
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", false))
 	setFreeSpace(fakeDiskBytes, actors.SpaceEnough)

@@ -100,7 +100,7 @@ type sharedNodeState struct {
 	grpcServices     *api.Services
 	httpAPIOnce      sync.Once
 	httpAPI          *httpapi.Handler
-	catchUp          rollout.CatchUp
+	replicaCatchUp   rollout.CatchUpTracker
 	meterProvider    *sdkmetric.MeterProvider
 	ready            chan struct{}
 	failOnce         sync.Once
@@ -215,7 +215,7 @@ func (n *Node) openStore(context.Context) (err error) {
 		if err := cmp.Or(checkDataDir(n.cfg.DataDir), checkNotExcludedByRecovery(n.cfg.DataDir)); err != nil {
 			return err
 		}
-		defer n.logWhileStoreOpens()()
+		defer n.startStoreOpenProgressLog()()
 	}
 	n.startDiskMonitor()
 	if n.kv, err = openStore(n.cfg, n.memoryBudget, n.onStoreFailure, &n.counters.store); err != nil {
@@ -230,9 +230,9 @@ func (n *Node) openStore(context.Context) (err error) {
 // storeOpeningLogInterval is the time between progress messages while the store opens.
 const storeOpeningLogInterval = 5 * time.Second
 
-// logWhileStoreOpens logs progress until the returned function is called. After a crash the store
-// replays its write-ahead log, which can mean writing hundreds of megabytes to a busy disk.
-func (n *Node) logWhileStoreOpens() (opened func()) {
+// startStoreOpenProgressLog logs progress until the returned function is called. After a crash the
+// store replays its write-ahead log, which can mean writing hundreds of megabytes to a busy disk.
+func (n *Node) startStoreOpenProgressLog() (opened func()) {
 	n.cfg.Logger.Info("opening the store", "data", n.cfg.DataDir)
 	ctx, cancel := context.WithCancel(context.Background())
 	n.backgroundLoops.Go(func() {
@@ -276,13 +276,13 @@ func (n *Node) startDiskMonitor() {
 func (n *Node) startPeerTransport(context.Context) (err error) {
 	n.peerTransport, err = transport.Listen(transport.Config{
 		Listener: n.peerListener, Probe: n.buildProbeResponse, Logger: n.cfg.Logger, LookupNode: n.lookupRegisteredPeer, OnExcludedByRecovery: n.failAsExcludedByRecovery, TLS: n.certs.peer,
-		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, QueueBytesMax: n.memoryBudget.peerSendQueueBytes, PartialBytesMax: n.memoryBudget.partlyReceivedBytesMax,
+		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, QueueBytesMax: n.memoryBudget.peerSendQueueBytes, PartialMessageBytesMax: n.memoryBudget.receiveBufferBytesMax,
 	})
 	if err != nil {
 		return err
 	}
 	n.storeOpened.Store(true)
-	return n.restoreMinimumVersion()
+	return n.enforceStoredClusterVersion()
 }
 
 // bootstrapOrJoin makes the node a cluster member, unless it already is one.
@@ -343,7 +343,7 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 func (o *clusterSetup) newJoinStep() func(context.Context) error {
 	j := joiner{
 		self: o.advertisedIdentity, kv: o.kv, memberAddrs: o.cfg.joinAddrs(), usesTLS: o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(), probe: o.probePeer, callJoinNode: o.callJoinNode, onIdentitySaved: o.setIdentity, log: o.cfg.Logger,
-		joinRequest: &multiraftv1.JoinNodeRequest{StoreId: o.advertisedIdentity.StoreID, ClientAddr: o.cfg.AdvertiseClient, PeerAddr: o.cfg.AdvertisePeer, Rack: o.cfg.Rack, Rules: uint32(raftcore.VersionKnown)},
+		joinRequest: &multiraftv1.JoinNodeRequest{StoreId: o.advertisedIdentity.StoreID, ClientAddr: o.cfg.AdvertiseClient, PeerAddr: o.cfg.AdvertisePeer, Rack: o.cfg.Rack, Rules: uint32(raftcore.LatestSupportedVersion)},
 	}
 	return j.run
 }
@@ -367,14 +367,14 @@ func (n *Node) startActors(ctx context.Context) (err error) {
 	n.actorsStarted.Store(true)
 	n.updateTransportPeers()
 	return n.peerTransport.Start(transport.Identity{
-		ClusterID: n.self.Cluster, StoreID: n.self.StoreID, Node: uint64(n.self.NodeID), BootHistory: n.self.LatestStart(), SupportedClusterVersion: uint32(raftcore.VersionKnown),
+		ClusterID: n.self.Cluster, StoreID: n.self.StoreID, Node: uint64(n.self.NodeID), BootHistory: n.self.LatestStart(), SupportedClusterVersion: uint32(raftcore.LatestSupportedVersion),
 		DisasterRecoveryCount: n.self.Recovery,
 	}, n.peerFrameLimiter, n.grpcServices.Peers())
 }
 
 // durationToTicks converts a duration to a number of clock ticks.
 func (n *Node) durationToTicks(d time.Duration) int {
-	return int(d * electionTicks / n.cfg.ElectionTimeout)
+	return int(d * ticksPerElectionTimeout / n.cfg.ElectionTimeout)
 }
 
 func (n *Node) startLoopsAndServers(context.Context) error {
@@ -414,7 +414,7 @@ func (n *Node) serveHTTP(context.Context) (err error) {
 
 // tickLoop sends clock ticks to all Raft groups until ctx is done.
 func (n *Node) tickLoop(ctx context.Context) {
-	t := time.NewTicker(n.cfg.ElectionTimeout / electionTicks)
+	t := time.NewTicker(n.cfg.ElectionTimeout / ticksPerElectionTimeout)
 	defer t.Stop()
 	for {
 		select {
@@ -448,5 +448,5 @@ func (h *sharedNodeState) fail(err error) {
 }
 
 func (n *Node) onStoreFailure(err error) {
-	n.fail(&StorageError{withRecoveryHint(err, cmp.Or(n.identity().NodeID, n.cfg.ID))})
+	n.fail(&StorageError{withNodeReplacementHint(err, cmp.Or(n.identity().NodeID, n.cfg.ID))})
 }

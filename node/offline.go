@@ -124,49 +124,49 @@ func copyFile(from, to string, immutable bool) (err error) {
 	return errors.Join(err, target.Sync(), target.Close())
 }
 
-// startRecordFile is the name of the file that holds a startRecord (the settings of the node's
+// lastStartInfoFile is the name of the file that holds a lastStartInfo (the settings of the node's
 // latest start). The file is in storeDir, not at the top of the data directory. At the top, an
 // older build would reject it as an unknown file, which would hide the real problem: the cluster
 // version is too new for that build.
-const startRecordFile = "last-start.json"
+const lastStartInfoFile = "last-start.json"
 
-// startRecord holds the identity and settings that a node was last started with. It is saved for
+// lastStartInfo holds the identity and settings that a node was last started with. It is saved for
 // commands such as "multiraftd recover", which run in another process. The node itself never reads
 // it.
-type startRecord struct {
+type lastStartInfo struct {
 	NodeID      raftcore.NodeID `json:"node_id"`
 	Bootstrap   string          `json:"bootstrap,omitempty"` // the --bootstrap list; may be empty
 	ListenAddrs []string        `json:"listen_addrs"`
 	Settings    string          `json:"settings"` // a copy of Config.StartSettings
 }
 
-// writeStartRecord saves the settings that the node was started with, for "multiraftd recover". It
-// does nothing if cluster version v is too old for that file. A failure is only logged, because the
-// node can run without the file.
-func (r *registration) writeStartRecord(v raftcore.Version) {
-	if r.cfg.KV != nil || r.cfg.StartSettings == "" || !v.Has(raftcore.FeatureStartRecord) {
+// writeLastStartInfo saves the settings that the node was started with, for "multiraftd recover".
+// It does nothing if cluster version v is too old for that file. A failure is only logged, because
+// the node can run without the file.
+func (r *registration) writeLastStartInfo(v raftcore.Version) {
+	if r.cfg.KV != nil || r.cfg.StartSettings == "" || !v.Has(raftcore.FeatureSavedStartupSettings) {
 		return
 	}
 	self := r.identity()
-	record := startRecord{NodeID: self.NodeID, Bootstrap: self.Bootstrap, Settings: r.cfg.StartSettings}
+	record := lastStartInfo{NodeID: self.NodeID, Bootstrap: self.Bootstrap, Settings: r.cfg.StartSettings}
 	for _, l := range r.cfg.listenAddrs() {
 		record.ListenAddrs = append(record.ListenAddrs, l.addr)
 	}
 	text, err := json.Marshal(record)
 	if err == nil {
-		err = writeFileSynced(filepath.Join(r.cfg.DataDir, storeDir), startRecordFile, string(text))
+		err = writeFileSynced(filepath.Join(r.cfg.DataDir, storeDir), lastStartInfoFile, string(text))
 	}
 	if err != nil {
 		r.cfg.Logger.Warn("cannot record the node's settings in the data directory: multiraftd recover will print incomplete start commands", "err", err)
 	}
 }
 
-// readStartRecord reads the saved settings of the node's latest start. ok is false if the file is
+// readLastStartInfo reads the saved settings of the node's latest start. ok is false if the file is
 // missing or unreadable, or if a power loss left it incomplete.
-func readStartRecord(dataDir string) (record startRecord, ok bool) {
-	text, err := os.ReadFile(filepath.Join(dataDir, storeDir, startRecordFile))
+func readLastStartInfo(dataDir string) (record lastStartInfo, ok bool) {
+	text, err := os.ReadFile(filepath.Join(dataDir, storeDir, lastStartInfoFile))
 	if err != nil || json.Unmarshal(text, &record) != nil {
-		return startRecord{}, false
+		return lastStartInfo{}, false
 	}
 	return record, true
 }
@@ -174,6 +174,6 @@ func readStartRecord(dataDir string) (record startRecord, ok bool) {
 // StartSettingsOffline returns the Config.StartSettings that a node last recorded in the data
 // directory dir, or "" if there are none.
 func StartSettingsOffline(dir string) string {
-	record, _ := readStartRecord(dir) // a missing record has no settings
+	record, _ := readLastStartInfo(dir) // a missing record has no settings
 	return record.Settings
 }

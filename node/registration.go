@@ -133,7 +133,7 @@ func (r *registration) registrationLoop(ctx context.Context) {
 	defer t.Stop()
 	var seen *metadata.State
 	ready := false
-	catchUp := newLearnerCatchUpTracker(r.logCatchUpStage)
+	catchUp := newLearnerCatchUpTracker(r.logReplicaCatchUpStage)
 	leaderSeenAt := time.Now()
 	for {
 		if meta := r.core.Table().Meta; meta != seen {
@@ -145,7 +145,7 @@ func (r *registration) registrationLoop(ctx context.Context) {
 		if r.hasMetadataLeader() {
 			leaderSeenAt = time.Now()
 		}
-		leaderless := time.Since(leaderSeenAt) > membershipCheckElectionTimeouts*r.cfg.ElectionTimeout
+		leaderless := time.Since(leaderSeenAt) > leaderlessElectionTimeoutsMax*r.cfg.ElectionTimeout
 		if leaderless || !r.isRegistered(seen) {
 			r.registerSelf(ctx)
 		} else if !ready && r.notReadyReason() == nil {
@@ -160,9 +160,9 @@ func (r *registration) registrationLoop(ctx context.Context) {
 	}
 }
 
-// membershipCheckElectionTimeouts is how many election timeouts a node waits without a metadata
+// leaderlessElectionTimeoutsMax is how many election timeouts a node waits without a metadata
 // leader before it checks that it is still a cluster member.
-const membershipCheckElectionTimeouts = 10
+const leaderlessElectionTimeoutsMax = 10
 
 func (r *registration) hasMetadataLeader() bool {
 	h, ok := r.core.Table().Hosted(raftcore.MetadataGroup)
@@ -175,7 +175,7 @@ func hasLiveLeader(st *actors.Status, live *dispatch.Liveness) bool {
 	return st != nil && st.Leader != 0 && live.Alive(st.Leader)
 }
 
-func (r *registration) logCatchUpStage(stage string, g raftcore.GroupID) {
+func (r *registration) logReplicaCatchUpStage(stage string, g raftcore.GroupID) {
 	if topic, partition, ok := r.core.Table().Meta.Partition(g); ok {
 		r.cfg.Logger.Info(stage, "node", r.self.NodeID, "group", g, "topic", topic.GetName(), "partition", partition)
 		return
@@ -187,7 +187,7 @@ func (r *registration) isRegistered(m *metadata.State) bool {
 	rec, ok := m.Node(r.self.NodeID)
 	return ok && rec.GetStoreId() == r.self.StoreID && rec.GetStartNumber() == r.self.Start && bytes.Equal(rec.GetBootId(), r.self.BootID) &&
 		rec.GetClientAddr() == r.cfg.AdvertiseClient && rec.GetPeerAddr() == r.cfg.AdvertisePeer && rec.GetRack() == r.cfg.Rack &&
-		rec.GetRules() == uint32(raftcore.VersionKnown) && r.areKafkaAddrsRegistered(rec)
+		rec.GetRules() == uint32(raftcore.LatestSupportedVersion) && r.areKafkaAddrsRegistered(rec)
 }
 
 // registerSelf records the node's addresses and start number (restart counter) in the cluster
@@ -200,7 +200,7 @@ func (r *registration) registerSelf(ctx context.Context) {
 	req := &multiraftv1.RegisterNodeRequest{
 		NodeId: uint64(r.self.NodeID), StoreId: r.self.StoreID, StartNumber: r.self.Start,
 		ClientAddr: r.cfg.AdvertiseClient, PeerAddr: r.cfg.AdvertisePeer, Rack: r.cfg.Rack,
-		BootId: r.self.BootID, EarlierBootIds: r.self.EarlierBootIDs, Rules: uint32(raftcore.VersionKnown), KafkaAddrs: r.kafkaAddrsToRegister(),
+		BootId: r.self.BootID, EarlierBootIds: r.self.EarlierBootIDs, Rules: uint32(raftcore.LatestSupportedVersion), KafkaAddrs: r.kafkaAddrsToRegister(),
 	}
 	localCtx, cancel := context.WithTimeout(ctx, r.cfg.ElectionTimeout)
 	_, err := r.grpcServices.RegisterNode(localCtx, req)
@@ -262,7 +262,7 @@ func (r *registration) discoverPeerAddrChanges(ctx context.Context) {
 // discovery has not run for several election timeouts. By then the moved nodes have registered
 // their new addresses in the cluster metadata.
 func (r *registration) expirePeerAddrChanges() {
-	if len(r.peerAddrChanges) > 0 && time.Since(r.lastAddrDiscoveryAt) > membershipCheckElectionTimeouts*r.cfg.ElectionTimeout {
+	if len(r.peerAddrChanges) > 0 && time.Since(r.lastAddrDiscoveryAt) > leaderlessElectionTimeoutsMax*r.cfg.ElectionTimeout {
 		r.peerAddrChanges = nil
 		r.updateTransportPeers()
 	}
@@ -379,7 +379,7 @@ func (r *registration) buildProbeResponse() *raftv1.ProbeResponse {
 	id := r.identity()
 	return &raftv1.ProbeResponse{
 		State: id.State, ClusterId: id.Cluster, StoreId: id.StoreID, NodeId: uint64(id.NodeID), BootstrapHash: hashBootstrapList(id.Bootstrap),
-		ClientAddr: r.cfg.AdvertiseClient, Version: uint32(raftcore.VersionKnown), Recovery: id.Recovery,
+		ClientAddr: r.cfg.AdvertiseClient, Version: uint32(raftcore.LatestSupportedVersion), Recovery: id.Recovery,
 	}
 }
 

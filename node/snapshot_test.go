@@ -49,7 +49,7 @@ func newProxiedCluster(t *testing.T, change func(*proxiedCluster)) *proxiedClust
 			a.proxy = newFaultProxy(t, cfg.PeerAddr)
 			cfg.Bootstrap[3] = a.proxy.addr()
 		}
-		cfg.AdvertisePeer, cfg.retentionCheckTicks, a.disks[cfg.ID] = cfg.Bootstrap[cfg.ID], electionTicks, vfs.NewMem()
+		cfg.AdvertisePeer, cfg.retentionCheckTicks, a.disks[cfg.ID] = cfg.Bootstrap[cfg.ID], ticksPerElectionTimeout, vfs.NewMem()
 	})
 	a.testCluster = testkit.NewCluster(t, configs, Start)
 	t.Cleanup(func() {

@@ -17,28 +17,28 @@ import (
 
 // Free space thresholds for the data disk. diskThresholdsFor scales them down for small disks.
 //
-// Below diskLowBytesMax, client appends are rejected. The remaining space must cover the appends
-// that were already admitted (router.ServicesConfig.AdmittedBytesMax). It must also cover the
-// store's memtable flushes and compactions.
+// Below lowSpaceThresholdBytesMax, client appends are rejected. The remaining space must cover the
+// appends that were already admitted (router.ServicesConfig.AdmittedBytesMax). It must also cover
+// the store's memtable flushes and compactions.
 //
-// Below diskCriticalBytesMax, entries replicated by leaders are rejected too.
+// Below criticalSpaceThresholdBytesMax, entries replicated by leaders are rejected too.
 //
-// diskReserveBytesMax is the size of the reserve file, a placeholder that is deleted when the disk
+// reserveFileBytesMax is the size of the reserve file, a placeholder that is deleted when the disk
 // is nearly full. The freed space allows truncations and deletions, and above all the memtable
 // flush when a node restarts on a full disk.
 const (
-	diskLowBytesMax      = 512 << 20
-	diskCriticalBytesMax = 128 << 20
-	diskReserveBytesMax  = 128 << 20
-	diskLowDivisor       = 4 // the low threshold is at most a quarter of the disk
-	diskPollInterval     = 100 * time.Millisecond
-	reserveFile          = "reserve"
+	lowSpaceThresholdBytesMax      = 512 << 20
+	criticalSpaceThresholdBytesMax = 128 << 20
+	reserveFileBytesMax            = 128 << 20
+	lowSpaceThresholdDivisor       = 4 // the low threshold is at most a quarter of the disk
+	diskPollInterval               = 100 * time.Millisecond
+	reserveFileName                = "reserve"
 	// reserveWriteBytesPerPoll is how much of the reserve file each poll writes if the file system
 	// has no fallocate.
 	reserveWriteBytesPerPoll = 4 << 20
-	// reserveRetryPolls is how many polls pass before a failed creation of the reserve file is
-	// retried.
-	reserveRetryPolls = 600
+	// pollsBetweenReserveRetries is how many polls pass before a failed creation of the reserve
+	// file is retried.
+	pollsBetweenReserveRetries = 600
 )
 
 // diskThresholds holds the free space thresholds and the reserve size of one disk, in bytes.
@@ -46,8 +46,8 @@ type diskThresholds struct{ lowFreeBytes, criticalFreeBytes, reserveFileBytes ui
 
 func diskThresholdsFor(total uint64) diskThresholds {
 	return diskThresholds{
-		lowFreeBytes: min(diskLowBytesMax, total/diskLowDivisor), criticalFreeBytes: min(diskCriticalBytesMax, total/(4*diskLowDivisor)),
-		reserveFileBytes: min(diskReserveBytesMax, total/(4*diskLowDivisor)),
+		lowFreeBytes: min(lowSpaceThresholdBytesMax, total/lowSpaceThresholdDivisor), criticalFreeBytes: min(criticalSpaceThresholdBytesMax, total/(4*lowSpaceThresholdDivisor)),
+		reserveFileBytes: min(reserveFileBytesMax, total/(4*lowSpaceThresholdDivisor)),
 	}
 }
 
@@ -116,7 +116,7 @@ func (w *diskMonitor) updateSpaceLevel() error {
 		w.pollsUntilReserveRetry--
 	case level == actors.SpaceEnough && free >= thresholds.lowSpaceExitThreshold()+thresholds.reserveFileBytes:
 		if err = w.createReserveFile(int64(thresholds.reserveFileBytes)); err != nil {
-			w.pollsUntilReserveRetry = reserveRetryPolls
+			w.pollsUntilReserveRetry = pollsBetweenReserveRetries
 			if left := os.Remove(w.reserveFilePath()); !errors.Is(left, fs.ErrNotExist) {
 				err = errors.Join(err, left)
 			}
@@ -126,7 +126,7 @@ func (w *diskMonitor) updateSpaceLevel() error {
 	return err
 }
 
-func (w *diskMonitor) reserveFilePath() string { return filepath.Join(w.dir, reserveFile) }
+func (w *diskMonitor) reserveFilePath() string { return filepath.Join(w.dir, reserveFileName) }
 
 // createReserveFile creates the reserve file, or completes a partial one left by a crash.
 func (w *diskMonitor) createReserveFile(bytes int64) error {

@@ -47,7 +47,7 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 		queryFreeSpace: func(string) (uint64, uint64, error) { return free, 1 << 30, fault }}
 	reserve := func() int64 {
 		t.Helper()
-		info, err := os.Stat(filepath.Join(w.dir, reserveFile))
+		info, err := os.Stat(filepath.Join(w.dir, reserveFileName))
 		if errors.Is(err, fs.ErrNotExist) {
 			return 0
 		}
@@ -75,7 +75,7 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 			t.Fatalf("with %d MiB free: %v and a reserve of %d bytes, want %v and %d", step.free, level, have, step.level, step.reserve)
 		}
 	}
-	if err := os.Truncate(filepath.Join(w.dir, reserveFile), 5); err != nil {
+	if err := os.Truncate(filepath.Join(w.dir, reserveFileName), 5); err != nil {
 		t.Fatal(err)
 	}
 	if w.pollFreeSpace(); reserve() != 64*mib {
@@ -112,7 +112,7 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.fallocateUnsupported, refusal, asked = false, syscall.EDQUOT, 0
-	for range reserveRetryPolls + 2 {
+	for range pollsBetweenReserveRetries + 2 {
 		w.pollFreeSpace()
 	}
 	if asked != 2 {

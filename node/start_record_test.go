@@ -8,15 +8,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestStartRecordNeedsClusterVersion8(t *testing.T) {
+func TestLastStartInfoNeedsClusterVersion8(t *testing.T) {
 	n := newNode()
 	n.cfg = Config{DataDir: t.TempDir(), StartSettings: "settings"}.withDefaults()
 	if err := os.Mkdir(filepath.Join(n.cfg.DataDir, storeDir), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	n.writeStartRecord(raftcore.Version7)
+	n.writeLastStartInfo(raftcore.Version7)
 	before := StartSettingsOffline(n.cfg.DataDir)
-	n.writeStartRecord(raftcore.Version8)
+	n.writeLastStartInfo(raftcore.Version8)
 	if after := StartSettingsOffline(n.cfg.DataDir); before != "" || after != "settings" {
 		t.Errorf("recorded %q at version 7 and %q at version 8", before, after)
 	}

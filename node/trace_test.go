@@ -25,20 +25,20 @@ import (
 type tracedCluster struct {
 	t        *testing.T
 	ctx      context.Context
-	exporter *keepAfterShutdownExporter
+	exporter *spanRetainingExporter
 	nodes    map[raftcore.NodeID]*Node
 	client   *client.Client
 	tracer   *tracing.Tracer
 }
 
-// keepAfterShutdownExporter keeps the exported spans after Shutdown.
-type keepAfterShutdownExporter struct{ *tracetest.InMemoryExporter }
+// spanRetainingExporter keeps the exported spans after Shutdown.
+type spanRetainingExporter struct{ *tracetest.InMemoryExporter }
 
-func (keepAfterShutdownExporter) Shutdown(context.Context) error { return nil }
+func (spanRetainingExporter) Shutdown(context.Context) error { return nil }
 
 func startTracedCluster(t *testing.T, ratio float64) *tracedCluster {
 	t.Helper()
-	c := &tracedCluster{t: t, ctx: testkit.Context(t), exporter: &keepAfterShutdownExporter{tracetest.NewInMemoryExporter()}}
+	c := &tracedCluster{t: t, ctx: testkit.Context(t), exporter: &spanRetainingExporter{tracetest.NewInMemoryExporter()}}
 	nodes := startCluster(t, 3, func(cfg *Config) { cfg.Tracing = tracing.Config{Ratio: ratio, Exporter: c.exporter} })
 	c.nodes = nodes.Nodes
 	var err error
@@ -359,7 +359,7 @@ func (tree *spanTree) hasSpanWithMissingParent() bool {
 
 func TestTraceSnapshotCoversBothNodes(t *testing.T) {
 	t.Parallel()
-	exporter := &keepAfterShutdownExporter{tracetest.NewInMemoryExporter()}
+	exporter := &spanRetainingExporter{tracetest.NewInMemoryExporter()}
 	a := newProxiedCluster(t, func(a *proxiedCluster) {
 		a.configureNode = func(c *Config) { c.Tracing = tracing.Config{Exporter: exporter} }
 	})

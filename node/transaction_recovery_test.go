@@ -88,7 +88,7 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 	plan := c.recoverOnNode1(func(r *recovery.Report) {
 		r.Replicas = slices.DeleteFunc(r.Replicas, func(r recovery.Replica) bool { return r.Group == lost })
 	})
-	if resets := plan.ConsumerOffsetResets; len(resets) != 1 || resets[0].PendingFor == nil || resets[0].NewOffset != 4 {
+	if resets := plan.ConsumerOffsetResets; len(resets) != 1 || resets[0].PendingTxnProducer == nil || resets[0].NewOffset != 4 {
 		t.Errorf("got the offset resets %+v, want one of a pending offset to 4", resets)
 	}
 	end, err := (&kmsg.EndTxnRequest{TransactionalID: "known", ProducerID: id, ProducerEpoch: epoch, Commit: true}).RequestWith(c.ctx, newClient())

@@ -17,9 +17,9 @@ import (
 // store. Their error message shows only the file's name, so the name itself explains the problem.
 const clusterVersionFileName = "A-NEWER-MULTIRAFTD-WROTE-THIS"
 
-// autoUpgradeDelay is how long all nodes must have supported a cluster version before the cluster
-// adopts it automatically.
-const autoUpgradeDelay = 24 * time.Hour
+// clusterVersionUpgradeDelay is how long all nodes must have supported a cluster version before the
+// cluster adopts it automatically.
+const clusterVersionUpgradeDelay = 24 * time.Hour
 
 // raiseClusterVersion locks out builds that do not support cluster version v. It first marks the
 // data directory, and then makes the transport reject such builds as peers. The order matters,
@@ -30,15 +30,15 @@ func (r *registration) raiseClusterVersion(v raftcore.Version) error {
 			return err
 		}
 	}
-	r.writeStartRecord(v)
+	r.writeLastStartInfo(v)
 	r.peerTransport.RequireClusterVersion(uint32(v))
 	r.cfg.Logger.Info("this node now uses a higher cluster version (like Kafka's metadata.version): releases that do not support the new version cannot open this data directory", "version", v)
 	return nil
 }
 
-// restoreMinimumVersion reapplies the stored cluster version after a restart, so that older builds
-// can neither connect as peers nor open the data directory.
-func (r *registration) restoreMinimumVersion() error {
+// enforceStoredClusterVersion reapplies the stored cluster version after a restart, so that older
+// builds can neither connect as peers nor open the data directory.
+func (r *registration) enforceStoredClusterVersion() error {
 	v := r.advertisedIdentity.Version()
 	if !v.Has(raftcore.FeatureVersionedState) {
 		return nil
@@ -47,7 +47,7 @@ func (r *registration) restoreMinimumVersion() error {
 	if r.cfg.KV != nil {
 		return nil
 	}
-	r.writeStartRecord(v)
+	r.writeLastStartInfo(v)
 	return writeVersionFile(r.cfg.DataDir, v)
 }
 
@@ -103,7 +103,7 @@ func readVersionFile(dir string) (v raftcore.Version, err error) {
 // clusterVersionFileName, because opening the store would modify it.
 func checkVersionFile(dir string) error {
 	v, err := readVersionFile(dir)
-	if v > raftcore.VersionKnown {
+	if v > raftcore.LatestSupportedVersion {
 		return &DataError{fmt.Sprintf("cannot use data directory %s: %v", dir, &raftcore.NewerVersionError{Operation: "the stored data", RequiredVersion: v})}
 	}
 	return err
@@ -112,8 +112,8 @@ func checkVersionFile(dir string) error {
 // highestSupportedVersion returns the highest cluster version that this build supports. The result
 // also holds the time when this node first ran a build that supports that version.
 func highestSupportedVersion(self store.Node, now time.Time) store.Known {
-	if self.Known.Version == raftcore.VersionKnown && self.Known.Since <= now.Unix() {
+	if self.Known.Version == raftcore.LatestSupportedVersion && self.Known.Since <= now.Unix() {
 		return self.Known
 	}
-	return store.Known{Version: raftcore.VersionKnown, Since: now.Unix()}
+	return store.Known{Version: raftcore.LatestSupportedVersion, Since: now.Unix()}
 }

@@ -78,7 +78,7 @@ func (s transportSender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 
 // Carry implements actors.Carrier. It sends a Raft message together with trace contexts.
 func (s transportSender) Carry(to raftcore.NodeID, env *raftv1.Envelope, traces []trace.Carried) {
-	s.t.Carry(uint64(to), env, traces)
+	s.t.SendWithTraces(uint64(to), env, traces)
 }
 
 // SendSnapshot implements actors.SnapshotSender.
@@ -121,7 +121,7 @@ func (n *Node) grpcServicesConfig() api.ServicesConfig {
 
 func (n *Node) grpcServerConfig() api.ServerConfig {
 	return api.ServerConfig{Tracer: n.tracer, TLS: n.certs.client, ConnectionsMax: n.cfg.clientConnectionLimit(), IsNode: n.peerTransport.IsPeerHost,
-		PartialBytesMax: n.memoryBudget.partlyReceivedBytesMax, Logger: n.cfg.Logger}
+		PartialBytesMax: n.memoryBudget.receiveBufferBytesMax, Logger: n.cfg.Logger}
 }
 
 // startTracing creates the tracer. The node's identity must be known.

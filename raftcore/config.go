@@ -30,8 +30,9 @@ const (
 	// repeatedly until it reached the largest uint64, where a campaign panics.
 	termMax              = 1 << 62
 	entriesPerMessageMax = 1 << 16 // entries per message
-	// readIndexRoundBytes is the size of the counter that matches heartbeats to ReadIndex requests.
-	readIndexRoundBytes = 8
+	// readIndexContextBytes is the size of the counter that matches heartbeats to ReadIndex
+	// requests.
+	readIndexContextBytes = 8
 	// votersMax limits each of the two voter sets (incoming and outgoing) in a snapshot's
 	// membership.
 	votersMax = 64
@@ -63,10 +64,10 @@ type Config struct {
 	// Members maps each replica of the Raft group, including learners, to its node. It may be empty
 	// only for a new replica that has applied nothing and is waiting for a snapshot.
 	Members map[ReplicaID]NodeID
-	// AppliedTargetMembershipID is the ID of the newest TargetMembership (desired membership) that
+	// MembershipTargetID is the ID of the newest TargetMembership (desired membership) that
 	// the Raft group has started to adopt. Pass the last persisted result of
-	// Core.AppliedTargetMembershipID.
-	AppliedTargetMembershipID uint64
+	// Core.MembershipTargetID.
+	MembershipTargetID uint64
 	// IsReplicaInMetadata reports whether the cluster metadata lists r as a replica of this Raft
 	// group on node n. It is called only for requests from replicas that are not in Members, such
 	// as a leader that joined while this replica was down. If IsReplicaInMetadata is nil, those

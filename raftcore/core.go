@@ -47,12 +47,12 @@ type coreState struct {
 	cfg       Config
 	members   map[ReplicaID]NodeID
 	confState *raftpb.ConfState
-	// lastIndexInEffects and commitIndexInEffects are the last log index and the commit index as of
-	// the latest call to Effects. Storage does not hold any later entries yet. The Core tracks the
-	// last index because etcd/raft does not expose it.
-	lastIndexInEffects, commitIndexInEffects Index
+	// lastIndexAsOfEffects and commitIndexAsOfEffects are the last log index and the commit index
+	// as of the latest call to Effects. Storage does not hold any later entries yet. The Core
+	// tracks the last index because etcd/raft does not expose it.
+	lastIndexAsOfEffects, commitIndexAsOfEffects Index
 	// lastIndexLowerBound is a lower bound on etcd/raft's last log index, used to validate
-	// messages. Each call to Effects resets it to lastIndexInEffects. Step lowers it for a MsgApp
+	// messages. Each call to Effects resets it to lastIndexAsOfEffects. Step lowers it for a MsgApp
 	// or MsgSnap, because either may truncate the log. FuzzStep checks the bound.
 	lastIndexLowerBound Index
 	// lastApplied is the position of the last entry returned in Effects.StorageApply. That entry is
@@ -138,7 +138,7 @@ func New(cfg Config) (*Core, error) {
 	c := new(Core)
 	c.linkEmbeddedComponents()
 	c.cfg = cfg.withDefaults()
-	c.members, c.confChange.appliedTargetMembershipID = c.cfg.Members, c.cfg.AppliedTargetMembershipID
+	c.members, c.confChange.membershipTargetID = c.cfg.Members, c.cfg.MembershipTargetID
 	if err := c.loadFromStorage(); err != nil {
 		return nil, fmt.Errorf("load the state of Raft group %d, replica %d: %w", cfg.Group, cfg.SelfID, err)
 	}
@@ -169,7 +169,7 @@ func (c *Core) loadFromStorage() (err error) {
 		return fmt.Errorf("%w: cannot read the term of the last applied entry (index %d): %w", ErrInconsistentState, c.cfg.AppliedIndex, err)
 	}
 	c.confState = raftpb.EnsureConfState(conf)
-	c.lastIndexInEffects, c.lastIndexLowerBound, c.commitIndexInEffects = Index(last), Index(last), Index(hard.GetCommit())
+	c.lastIndexAsOfEffects, c.lastIndexLowerBound, c.commitIndexAsOfEffects = Index(last), Index(last), Index(hard.GetCommit())
 	// Leave syncedTermAndVote zero, so that the stored term and vote are fsynced again. Before the
 	// restart, the node may have written them without an fsync.
 	c.emittedTermAndVote = termAndVote{hard.GetTerm(), hard.GetVote()}
@@ -215,12 +215,12 @@ func (c *Core) ReadIndex(context uint64) error {
 // permanently unusable, it returns ErrReplicaQuarantined.
 func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 	if c.quarantinedForLogLoss {
-		c.cfg.Counters.Refuse(ReasonQuarantine)
+		c.cfg.Counters.Refuse(ReasonReplicaQuarantined)
 		return ErrReplicaQuarantined
 	}
 	st := c.rawNode.BasicStatus()
 	reason := c.validate(from, m, st)
-	if reason == ReasonQuarantine {
+	if reason == ReasonReplicaQuarantined {
 		c.quarantinedForLogLoss = true
 		c.cfg.Counters.Quarantines.Add(1)
 		return ErrReplicaQuarantined
@@ -234,8 +234,8 @@ func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 	// The sender is no longer a member: a snapshot removed it from etcd/raft's membership, but the
 	// caller has not called SetMembers yet.
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
-		c.cfg.Counters.Refuse(ReasonNotMember)
-		return rejectionErrorFor(ReasonNotMember)
+		c.cfg.Counters.Refuse(ReasonSenderNotMember)
+		return rejectionErrorFor(ReasonSenderNotMember)
 	}
 	c.cfg.Counters.Stepped.Add(1)
 	c.recordContact(ReplicaID(m.GetFrom()))
@@ -391,7 +391,7 @@ func (c *Core) splitStorageMessages(all []*raftpb.Message, e *Effects) []*raftpb
 		case raft.LocalApplyThread:
 			e.StorageApply = m
 		default:
-			if m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) == readIndexRoundBytes {
+			if m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) == readIndexContextBytes {
 				c.lastReadIndexSeq = max(c.lastReadIndexSeq, binary.LittleEndian.Uint64(m.GetContext()))
 			}
 			peers = append(peers, m)
@@ -436,11 +436,11 @@ func (c *Core) deferVoteRequestsUntilFsync(all []*raftpb.Message, e *Effects) []
 func (c *Core) updateCachedLogPositions(e *Effects) {
 	if s := e.StorageAppend.GetSnapshot(); s != nil {
 		at := Position{Index(s.GetMetadata().GetIndex()), s.GetMetadata().GetTerm()}
-		c.lastIndexInEffects, c.lastApplied = at.Index, at
+		c.lastIndexAsOfEffects, c.lastApplied = at.Index, at
 		c.confState = s.GetMetadata().GetConfState()
 	}
 	if n := len(e.StorageAppend.GetEntries()); n > 0 {
-		c.lastIndexInEffects = Index(e.StorageAppend.GetEntries()[n-1].GetIndex())
+		c.lastIndexAsOfEffects = Index(e.StorageAppend.GetEntries()[n-1].GetIndex())
 		c.confChangeScanIndex = min(c.confChangeScanIndex, Index(e.StorageAppend.GetEntries()[0].GetIndex())-1)
 	}
 	if e.LeaderChanged {
@@ -450,12 +450,12 @@ func (c *Core) updateCachedLogPositions(e *Effects) {
 		last := e.StorageApply.GetEntries()[n-1]
 		c.lastApplied = Position{Index(last.GetIndex()), last.GetTerm()}
 	}
-	c.lastIndexLowerBound = c.lastIndexInEffects
+	c.lastIndexLowerBound = c.lastIndexAsOfEffects
 	if e.LeaderChanged && c.lastReportedLeadership.role == raft.StateLeader {
-		c.termStartIndex = c.lastIndexInEffects
+		c.termStartIndex = c.lastIndexAsOfEffects
 	}
 	c.updateConfChangeState(e.LeaderChanged)
-	c.commitIndexInEffects = Index(c.rawNode.BasicStatus().GetCommit())
+	c.commitIndexAsOfEffects = Index(c.rawNode.BasicStatus().GetCommit())
 }
 
 // lowerLastIndexBound lowers c.lastIndexLowerBound if m is a MsgApp or MsgSnap that could truncate

@@ -70,8 +70,8 @@ func (e *Entry) AppendTo(dst []byte) []byte {
 	return dst
 }
 
-// EntryOverheadMax returns the most bytes that encoding adds to an entry with n payloads.
-func EntryOverheadMax(n int) int {
+// EntryOverheadBytesMax returns the most bytes that encoding adds to an entry with n payloads.
+func EntryOverheadBytesMax(n int) int {
 	return 1 + binary.MaxVarintLen32 + 5*binary.MaxVarintLen64 + n*binary.MaxVarintLen32
 }
 
@@ -103,7 +103,7 @@ func cutVersionPrefix(data []byte) (v Version, rest []byte, err error) {
 	if n <= 0 || number < uint64(FeatureVersionedState.Version()) || number > math.MaxUint32 {
 		return 0, nil, fmt.Errorf("%w: the format version in the entry header is invalid", ErrUndecodable)
 	}
-	if Version(number) > VersionKnown {
+	if Version(number) > LatestSupportedVersion {
 		return 0, nil, &NewerVersionError{"decoding this Raft log entry", Version(number)}
 	}
 	return Version(number), data[1+n:], nil

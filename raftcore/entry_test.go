@@ -28,7 +28,7 @@ func TestEntryRoundTrip(t *testing.T) {
 		for _, p := range want.Payloads {
 			size += len(p)
 		}
-		if over := len(data) - size; over > EntryOverheadMax(len(want.Payloads)) {
+		if over := len(data) - size; over > EntryOverheadBytesMax(len(want.Payloads)) {
 			t.Errorf("%d bytes of overhead", over)
 		}
 	}
@@ -74,9 +74,9 @@ func TestDecodeEntryRejectsCorruptData(t *testing.T) {
 func TestDecodeEntryReportsNewerVersion(t *testing.T) {
 	whole := sampleEntries()[3].AppendTo(nil)
 	later := bytes.Clone(whole)
-	later[1] = byte(VersionKnown) + 1
+	later[1] = byte(LatestSupportedVersion) + 1
 	var newer *NewerVersionError
-	if _, err := DecodeEntry(later); !errors.As(err, &newer) || newer.RequiredVersion != VersionKnown+1 || errors.Is(err, ErrUndecodable) {
+	if _, err := DecodeEntry(later); !errors.As(err, &newer) || newer.RequiredVersion != LatestSupportedVersion+1 || errors.Is(err, ErrUndecodable) {
 		t.Errorf("got %v", err)
 	}
 	if v := EntryClusterVersion(later); v != Version2 {
@@ -87,7 +87,7 @@ func TestDecodeEntryReportsNewerVersion(t *testing.T) {
 	}
 }
 
-func TestChainHashDependsOnAllInputs(t *testing.T) {
+func TestEntriesHashDependsOnAllInputs(t *testing.T) {
 	at := Position{5, 2}
 	seen := map[uint64]string{}
 	for name, hash := range map[string]uint64{

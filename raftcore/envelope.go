@@ -6,11 +6,11 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// wireTypes maps etcd/raft's message types to the peer protocol's message types. raftTypes is the
-// inverse mapping. In both tables, 0 marks a type that is never sent between nodes (in etcd/raft, 0
-// is the local-only MsgHup).
+// wireTypeByRaftType maps etcd/raft's message types to the peer protocol's message types.
+// raftTypeByWireType is the inverse mapping. In both tables, 0 marks a type that is never sent
+// between nodes (in etcd/raft, 0 is the local-only MsgHup).
 var (
-	wireTypes = [...]raftv1.MessageType{
+	wireTypeByRaftType = [...]raftv1.MessageType{
 		raftpb.MsgApp:           raftv1.MessageType_MESSAGE_TYPE_APPEND,
 		raftpb.MsgAppResp:       raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE,
 		raftpb.MsgVote:          raftv1.MessageType_MESSAGE_TYPE_VOTE,
@@ -22,8 +22,8 @@ var (
 		raftpb.MsgSnap:          raftv1.MessageType_MESSAGE_TYPE_SNAPSHOT,
 		raftpb.MsgTimeoutNow:    raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW,
 	}
-	raftTypes = func() (inverse [raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW + 1]raftpb.MessageType) {
-		for r, w := range wireTypes {
+	raftTypeByWireType = func() (inverse [raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW + 1]raftpb.MessageType) {
+		for r, w := range wireTypeByRaftType {
 			if w != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED {
 				inverse[w] = raftpb.MessageType(r)
 			}
@@ -33,17 +33,17 @@ var (
 )
 
 func toProtoMessageType(t raftpb.MessageType) raftv1.MessageType {
-	if t < 0 || int(t) >= len(wireTypes) {
+	if t < 0 || int(t) >= len(wireTypeByRaftType) {
 		return raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED
 	}
-	return wireTypes[t]
+	return wireTypeByRaftType[t]
 }
 
 func fromProtoMessageType(t raftv1.MessageType) (raftpb.MessageType, bool) {
-	if t <= 0 || int(t) >= len(raftTypes) {
+	if t <= 0 || int(t) >= len(raftTypeByWireType) {
 		return raftpb.MsgHup, false
 	}
-	return raftTypes[t], true
+	return raftTypeByWireType[t], true
 }
 
 // ToEnvelope converts m to its wire form. Entry data is shared with m, which is safe because
@@ -82,7 +82,7 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 	kind, known := fromProtoMessageType(e.GetType())
 	if !known {
-		return nil, rejectionErrorFor(ReasonType)
+		return nil, rejectionErrorFor(ReasonInvalidMessageType)
 	}
 	hint, none := e.GetRejectHint(), e.GetCommitTerm()
 	if isVoteMessage(kind) {
@@ -91,7 +91,7 @@ func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 		hint, none = none, hint
 	}
 	if none != 0 {
-		return nil, rejectionErrorFor(ReasonField)
+		return nil, rejectionErrorFor(ReasonUnexpectedField)
 	}
 	m := newMessage(raftMessageFields{
 		kind: kind, from: e.GetFromReplica(), to: e.GetToReplica(), term: e.GetTerm(), logTerm: e.GetLogTerm(),
@@ -109,7 +109,7 @@ func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 	m.Entries = make([]*raftpb.Entry, len(e.GetEntries()))
 	for i, from := range e.GetEntries() {
 		if from == nil {
-			return nil, rejectionErrorFor(ReasonNil)
+			return nil, rejectionErrorFor(ReasonNilMessageOrEntry)
 		}
 		m.Entries[i] = newEntry(from.GetIndex(), from)
 	}

@@ -13,7 +13,7 @@ import (
 func sampleMessages() []*raftpb.Message {
 	all := raftMessageFields{from: 2, to: 1, term: 3, logTerm: 2, index: 9, commit: 8, rejectHint: 7, reject: true}
 	var ms []*raftpb.Message
-	for kind, wire := range wireTypes {
+	for kind, wire := range wireTypeByRaftType {
 		if wire == raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED {
 			continue
 		}
@@ -75,15 +75,15 @@ func TestCoalescedHeartbeatRoundTrip(t *testing.T) {
 
 func TestFromEnvelopeRejectsInvalidInput(t *testing.T) {
 	for want, e := range map[Reason]*raftv1.Envelope{
-		ReasonType: {},
-		ReasonNil:  {Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Entries: []*raftv1.LogEntry{nil}},
+		ReasonInvalidMessageType: {},
+		ReasonNilMessageOrEntry:  {Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Entries: []*raftv1.LogEntry{nil}},
 	} {
 		if _, err := FromEnvelope(e); !errors.Is(err, rejectionErrorFor(want)) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
 	for _, kind := range []raftv1.MessageType{-1, 11, 1 << 30} {
-		if _, err := FromEnvelope(&raftv1.Envelope{Type: kind}); !errors.Is(err, rejectionErrorFor(ReasonType)) {
+		if _, err := FromEnvelope(&raftv1.Envelope{Type: kind}); !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) {
 			t.Errorf("type %d: got %v", kind, err)
 		}
 	}

@@ -41,7 +41,7 @@ func FuzzFromEnvelope(f *testing.F) {
 			}
 			m, err := FromEnvelope(&e)
 			if err != nil {
-				if !errors.Is(err, rejectionErrorFor(ReasonType)) && !errors.Is(err, rejectionErrorFor(ReasonField)) {
+				if !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) && !errors.Is(err, rejectionErrorFor(ReasonUnexpectedField)) {
 					t.Errorf("refused: %v", err)
 				}
 				return
@@ -72,7 +72,7 @@ func FuzzToEnvelope(f *testing.F) {
 		e := ToEnvelope(7, &m)
 		again, err := FromEnvelope(e)
 		if sent := toProtoMessageType(m.GetType()) != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED; !sent {
-			if !errors.Is(err, rejectionErrorFor(ReasonType)) {
+			if !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) {
 				t.Errorf("%v is never sent: got %v", m.GetType(), err)
 			}
 			return
@@ -114,7 +114,7 @@ func FuzzDecodeEntry(f *testing.F) {
 			for _, p := range e.Payloads {
 				size += len(p)
 			}
-			if over := len(data) - size; over > EntryOverheadMax(len(e.Payloads)) {
+			if over := len(data) - size; over > EntryOverheadBytesMax(len(e.Payloads)) {
 				t.Errorf("%d bytes of overhead", over)
 			}
 		})
@@ -132,7 +132,7 @@ func FuzzCanonicalRequest(f *testing.F) {
 	f.Add(true, mustMarshal(f, &raftv1.RequestVoteRequest{Header: newRPCHeader(2), CandidateId: 2, Term: 5, LastLogIndex: 4, LastLogTerm: 3}))
 	f.Add(true, mustMarshal(f, &raftv1.RequestVoteRequest{Header: newRPCHeader(3), CandidateId: 3, Term: 5, LastLogIndex: 4, LastLogTerm: 3, PreVote: true}))
 	f.Fuzz(func(t *testing.T, vote bool, data []byte) {
-		h := &stepFuzzer{t: t, net: startFollower(t, 4, 3, 2, 2, 3), votedForByTerm: map[uint64]uint64{}, appliedStateCheckpoints: []appliedCheckpoint{{1, nil}}}
+		h := &stepFuzzer{t: t, net: startFollower(t, 4, 3, 2, 2, 3), votesByTerm: map[uint64]uint64{}, appliedStateCheckpoints: []appliedCheckpoint{{1, nil}}}
 		h.runUntilIdle()
 		before := h.captureState()
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {

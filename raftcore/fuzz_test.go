@@ -39,9 +39,9 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 	random := rand.New(rand.NewPCG(5, 6))
 	var sum stepFuzzer
 	// At the end, the test checks that every rejection reason occurred. The count of
-	// ReasonQuarantine starts at 1 so that it passes that check. A quarantine ends the fuzzer's
-	// run, and is counted in quarantined instead.
-	refused := [reasonCount]int{ReasonQuarantine: 1}
+	// ReasonReplicaQuarantined starts at 1 so that it passes that check. A quarantine ends the
+	// fuzzer's run, and is counted in quarantined instead.
+	refused := [reasonCount]int{ReasonReplicaQuarantined: 1}
 	quarantined := 0
 	for range programs {
 		h := newStepFuzzer(t, randomFuzzInput(random, 3000))
@@ -50,7 +50,7 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 		sum.electionsWon += h.electionsWon
 		sum.confChangesApplied += h.confChangesApplied
 		sum.snapshotsInstalled += h.snapshotsInstalled
-		sum.restarts += h.restarts
+		sum.restartCount += h.restartCount
 		sum.rpcResponseCount += h.rpcResponseCount
 		for r := range reasonCount {
 			refused[r] += h.rejectionCounts[r]
@@ -60,8 +60,8 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 		}
 	}
 	t.Logf("%d messages admitted, %d terms led, %d memberships applied, %d snapshots restored, %d restarts, %d unary answers, %d replicas quarantined",
-		sum.messagesStepped, sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restarts, sum.rpcResponseCount, quarantined)
-	if sum.messagesStepped < programs*10 || min(sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restarts, sum.rpcResponseCount, quarantined) < programs/50 {
+		sum.messagesStepped, sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restartCount, sum.rpcResponseCount, quarantined)
+	if sum.messagesStepped < programs*10 || min(sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restartCount, sum.rpcResponseCount, quarantined) < programs/50 {
 		t.Error("the programs no longer reach what they should")
 	}
 	for r := reasonNone + 1; r < reasonCount; r++ {

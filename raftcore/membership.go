@@ -78,7 +78,7 @@ func (m *membershipChanger) ApplyConfChange(e *raftpb.Entry) (*raftpb.ConfState,
 	if err != nil {
 		return m.confState, maps.Clone(m.members), err
 	}
-	m.confChange.appliedTargetMembershipID, m.confChange.appliedSinceLastEffects = max(m.confChange.appliedTargetMembershipID, target), true
+	m.confChange.membershipTargetID, m.confChange.appliedSinceLastEffects = max(m.confChange.membershipTargetID, target), true
 	m.confState, m.members = m.rawNode.ApplyConfChange(change), members
 	return m.confState, maps.Clone(members), nil
 }
@@ -106,11 +106,11 @@ func decodeAndValidateConfChange(e *raftpb.Entry, conf *raftpb.ConfState) (*raft
 // with the map that the snapshot contains.
 func (m *membershipChanger) SetMembers(members map[ReplicaID]NodeID) { m.members = maps.Clone(members) }
 
-// SetAppliedTargetMembershipID sets the ID of the newest TargetMembership (desired membership) that
+// SetMembershipTargetID sets the ID of the newest TargetMembership (desired membership) that
 // the Raft group has started to adopt. After installing a snapshot, call it with the ID that the
 // snapshot contains.
-func (m *membershipChanger) SetAppliedTargetMembershipID(id uint64) {
-	m.confChange.appliedTargetMembershipID = id
+func (m *membershipChanger) SetMembershipTargetID(id uint64) {
+	m.confChange.membershipTargetID = id
 }
 
 // Members returns a copy of the map from replicas to their nodes.

@@ -61,7 +61,7 @@ func TestApplyConfChangeMapsReplicasToNodes(t *testing.T) {
 		}
 	}
 	response := newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(3)) })
-	if err := c.Step(3, response); !errors.Is(err, rejectionErrorFor(ReasonNotMember)) {
+	if err := c.Step(3, response); !errors.Is(err, rejectionErrorFor(ReasonSenderNotMember)) {
 		t.Errorf("a removed replica's response: %v", err)
 	}
 }

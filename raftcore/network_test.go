@@ -207,7 +207,7 @@ func (n *testNetwork) startReplica(id ReplicaID) {
 	}
 	cfg := Config{
 		Group: testGroup, SelfID: id, Storage: node.log, AppliedIndex: node.appliedIndex,
-		ElectionTicks: 10, Members: at.members, AppliedTargetMembershipID: at.targetID,
+		ElectionTicks: 10, Members: at.members, MembershipTargetID: at.targetID,
 	}
 	if n.adjustConfig != nil {
 		n.adjustConfig(&cfg)
@@ -262,7 +262,7 @@ func (n *testNetwork) installSnapshot(node *testNode, s *raftpb.Snapshot) {
 	node.appliedIndex = Index(s.GetMetadata().GetIndex())
 	at := n.membershipAsOfIndex(node.appliedIndex)
 	node.core.SetMembers(at.members)
-	node.core.SetAppliedTargetMembershipID(at.targetID)
+	node.core.SetMembershipTargetID(at.targetID)
 	n.tracef("%d: has the snapshot at %d", node.id, node.appliedIndex)
 }
 
@@ -273,7 +273,7 @@ func (n *testNetwork) applyConfChange(node *testNode, e *raftpb.Entry) {
 		n.tracef("%d: %v", node.id, err)
 		return
 	}
-	at := membershipAtIndex{Index(e.GetIndex()), conf, members, node.core.AppliedTargetMembershipID()}
+	at := membershipAtIndex{Index(e.GetIndex()), conf, members, node.core.MembershipTargetID()}
 	if at.index > n.membershipHistory[len(n.membershipHistory)-1].index {
 		n.membershipHistory = append(n.membershipHistory, at)
 	} else if seen := n.membershipAsOfIndex(at.index); seen.index != at.index || conf.Equivalent(seen.conf) != nil || !maps.Equal(members, seen.members) {

@@ -34,7 +34,7 @@ type raftPaperRPCAdapter struct {
 func (c *raftPaperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest) (*raftpb.Message, error) {
 	from, to := req.GetHeader().GetFromReplica(), req.GetHeader().GetToReplica()
 	if req.GetLeaderId() != from {
-		return nil, rejectionErrorFor(ReasonLeaderID)
+		return nil, rejectionErrorFor(ReasonSenderIDMismatch)
 	}
 	m := newMessage(raftMessageFields{
 		kind: raftpb.MsgApp, from: from, to: to, term: req.GetTerm(),
@@ -43,10 +43,10 @@ func (c *raftPaperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest
 	for i, e := range req.GetEntries() {
 		index := req.GetPrevLogIndex() + 1 + uint64(i)
 		if e == nil {
-			return nil, rejectionErrorFor(ReasonNil)
+			return nil, rejectionErrorFor(ReasonNilMessageOrEntry)
 		}
 		if e.GetIndex() != 0 && e.GetIndex() != index {
-			return nil, rejectionErrorFor(ReasonEntryIndex)
+			return nil, rejectionErrorFor(ReasonInvalidEntryIndex)
 		}
 		m.Entries = append(m.Entries, newEntry(index, e))
 	}
@@ -69,10 +69,10 @@ func (c *raftPaperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest
 // m. If they conflict with the local log, it instead returns a substitute message that etcd/raft
 // will reject.
 func (c *raftPaperRPCAdapter) trimCommittedEntries(m *raftpb.Message, st raft.BasicStatus) (*raftpb.Message, error) {
-	commit := uint64(c.commitIndexInEffects)
+	commit := uint64(c.commitIndexAsOfEffects)
 	commitTerm, err := c.cfg.Storage.Term(commit)
 	if err != nil {
-		return nil, rejectionErrorFor(ReasonUnsettled)
+		return nil, rejectionErrorFor(ReasonLogWritePending)
 	}
 	differs := m.GetIndex() >= commit && m.GetLogTerm() < commitTerm || !c.matchesCommittedEntry(m.GetIndex(), m.GetLogTerm(), commit)
 	for len(m.Entries) > 0 && m.GetIndex() < commit && !differs {
@@ -86,7 +86,7 @@ func (c *raftPaperRPCAdapter) trimCommittedEntries(m *raftpb.Message, st raft.Ba
 	if m.GetIndex() < st.GetCommit() && (len(m.Entries) > 0 || m.GetIndex() > commit) {
 		// Entries were committed after the last call to Effects. Storage does not hold them yet, so
 		// m cannot be compared with them.
-		return nil, rejectionErrorFor(ReasonUnsettled)
+		return nil, rejectionErrorFor(ReasonLogWritePending)
 	}
 	return m, nil
 }
@@ -109,7 +109,7 @@ func (c *raftPaperRPCAdapter) matchesCommittedEntry(index, term, commit uint64) 
 // It returns an error if m's term is at most commitTerm, because no real leader could have sent m.
 func newAlwaysRejectedAppend(m *raftpb.Message, commit, commitTerm uint64) (*raftpb.Message, error) {
 	if m.GetTerm() <= commitTerm {
-		return nil, rejectionErrorFor(ReasonCommitted)
+		return nil, rejectionErrorFor(ReasonConflictsWithCommitted)
 	}
 	return newMessage(raftMessageFields{
 		kind: raftpb.MsgApp, from: m.GetFrom(), to: m.GetTo(), term: m.GetTerm(), index: commit, logTerm: commitTerm + 1,
@@ -120,7 +120,7 @@ func newAlwaysRejectedAppend(m *raftpb.Message, commit, commitTerm uint64) (*raf
 func (c *raftPaperRPCAdapter) FromRequestVote(req *raftv1.RequestVoteRequest) (*raftpb.Message, error) {
 	from, to := req.GetHeader().GetFromReplica(), req.GetHeader().GetToReplica()
 	if req.GetCandidateId() != from {
-		return nil, rejectionErrorFor(ReasonLeaderID)
+		return nil, rejectionErrorFor(ReasonSenderIDMismatch)
 	}
 	kind := raftpb.MsgVote
 	if req.GetPreVote() {
@@ -188,7 +188,7 @@ func (c *raftPaperRPCAdapter) ToAppendEntriesResponse(req *raftv1.AppendEntriesR
 // etcd/raft's own hint is meant for a different search. With that hint, a leader that follows the
 // paper would back up only one entry per request.
 func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term uint64) {
-	last := uint64(c.lastIndexInEffects)
+	last := uint64(c.lastIndexAsOfEffects)
 	if prev > last {
 		return last + 1, 0
 	}

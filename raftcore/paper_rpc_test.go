@@ -119,17 +119,17 @@ func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 		change func(*raftv1.AppendEntriesRequest)
 		want   Reason
 	}{
-		"a leader that is not the sender": {func(r *raftv1.AppendEntriesRequest) { r.LeaderId = 3 }, ReasonLeaderID},
-		"no header":                       {func(r *raftv1.AppendEntriesRequest) { r.Header = nil }, ReasonLeaderID},
-		"term 0":                          {func(r *raftv1.AppendEntriesRequest) { r.Term = 0 }, ReasonTerm},
-		"a nil entry":                     {func(r *raftv1.AppendEntriesRequest) { r.Entries = []*raftv1.LogEntry{nil} }, ReasonNil},
-		"an entry elsewhere":              {func(r *raftv1.AppendEntriesRequest) { r.Entries = []*raftv1.LogEntry{{Term: 5, Index: 9}} }, ReasonEntryIndex},
+		"a leader that is not the sender": {func(r *raftv1.AppendEntriesRequest) { r.LeaderId = 3 }, ReasonSenderIDMismatch},
+		"no header":                       {func(r *raftv1.AppendEntriesRequest) { r.Header = nil }, ReasonSenderIDMismatch},
+		"term 0":                          {func(r *raftv1.AppendEntriesRequest) { r.Term = 0 }, ReasonInvalidTerm},
+		"a nil entry":                     {func(r *raftv1.AppendEntriesRequest) { r.Entries = []*raftv1.LogEntry{nil} }, ReasonNilMessageOrEntry},
+		"an entry elsewhere":              {func(r *raftv1.AppendEntriesRequest) { r.Entries = []*raftv1.LogEntry{{Term: 5, Index: 9}} }, ReasonInvalidEntryIndex},
 		"a bad entry below the commit": {func(r *raftv1.AppendEntriesRequest) {
 			r.PrevLogIndex, r.PrevLogTerm, r.Entries = 1, 1, []*raftv1.LogEntry{{}}
-		}, ReasonEntryTerm},
+		}, ReasonInvalidEntryTerm},
 		"a term that has another leader's entry": {func(r *raftv1.AppendEntriesRequest) {
 			r.Term, r.PrevLogIndex, r.PrevLogTerm = 4, 3, 1
-		}, ReasonCommitted},
+		}, ReasonConflictsWithCommitted},
 	} {
 		n := startFollower(t, 4, 3, 2, 4, 4)
 		req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 4}
@@ -157,7 +157,7 @@ func TestAppendEntriesRejectedUntilCommitStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3, Entries: []*raftv1.LogEntry{{Term: 4}}}
-	if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, rejectionErrorFor(ReasonUnsettled)) {
+	if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, rejectionErrorFor(ReasonLogWritePending)) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -214,10 +214,10 @@ func TestRequestVoteDeniedDuringLeaderLease(t *testing.T) {
 func TestRequestVoteRejectsInvalidRequests(t *testing.T) {
 	c := startFollower(t, 4, 3, 2, 2, 3).core(1)
 	for want, req := range map[Reason]*raftv1.RequestVoteRequest{
-		ReasonLeaderID: {Header: newRPCHeader(3), CandidateId: 2, Term: 5},
-		ReasonTerm:     {Header: newRPCHeader(2), CandidateId: 2},
-		ReasonLogTerm:  {Header: newRPCHeader(2), CandidateId: 2, Term: 5, LastLogIndex: 9, LastLogTerm: 6},
-		ReasonContext:  {Header: newRPCHeader(2), CandidateId: 2, Term: 5, PreVote: true, LeadershipTransfer: true},
+		ReasonSenderIDMismatch: {Header: newRPCHeader(3), CandidateId: 2, Term: 5},
+		ReasonInvalidTerm:      {Header: newRPCHeader(2), CandidateId: 2},
+		ReasonInvalidLogTerm:   {Header: newRPCHeader(2), CandidateId: 2, Term: 5, LastLogIndex: 9, LastLogTerm: 6},
+		ReasonInvalidContext:   {Header: newRPCHeader(2), CandidateId: 2, Term: 5, PreVote: true, LeadershipTransfer: true},
 	} {
 		if _, err := c.FromRequestVote(req); !errors.Is(err, rejectionErrorFor(want)) {
 			t.Errorf("got %v, want %s", err, want)

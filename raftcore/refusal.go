@@ -7,37 +7,37 @@ type Reason uint8
 
 // Rejection reasons. A rejected message changes no state.
 const (
-	reasonNone         Reason = iota
-	ReasonNil                 // the message or one of its entries is nil
-	ReasonType                // a message type that peers never send
-	ReasonTo                  // addressed to another replica
-	ReasonFrom                // the sender ID is zero, reserved, or this replica's own
-	ReasonNode                // the replica in From is not hosted on the node that sent the message
-	ReasonNotMember           // a response from a non-member
-	ReasonTerm                // the term is 0, too far ahead, or near overflow
-	ReasonField               // a field is set that this message type does not use
-	ReasonContext             // the context has the wrong length or content
-	ReasonIndex               // only one of Index and LogTerm is 0, or Index exceeds indexMax
-	ReasonLogTerm             // the log term is above the message's term
-	ReasonEntryIndex          // entries are not contiguous from Index + 1
-	ReasonEntryTerm           // entry terms are 0, decrease, or exceed the message's term
-	ReasonEntryType           // an unknown entry type or an undecodable membership change
-	ReasonEntriesSize         // too many entries, or too many bytes
-	ReasonCommitted           // conflicts with locally committed entries
-	ReasonSecondLeader        // this term already has a different leader
-	ReasonNotLeader           // TimeoutNow from a replica that is not the current leader
-	ReasonBeyondLog           // a response to entries that this leader never sent
-	ReasonReadRound           // a heartbeat response to a ReadIndex request that was never sent
-	// ReasonUnsettled means that the message cannot be validated until the replica's pending log
-	// changes are stored. The peer retries.
-	ReasonUnsettled
-	ReasonConfState        // the snapshot's membership is invalid
-	ReasonSnapshotData     // the snapshot has an invalid index or term, or carries inline data
-	ReasonSnapshotUnstaged // the snapshot's data has not been received
-	// ReasonLeaderID means that the leader or candidate ID in an RPC differs from the sender in the
-	// RPC's header.
-	ReasonLeaderID
-	ReasonQuarantine // the replica's log lost acknowledged entries, so it rejects every message
+	reasonNone                   Reason = iota
+	ReasonNilMessageOrEntry             // the message or one of its entries is nil
+	ReasonInvalidMessageType            // a message type that peers never send
+	ReasonWrongRecipient                // addressed to another replica
+	ReasonInvalidSenderID               // the sender ID is zero, reserved, or this replica's own
+	ReasonWrongSenderNode               // the replica in From is not hosted on the node that sent the message
+	ReasonSenderNotMember               // a response from a non-member
+	ReasonInvalidTerm                   // the term is 0, too far ahead, or near overflow
+	ReasonUnexpectedField               // a field is set that this message type does not use
+	ReasonInvalidContext                // the context has the wrong length or content
+	ReasonInvalidIndex                  // only one of Index and LogTerm is 0, or Index exceeds indexMax
+	ReasonInvalidLogTerm                // the log term is above the message's term
+	ReasonInvalidEntryIndex             // entries are not contiguous from Index + 1
+	ReasonInvalidEntryTerm              // entry terms are 0, decrease, or exceed the message's term
+	ReasonInvalidEntryType              // an unknown entry type or an undecodable membership change
+	ReasonEntriesTooLarge               // too many entries, or too many bytes
+	ReasonConflictsWithCommitted        // conflicts with locally committed entries
+	ReasonSecondLeader                  // this term already has a different leader
+	ReasonSenderNotLeader               // TimeoutNow from a replica that is not the current leader
+	ReasonAckBeyondLog                  // a response to entries that this leader never sent
+	ReasonUnknownReadIndex              // a heartbeat response to a ReadIndex request that was never sent
+	// ReasonLogWritePending means that the message cannot be validated until the replica's pending
+	// log changes are stored. The peer retries.
+	ReasonLogWritePending
+	ReasonInvalidConfState    // the snapshot's membership is invalid
+	ReasonInvalidSnapshot     // the snapshot has an invalid index or term, or carries inline data
+	ReasonSnapshotNotReceived // the snapshot's data has not been received
+	// ReasonSenderIDMismatch means that the leader or candidate ID in an RPC differs from the
+	// sender in the RPC's header.
+	ReasonSenderIDMismatch
+	ReasonReplicaQuarantined // the replica's log lost acknowledged entries, so it rejects every message
 	reasonCount
 )
 

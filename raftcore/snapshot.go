@@ -15,7 +15,7 @@ import (
 // data.
 func (c *raftPaperRPCAdapter) FromInstallSnapshot(from NodeID, req *raftv1.InstallSnapshotRequest) (*raftpb.Message, error) {
 	if c.quarantinedForLogLoss {
-		c.cfg.Counters.Refuse(ReasonQuarantine)
+		c.cfg.Counters.Refuse(ReasonReplicaQuarantined)
 		return nil, ErrReplicaQuarantined
 	}
 	h := req.GetHeader()
@@ -32,7 +32,7 @@ func (c *raftPaperRPCAdapter) FromInstallSnapshot(from NodeID, req *raftv1.Insta
 
 func (c *raftPaperRPCAdapter) validateInstallSnapshot(from NodeID, leader uint64, m *raftpb.Message) Reason {
 	if leader != m.GetFrom() {
-		return ReasonLeaderID
+		return ReasonSenderIDMismatch
 	}
 	st := c.rawNode.BasicStatus()
 	if r := c.validator.validateSender(from, m); r != reasonNone {

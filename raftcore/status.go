@@ -39,7 +39,7 @@ func (o *statusObserver) Status() Status {
 	st := o.rawNode.BasicStatus()
 	return Status{
 		Term: st.GetTerm(), Vote: st.GetVote(), Leader: ReplicaID(st.Lead), Role: roleOf(st.RaftState),
-		Commit: Index(st.GetCommit()), Applied: Index(st.Applied), LastIndex: o.lastIndexInEffects, Quarantined: o.quarantinedForLogLoss,
+		Commit: Index(st.GetCommit()), Applied: Index(st.Applied), LastIndex: o.lastIndexAsOfEffects, Quarantined: o.quarantinedForLogLoss,
 	}
 }
 

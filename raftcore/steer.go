@@ -9,9 +9,9 @@ import (
 
 // confChangeState tracks the membership changes that a Core has proposed and applied.
 type confChangeState struct {
-	// appliedTargetMembershipID is the highest TargetMembership.ID in any applied membership
+	// membershipTargetID is the highest TargetMembership.ID in any applied membership
 	// change.
-	appliedTargetMembershipID uint64
+	membershipTargetID uint64
 	// pendingConfChangeIndex is the log index that must be applied before the next membership
 	// change is proposed. etcd/raft silently turns a change proposed sooner into an empty entry.
 	//
@@ -39,7 +39,7 @@ func (m *membershipChanger) StepTowardTargetMembership(t TargetMembership) (Memb
 		return MembershipStep{}, err
 	}
 	if m.confChange.proposedSinceLastEffects || m.currentLeadership() != m.lastReportedLeadership || m.observer.Status().Applied < m.confChange.pendingConfChangeIndex {
-		return MembershipStep{WaitReason: WaitApply}, nil
+		return MembershipStep{WaitReason: WaitForApply}, nil
 	}
 	now := m.leaderView()
 	step := now.NextMembershipStep(t)
@@ -48,7 +48,7 @@ func (m *membershipChanger) StepTowardTargetMembership(t TargetMembership) (Memb
 	}
 	if step.Change == nil {
 		if step == (MembershipStep{}) && len(t.Voters) > 0 && !m.IsChangeKnownToMajority() {
-			return MembershipStep{WaitReason: WaitTold}, m.proposeEmptyEntryAfterChange()
+			return MembershipStep{WaitReason: WaitForCommitPropagation}, m.proposeEmptyEntryAfterChange()
 		}
 		return step, nil
 	}
@@ -70,7 +70,7 @@ func (m *membershipChanger) IsChangeKnownToMajority() bool {
 // latest membership change is committed. It does nothing if the log already has an entry after
 // lastIndexAtConfChange.
 func (m *membershipChanger) proposeEmptyEntryAfterChange() error {
-	if !m.confChange.appliedSinceLastEffects && m.lastIndexInEffects > m.confChange.lastIndexAtConfChange {
+	if !m.confChange.appliedSinceLastEffects && m.lastIndexAsOfEffects > m.confChange.lastIndexAtConfChange {
 		return nil
 	}
 	return m.Propose([][]byte{nil})
@@ -79,7 +79,7 @@ func (m *membershipChanger) proposeEmptyEntryAfterChange() error {
 func (m *membershipChanger) leaderView() LeaderView {
 	return LeaderView{
 		SelfID: m.cfg.SelfID, ConfState: m.confState, Progress: m.observer.Progress(), CommitIndex: m.observer.Status().Commit,
-		AppliedTargetMembershipID: m.confChange.appliedTargetMembershipID, LeaderTransferAttempts: m.confChange.leaderTransferAttempts,
+		MembershipTargetID: m.confChange.membershipTargetID, LeaderTransferAttempts: m.confChange.leaderTransferAttempts,
 	}
 }
 
@@ -109,16 +109,16 @@ func (m *membershipChanger) updateConfChangeState(leaderChanged bool) {
 		m.confChange.leaderTransferAttempts = 0
 	}
 	if leaderChanged && m.lastReportedLeadership.role == raft.StateLeader || m.confChange.proposedSinceLastEffects {
-		m.confChange.pendingConfChangeIndex = m.lastIndexInEffects
+		m.confChange.pendingConfChangeIndex = m.lastIndexAsOfEffects
 	}
 	if leaderChanged && m.lastReportedLeadership.role == raft.StateLeader || m.confChange.appliedSinceLastEffects {
-		m.confChange.lastIndexAtConfChange = m.lastIndexInEffects
+		m.confChange.lastIndexAtConfChange = m.lastIndexAsOfEffects
 	}
 	m.confChange.proposedSinceLastEffects, m.confChange.appliedSinceLastEffects = false, false
 }
 
-// AppliedTargetMembershipID returns the highest TargetMembership.ID in any applied membership
+// MembershipTargetID returns the highest TargetMembership.ID in any applied membership
 // change. The caller must persist it along with ConfState and Members.
-func (m *membershipChanger) AppliedTargetMembershipID() uint64 {
-	return m.confChange.appliedTargetMembershipID
+func (m *membershipChanger) MembershipTargetID() uint64 {
+	return m.confChange.membershipTargetID
 }

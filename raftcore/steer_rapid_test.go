@@ -126,7 +126,7 @@ func (m *reconfigSim) checkPromotedLearnersCaughtUp(c *Core, members []Progress,
 func (m *reconfigSim) finishReconfigIfDone() {
 	for _, id := range m.replicaIDs() {
 		c := m.core(id)
-		if c == nil || c.Status().Role != Leader || c.AppliedTargetMembershipID() != m.targetMembership.ID || !m.targetMembership.MatchesConfState(c.ConfState()) || !c.IsChangeKnownToMajority() {
+		if c == nil || c.Status().Role != Leader || c.MembershipTargetID() != m.targetMembership.ID || !m.targetMembership.MatchesConfState(c.ConfState()) || !c.IsChangeKnownToMajority() {
 			continue
 		}
 		m.membersAfterLastReconfig = m.targetMembership.replicaIDs()
@@ -363,14 +363,14 @@ func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 		}
 		for _, id := range m.replicaIDs() {
 			c := m.core(id)
-			if c.AppliedTargetMembershipID() != 3 {
-				t.Errorf("%d follows target %d, of which the group knows 3", id, c.AppliedTargetMembershipID())
+			if c.MembershipTargetID() != 3 {
+				t.Errorf("%d follows target %d, of which the group knows 3", id, c.MembershipTargetID())
 			}
 			if c.Status().Role != Leader {
 				continue
 			}
 			asked++
-			if step, err := c.StepTowardTargetMembership(first); err != nil || step.WaitReason != WaitStale || step.Change != nil {
+			if step, err := c.StepTowardTargetMembership(first); err != nil || step.WaitReason != WaitForNewerMetadata || step.Change != nil {
 				t.Errorf("leader %d wants to follow an old target: %+v, %v", id, step, err)
 			}
 		}

@@ -23,14 +23,14 @@ type stepFuzzer struct {
 	// appliedStateCheckpoints holds the past states of the state machine. A restart resumes from
 	// the latest checkpoint at or below the commit index on disk.
 	appliedStateCheckpoints []appliedCheckpoint
-	// votedForByTerm maps each term to the candidate that was granted the vote. It survives
+	// votesByTerm maps each term to the candidate that was granted the vote. It survives
 	// restarts.
-	votedForByTerm map[uint64]uint64
+	votesByTerm map[uint64]uint64
 	// sentMessages holds the messages that the replica has sent since the slice was last cleared.
 	sentMessages []*raftpb.Message
 	// These counters record how often the fuzz input triggered each kind of event.
-	messagesStepped, electionsWon, confChangesApplied, snapshotsInstalled, restarts, rpcResponseCount int
-	rejectionCounts                                                                                   [reasonCount]int
+	messagesStepped, electionsWon, confChangesApplied, snapshotsInstalled, restartCount, rpcResponseCount int
+	rejectionCounts                                                                                       [reasonCount]int
 }
 
 type appliedCheckpoint struct {
@@ -56,7 +56,7 @@ var (
 )
 
 func newStepFuzzer(t testing.TB, input []byte) *stepFuzzer {
-	h := &stepFuzzer{t: t, net: newTestNetwork(t, 3), fuzzInput: input, votedForByTerm: map[uint64]uint64{}}
+	h := &stepFuzzer{t: t, net: newTestNetwork(t, 3), fuzzInput: input, votesByTerm: map[uint64]uint64{}}
 	birth, conf := initialLogs[int(h.nextByte())%len(initialLogs)], initialConfs[int(h.nextByte())%len(initialConfs)]
 	node := h.net.nodes[1]
 	node.durableLog.lastCompacted, node.appliedIndex = birth.cut, birth.cut.Index
@@ -103,12 +103,12 @@ func (h *stepFuzzer) shouldInjectRareFault() bool { return h.nextByte() == 1 }
 
 func (h *stepFuzzer) run() {
 	for len(h.fuzzInput) > 0 && !h.core().Status().Quarantined {
-		before, conf, restarted := h.core().Status(), h.core().ConfState(), h.restarts
+		before, conf, restarted := h.core().Status(), h.core().ConfState(), h.restartCount
 		h.runRandomAction()
 		if h.core().ConfState() != conf {
 			h.confChangesApplied++
 		}
-		if after := h.core().Status(); h.restarts == restarted && (after.Term < before.Term || after.Commit < before.Commit || after.Applied < before.Applied) {
+		if after := h.core().Status(); h.restartCount == restarted && (after.Term < before.Term || after.Commit < before.Commit || after.Applied < before.Applied) {
 			h.t.Fatalf("went back: %+v, then %+v", before, after)
 		}
 	}
@@ -173,7 +173,7 @@ func (h *stepFuzzer) restart() {
 	at := h.appliedStateCheckpoints[len(h.appliedStateCheckpoints)-1]
 	node.appliedIndex, node.durableLog.conf = at.appliedIndex, at.conf
 	h.net.startReplica(1)
-	h.restarts++
+	h.restartCount++
 }
 
 // winElection campaigns and has every member grant its vote.
@@ -189,7 +189,7 @@ func (h *stepFuzzer) winElection() {
 					term++
 				}
 				m := newMessage(raftMessageFields{kind: kind, from: uint64(r), to: 1, term: term})
-				h.failOnUnexpectedError(h.core().Step(members[r], m), rejectionErrorFor(ReasonNotMember), rejectionErrorFor(ReasonTerm))
+				h.failOnUnexpectedError(h.core().Step(members[r], m), rejectionErrorFor(ReasonSenderNotMember), rejectionErrorFor(ReasonInvalidTerm))
 			}
 		}
 	}
@@ -246,14 +246,14 @@ func (h *stepFuzzer) recordSentMessage(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgVoteResp || m.GetReject() {
 		return
 	}
-	if to, twice := h.votedForByTerm[m.GetTerm()]; twice && to != m.GetTo() {
+	if to, twice := h.votesByTerm[m.GetTerm()]; twice && to != m.GetTo() {
 		h.t.Fatalf("voted for %d and %d in term %d", to, m.GetTo(), m.GetTerm())
 	}
-	h.votedForByTerm[m.GetTerm()] = m.GetTo()
+	h.votesByTerm[m.GetTerm()] = m.GetTo()
 }
 
-// replicaStateSnapshot is a comparable copy of the replica's visible state, excluding its log.
-type replicaStateSnapshot struct {
+// capturedReplicaState is a comparable copy of the replica's visible state, excluding its log.
+type capturedReplicaState struct {
 	status                                          Status
 	hasReady                                        bool
 	lastIndexLowerBound, lastIndex, commitIndex     Index
@@ -264,10 +264,10 @@ type replicaStateSnapshot struct {
 	progress                                        [8]tracker.Progress
 }
 
-func (h *stepFuzzer) captureState() replicaStateSnapshot {
+func (h *stepFuzzer) captureState() capturedReplicaState {
 	c := h.core()
-	s := replicaStateSnapshot{
-		status: c.Status(), hasReady: c.rawNode.HasReady(), lastIndexLowerBound: c.lastIndexLowerBound, lastIndex: c.lastIndexInEffects, commitIndex: c.commitIndexInEffects, lastApplied: c.lastApplied,
+	s := capturedReplicaState{
+		status: c.Status(), hasReady: c.rawNode.HasReady(), lastIndexLowerBound: c.lastIndexLowerBound, lastIndex: c.lastIndexAsOfEffects, commitIndex: c.commitIndexAsOfEffects, lastApplied: c.lastApplied,
 		readIndexSeq: c.lastReadIndexSeq, conf: c.confState, memberCount: len(c.members), checkpointCount: len(h.appliedStateCheckpoints), pendingWriteCount: len(h.net.nodes[1].queuedLogWrites),
 	}
 	c.rawNode.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
@@ -293,7 +293,7 @@ func (h *stepFuzzer) stepMessage(m *raftpb.Message) bool {
 	return false
 }
 
-func (h *stepFuzzer) checkRejection(err error, before replicaStateSnapshot) {
+func (h *stepFuzzer) checkRejection(err error, before capturedReplicaState) {
 	var refusal *RejectionError
 	if !errors.As(err, &refusal) {
 		h.t.Fatalf("not a refusal: %v", err)

@@ -33,12 +33,12 @@ type Wait uint8
 
 // The reasons why a membership change has to wait.
 const (
-	WaitNothing Wait = iota // a step is possible, or the desired membership is reached
-	WaitApply               // an earlier change or the leader's first entry is not applied yet
-	WaitLearner             // a learner is lagging or inactive
-	WaitQuorum              // too few of the new voters are active and caught up
-	WaitStale               // the group has already acted on a newer desired membership
-	WaitTold                // the Raft group has already acted on a newer desired membership
+	WaitNone                 Wait = iota // a step is possible, or the desired membership is reached
+	WaitForApply                         // an earlier change or the leader's first entry is not applied yet
+	WaitForLearnerCatchUp                // a learner is lagging or inactive
+	WaitForNewQuorum                     // too few of the new voters are active and caught up
+	WaitForNewerMetadata                 // the group has already acted on a newer desired membership
+	WaitForCommitPropagation             // the Raft group has already acted on a newer desired membership
 )
 
 var waitReasonDescriptions = [...]string{"", "an earlier membership change to be applied", "a learner to catch up", "a majority of the new voters to be reachable and caught up", "the leader to receive newer cluster metadata", "a majority of the voters to learn that the membership change is committed"}
@@ -47,14 +47,14 @@ func (w Wait) String() string { return waitReasonDescriptions[w] }
 
 // MembershipStep is the next action towards the desired membership. At most one of Change and
 // TransferLeaderTo is set. If neither is set, WaitReason gives the reason for waiting, or is
-// WaitNothing if the membership is reached.
+// WaitNone if the membership is reached.
 type MembershipStep struct {
 	Change *raftpb.ConfChangeV2
 	// TransferLeaderTo is the replica that must become leader first, because the current leader is
 	// being removed.
 	TransferLeaderTo ReplicaID
 	WaitReason       Wait
-	LaggingLearner   ReplicaID // the learner to wait for, if the reason is WaitLearner
+	LaggingLearner   ReplicaID // the learner to wait for, if the reason is WaitForLearnerCatchUp
 }
 
 // LeaderView is the leader's view of its Raft group's membership and progress. NextMembershipStep
@@ -65,9 +65,9 @@ type LeaderView struct {
 	ConfState   *raftpb.ConfState
 	Progress    []Progress // sorted by replica ID
 	CommitIndex Index
-	// AppliedTargetMembershipID is the highest TargetMembership.ID in any applied membership
+	// MembershipTargetID is the highest TargetMembership.ID in any applied membership
 	// change.
-	AppliedTargetMembershipID uint64
+	MembershipTargetID uint64
 	// LeaderTransferAttempts is the number of leadership transfers that this leader has attempted
 	// because it is being removed.
 	LeaderTransferAttempts int
@@ -90,8 +90,8 @@ func (s *LeaderView) NextMembershipStep(t TargetMembership) MembershipStep {
 	if len(t.Voters) == 0 {
 		return MembershipStep{}
 	}
-	if t.ID < s.AppliedTargetMembershipID {
-		return MembershipStep{WaitReason: WaitStale}
+	if t.ID < s.MembershipTargetID {
+		return MembershipStep{WaitReason: WaitForNewerMetadata}
 	}
 	for _, id := range s.ConfState.GetLearners() {
 		if !t.hasReplica(ReplicaID(id)) {
@@ -107,7 +107,7 @@ func (s *LeaderView) NextMembershipStep(t TargetMembership) MembershipStep {
 }
 
 // MatchesConfState reports whether conf has exactly the voters and learners of t. A match alone
-// does not complete the change to t: Core.AppliedTargetMembershipID must also equal t.ID.
+// does not complete the change to t: Core.MembershipTargetID must also equal t.ID.
 func (t *TargetMembership) MatchesConfState(conf *raftpb.ConfState) bool {
 	return !isJoint(conf) && hasSameReplicaIDs(conf.GetVoters(), t.Voters) && hasSameReplicaIDs(conf.GetLearners(), t.Learners)
 }
@@ -145,7 +145,7 @@ func (s *LeaderView) leaveJointConfigStep() MembershipStep {
 		if to == noReplica {
 			// No new voter has caught up to take over as leader. Without one, the change that
 			// leaves the joint configuration could not commit either.
-			return MembershipStep{WaitReason: WaitQuorum}
+			return MembershipStep{WaitReason: WaitForNewQuorum}
 		}
 		return MembershipStep{TransferLeaderTo: to}
 	}
@@ -167,14 +167,14 @@ func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 	next, waiting := s.splitVotersByReadiness(t)
 	for _, r := range waiting {
 		if s.isRecentlyActive(r) { // wait for r to catch up, so that a single change promotes all learners
-			return MembershipStep{WaitReason: WaitLearner, LaggingLearner: r}
+			return MembershipStep{WaitReason: WaitForLearnerCatchUp, LaggingLearner: r}
 		}
 	}
 	next = s.keepVotersAwaitingReplacement(t, next, len(waiting))
 	changes := s.voterChanges(t, next)
 	if len(changes) == 0 {
 		if len(waiting) > 0 {
-			return MembershipStep{WaitReason: WaitLearner, LaggingLearner: waiting[0]}
+			return MembershipStep{WaitReason: WaitForLearnerCatchUp, LaggingLearner: waiting[0]}
 		}
 		return s.noopConfChangeStep(t)
 	}
@@ -185,7 +185,7 @@ func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 		}
 	}
 	if 2*fit <= len(next) {
-		return MembershipStep{WaitReason: WaitQuorum}
+		return MembershipStep{WaitReason: WaitForNewQuorum}
 	}
 	if !slices.Contains(next, uint64(s.SelfID)) && s.LeaderTransferAttempts < leaderTransferAttemptsMax {
 		staying := slices.DeleteFunc(slices.Clone(next), func(id uint64) bool { return !slices.Contains(s.ConfState.GetVoters(), id) })
@@ -202,7 +202,7 @@ func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 // the Raft group already has the members of t. If t.ID were not in the log, a leader with stale
 // metadata could still move the Raft group to an older desired membership.
 func (s *LeaderView) noopConfChangeStep(t TargetMembership) MembershipStep {
-	if s.AppliedTargetMembershipID == t.ID {
+	if s.MembershipTargetID == t.ID {
 		return MembershipStep{}
 	}
 	return s.singleReplicaChangeStep(t, raftpb.ConfChangeUpdateNode, s.SelfID)

@@ -19,7 +19,7 @@ import (
 //	    target=T want=(ID,...) [want-learners=(...)]
 //
 // The arguments target, want and want-learners give the desired membership. followed is
-// LeaderView.AppliedTargetMembershipID, and handovers is the number of leadership transfers
+// LeaderView.MembershipTargetID, and handovers is the number of leadership transfers
 // attempted so far. Members are caught up and active unless listed in behind (with their match
 // index) or silent. Replica i is on node i.
 func TestNextMembershipStep(t *testing.T) {
@@ -39,7 +39,7 @@ func parseLeaderView(t *testing.T, d *datadriven.TestData) (*LeaderView, TargetM
 	d.MaybeScanArgs(t, "followed", &followed)
 	d.MaybeScanArgs(t, "handovers", &s.LeaderTransferAttempts)
 	d.MaybeScanArgs(t, "target", &targetID)
-	s.SelfID, s.CommitIndex, s.AppliedTargetMembershipID = ReplicaID(leader), Index(commit), followed
+	s.SelfID, s.CommitIndex, s.MembershipTargetID = ReplicaID(leader), Index(commit), followed
 	s.ConfState.Voters, s.ConfState.Learners, s.ConfState.VotersOutgoing = idListArg(t, d, "voters"), idListArg(t, d, "learners"), idListArg(t, d, "outgoing")
 	behind := map[uint64]uint64{}
 	for _, pair := range argValues(d, "behind") {
@@ -99,9 +99,9 @@ func describeStep(t rapid.TB, s MembershipStep) string {
 		return fmt.Sprintf("hand over to %d", s.TransferLeaderTo)
 	case s.Change != nil:
 		return describeChange(t, s.Change)
-	case s.WaitReason == WaitLearner:
+	case s.WaitReason == WaitForLearnerCatchUp:
 		return fmt.Sprintf("wait for a learner to catch up: %d", s.LaggingLearner)
-	case s.WaitReason != WaitNothing:
+	case s.WaitReason != WaitNone:
 		return "wait for " + s.WaitReason.String()
 	default:
 		return "nothing to do"

@@ -21,7 +21,7 @@ type messageValidator struct {
 // peer must not reach it.
 func (a *messageValidator) validate(from NodeID, m *raftpb.Message, st raft.BasicStatus) Reason {
 	if m == nil {
-		return ReasonNil
+		return ReasonNilMessageOrEntry
 	}
 	if r := a.validateSender(from, m); r != reasonNone {
 		return r
@@ -47,53 +47,53 @@ func (a *messageValidator) validateSender(from NodeID, m *raftpb.Message) Reason
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
 		response = true
 	default:
-		return ReasonType
+		return ReasonInvalidMessageType
 	}
 	sender := ReplicaID(m.GetFrom())
 	if m.GetTo() != uint64(a.cfg.SelfID) {
-		return ReasonTo
+		return ReasonWrongRecipient
 	}
 	if isReservedID(sender) || sender == a.cfg.SelfID {
-		return ReasonFrom
+		return ReasonInvalidSenderID
 	}
 	switch node, member := a.members[sender]; {
 	case member && node == from:
 		return reasonNone
 	case member:
-		return ReasonNode
+		return ReasonWrongSenderNode
 	case response:
-		return ReasonNotMember
+		return ReasonSenderNotMember
 	case a.cfg.IsReplicaInMetadata != nil && a.cfg.IsReplicaInMetadata(sender, from):
 		return reasonNone
 	default:
-		return ReasonNode
+		return ReasonWrongSenderNode
 	}
 }
 
 // validateFields runs the checks that need no local state other than the current term.
 func validateFields(m *raftpb.Message, term uint64) Reason {
 	if m.GetTerm() == 0 || m.GetTerm() > termMax || m.GetTerm() > term && m.GetTerm()-term > termJumpMax {
-		return ReasonTerm
+		return ReasonInvalidTerm
 	}
 	if m.Vote != nil || len(m.Responses) > 0 {
-		return ReasonField
+		return ReasonUnexpectedField
 	}
 	if len(m.Entries) > 0 && m.GetType() != raftpb.MsgApp || m.Snapshot != nil && m.GetType() != raftpb.MsgSnap {
-		return ReasonField
+		return ReasonUnexpectedField
 	}
 	if !isMessageContextValid(m) {
-		return ReasonContext
+		return ReasonInvalidContext
 	}
 	if m.GetIndex() > indexMax {
-		return ReasonIndex
+		return ReasonInvalidIndex
 	}
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgVote, raftpb.MsgPreVote:
 		if (m.GetIndex() == 0) != (m.GetLogTerm() == 0) {
-			return ReasonIndex
+			return ReasonInvalidIndex
 		}
 		if m.GetLogTerm() > m.GetTerm() {
-			return ReasonLogTerm
+			return ReasonInvalidLogTerm
 		}
 	}
 	if isVoteMessage(m.GetType()) {
@@ -106,7 +106,7 @@ func isMessageContextValid(m *raftpb.Message) bool {
 	n := len(m.GetContext())
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp:
-		return n == 0 || n == readIndexRoundBytes
+		return n == 0 || n == readIndexContextBytes
 	case raftpb.MsgVote:
 		return n == 0 || string(m.GetContext()) == campaignTransferContext
 	default:
@@ -131,25 +131,25 @@ func (a *messageValidator) validateEntriesOrSnapshot(m *raftpb.Message) Reason {
 // neither decrease nor exceed m's term.
 func validateEntries(m *raftpb.Message, bytesMax int) Reason {
 	if len(m.Entries) > entriesPerMessageMax {
-		return ReasonEntriesSize
+		return ReasonEntriesTooLarge
 	}
 	index, term, bytes := m.GetIndex(), max(m.GetLogTerm(), 1), 0
 	for _, e := range m.Entries {
 		if e == nil {
-			return ReasonNil
+			return ReasonNilMessageOrEntry
 		}
 		if index++; e.GetIndex() != index {
-			return ReasonEntryIndex
+			return ReasonInvalidEntryIndex
 		}
 		if e.GetTerm() < term || e.GetTerm() > m.GetTerm() {
-			return ReasonEntryTerm
+			return ReasonInvalidEntryTerm
 		}
 		term = e.GetTerm()
 		if !isEntryWellFormed(e) {
-			return ReasonEntryType
+			return ReasonInvalidEntryType
 		}
 		if bytes += len(e.GetData()); bytes > bytesMax {
-			return ReasonEntriesSize
+			return ReasonEntriesTooLarge
 		}
 	}
 	return reasonNone
@@ -179,7 +179,7 @@ func (a *messageValidator) validateSnapshot(m *raftpb.Message) Reason {
 	}
 	meta := m.GetSnapshot().GetMetadata()
 	if a.cfg.IsSnapshotStaged == nil || !a.cfg.IsSnapshotStaged(Position{Index(meta.GetIndex()), meta.GetTerm()}) {
-		return ReasonSnapshotUnstaged
+		return ReasonSnapshotNotReceived
 	}
 	return reasonNone
 }
@@ -190,10 +190,10 @@ func validateSnapshotMeta(m *raftpb.Message) Reason {
 	meta := m.GetSnapshot().GetMetadata()
 	at := Position{Index(meta.GetIndex()), meta.GetTerm()}
 	if at.Index == 0 || at.Index > indexMax || at.Term == 0 || at.Term > m.GetTerm() || len(m.GetSnapshot().GetData()) > 0 {
-		return ReasonSnapshotData
+		return ReasonInvalidSnapshot
 	}
 	if !isConfStateValid(meta.GetConfState()) {
-		return ReasonConfState
+		return ReasonInvalidConfState
 	}
 	return reasonNone
 }
@@ -203,7 +203,7 @@ func validateSnapshotMeta(m *raftpb.Message) Reason {
 // compared with the known leader only if m is from the current term.
 func (a *messageValidator) validateAgainstState(m *raftpb.Message, st raft.BasicStatus) Reason {
 	if at := piggybackedCommitPosition(m); isVoteMessage(m.GetType()) && at.Index > 0 && a.commitIndexPiggyback.conflictsWithApplied(at) {
-		return ReasonCommitted
+		return ReasonConflictsWithCommitted
 	}
 	if m.GetTerm() < st.GetTerm() {
 		return reasonNone
@@ -217,7 +217,7 @@ func (a *messageValidator) validateAgainstState(m *raftpb.Message, st raft.Basic
 		return a.validateMessageFromLeader(m)
 	case raftpb.MsgTimeoutNow:
 		if !current || st.Lead != m.GetFrom() {
-			return ReasonNotLeader
+			return ReasonSenderNotLeader
 		}
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
 		if current && st.RaftState == raft.StateLeader {
@@ -236,22 +236,22 @@ func (a *messageValidator) validateMessageFromLeader(m *raftpb.Message) Reason {
 		// A leader never puts a commit index in a heartbeat that exceeds what this replica has
 		// fsynced and acknowledged. If the local log is shorter, the disk has lost data. Quarantine
 		// (permanently disable) the replica, because clamping the commit index would hide the loss.
-		if Index(m.GetCommit()) > a.lastIndexInEffects {
-			return ReasonQuarantine
+		if Index(m.GetCommit()) > a.lastIndexAsOfEffects {
+			return ReasonReplicaQuarantined
 		}
 		if Index(m.GetCommit()) > a.lastIndexLowerBound {
-			return ReasonUnsettled
+			return ReasonLogWritePending
 		}
 	case raftpb.MsgApp:
 		// Reject a MsgApp that contradicts the applied entries. Rejecting it here also keeps
 		// etcd/raft from scanning the whole log for the last entry that matches the leader's log.
 		if Index(m.GetIndex()) >= a.lastApplied.Index && m.GetLogTerm() < a.lastApplied.Term {
-			return ReasonCommitted
+			return ReasonConflictsWithCommitted
 		}
 	case raftpb.MsgSnap:
 		meta := m.GetSnapshot().GetMetadata()
 		if Index(meta.GetIndex()) >= a.lastApplied.Index && meta.GetTerm() < a.lastApplied.Term {
-			return ReasonCommitted
+			return ReasonConflictsWithCommitted
 		}
 	}
 	return reasonNone
@@ -262,12 +262,12 @@ func (a *messageValidator) validateMessageFromLeader(m *raftpb.Message) Reason {
 func (a *messageValidator) validateResponseToLeader(m *raftpb.Message) Reason {
 	if m.GetType() == raftpb.MsgHeartbeatResp {
 		if len(m.GetContext()) > 0 && binary.LittleEndian.Uint64(m.GetContext()) > a.lastReadIndexSeq {
-			return ReasonReadRound
+			return ReasonUnknownReadIndex
 		}
 		return reasonNone
 	}
 	if Index(m.GetIndex()) > a.lastIndexLowerBound || m.GetReject() && m.GetRejectHint() > m.GetIndex() {
-		return ReasonBeyondLog
+		return ReasonAckBeyondLog
 	}
 	return reasonNone
 }

@@ -76,77 +76,77 @@ func invalidMessageCases() []invalidMessageCase {
 // panicking, if they were not validated first.
 func messagesUnsafeForEtcdRaft() []invalidMessageCase {
 	return []invalidMessageCase{
-		{name: "a heartbeat with a high commit from an unknown peer", from: 99, want: ReasonNode, panicsWithoutValidation: true,
+		{name: "a heartbeat with a high commit from an unknown peer", from: 99, want: ReasonWrongSenderNode, panicsWithoutValidation: true,
 			m: newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.From, m.Term, m.Commit = new(uint64(99)), new(uint64(5)), new(uint64(1000)) })},
-		{name: "a heartbeat for another replica", want: ReasonTo, m: newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.To = new(uint64(7)) })},
-		{name: "a transfer vote in the last term from an unknown peer", from: 99, want: ReasonNode, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) {
+		{name: "a heartbeat for another replica", want: ReasonWrongRecipient, m: newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.To = new(uint64(7)) })},
+		{name: "a transfer vote in the last term from an unknown peer", from: 99, want: ReasonWrongSenderNode, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) {
 			m.From, m.Term, m.LogTerm, m.Index, m.Context = new(uint64(99)), new(uint64(maxUint64)), new(uint64(maxUint64)), new(uint64(maxUint64)), []byte(campaignTransferContext)
 		})},
-		{name: "a member's vote in the last term", want: ReasonTerm, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(maxUint64)) })},
-		{name: "a vote just too far ahead", want: ReasonTerm, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(2 + termJumpMax + 1)) })},
-		{name: "an append with a gap", want: ReasonEntryIndex, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(7, 2), entryAt(9, 2)))},
-		{name: "an append at the end of all indexes", want: ReasonIndex, m: newTestMessage(raftpb.MsgApp, withEntries(maxUint64-1, 1, entryAt(5, 2)))},
-		{name: "a snapshot without content", want: ReasonSnapshotData, m: newTestMessage(raftpb.MsgSnap, nil)},
-		{name: "a snapshot whose learner is a voter", want: ReasonConfState, panicsWithoutValidation: true,
+		{name: "a member's vote in the last term", want: ReasonInvalidTerm, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(maxUint64)) })},
+		{name: "a vote just too far ahead", want: ReasonInvalidTerm, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(2 + termJumpMax + 1)) })},
+		{name: "an append with a gap", want: ReasonInvalidEntryIndex, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(7, 2), entryAt(9, 2)))},
+		{name: "an append at the end of all indexes", want: ReasonInvalidIndex, m: newTestMessage(raftpb.MsgApp, withEntries(maxUint64-1, 1, entryAt(5, 2)))},
+		{name: "a snapshot without content", want: ReasonInvalidSnapshot, m: newTestMessage(raftpb.MsgSnap, nil)},
+		{name: "a snapshot whose learner is a voter", want: ReasonInvalidConfState, panicsWithoutValidation: true,
 			m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{1}}))},
-		{name: "a proposal of a membership change", role: Leader, from: 99, want: ReasonType, m: newTestMessage(raftpb.MsgProp, func(m *raftpb.Message) {
+		{name: "a proposal of a membership change", role: Leader, from: 99, want: ReasonInvalidMessageType, m: newTestMessage(raftpb.MsgProp, func(m *raftpb.Message) {
 			m.From, m.Term = new(uint64(99)), nil
 			m.Entries = []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum()}}
 		})},
-		{name: "an append of term 0", want: ReasonTerm, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.Term = new(uint64(0)) })},
-		{name: "a hup", want: ReasonType, m: newTestMessage(raftpb.MsgHup, nil)},
+		{name: "an append of term 0", want: ReasonInvalidTerm, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.Term = new(uint64(0)) })},
+		{name: "a hup", want: ReasonInvalidMessageType, m: newTestMessage(raftpb.MsgHup, nil)},
 	}
 }
 
 // malformedMessageCases returns malformed messages of the kinds that can make etcd/raft panic.
 func malformedMessageCases() []invalidMessageCase {
 	return []invalidMessageCase{
-		{name: "a vote of term 0", want: ReasonTerm, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(9, 9)(m); m.Term = nil })},
-		{name: "an append that skips its first entry", want: ReasonEntryIndex, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(4, 2)))},
-		{name: "a read round of 7 bytes at the leader", role: Leader, want: ReasonContext, panicsWithoutValidation: true,
+		{name: "a vote of term 0", want: ReasonInvalidTerm, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(9, 9)(m); m.Term = nil })},
+		{name: "an append that skips its first entry", want: ReasonInvalidEntryIndex, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(4, 2)))},
+		{name: "a read round of 7 bytes at the leader", role: Leader, want: ReasonInvalidContext, panicsWithoutValidation: true,
 			m: newTestMessage(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) { m.Context = make([]byte, 7) })},
-		{name: "a read round of 9 bytes", want: ReasonContext, m: newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Context = make([]byte, 9) })},
-		{name: "an empty proposal", role: Leader, want: ReasonType, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgProp, func(m *raftpb.Message) { m.Term = nil })},
-		{name: "a proposal that is no membership change", role: Leader, want: ReasonType, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgProp, func(m *raftpb.Message) {
+		{name: "a read round of 9 bytes", want: ReasonInvalidContext, m: newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Context = make([]byte, 9) })},
+		{name: "an empty proposal", role: Leader, want: ReasonInvalidMessageType, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgProp, func(m *raftpb.Message) { m.Term = nil })},
+		{name: "a proposal that is no membership change", role: Leader, want: ReasonInvalidMessageType, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgProp, func(m *raftpb.Message) {
 			m.Term, m.Entries = nil, []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum(), Data: []byte{0xff}}}
 		})},
-		{name: "an append with a nil entry", want: ReasonNil, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, nil))},
-		{name: "an append from this replica itself", from: 1, want: ReasonFrom, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(1)) })},
-		{name: "an append without a sender", want: ReasonFrom, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = nil })},
-		{name: "a response from the disk", want: ReasonFrom, m: newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(raft.LocalAppendThread)) })},
-		{name: "an append from a replica that is no member", from: 9, want: ReasonNode, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
+		{name: "an append with a nil entry", want: ReasonNilMessageOrEntry, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, nil))},
+		{name: "an append from this replica itself", from: 1, want: ReasonInvalidSenderID, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(1)) })},
+		{name: "an append without a sender", want: ReasonInvalidSenderID, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = nil })},
+		{name: "a response from the disk", want: ReasonInvalidSenderID, m: newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(raft.LocalAppendThread)) })},
+		{name: "an append from a replica that is no member", from: 9, want: ReasonWrongSenderNode, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
 	}
 }
 
 // invalidFieldCases returns messages with an invalid sender, type, field or entry.
 func invalidFieldCases() []invalidMessageCase {
 	return []invalidMessageCase{
-		{name: "nothing", want: ReasonNil, m: nil},
-		{name: "a member's message from another node", from: 3, want: ReasonNode, m: newTestMessage(raftpb.MsgHeartbeat, nil)},
-		{name: "a response from a non-member", from: 9, want: ReasonNotMember, m: newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
-		{name: "a read from the wire", want: ReasonType, m: newTestMessage(raftpb.MsgReadIndex, nil)},
-		{name: "an answer to a read from the wire", want: ReasonType, m: newTestMessage(raftpb.MsgReadIndexResp, nil)},
-		{name: "a transfer from the wire", role: Leader, want: ReasonType, m: newTestMessage(raftpb.MsgTransferLeader, nil)},
-		{name: "a storage response from the wire", want: ReasonType, m: newTestMessage(raftpb.MsgStorageAppendResp, nil)},
-		{name: "a type that does not exist", want: ReasonType, m: newTestMessage(raftpb.MessageType(99), nil)},
-		{name: "a heartbeat with entries", want: ReasonField, m: newTestMessage(raftpb.MsgHeartbeat, withEntries(0, 0, entryAt(1, 1)))},
-		{name: "an append with a snapshot", want: ReasonField, m: newTestMessage(raftpb.MsgApp, withSnapshot(nil))},
-		{name: "a vote with responses", want: ReasonField, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Responses = []*raftpb.Message{{}} })},
-		{name: "a pre-vote by transfer", want: ReasonContext, m: newTestMessage(raftpb.MsgPreVote, func(m *raftpb.Message) { m.Context = []byte(campaignTransferContext) })},
-		{name: "a vote with another context", want: ReasonContext, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Context = []byte("x") })},
-		{name: "an append with a context", want: ReasonContext, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.Context = []byte("trace") })},
-		{name: "an index without a term", want: ReasonIndex, m: newTestMessage(raftpb.MsgApp, withPosition(2, 0))},
-		{name: "a log term above the term", want: ReasonLogTerm, m: newTestMessage(raftpb.MsgVote, withPosition(9, 3))},
-		{name: "entries of falling terms", want: ReasonEntryTerm, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(3, 1)))},
-		{name: "entries above the term", want: ReasonEntryTerm, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(3, 3)))},
-		{name: "an entry of term 0 at the start", want: ReasonEntryTerm, m: newTestMessage(raftpb.MsgApp, withEntries(0, 0, entryAt(1, 0)))},
-		{name: "an entry of unknown type", want: ReasonEntryType, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
+		{name: "nothing", want: ReasonNilMessageOrEntry, m: nil},
+		{name: "a member's message from another node", from: 3, want: ReasonWrongSenderNode, m: newTestMessage(raftpb.MsgHeartbeat, nil)},
+		{name: "a response from a non-member", from: 9, want: ReasonSenderNotMember, m: newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
+		{name: "a read from the wire", want: ReasonInvalidMessageType, m: newTestMessage(raftpb.MsgReadIndex, nil)},
+		{name: "an answer to a read from the wire", want: ReasonInvalidMessageType, m: newTestMessage(raftpb.MsgReadIndexResp, nil)},
+		{name: "a transfer from the wire", role: Leader, want: ReasonInvalidMessageType, m: newTestMessage(raftpb.MsgTransferLeader, nil)},
+		{name: "a storage response from the wire", want: ReasonInvalidMessageType, m: newTestMessage(raftpb.MsgStorageAppendResp, nil)},
+		{name: "a type that does not exist", want: ReasonInvalidMessageType, m: newTestMessage(raftpb.MessageType(99), nil)},
+		{name: "a heartbeat with entries", want: ReasonUnexpectedField, m: newTestMessage(raftpb.MsgHeartbeat, withEntries(0, 0, entryAt(1, 1)))},
+		{name: "an append with a snapshot", want: ReasonUnexpectedField, m: newTestMessage(raftpb.MsgApp, withSnapshot(nil))},
+		{name: "a vote with responses", want: ReasonUnexpectedField, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Responses = []*raftpb.Message{{}} })},
+		{name: "a pre-vote by transfer", want: ReasonInvalidContext, m: newTestMessage(raftpb.MsgPreVote, func(m *raftpb.Message) { m.Context = []byte(campaignTransferContext) })},
+		{name: "a vote with another context", want: ReasonInvalidContext, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Context = []byte("x") })},
+		{name: "an append with a context", want: ReasonInvalidContext, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.Context = []byte("trace") })},
+		{name: "an index without a term", want: ReasonInvalidIndex, m: newTestMessage(raftpb.MsgApp, withPosition(2, 0))},
+		{name: "a log term above the term", want: ReasonInvalidLogTerm, m: newTestMessage(raftpb.MsgVote, withPosition(9, 3))},
+		{name: "entries of falling terms", want: ReasonInvalidEntryTerm, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(3, 1)))},
+		{name: "entries above the term", want: ReasonInvalidEntryTerm, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(3, 3)))},
+		{name: "an entry of term 0 at the start", want: ReasonInvalidEntryTerm, m: newTestMessage(raftpb.MsgApp, withEntries(0, 0, entryAt(1, 0)))},
+		{name: "an entry of unknown type", want: ReasonInvalidEntryType, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
 			Index: new(uint64(3)), Term: new(uint64(2)), Type: raftpb.EntryType(3).Enum()}))},
-		{name: "a membership change that cannot be decoded", want: ReasonEntryType, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
+		{name: "a membership change that cannot be decoded", want: ReasonInvalidEntryType, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
 			Index: new(uint64(3)), Term: new(uint64(2)), Type: raftpb.EntryConfChangeV2.Enum(), Data: []byte{0xff}}))},
-		{name: "an entry above the limit", want: ReasonEntriesSize, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
+		{name: "an entry above the limit", want: ReasonEntriesTooLarge, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
 			Index: new(uint64(3)), Term: new(uint64(2)), Data: make([]byte, entryBytesMax+1)}))},
-		{name: "too many entries", want: ReasonEntriesSize, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, make([]*raftpb.Entry, entriesPerMessageMax+1)...))},
+		{name: "too many entries", want: ReasonEntriesTooLarge, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, make([]*raftpb.Entry, entriesPerMessageMax+1)...))},
 	}
 }
 
@@ -156,32 +156,32 @@ func messagesConflictingWithState() []invalidMessageCase {
 	return []invalidMessageCase{
 		{name: "an append from a second leader of this term", from: 3, want: ReasonSecondLeader, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(3)) })},
 		{name: "a heartbeat for the leader of this term", role: Leader, want: ReasonSecondLeader, m: newTestMessage(raftpb.MsgHeartbeat, nil)},
-		{name: "an order to campaign from another than the leader", from: 3, want: ReasonNotLeader,
+		{name: "an order to campaign from another than the leader", from: 3, want: ReasonSenderNotLeader,
 			m: newTestMessage(raftpb.MsgTimeoutNow, func(m *raftpb.Message) { m.From = new(uint64(3)) })},
-		{name: "an order to campaign in a later term", want: ReasonNotLeader, m: newTestMessage(raftpb.MsgTimeoutNow, func(m *raftpb.Message) { m.Term = new(uint64(3)) })},
-		{name: "an append that contradicts what is applied", want: ReasonCommitted, m: newTestMessage(raftpb.MsgApp, withPosition(2, 1))},
-		{name: "an acknowledgement beyond the log", role: Leader, want: ReasonBeyondLog, m: newTestMessage(raftpb.MsgAppResp, withPosition(3, 0))},
-		{name: "a rejection with a hint beyond it", role: Leader, want: ReasonBeyondLog, m: newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) {
+		{name: "an order to campaign in a later term", want: ReasonSenderNotLeader, m: newTestMessage(raftpb.MsgTimeoutNow, func(m *raftpb.Message) { m.Term = new(uint64(3)) })},
+		{name: "an append that contradicts what is applied", want: ReasonConflictsWithCommitted, m: newTestMessage(raftpb.MsgApp, withPosition(2, 1))},
+		{name: "an acknowledgement beyond the log", role: Leader, want: ReasonAckBeyondLog, m: newTestMessage(raftpb.MsgAppResp, withPosition(3, 0))},
+		{name: "a rejection with a hint beyond it", role: Leader, want: ReasonAckBeyondLog, m: newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) {
 			m.Index, m.Reject, m.RejectHint = new(uint64(2)), new(true), new(uint64(3))
 		})},
-		{name: "a read round that was never started", role: Leader, want: ReasonReadRound,
+		{name: "a read round that was never started", role: Leader, want: ReasonUnknownReadIndex,
 			m: newTestMessage(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) { m.Context = []byte{1, 0, 0, 0, 0, 0, 0, 0} })},
 
 		// The remaining cases are invalid snapshots.
-		{name: "a snapshot with data in it", want: ReasonSnapshotData, m: newTestMessage(raftpb.MsgSnap, func(m *raftpb.Message) {
+		{name: "a snapshot with data in it", want: ReasonInvalidSnapshot, m: newTestMessage(raftpb.MsgSnap, func(m *raftpb.Message) {
 			withSnapshot(&raftpb.ConfState{Voters: []uint64{1}})(m)
 			m.Snapshot.Data = []byte("x")
 		})},
-		{name: "a snapshot above the term", want: ReasonSnapshotData, m: newTestMessage(raftpb.MsgSnap, func(m *raftpb.Message) {
+		{name: "a snapshot above the term", want: ReasonInvalidSnapshot, m: newTestMessage(raftpb.MsgSnap, func(m *raftpb.Message) {
 			withSnapshot(&raftpb.ConfState{Voters: []uint64{1}})(m)
 			m.Snapshot.Metadata.Term = new(uint64(3))
 		})},
-		{name: "a snapshot without voters", want: ReasonConfState, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Learners: []uint64{1}}))},
-		{name: "a snapshot with one voter twice", want: ReasonConfState, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 1}}))},
-		{name: "a snapshot with voter 0", want: ReasonConfState, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{0, 1}}))},
-		{name: "a snapshot with too many voters", want: ReasonConfState, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: idsUpTo(votersMax + 1)}))},
-		{name: "a snapshot with too many members", want: ReasonConfState, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1}, Learners: idsUpTo(replicasMax + 1)[1:]}))},
-		{name: "a snapshot that was not staged", want: ReasonSnapshotUnstaged, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2, 3}}))},
+		{name: "a snapshot without voters", want: ReasonInvalidConfState, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Learners: []uint64{1}}))},
+		{name: "a snapshot with one voter twice", want: ReasonInvalidConfState, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 1}}))},
+		{name: "a snapshot with voter 0", want: ReasonInvalidConfState, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{0, 1}}))},
+		{name: "a snapshot with too many voters", want: ReasonInvalidConfState, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: idsUpTo(votersMax + 1)}))},
+		{name: "a snapshot with too many members", want: ReasonInvalidConfState, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1}, Learners: idsUpTo(replicasMax + 1)[1:]}))},
+		{name: "a snapshot that was not staged", want: ReasonSnapshotNotReceived, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2, 3}}))},
 	}
 }
 
@@ -252,7 +252,7 @@ func stepWithoutValidation(c *Core, m *raftpb.Message) (err error) {
 }
 
 func TestEveryRejectionReasonIsTested(t *testing.T) {
-	elsewhere := map[Reason]bool{ReasonUnsettled: true, ReasonLeaderID: true, ReasonQuarantine: true}
+	elsewhere := map[Reason]bool{ReasonLogWritePending: true, ReasonSenderIDMismatch: true, ReasonReplicaQuarantined: true}
 	for _, row := range invalidMessageCases() {
 		elsewhere[row.want] = true
 	}
@@ -273,7 +273,7 @@ func TestStepRejectsTermAboveMax(t *testing.T) {
 	vote := func(term uint64) error {
 		return c.Step(2, newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(1, 1)(m); m.Term = new(term) }))
 	}
-	if err := vote(termMax + 1); !errors.Is(err, rejectionErrorFor(ReasonTerm)) {
+	if err := vote(termMax + 1); !errors.Is(err, rejectionErrorFor(ReasonInvalidTerm)) {
 		t.Errorf("got %v", err)
 	}
 	if err := vote(termMax); err != nil {
@@ -313,7 +313,7 @@ func TestCommitBeyondLogQuarantinesReplica(t *testing.T) {
 	if _, some := c.Effects(); some {
 		t.Error("it has effects")
 	}
-	if c.cfg.Counters.Quarantines.Load() != 1 || c.cfg.Counters.Refused(ReasonQuarantine) != 1 {
+	if c.cfg.Counters.Quarantines.Load() != 1 || c.cfg.Counters.Refused(ReasonReplicaQuarantined) != 1 {
 		t.Error("counted wrongly")
 	}
 }
@@ -358,7 +358,7 @@ func TestHeartbeatRejectedUntilAppendStored(t *testing.T) {
 	if err := step(cut); err != nil {
 		t.Fatal(err)
 	}
-	if err := step(newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, rejectionErrorFor(ReasonUnsettled)) {
+	if err := step(newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, rejectionErrorFor(ReasonLogWritePending)) {
 		t.Fatalf("got %v", err)
 	}
 	n.runUntilIdle()
@@ -388,12 +388,12 @@ func TestHeartbeatRejectedUntilSnapshotStored(t *testing.T) {
 	if err := c.Step(2, snap); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Step(2, newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, rejectionErrorFor(ReasonUnsettled)) {
+	if err := c.Step(2, newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, rejectionErrorFor(ReasonLogWritePending)) {
 		t.Fatalf("got %v", err)
 	}
 }
 
-func TestStepRejectsReadIndexAckOfOldTerm(t *testing.T) {
+func TestStepRejectsStaleReadIndexResponse(t *testing.T) {
 	n := newNetworkWithLeader(t, 3, 1)
 	for context := range uint64(3) {
 		if err := n.core(1).ReadIndex(context); err != nil {
@@ -410,7 +410,7 @@ func TestStepRejectsReadIndexAckOfOldTerm(t *testing.T) {
 	answer := newTestMessage(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) {
 		m.Term, m.Context = new(n.core(1).Status().Term), []byte{3, 0, 0, 0, 0, 0, 0, 0}
 	})
-	if err := n.core(1).Step(2, answer); !errors.Is(err, rejectionErrorFor(ReasonReadRound)) {
+	if err := n.core(1).Step(2, answer); !errors.Is(err, rejectionErrorFor(ReasonUnknownReadIndex)) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -424,10 +424,10 @@ func TestStepAcceptsPeerListedInMetadata(t *testing.T) {
 		"an append of a later leader":          {true, raftpb.MsgApp, reasonNone},
 		"a heartbeat of a later leader":        {true, raftpb.MsgHeartbeat, reasonNone},
 		"a vote":                               {true, raftpb.MsgVote, reasonNone},
-		"a response, vouched or not":           {true, raftpb.MsgVoteResp, ReasonNotMember},
-		"an append from an unverified sender":  {false, raftpb.MsgApp, ReasonNode},
-		"a response from an unverified sender": {false, raftpb.MsgVoteResp, ReasonNotMember},
-		"an order to campaign, no leader":      {true, raftpb.MsgTimeoutNow, ReasonNotLeader},
+		"a response, vouched or not":           {true, raftpb.MsgVoteResp, ReasonSenderNotMember},
+		"an append from an unverified sender":  {false, raftpb.MsgApp, ReasonWrongSenderNode},
+		"a response from an unverified sender": {false, raftpb.MsgVoteResp, ReasonSenderNotMember},
+		"an order to campaign, no leader":      {true, raftpb.MsgTimeoutNow, ReasonSenderNotLeader},
 	} {
 		c := networkWithRole(t, Follower).core(1)
 		c.cfg.IsReplicaInMetadata = func(r ReplicaID, n NodeID) bool { return row.vouch && r == 8 && n == 80 }
@@ -461,7 +461,7 @@ func TestStepInstallsStagedSnapshot(t *testing.T) {
 
 func TestCountersListEachRejectionReasonOnce(t *testing.T) {
 	var c Counters
-	c.Refuse(ReasonTerm)
+	c.Refuse(ReasonInvalidTerm)
 	c.Stepped.Add(3)
 	seen := map[string]uint64{}
 	c.Each(func(name, label, value, help string, v uint64) {

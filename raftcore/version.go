@@ -19,8 +19,8 @@ const (
 	Version6 Version = 6
 	Version7 Version = 7
 	Version8 Version = 8
-	// VersionKnown is the latest version that this build supports.
-	VersionKnown = Version8
+	// LatestSupportedVersion is the latest version that this build supports.
+	LatestSupportedVersion = Version8
 )
 
 // Feature is a change to a log, a state machine, a stored value or a message that an earlier build
@@ -55,37 +55,37 @@ const (
 	FeatureDeleteRecords = Feature(Version4)
 	// FeatureAddPartitions allows adding partitions to a topic.
 	FeatureAddPartitions = Feature(Version4)
-	// FeatureFirstOffsets lets a new partition start at an offset other than 0.
-	FeatureFirstOffsets = Feature(Version4)
-	// FeatureCoordinators adds the consumer group coordinators.
-	FeatureCoordinators = Feature(Version4)
-	// FeatureReplaceCorrupt lets the controller replace a corrupt replica.
-	FeatureReplaceCorrupt = Feature(Version4)
+	// FeatureNonzeroFirstOffset lets a new partition start at an offset other than 0.
+	FeatureNonzeroFirstOffset = Feature(Version4)
+	// FeatureGroupCoordinators adds the consumer group coordinators.
+	FeatureGroupCoordinators = Feature(Version4)
+	// FeatureReplaceCorruptReplica lets the controller replace a corrupt replica.
+	FeatureReplaceCorruptReplica = Feature(Version4)
 	// FeatureJournal stores Raft log entries in the node's journal, a set of append-only files.
 	FeatureJournal = Feature(Version4)
 
 	// FeatureAccessControl adds users and ACLs.
 	FeatureAccessControl = Feature(Version5)
 
-	// FeatureUndelete keeps the data of a deleted topic for a while, so that the deletion can be
-	// undone.
-	FeatureUndelete = Feature(Version6)
-	// FeatureRecovery allows recovering a cluster from a minority of its nodes.
-	FeatureRecovery = Feature(Version6)
+	// FeatureUndeleteTopic keeps the data of a deleted topic for a while, so that the deletion can
+	// be undone.
+	FeatureUndeleteTopic = Feature(Version6)
+	// FeatureMinorityRecovery allows recovering a cluster from a minority of its nodes.
+	FeatureMinorityRecovery = Feature(Version6)
 
-	// FeatureColdValues changes the layout of a write to the journal (the node's append-only log
-	// files). Entries that the node stores as a follower are rarely read ("cold"). Their data goes
-	// at the end of the write instead of in key order.
-	FeatureColdValues = Feature(Version7)
+	// FeatureColdJournalValues changes the layout of a write to the journal (the node's append-only
+	// log files). Entries that the node stores as a follower are rarely read ("cold"). Their data
+	// goes at the end of the write instead of in key order.
+	FeatureColdJournalValues = Feature(Version7)
 
 	// FeatureClusterProducerIDs derives the first producer ID from the cluster's random ID, so that
 	// different clusters use different ranges of producer IDs.
 	FeatureClusterProducerIDs = Feature(Version8)
 	// FeatureColonInPrincipal allows ACLs and quotas for user names that contain a colon.
 	FeatureColonInPrincipal = Feature(Version8)
-	// FeatureAutoCreateBlocks lets the cluster metadata list topic names that must not be
+	// FeatureAutoCreateBlocklist lets the cluster metadata list topic names that must not be
 	// auto-created.
-	FeatureAutoCreateBlocks = Feature(Version8)
+	FeatureAutoCreateBlocklist = Feature(Version8)
 	// FeatureResumeProducer lets a partition that has no state for a producer accept a first batch
 	// with a sequence number other than 0. The batch must be marked as the producer's oldest
 	// unacknowledged batch (see partition.MarkAsOldestUnacked).
@@ -94,9 +94,9 @@ const (
 	// feature changes no stored format, so a node that supports it sends the entries even before
 	// the cluster version is raised.
 	FeatureEntryRepair = Feature(Version8)
-	// FeatureStartRecord lets a node save, in its data directory, the settings that it was last
-	// started with.
-	FeatureStartRecord = Feature(Version8)
+	// FeatureSavedStartupSettings lets a node save, in its data directory, the settings that it was
+	// last started with.
+	FeatureSavedStartupSettings = Feature(Version8)
 	// FeatureAllTopicSettings allows the Kafka topic settings and values that an earlier build would
 	// reject or ignore, such as compression.type and the timestamp settings.
 	FeatureAllTopicSettings = Feature(Version8)
@@ -135,5 +135,5 @@ type NewerVersionError struct {
 }
 
 func (e *NewerVersionError) Error() string {
-	return fmt.Sprintf("%s requires cluster version %d, but this build supports versions up to %d: a later build is needed", e.Operation, e.RequiredVersion, VersionKnown)
+	return fmt.Sprintf("%s requires cluster version %d, but this build supports versions up to %d: a later build is needed", e.Operation, e.RequiredVersion, LatestSupportedVersion)
 }

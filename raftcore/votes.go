@@ -39,11 +39,11 @@ func validatePiggybackedCommit(m *raftpb.Message) Reason {
 	case at == Position{}:
 		return reasonNone
 	case isVoteResponse(m.GetType()) && !m.GetReject():
-		return ReasonField
+		return ReasonUnexpectedField
 	case at.Index == 0 || at.Term == 0 || at.Index > indexMax:
-		return ReasonIndex
+		return ReasonInvalidIndex
 	case at.Term > m.GetTerm():
-		return ReasonLogTerm
+		return ReasonInvalidLogTerm
 	}
 	return reasonNone
 }

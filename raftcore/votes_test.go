@@ -59,7 +59,7 @@ func voteWithPiggybackedCommit(kind raftpb.MessageType, from, term, index, entry
 	return s
 }
 
-func TestVoteCommitRequiresMatchingEntry(t *testing.T) {
+func TestPiggybackedCommitRequiresMatchingEntry(t *testing.T) {
 	with := func(s raftMessageFields, f func(*raftMessageFields)) raftMessageFields { f(&s); return s }
 	for _, row := range []struct {
 		name string
@@ -83,14 +83,14 @@ func TestVoteCommitRequiresMatchingEntry(t *testing.T) {
 		{"in an election that has not begun", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgVoteResp, 2, 3, 4, 3), 2, reasonNone},
 		{"to one who has not asked", Follower, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 3), 2, reasonNone},
 		{"to the leader", Leader, voteWithPiggybackedCommit(raftpb.MsgVoteResp, 2, 4, 4, 3), 2, reasonNone},
-		{"by a non-member", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 9, 3, 4, 3), 2, ReasonNotMember},
-		{"against what is committed", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 2, 1), 2, ReasonCommitted},
-		{"behind it in an earlier term", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 1), 2, ReasonCommitted},
-		{"in a term that the sender has not reached", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 4), 2, ReasonLogTerm},
-		{"an index without a term", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 0), 2, ReasonIndex},
-		{"a term without an index", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 0, 3), 2, ReasonIndex},
-		{"an index near overflow", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, indexMax+1, 3), 2, ReasonIndex},
-		{"with a vote that is granted", PreCandidate, with(voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 4, 4, 3), func(s *raftMessageFields) { s.reject = false }), 2, ReasonField},
+		{"by a non-member", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 9, 3, 4, 3), 2, ReasonSenderNotMember},
+		{"against what is committed", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 2, 1), 2, ReasonConflictsWithCommitted},
+		{"behind it in an earlier term", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 1), 2, ReasonConflictsWithCommitted},
+		{"in a term that the sender has not reached", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 4), 2, ReasonInvalidLogTerm},
+		{"an index without a term", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 0), 2, ReasonInvalidIndex},
+		{"a term without an index", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, 0, 3), 2, ReasonInvalidIndex},
+		{"an index near overflow", PreCandidate, voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, indexMax+1, 3), 2, ReasonInvalidIndex},
+		{"with a vote that is granted", PreCandidate, with(voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 4, 4, 3), func(s *raftMessageFields) { s.reject = false }), 2, ReasonUnexpectedField},
 
 		{"by a candidate that is refused", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), 4, reasonNone},
 		{"by one that asks for a pre-vote", Follower, voteWithPiggybackedCommit(raftpb.MsgPreVote, 4, 4, 3, 2), 3, reasonNone},
@@ -99,7 +99,7 @@ func TestVoteCommitRequiresMatchingEntry(t *testing.T) {
 		{"by a candidate with another entry", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 2), 2, reasonNone},
 		{"by a candidate that is no member", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 9, 4, 4, 3), 2, reasonNone},
 		{"by a candidate, to the leader", Leader, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), 2, reasonNone},
-		{"by a candidate against what is committed", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 2, 1), 2, ReasonCommitted},
+		{"by a candidate against what is committed", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 2, 1), 2, ReasonConflictsWithCommitted},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			n := newNetworkWithUncommittedChange(t, row.role)
@@ -141,7 +141,7 @@ func didLearnCommitFromVote(c *Core) (learned bool) {
 
 // A candidate ignores the commit index in a vote rejection unless the newly committed entries
 // include a membership change. Adopting the index would abort a campaign that may still succeed.
-func TestPiggybackedCommitOnlyForConfChange(t *testing.T) {
+func TestPiggybackedCommitRequiresConfChange(t *testing.T) {
 	n := newNetworkWithUncommittedChange(t, Follower)
 	n.nodes[1].durableLog.entries[1] = entryAt(3, 2)
 	n.startReplica(1)
@@ -165,7 +165,7 @@ func TestPiggybackedCommitOnlyForConfChange(t *testing.T) {
 	}
 }
 
-func TestTruncationResetsConfChangeCache(t *testing.T) {
+func TestTruncationResetsConfChangeScanIndex(t *testing.T) {
 	n := newNetworkWithUncommittedChange(t, PreCandidate)
 	c := n.core(1)
 	c.confChangeScanIndex = 4

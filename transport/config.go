@@ -111,13 +111,14 @@ type Config struct {
 	// limit are dropped and reported as lost. A larger queue survives longer stalls but uses more
 	// memory.
 	QueueBytesMax int
-	// PartialBytesMax limits the total size of partially received messages across all
+	// PartialMessageBytesMax limits the total size of partially received messages across all
 	// connections; the default is 128 MiB. It also caps the total decompressed size of compressed
 	// messages. It must be at least FrameBytesMax.
-	PartialBytesMax int
-	// SnapshotsMax limits the concurrent snapshot transfers in each direction; the default is 4. A
-	// higher limit catches up many replicas sooner but uses more memory and disk space.
-	SnapshotsMax int
+	PartialMessageBytesMax int
+	// ConcurrentSnapshotsMax limits the concurrent snapshot transfers in each direction; the
+	// default is 4. A higher limit catches up many replicas sooner but uses more memory and disk
+	// space.
+	ConcurrentSnapshotsMax int
 	// SnapshotBytesPerSecond limits the combined rate of all snapshot transfers in each direction;
 	// the default is 64 MiB. A higher rate catches up replicas sooner but leaves less disk and
 	// network bandwidth for other work.
@@ -152,11 +153,11 @@ func (c *Config) Validate() error {
 	if c.QueueBytesMax < c.EnvelopeBytesMax {
 		errs = append(errs, fmt.Errorf("field QueueBytesMax is %d, but must be at least EnvelopeBytesMax (%d)", c.QueueBytesMax, c.EnvelopeBytesMax))
 	}
-	if c.PartialBytesMax < c.FrameBytesMax() {
-		errs = append(errs, fmt.Errorf("field PartialBytesMax is %d, but must be at least the maximum frame size (%d bytes)", c.PartialBytesMax, c.FrameBytesMax()))
+	if c.PartialMessageBytesMax < c.FrameBytesMax() {
+		errs = append(errs, fmt.Errorf("field PartialBytesMax is %d, but must be at least the maximum frame size (%d bytes)", c.PartialMessageBytesMax, c.FrameBytesMax()))
 	}
-	if c.SnapshotsMax <= 0 || c.SnapshotBytesPerSecond <= 0 || c.SnapshotStallTimeout <= 0 {
-		errs = append(errs, fmt.Errorf("fields SnapshotsMax (%d), SnapshotBytesPerSecond (%d) and SnapshotStallTimeout (%v) must all be positive", c.SnapshotsMax, c.SnapshotBytesPerSecond, c.SnapshotStallTimeout))
+	if c.ConcurrentSnapshotsMax <= 0 || c.SnapshotBytesPerSecond <= 0 || c.SnapshotStallTimeout <= 0 {
+		errs = append(errs, fmt.Errorf("fields SnapshotsMax (%d), SnapshotBytesPerSecond (%d) and SnapshotStallTimeout (%v) must all be positive", c.ConcurrentSnapshotsMax, c.SnapshotBytesPerSecond, c.SnapshotStallTimeout))
 	}
 	if c.HandshakeTimeout <= 0 {
 		errs = append(errs, fmt.Errorf("field HandshakeTimeout is %v, but must be positive", c.HandshakeTimeout))
@@ -168,7 +169,7 @@ func (c *Config) Validate() error {
 }
 
 func (c *Config) outboxLimits() OutboxLimits {
-	return OutboxLimits{EnvelopeBytesMax: c.EnvelopeBytesMax, QueueBytesMax: c.QueueBytesMax, ExtraBytesForNonAppends: c.QueueBytesMax / nonAppendReserveDivisor}
+	return OutboxLimits{EnvelopeBytesMax: c.EnvelopeBytesMax, QueueBytesMax: c.QueueBytesMax, ExtraBytesForNonAppends: c.QueueBytesMax / queueHeadroomDivisor}
 }
 
 func (id *Identity) header() *raftv1.Header {

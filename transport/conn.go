@@ -6,46 +6,46 @@ import (
 	"sync/atomic"
 )
 
-// countedConn counts the bytes read from and written to a connection.
-type countedConn struct {
+// byteCountingConn counts the bytes read from and written to a connection.
+type byteCountingConn struct {
 	net.Conn
 	counters *Counters
 }
 
-func (c *countedConn) Read(b []byte) (int, error) {
+func (c *byteCountingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.counters.BytesReceived.Add(uint64(n))
 	return n, err
 }
 
-func (c *countedConn) Write(b []byte) (int, error) {
+func (c *byteCountingConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	c.counters.BytesSent.Add(uint64(n))
 	return n, err
 }
 
-// countedListener wraps each accepted connection in a countedConn.
-type countedListener struct {
+// byteCountingListener wraps each accepted connection in a byteCountingConn.
+type byteCountingListener struct {
 	net.Listener
 	counters *Counters
 }
 
-func (l *countedListener) Accept() (net.Conn, error) {
+func (l *byteCountingListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &countedConn{conn, l.counters}, nil
+	return &byteCountingConn{conn, l.counters}, nil
 }
 
-// countedDial returns a dial function that wraps each connection in a countedConn.
-func countedDial(dial func(context.Context, string) (net.Conn, error), c *Counters) func(context.Context, string) (net.Conn, error) {
+// newByteCountingDialer returns a dial function that wraps each connection in a byteCountingConn.
+func newByteCountingDialer(dial func(context.Context, string) (net.Conn, error), c *Counters) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, addr)
 		if err != nil {
 			return nil, err
 		}
-		return &countedConn{conn, c}, nil
+		return &byteCountingConn{conn, c}, nil
 	}
 }
 

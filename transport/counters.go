@@ -38,7 +38,7 @@ type Counters struct {
 	// limit memory use.
 	ListenerRejections guard.Counters
 
-	envelopesDropped, controlMessagesDropped, nodeReportsDropped [outcomeCount]atomic.Uint64
+	envelopesDropped, controlMessagesDropped, nodeReportsDropped [queueOutcomeCount]atomic.Uint64
 	rejectionsByReason                                           [len(rejectionMappings)]atomic.Uint64
 }
 
@@ -103,13 +103,13 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	for _, n := range c.unlabeledCounters() {
 		f(n.name, "", "", n.help, n.value.Load())
 	}
-	for outcome := NotConnected; outcome < outcomeCount; outcome++ {
+	for outcome := NotConnected; outcome < queueOutcomeCount; outcome++ {
 		f("transport_envelopes_dropped_total", "reason", outcome.String(), "Raft messages and heartbeats dropped before they were sent.", c.envelopesDropped[outcome].Load())
 	}
-	for outcome := NotConnected; outcome < outcomeCount; outcome++ {
+	for outcome := NotConnected; outcome < queueOutcomeCount; outcome++ {
 		f("transport_controls_dropped_total", "reason", outcome.String(), "Control messages (non-Raft messages between nodes) that this node dropped instead of sending.", c.controlMessagesDropped[outcome].Load())
 	}
-	for outcome := NotConnected; outcome < outcomeCount; outcome++ {
+	for outcome := NotConnected; outcome < queueOutcomeCount; outcome++ {
 		f("transport_reports_dropped_total", "reason", outcome.String(), "Periodic node status reports to the metadata leader that this node dropped instead of sending.", c.nodeReportsDropped[outcome].Load())
 	}
 	for i := range rejectionMappings {
@@ -168,7 +168,7 @@ func (c *Counters) countNodeReportOutcome(f QueueOutcome) {
 	}
 }
 
-func (c *Counters) countDisconnectDrops(envelopes, controls int) {
+func (c *Counters) countDroppedOnDisconnect(envelopes, controls int) {
 	c.envelopesDropped[ConnectionLost].Add(uint64(envelopes))
 	c.controlMessagesDropped[ConnectionLost].Add(uint64(controls))
 }

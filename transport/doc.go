@@ -25,7 +25,7 @@
 // The first envelope in an empty queue wakes the sender goroutine, which yields once so that other
 // runnable goroutines can add their envelopes. Envelopes that arrive while the sender marshals and
 // writes go into the next frame. An envelope costs one lock acquisition, no goroutine and no timer.
-// Only SendLater delays a message, by at most deferredSendDelay. It is used for commit index
+// Only SendLater delays a message, by at most commitIndexUpdateDelay. It is used for commit index
 // updates, because the Raft group's next append carries the commit index anyway.
 //
 // # Queueing

@@ -13,9 +13,9 @@ var (
 	ErrMalformed            = errors.New("malformed header or handshake from a peer")
 	ErrWrongCluster         = errors.New("peer belongs to a different cluster")
 	ErrWrongNode            = errors.New("node ID mismatch")
-	ErrWrongStore           = errors.New("node was restarted with a different data directory under the same node ID")
-	ErrOldIncarnation       = errors.New("node was started from an outdated copy of its data directory")
-	ErrCopiedStore          = errors.New("node was started from a copy of its data directory")
+	ErrWrongDataDir         = errors.New("node was restarted with a different data directory under the same node ID")
+	ErrOutdatedDataDir      = errors.New("node was started from an outdated copy of its data directory")
+	ErrCopiedDataDir        = errors.New("node was started from a copy of its data directory")
 	ErrWrongCert            = errors.New("TLS certificate is not valid for this node ID")
 	ErrDuplicateNodeProcess = errors.New("another process with the same node ID is already connected")
 	ErrTooManyNodes         = errors.New("this node has reached its limit on distinct peer node IDs")
@@ -26,18 +26,18 @@ var (
 
 // Errors that end an Exchange stream.
 var (
-	ErrSuperseded          = errors.New("the peer replaced this connection with a newer one")
+	ErrStreamSuperseded    = errors.New("the peer replaced this connection with a newer one")
 	ErrHandshakeTimeout    = errors.New("peer handshake timed out")
 	ErrFrameSenderMismatch = errors.New("the sender named in a peer's message differs from the sender in the connection's handshake")
-	ErrPeerEnded           = errors.New("peer closed the stream")
+	ErrPeerClosedStream    = errors.New("peer closed the stream")
 )
 
 // Errors that end a snapshot transfer.
 var (
-	ErrUnknownNode      = errors.New("peer address is unknown")
-	ErrTooManySnapshots = errors.New("too many concurrent snapshot transfers")
-	ErrSnapshotStalled  = errors.New("snapshot transfer timed out without progress")
-	ErrSnapshotPosition = errors.New("cannot resume the snapshot transfer")
+	ErrUnknownNode          = errors.New("peer address is unknown")
+	ErrTooManySnapshots     = errors.New("too many concurrent snapshot transfers")
+	ErrSnapshotStalled      = errors.New("snapshot transfer timed out without progress")
+	ErrSnapshotResumeFailed = errors.New("cannot resume the snapshot transfer")
 )
 
 // Errors returned before Start and after Close.
@@ -62,16 +62,16 @@ var rejectionMappings = [...]rejectionMapping{
 	{ErrMalformed, codes.InvalidArgument, "malformed"},
 	{ErrWrongCluster, codes.FailedPrecondition, "wrong_cluster"},
 	{ErrWrongNode, codes.FailedPrecondition, "wrong_node"},
-	{ErrWrongStore, codes.FailedPrecondition, "wrong_store"},
-	{ErrOldIncarnation, codes.FailedPrecondition, "old_incarnation"},
-	{ErrCopiedStore, codes.FailedPrecondition, "copied_store"},
+	{ErrWrongDataDir, codes.FailedPrecondition, "wrong_store"},
+	{ErrOutdatedDataDir, codes.FailedPrecondition, "old_incarnation"},
+	{ErrCopiedDataDir, codes.FailedPrecondition, "copied_store"},
 	{ErrWrongCert, codes.PermissionDenied, "wrong_certificate"},
 	{ErrDuplicateNodeProcess, codes.Aborted, "other_exchange"},
 	{ErrTooManyNodes, codes.ResourceExhausted, "too_many_nodes"},
 	{ErrOldBuild, codes.FailedPrecondition, "old_build"},
 	{ErrPeerMissedRecovery, codes.FailedPrecondition, "old_disk"},
 	{ErrSelfMissedRecovery, codes.FailedPrecondition, "later_recovery"},
-	{ErrSuperseded, codes.Aborted, "superseded"},
+	{ErrStreamSuperseded, codes.Aborted, "superseded"},
 	{ErrHandshakeTimeout, codes.DeadlineExceeded, "handshake_timeout"},
 	{ErrFrameSenderMismatch, codes.FailedPrecondition, "foreign_frame"},
 	{ErrTooManySnapshots, codes.ResourceExhausted, "too_many_snapshots"},

@@ -41,7 +41,7 @@ func (q *fifo[T]) compact() {
 		q.items, q.head = nil, 0
 	case q.len() == 0:
 		q.items, q.head = q.items[:0], 0
-	case q.head >= fifoCompactItemsMin && q.head > q.len():
+	case q.head >= fifoCompactionThreshold && q.head > q.len():
 		n := copy(q.items, q.items[q.head:])
 		clear(q.items[n:])
 		q.items, q.head = q.items[:n], 0

@@ -70,7 +70,7 @@ func FuzzExchange(f *testing.F) {
 			if wantNilOrKnownRejection(t, err); err != nil {
 				return
 			}
-			if seen := s.lastIncarnations[h.GetHeader().GetFromNode()]; !seen.matches(h.GetHeader()) || seen.storeID != h.GetStoreId() {
+			if seen := s.lastIncarnations[h.GetHeader().GetFromNode()]; !seen.matchesHeader(h.GetHeader()) || seen.storeID != h.GetStoreId() {
 				t.Errorf("%v is remembered as %+v", h, seen)
 			}
 			if err := s.admitHandshake(h); err != nil {
@@ -113,7 +113,7 @@ func FuzzOutbox(f *testing.F) {
 			}
 		}
 		for _, c := range sent.GetControls() {
-			if outcome := o.AddControl(c); outcome.Dropped() && len(sent.GetControls()) <= queuedControlsMax {
+			if outcome := o.AddControlMessage(c); outcome.Dropped() && len(sent.GetControls()) <= queuedControlMessagesMax {
 				t.Errorf("a control was dropped: %v", outcome)
 			}
 		}

@@ -46,10 +46,10 @@ func (s *incarnationTracker) isUnknownPeer(node uint64) bool {
 	return !registered && !s.hasAddress(node)
 }
 
-// evictIfUnknownPeer discards what the tracker has recorded about node, unless the node has a known
-// address or is in the cluster metadata. Known nodes stay recorded, so that the tracker can detect
-// when one restarts from an outdated data directory.
-func (s *incarnationTracker) evictIfUnknownPeer(node uint64) {
+// untrackIfUnknownPeer discards what the tracker has recorded about node, unless the node has a
+// known address or is in the cluster metadata. Known nodes stay recorded, so that the tracker can
+// detect when one restarts from an outdated data directory.
+func (s *incarnationTracker) untrackIfUnknownPeer(node uint64) {
 	if !s.isUnknownPeer(node) {
 		return
 	}
@@ -79,7 +79,7 @@ func (s *incarnationTracker) admitHandshake(h *raftv1.Handshake) error {
 	// Check that the handshake is consistent with the node's previous one. Skip the check if the
 	// cluster metadata confirms the new handshake, because the previous one may have come from an
 	// impostor.
-	if ok && registered != matchesStoreAndStart && !(registered == matchesStoreID && seen.storeID != claim.storeID) {
+	if ok && registered != matchesDataDirAndBootID && !(registered == matchesDataDirOnly && seen.storeID != claim.storeID) {
 		if err := checkAgainstLastHandshake(node, seen, claim); err != nil {
 			return err
 		}
@@ -102,7 +102,7 @@ func (s *incarnationTracker) checkUnaryCallHeader(h *raftv1.Header) error {
 	s.mu.Lock()
 	seen, ok := s.lastIncarnations[node]
 	s.mu.Unlock()
-	if !ok || registered == matchesStoreAndStart {
+	if !ok || registered == matchesDataDirAndBootID {
 		return nil
 	}
 	return checkAgainstLastHandshake(node, seen, claim)
@@ -164,12 +164,12 @@ type identityMatchLevel int
 
 const (
 	matchesNothing identityMatchLevel = iota
-	// matchesStoreID means that the data directory ID matches, but the peer's current process start
-	// is not registered in the metadata yet.
-	matchesStoreID
-	// matchesStoreAndStart means that the metadata has this very process start: the data directory
-	// ID, the start count and the random boot ID all match.
-	matchesStoreAndStart
+	// matchesDataDirOnly means that the data directory ID matches, but the peer's current process
+	// start is not registered in the metadata yet.
+	matchesDataDirOnly
+	// matchesDataDirAndBootID means that the metadata has this very process start: the data
+	// directory ID, the start count and the random boot ID all match.
+	matchesDataDirAndBootID
 )
 
 // checkAgainstMetadata validates the identity that a peer claims against the cluster metadata, and
@@ -180,9 +180,9 @@ func (s *incarnationTracker) checkAgainstMetadata(node uint64, claim incarnation
 	case !ok:
 		return matchesNothing, nil
 	case r.StoreID != "" && claim.storeID != "" && claim.storeID != r.StoreID:
-		return matchesNothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q", ErrWrongStore, node, r.StoreID, claim.storeID)
+		return matchesNothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q", ErrWrongDataDir, node, r.StoreID, claim.storeID)
 	case claim.bootHistory.Number < r.BootHistory.Number:
-		return matchesNothing, fmt.Errorf("%w: according to the cluster metadata, node %d has been started %d times, but its data directory records only %d starts", ErrOldIncarnation, node, r.BootHistory.Number, claim.bootHistory.Number)
+		return matchesNothing, fmt.Errorf("%w: according to the cluster metadata, node %d has been started %d times, but its data directory records only %d starts", ErrOutdatedDataDir, node, r.BootHistory.Number, claim.bootHistory.Number)
 	case claim.storeID != "" && !claim.bootHistory.Follows(r.BootHistory), claim.bootHistory.ForkedFrom(r.BootHistory):
 		return matchesNothing, copiedDataDirError(node, r.BootHistory, claim.bootHistory)
 	case r.StoreID == "":
@@ -190,21 +190,21 @@ func (s *incarnationTracker) checkAgainstMetadata(node uint64, claim incarnation
 	// The peer claims the same start number as the metadata. Its boot ID then matches too, because
 	// an earlier case rejects a mismatch as a copied data directory.
 	case len(r.BootHistory.ID) > 0 && claim.bootHistory.Number == r.BootHistory.Number:
-		return matchesStoreAndStart, nil
+		return matchesDataDirAndBootID, nil
 	}
-	return matchesStoreID, nil
+	return matchesDataDirOnly, nil
 }
 
 func copiedDataDirError(node uint64, known, claim lineage.Start) error {
-	return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrCopiedStore, node, known.Number, claim.Number)
+	return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrCopiedDataDir, node, known.Number, claim.Number)
 }
 
 func checkAgainstLastHandshake(node uint64, seen, claim incarnation) error {
 	switch {
 	case claim.storeID != "" && claim.storeID != seen.storeID:
-		return fmt.Errorf("%w: the data directory ID of node %d changed from %s to %.40q", ErrWrongStore, node, seen.storeID, claim.storeID)
+		return fmt.Errorf("%w: the data directory ID of node %d changed from %s to %.40q", ErrWrongDataDir, node, seen.storeID, claim.storeID)
 	case claim.bootHistory.Number < seen.bootHistory.Number:
-		return fmt.Errorf("%w: node %d previously reported %d starts, but its data directory now records only %d", ErrOldIncarnation, node, seen.bootHistory.Number, claim.bootHistory.Number)
+		return fmt.Errorf("%w: node %d previously reported %d starts, but its data directory now records only %d", ErrOutdatedDataDir, node, seen.bootHistory.Number, claim.bootHistory.Number)
 	case claim.bootHistory.ForkedFrom(seen.bootHistory):
 		return copiedDataDirError(node, seen.bootHistory, claim.bootHistory)
 	}
@@ -215,7 +215,7 @@ func claimedIncarnation(h *raftv1.Header, store string) incarnation {
 	return incarnation{lineage.Start{Number: h.GetStartNumber(), ID: h.GetBootId()}, store}
 }
 
-func (i incarnation) matches(h *raftv1.Header) bool {
+func (i incarnation) matchesHeader(h *raftv1.Header) bool {
 	return i.bootHistory.Number == h.GetStartNumber() && bytes.Equal(i.bootHistory.ID, h.GetBootId())
 }
 

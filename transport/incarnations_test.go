@@ -46,19 +46,19 @@ var refusedHandshakes = []struct {
 	{"many bytes of unknown fields", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) {
 		h.Header.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, 99, protowire.BytesType), make([]byte, handshakeBytesMax)))
 	}), ErrMalformed},
-	{"another store than seen", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongStore},
-	{"lower start than seen", handshakeFrom(testIdentity(2, 4, "a"), nil), ErrOldIncarnation},
-	{"equal start with another boot id", handshakeFrom(testIdentity(2, 5, "c"), nil), ErrCopiedStore},
-	{"a later start that does not come from the one seen", withEarlierBootIDs(handshakeFrom(testIdentity(2, 6, "c"), nil), "x"), ErrCopiedStore},
-	{"two starts later", withEarlierBootIDs(handshakeFrom(testIdentity(2, 7, "d"), nil), "c", "x"), ErrCopiedStore},
+	{"another store than seen", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongDataDir},
+	{"lower start than seen", handshakeFrom(testIdentity(2, 4, "a"), nil), ErrOutdatedDataDir},
+	{"equal start with another boot id", handshakeFrom(testIdentity(2, 5, "c"), nil), ErrCopiedDataDir},
+	{"a later start that does not come from the one seen", withEarlierBootIDs(handshakeFrom(testIdentity(2, 6, "c"), nil), "x"), ErrCopiedDataDir},
+	{"two starts later", withEarlierBootIDs(handshakeFrom(testIdentity(2, 7, "d"), nil), "c", "x"), ErrCopiedDataDir},
 	{"an earlier boot id that is short", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.EarlierBootIds = [][]byte{[]byte("b")} }), ErrMalformed},
 	{"many earlier boot ids", handshakeFrom(testIdentity(2, 99, "c"), func(h *raftv1.Handshake) {
 		h.EarlierBootIds = slices.Repeat([][]byte{h.GetHeader().GetBootId()}, lineage.EarlierMax+1)
 	}), ErrMalformed},
-	{"the start registered with another boot id", handshakeFrom(testIdentity(3, 8, "c"), nil), ErrCopiedStore},
-	{"a later start that does not come from the one registered", withEarlierBootIDs(handshakeFrom(testIdentity(3, 10, "d"), nil), "c", "x"), ErrCopiedStore},
-	{"another store than registered", handshakeFrom(testIdentity(3, 9, "b"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongStore},
-	{"lower start than registered", handshakeFrom(testIdentity(3, 7, "b"), nil), ErrOldIncarnation},
+	{"the start registered with another boot id", handshakeFrom(testIdentity(3, 8, "c"), nil), ErrCopiedDataDir},
+	{"a later start that does not come from the one registered", withEarlierBootIDs(handshakeFrom(testIdentity(3, 10, "d"), nil), "c", "x"), ErrCopiedDataDir},
+	{"another store than registered", handshakeFrom(testIdentity(3, 9, "b"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongDataDir},
+	{"lower start than registered", handshakeFrom(testIdentity(3, 7, "b"), nil), ErrOutdatedDataDir},
 }
 
 func lookupOnlyNode3(node uint64) (RegisteredNode, bool) {
@@ -98,12 +98,12 @@ func TestHandshakeValidation(t *testing.T) {
 			t.Errorf("%v: %v", h, err)
 		}
 	}
-	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 5, "b"), nil)); !errors.Is(err, ErrOldIncarnation) {
+	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 5, "b"), nil)); !errors.Is(err, ErrOutdatedDataDir) {
 		t.Errorf("after start 7, start 5 got %v", err)
 	}
 }
 
-func TestHandshakePrefersBootIDInMetadata(t *testing.T) {
+func TestMetadataBootIDOverridesLastHandshake(t *testing.T) {
 	real := withEarlierBootIDs(handshakeFrom(testIdentity(2, 8, "e"), nil), "d", "c", "b")
 	known := RegisteredNode{testIdentity(2, 5, "b").BootHistory, "store-2"}
 	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) { return known, true }, onlyNode2HasAddress)
@@ -112,17 +112,17 @@ func TestHandshakePrefersBootIDInMetadata(t *testing.T) {
 	if err := s.admitHandshake(withEarlierBootIDs(handshakeFrom(testIdentity(2, 7, "x"), nil), "c", "b")); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.admitHandshake(real); !errors.Is(err, ErrCopiedStore) {
+	if err := s.admitHandshake(real); !errors.Is(err, ErrCopiedDataDir) {
 		t.Fatalf("before it is registered: %v", err)
 	}
-	if err := s.checkUnaryCallHeader(identityHeader(2, 6, "c")); !errors.Is(err, ErrOldIncarnation) {
+	if err := s.checkUnaryCallHeader(identityHeader(2, 6, "c")); !errors.Is(err, ErrOutdatedDataDir) {
 		t.Fatalf("a unary call: %v", err)
 	}
 	known = RegisteredNode{testIdentity(2, 8, "e").BootHistory, "store-2"}
 	if err := errors.Join(s.checkUnaryCallHeader(identityHeader(2, 8, "e")), s.admitHandshake(real)); err != nil {
 		t.Errorf("when it is registered: %v", err)
 	}
-	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 9, "x"), nil)); !errors.Is(err, ErrCopiedStore) {
+	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 9, "x"), nil)); !errors.Is(err, ErrCopiedDataDir) {
 		t.Errorf("a start whose history lacks the registered start: got %v, want ErrCopiedStore", err)
 	}
 }
@@ -132,7 +132,7 @@ func identityHeader(node, start uint64, boot string) *raftv1.Header {
 	return id.header()
 }
 
-func TestHandshakePrefersStoreIDInMetadata(t *testing.T) {
+func TestMetadataStoreIDOverridesLastHandshake(t *testing.T) {
 	registered := false
 	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) {
 		return RegisteredNode{lineage.Start{Number: 1}, "store-2"}, registered
@@ -142,19 +142,19 @@ func TestHandshakePrefersStoreIDInMetadata(t *testing.T) {
 		t.Fatal(err)
 	}
 	real := handshakeFrom(testIdentity(2, 3, "b"), nil)
-	if err := s.admitHandshake(real); !errors.Is(err, ErrWrongStore) {
+	if err := s.admitHandshake(real); !errors.Is(err, ErrWrongDataDir) {
 		t.Fatalf("before registration: %v", err)
 	}
 	registered = true
 	if err := s.admitHandshake(real); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.admitHandshake(impostor); !errors.Is(err, ErrWrongStore) {
+	if err := s.admitHandshake(impostor); !errors.Is(err, ErrWrongDataDir) {
 		t.Fatalf("the impostor: %v", err)
 	}
 }
 
-func TestUnaryHeaderIsValidatedNotRecorded(t *testing.T) {
+func TestUnaryCallChecksSenderWithoutRecordingIt(t *testing.T) {
 	s := newIncarnationTracker(testIdentity(1, 1, "a"), lookupOnlyNode3, onlyNode2HasAddress)
 	header := identityHeader
 	if err := s.checkUnaryCallHeader(header(2, 50, "x")); err != nil {
@@ -169,9 +169,9 @@ func TestUnaryHeaderIsValidatedNotRecorded(t *testing.T) {
 	}{
 		{nil, ErrMalformed},
 		{header(2, 5, "b"), nil},
-		{header(2, 5, "c"), ErrCopiedStore},
-		{header(2, 4, "b"), ErrOldIncarnation},
-		{header(3, 7, "b"), ErrOldIncarnation},
+		{header(2, 5, "c"), ErrCopiedDataDir},
+		{header(2, 4, "b"), ErrOutdatedDataDir},
+		{header(3, 7, "b"), ErrOutdatedDataDir},
 		{header(1, 5, "b"), ErrWrongNode},
 	} {
 		if err := s.checkUnaryCallHeader(c.h); !errors.Is(err, c.want) {
@@ -196,18 +196,18 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 		}
 	}
 	for node := uint64(100); node < 110; node++ {
-		s.evictIfUnknownPeer(node)
+		s.untrackIfUnknownPeer(node)
 	}
-	s.evictIfUnknownPeer(2)
-	s.evictIfUnknownPeer(3)
+	s.untrackIfUnknownPeer(2)
+	s.untrackIfUnknownPeer(3)
 	for h, want := range map[*raftv1.Handshake]error{
 		handshakeFrom(testIdentity(99, 1, "b"), nil): nil,
 		// Node 100 previously reported 2 process starts. The tracker has discarded that
 		// information, so it now accepts the lower count of 1.
 		handshakeFrom(testIdentity(100, 1, "b"), nil): nil,
 		handshakeFrom(testIdentity(2, 0, "b"), nil):   ErrMalformed,
-		handshakeFrom(testIdentity(2, 1, "x"), nil):   ErrCopiedStore,
-		handshakeFrom(testIdentity(3, 8, "x"), nil):   ErrCopiedStore,
+		handshakeFrom(testIdentity(2, 1, "x"), nil):   ErrCopiedDataDir,
+		handshakeFrom(testIdentity(3, 8, "x"), nil):   ErrCopiedDataDir,
 	} {
 		if err := s.admitHandshake(h); !errors.Is(err, want) {
 			t.Errorf("node %d: got %v, want %v", h.GetHeader().GetFromNode(), err, want)
@@ -215,7 +215,7 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 	}
 }
 
-func TestHandshakeRejectsRecoveryMismatch(t *testing.T) {
+func TestHandshakeRejectsMissedDisasterRecovery(t *testing.T) {
 	after := testIdentity(1, 1, "a")
 	after.DisasterRecoveryCount = 7
 	s := newIncarnationTracker(after, lookupOnlyNode3, onlyNode2HasAddress)

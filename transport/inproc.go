@@ -12,8 +12,8 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// Faults configures the faults that an InprocNetwork injects. The zero value injects none.
-type Faults struct {
+// NetworkFaults configures the faults that an InprocNetwork injects. The zero value injects none.
+type NetworkFaults struct {
 	// LossPerMille and DuplicatePerMille are the chances in 1000 that a frame is dropped or
 	// duplicated. The sender is not notified of a dropped frame.
 	LossPerMille, DuplicatePerMille uint64
@@ -26,10 +26,10 @@ type Faults struct {
 	// LongDelayPerMille is the chance in 1000 that a frame is delayed by up to LongDelayMax instead
 	// of up to DelayMax.
 	LongDelayPerMille uint64
-	// DuplicateLongDelayPerMille is the chance in 1000 that the second copy of a duplicated frame
+	// LateDuplicatePerMille is the chance in 1000 that the second copy of a duplicated frame
 	// is delayed by up to LongDelayMax.
-	DuplicateLongDelayPerMille uint64
-	LongDelayMax               time.Duration
+	LateDuplicatePerMille uint64
+	LongDelayMax          time.Duration
 	// FlushDelay is the delay between queueing a message and flushing the queue. It simulates a
 	// busy link, on which messages accumulate into larger frames.
 	FlushDelay time.Duration
@@ -51,7 +51,7 @@ type InprocNetwork struct {
 	counters Counters
 
 	mu           sync.Mutex
-	faults       Faults
+	faults       NetworkFaults
 	outboxLimits OutboxLimits
 	// concurrentSnapshotsMax limits the snapshots that each node sends concurrently.
 	concurrentSnapshotsMax int
@@ -90,11 +90,11 @@ type inprocOutboundQueue struct {
 type inprocConn struct {
 	to     *InprocEndpoint
 	closed bool
-	// orderedInFlightFrames holds the frames in flight when reordering is off. Each scheduled
+	// inFlightFrameQueue holds the frames in flight when reordering is off. Each scheduled
 	// delivery takes the oldest frame from this queue, so frames arrive in order despite random
 	// delays.
-	orderedInFlightFrames fifo[[]byte]
-	framesInFlight        int
+	inFlightFrameQueue fifo[[]byte]
+	inFlightFrameCount int
 	// lastSentSeq is the sequence number of the last frame sent, and highestArrivedSeq the highest
 	// sequence number that has arrived.
 	lastSentSeq, highestArrivedSeq uint64
@@ -102,17 +102,17 @@ type inprocConn struct {
 	// yet. delivering is true while a goroutine is passing them to the Receiver; only one goroutine
 	// at a time may do so.
 	framesAwaitingReceiver fifo[[]byte]
-	delivering             bool
+	deliveryInProgress     bool
 }
 
 // NewInprocNetwork returns a network with no nodes and no faults.
 func NewInprocNetwork(schedule func(delay time.Duration, f func()), rand func(n uint64) uint64) *InprocNetwork {
-	return &InprocNetwork{schedule: schedule, rand: rand, outboxLimits: OutboxLimits{}.withDefaults(), concurrentSnapshotsMax: snapshotsMax, endpointsByNode: make(map[uint64]*InprocEndpoint), outboundQueues: make(map[nodePair]*inprocOutboundQueue), blockedNodePairs: make(map[nodePair]bool)}
+	return &InprocNetwork{schedule: schedule, rand: rand, outboxLimits: OutboxLimits{}.withDefaults(), concurrentSnapshotsMax: concurrentSnapshotsMax, endpointsByNode: make(map[uint64]*InprocEndpoint), outboundQueues: make(map[nodePair]*inprocOutboundQueue), blockedNodePairs: make(map[nodePair]bool)}
 }
 
 // SetFaults sets the faults for the frames sent from now on, and clears all delays set by
 // SetExtraDelay.
-func (n *InprocNetwork) SetFaults(f Faults) {
+func (n *InprocNetwork) SetFaults(f NetworkFaults) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.faults, n.extraDelay = f, nil
@@ -124,7 +124,7 @@ func (n *InprocNetwork) SetFaults(f Faults) {
 func (n *InprocNetwork) SetLimits(l OutboxLimits, snapshots int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.outboxLimits, n.concurrentSnapshotsMax = l.withDefaults(), cmp.Or(snapshots, snapshotsMax)
+	n.outboxLimits, n.concurrentSnapshotsMax = l.withDefaults(), cmp.Or(snapshots, concurrentSnapshotsMax)
 }
 
 // SetExtraDelay adds a random delay of up to delayMax to every frame sent in one direction between
@@ -182,7 +182,7 @@ func (l *InprocEndpoint) Send(to uint64, e *raftv1.Envelope) {
 
 // SendControl queues the control message c for the given node, like Transport.SendControl.
 func (l *InprocEndpoint) SendControl(to uint64, c *raftv1.Control) {
-	l.net.counters.countControlMessageOutcome(l.net.enqueueMessage(l, to, func(o *Outbox) QueueOutcome { return o.AddControl(c) }))
+	l.net.counters.countControlMessageOutcome(l.net.enqueueMessage(l, to, func(o *Outbox) QueueOutcome { return o.AddControlMessage(c) }))
 }
 
 // SendReport queues the node status report r for the given node, like Transport.SendReport.
@@ -209,7 +209,7 @@ func (l *InprocEndpoint) Detach() {
 	broken := n.disconnectQueues(func(p *inprocOutboundQueue) bool { return p.conn != nil && p.conn.to == l })
 	for _, p := range n.outboundQueues { // this only updates counters, so the order does not matter
 		if p.from == l {
-			n.counters.countDisconnectDrops(p.outbox.MarkDisconnected())
+			n.counters.countDroppedOnDisconnect(p.outbox.MarkDisconnected())
 		}
 	}
 	streams := n.disconnectSnapshotStreams()
@@ -269,9 +269,9 @@ func (n *InprocNetwork) disconnectQueues(match func(*inprocOutboundQueue) bool) 
 			continue
 		}
 		p.conn.closed = true
-		n.counters.FramesLostToLinkCut.Add(uint64(p.conn.framesInFlight))
+		n.counters.FramesLostToLinkCut.Add(uint64(p.conn.inFlightFrameCount))
 		n.counters.ConnectionsLost.Add(1)
-		n.counters.countDisconnectDrops(p.outbox.MarkDisconnected())
+		n.counters.countDroppedOnDisconnect(p.outbox.MarkDisconnected())
 		p.conn = nil
 		if !p.flushScheduled && p.outbox.HasLostAppends() {
 			p.flushScheduled = true
@@ -295,7 +295,7 @@ func (n *InprocNetwork) scheduleFlushes(pipes []*inprocOutboundQueue) {
 func (n *InprocNetwork) flushOutboundQueue(p *inprocOutboundQueue) {
 	n.mu.Lock()
 	p.flushScheduled = false
-	lost := p.outbox.TakeGroupsWithLoss()
+	lost := p.outbox.TakeGroupsWithLostAppends()
 	if n.endpointsByNode[p.nodes.from] != p.from {
 		lost = nil // the sender was detached and must not be notified
 	}
@@ -316,7 +316,7 @@ func (n *InprocNetwork) flushOutboundQueue(p *inprocOutboundQueue) {
 }
 
 // frameDelivery is the scheduled arrival of one frame. If frame is nil, the oldest frame in
-// conn.orderedInFlightFrames is delivered.
+// conn.inFlightFrameQueue is delivered.
 type frameDelivery struct {
 	from  uint64
 	conn  *inprocConn
@@ -343,7 +343,7 @@ func (n *InprocNetwork) applyFrameFaults(to []frameDelivery, c *inprocConn, f *r
 	for i := range copies {
 		late := n.faults.LongDelayPerMille
 		if i > 0 {
-			late = max(late, n.faults.DuplicateLongDelayPerMille)
+			late = max(late, n.faults.LateDuplicatePerMille)
 		}
 		a := frameDelivery{from: f.GetHeader().GetFromNode(), conn: c, seq: c.lastSentSeq, delay: n.randomDelay(late)}
 		if delayMax := n.extraDelay[nodePair{a.from, c.to.identity.Node}]; delayMax > 0 {
@@ -352,9 +352,9 @@ func (n *InprocNetwork) applyFrameFaults(to []frameDelivery, c *inprocConn, f *r
 		if n.faults.Reorder {
 			a.frame = bytes
 		} else {
-			c.orderedInFlightFrames.push(bytes)
+			c.inFlightFrameQueue.push(bytes)
 		}
-		c.framesInFlight++
+		c.inFlightFrameCount++
 		to = append(to, a)
 	}
 	return to
@@ -371,24 +371,24 @@ func (n *InprocNetwork) handleFrameArrival(a frameDelivery) {
 		return
 	}
 	if a.frame == nil {
-		a.frame = c.orderedInFlightFrames.pop()
+		a.frame = c.inFlightFrameQueue.pop()
 	} else if a.seq < c.highestArrivedSeq {
 		n.counters.FramesReordered.Add(1)
 	}
 	c.highestArrivedSeq = max(c.highestArrivedSeq, a.seq)
-	c.framesInFlight--
+	c.inFlightFrameCount--
 	c.framesAwaitingReceiver.push(a.frame)
-	if c.delivering {
+	if c.deliveryInProgress {
 		return
 	}
-	c.delivering = true
+	c.deliveryInProgress = true
 	for c.framesAwaitingReceiver.len() > 0 && !c.closed {
 		b := c.framesAwaitingReceiver.pop()
 		n.mu.Unlock()
 		n.deliverFrameToReceiver(a.from, c.to, b)
 		n.mu.Lock()
 	}
-	c.delivering = false
+	c.deliveryInProgress = false
 }
 
 func (n *InprocNetwork) deliverFrameToReceiver(from uint64, to *InprocEndpoint, b []byte) {

@@ -27,14 +27,14 @@ const inprocSnapshotRetryDelay = 50 * time.Millisecond
 // streamAttempt is incremented for each new stream, so that late events from a broken stream can be
 // ignored.
 type inprocSnapshotTransfer struct {
-	net               *InprocNetwork
-	from              *InprocEndpoint
-	to                uint64
-	streamDestination *InprocEndpoint // destination of the current stream; nil between streams
-	streamAttempt     int
-	deliveredRequests int  // number of requests delivered
-	idle              bool // no request was delivered within the idle timeout
-	ended             bool
+	net                   *InprocNetwork
+	from                  *InprocEndpoint
+	to                    uint64
+	streamDestination     *InprocEndpoint // destination of the current stream; nil between streams
+	streamAttempt         int
+	deliveredRequestCount int  // number of requests delivered
+	idle                  bool // no request was delivered within the idle timeout
+	ended                 bool
 
 	mu       sync.Mutex // guards transfer; net.mu guards the other fields
 	transfer *snapshotTransfer
@@ -102,13 +102,13 @@ func (n *InprocNetwork) pickSnapshotToEvict(l *InprocEndpoint, to uint64) *inpro
 }
 
 // scheduleIdleCheck sets a timer for the idle timeout. The parameter is the current value of
-// o.deliveredRequests. If that count is unchanged when the timer fires, the transfer is marked as
-// idle.
+// o.deliveredRequestCount. If that count is unchanged when the timer fires, the transfer is marked
+// as idle.
 func (o *inprocSnapshotTransfer) scheduleIdleCheck(delivered int) {
 	o.net.schedule(snapshotStallTimeout/snapshotIdleTimeoutDivisor, func() {
 		o.net.mu.Lock()
 		defer o.net.mu.Unlock()
-		o.idle = o.idle || o.deliveredRequests == delivered
+		o.idle = o.idle || o.deliveredRequestCount == delivered
 	})
 }
 
@@ -131,7 +131,7 @@ func (o *inprocSnapshotTransfer) sendNextRequest() {
 	reached := o.streamDestination != nil
 	n.mu.Unlock()
 	if !reached {
-		o.handleStreamError(ErrPeerEnded)
+		o.handleStreamError(ErrPeerClosedStream)
 		return
 	}
 	o.mu.Lock()
@@ -166,13 +166,13 @@ func (n *InprocNetwork) marshalChunkWithFaults(req *raftv1.InstallSnapshotReques
 
 // deliverRequest delivers a marshaled request to the receiver and schedules the reply.
 func (o *inprocSnapshotTransfer) deliverRequest(b []byte, lost bool, attempt int) {
-	to := o.destinationIfStreamOpen(attempt)
+	to := o.currentStreamDestination(attempt)
 	switch {
 	case to == nil:
 		return
 	case lost:
 		o.net.counters.SnapshotChunksLost.Add(1)
-		o.handleStreamError(ErrPeerEnded)
+		o.handleStreamError(ErrPeerClosedStream)
 		return
 	case to.chunkReceiver == nil:
 		o.handleStreamError(toGRPCStatus(ErrNotStarted))
@@ -195,14 +195,14 @@ func (o *inprocSnapshotTransfer) deliverRequest(b []byte, lost bool, attempt int
 // watchForStall breaks the stream if the receiver does not reply within the stall timeout.
 func (o *inprocSnapshotTransfer) watchForStall(attempt int) {
 	o.net.mu.Lock()
-	o.deliveredRequests++
+	o.deliveredRequestCount++
 	o.idle = false
-	delivered := o.deliveredRequests
+	delivered := o.deliveredRequestCount
 	o.net.mu.Unlock()
 	o.scheduleIdleCheck(delivered)
 	o.net.schedule(snapshotStallTimeout, func() {
 		o.net.mu.Lock()
-		stalled := o.streamDestination != nil && o.streamAttempt == attempt && o.deliveredRequests == delivered && !o.ended
+		stalled := o.streamDestination != nil && o.streamAttempt == attempt && o.deliveredRequestCount == delivered && !o.ended
 		o.net.mu.Unlock()
 		if stalled {
 			o.handleStreamError(ErrSnapshotStalled)
@@ -210,9 +210,9 @@ func (o *inprocSnapshotTransfer) watchForStall(attempt int) {
 	})
 }
 
-// destinationIfStreamOpen returns the endpoint that receives the snapshot. It returns nil if the
+// currentStreamDestination returns the endpoint that receives the snapshot. It returns nil if the
 // stream with the given attempt number is no longer open.
-func (o *inprocSnapshotTransfer) destinationIfStreamOpen(attempt int) *InprocEndpoint {
+func (o *inprocSnapshotTransfer) currentStreamDestination(attempt int) *InprocEndpoint {
 	o.net.mu.Lock()
 	defer o.net.mu.Unlock()
 	if o.ended || o.streamAttempt != attempt {
@@ -223,10 +223,10 @@ func (o *inprocSnapshotTransfer) destinationIfStreamOpen(attempt int) *InprocEnd
 
 func (o *inprocSnapshotTransfer) handleReply(resp *raftv1.InstallSnapshotResponse, err error, lost bool, attempt int) {
 	switch {
-	case o.destinationIfStreamOpen(attempt) == nil:
+	case o.currentStreamDestination(attempt) == nil:
 	case lost:
 		o.net.counters.SnapshotChunksLost.Add(1)
-		o.handleStreamError(ErrPeerEnded)
+		o.handleStreamError(ErrPeerClosedStream)
 	case err != nil:
 		o.handleStreamError(err)
 	case resp == nil:
@@ -293,6 +293,6 @@ func (n *InprocNetwork) disconnectSnapshotStreams() []*inprocSnapshotTransfer {
 
 func (n *InprocNetwork) scheduleSnapshotStreamErrors(broken []*inprocSnapshotTransfer) {
 	for _, o := range broken {
-		n.schedule(0, func() { o.handleStreamError(ErrPeerEnded) })
+		n.schedule(0, func() { o.handleStreamError(ErrPeerClosedStream) })
 	}
 }

@@ -11,7 +11,7 @@ import (
 func TestInprocSnapshotIsDeterministic(t *testing.T) {
 	var before string
 	for range 2 {
-		w := newSimNetwork(11, Faults{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond, ChunkLossPerMille: 40, ChunkCorruptPerMille: 40})
+		w := newSimNetwork(11, NetworkFaults{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond, ChunkLossPerMille: 40, ChunkCorruptPerMille: 40})
 		a, c := &snapshotAssembler{}, newFakeSource(13, 300, 100)
 		w.node2.ServeSnapshots(a)
 		w.node1.SendSnapshot(2, c)
@@ -44,7 +44,7 @@ func TestInprocSnapshotAlwaysEnds(t *testing.T) {
 		},
 		"the receiver does not respond": func(w *simNetwork, _ *snapshotAssembler) { w.node2.ServeSnapshots(unresponsiveReceiver{}) },
 	} {
-		w := newSimNetwork(5, Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
+		w := newSimNetwork(5, NetworkFaults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 		a, c := &snapshotAssembler{}, newFakeSource(1, 100, 10)
 		w.node2.ServeSnapshots(a)
 		does(w, a)

@@ -51,7 +51,7 @@ type simNetwork struct {
 	random       *rand.Rand
 }
 
-func newSimNetwork(seed uint64, f Faults) *simNetwork {
+func newSimNetwork(seed uint64, f NetworkFaults) *simNetwork {
 	w := &simNetwork{random: rand.New(rand.NewPCG(seed, 1))}
 	w.net = NewInprocNetwork(w.schedule, w.random.Uint64N)
 	w.net.SetFaults(f)
@@ -68,8 +68,8 @@ func (w *simNetwork) receivedLogIndexes(node int) []uint64 {
 	return got
 }
 
-func TestInprocCoalescesAndSharesNoMemory(t *testing.T) {
-	w := newSimNetwork(1, Faults{})
+func TestInprocCoalescesAndCopiesMessages(t *testing.T) {
+	w := newSimNetwork(1, NetworkFaults{})
 	e := newEnvelope(typeAppend, 1, 1, 8)
 	w.node1.Send(2, e)
 	w.node1.Send(2, newEnvelope(typeAppend, 2, 2, 8))
@@ -88,7 +88,7 @@ func TestInprocCoalescesAndSharesNoMemory(t *testing.T) {
 }
 
 func TestInprocReordersOnlyIfEnabled(t *testing.T) {
-	send := func(f Faults) []uint64 {
+	send := func(f NetworkFaults) []uint64 {
 		w := newSimNetwork(7, f)
 		for i := range uint64(50) {
 			w.node1.Send(2, newEnvelope(typeVote, 1, i, 0))
@@ -97,7 +97,7 @@ func TestInprocReordersOnlyIfEnabled(t *testing.T) {
 		w.run()
 		return w.receivedLogIndexes(2)
 	}
-	delays := Faults{DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond}
+	delays := NetworkFaults{DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond}
 	if got := send(delays); !slices.IsSorted(got) || len(got) != 100 {
 		t.Errorf("order is %v", got)
 	}
@@ -108,7 +108,7 @@ func TestInprocReordersOnlyIfEnabled(t *testing.T) {
 }
 
 func TestInprocInjectsAndCountsFaults(t *testing.T) {
-	w := newSimNetwork(3, Faults{LossPerMille: 200, DuplicatePerMille: 300})
+	w := newSimNetwork(3, NetworkFaults{LossPerMille: 200, DuplicatePerMille: 300})
 	const frames = 1000
 	for i := range uint64(frames) {
 		w.schedule(time.Duration(i)*time.Millisecond, func() { w.node1.Send(2, newEnvelope(typeAppend, 1, i, 0)) })
@@ -126,7 +126,7 @@ func TestInprocInjectsAndCountsFaults(t *testing.T) {
 }
 
 func TestInprocExtraDelayIsOneWay(t *testing.T) {
-	w := newSimNetwork(1, Faults{})
+	w := newSimNetwork(1, NetworkFaults{})
 	took := func(from *InprocEndpoint, to uint64) (longest time.Duration) {
 		for range 100 {
 			began := w.now
@@ -146,8 +146,8 @@ func TestInprocExtraDelayIsOneWay(t *testing.T) {
 	}
 }
 
-func TestInprocCutDropsOneDirection(t *testing.T) {
-	w := newSimNetwork(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
+func TestInprocCutLinkIsOneWay(t *testing.T) {
+	w := newSimNetwork(1, NetworkFaults{DelayMin: time.Second, DelayMax: time.Second})
 	w.node1.Send(2, newEnvelope(typeAppend, 4, 1, 0))
 	w.node2.Send(1, newEnvelope(typeAppendResponse, 4, 2, 0))
 	w.schedule(time.Millisecond, func() {
@@ -174,7 +174,7 @@ func TestInprocCutDropsOneDirection(t *testing.T) {
 }
 
 func TestInprocDetachDropsInboundFrames(t *testing.T) {
-	w := newSimNetwork(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
+	w := newSimNetwork(1, NetworkFaults{DelayMin: time.Second, DelayMax: time.Second})
 	w.node1.Send(2, newEnvelope(typeAppend, 4, 1, 0))
 	w.node2.Send(1, newEnvelope(typeAppendResponse, 4, 2, 0))
 	var successor recordingReceiver
@@ -199,7 +199,7 @@ func TestInprocDetachDropsInboundFrames(t *testing.T) {
 }
 
 func TestInprocDropsFramesSentBeforeRestart(t *testing.T) {
-	w := newSimNetwork(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
+	w := newSimNetwork(1, NetworkFaults{DelayMin: time.Second, DelayMax: time.Second})
 	w.node2.Send(1, newEnvelope(typeVote, 4, 1, 0))
 	w.schedule(time.Millisecond, func() {
 		w.node2.Detach()
@@ -238,7 +238,7 @@ func TestInprocKeepsOrderWithGoroutines(t *testing.T) {
 
 func TestInprocIsDeterministic(t *testing.T) {
 	trace := func(seed uint64) uint64 {
-		w := newSimNetwork(seed, Faults{LossPerMille: 50, DuplicatePerMille: 50, DelayMax: 10 * time.Millisecond, Reorder: true})
+		w := newSimNetwork(seed, NetworkFaults{LossPerMille: 50, DuplicatePerMille: 50, DelayMax: 10 * time.Millisecond, Reorder: true})
 		for i := range uint64(500) {
 			w.schedule(time.Duration(w.random.Uint64N(100))*time.Millisecond, func() {
 				w.node1.Send(2, newEnvelope(typeAppend, i%9, i, 0))
@@ -270,10 +270,10 @@ func TestInprocIsDeterministic(t *testing.T) {
 	}
 }
 
-func TestCountersHaveOneRowPerNameAndLabel(t *testing.T) {
+func TestCounterNamesAndLabelsAreUnique(t *testing.T) {
 	var c Counters
 	c.countPeerRejection(ErrWrongCluster)
-	c.countDisconnectDrops(3, 1)
+	c.countDroppedOnDisconnect(3, 1)
 	rows := map[string]uint64{}
 	c.Each(func(name, label, value, help string, v uint64) {
 		row := name + "{" + label + "=" + value + "}"

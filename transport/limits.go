@@ -6,35 +6,35 @@ import (
 	"github.com/multiraftd/multiraftd/proto/lineage"
 )
 
-// deferredSendDelay is the longest time that SendLater holds back a message that only updates a
-// follower's commit index. The delay is longer than an append takes, so the next append usually
+// commitIndexUpdateDelay is the longest time that SendLater holds back a message that only updates
+// a follower's commit index. The delay is longer than an append takes, so the next append usually
 // comes first and carries the commit index instead. That halves the number of messages when a
 // producer sends one record at a time.
-const deferredSendDelay = 3 * time.Millisecond
+const commitIndexUpdateDelay = 3 * time.Millisecond
 
 // Size limits, in bytes. If a limit is also a Config field, the value here is that field's default.
 const (
 	envelopeBytesMax = 16 << 20 // limit on the estimated size of one Raft message
 	queueBytesMax    = 64 << 20 // queue limit per peer; appends that exceed it are dropped
 	// Messages other than appends may exceed queueBytesMax by a quarter of its value.
-	nonAppendReserveDivisor  = 4
-	nonAppendReserveBytesMax = queueBytesMax / nonAppendReserveDivisor
+	queueHeadroomDivisor = 4
+	queueHeadroomBytes   = queueBytesMax / queueHeadroomDivisor
 	// frameTargetBytes is the target size of a frame (a batch of Raft messages). Small frames keep
 	// bulk data from delaying heartbeats.
 	frameTargetBytes     = 1 << 20
 	bulkEnvelopeBytesMin = 64 << 10  // larger Raft messages are queued separately from small ones
-	reportBytesMax       = 512 << 10 // encoded size of one node status report
+	nodeReportBytesMax   = 512 << 10 // encoded size of one node status report
 	frameOverheadBytes   = 32 << 10  // header, framing and trace contexts of one frame
-	// When a connection breaks, at least the last assumedLostBytes bytes sent on it are assumed
-	// lost. The Raft append messages in those bytes are reported as lost.
-	assumedLostBytes       = 32 << 20
-	receiveWindowBytes     = 8 << 20  // HTTP/2 flow-control window of one stream
-	connWindowBytes        = 16 << 20 // HTTP/2 flow-control window of one connection
-	ioBufferBytes          = 128 << 10
-	headerListBytesMax     = 8 << 10
-	probeBytesMax          = 64 << 10
-	snapshotBytesPerSecond = 64 << 20  // rate limit for all snapshots together, per direction
-	partialMessageBytesMax = 128 << 20 // partially received messages on all connections
+	// When a connection breaks, at least the last bytesAssumedLostOnDisconnect bytes sent on it are
+	// assumed lost. The Raft append messages in those bytes are reported as lost.
+	bytesAssumedLostOnDisconnect = 32 << 20
+	streamWindowBytes            = 8 << 20  // HTTP/2 flow-control window of one stream
+	connWindowBytes              = 16 << 20 // HTTP/2 flow-control window of one connection
+	ioBufferBytes                = 128 << 10
+	headerListBytesMax           = 8 << 10
+	probeResponseBytesMax        = 64 << 10
+	snapshotBytesPerSecond       = 64 << 20  // rate limit for all snapshots together, per direction
+	partialMessageBytesMax       = 128 << 20 // partially received messages on all connections
 	// decompressedBytesMax limits the total decompressed size of all compressed requests. Nodes
 	// themselves never compress requests.
 	decompressedBytesMax = 64 << 20
@@ -44,27 +44,27 @@ const (
 
 // Count and rate limits.
 const (
-	queuedControlsMax       = 8192 // distinct control (non-Raft) messages queued per peer
-	trackedNodesMax         = 1024 // peers whose last handshake is kept for validation
-	connectionsMax          = 512  // connections accepted by the listener for peer traffic
-	connectionsPerHostMax   = 128  // accepted connections from one host
-	reservedNodeConnections = 64   // extra connections reserved for the hosts of known nodes
-	connectionsPerSecond    = 50   // sustained rate of new connections from one host
-	streamResetBurst        = 128  // calls that one host may cancel in a burst
-	streamResetsPerSecond   = 50
-	violationBurst          = 128 // protocol violations that one host may commit in a burst
-	violationsPerSecond     = 4
-	streamsPerConnMax       = 16
-	snapshotsMax            = 4  // concurrent snapshot transfers in each direction
-	snapshotRetriesMax      = 10 // limit on consecutive snapshot retries without progress
+	queuedControlMessagesMax    = 8192 // distinct control (non-Raft) messages queued per peer
+	trackedNodesMax             = 1024 // peers whose last handshake is kept for validation
+	connectionsMax              = 512  // connections accepted by the listener for peer traffic
+	connectionsPerHostMax       = 128  // accepted connections from one host
+	reservedNodeConnections     = 64   // extra connections reserved for the hosts of known nodes
+	connectionsPerSecond        = 50   // sustained rate of new connections from one host
+	streamResetBurst            = 128  // calls that one host may cancel in a burst
+	streamResetsPerSecond       = 50
+	protocolViolationBurst      = 128 // protocol violations that one host may commit in a burst
+	protocolViolationsPerSecond = 4
+	streamsPerConnMax           = 16
+	concurrentSnapshotsMax      = 4  // concurrent snapshot transfers in each direction
+	snapshotRetriesMax          = 10 // limit on consecutive snapshot retries without progress
 	// streamsMax limits the gRPC streams on all connections together. Once it is reached, each
 	// connection may still have guaranteedStreamsPerConn streams.
 	streamsMax               = 2048
 	guaranteedStreamsPerConn = 4
 	unknownPeersMax          = 16       // inbound streams from nodes that are not cluster members
 	fifoRetainedCapacityMax  = 16 << 10 // largest capacity that an empty fifo keeps
-	fifoCompactItemsMin      = 1024
-	lossWindowGenerations    = 2
+	fifoCompactionThreshold  = 1024
+	recentAppendWindowCount  = 2
 )
 
 // Timeouts and intervals.
@@ -80,11 +80,11 @@ const (
 	livenessProbeTimeout = time.Second
 	backoffMin           = 50 * time.Millisecond
 	backoffMax           = time.Second
-	// neverConnectedDialInterval limits the dialing of peers that were never reached. All such
+	// unreachedPeerDialInterval limits the dialing of peers that were never reached. All such
 	// peers together are dialed about once per interval.
-	neverConnectedDialInterval = 50 * time.Millisecond
+	unreachedPeerDialInterval = 50 * time.Millisecond
 	// Timeout of a unary AppendEntries or RequestVote call.
-	rpcTimeout = 10 * time.Second
+	unaryRPCTimeout = 10 * time.Second
 	// clientPingInterval is the gRPC client's keepalive interval. It must exceed
 	// serverPingIntervalMin. If the two were equal, jitter would make the server count some pings
 	// as too frequent.
@@ -96,7 +96,7 @@ const (
 	serverPingIntervalMin = 10 * time.Second
 	serverPingInterval    = 30 * time.Second
 	serverPingTimeout     = 10 * time.Second
-	connectionIdleMax     = 15 * time.Minute
+	connectionIdleTimeout = 15 * time.Minute
 	writeTimeout          = 20 * time.Second // how long a write to a peer may stay blocked
 	// Minimum time between warnings about rejected handshakes.
 	warnInterval = time.Second

@@ -7,19 +7,20 @@ import "slices"
 // docs/invariants.md).
 //
 // When a connection breaks, the sender cannot know which appends arrived. It assumes that at least
-// the last assumedLostBytes were lost, which covers all buffers between the two processes. A false
-// report is cheap: the Raft leader probes the follower once. A missed report is worse: until the
-// next heartbeat response, the leader keeps sending entries that the follower cannot append.
+// the last bytesAssumedLostOnDisconnect were lost, which covers all buffers between the two
+// processes. A false report is cheap: the Raft leader probes the follower once. A missed report is
+// worse: until the next heartbeat response, the leader keeps sending entries that the follower
+// cannot append.
 type lostAppendTracker struct {
-	assumedLostBytes     int
-	unreportedLossGroups raftGroupSet
-	// reportedLossGroups holds the Raft groups already reported during the current outage, so that
+	bytesAssumedLostOnDisconnect int
+	raftGroupsToNotify           raftGroupSet
+	// notifiedRaftGroups holds the Raft groups already reported during the current outage, so that
 	// none is reported twice.
-	reportedLossGroups map[uint64]struct{}
+	notifiedRaftGroups map[uint64]struct{}
 	// groupsWithRecentAppends holds the Raft groups that sent appends recently. The sent data is
-	// divided into windows of assumedLostBytes bytes. Index 0 covers the current window, and index
-	// 1 the previous one.
-	groupsWithRecentAppends [lossWindowGenerations]raftGroupSet
+	// divided into windows of bytesAssumedLostOnDisconnect bytes. Index 0 covers the current
+	// window, and index 1 the previous one.
+	groupsWithRecentAppends [recentAppendWindowCount]raftGroupSet
 	bytesSentInWindow       int
 }
 
@@ -27,7 +28,7 @@ type lostAppendTracker struct {
 // frame for sending.
 func (l *lostAppendTracker) recordSentAppend(group uint64, size int) {
 	l.groupsWithRecentAppends[0].add(group)
-	if l.bytesSentInWindow += size; l.bytesSentInWindow >= l.assumedLostBytes {
+	if l.bytesSentInWindow += size; l.bytesSentInWindow >= l.bytesAssumedLostOnDisconnect {
 		l.groupsWithRecentAppends[0], l.groupsWithRecentAppends[1] = l.groupsWithRecentAppends[1], l.groupsWithRecentAppends[0]
 		l.groupsWithRecentAppends[0].reset()
 		l.bytesSentInWindow = 0
@@ -35,20 +36,20 @@ func (l *lostAppendTracker) recordSentAppend(group uint64, size int) {
 }
 
 // recordDroppedAppend records an append that the queue rejected while the connection was up.
-func (l *lostAppendTracker) recordDroppedAppend(group uint64) { l.unreportedLossGroups.add(group) }
+func (l *lostAppendTracker) recordDroppedAppend(group uint64) { l.raftGroupsToNotify.add(group) }
 
 // recordAppendLostInOutage records that a Raft group lost an append message because the connection
 // broke or was down. Each Raft group is reported only once until the next connection is
 // established.
 func (l *lostAppendTracker) recordAppendLostInOutage(group uint64) {
-	if _, alreadyReported := l.reportedLossGroups[group]; alreadyReported {
+	if _, alreadyReported := l.notifiedRaftGroups[group]; alreadyReported {
 		return
 	}
-	if l.reportedLossGroups == nil {
-		l.reportedLossGroups = make(map[uint64]struct{})
+	if l.notifiedRaftGroups == nil {
+		l.notifiedRaftGroups = make(map[uint64]struct{})
 	}
-	l.reportedLossGroups[group] = struct{}{}
-	l.unreportedLossGroups.add(group)
+	l.notifiedRaftGroups[group] = struct{}{}
+	l.raftGroupsToNotify.add(group)
 }
 
 func (l *lostAppendTracker) recordConnectionLost() {
@@ -61,11 +62,11 @@ func (l *lostAppendTracker) recordConnectionLost() {
 	l.bytesSentInWindow = 0
 }
 
-func (l *lostAppendTracker) resetReportedGroups() { l.reportedLossGroups = nil }
+func (l *lostAppendTracker) resetNotifiedRaftGroups() { l.notifiedRaftGroups = nil }
 
-func (l *lostAppendTracker) takeGroupsWithLoss() []uint64 {
-	groups := l.unreportedLossGroups.list
-	l.unreportedLossGroups = raftGroupSet{}
+func (l *lostAppendTracker) takeGroupsWithLostAppends() []uint64 {
+	groups := l.raftGroupsToNotify.list
+	l.raftGroupsToNotify = raftGroupSet{}
 	slices.Sort(groups)
 	return groups
 }

@@ -23,9 +23,10 @@ type OutboxLimits struct {
 	// BulkEnvelopeBytesMin is the minimum size at which a Raft message counts as bulk data. Bulk
 	// messages wait in a separate queue, so that small messages can overtake them.
 	BulkEnvelopeBytesMin int
-	// AssumedLostBytes is the minimum number of most recently sent bytes that are assumed lost when
-	// the connection breaks. The Raft append messages in those bytes are reported as lost.
-	AssumedLostBytes int
+	// BytesAssumedLostOnDisconnect is the minimum number of most recently sent bytes that are
+	// assumed lost when the connection breaks. The Raft append messages in those bytes are reported
+	// as lost.
+	BytesAssumedLostOnDisconnect int
 	// ControlMessagesMax limits the number of distinct control messages (notices between nodes that
 	// are not Raft messages) in the queue.
 	ControlMessagesMax int
@@ -34,9 +35,9 @@ type OutboxLimits struct {
 func (l OutboxLimits) withDefaults() OutboxLimits {
 	return OutboxLimits{
 		EnvelopeBytesMax: cmp.Or(l.EnvelopeBytesMax, envelopeBytesMax),
-		QueueBytesMax:    cmp.Or(l.QueueBytesMax, queueBytesMax), ExtraBytesForNonAppends: cmp.Or(l.ExtraBytesForNonAppends, nonAppendReserveBytesMax),
+		QueueBytesMax:    cmp.Or(l.QueueBytesMax, queueBytesMax), ExtraBytesForNonAppends: cmp.Or(l.ExtraBytesForNonAppends, queueHeadroomBytes),
 		FrameTargetBytes: cmp.Or(l.FrameTargetBytes, frameTargetBytes), BulkEnvelopeBytesMin: cmp.Or(l.BulkEnvelopeBytesMin, bulkEnvelopeBytesMin),
-		AssumedLostBytes: cmp.Or(l.AssumedLostBytes, assumedLostBytes), ControlMessagesMax: cmp.Or(l.ControlMessagesMax, queuedControlsMax),
+		BytesAssumedLostOnDisconnect: cmp.Or(l.BytesAssumedLostOnDisconnect, bytesAssumedLostOnDisconnect), ControlMessagesMax: cmp.Or(l.ControlMessagesMax, queuedControlMessagesMax),
 	}
 }
 
@@ -55,12 +56,12 @@ const (
 	EnvelopeTooBig               // the Raft message is larger than EnvelopeBytesMax
 	Malformed                    // the message is nil
 	ConnectionLost               // the message was still queued when the connection ended
-	outcomeCount
+	queueOutcomeCount
 )
 
-var outcomeNames = [outcomeCount]string{"queued", "folded", "not_connected", "unknown_peer", "append_queue_full", "queue_full", "too_large", "malformed", "connection_lost"}
+var queueOutcomeNames = [queueOutcomeCount]string{"queued", "folded", "not_connected", "unknown_peer", "append_queue_full", "queue_full", "too_large", "malformed", "connection_lost"}
 
-func (f QueueOutcome) String() string { return outcomeNames[f] }
+func (f QueueOutcome) String() string { return queueOutcomeNames[f] }
 
 // Dropped reports whether the message was dropped.
 func (f QueueOutcome) Dropped() bool { return f >= NotConnected }
@@ -134,7 +135,7 @@ type controlMessageKey struct {
 // NewOutbox returns an empty, disconnected Outbox. Zero limits select the defaults of Config.
 func NewOutbox(l OutboxLimits) *Outbox {
 	l = l.withDefaults()
-	return &Outbox{limits: l, lostAppends: lostAppendTracker{assumedLostBytes: l.AssumedLostBytes}, bulkEnvelopesPerGroup: make(map[uint64]int)}
+	return &Outbox{limits: l, lostAppends: lostAppendTracker{bytesAssumedLostOnDisconnect: l.BytesAssumedLostOnDisconnect}, bulkEnvelopesPerGroup: make(map[uint64]int)}
 }
 
 // MarkDialing records that a connection attempt has begun. From then on, the Outbox queues messages
@@ -149,7 +150,7 @@ func (o *Outbox) MarkDialing() {
 // outage, and this call ends the outage, so the next loss is reported again.
 func (o *Outbox) MarkConnected() {
 	o.state = linkUp
-	o.lostAppends.resetReportedGroups()
+	o.lostAppends.resetNotifiedRaftGroups()
 }
 
 // MarkDisconnected handles a lost connection or a failed dial. It drops all queued messages, and
@@ -217,9 +218,9 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	return Queued
 }
 
-// AddControl queues the control message c. The Outbox takes ownership of c, unless the outcome is
-// that c was dropped.
-func (o *Outbox) AddControl(c *raftv1.Control) QueueOutcome {
+// AddControlMessage queues the control message c. The Outbox takes ownership of c, unless the
+// outcome is that c was dropped.
+func (o *Outbox) AddControlMessage(c *raftv1.Control) QueueOutcome {
 	if c == nil {
 		return Malformed
 	}
@@ -245,7 +246,7 @@ func (o *Outbox) SetNodeReport(r *raftv1.NodeReport) QueueOutcome {
 		return Malformed
 	case o.state == linkDown:
 		return NotConnected
-	case size > reportBytesMax:
+	case size > nodeReportBytesMax:
 		return EnvelopeTooBig
 	case o.queuedBytes+size-proto.Size(o.nodeReport) > o.limits.QueueBytesMax+o.limits.ExtraBytesForNonAppends:
 		return QueueFull
@@ -297,12 +298,14 @@ func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 }
 
 // HasLostAppends reports whether any Raft group has lost an append message since the last call to
-// TakeGroupsWithLoss.
-func (o *Outbox) HasLostAppends() bool { return o.lostAppends.unreportedLossGroups.len() > 0 }
+// TakeGroupsWithLostAppends.
+func (o *Outbox) HasLostAppends() bool { return o.lostAppends.raftGroupsToNotify.len() > 0 }
 
-// TakeGroupsWithLoss returns the IDs of the Raft groups that lost an append message since the last
-// call, in ascending order.
-func (o *Outbox) TakeGroupsWithLoss() []uint64 { return o.lostAppends.takeGroupsWithLoss() }
+// TakeGroupsWithLostAppends returns the IDs of the Raft groups that lost an append message since
+// the last call, in ascending order.
+func (o *Outbox) TakeGroupsWithLostAppends() []uint64 {
+	return o.lostAppends.takeGroupsWithLostAppends()
+}
 
 // canSendBulkEnvelope reports whether the oldest message in the bulk queue may be sent. It must
 // wait for older messages in the small queue, which could belong to the same Raft group.

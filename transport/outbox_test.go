@@ -69,26 +69,26 @@ func TestOutboxQueuesHeartbeatAfterFlush(t *testing.T) {
 	}
 }
 
-func TestOutboxCoalescesAndLimitsControls(t *testing.T) {
+func TestOutboxCoalescesAndCapsControlMessages(t *testing.T) {
 	o := connectedOutbox(OutboxLimits{})
 	unknown := func(group uint64) *raftv1.Control {
 		return &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: group}
 	}
-	for g := range uint64(queuedControlsMax) {
-		wantOutcome(t, o.AddControl(unknown(g)), Queued)
+	for g := range uint64(queuedControlMessagesMax) {
+		wantOutcome(t, o.AddControlMessage(unknown(g)), Queued)
 	}
-	wantOutcome(t, o.AddControl(unknown(0)), Coalesced)
-	wantOutcome(t, o.AddControl(unknown(queuedControlsMax)), QueueFull)
-	wantOutcome(t, o.AddControl(nil), Malformed)
+	wantOutcome(t, o.AddControlMessage(unknown(0)), Coalesced)
+	wantOutcome(t, o.AddControlMessage(unknown(queuedControlMessagesMax)), QueueFull)
+	wantOutcome(t, o.AddControlMessage(nil), Malformed)
 	var c Counters
-	c.countControlMessageOutcome(o.AddControl(unknown(1)))
+	c.countControlMessageOutcome(o.AddControlMessage(unknown(1)))
 	c.Each(func(name, _, _, _ string, v uint64) {
 		if name == "transport_controls_folded_total" && v != 1 {
 			t.Errorf("%s is %d", name, v)
 		}
 	})
-	if f := o.TakeFrame(frameTargetBytes); len(f.Controls) != queuedControlsMax {
-		t.Fatalf("frame has %d controls, want %d", len(f.Controls), queuedControlsMax)
+	if f := o.TakeFrame(frameTargetBytes); len(f.Controls) != queuedControlMessagesMax {
+		t.Fatalf("frame has %d controls, want %d", len(f.Controls), queuedControlMessagesMax)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestOutboxKeepsOnlyNewestNodeReport(t *testing.T) {
 	if f := o.TakeFrame(1); f.GetReport().GetLedCount() != 3 || o.HasFrame() || o.queuedBytes != 0 {
 		t.Fatalf("%v; %d bytes left", f, o.queuedBytes)
 	}
-	huge := &raftv1.NodeReport{Failed: []*raftv1.FailedReplica{{Reason: string(make([]byte, reportBytesMax))}}}
+	huge := &raftv1.NodeReport{Failed: []*raftv1.FailedReplica{{Reason: string(make([]byte, nodeReportBytesMax))}}}
 	if a, b := o.SetNodeReport(nil), o.SetNodeReport(huge); a != Malformed || b != EnvelopeTooBig {
 		t.Fatalf("%v, %v", a, b)
 	}
@@ -167,9 +167,9 @@ func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 2, 1, 900<<10)), AppendQueueFull)
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 1, 0)), Queued)
 	wantOutcome(t, o.Add(newEnvelope(typeVote, 4, 1, 0)), Queued)
-	wantLostGroups(t, o.TakeGroupsWithLoss(), 1, 2)
+	wantLostGroups(t, o.TakeGroupsWithLostAppends(), 1, 2)
 	// Real votes carry no entries. Here the entries only make the messages large.
-	outcomes := [outcomeCount]int{}
+	outcomes := [queueOutcomeCount]int{}
 	for i := range uint64(20) {
 		outcomes[o.Add(newEnvelope(typeVote, 5, i, 1<<20-1024))]++
 	}
@@ -177,11 +177,11 @@ func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
 		t.Fatalf("fates are %v, want 16 queued and 4 dropped", outcomes)
 	}
 	if o.HasLostAppends() {
-		t.Fatalf("a lost vote was reported: %v", o.TakeGroupsWithLoss())
+		t.Fatalf("a lost vote was reported: %v", o.TakeGroupsWithLostAppends())
 	}
 }
 
-func TestOutboxReportsLossOncePerGroup(t *testing.T) {
+func TestOutboxReportsLostAppendOncePerRaftGroup(t *testing.T) {
 	o := connectedOutbox(OutboxLimits{})
 	o.Add(newEnvelope(typeAppend, 9, 1, 0))
 	o.TakeFrame(frameTargetBytes) // Raft group 9's append is now in flight
@@ -192,42 +192,42 @@ func TestOutboxReportsLossOncePerGroup(t *testing.T) {
 	if envelopes, _ := o.MarkDisconnected(); envelopes != 4 {
 		t.Errorf("%d envelopes dropped, want 4", envelopes)
 	}
-	wantLostGroups(t, o.TakeGroupsWithLoss(), 3, 9)
+	wantLostGroups(t, o.TakeGroupsWithLostAppends(), 3, 9)
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 3, 0)), NotConnected)
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 6, 1, 0)), NotConnected)
-	wantLostGroups(t, o.TakeGroupsWithLoss(), 6)
+	wantLostGroups(t, o.TakeGroupsWithLostAppends(), 6)
 	o.MarkDialing()
 	// Raft group 3 was already reported during this outage, so it is not reported again.
 	o.Add(newEnvelope(typeAppend, 3, 4, 0))
 	o.MarkDisconnected()
-	wantLostGroups(t, o.TakeGroupsWithLoss())
+	wantLostGroups(t, o.TakeGroupsWithLostAppends())
 	o.MarkDialing()
 	o.MarkConnected()
 	o.MarkDisconnected()
-	wantLostGroups(t, o.TakeGroupsWithLoss())
+	wantLostGroups(t, o.TakeGroupsWithLostAppends())
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 5, 0)), NotConnected)
-	wantLostGroups(t, o.TakeGroupsWithLoss(), 3)
+	wantLostGroups(t, o.TakeGroupsWithLostAppends(), 3)
 }
 
-func TestOutboxReportsOnlyRecentAppendsLost(t *testing.T) {
+func TestOutboxAssumesOnlyRecentAppendsWereLost(t *testing.T) {
 	o := connectedOutbox(OutboxLimits{})
 	send := func(group uint64, bytes int) {
 		o.Add(newEnvelope(typeAppend, group, 1, bytes))
 		o.TakeFrame(frameTargetBytes)
 	}
 	send(1, 0)
-	for range 2*assumedLostBytes/(8<<20) + 1 {
+	for range 2*bytesAssumedLostOnDisconnect/(8<<20) + 1 {
 		send(2, 8<<20)
 	}
 	send(3, 0)
 	o.MarkDisconnected()
-	wantLostGroups(t, o.TakeGroupsWithLoss(), 2, 3)
+	wantLostGroups(t, o.TakeGroupsWithLostAppends(), 2, 3)
 }
 
 func TestOutboxReturnsNoFrameUntilConnected(t *testing.T) {
 	o := NewOutbox(OutboxLimits{})
 	wantOutcome(t, o.Add(newEnvelope(typeVote, 1, 1, 0)), NotConnected)
-	wantOutcome(t, o.AddControl(&raftv1.Control{}), NotConnected)
+	wantOutcome(t, o.AddControlMessage(&raftv1.Control{}), NotConnected)
 	wantOutcome(t, o.Add(nil), Malformed)
 	o.MarkDialing()
 	wantOutcome(t, o.Add(newEnvelope(typeVote, 1, 1, 0)), Queued)
@@ -326,7 +326,7 @@ func TestFifoCompactionKeepsOrder(t *testing.T) {
 			taken++
 		}
 	}
-	if cap(q.items) > 2*(next-taken)+4*fifoCompactItemsMin+fifoRetainedCapacityMax {
+	if cap(q.items) > 2*(next-taken)+4*fifoCompactionThreshold+fifoRetainedCapacityMax {
 		t.Errorf("%d items wait in memory for %d", q.len(), cap(q.items))
 	}
 }

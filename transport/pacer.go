@@ -11,8 +11,8 @@ import (
 type RateLimiter struct {
 	BytesPerSecond int // must be positive
 
-	mu          sync.Mutex
-	nextAllowed time.Time // earliest time at which the next caller may proceed
+	mu            sync.Mutex
+	nextAllowedAt time.Time // earliest time at which the next caller may proceed
 }
 
 // Wait blocks until the rate limit allows n more bytes. If ctx ends first, it returns the cause.
@@ -37,10 +37,10 @@ func (p *RateLimiter) Reserve(n int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	if p.nextAllowed.Before(now) {
-		p.nextAllowed = now
+	if p.nextAllowedAt.Before(now) {
+		p.nextAllowedAt = now
 	}
-	pause := p.nextAllowed.Sub(now)
-	p.nextAllowed = p.nextAllowed.Add(time.Duration(n) * time.Second / time.Duration(p.BytesPerSecond))
+	pause := p.nextAllowedAt.Sub(now)
+	p.nextAllowedAt = p.nextAllowedAt.Add(time.Duration(n) * time.Second / time.Duration(p.BytesPerSecond))
 	return pause
 }

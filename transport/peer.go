@@ -56,8 +56,8 @@ type peer struct {
 func (t *Transport) startPeer(s *startedNode, node uint64, addr string) *peer {
 	ctx, stop := context.WithCancel(t.ctx)
 	p := &peer{t: t, localNode: s, nodeID: node, addr: addr, queue: newSendQueue(t.cfg.outboxLimits()), stop: stop, retryNow: make(chan struct{}, 1)}
-	timer := time.AfterFunc(deferredSendDelay, p.queue.flushDeferred)
-	p.queue.scheduleDeferredFlush = func() { timer.Reset(deferredSendDelay) }
+	timer := time.AfterFunc(commitIndexUpdateDelay, p.queue.flushCommitUpdates)
+	p.queue.scheduleCommitUpdateFlush = func() { timer.Reset(commitIndexUpdateDelay) }
 	// Make the queue accept messages before starting the goroutine. Messages sent right after
 	// SetPeers then wait for the first connection attempt instead of being dropped.
 	p.queue.markDialing()
@@ -69,7 +69,7 @@ func (p *peer) run(ctx context.Context) {
 	for failures := 0; ; failures++ {
 		wasConnected, err := p.runExchangeStream(ctx)
 		p.connected.Store(false)
-		p.t.counters.countDisconnectDrops(p.queue.markDisconnected())
+		p.t.counters.countDroppedOnDisconnect(p.queue.markDisconnected())
 		if ctx.Err() != nil {
 			return
 		}
@@ -125,16 +125,16 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, co
 	defer timer.Stop()
 	stream, err := raftv1.NewRaftServiceClient(conn).Exchange(ctx)
 	if err != nil {
-		return nil, cancelCauseOr(ctx, err)
+		return nil, preferCancelCause(ctx, err)
 	}
 	hello := &raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.localNode.identity.handshake(p.nodeID)}}
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
-		return nil, cancelCauseOr(ctx, err)
+		return nil, preferCancelCause(ctx, err)
 	}
 	resp, err := stream.Recv()
 	if err != nil {
-		p.reportIfExcludedByRecovery(err)
-		return nil, cancelCauseOr(ctx, err)
+		p.detectMissedDisasterRecovery(err)
+		return nil, preferCancelCause(ctx, err)
 	}
 	if err := p.admitHandshake(resp.GetHandshake()); err != nil {
 		p.t.counters.countPeerRejection(err)
@@ -143,18 +143,18 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, co
 	return stream, nil
 }
 
-// reportIfExcludedByRecovery checks why the peer rejected this node's handshake. If the reason is
+// detectMissedDisasterRecovery checks why the peer rejected this node's handshake. If the reason is
 // that a disaster recovery of the cluster left out this node's data directory, it calls
 // Config.OnExcludedByRecovery. This node trusts that claim only from a peer that it dialed itself.
-func (p *peer) reportIfExcludedByRecovery(handshakeErr error) {
+func (p *peer) detectMissedDisasterRecovery(handshakeErr error) {
 	if status.Code(handshakeErr) == codes.FailedPrecondition && strings.Contains(handshakeErr.Error(), ErrPeerMissedRecovery.Error()) {
 		p.t.cfg.OnExcludedByRecovery(p.nodeID)
 	}
 }
 
-// cancelCauseOr returns the cause of ctx's cancellation, if any, and otherwise err. The cause is
-// more informative than gRPC's "canceled" error.
-func cancelCauseOr(ctx context.Context, err error) error {
+// preferCancelCause returns the cause of ctx's cancellation, if any, and otherwise err. The cause
+// is more informative than gRPC's "canceled" error.
+func preferCancelCause(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
 	}
@@ -183,7 +183,7 @@ func (p *peer) markConnected() {
 
 func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 	for {
-		lost, f := p.queue.takeLossesAndFrame()
+		lost, f := p.queue.takePendingWork()
 		p.reportLostAppends(lost)
 		if err := p.t.checkPeerClusterVersion(p.nodeID, p.clusterVersion); err != nil {
 			return err
@@ -215,7 +215,7 @@ func (p *peer) readResponses(stream exchangeClient) error {
 	for {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			return ErrPeerEnded
+			return ErrPeerClosedStream
 		}
 		if err != nil {
 			return err
@@ -283,7 +283,7 @@ func (p *peer) backOff(ctx context.Context, failures int) bool {
 	wait := time.NewTimer(backoffDelay(failures, p.reconnectDelayMax(), p.t.cfg.Rand))
 	defer wait.Stop()
 	for {
-		if lost, _ := p.queue.takeLossesAndFrame(); lost != nil {
+		if lost, _ := p.queue.takePendingWork(); lost != nil {
 			p.reportLostAppends(lost)
 			continue
 		}
@@ -313,7 +313,7 @@ func (p *peer) reconnectDelayMax() time.Duration {
 			unreached++
 		}
 	}
-	return max(backoffMax, time.Duration(unreached)*neverConnectedDialInterval)
+	return max(backoffMax, time.Duration(unreached)*unreachedPeerDialInterval)
 }
 
 // backoffDelay doubles backoffMin once per failure and caps the result at limit. It returns a
@@ -346,9 +346,9 @@ func (t *Transport) dialOptions(node uint64) []grpc.DialOption {
 	}
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(t.cfg.TLS.Dial(isNode, nil)),
-		grpc.WithContextDialer(countedDial(t.cfg.Dial, &t.counters)),
+		grpc.WithContextDialer(newByteCountingDialer(t.cfg.Dial, &t.counters)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(t.cfg.FrameBytesMax()), grpc.MaxCallSendMsgSize(t.cfg.FrameBytesMax())),
-		grpc.WithStaticStreamWindowSize(receiveWindowBytes),
+		grpc.WithStaticStreamWindowSize(streamWindowBytes),
 		grpc.WithStaticConnWindowSize(connWindowBytes),
 		grpc.WithReadBufferSize(ioBufferBytes),
 		grpc.WithWriteBufferSize(ioBufferBytes),

@@ -25,7 +25,7 @@ func TestNeverConnectedPeersBackOffLonger(t *testing.T) {
 	}
 	n.SetPeers(peers)
 	testkit.Eventually(t, "node 2 is connected after a long backoff", func() bool { return n.Connected(2) && 2*time.Duration(longest.Load()) > backoffMax })
-	if most := (*n.peers.Load())[3].reconnectDelayMax(); most != 100*neverConnectedDialInterval {
+	if most := (*n.peers.Load())[3].reconnectDelayMax(); most != 100*unreachedPeerDialInterval {
 		t.Errorf("the back-off of one of 100 peers that were never reached is up to %v", most)
 	}
 	if most := (*n.peers.Load())[2].reconnectDelayMax(); most != backoffMax {

@@ -19,7 +19,7 @@ import (
 // node ID in its response.
 func Probe(ctx context.Context, addr string, certs *tlsfiles.Files) (*raftv1.ProbeResponse, error) {
 	conn, err := dial.NewNodeConn(addr, grpc.WithTransportCredentials(certs.Dial(nil, nil)),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(probeBytesMax)))
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(probeResponseBytesMax)))
 	if err != nil {
 		return nil, fmt.Errorf("probe peer at %s: %w", addr, err)
 	}

@@ -18,13 +18,13 @@ type sendQueue struct {
 	// senderAsleep is set by the sender when it finds nothing to do, and cleared by the goroutine
 	// that wakes it.
 	senderAsleep bool
-	// deferredEnvelopes holds the commit index updates that SendLater delays. It keeps only the
+	// delayedCommitUpdates holds the commit index updates that SendLater delays. It keeps only the
 	// newest update for each pair of sending and receiving replica. A nil value means that a later
 	// append made the update unnecessary.
-	deferredEnvelopes coalescingQueue[replicaPair, *raftv1.Envelope]
-	// scheduleDeferredFlush schedules a call to flushDeferred. It is called whenever
-	// deferredEnvelopes goes from empty to non-empty.
-	scheduleDeferredFlush func()
+	delayedCommitUpdates coalescingQueue[replicaPair, *raftv1.Envelope]
+	// scheduleCommitUpdateFlush schedules a call to flushCommitUpdates. It is called whenever
+	// delayedCommitUpdates goes from empty to non-empty.
+	scheduleCommitUpdateFlush func()
 }
 
 // replicaPair identifies a sending and a receiving replica of one Raft group.
@@ -40,20 +40,20 @@ func newSendQueue(l OutboxLimits) *sendQueue {
 
 func (q *sendQueue) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	q.mu.Lock()
-	if q.deferredEnvelopes.len() > 0 && isAppend(e) && q.deferredEnvelopes.has(replicaPairOf(e)) {
-		q.deferredEnvelopes.put(replicaPairOf(e), nil)
+	if q.delayedCommitUpdates.len() > 0 && isAppend(e) && q.delayedCommitUpdates.has(replicaPairOf(e)) {
+		q.delayedCommitUpdates.put(replicaPairOf(e), nil)
 	}
 	outcome := q.outbox.AddWithTraces(e, traces)
-	wakeup := q.claimSenderWakeup()
+	wakeup := q.markSenderAwakeIfNeeded()
 	q.mu.Unlock()
 	q.wakeSenderIf(wakeup)
 	return outcome
 }
 
-// addDeferred holds back a Raft message (a commit index update) until the next flushDeferred. The
-// message is discarded if an append between the same two replicas is queued first, because the
-// append carries the commit index too.
-func (q *sendQueue) addDeferred(e *raftv1.Envelope) QueueOutcome {
+// addDelayedCommitUpdate holds back a Raft message (a commit index update) until the next
+// flushCommitUpdates. The message is discarded if an append between the same two replicas is queued
+// first, because the append carries the commit index too.
+func (q *sendQueue) addDelayedCommitUpdate(e *raftv1.Envelope) QueueOutcome {
 	q.mu.Lock()
 	// While the peer is disconnected, bypass the delay. The Outbox then either holds the message
 	// for the connection attempt in progress, or drops it and reports the loss.
@@ -62,39 +62,39 @@ func (q *sendQueue) addDeferred(e *raftv1.Envelope) QueueOutcome {
 		return q.add(e, nil)
 	}
 	defer q.mu.Unlock()
-	if q.deferredEnvelopes.len() == 0 {
-		q.scheduleDeferredFlush()
+	if q.delayedCommitUpdates.len() == 0 {
+		q.scheduleCommitUpdateFlush()
 	}
-	if old, _ := q.deferredEnvelopes.put(replicaPairOf(e), e); old != nil {
+	if old, _ := q.delayedCommitUpdates.put(replicaPairOf(e), e); old != nil {
 		return Coalesced
 	}
 	return Queued
 }
 
-// flushDeferred moves the messages that SendLater has delayed into the Outbox, and wakes the sender
-// goroutine.
-func (q *sendQueue) flushDeferred() {
+// flushCommitUpdates moves the messages that SendLater has delayed into the Outbox, and wakes the
+// sender goroutine.
+func (q *sendQueue) flushCommitUpdates() {
 	q.mu.Lock()
-	q.moveDeferredToOutbox()
-	wakeup := q.claimSenderWakeup()
+	q.moveCommitUpdatesToOutbox()
+	wakeup := q.markSenderAwakeIfNeeded()
 	q.mu.Unlock()
 	q.wakeSenderIf(wakeup)
 }
 
-// moveDeferredToOutbox moves the messages that SendLater has delayed into the Outbox. q.mu must be
-// held.
-func (q *sendQueue) moveDeferredToOutbox() {
-	for q.deferredEnvelopes.len() > 0 {
-		if e := q.deferredEnvelopes.pop(); e != nil {
+// moveCommitUpdatesToOutbox moves the messages that SendLater has delayed into the Outbox. q.mu
+// must be held.
+func (q *sendQueue) moveCommitUpdatesToOutbox() {
+	for q.delayedCommitUpdates.len() > 0 {
+		if e := q.delayedCommitUpdates.pop(); e != nil {
 			q.outbox.Add(e)
 		}
 	}
 }
 
-func (q *sendQueue) addControl(c *raftv1.Control) QueueOutcome {
+func (q *sendQueue) addControlMessage(c *raftv1.Control) QueueOutcome {
 	q.mu.Lock()
-	outcome := q.outbox.AddControl(c)
-	wakeup := q.claimSenderWakeup()
+	outcome := q.outbox.AddControlMessage(c)
+	wakeup := q.markSenderAwakeIfNeeded()
 	q.mu.Unlock()
 	q.wakeSenderIf(wakeup)
 	return outcome
@@ -103,20 +103,20 @@ func (q *sendQueue) addControl(c *raftv1.Control) QueueOutcome {
 func (q *sendQueue) setNodeReport(r *raftv1.NodeReport) QueueOutcome {
 	q.mu.Lock()
 	outcome := q.outbox.SetNodeReport(r)
-	wakeup := q.claimSenderWakeup()
+	wakeup := q.markSenderAwakeIfNeeded()
 	q.mu.Unlock()
 	q.wakeSenderIf(wakeup)
 	return outcome
 }
 
-// takeLossesAndFrame returns the Raft groups whose lost append messages must be reported, and the
+// takePendingWork returns the Raft groups whose lost append messages must be reported, and the
 // next frame to send. If there is neither, it marks the sender goroutine as asleep, so that the
 // next queued message wakes it.
-func (q *sendQueue) takeLossesAndFrame() (lost []uint64, f *raftv1.Frame) {
+func (q *sendQueue) takePendingWork() (lost []uint64, f *raftv1.Frame) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.outbox.HasLostAppends() {
-		lost = q.outbox.TakeGroupsWithLoss()
+		lost = q.outbox.TakeGroupsWithLostAppends()
 	}
 	f = q.outbox.TakeFrame(frameTargetBytes)
 	q.senderAsleep = lost == nil && f == nil
@@ -146,11 +146,11 @@ func (q *sendQueue) markDisconnected() (envelopes, controls int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	// The Outbox must also drop, count and report the messages that SendLater is delaying.
-	q.moveDeferredToOutbox()
+	q.moveCommitUpdatesToOutbox()
 	return q.outbox.MarkDisconnected()
 }
 
-func (q *sendQueue) claimSenderWakeup() bool {
+func (q *sendQueue) markSenderAwakeIfNeeded() bool {
 	if !q.senderAsleep || !q.outbox.HasFrame() && !q.outbox.HasLostAppends() {
 		return false
 	}

@@ -14,14 +14,14 @@ func connectedQueue() *sendQueue {
 	q := newSendQueue(OutboxLimits{})
 	q.markDialing()
 	q.markConnected()
-	q.takeLossesAndFrame()
-	q.scheduleDeferredFlush = func() { time.AfterFunc(deferredSendDelay, q.flushDeferred) }
+	q.takePendingWork()
+	q.scheduleCommitUpdateFlush = func() { time.AfterFunc(commitIndexUpdateDelay, q.flushCommitUpdates) }
 	return q
 }
 
 // takeFrameLogIndexes takes the next frame and returns the Raft log index of each message in it.
 func takeFrameLogIndexes(q *sendQueue) (indexes []uint64) {
-	_, f := q.takeLossesAndFrame()
+	_, f := q.takePendingWork()
 	for _, e := range f.GetEnvelopes() {
 		indexes = append(indexes, e.GetIndex())
 	}
@@ -32,13 +32,13 @@ func newCommitIndexUpdate(group, index uint64) *raftv1.Envelope {
 	return &raftv1.Envelope{GroupId: group, FromReplica: 1, ToReplica: 2, Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Index: index}
 }
 
-func TestDeferredSendIsDelayedOrSuperseded(t *testing.T) {
+func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := connectedQueue()
-		wantOutcome(t, q.addDeferred(newCommitIndexUpdate(7, 1)), Queued)
-		wantOutcome(t, q.addDeferred(newCommitIndexUpdate(7, 2)), Coalesced)
-		wantOutcome(t, q.addDeferred(newCommitIndexUpdate(8, 3)), Queued)
-		wantOutcome(t, q.addDeferred(newCommitIndexUpdate(9, 4)), Queued)
+		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 1)), Queued)
+		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 2)), Coalesced)
+		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(8, 3)), Queued)
+		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(9, 4)), Queued)
 		append := newCommitIndexUpdate(7, 5)
 		append.Entries = []*raftv1.LogEntry{{Index: 6}}
 		wantOutcome(t, q.add(append, nil), Queued)
@@ -46,38 +46,38 @@ func TestDeferredSendIsDelayedOrSuperseded(t *testing.T) {
 			t.Error("the first frame is not the append alone")
 		}
 		began := time.Now()
-		q.takeLossesAndFrame() // finds nothing and marks the sender as asleep
+		q.takePendingWork() // finds nothing and marks the sender as asleep
 		if <-q.wake; !slices.Equal(takeFrameLogIndexes(q), []uint64{3, 4}) {
 			t.Error("the second frame is not what had waited")
 		}
-		if waited := time.Since(began); waited != deferredSendDelay {
-			t.Errorf("it has waited for %v, want %v", waited, deferredSendDelay)
+		if waited := time.Since(began); waited != commitIndexUpdateDelay {
+			t.Errorf("it has waited for %v, want %v", waited, commitIndexUpdateDelay)
 		}
-		wantOutcome(t, q.addDeferred(newCommitIndexUpdate(7, 7)), Queued)
-		q.takeLossesAndFrame()
+		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 7)), Queued)
+		q.takePendingWork()
 		if <-q.wake; !slices.Equal(takeFrameLogIndexes(q), []uint64{7}) {
 			t.Error("what came after a frame did not go")
 		}
 	})
 }
 
-func TestDisconnectReportsDeferredSendLost(t *testing.T) {
+func TestDelayedMessageIsReportedLostOnDisconnect(t *testing.T) {
 	q := connectedQueue()
-	q.addDeferred(newCommitIndexUpdate(7, 1))
+	q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 1))
 	if envelopes, _ := q.markDisconnected(); envelopes != 1 {
 		t.Errorf("%d envelopes dropped, want 1", envelopes)
 	}
-	lost, f := q.takeLossesAndFrame()
+	lost, f := q.takePendingWork()
 	if wantLostGroups(t, lost, 7); f != nil {
 		t.Errorf("got frame %v, want none", f)
 	}
-	q.takeLossesAndFrame() // finds nothing and marks the sender as asleep
-	wantOutcome(t, q.addDeferred(newCommitIndexUpdate(8, 2)), NotConnected)
+	q.takePendingWork() // finds nothing and marks the sender as asleep
+	wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(8, 2)), NotConnected)
 	select {
 	case <-q.wake:
 	default:
 		t.Fatal("the sender was not woken to report the loss")
 	}
-	lost, _ = q.takeLossesAndFrame()
+	lost, _ = q.takePendingWork()
 	wantLostGroups(t, lost, 8)
 }

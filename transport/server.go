@@ -35,7 +35,7 @@ func (s *raftService) AppendEntries(ctx context.Context, req *raftv1.AppendEntri
 	if err != nil {
 		return nil, toGRPCStatus(err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	ctx, cancel := context.WithTimeout(ctx, unaryRPCTimeout)
 	defer cancel()
 	return se.rpc.AppendEntries(ctx, req)
 }
@@ -46,7 +46,7 @@ func (s *raftService) RequestVote(ctx context.Context, req *raftv1.RequestVoteRe
 	if err != nil {
 		return nil, toGRPCStatus(err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	ctx, cancel := context.WithTimeout(ctx, unaryRPCTimeout)
 	defer cancel()
 	return se.rpc.RequestVote(ctx, req)
 }
@@ -90,15 +90,15 @@ func (t *Transport) checkCallerIdentity(ctx context.Context, se *startedNode, h 
 	t.mu.Lock()
 	x := t.inboundStreams[h.GetFromNode()]
 	t.mu.Unlock()
-	if x != nil && !x.incarnation.matches(h) {
+	if x != nil && !x.incarnation.matchesHeader(h) {
 		return fmt.Errorf("%w: a different process is already connected as node %d; that process reports that the node has been started %d times", ErrDuplicateNodeProcess, h.GetFromNode(), x.incarnation.bootHistory.Number)
 	}
 	return se.incarnations.checkUnaryCallHeader(h)
 }
 
-// logRejection logs a warning about a rejected handshake. To avoid flooding the log, it uses debug
-// level if the previous warning was identical or was logged less than warnInterval ago.
-func (t *Transport) logRejection(node uint64, err error) {
+// logRejectedHandshake logs a warning about a rejected handshake. To avoid flooding the log, it
+// uses debug level if the previous warning was identical or was logged less than warnInterval ago.
+func (t *Transport) logRejectedHandshake(node uint64, err error) {
 	text, log, now := err.Error(), t.cfg.Logger.Debug, time.Now()
 	t.mu.Lock()
 	if text != t.lastRejectionWarning && now.Sub(t.lastRejectionWarningAt) >= warnInterval {
@@ -144,7 +144,7 @@ func (x *inboundStream) serve(stream exchangeServer) error {
 		err = x.t.admitHandshake(x.localNode, h)
 	}
 	if err != nil {
-		x.t.logRejection(h.GetHeader().GetFromNode(), err)
+		x.t.logRejectedHandshake(h.GetHeader().GetFromNode(), err)
 		return err
 	}
 	x.clusterVersion = h.GetVersion()
@@ -199,7 +199,7 @@ func (x *inboundStream) registerStream(ctx context.Context) error {
 	old := x.t.inboundStreams[x.peerNodeID]
 	if old == nil && x.localNode.incarnations.isUnknownPeer(x.peerNodeID) && x.t.countUnknownPeers(x.localNode) >= unknownPeersMax {
 		x.t.mu.Unlock()
-		x.localNode.incarnations.evictIfUnknownPeer(x.peerNodeID)
+		x.localNode.incarnations.untrackIfUnknownPeer(x.peerNodeID)
 		return fmt.Errorf("%w: at most %d peers that are not in the cluster metadata may be connected", ErrTooManyNodes, unknownPeersMax)
 	}
 	x.t.inboundStreams[x.peerNodeID] = x
@@ -237,10 +237,10 @@ func (x *inboundStream) unregisterStream() {
 	x.t.mu.Lock()
 	if x.t.inboundStreams[x.peerNodeID] == x {
 		delete(x.t.inboundStreams, x.peerNodeID)
-		x.localNode.incarnations.evictIfUnknownPeer(x.peerNodeID)
+		x.localNode.incarnations.untrackIfUnknownPeer(x.peerNodeID)
 	}
 	x.t.mu.Unlock()
-	x.t.counters.countDisconnectDrops(x.controlSendQueue.markDisconnected())
+	x.t.counters.countDroppedOnDisconnect(x.controlSendQueue.markDisconnected())
 }
 
 // readFrames passes frames to the Receiver until the stream ends.
@@ -272,7 +272,7 @@ func (x *inboundStream) checkFrame(f *raftv1.Frame) error {
 
 func (x *inboundStream) sendControlMessages(stream exchangeServer) error {
 	for {
-		if _, f := x.controlSendQueue.takeLossesAndFrame(); f != nil {
+		if _, f := x.controlSendQueue.takePendingWork(); f != nil {
 			if err := x.t.checkPeerClusterVersion(x.peerNodeID, x.clusterVersion); err != nil {
 				return err
 			}
@@ -291,7 +291,7 @@ func (x *inboundStream) sendControlMessages(stream exchangeServer) error {
 			}
 			return err
 		case <-x.superseded.done:
-			return ErrSuperseded
+			return ErrStreamSuperseded
 		case <-x.t.ctx.Done():
 			return ErrClosed
 		}

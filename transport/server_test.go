@@ -289,7 +289,7 @@ func TestRejectionWarningsAreRateLimited(t *testing.T) {
 	n := newUnstartedNode(t, Config{Logger: slog.New(w)})
 	began := time.Now()
 	for i := range 1000 {
-		n.logRejection(2, fmt.Errorf("reason %d", i))
+		n.logRejectedHandshake(2, fmt.Errorf("reason %d", i))
 	}
 	if most := 1 + int64(time.Since(began)/warnInterval); w.n.Load() < 1 || w.n.Load() > most {
 		t.Errorf("%d lines, want 1 to %d", w.n.Load(), most)
@@ -349,16 +349,16 @@ func TestPeerLimitsMatchDocs(t *testing.T) {
 		"Connections":                        fmt.Sprintf("%d, %d per host", connectionsMax, connectionsPerHostMax),
 		"New connections per host":           fmt.Sprintf("%d per second, burst of %d", connectionsPerSecond, connectionsPerHostMax),
 		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", streamResetsPerSecond, streamResetBurst),
-		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", violationsPerSecond, violationBurst),
+		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", protocolViolationsPerSecond, protocolViolationBurst),
 		"TLS and HTTP/2 handshake time":      seconds(handshakeTimeout),
 		"Concurrent calls per connection":    fmt.Sprint(streamsPerConnMax),
 		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsMax, guaranteedStreamsPerConn),
 		"Header size per call":               fmt.Sprintf("%d KiB", headerListBytesMax>>10),
 		"Message size":                       fmt.Sprintf("%d MiB", frame.FrameBytesMax()>>20),
 		"Minimum ping interval":              seconds(serverPingIntervalMin),
-		"Unread data per stream":             fmt.Sprintf("%d MiB or one message", receiveWindowBytes>>20),
+		"Unread data per stream":             fmt.Sprintf("%d MiB or one message", streamWindowBytes>>20),
 		"Time that a write can stay blocked": seconds(writeTimeout),
-		"Idle time without a call":           fmt.Sprintf("%.0f min", connectionIdleMax.Minutes()),
+		"Idle time without a call":           fmt.Sprintf("%.0f min", connectionIdleTimeout.Minutes()),
 
 		"Partially received messages, across all connections":    fmt.Sprintf("%d MiB", partialMessageBytesMax>>20),
 		"Decompressed size of all compressed messages in flight": fmt.Sprintf("%d MiB, half of that per host", decompressedBytesMax>>20),
@@ -371,7 +371,7 @@ func TestPeerLimitsMatchDocs(t *testing.T) {
 	for what, want := range map[string]int{
 		"Peer": reservedNodeConnections,
 		"`Exchange` streams from unregistered nodes":            unknownPeersMax,
-		`Distinct "unknown Raft group" notices queued per peer`: queuedControlsMax,
+		`Distinct "unknown Raft group" notices queued per peer`: queuedControlMessagesMax,
 	} {
 		if row := fmt.Sprintf("\n| %s | %d |", what, want); !strings.Contains(string(page), row) {
 			t.Errorf("docs/limits.md does not list %d for %q", want, what)

@@ -8,14 +8,14 @@ import (
 // tag with a length prefix at most 6. Sizes are estimated because calling proto.Size on each
 // message would double the cost of marshaling.
 const (
-	varintFieldBytes       = 11
-	lengthPrefixBytes      = 6
-	entryOverheadBytes     = lengthPrefixBytes + 3*varintFieldBytes + lengthPrefixBytes
-	envelopeOverheadBytes  = lengthPrefixBytes + 10*varintFieldBytes + lengthPrefixBytes
-	heartbeatOverheadBytes = lengthPrefixBytes + 6*varintFieldBytes + lengthPrefixBytes
-	controlMessageBytes    = lengthPrefixBytes + 5*varintFieldBytes
-	snapshotOverheadBytes  = 2*lengthPrefixBytes + 3*varintFieldBytes
-	confStateFields        = 4
+	varintFieldBytes        = 11
+	lengthPrefixBytes       = 6
+	entryOverheadBytes      = lengthPrefixBytes + 3*varintFieldBytes + lengthPrefixBytes
+	envelopeOverheadBytes   = lengthPrefixBytes + 10*varintFieldBytes + lengthPrefixBytes
+	heartbeatOverheadBytes  = lengthPrefixBytes + 6*varintFieldBytes + lengthPrefixBytes
+	controlMessageBytes     = lengthPrefixBytes + 5*varintFieldBytes
+	snapshotOverheadBytes   = 2*lengthPrefixBytes + 3*varintFieldBytes
+	confStateListFieldCount = 4
 )
 
 // envelopeSize returns an upper bound on the number of bytes that the Raft message e takes in an
@@ -33,7 +33,7 @@ func envelopeSize(e *raftv1.Envelope) int {
 
 func confStateSize(c *raftv1.ConfState) int {
 	ids := len(c.GetVoters()) + len(c.GetLearners()) + len(c.GetVotersOutgoing()) + len(c.GetLearnersNext())
-	return confStateFields*lengthPrefixBytes + varintFieldBytes*ids
+	return confStateListFieldCount*lengthPrefixBytes + varintFieldBytes*ids
 }
 
 func heartbeatSize(h *raftv1.GroupHeartbeat) int { return heartbeatOverheadBytes + len(h.GetContext()) }

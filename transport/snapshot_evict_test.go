@@ -14,7 +14,7 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 	t.Parallel()
 	release := make(chan struct{})
 	defer close(release)
-	from, to := startSnapshotPair(t, &snapshotAssembler{}, Config{SnapshotsMax: 1, SnapshotStallTimeout: snapshotIdleTimeoutDivisor * 500 * time.Millisecond}, "")
+	from, to := startSnapshotPair(t, &snapshotAssembler{}, Config{ConcurrentSnapshotsMax: 1, SnapshotStallTimeout: snapshotIdleTimeoutDivisor * 500 * time.Millisecond}, "")
 	to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		<-release
 		return nil, errors.New("planted")
@@ -58,7 +58,7 @@ func (t *Transport) firstOutgoingSnapshotIsIdle() bool {
 }
 
 func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
-	w := newSimNetwork(5, Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
+	w := newSimNetwork(5, NetworkFaults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 	w.net.SetLimits(OutboxLimits{}, 1)
 	stuck, early, same, next := newFakeSource(1, 1, 10), newFakeSource(2, 1, 10), newFakeSource(3, 1, 10), newFakeSource(4, 1, 10)
 	w.node2.ServeSnapshots(unresponsiveReceiver{})

@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestRejectedChunksUseNoRateLimit(t *testing.T) {
+func TestSnapshotRateLimitIgnoresRejectedChunks(t *testing.T) {
 	to := newUnstartedNode(t, Config{SnapshotBytesPerSecond: 1 << 10})
 	to.rpc = &fakeRPC{onChunk: func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		return nil, status.Error(codes.InvalidArgument, "planted")

@@ -35,7 +35,7 @@ func (t *Transport) startSnapshotSend(to uint64, s SnapshotSource) error {
 		return ErrClosed
 	case p == nil:
 		return fmt.Errorf("%w: cannot send a snapshot to node %d", ErrUnknownNode, to)
-	case len(t.outgoingSnapshots) >= t.cfg.SnapshotsMax && !t.evictIdleSnapshot(to):
+	case len(t.outgoingSnapshots) >= t.cfg.ConcurrentSnapshotsMax && !t.evictIdleSnapshot(to):
 		return fmt.Errorf("%w: %d snapshots are already being sent", ErrTooManySnapshots, len(t.outgoingSnapshots))
 	}
 	o := &outgoingSnapshot{t: t, toNodeID: to, addr: p.addr, source: s, transfer: newSnapshotTransfer(s, se.header)}
@@ -141,7 +141,7 @@ func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.I
 	defer stalled.Stop()
 	stream, err := client.InstallSnapshot(o.withTraceparent(ctx))
 	if err != nil {
-		return nil, cancelCauseOr(ctx, err)
+		return nil, preferCancelCause(ctx, err)
 	}
 	for last := false; !last; {
 		var req *raftv1.InstallSnapshotRequest
@@ -156,14 +156,14 @@ func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.I
 			// response or the error.
 			break
 		} else if err != nil {
-			return nil, cancelCauseOr(ctx, err)
+			return nil, preferCancelCause(ctx, err)
 		}
 		o.recordChunkSent()
 		stalled.Reset(o.t.cfg.SnapshotStallTimeout)
 	}
 	resp, err := stream.CloseAndRecv()
 	if err != nil {
-		return nil, cancelCauseOr(ctx, err)
+		return nil, preferCancelCause(ctx, err)
 	}
 	return resp, nil
 }

@@ -15,8 +15,8 @@ import (
 type snapshotServer = grpc.ClientStreamingServer[raftv1.InstallSnapshotRequest, raftv1.InstallSnapshotResponse]
 
 // InstallSnapshot passes a snapshot to the RPC handler one chunk at a time. If the handler is slow,
-// the stream's flow-control window fills up and slows the sender. At most SnapshotsMax streams are
-// served concurrently.
+// the stream's flow-control window fills up and slows the sender. At most ConcurrentSnapshotsMax
+// streams are served concurrently.
 func (s *raftService) InstallSnapshot(stream snapshotServer) error {
 	resp, err := s.t.receiveSnapshot(stream)
 	if err != nil {
@@ -136,11 +136,11 @@ func (t *Transport) registerSnapshot(h *raftv1.Header, key snapshotKey, in *inco
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old := t.incomingSnapshots[key]
-	if old == nil && len(t.incomingSnapshots) >= t.cfg.SnapshotsMax {
+	if old == nil && len(t.incomingSnapshots) >= t.cfg.ConcurrentSnapshotsMax {
 		return fmt.Errorf("%w: %d snapshots are already being received", ErrTooManySnapshots, len(t.incomingSnapshots))
 	}
 	if old != nil {
-		old.cancel(ErrSuperseded)
+		old.cancel(ErrStreamSuperseded)
 	}
 	t.incomingSnapshots[key] = in
 	return nil

@@ -193,7 +193,7 @@ func TestSnapshotResumesAfterDisconnects(t *testing.T) {
 	if a.transferStartCount != 1 || cuts != 20 || from.Counters().SnapshotStreamsResumed.Load() < 20 {
 		t.Fatalf("begun %d times, cut %d times, resumed %d times", a.transferStartCount, cuts, from.Counters().SnapshotStreamsResumed.Load())
 	}
-	if sent := from.Counters().SnapshotChunksSent.Load(); sent > 200+20*(receiveWindowBytes/(64<<10)+32) {
+	if sent := from.Counters().SnapshotChunksSent.Load(); sent > 200+20*(streamWindowBytes/(64<<10)+32) {
 		t.Fatalf("%d chunks sent for 200", sent)
 	}
 }
@@ -323,9 +323,9 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 		<-release
 		return &raftv1.InstallSnapshotResponse{Term: 5, Success: true}, nil
 	}
-	from, to := startSnapshotPair(t, a, Config{SnapshotsMax: 6}, "")
+	from, to := startSnapshotPair(t, a, Config{ConcurrentSnapshotsMax: 6}, "")
 	to.rpc.onChunk = block
-	to.Transport.cfg.SnapshotsMax = 4
+	to.Transport.cfg.ConcurrentSnapshotsMax = 4
 	var all []*fakeSnapshotSource
 	for i := range 4 {
 		all = append(all, newFakeSource(uint64(i), 1, 10))
@@ -339,7 +339,7 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 	if <-fifth.ended; status.Code(fifth.err) != codes.ResourceExhausted {
 		t.Errorf("the receiver's fifth: %v", fifth.err)
 	}
-	other := newStartedNode(t, testIdentity(3, 1, "c"), Config{SnapshotsMax: 1})
+	other := newStartedNode(t, testIdentity(3, 1, "c"), Config{ConcurrentSnapshotsMax: 1})
 	other.SetPeers(map[uint64]string{2: to.Addr().String()})
 	one, two := newFakeSource(10, 1, 10), newFakeSource(11, 1, 10)
 	other.Transport.mu.Lock()

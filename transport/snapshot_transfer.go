@@ -126,14 +126,14 @@ func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) 
 	case c.sizeKnown && to == c.size:
 		i = len(c.chunkOffsets)
 	default:
-		return true, fmt.Errorf("%w: the receiver asked to resume at byte %d, which is not the start of a snapshot chunk", ErrSnapshotPosition, to)
+		return true, fmt.Errorf("%w: the receiver asked to resume at byte %d, which is not the start of a snapshot chunk", ErrSnapshotResumeFailed, to)
 	}
 	c.nextChunk = i
 	if to > c.highestAckedOffset {
 		c.highestAckedOffset, c.retriesWithoutProgress = to, 0
 	}
-	if c.countRetryAndCheckLimit() {
-		return true, fmt.Errorf("%w: %d consecutive attempts made no progress past byte %d", ErrSnapshotPosition, snapshotRetriesMax, c.highestAckedOffset)
+	if c.recordRetryAndCheckExhausted() {
+		return true, fmt.Errorf("%w: %d consecutive attempts made no progress past byte %d", ErrSnapshotResumeFailed, snapshotRetriesMax, c.highestAckedOffset)
 	}
 	return false, nil
 }
@@ -155,13 +155,13 @@ func (c *snapshotTransfer) handleStreamError(cause error) (finished bool, err er
 		}
 	}
 	c.mustQueryResumeOffset = c.nextChunk > 0
-	if c.countRetryAndCheckLimit() {
+	if c.recordRetryAndCheckExhausted() {
 		return true, cause
 	}
 	return false, nil
 }
 
-func (c *snapshotTransfer) countRetryAndCheckLimit() bool {
+func (c *snapshotTransfer) recordRetryAndCheckExhausted() bool {
 	c.retriesWithoutProgress++
 	return c.retriesWithoutProgress > snapshotRetriesMax
 }

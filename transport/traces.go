@@ -25,8 +25,8 @@ func attachTraces(f *raftv1.Frame, group uint64, traces []trace.Carried) {
 
 // dropErrorByOutcome holds, for each QueueOutcome, the error recorded on the send span of a dropped
 // message.
-var dropErrorByOutcome = func() (errs [outcomeCount]error) {
-	for f := range outcomeCount {
+var dropErrorByOutcome = func() (errs [queueOutcomeCount]error) {
+	for f := range queueOutcomeCount {
 		errs[f] = errors.New("Raft message dropped before sending: " + f.String())
 	}
 	return errs

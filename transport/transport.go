@@ -116,11 +116,12 @@ func (t *Transport) SetPeers(addrs map[uint64]string) {
 // Send queues the Raft message e for the given node and takes ownership of e. It never blocks or
 // returns an error. A message that cannot be queued is dropped and counted, and a dropped append is
 // reported to Receiver.Lost.
-func (t *Transport) Send(to uint64, e *raftv1.Envelope) { t.Carry(to, e, nil) }
+func (t *Transport) Send(to uint64, e *raftv1.Envelope) { t.SendWithTraces(to, e, nil) }
 
-// Carry queues the Raft message e for the given node, like Send. It also sends traces in the same
-// frame. These are the trace contexts of the client writes in e that were sampled for tracing.
-func (t *Transport) Carry(to uint64, e *raftv1.Envelope, traces []trace.Carried) {
+// SendWithTraces queues the Raft message e for the given node, like Send. It also sends traces in
+// the same frame. These are the trace contexts of the client writes in e that were sampled for
+// tracing.
+func (t *Transport) SendWithTraces(to uint64, e *raftv1.Envelope, traces []trace.Carried) {
 	p := (*t.peers.Load())[to]
 	if p == nil {
 		t.counters.countEnvelopeOutcome(UnknownPeer)
@@ -145,7 +146,7 @@ func (t *Transport) SendLater(to uint64, e *raftv1.Envelope) {
 		t.counters.countEnvelopeOutcome(UnknownPeer)
 		return
 	}
-	t.counters.countEnvelopeOutcome(p.queue.addDeferred(e))
+	t.counters.countEnvelopeOutcome(p.queue.addDelayedCommitUpdate(e))
 }
 
 // SendControl queues the control (non-Raft) message c for the given node. Like Send, it never
@@ -158,7 +159,7 @@ func (t *Transport) SendControl(to uint64, c *raftv1.Control) {
 		x := t.inboundStreams[to]
 		t.mu.Unlock()
 		if x != nil {
-			t.counters.countControlMessageOutcome(x.controlSendQueue.addControl(c))
+			t.counters.countControlMessageOutcome(x.controlSendQueue.addControlMessage(c))
 			return
 		}
 	}
@@ -166,7 +167,7 @@ func (t *Transport) SendControl(to uint64, c *raftv1.Control) {
 		t.counters.countControlMessageOutcome(UnknownPeer)
 		return
 	}
-	t.counters.countControlMessageOutcome(p.queue.addControl(c))
+	t.counters.countControlMessageOutcome(p.queue.addControlMessage(c))
 }
 
 // SendReport queues this node's status report for the given peer, replacing any queued report. A
@@ -245,7 +246,7 @@ func (t *Transport) reconcilePeers() {
 }
 
 func (t *Transport) serve(l net.Listener) {
-	if err := t.server.Serve(&countedListener{l, &t.counters}); err != nil && !errors.Is(err, grpc.ErrServerStopped) && t.ctx.Err() == nil {
+	if err := t.server.Serve(&byteCountingListener{l, &t.counters}); err != nil && !errors.Is(err, grpc.ErrServerStopped) && t.ctx.Err() == nil {
 		t.cfg.Logger.Error("peer listener failed", "addr", t.Addr().String(), "err", err)
 	}
 }
@@ -256,12 +257,12 @@ func newServer(t *Transport, l *guard.Listener) *grpc.Server {
 		grpc.MaxConcurrentStreams(streamsPerConnMax),
 		grpc.MaxHeaderListSize(headerListBytesMax),
 		grpc.ConnectionTimeout(t.cfg.HandshakeTimeout),
-		grpc.StaticStreamWindowSize(receiveWindowBytes),
+		grpc.StaticStreamWindowSize(streamWindowBytes),
 		grpc.StaticConnWindowSize(connWindowBytes),
 		grpc.ReadBufferSize(ioBufferBytes),
 		grpc.WriteBufferSize(ioBufferBytes),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: serverPingIntervalMin, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: serverPingInterval, Timeout: serverPingTimeout, MaxConnectionIdle: connectionIdleMax}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: serverPingInterval, Timeout: serverPingTimeout, MaxConnectionIdle: connectionIdleTimeout}),
 		grpc.WaitForHandlers(true),
 	)
 	if certs := t.cfg.TLS; certs != nil {
@@ -300,8 +301,8 @@ func withDefaults(cfg Config) Config {
 	if cfg.QueueBytesMax == 0 {
 		cfg.QueueBytesMax = max(queueBytesMax, cfg.EnvelopeBytesMax)
 	}
-	cfg.PartialBytesMax = cmp.Or(cfg.PartialBytesMax, partialMessageBytesMax)
-	cfg.SnapshotsMax = cmp.Or(cfg.SnapshotsMax, snapshotsMax)
+	cfg.PartialMessageBytesMax = cmp.Or(cfg.PartialMessageBytesMax, partialMessageBytesMax)
+	cfg.ConcurrentSnapshotsMax = cmp.Or(cfg.ConcurrentSnapshotsMax, concurrentSnapshotsMax)
 	cfg.SnapshotBytesPerSecond = cmp.Or(cfg.SnapshotBytesPerSecond, snapshotBytesPerSecond)
 	cfg.SnapshotStallTimeout = cmp.Or(cfg.SnapshotStallTimeout, snapshotStallTimeout)
 	if cfg.HandshakeTimeout == 0 {

@@ -216,7 +216,7 @@ func TestSendBatchesMessagesWhileDialing(t *testing.T) {
 	}
 }
 
-func TestFailedDialReportsLossOncePerGroup(t *testing.T) {
+func TestFailedDialReportsLostAppendsOnce(t *testing.T) {
 	refuse := make(chan struct{})
 	dial := func(ctx context.Context, _ string) (net.Conn, error) {
 		select {
@@ -263,7 +263,7 @@ func TestPeerReconnectsAfterRestart(t *testing.T) {
 	}
 }
 
-func TestGoneIsReportedOnlyOnProcessExit(t *testing.T) {
+func TestPeerIsReportedGoneOnlyAfterProcessExit(t *testing.T) {
 	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	addr := b.Addr().String()
 	a.setOnlyPeer(2, addr)
@@ -347,7 +347,7 @@ func TestSetPeersChangesAndRemovesPeers(t *testing.T) {
 	}
 }
 
-func TestIsNodeTracksPeerHosts(t *testing.T) {
+func TestIsPeerHostFollowsConfiguredPeers(t *testing.T) {
 	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	if a.IsPeerHost("127.0.0.1") {
 		t.Error("there is a node before any is known")

@@ -14,12 +14,12 @@ import (
 // usersMinClusterVersion is the first cluster version that supports users and ACLs.
 const usersMinClusterVersion = 5
 
-// hostRangesMinClusterVersion is the first cluster version that supports ACLs for CIDR ranges.
-const hostRangesMinClusterVersion = 8
+// cidrACLMinClusterVersion is the first cluster version that supports ACLs for CIDR ranges.
+const cidrACLMinClusterVersion = 8
 
-// transactionsACLMinClusterVersion is the first cluster version that supports ACLs on transactional
+// txnACLMinClusterVersion is the first cluster version that supports ACLs on transactional
 // IDs.
-const transactionsACLMinClusterVersion = 8
+const txnACLMinClusterVersion = 8
 
 // Upper bounds on the users, ACLs and SCRAM keys in a manifest.
 const (
@@ -82,19 +82,19 @@ type Rule struct {
 	HostIsRange bool `json:"host_is_range,omitempty"`
 }
 
-func (a *Access) hasHostRanges() bool {
+func (a *Access) hasCIDRRangeACLs() bool {
 	return slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.HostIsRange })
 }
 
-// hasTransactionalIDRules reports whether there are any ACLs on transactional IDs. Such ACLs must
+// hasTransactionalIDACLs reports whether there are any ACLs on transactional IDs. Such ACLs must
 // not require a newer backup format version. An earlier mrctl copies an ACL's resource type as
 // plain text, so backups in older formats can already contain them.
-func (a *Access) hasTransactionalIDRules() bool {
+func (a *Access) hasTransactionalIDACLs() bool {
 	return slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.Kind == "transactional-id" })
 }
 
 func (a *Access) needsFormatVersion6() bool {
-	return a != nil && (a.AuthenticationRequired || a.hasHostRanges())
+	return a != nil && (a.AuthenticationRequired || a.hasCIDRRangeACLs())
 }
 
 // WithoutKeys returns a copy of a without SCRAM keys. Use it for display, because the keys allow
@@ -159,7 +159,7 @@ func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 	if slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return len(u.GetMechanisms()) > len(u.GetKeys()) }) {
 		b.addWarning("users were backed up without their SCRAM credentials and will need new passwords after a restore. To include the credentials, enable authorization and run the backup as a super user (--admins)")
 	}
-	b.progress.watchdogActivityCount.Add(1)
+	b.progress.progressEventCount.Add(1)
 	return nil
 }
 
@@ -238,11 +238,11 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 		}
 		return nil
 	}
-	if a.hasHostRanges() && existing.GetVersion() < hostRangesMinClusterVersion {
-		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs for CIDR ranges require cluster version %d; upgrade all nodes, run mrctl cluster finalize, and repeat the restore", client.UpgradeIncomplete, hostRangesMinClusterVersion)
+	if a.hasCIDRRangeACLs() && existing.GetVersion() < cidrACLMinClusterVersion {
+		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs for CIDR ranges require cluster version %d; upgrade all nodes, run mrctl cluster finalize, and repeat the restore", client.UpgradeIncomplete, cidrACLMinClusterVersion)
 	}
-	if a.hasTransactionalIDRules() && existing.GetVersion() < transactionsACLMinClusterVersion {
-		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs on transactional IDs require cluster version %d; upgrade all nodes, run mrctl cluster finalize, and repeat the restore", client.UpgradeIncomplete, transactionsACLMinClusterVersion)
+	if a.hasTransactionalIDACLs() && existing.GetVersion() < txnACLMinClusterVersion {
+		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs on transactional IDs require cluster version %d; upgrade all nodes, run mrctl cluster finalize, and repeat the restore", client.UpgradeIncomplete, txnACLMinClusterVersion)
 	}
 	if err := r.restoreAuthenticationSetting(callCtx, a, existing, len(rules) > 0); err != nil {
 		return err
@@ -300,7 +300,7 @@ func (r *restoreRun) addMissingUsersAndACLs(ctx context.Context, a *Access, exis
 		if created++; len(u.Keys) == 0 {
 			withoutKeys = append(withoutKeys, u.Name)
 		}
-		r.progress.watchdogActivityCount.Add(1)
+		r.progress.progressEventCount.Add(1)
 	}
 	if len(a.Rules) > 0 {
 		var rules []*multiraftv1.AccessRule

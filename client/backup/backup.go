@@ -78,7 +78,7 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	}
 	ctx, stop := o.Progress.startWatchdog(o.Progress.attachToContext(ctx), o.Timeout)
 	defer stop()
-	t, old, err := openDestination(ctx, resolveBackupLocation(o.Dir, o.Place), o.Incremental || o.Keep != 0, o.Progress)
+	t, old, err := openBackupDestination(ctx, resolveBackupLocation(o.Dir, o.Place), o.Incremental || o.Keep != 0, o.Progress)
 	if err != nil {
 		return nil, cancellationCause(ctx, err)
 	}
@@ -111,14 +111,14 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 type backupRun struct {
 	client           *client.Client
 	options          Options
-	destination      *destination
+	destination      *backupDestination
 	oldManifest      *Manifest
 	progress         *Progress
 	result           Result
 	hasRestorePoints bool // whether the backup keeps earlier runs as restore points
 
 	clusterVersion     uint32
-	committedOffsets   committedOffsets
+	committedOffsets   committedOffsetSnapshot
 	restorePointTopics []Topic // topics of the restore point that this run creates
 }
 
@@ -175,10 +175,11 @@ func (b *backupRun) copyClusterData(ctx context.Context) (*Manifest, error) {
 }
 
 // splitExpiredFiles splits the files that no restore point needs into two lists. A file is expired,
-// and can be deleted, once it has been unused for unusedGracePeriod. The other files must be kept.
+// and can be deleted, once it has been unused for unusedFileGracePeriod. The other files must be
+// kept.
 func splitExpiredFiles(unused []Unused, now time.Time) (keep []Unused, expired []string) {
 	for _, u := range unused {
-		if now.Sub(u.Since) < unusedGracePeriod {
+		if now.Sub(u.Since) < unusedFileGracePeriod {
 			keep = append(keep, u)
 		} else {
 			expired = append(expired, u.File)
@@ -279,7 +280,7 @@ func (b *backupRun) selectTopics(topics []*multiraftv1.TopicSummary) ([]*multira
 		return topics, nil
 	}
 	var chosen []*multiraftv1.TopicSummary
-	for _, name := range dedupe(b.options.Topics) {
+	for _, name := range dedupeNames(b.options.Topics) {
 		i := slices.IndexFunc(topics, func(t *multiraftv1.TopicSummary) bool { return t.GetName() == name })
 		if i < 0 {
 			return nil, fmt.Errorf("backup: topic %s does not exist in the cluster", name)

@@ -128,7 +128,7 @@ func TestBackupAcceptsAndKeepsEmptyDir(t *testing.T) {
 func TestBackupLocksDir(t *testing.T) {
 	r := newFixtureWithRecords(t)
 	dir := newBackupDir(t)
-	f, _, err := openDestination(r.ctx(), Folder(dir), false, &Progress{})
+	f, _, err := openBackupDestination(r.ctx(), Folder(dir), false, &Progress{})
 	r.must(err)
 	_, err = r.backupIncremental(dir)
 	wantError(t, err, errDirLocked)

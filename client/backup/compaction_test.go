@@ -28,9 +28,9 @@ func newCompactedFixture(t *testing.T) *fixture {
 	return r
 }
 
-// encodeKeyed encodes a batch from a space-separated list of records. "k=v" is a record with key k
-// and value v, and "k" alone is a tombstone for key k.
-func (r *fixture) encodeKeyed(text string) []byte {
+// encodeKeyedRecords encodes a batch from a space-separated list of records. "k=v" is a record with
+// key k and value v, and "k" alone is a tombstone for key k.
+func (r *fixture) encodeKeyedRecords(text string) []byte {
 	r.Helper()
 	var records []client.Record
 	for field := range strings.FieldsSeq(text) {
@@ -46,22 +46,22 @@ func (r *fixture) encodeKeyed(text string) []byte {
 	return b
 }
 
-// appendKeyed appends batches to topic "c". For example, the batch "a=1 b" holds the value 1 for
-// key a and a tombstone for key b.
-func (r *fixture) appendKeyed(batches ...string) {
+// appendKeyedRecords appends batches to topic "c". For example, the batch "a=1 b" holds the value 1
+// for key a and a tombstone for key b.
+func (r *fixture) appendKeyedRecords(batches ...string) {
 	r.Helper()
 	for _, text := range batches {
-		r.must(r.cluster.Append("c", 0, r.encodeKeyed(text)))
+		r.must(r.cluster.Append("c", 0, r.encodeKeyedRecords(text)))
 	}
 }
 
 func (r *fixture) compact() { r.must(r.cluster.Compact("c", 0, false)) }
 
-func (r *fixture) compactAndPurge() { r.must(r.cluster.Compact("c", 0, true)) }
+func (r *fixture) compactAndExpireTombstones() { r.must(r.cluster.Compact("c", 0, true)) }
 
-// wantKeyed checks the records of a topic. want lists them with their offsets: "3:a=1 5:b" means
-// key a with value 1 at offset 3, and a tombstone for key b at offset 5.
-func (r *fixture) wantKeyed(topic, want string) {
+// wantKeyedRecords checks the records of a topic. want lists them with their offsets: "3:a=1 5:b"
+// means key a with value 1 at offset 3, and a tombstone for key b at offset 5.
+func (r *fixture) wantKeyedRecords(topic, want string) {
 	r.Helper()
 	var got []string
 	for _, record := range r.storedRecords(topic, 0) {
@@ -72,7 +72,7 @@ func (r *fixture) wantKeyed(topic, want string) {
 	}
 }
 
-func (r *fixture) wantCompacting(topic string, want bool) {
+func (r *fixture) wantCompactionEnabled(topic string, want bool) {
 	r.Helper()
 	desc, err := r.client.Describe(r.ctx(), topic, false)
 	if r.must(err); desc.GetCompacting() != want {
@@ -100,7 +100,7 @@ func firstPartition(res *Result) *Partition { return &res.Manifest.Topics[0].Par
 // backUpTopicWithGaps backs up a topic with gaps before, inside and between its batches.
 func backUpTopicWithGaps(t *testing.T) (from *fixture, p *inMemoryBackupLocation) {
 	from, p = newCompactedFixture(t), newInMemoryBackupLocation()
-	from.appendKeyed("a=0 b=0", "c=0 d=1 a=1 e=1", "b=1", "a=2 b=2 c")
+	from.appendKeyedRecords("a=0 b=0", "c=0 d=1 a=1 e=1", "b=1", "a=2 b=2 c")
 	from.compact()
 	from.commitOffset("first", "c", 0, 1)
 	from.commitOffset("gap", "c", 0, 6)
@@ -120,18 +120,18 @@ func TestRestoreKeepsGaps(t *testing.T) {
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 5 || restored[0].WereThere != 0 {
 		t.Errorf("first restore: %+v", restored)
 	}
-	to.wantKeyed("c", recordsWithGaps)
-	to.wantCompacting("c", true)
+	to.wantKeyedRecords("c", recordsWithGaps)
+	to.wantCompactionEnabled("c", true)
 	to.wantCommitted("first", "c/0=1")
 	to.wantCommitted("gap", "c/0=6")
-	to.compactAndPurge()
+	to.compactAndExpireTombstones()
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 0 || restored[0].WereThere != 5 {
 		t.Errorf("second restore: %+v", restored)
 	}
 	_, err := to.restoreWith(RestoreOptions{Place: p, As: "renamed", NoCompaction: true})
 	to.must(err)
-	to.wantKeyed("renamed", recordsWithGaps)
-	to.wantCompacting("renamed", false)
+	to.wantKeyedRecords("renamed", recordsWithGaps)
+	to.wantCompactionEnabled("renamed", false)
 }
 
 // Repeating a completed restore must succeed and append nothing, even if compaction has since
@@ -139,7 +139,7 @@ func TestRestoreKeepsGaps(t *testing.T) {
 func TestRestoreRepeatsAfterCompaction(t *testing.T) {
 	t.Parallel()
 	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
-	from.appendKeyed("a=0 b=0", "a=1")
+	from.appendKeyedRecords("a=0 b=0", "a=1")
 	from.extendBackup(p, 0)
 	to.restoreFrom(p, time.Time{})
 	to.compact()
@@ -157,7 +157,7 @@ func TestRestoreGapsNeedVersion8(t *testing.T) {
 	wantError(t, err, ErrOffsets, "gaps between offsets (c)", "version 8")
 
 	from, withoutGaps := newCompactedFixture(t), newInMemoryBackupLocation()
-	from.appendKeyed("a=0")
+	from.appendKeyedRecords("a=0")
 	from.extendBackup(withoutGaps, 0)
 	_, err = to.restoreWith(RestoreOptions{Place: withoutGaps})
 	wantError(t, err, client.UpgradeIncomplete, "--no-compaction")
@@ -166,7 +166,7 @@ func TestRestoreGapsNeedVersion8(t *testing.T) {
 	}
 	_, err = to.restoreWith(RestoreOptions{Place: withoutGaps, NoCompaction: true})
 	to.must(err)
-	to.wantKeyed("c", "0:a=0")
+	to.wantKeyedRecords("c", "0:a=0")
 }
 
 // The restore renumbers a partition whose log start offset lies inside a compacted batch. A very
@@ -174,21 +174,21 @@ func TestRestoreGapsNeedVersion8(t *testing.T) {
 func TestRestoreRenumbersAroundGaps(t *testing.T) {
 	t.Parallel()
 	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
-	from.appendKeyed("a=0 b=0 c=0 d=0", "c=1")
+	from.appendKeyedRecords("a=0 b=0 c=0 d=0", "c=1")
 	from.compact()
 	from.cluster.DeleteRecords("c", 0, 2)
 	from.appendAtOffset("c", 1<<40, "e=0")
 	from.extendBackup(p, 0)
 	_, err := to.restoreWith(RestoreOptions{Place: p, Renumber: true})
 	to.must(err)
-	to.wantKeyed("c", fmt.Sprintf("1:d=0 2:c=1 %d:e=0", int64(1<<40-2)))
+	to.wantKeyedRecords("c", fmt.Sprintf("1:d=0 2:c=1 %d:e=0", int64(1<<40-2)))
 }
 
 func (r *fixture) appendAtOffset(topic string, offset int64, text string) {
 	r.Helper()
 	p, err := r.client.NewProducer(r.ctx(), topic, client.ProducerConfig{KeepOffsets: true})
 	r.must(err)
-	b := r.encodeKeyed(text)
+	b := r.encodeKeyedRecords(text)
 	recordbatch.SetBase(b, offset, 0)
 	_, err = p.AppendBatch(r.ctx(), 0, b)
 	r.must(err)
@@ -201,7 +201,7 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 	t.Parallel()
 	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
 	for i := range 8 {
-		b, err := recordbatch.Compress(from.encodeKeyed(fmt.Sprintf("old=0 k%d=%s", i, strings.Repeat("v", 500))), recordbatch.Gzip)
+		b, err := recordbatch.Compress(from.encodeKeyedRecords(fmt.Sprintf("old=0 k%d=%s", i, strings.Repeat("v", 500))), recordbatch.Gzip)
 		from.must(err)
 		from.must(from.cluster.Append("c", 0, b))
 	}
@@ -217,18 +217,18 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 	if _, err := to.restoreWith(RestoreOptions{Place: p}); err == nil {
 		t.Fatal("the restore ignored a rejected batch")
 	}
-	to.wantCompacting("c", false)
+	to.wantCompactionEnabled("c", false)
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].WereThere != 2 || restored[0].Records != 7 {
 		t.Errorf("resumed restore: %+v", restored)
 	}
 	to.wantSameRecords("c", 0, from, "c")
-	to.wantCompacting("c", true)
+	to.wantCompactionEnabled("c", true)
 }
 
 func TestRestoreWithGapsRejectsOtherRecords(t *testing.T) {
 	t.Parallel()
 	from, dir := newCompactedFixture(t), newBackupDir(t)
-	from.appendKeyed("a=0", "b=0", "a=1")
+	from.appendKeyedRecords("a=0", "b=0", "a=1")
 	from.compact()
 	from.extendBackup(Folder(dir), 0)
 	for _, tt := range []struct {
@@ -249,14 +249,14 @@ func TestRestoreWithGapsRejectsOtherRecords(t *testing.T) {
 // The restore of a topic with offset gaps must detect another producer that appends to the topic.
 // That producer appends after the restore has checked the topic, but before the restore's first
 // batch.
-func TestRestoreWithGapsDetectsProducer(t *testing.T) {
+func TestRestoreWithGapsDetectsOtherWriter(t *testing.T) {
 	t.Parallel()
 	_, p := backUpTopicWithGaps(t)
 	for records, want := range map[string]string{"x=0": "offset 0 differs", "x=0 x=1 x=2 x=3": "already in use"} {
 		to := newVersion8Fixture(t)
 		hasRead := false
 		err := to.runWithInterruption(func() error { _, err := to.restoreWith(RestoreOptions{Place: p}); return err },
-			func(c clienttest.Call) bool { hasRead = hasRead || c.Read; return hasRead && !c.Read }, clienttest.Overloaded, func() { to.appendKeyed(records) })
+			func(c clienttest.Call) bool { hasRead = hasRead || c.Read; return hasRead && !c.Read }, clienttest.Overloaded, func() { to.appendKeyedRecords(records) })
 		wantError(t, err, ErrForeign, want)
 	}
 }
@@ -295,15 +295,15 @@ func (r *fixture) backUpWithInterruption(p Place, f func()) {
 		func(clienttest.Call) bool { reads++; return reads > 2 }, clienttest.BreakBefore, f))
 }
 
-// fullResponse is a record that fills a read response by itself.
-var fullResponse = "large=" + strings.Repeat("x", 1<<20)
+// responseFillingRecord is a record that fills a read response by itself.
+var responseFillingRecord = "large=" + strings.Repeat("x", 1<<20)
 
 func TestBackupFollowsCompactionHorizon(t *testing.T) {
 	t.Parallel()
 	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
-	from.appendKeyed(fullResponse, "a=0", "b=0")
+	from.appendKeyedRecords(responseFillingRecord, "a=0", "b=0")
 	from.backUpWithInterruption(p, func() {
-		from.appendKeyed("c=0", "a=1")
+		from.appendKeyedRecords("c=0", "a=1")
 		from.compact()
 	})
 	to.restoreFrom(p, time.Time{})
@@ -313,10 +313,10 @@ func TestBackupFollowsCompactionHorizon(t *testing.T) {
 func TestBackupRestartsIfTombstoneExpires(t *testing.T) {
 	t.Parallel()
 	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
-	from.appendKeyed("a=0 "+fullResponse, "a large", "b=0")
-	from.backUpWithInterruption(p, from.compactAndPurge)
+	from.appendKeyedRecords("a=0 "+responseFillingRecord, "a large", "b=0")
+	from.backUpWithInterruption(p, from.compactAndExpireTombstones)
 	to.restoreFrom(p, time.Time{})
-	to.wantKeyed("c", "4:b=0")
+	to.wantKeyedRecords("c", "4:b=0")
 	if len(p.files) != 2 {
 		t.Errorf("files in the backup: %v", slices.Sorted(maps.Keys(p.files)))
 	}
@@ -326,36 +326,36 @@ func TestIncrementalNeverResurrectsKey(t *testing.T) {
 	t.Parallel()
 	for _, keep := range []int{0, 1, KeepAll} {
 		from, to, p := newCompactedFixture(t), newVersion8Fixture(t), Folder(newBackupDir(t))
-		from.appendKeyed("a=0 b=0 c=0 d=0 e=0 f=0")
+		from.appendKeyedRecords("a=0 b=0 c=0 d=0 e=0 f=0")
 		from.extendBackup(p, keep)
-		from.appendKeyed("a b=1")
+		from.appendKeyedRecords("a b=1")
 		from.compact()
 		if res := from.extendBackup(p, keep); firstPartition(res).Generation != 0 || res.Added[1].Records != 2 {
 			t.Errorf("keep %d: a tombstone that can still be copied caused a full copy: %+v", keep, res.Added)
 		}
-		from.appendKeyed("c d e", "b=2")
-		from.compactAndPurge()
+		from.appendKeyedRecords("c d e", "b=2")
+		from.compactAndExpireTombstones()
 		res := from.extendBackup(p, keep)
 		if got := firstPartition(res); got.Generation != 1 || res.Added[1].Records != 2 || len(got.EarlierGenerations) != boolToInt(keep == KeepAll) || len(res.Manifest.Unused) != 2*boolToInt(keep != KeepAll) {
 			t.Errorf("keep %d: added %+v to %+v", keep, res.Added, res.Manifest)
 		}
-		from.appendKeyed("g=0")
+		from.appendKeyedRecords("g=0")
 		if res := from.extendBackup(p, keep); firstPartition(res).Generation != 1 {
 			t.Errorf("keep %d: a tombstone that expired before the full copy caused another", keep)
 		}
 		to.restoreFrom(p, time.Time{})
-		to.wantKeyed("c", "5:f=0 11:b=2 12:g=0")
+		to.wantKeyedRecords("c", "5:f=0 11:b=2 12:g=0")
 	}
 }
 
 func TestIncrementalSizeIsBounded(t *testing.T) {
 	t.Parallel()
 	from, p := newCompactedFixture(t), newInMemoryBackupLocation()
-	from.appendKeyed("a=0", "b=0", "c=0", "d=0")
+	from.appendKeyedRecords("a=0", "b=0", "c=0", "d=0")
 	liveBytes := firstPartition(from.extendBackup(p, 0)).Bytes()
 	var latest *Partition
 	for range 12 {
-		from.appendKeyed("a=1")
+		from.appendKeyedRecords("a=1")
 		from.compact()
 		if latest = firstPartition(from.extendBackup(p, 0)); latest.Bytes() > 2*liveBytes+liveBytes/4 {
 			t.Fatalf("the backup holds %d bytes for %d live bytes", latest.Bytes(), liveBytes)
@@ -372,17 +372,17 @@ func TestIncrementalSizeIsBounded(t *testing.T) {
 func TestRestorePointsKeepEarlierGenerations(t *testing.T) {
 	t.Parallel()
 	from, p := newCompactedFixture(t), newInMemoryBackupLocation()
-	p.fileAge = func(string) time.Duration { return 2 * unusedGracePeriod }
+	p.fileAge = func(string) time.Duration { return 2 * unusedFileGracePeriod }
 	// Mark the topic as not being compacted, so that the backup's growth does not trigger a
 	// full copy.
 	from.must(from.client.SetCompaction(from.ctx(), "c", false))
 	for range minSegmentsToMerge {
-		from.appendKeyed("a=0", "a=1")
+		from.appendKeyedRecords("a=0", "a=1")
 		from.compact()
 		from.extendBackup(p, 3)
 	}
-	from.appendKeyed("a", "b=0")
-	from.compactAndPurge()
+	from.appendKeyedRecords("a", "b=0")
+	from.compactAndExpireTombstones()
 	// This backup merges the segments of the old copy, and starts a new full copy at the same
 	// offset.
 	from.extendBackup(p, 3)
@@ -402,7 +402,7 @@ func TestRestorePointsKeepEarlierGenerations(t *testing.T) {
 func TestRestoreUntilRespectsHorizon(t *testing.T) {
 	t.Parallel()
 	from, p := newCompactedFixture(t), newInMemoryBackupLocation()
-	appendAt := func(minute float64, text string) { from.setLeaderClock(minute); from.appendKeyed(text) }
+	appendAt := func(minute float64, text string) { from.setLeaderClock(minute); from.appendKeyedRecords(text) }
 	appendAt(0, "a=0 b=0")
 	appendAt(10, "a=1")
 	from.compact()
@@ -410,7 +410,7 @@ func TestRestoreUntilRespectsHorizon(t *testing.T) {
 	from.extendBackup(p, KeepAll)
 	appendAt(40, "b c=1")
 	appendAt(50, "c=2")
-	from.compactAndPurge()
+	from.compactAndExpireTombstones()
 	appendAt(60, "d=0")
 	from.appendAtOffset("c", 20, "e=0")
 	from.setLeaderClock(70)
@@ -436,7 +436,7 @@ func TestRestoreUntilRespectsHorizon(t *testing.T) {
 		if _, notes := to.restoreFrom(p, baseTime.Add(tt.until)); len(notes) != tt.warnings {
 			t.Errorf("until %v: warnings %q", tt.until, notes)
 		}
-		if to.wantKeyed("c", tt.want); tt.committed != "" {
+		if to.wantKeyedRecords("c", tt.want); tt.committed != "" {
 			to.wantCommitted("g", tt.committed)
 		}
 	}
@@ -446,7 +446,7 @@ func TestRestoreWithoutPolicyDropsRetention(t *testing.T) {
 	t.Parallel()
 	r := &restoreRun{options: RestoreOptions{NoSettings: true}}
 	for policy, want := range map[string]int64{"compact": 0, "compact,delete": 5, "": 5} {
-		if got := r.retention(&Topic{RetentionBytes: 5, Settings: map[string]string{"cleanup.policy": policy}}); got.Bytes != want {
+		if got := r.retentionToRestore(&Topic{RetentionBytes: 5, Settings: map[string]string{"cleanup.policy": policy}}); got.Bytes != want {
 			t.Errorf("policy %q: retention %+v, want %d bytes", policy, got, want)
 		}
 	}
@@ -468,7 +468,7 @@ func TestUncompactedTopicKeepsOldFormat(t *testing.T) {
 	}
 	to.mustRestore(dir)
 	to.wantSameRecords("c", 0, from, "c")
-	to.wantCompacting("c", false)
+	to.wantCompactionEnabled("c", false)
 }
 
 func TestManifestRejectsBadCompactionFields(t *testing.T) {

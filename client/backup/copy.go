@@ -21,10 +21,10 @@ type partitionCopyJob struct {
 	oldManifestEntry *Partition // the partition's manifest entry from the previous backup
 	newManifestEntry Partition  // the manifest entry including the new segments
 	logStartOffset   int64      // log start offset in the cluster
-	// recovery is the number of the cluster's latest disaster recovery at the time when
-	// oldManifestEntry was compared with the cluster.
-	recovery     uint64
-	topicDeleted bool // whether the topic was deleted during the backup
+	// disasterRecoveryNumber is the number of the cluster's latest disaster recovery at the time
+	// when oldManifestEntry was compared with the cluster.
+	disasterRecoveryNumber uint64
+	topicDeleted           bool // whether the topic was deleted during the backup
 }
 
 // copyAllPartitions copies the partitions of the chosen topics and records the result in m.
@@ -181,11 +181,11 @@ func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 // first tries to extend the existing copy, even if a new full copy is due, because that read
 // detects whether the cluster has lost records.
 func (c *partitionCopyJob) attemptCopy(ctx context.Context) (Partition, error) {
-	part, err := c.extend(ctx, *c.oldManifestEntry)
+	part, err := c.extendCopy(ctx, *c.oldManifestEntry)
 	if !errors.Is(err, errNeedsFullCopy) || len(c.oldManifestEntry.Segments) == 0 {
 		return part, err
 	}
-	part, err = c.extend(ctx, c.oldManifestEntry.nextGeneration())
+	part, err = c.extendCopy(ctx, c.oldManifestEntry.nextGeneration())
 	if errors.Is(err, client.OffsetOutOfRange) {
 		// Retention deleted records before the new full copy could read them, so start again.
 		err = errNeedsFullCopy
@@ -193,9 +193,9 @@ func (c *partitionCopyJob) attemptCopy(ctx context.Context) (Partition, error) {
 	return part, err
 }
 
-// extend copies the records that follow the manifest entry part. It returns that entry with the new
-// segments added.
-func (c *partitionCopyJob) extend(ctx context.Context, part Partition) (Partition, error) {
+// extendCopy copies the records that follow the manifest entry part. It returns that entry with the
+// new segments added.
+func (c *partitionCopyJob) extendCopy(ctx context.Context, part Partition) (Partition, error) {
 	r, err := c.openReader(ctx, &part)
 	if err != nil {
 		return part, err
@@ -204,7 +204,7 @@ func (c *partitionCopyJob) extend(ctx context.Context, part Partition) (Partitio
 	destination := c.backupRun.destination
 	w := newPartitionWriter(destination, c.topic.ID, part.Partition, destination.segmentSuffix)
 	if part.Generation > 0 {
-		w.fileSuffix = destination.recopySuffix
+		w.fileSuffix = destination.recopiedSegmentSuffix
 	}
 	if c.backupRun.hasRestorePoints {
 		// Retention may have deleted records since the previous restore point. Skip them instead of
@@ -220,8 +220,8 @@ func (c *partitionCopyJob) extend(ctx context.Context, part Partition) (Partitio
 	watcher := newCompactionWatcher(c.topic, &part)
 	err = c.copyBatches(ctx, r, w, watcher, isResumed)
 	if part.Generation == c.oldManifestEntry.Generation {
-		c.recovery = r.Recovery()
-	} else if err == nil && r.Recovery() != c.recovery {
+		c.disasterRecoveryNumber = r.Recovery()
+	} else if err == nil && r.Recovery() != c.disasterRecoveryNumber {
 		// A disaster recovery has happened since the old copy was compared with the cluster. Start
 		// over, so that the comparison is repeated.
 		err = errNeedsFullCopy
@@ -235,7 +235,7 @@ func (c *partitionCopyJob) extend(ctx context.Context, part Partition) (Partitio
 	}
 	c.logStartOffset, _ = r.Bounds()
 	part.Recovery = r.Recovery()
-	part.addSegments(w, watcher.horizon)
+	part.addSegments(w, watcher.compactionHorizon)
 	part.TrailingGap = max(0, r.Offset()-part.End)
 	if watcher.isFullCopy && c.topic.Compacting {
 		part.FullCopyBytes = part.Bytes()
@@ -255,7 +255,7 @@ func (p *Partition) addSegments(w *partitionWriter, horizon int64) {
 	}
 	p.End, p.Compressed, p.LogAppendTime = w.nextOffset, p.Compressed || w.hasCompressedBatch, p.LogAppendTime || w.hasLogAppendTime
 	p.Segments = append(slices.Clip(p.Segments), w.finishedSegments...)
-	if gaps := p.countGaps(p.Start, p.End); gaps > p.Gaps {
+	if gaps := p.countMissingOffsets(p.Start, p.End); gaps > p.Gaps {
 		p.Gaps, p.Horizon = gaps, max(p.Horizon, min(horizon, p.End))
 	}
 }
@@ -294,7 +294,7 @@ func (c *partitionCopyJob) copyBatches(ctx context.Context, r *client.Reader, w 
 		if !isResumed {
 			w.nextOffset = copiedEnd
 		}
-		if err := watcher.observe(r.Compaction(), copiedEnd); err != nil {
+		if err := watcher.checkProgress(r.Compaction(), copiedEnd); err != nil {
 			return err
 		}
 		if isAtEnd {

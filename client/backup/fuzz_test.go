@@ -141,7 +141,7 @@ func checkManifestNames(t *testing.T, m *Manifest) {
 			}
 			for _, s := range segments {
 				begin := strings.TrimSuffix(segmentName(topic.ID, topic.Partitions[j].Partition, s.Start, ""), segmentExtension)
-				if !strings.HasPrefix(s.File, begin) || !filepath.IsLocal(s.File) || filepath.Clean(s.File) != s.File || !segmentPattern.MatchString(s.File) {
+				if !strings.HasPrefix(s.File, begin) || !filepath.IsLocal(s.File) || filepath.Clean(s.File) != s.File || !segmentPathPattern.MatchString(s.File) {
 					t.Errorf("%q is opened, where it should begin with %q", s.File, begin)
 				}
 			}
@@ -227,7 +227,7 @@ func FuzzSegmentWithGaps(f *testing.F) {
 			return
 		}
 		file = fixBatchChecksums(file)
-		d := segmentDecoder{segmentInput: bufio.NewReaderSize(bytes.NewReader(file), 4096), fileName: "x", bytesRemaining: int64(len(file)), nextOffset: start, endOffset: end, gapsRemaining: gaps}
+		d := segmentDecoder{segmentInput: bufio.NewReaderSize(bytes.NewReader(file), 4096), fileName: "x", bytesRemaining: int64(len(file)), nextOffset: start, endOffset: end, missingOffsetsRemaining: gaps}
 		for next, count := start, int64(0); ; {
 			b, info, err := d.nextBatch()
 			if errors.Is(err, io.EOF) && (next != end || count != end-start-gaps) {

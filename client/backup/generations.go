@@ -9,10 +9,10 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// generationGrowthMax limits how much incremental backups may grow the copy of a compacted
+// copyGrowthFactorMax limits how much incremental backups may grow the copy of a compacted
 // partition, as a multiple of the size of its last full copy. Beyond that, the partition is copied
 // again from its start. The new full copy costs at most twice the bytes that were added.
-const generationGrowthMax = 2
+const copyGrowthFactorMax = 2
 
 // errNeedsFullCopy means that the backup cannot add to its existing copy of a partition, for
 // example because a tombstone expired before it was copied.
@@ -23,36 +23,36 @@ var errNeedsFullCopy = errors.New("the partition must be copied again from its s
 type compactionWatcher struct {
 	// Whether this read copies the partition from its start, instead of extending an earlier copy.
 	isFullCopy bool
-	// isOutgrown is set if incremental backups have grown the partition's copy to more than
-	// generationGrowthMax times the size of its last full copy.
-	isOutgrown bool
-	hasStarted bool
+	// copyIsTooLarge is set if incremental backups have grown the partition's copy to more than
+	// copyGrowthFactorMax times the size of its last full copy.
+	copyIsTooLarge bool
+	hasStarted     bool
 
-	// initialCleanEnd is the offset up to which the partition was already compacted when a full
-	// copy began. A tombstone below that offset may safely expire, because the copy holds no older
-	// value of its key.
-	initialCleanEnd int64
-	// horizon is the highest CompactionProgress.Horizon reported so far. A restore that ends below
-	// that offset may lack keys.
-	horizon int64
+	// initialCompactedEndOffset is the offset up to which the partition was already compacted when
+	// a full copy began. A tombstone below that offset may safely expire, because the copy holds no
+	// older value of its key.
+	initialCompactedEndOffset int64
+	// compactionHorizon is the highest CompactionProgress.Horizon reported so far. A restore that
+	// ends below that offset may lack keys.
+	compactionHorizon int64
 }
 
 func newCompactionWatcher(t *Topic, p *Partition) *compactionWatcher {
-	return &compactionWatcher{isFullCopy: len(p.Segments) == 0, isOutgrown: t.Compacting && p.Bytes()/generationGrowthMax > p.FullCopyBytes}
+	return &compactionWatcher{isFullCopy: len(p.Segments) == 0, copyIsTooLarge: t.Compacting && p.Bytes()/copyGrowthFactorMax > p.FullCopyBytes}
 }
 
-// observe checks the compaction progress that the cluster reported along with the records that
-// start at offset. It returns errNeedsFullCopy in two cases:
+// checkProgress checks the compaction progress that the cluster reported along with the records
+// that start at offset. It returns errNeedsFullCopy in two cases:
 //
 //   - Incremental backups have made the copy too large.
 //   - A tombstone expired before it was copied, so a restore would bring back the deleted key's old
 //     value.
-func (w *compactionWatcher) observe(progress *multiraftv1.CompactionProgress, offset int64) error {
+func (w *compactionWatcher) checkProgress(progress *multiraftv1.CompactionProgress, offset int64) error {
 	if w.isFullCopy && !w.hasStarted {
-		w.initialCleanEnd = progress.GetCleanEnd()
+		w.initialCompactedEndOffset = progress.GetCleanEnd()
 	}
-	w.hasStarted, w.horizon = true, max(w.horizon, progress.GetHorizon())
-	if progress.GetPurgedEnd() > max(offset, w.initialCleanEnd) || w.isOutgrown && progress != nil {
+	w.hasStarted, w.compactionHorizon = true, max(w.compactionHorizon, progress.GetHorizon())
+	if progress.GetPurgedEnd() > max(offset, w.initialCompactedEndOffset) || w.copyIsTooLarge && progress != nil {
 		return errNeedsFullCopy
 	}
 	return nil
@@ -76,9 +76,9 @@ func (p *Partition) generations() (all []*Partition) {
 	return append(all, p)
 }
 
-// generation returns the copy of the partition whose Generation equals number, or nil if there is
-// none. A new generation starts each time the partition is copied again from its start.
-func (p *Partition) generation(number int64) *Partition {
+// generationByNumber returns the copy of the partition whose Generation equals number, or nil if
+// there is none. A new generation starts each time the partition is copied again from its start.
+func (p *Partition) generationByNumber(number int64) *Partition {
 	if number == p.Generation {
 		return p
 	}
@@ -122,10 +122,10 @@ func (t *Topic) hasGaps() bool {
 	return slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.Gaps > 0 })
 }
 
-// countGaps returns the number of offsets in [start, end) for which p's segments have no record.
-// The result can be too low if the range covers only part of a segment, because the manifest does
-// not record where in a segment those offsets are.
-func (p *Partition) countGaps(start, end int64) (n int64) {
+// countMissingOffsets returns the number of offsets in [start, end) for which p's segments have no
+// record. The result can be too low if the range covers only part of a segment, because the
+// manifest does not record where in a segment those offsets are.
+func (p *Partition) countMissingOffsets(start, end int64) (n int64) {
 	for _, s := range p.Segments {
 		outside := max(0, start-s.Start) + max(0, s.End-end)
 		n += max(0, s.Gaps-outside)
@@ -144,7 +144,7 @@ func (p *Partition) validateGenerations(t *Topic, hasRestorePoints bool) error {
 		if err := cmp.Or(g.validate(t, hasRestorePoints), g.checkCompactionFields(t)); err != nil {
 			return err
 		}
-		if inSegments := g.countGaps(g.Start, g.End); g.Gaps != inSegments {
+		if inSegments := g.countMissingOffsets(g.Start, g.End); g.Gaps != inSegments {
 			return corruptBackupError(manifestName, "partition %s/%d is listed with %d offsets without a record, but its segments have %d", t.Name, p.Partition, g.Gaps, inSegments)
 		}
 		previous = g.Generation

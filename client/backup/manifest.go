@@ -318,7 +318,7 @@ var (
 	topicNamePattern     = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
 	segmentSuffixPattern = regexp.MustCompile(`^[0-9a-f]{8}$`)
 
-	segmentPattern = regexp.MustCompile(`^topic-[1-9][0-9]{0,19}/[0-9]{5}-[0-9]{20}(-[0-9a-f]{8})?\.batches$`)
+	segmentPathPattern = regexp.MustCompile(`^topic-[1-9][0-9]{0,19}/[0-9]{5}-[0-9]{20}(-[0-9a-f]{8})?\.batches$`)
 )
 
 // validTopicName reports whether a cluster accepts name as a topic name.
@@ -445,7 +445,7 @@ func (m *Manifest) selectTopics(names []string) ([]*Topic, error) {
 		}
 		return chosen, nil
 	}
-	for _, name := range dedupe(names) {
+	for _, name := range dedupeNames(names) {
 		t, ok := m.topicByName(name)
 		if !ok {
 			return nil, fmt.Errorf("topic %s is not in the backup; the backup contains these topics: %s", name, formatTruncatedList(m.topicNames()))

@@ -53,14 +53,14 @@ func (m *Manifest) ConsumerGroups() (names []string) {
 
 // topicPartition identifies a partition by topic ID and partition number.
 type topicPartition struct {
-	topic     uint64
+	topicID   uint64
 	partition uint32
 }
 
-// committedOffsets holds the committed offsets of all consumer groups. A backup reads them before
-// it copies any records. In the opposite order, a consumer group could commit an offset past the
-// last copied record.
-type committedOffsets struct {
+// committedOffsetSnapshot holds the committed offsets of all consumer groups. A backup reads them
+// before it copies any records. In the opposite order, a consumer group could commit an offset past
+// the last copied record.
+type committedOffsetSnapshot struct {
 	byPartition map[topicPartition][]Position
 	// offsetPastEndWarnings and offsetBeforeStartWarnings describe the committed offsets that were
 	// outside the range of backed-up records.
@@ -83,13 +83,13 @@ func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("backup: %w; use --no-consumers to back up without committed offsets", err)
 	}
-	b.progress.watchdogActivityCount.Add(1)
+	b.progress.progressEventCount.Add(1)
 	responses := make([]*multiraftv1.DescribeConsumerGroupResponse, len(groups))
 	err = forEachParallel(ctx, partitionConcurrency, len(groups), func(ctx context.Context, i int) (err error) {
 		callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 		defer cancel()
 		responses[i], err = b.client.DescribeConsumerGroup(callCtx, groups[i].GetGroup())
-		b.progress.watchdogActivityCount.Add(1)
+		b.progress.progressEventCount.Add(1)
 		if errors.Is(err, client.UnknownConsumerGroup) { // the consumer group was just deleted
 			return nil
 		}
@@ -105,7 +105,7 @@ func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 	return nil
 }
 
-func (p *committedOffsets) add(group *multiraftv1.DescribeConsumerGroupResponse) {
+func (p *committedOffsetSnapshot) add(group *multiraftv1.DescribeConsumerGroupResponse) {
 	for _, at := range group.GetPositions() {
 		if at.Committed != nil {
 			in := topicPartition{at.GetTopicId(), at.GetPartition()}
@@ -118,7 +118,7 @@ func (p *committedOffsets) add(group *multiraftv1.DescribeConsumerGroupResponse)
 // records. An offset past the end is lowered to the end, because the backup has no record there. An
 // offset before the start is raised to the start, so that the consumer group resumes at the first
 // record regardless of its auto.offset.reset.
-func (p *committedOffsets) clampedOffsets(t *Topic, copied *Partition) []Position {
+func (p *committedOffsetSnapshot) clampedOffsets(t *Topic, copied *Partition) []Position {
 	all := p.byPartition[topicPartition{t.ID, copied.Partition}]
 	slices.SortFunc(all, func(a, b Position) int { return cmp.Compare(a.Group, b.Group) })
 	for i := range all {

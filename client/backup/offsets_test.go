@@ -173,7 +173,7 @@ func TestOffsetsClampedToBackupRange(t *testing.T) {
 	to.wantCommitted("behind", "a/0=1")
 }
 
-func TestOffsetsUpdatedByIncremental(t *testing.T) {
+func TestIncrementalBackupUpdatesOffsets(t *testing.T) {
 	r := newFixtureWithRecords(t)
 	r.commitOffset("g", "a", 0, 5)
 	r.commitOffset("g", "b", 0, 5)

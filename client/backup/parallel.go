@@ -37,8 +37,8 @@ feed:
 	return nil
 }
 
-// dedupe returns names without duplicates, in the original order.
-func dedupe(names []string) (unique []string) {
+// dedupeNames returns names without duplicates, in the original order.
+func dedupeNames(names []string) (unique []string) {
 	seen := map[string]bool{}
 	for _, n := range names {
 		if !seen[n] {

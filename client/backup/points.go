@@ -49,7 +49,7 @@ func (m *Manifest) checkRestorePoints() error {
 		}
 	}
 	for _, u := range m.Unused {
-		if !segmentPattern.MatchString(u.File) {
+		if !segmentPathPattern.MatchString(u.File) {
 			return corruptBackupError(manifestName, "%.100q is not a valid segment file name", u.File)
 		}
 	}
@@ -63,7 +63,7 @@ func (m *Manifest) checkRestorePointPartition(p *Partition, t *Topic) error {
 	if !ok || int(p.Partition) >= len(of.Partitions) {
 		return corruptBackupError(manifestName, "a restore point refers to partition %s/%d, which is not in the backup", t.Name, p.Partition)
 	}
-	all := of.Partitions[p.Partition].generation(p.Generation)
+	all := of.Partitions[p.Partition].generationByNumber(p.Generation)
 	if all == nil || len(p.EarlierGenerations) > 0 {
 		return corruptBackupError(manifestName, "partition %s/%d: a restore point must refer to one generation that is in the backup, but refers to generation %d", t.Name, p.Partition, p.Generation)
 	}
@@ -93,7 +93,7 @@ func (p *Partition) startOfContiguousRange(end int64) int64 {
 // only the segments that overlap that range.
 func (p *Partition) withOffsetRange(start, end int64) Partition {
 	part := Partition{Partition: p.Partition, Start: start, End: end, Segments: []Segment{}, Compressed: p.Compressed, LogAppendTime: p.LogAppendTime,
-		Gaps: p.countGaps(start, end), Horizon: min(p.Horizon, end), Generation: p.Generation}
+		Gaps: p.countMissingOffsets(start, end), Horizon: min(p.Horizon, end), Generation: p.Generation}
 	for _, s := range p.Segments {
 		if max(s.Start, start) < min(s.End, end) {
 			part.Segments = append(part.Segments, s)
@@ -112,7 +112,7 @@ func (m *Manifest) At(p *Point) *Manifest {
 		of, _ := m.topicByID(t.ID) // validation has ensured that the topic exists
 		for j := range t.Partitions {
 			was := &t.Partitions[j]
-			part := of.Partitions[j].generation(was.Generation).withOffsetRange(was.Start, was.End)
+			part := of.Partitions[j].generationByNumber(was.Generation).withOffsetRange(was.Start, was.End)
 			part.Positions, part.Gaps, part.Horizon = was.Positions, was.Gaps, was.Horizon
 			*was = part
 		}
@@ -154,9 +154,9 @@ func (m *Manifest) convertToFirstRestorePoint(old *Manifest) {
 	m.Points = []Point{{Began: old.Began, Ended: old.Ended, Topics: topics, Access: old.Access}}
 }
 
-// generationID identifies one full copy (a generation) of a partition in a backup. A compacted
+// partitionCopyID identifies one full copy (a generation) of a partition in a backup. A compacted
 // partition can have several, because Backup sometimes copies it again from its start.
-type generationID struct {
+type partitionCopyID struct {
 	topicPartition
 	generation int64
 }
@@ -166,12 +166,12 @@ type generationID struct {
 func (m *Manifest) pruneSegments() {
 	neededTopics := map[uint64]bool{}
 	// For each full copy of a partition, the lowest start offset that any restore point needs.
-	neededFrom := map[generationID]int64{}
+	neededFrom := map[partitionCopyID]int64{}
 	for _, p := range m.Points {
 		for i := range p.Topics {
 			neededTopics[p.Topics[i].ID] = true
 			for _, part := range p.Topics[i].Partitions {
-				at := generationID{topicPartition{p.Topics[i].ID, part.Partition}, part.Generation}
+				at := partitionCopyID{topicPartition{p.Topics[i].ID, part.Partition}, part.Generation}
 				if first, ok := neededFrom[at]; !ok || part.Start < first {
 					neededFrom[at] = part.Start
 				}
@@ -186,7 +186,7 @@ func (m *Manifest) pruneSegments() {
 			p.EarlierGenerations = slices.Clone(p.EarlierGenerations)
 			var kept []Partition
 			for _, g := range p.generations() {
-				first, ok := neededFrom[generationID{topicPartition{t.ID, p.Partition}, g.Generation}]
+				first, ok := neededFrom[partitionCopyID{topicPartition{t.ID, p.Partition}, g.Generation}]
 				if !ok && (g != p || !neededTopics[t.ID]) {
 					m.markSegmentsUnused(g.Segments)
 					continue
@@ -214,7 +214,7 @@ func (m *Manifest) pruneSegmentsBefore(p *Partition, offset int64) {
 	} else {
 		p.Start = p.End
 	}
-	p.Gaps = p.countGaps(p.Start, p.End)
+	p.Gaps = p.countMissingOffsets(p.Start, p.End)
 }
 
 func (m *Manifest) markSegmentsUnused(segments []Segment) {

@@ -88,14 +88,14 @@ func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 			t.Errorf("%s was deleted while a reader may still need it", name)
 		}
 	}
-	stay, gone := splitExpiredFiles(m.Unused, m.Ended.Add(unusedGracePeriod-time.Second))
+	stay, gone := splitExpiredFiles(m.Unused, m.Ended.Add(unusedFileGracePeriod-time.Second))
 	if len(stay) != 2 || len(gone) != 0 {
 		t.Errorf("%v stay, %v go", stay, gone)
 	}
-	if stay, gone = splitExpiredFiles(m.Unused, m.Ended.Add(unusedGracePeriod)); len(stay) != 0 || len(gone) != 2 {
+	if stay, gone = splitExpiredFiles(m.Unused, m.Ended.Add(unusedFileGracePeriod)); len(stay) != 0 || len(gone) != 2 {
 		t.Errorf("%v stay, %v go", stay, gone)
 	}
-	m.Unused[0].Since = m.Unused[0].Since.Add(-unusedGracePeriod)
+	m.Unused[0].Since = m.Unused[0].Since.Add(-unusedFileGracePeriod)
 	b, err := m.encode()
 	r.must(err)
 	p.files[manifestName] = b
@@ -108,7 +108,7 @@ func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 	}
 }
 
-func TestRestorePointsAllowGapsAndNewTopicID(t *testing.T) {
+func TestRestorePointsAfterDataIsDeleted(t *testing.T) {
 	r, p := newFixture(t), newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	r.cluster.CreateTopic("b", 1)
@@ -217,12 +217,12 @@ func TestUnconfirmedManifestWriteKeepsSegments(t *testing.T) {
 	r.backupWithRestorePoints(p, 3)
 	r.appendBatches("a", 0, 1)
 	p.failWhen = func(op, name string) bool {
-		p.losePutResponse = op == "put" && name == manifestName
+		p.shouldLosePutResponse = op == "put" && name == manifestName
 		return false
 	}
 	_, err := r.tryBackupWithRestorePoints(p, 3)
 	wantError(t, err, errObjectStoreDown, "the new manifest may not have been stored durably")
-	p.failWhen, p.losePutResponse = nil, false
+	p.failWhen, p.shouldLosePutResponse = nil, false
 	if m := mustVerifyLocation(t, p); len(m.Points) != 2 {
 		t.Errorf("%d points", len(m.Points))
 	}
@@ -234,7 +234,7 @@ func TestBackupRemovesOldUnfinishedBackup(t *testing.T) {
 	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
 	p.files[unfinishedMarkerName] = nil
 	p.files[segmentName(1, 0, 0, "0123abcd")] = []byte("half a segment")
-	p.fileAge = func(string) time.Duration { return unusedGracePeriod + time.Minute }
+	p.fileAge = func(string) time.Duration { return unusedFileGracePeriod + time.Minute }
 	r.backupWithRestorePoints(p, 3)
 	// Expect four files: the manifest and one segment each for partitions a/0, a/2 and b/0.
 	if m := mustVerifyLocation(t, p); len(m.Points) != 1 || len(p.cloneFiles()) != 1+3 {
@@ -373,7 +373,7 @@ func TestBackupRemovesOnlyOldOrphanedFiles(t *testing.T) {
 		if name == young {
 			return time.Hour
 		}
-		return 2 * unusedGracePeriod
+		return 2 * unusedFileGracePeriod
 	}
 	r.appendBatches("a", 0, 1)
 	r.backupWithRestorePoints(p, 3)

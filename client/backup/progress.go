@@ -12,14 +12,14 @@ type Progress struct {
 	phase           atomic.Pointer[string]
 	recordsDone     atomic.Int64
 	bytesDone       atomic.Int64
-	totalBytes      atomic.Int64 // 0 if unknown
+	bytesTotal      atomic.Int64 // 0 if unknown
 	partitionsDone  atomic.Int64
 	partitionsTotal atomic.Int64
-	// watchdogActivityCount increases on any progress. A watchdog goroutine polls it to detect a
+	// progressEventCount increases on any progress. A watchdog goroutine polls it to detect a
 	// stalled operation.
-	watchdogActivityCount atomic.Int64
-	diskWaiters           atomic.Int64 // goroutines that are waiting for the local disk
-	objectStoreWaiters    atomic.Int64 // goroutines that are waiting for an object store
+	progressEventCount atomic.Int64
+	diskWaiters        atomic.Int64 // goroutines that are waiting for the local disk
+	objectStoreWaiters atomic.Int64 // goroutines that are waiting for an object store
 }
 
 // State is a snapshot of a [Progress]. The counters restart in each phase.
@@ -31,7 +31,7 @@ type State struct {
 
 // State returns the current progress. It is safe to call while the operation runs.
 func (p *Progress) State() State {
-	s := State{Records: p.recordsDone.Load(), Bytes: p.bytesDone.Load(), BytesTotal: p.totalBytes.Load(),
+	s := State{Records: p.recordsDone.Load(), Bytes: p.bytesDone.Load(), BytesTotal: p.bytesTotal.Load(),
 		Partitions: p.partitionsDone.Load(), PartitionsAll: p.partitionsTotal.Load()}
 	if phase := p.phase.Load(); phase != nil {
 		s.Phase = *phase
@@ -44,19 +44,19 @@ func (p *Progress) startPhase(phase string, totalBytes int64, partitions int) {
 	p.partitionsTotal.Store(int64(partitions))
 	p.recordsDone.Store(0)
 	p.bytesDone.Store(0)
-	p.totalBytes.Store(totalBytes)
+	p.bytesTotal.Store(totalBytes)
 	p.phase.Store(&phase)
 }
 
 func (p *Progress) addRecordsAndBytes(records, bytes int64) {
 	p.recordsDone.Add(records)
 	p.bytesDone.Add(bytes)
-	p.watchdogActivityCount.Add(1)
+	p.progressEventCount.Add(1)
 }
 
 func (p *Progress) markPartitionDone() {
 	p.partitionsDone.Add(1)
-	p.watchdogActivityCount.Add(1)
+	p.progressEventCount.Add(1)
 }
 
 // trackDiskIO runs f, which waits for the local disk. That wait counts as progress, so a slow disk
@@ -64,7 +64,7 @@ func (p *Progress) markPartitionDone() {
 func (p *Progress) trackDiskIO(f func() error) error {
 	p.diskWaiters.Add(1)
 	defer p.diskWaiters.Add(-1)
-	defer p.watchdogActivityCount.Add(1)
+	defer p.progressEventCount.Add(1)
 	return f()
 }
 
@@ -73,7 +73,7 @@ func (p *Progress) trackDiskIO(f func() error) error {
 func (p *Progress) trackObjectStoreIO(f func() error) error {
 	p.objectStoreWaiters.Add(1)
 	defer p.objectStoreWaiters.Add(-1)
-	defer p.watchdogActivityCount.Add(1)
+	defer p.progressEventCount.Add(1)
 	return f()
 }
 
@@ -89,7 +89,7 @@ func (p *Progress) attachToContext(ctx context.Context) context.Context {
 // [ErrStalled].
 func Moving(ctx context.Context) {
 	if p, ok := ctx.Value(progressContextKey{}).(*Progress); ok {
-		p.watchdogActivityCount.Add(1)
+		p.progressEventCount.Add(1)
 	}
 }
 
@@ -110,14 +110,14 @@ func (p *Progress) startWatchdog(ctx context.Context, timeout time.Duration) (co
 		defer close(ended)
 		tick := time.NewTicker(max(timeout/watchdogChecksPerTimeout, time.Millisecond))
 		defer tick.Stop()
-		for last, still := p.watchdogActivityCount.Load(), 0; still < 2*watchdogChecksPerTimeout; {
+		for last, still := p.progressEventCount.Load(), 0; still < 2*watchdogChecksPerTimeout; {
 			select {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
 			}
 			still++
-			if now := p.watchdogActivityCount.Load(); now != last || p.diskWaiters.Load() > 0 {
+			if now := p.progressEventCount.Load(); now != last || p.diskWaiters.Load() > 0 {
 				last, still = now, 0
 			}
 		}

@@ -142,7 +142,7 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if err := r.validateNewTopicName(topics); err != nil {
 		return nil, err
 	}
-	if err := r.checkFirstOffsetsSupported(ctx, topics); err != nil {
+	if err := r.checkStartOffsetsSupported(ctx, topics); err != nil {
 		return nil, err
 	}
 	found, err := r.verifyTopics(ctx, topics)
@@ -152,7 +152,7 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if len(found.problems) > 0 {
 		return nil, fmt.Errorf("restore: nothing was restored: %w", errors.Join(found.problems...))
 	}
-	fitToRecords(topics, found.contents)
+	correctPartitionRanges(topics, found.contentsByPartition)
 	if err := r.checkCompactionSupported(ctx, topics); err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
-	if err := r.appendMissingRecords(ctx, restored, found.largestRecordBytes); err != nil {
+	if err := r.appendMissingRecords(ctx, restored, found.largestRecordBytesByTopic); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
 	if err := r.restoreCommittedOffsets(ctx, restored); err != nil {
@@ -187,12 +187,12 @@ func (r *restoreRun) validateNewTopicName(topics []*Topic) error {
 	return nil
 }
 
-// checkFirstOffsetsSupported fails if a partition must start above offset 0 and the cluster runs
+// checkStartOffsetsSupported fails if a partition must start above offset 0 and the cluster runs
 // multiraftd's first release. That release reports no cluster version, and would silently start
 // every partition at 0. Later releases need no check, because they reject start offsets that they
 // do not support.
-func (r *restoreRun) checkFirstOffsetsSupported(ctx context.Context, topics []*Topic) error {
-	if !slices.ContainsFunc(topics, func(t *Topic) bool { return r.firstOffsets(t) != nil }) {
+func (r *restoreRun) checkStartOffsetsSupported(ctx context.Context, topics []*Topic) error {
+	if !slices.ContainsFunc(topics, func(t *Topic) bool { return r.partitionStartOffsets(t) != nil }) {
 		return nil
 	}
 	version, err := r.clusterVersion(ctx)
@@ -226,8 +226,9 @@ func (r *restoreRun) renumberingOffsetShift(p *Partition) int64 {
 	return 0
 }
 
-// firstOffsets returns the start offsets for the restored partitions of t, or nil if all are 0.
-func (r *restoreRun) firstOffsets(t *Topic) (all []int64) {
+// partitionStartOffsets returns the start offsets for the restored partitions of t, or nil if all
+// are 0.
+func (r *restoreRun) partitionStartOffsets(t *Topic) (all []int64) {
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		all = append(all, p.Start-r.renumberingOffsetShift(p))
@@ -245,10 +246,10 @@ func (r *restoreRun) restoredTopicName(t *Topic) string {
 	return t.Name
 }
 
-// createTopicRequestID returns the idempotency key of the request that creates topic t. It is
+// topicCreationRequestID returns the idempotency key of the request that creates topic t. It is
 // derived from the backup ID, the topic ID and the topic's new name. A repeated restore therefore
 // sends the same key, and gets the topic that it created before.
-func (r *restoreRun) createTopicRequestID(t *Topic) (id [client.RequestIDBytes]byte) {
+func (r *restoreRun) topicCreationRequestID(t *Topic) (id [client.RequestIDBytes]byte) {
 	text := fmt.Appendf(nil, "multiraftd restore\x00%s\x00%s\x00", r.manifest.ID, r.restoredTopicName(t))
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(text, t.ID))
 	copy(id[:], sum[:])
@@ -273,7 +274,7 @@ func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Resto
 	}
 	order := slices.Clone(topics)
 	rank := func(t *Topic) int {
-		return 2*boolToInt(taken[r.restoredTopicName(t)]) + boolToInt(r.firstOffsets(t) != nil)
+		return 2*boolToInt(taken[r.restoredTopicName(t)]) + boolToInt(r.partitionStartOffsets(t) != nil)
 	}
 	slices.SortStableFunc(order, func(a, b *Topic) int { return rank(b) - rank(a) })
 	r.progress.startPhase("creating topics", 0, 0)
@@ -309,14 +310,14 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 		return 0, fmt.Errorf("restore: topic %s: a retention of %d ms exceeds the maximum that the client supports", t.Name, t.RetentionMillis)
 	}
 	topic := client.NewTopic{Name: r.restoredTopicName(t), Partitions: uint32(len(t.Partitions)), Replicas: replicas, Settings: r.topicConfigs(t, replicas),
-		Retention: r.retention(t), FirstOffsets: r.firstOffsets(t), Compacting: new(false)}
+		Retention: r.retentionToRestore(t), FirstOffsets: r.partitionStartOffsets(t), Compacting: new(false)}
 	// The ignored result reports whether the partitions have leaders yet. It is not needed, because
 	// the Producer waits for leaders.
-	id, _, err := r.client.CreateTopicOf(callCtx, r.createTopicRequestID(t), topic)
+	id, _, err := r.client.CreateTopicOf(callCtx, r.topicCreationRequestID(t), topic)
 	if err == nil && len(topic.Settings) > 0 {
 		err = r.checkTopicConfigsApplied(callCtx, topic.Name)
 	}
-	r.progress.watchdogActivityCount.Add(1)
+	r.progress.progressEventCount.Add(1)
 	switch {
 	case errors.Is(err, client.ErrFirstOffsets):
 		return 0, fmt.Errorf("restore: %w: %w; delete the topic and restore again. To resume an earlier restore instead, run it again, with --renumber only if all partitions of the existing topic start at offset 0", ErrOffsets, err)

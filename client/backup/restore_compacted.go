@@ -24,25 +24,25 @@ const (
 
 const cleanupPolicyConfig = "cleanup.policy"
 
-// fitToRecords corrects each partition's manifest entry to match the records that verification
-// found in its segment files.
+// correctPartitionRanges corrects each partition's manifest entry to match the records that
+// verification found in its segment files.
 //
 // It recounts the offsets that have no record (Gaps), because the manifest's count can be too low.
 // It also lowers the end offset and the committed offsets to just after the last record, because a
 // restored partition cannot end in such a gap.
-func fitToRecords(topics []*Topic, found map[*Partition]partitionContents) {
+func correctPartitionRanges(topics []*Topic, found map[*Partition]partitionContents) {
 	for _, t := range topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			p.End = found[p].endOffset
-			p.Gaps, p.Positions = p.End-p.Start-found[p].records, positionsUpTo(p.Positions, p.End)
+			p.Gaps, p.Positions = p.End-p.Start-found[p].recordCount, capCommittedOffsets(p.Positions, p.End)
 		}
 	}
 }
 
-// positionsUpTo returns a copy of the given committed offsets, with each one capped at the end
-// offset.
-func positionsUpTo(positions []Position, end int64) []Position {
+// capCommittedOffsets returns a copy of the given committed offsets, with each one capped at the
+// end offset.
+func capCommittedOffsets(positions []Position, end int64) []Position {
 	positions = slices.Clone(positions)
 	for i := range positions {
 		positions[i].Offset = min(positions[i].Offset, end)
@@ -50,9 +50,9 @@ func positionsUpTo(positions []Position, end int64) []Position {
 	return positions
 }
 
-// restoresCompaction reports whether the restore will turn on compaction for t after appending its
-// records.
-func (r *restoreRun) restoresCompaction(t *Topic) bool {
+// willEnableCompaction reports whether the restore will turn on compaction for t after appending
+// its records.
+func (r *restoreRun) willEnableCompaction(t *Topic) bool {
 	return t.Compacting && !r.options.NoSettings && !r.options.NoCompaction
 }
 
@@ -63,14 +63,14 @@ func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Top
 	for _, t := range topics {
 		if t.hasGaps() {
 			withGaps = append(withGaps, t.Name)
-		} else if r.restoresCompaction(t) {
+		} else if r.willEnableCompaction(t) {
 			compacted = append(compacted, t.Name)
 		}
 	}
 	if len(withGaps)+len(compacted) == 0 {
 		return nil
 	}
-	switch version, err := r.settledClusterVersion(ctx); {
+	switch version, err := r.awaitRealClusterVersion(ctx); {
 	case err != nil || version >= compactionMinClusterVersion:
 		return err
 	case len(withGaps) > 0:
@@ -81,10 +81,10 @@ func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Top
 		client.UpgradeIncomplete, formatTruncatedList(compacted), compactionMinClusterVersion)
 }
 
-// settledClusterVersion returns the cluster version. A cluster that has only just been
+// awaitRealClusterVersion returns the cluster version. A cluster that has only just been
 // bootstrapped, such as that of "mrctl backup rehearse", reports a provisional version at first. In
 // that case the method waits for the real one.
-func (r *restoreRun) settledClusterVersion(ctx context.Context) (uint32, error) {
+func (r *restoreRun) awaitRealClusterVersion(ctx context.Context) (uint32, error) {
 	for deadline := time.Now().Add(bootstrapWaitMax); ; {
 		version, err := r.clusterVersion(ctx)
 		if err != nil || version != bootstrapClusterVersion || time.Now().After(deadline) {
@@ -98,10 +98,11 @@ func (r *restoreRun) settledClusterVersion(ctx context.Context) (uint32, error) 
 	}
 }
 
-// retention returns the retention limits with which to restore t. With cleanup.policy=compact, a
-// topic's retention limits have no effect. If NoSettings drops that config, the limits would take
-// effect and delete live keys, so the topic is restored without limits.
-func (r *restoreRun) retention(t *Topic) client.Retention {
+// retentionToRestore returns the retention limits with which to restore t. With
+// cleanup.policy=compact, a topic's retention limits have no effect. If NoSettings drops that
+// config, the limits would take effect and delete live keys, so the topic is restored without
+// limits.
+func (r *restoreRun) retentionToRestore(t *Topic) client.Retention {
 	if policy := strings.Split(t.Settings[cleanupPolicyConfig], ","); r.options.NoSettings && slices.Contains(policy, "compact") && !slices.Contains(policy, "delete") {
 		return client.Retention{}
 	}
@@ -113,7 +114,7 @@ func (r *restoreRun) retention(t *Topic) client.Retention {
 // checked it.
 func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) error {
 	return forEachParallel(ctx, partitionConcurrency, len(restored), func(ctx context.Context, i int) error {
-		if !r.restoresCompaction(restored[i].Topic) {
+		if !r.willEnableCompaction(restored[i].Topic) {
 			return nil
 		}
 		callCtx, cancel := withTimeout(ctx, r.options.Timeout)
@@ -121,15 +122,15 @@ func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) 
 		if err := r.client.SetCompaction(callCtx, restored[i].As, true); err != nil {
 			return fmt.Errorf("restore: cannot turn on compaction: %w", err)
 		}
-		r.progress.watchdogActivityCount.Add(1)
+		r.progress.progressEventCount.Add(1)
 		return nil
 	})
 }
 
-// checkGapsAreEmpty reads a restored topic back and compares it with the backup, to check that no
-// foreign record was stored in an offset gap. Another producer's record can land in a gap without
-// changing the offset of any restored record, so the acknowledgments do not reveal it.
-func (r *restoreRun) checkGapsAreEmpty(ctx context.Context, topic *Restored) error {
+// checkNoRecordsInOffsetGaps reads a restored topic back and compares it with the backup, to check
+// that no foreign record was stored in an offset gap. Another producer's record can land in a gap
+// without changing the offset of any restored record, so the acknowledgments do not reveal it.
+func (r *restoreRun) checkNoRecordsInOffsetGaps(ctx context.Context, topic *Restored) error {
 	return forEachParallel(ctx, partitionConcurrency, len(topic.Topic.Partitions), func(ctx context.Context, i int) error {
 		part := &topic.Topic.Partitions[i]
 		src := r.newPartitionReader(topic.Topic, part)

@@ -21,9 +21,10 @@ type existingRecordChecker struct {
 	renumberingOffsetShift int64
 
 	clusterEndOffset int64 // the partition's end offset in the cluster
-	// recordsBeforeEnd counts the backup's records whose offsets are below clusterEndOffset.
-	recordsBeforeEnd  int64
-	uncomparedRecords []recordbatch.Record // records of the backup that have not been compared yet
+	// alreadyRestoredRecordCount counts the backup's records whose offsets are below
+	// clusterEndOffset.
+	alreadyRestoredRecordCount int64
+	uncomparedRecords          []recordbatch.Record // records of the backup that have not been compared yet
 	// isLogAppendTime is true if uncomparedRecords come from a batch with the timestamp type
 	// LogAppendTime.
 	isLogAppendTime bool
@@ -79,8 +80,8 @@ func (e *existingRecordChecker) compareRecord(ctx context.Context, r *client.Rea
 	if want := &e.uncomparedRecords[0]; want.Offset != at || !sameRecord(want, rec) {
 		return e.mismatchError("the record at offset %d differs from the backup", rec.Offset)
 	}
-	e.uncomparedRecords, e.recordsBeforeEnd = e.uncomparedRecords[1:], e.recordsBeforeEnd+1
-	e.restoreRun.progress.watchdogActivityCount.Add(1)
+	e.uncomparedRecords, e.alreadyRestoredRecordCount = e.uncomparedRecords[1:], e.alreadyRestoredRecordCount+1
+	e.restoreRun.progress.progressEventCount.Add(1)
 	return nil
 }
 
@@ -95,7 +96,7 @@ func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client
 			if missing := e.uncomparedRecords[0].Offset - e.renumberingOffsetShift; missing >= removableEnd {
 				return e.mismatchError("the partition lacks the backup's record at offset %d, but has later records", missing)
 			}
-			e.uncomparedRecords, e.recordsBeforeEnd = e.uncomparedRecords[1:], e.recordsBeforeEnd+1
+			e.uncomparedRecords, e.alreadyRestoredRecordCount = e.uncomparedRecords[1:], e.alreadyRestoredRecordCount+1
 		}
 		if e.backupReader.nextOffset >= readUpTo {
 			return nil

@@ -54,7 +54,7 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 			return nil
 		}
 		left[i], err = s.commitGroupOffsets(ctx, groups[i])
-		r.progress.watchdogActivityCount.Add(1)
+		r.progress.progressEventCount.Add(1)
 		return err
 	})
 	if err != nil {
@@ -106,7 +106,7 @@ func (s *offsetRestorer) commitGroupOffsets(ctx context.Context, group string) (
 		return "", err
 	case len(existing.GetMembers()) > 0:
 		return "the consumer group has active members", nil
-	case !s.matchesBackup(existing):
+	case !s.groupOffsetsMatchBackup(existing):
 		return "the consumer group already has committed offsets that differ from the backup", nil
 	}
 	for chunk := range slices.Chunk(s.offsetsByGroup[group], offsetsPerCommitMax) {
@@ -121,11 +121,11 @@ func (s *offsetRestorer) commitGroupOffsets(ctx context.Context, group string) (
 	return "", nil
 }
 
-// matchesBackup reports whether every offset that a consumer group has committed in the cluster
-// equals the offset in the backup. Such offsets come from an earlier restore, which may have
-// covered other topics. The consumers have made no progress since, so it is safe to restore the
-// consumer group again.
-func (s *offsetRestorer) matchesBackup(existing *multiraftv1.DescribeConsumerGroupResponse) bool {
+// groupOffsetsMatchBackup reports whether every offset that a consumer group has committed in the
+// cluster equals the offset in the backup. Such offsets come from an earlier restore, which may
+// have covered other topics. The consumers have made no progress since, so it is safe to restore
+// the consumer group again.
+func (s *offsetRestorer) groupOffsetsMatchBackup(existing *multiraftv1.DescribeConsumerGroupResponse) bool {
 	return !slices.ContainsFunc(existing.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool {
 		return p.Committed != nil && !s.backupHasOffset(existing.GetGroup(), p)
 	})

@@ -36,7 +36,7 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	tracker := newAckTracker(topic, r.progress)
 	open, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
-	p, err := r.client.NewProducer(open, topic.As, client.ProducerConfig{DeliveryTimeout: r.options.Timeout, KeepTimestamps: true, KeepOffsets: tracker.keepsOffsets, OnAck: tracker.onAck})
+	p, err := r.client.NewProducer(open, topic.As, client.ProducerConfig{DeliveryTimeout: r.options.Timeout, KeepTimestamps: true, KeepOffsets: tracker.setsExplicitOffsets, OnAck: tracker.onAck})
 	if err != nil {
 		return err
 	}
@@ -76,8 +76,8 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 		}
 	}
 	err = errors.Join(tracker.checkAllRecordsAcked(), r.checkEndOffsets(ctx, tracker))
-	if err == nil && tracker.keepsOffsets && topic.Records > 0 {
-		err = r.checkGapsAreEmpty(ctx, topic)
+	if err == nil && tracker.setsExplicitOffsets && topic.Records > 0 {
+		err = r.checkNoRecordsInOffsetGaps(ctx, topic)
 	}
 	return err
 }
@@ -153,11 +153,11 @@ func closePartitionReader(src *partitionReader, err error) error {
 // batchMerger merges consecutive small batches into larger ones. A batch is passed on unchanged if
 // it is compressed, has the timestamp type LogAppendTime, or has no neighbor to merge with.
 type batchMerger struct {
-	bytesMax        int // limit on the total size of the batches that are merged
-	emitMergedBatch func(batch []byte) error
-	pendingBatches  [][]byte
-	pendingBytes    int
-	pendingStart    int64 // base offset of the first pending batch
+	bytesMax          int // limit on the total size of the batches that are merged
+	emitMergedBatch   func(batch []byte) error
+	pendingBatches    [][]byte
+	pendingBytes      int
+	pendingBaseOffset int64 // base offset of the first pending batch
 }
 
 func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) error {
@@ -173,13 +173,13 @@ func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) e
 			return err
 		}
 		staysUnchanged := info.Compression != 0 || info.LogAppendTime
-		if staysUnchanged || merger.pendingBytes+len(b) > merger.bytesMax || info.EndOffset()-merger.pendingStart > math.MaxInt32 {
+		if staysUnchanged || merger.pendingBytes+len(b) > merger.bytesMax || info.EndOffset()-merger.pendingBaseOffset > math.MaxInt32 {
 			if err := merger.flush(); err != nil {
 				return err
 			}
 		}
 		if len(merger.pendingBatches) == 0 {
-			merger.pendingStart = info.BaseOffset
+			merger.pendingBaseOffset = info.BaseOffset
 		}
 		merger.pendingBatches, merger.pendingBytes = append(merger.pendingBatches, b), merger.pendingBytes+len(b)
 		if staysUnchanged {
@@ -220,22 +220,22 @@ type ackTracker struct {
 	restoredTopic *Restored
 	progress      *Progress
 	cancelRestore context.CancelCauseFunc
-	// keepsOffsets is true if the topic has offset gaps, as after compaction. The restore then sets
-	// each batch's offsets itself instead of letting the leader assign them.
-	keepsOffsets bool
+	// setsExplicitOffsets is true if the topic has offset gaps, as after compaction. The restore
+	// then sets each batch's offsets itself instead of letting the leader assign them.
+	setsExplicitOffsets bool
 
 	mu sync.Mutex
 	// expectedNextOffsets holds, for each partition, the offset at which the next batch should be
 	// stored. If the topic has offset gaps, the actual offset may be higher.
-	expectedNextOffsets map[uint32]int64
-	expectedEndOffsets  map[uint32]int64
-	unackedRecords      map[uint32]int64
-	err                 error
+	expectedNextOffsets     map[uint32]int64
+	expectedEndOffsets      map[uint32]int64
+	unackedCountByPartition map[uint32]int64
+	err                     error
 }
 
 func newAckTracker(topic *Restored, progress *Progress) *ackTracker {
-	return &ackTracker{restoredTopic: topic, progress: progress, cancelRestore: func(error) {}, keepsOffsets: topic.Topic.hasGaps(),
-		expectedNextOffsets: map[uint32]int64{}, expectedEndOffsets: map[uint32]int64{}, unackedRecords: map[uint32]int64{}}
+	return &ackTracker{restoredTopic: topic, progress: progress, cancelRestore: func(error) {}, setsExplicitOffsets: topic.Topic.hasGaps(),
+		expectedNextOffsets: map[uint32]int64{}, expectedEndOffsets: map[uint32]int64{}, unackedCountByPartition: map[uint32]int64{}}
 }
 
 // startPartition initializes the expected offsets and record counts of one partition, before the
@@ -246,12 +246,12 @@ func (tracker *ackTracker) startPartition(e *existingRecordChecker) {
 	defer tracker.mu.Unlock()
 	partition, offsetShift := e.partition.Partition, e.renumberingOffsetShift
 	tracker.expectedNextOffsets[partition], tracker.expectedEndOffsets[partition] = e.clusterEndOffset, e.partition.End-offsetShift
-	tracker.unackedRecords[partition] = e.partition.Records() - e.recordsBeforeEnd
-	tracker.restoredTopic.WereThere += e.recordsBeforeEnd
+	tracker.unackedCountByPartition[partition] = e.partition.Records() - e.alreadyRestoredRecordCount
+	tracker.restoredTopic.WereThere += e.alreadyRestoredRecordCount
 	if offsetShift > 0 {
 		tracker.restoredTopic.Renumbered = append(tracker.restoredTopic.Renumbered, Renumbered{partition, offsetShift})
 	}
-	if tracker.unackedRecords[partition] == 0 {
+	if tracker.unackedCountByPartition[partition] == 0 {
 		tracker.progress.markPartitionDone()
 	}
 }
@@ -271,7 +271,7 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 		// need not treat an unknown outcome specially: running the restore again finds out whether
 		// the batch was stored.
 		tracker.err = fmt.Errorf("cannot append to partition %d at offset %d: %v", a.Partition, want, a.Err)
-	case a.Receipt.Offset != want && !tracker.keepsOffsets:
+	case a.Receipt.Offset != want && !tracker.setsExplicitOffsets:
 		tracker.err = fmt.Errorf("partition %d: %w: a restored record should have offset %d but was assigned offset %d; stop other producers, delete the topic and restore again",
 			a.Partition, ErrForeign, want, a.Receipt.Offset)
 	}
@@ -280,10 +280,10 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 		return
 	}
 	tracker.expectedNextOffsets[a.Partition] = a.Receipt.Offset + int64(a.Records)
-	tracker.unackedRecords[a.Partition] -= int64(a.Records)
+	tracker.unackedCountByPartition[a.Partition] -= int64(a.Records)
 	tracker.restoredTopic.Records += int64(a.Records)
 	tracker.progress.addRecordsAndBytes(int64(a.Records), 0)
-	if tracker.unackedRecords[a.Partition] == 0 {
+	if tracker.unackedCountByPartition[a.Partition] == 0 {
 		tracker.progress.markPartitionDone()
 	}
 }
@@ -298,7 +298,7 @@ func (tracker *ackTracker) firstError() error {
 func (tracker *ackTracker) checkAllRecordsAcked() error {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
-	for p, n := range tracker.unackedRecords {
+	for p, n := range tracker.unackedCountByPartition {
 		if n != 0 {
 			return fmt.Errorf("the restored partition %d should end at offset %d, but %d records were not acknowledged", p, tracker.expectedEndOffsets[p], n)
 		}

@@ -148,7 +148,7 @@ func openSegment(ctx context.Context, p Place, seg *Segment) (*segmentReader, er
 	}
 	sum := sha256.New()
 	r := &segmentReader{file: f, hasher: sum, wantSHA256: seg.SHA256}
-	r.segmentDecoder = segmentDecoder{segmentInput: bufio.NewReaderSize(io.TeeReader(f, sum), ioBufferBytes), fileName: seg.File, bytesRemaining: seg.Bytes, nextOffset: seg.Start, endOffset: seg.End, gapsRemaining: seg.Gaps}
+	r.segmentDecoder = segmentDecoder{segmentInput: bufio.NewReaderSize(io.TeeReader(f, sum), ioBufferBytes), fileName: seg.File, bytesRemaining: seg.Bytes, nextOffset: seg.Start, endOffset: seg.End, missingOffsetsRemaining: seg.Gaps}
 	return r, nil
 }
 
@@ -179,12 +179,12 @@ func decodeBatch(b []byte) ([]recordbatch.Record, error) {
 
 // segmentDecoder splits the bytes of a segment into batches and checks their offsets.
 type segmentDecoder struct {
-	segmentInput          *bufio.Reader
-	fileName              string // file name for error messages
-	bytesRead             int64
-	bytesRemaining        int64 // according to the file size in the manifest
-	nextOffset, endOffset int64 // next expected offset, and the segment's end offset
-	gapsRemaining         int64 // number of offsets without a record in the rest of the segment
+	segmentInput            *bufio.Reader
+	fileName                string // file name for error messages
+	bytesRead               int64
+	bytesRemaining          int64 // according to the file size in the manifest
+	nextOffset, endOffset   int64 // next expected offset, and the segment's end offset
+	missingOffsetsRemaining int64 // number of offsets without a record in the rest of the segment
 }
 
 // nextBatch returns the next batch. It never allocates more than the remaining size of the file.
@@ -193,8 +193,8 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 		if d.nextOffset != d.endOffset {
 			return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the records in the file end at offset %d, but the manifest specifies end offset %d", d.nextOffset, d.endOffset)
 		}
-		if d.gapsRemaining != 0 {
-			return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the file has %d more records than the manifest specifies", d.gapsRemaining)
+		if d.missingOffsetsRemaining != 0 {
+			return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the file has %d more records than the manifest specifies", d.missingOffsetsRemaining)
 		}
 		return nil, recordbatch.Info{}, io.EOF
 	}
@@ -222,10 +222,10 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 	}
 	isInRange := info.BaseOffset >= d.nextOffset && info.BaseOffset < d.endOffset && int64(info.LastOffsetDelta) < d.endOffset-info.BaseOffset
 	gaps := info.EndOffset() - d.nextOffset - int64(info.Count)
-	if !isInRange || gaps < 0 || gaps > d.gapsRemaining {
+	if !isInRange || gaps < 0 || gaps > d.missingOffsetsRemaining {
 		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the batch at byte %d has unexpected offsets (%d records from offset %d); according to the manifest, the rest of the file should hold offsets %d to %d", d.bytesRead, info.Count, info.BaseOffset, d.nextOffset, d.endOffset-1)
 	}
-	d.bytesRead, d.bytesRemaining, d.nextOffset, d.gapsRemaining = d.bytesRead+size, d.bytesRemaining-size, info.EndOffset(), d.gapsRemaining-gaps
+	d.bytesRead, d.bytesRemaining, d.nextOffset, d.missingOffsetsRemaining = d.bytesRead+size, d.bytesRemaining-size, info.EndOffset(), d.missingOffsetsRemaining-gaps
 	return b, info, nil
 }
 

@@ -21,34 +21,34 @@ const (
 	unfinishedMarkerName = "unfinished"
 	// cleanupTimeout limits the cleanup after a failed or canceled backup.
 	cleanupTimeout = 10 * time.Second
-	// unusedGracePeriod is how long a backup file is kept after the manifest stops listing it. A
-	// restore that has read an older manifest may still need the file.
-	unusedGracePeriod = 24 * time.Hour
+	// unusedFileGracePeriod is how long a backup file is kept after the manifest stops listing it.
+	// A restore that has read an older manifest may still need the file.
+	unusedFileGracePeriod = 24 * time.Hour
 )
 
-// destination is the backup location that one run of Backup writes to. It is safe for concurrent
-// use.
-type destination struct {
+// backupDestination is the backup location that one run of Backup writes to. It is safe for
+// concurrent use.
+type backupDestination struct {
 	Place
 	displayName      string // name of the location for messages
 	progress         *Progress
 	oldManifestBytes []byte // the existing manifest file; nil if there is none
 	existingFiles    []File // the files that existed before this run
 	segmentSuffix    string // random suffix of this run's segment file names; "" for none
-	// recopySuffix is used instead of segmentSuffix for a compacted partition that has been copied
-	// again from its start. The new segment files can start at the same offsets as existing ones,
-	// even ones that this backup has just merged, so they need different names.
-	recopySuffix string
-	unlock       func(complete bool) error
+	// recopiedSegmentSuffix is used instead of segmentSuffix for a compacted partition that has
+	// been copied again from its start. The new segment files can start at the same offsets as
+	// existing ones, even ones that this backup has just merged, so they need different names.
+	recopiedSegmentSuffix string
+	unlock                func(complete bool) error
 
 	mu           sync.Mutex
 	createdFiles []string // files that this call to Backup created, oldest first
 }
 
-// openDestination opens a location for writing a backup. The location must be empty unless
+// openBackupDestination opens a location for writing a backup. The location must be empty unless
 // incremental is true. old is the manifest of the existing backup, or nil if there is none.
-func openDestination(ctx context.Context, p Place, incremental bool, progress *Progress) (t *destination, old *Manifest, err error) {
-	t = &destination{Place: p, displayName: p.String(), progress: progress, unlock: func(bool) error { return nil }}
+func openBackupDestination(ctx context.Context, p Place, incremental bool, progress *Progress) (t *backupDestination, old *Manifest, err error) {
+	t = &backupDestination{Place: p, displayName: p.String(), progress: progress, unlock: func(bool) error { return nil }}
 	if g, ok := p.(lockableBackupLocation); ok {
 		if t.unlock, err = g.lock(); err != nil {
 			return nil, nil, fmt.Errorf("backup: %s: %w", t.displayName, err)
@@ -73,7 +73,7 @@ func openDestination(ctx context.Context, p Place, incremental bool, progress *P
 
 // loadExistingManifest returns the manifest of the existing backup, or nil if the location has
 // none.
-func (t *destination) loadExistingManifest(ctx context.Context, incremental bool) (old *Manifest, err error) {
+func (t *backupDestination) loadExistingManifest(ctx context.Context, incremental bool) (old *Manifest, err error) {
 	files, err := t.List(ctx)
 	if err != nil || len(files) == 0 {
 		return nil, err
@@ -97,7 +97,7 @@ func (t *destination) loadExistingManifest(ctx context.Context, incremental bool
 
 // isLocked reports whether the location is locked against concurrent backups. Only a local
 // directory can be locked.
-func (t *destination) isLocked() bool {
+func (t *backupDestination) isLocked() bool {
 	_, ok := t.Place.(lockableBackupLocation)
 	return ok
 }
@@ -108,7 +108,7 @@ func (t *destination) isLocked() bool {
 // If the location cannot be locked, as in an object store, the backup that wrote the files may
 // still be running, so nothing is removed. A later backup removes the files once they are a day old
 // (see orphanedFiles).
-func (t *destination) clearUnfinishedBackup(ctx context.Context, files []File) error {
+func (t *backupDestination) clearUnfinishedBackup(ctx context.Context, files []File) error {
 	for _, f := range files {
 		if !isBackupFile(f.Name) {
 			return fmt.Errorf("%w: found an unfinished backup and the unrelated file %.100q; choose another location", ErrNotEmpty, f.Name)
@@ -128,13 +128,13 @@ func (t *destination) clearUnfinishedBackup(ctx context.Context, files []File) e
 // isBackupFile reports whether name is the name of a file that a backup writes.
 func isBackupFile(name string) bool {
 	name = strings.TrimSuffix(name, partialSuffix)
-	return name == unfinishedMarkerName || name == manifestName || segmentPattern.MatchString(name)
+	return name == unfinishedMarkerName || name == manifestName || segmentPathPattern.MatchString(name)
 }
 
 // orphanedFiles returns the files that interrupted backups have left behind: backup files that
 // manifest m does not list. It omits recent files, because a concurrent backup may still be using
 // them.
-func (t *destination) orphanedFiles(m *Manifest) (all []string) {
+func (t *backupDestination) orphanedFiles(m *Manifest) (all []string) {
 	known := map[string]bool{manifestName: true}
 	for i := range m.Topics {
 		for _, p := range m.Topics[i].Partitions {
@@ -149,7 +149,7 @@ func (t *destination) orphanedFiles(m *Manifest) (all []string) {
 		known[u.File] = true
 	}
 	for _, f := range t.existingFiles {
-		if isBackupFile(f.Name) && !known[f.Name] && (f.Name == unfinishedMarkerName || m.Ended.Sub(f.Modified) >= unusedGracePeriod) {
+		if isBackupFile(f.Name) && !known[f.Name] && (f.Name == unfinishedMarkerName || m.Ended.Sub(f.Modified) >= unusedFileGracePeriod) {
 			all = append(all, f.Name)
 		}
 	}
@@ -157,14 +157,14 @@ func (t *destination) orphanedFiles(m *Manifest) (all []string) {
 }
 
 // chooseSegmentSuffixes chooses random suffixes for segment file names, so that two backups never
-// write to the same file. It sets t.recopySuffix on every call, and t.segmentSuffix only if always
-// is true.
-func (t *destination) chooseSegmentSuffixes(always bool) error {
+// write to the same file. It sets t.recopiedSegmentSuffix on every call, and t.segmentSuffix only
+// if always is true.
+func (t *backupDestination) chooseSegmentSuffixes(always bool) error {
 	id := make([]byte, 2*segmentSuffixBytes)
 	if _, err := rand.Read(id); err != nil {
 		return fmt.Errorf("backup: cannot generate a random suffix for segment file names: %w", err)
 	}
-	if t.recopySuffix = hex.EncodeToString(id[:segmentSuffixBytes]); always {
+	if t.recopiedSegmentSuffix = hex.EncodeToString(id[:segmentSuffixBytes]); always {
 		t.segmentSuffix = hex.EncodeToString(id[segmentSuffixBytes:])
 	}
 	return nil
@@ -173,7 +173,7 @@ func (t *destination) chooseSegmentSuffixes(always bool) error {
 // trackWriteIO runs f, which writes to the backup location. It records in t.progress whether the
 // backup is waiting for the local disk or for an object store. Only a long wait for an object store
 // causes ErrStalled.
-func (t *destination) trackWriteIO(f func() error) error {
+func (t *backupDestination) trackWriteIO(f func() error) error {
 	if t.isLocked() {
 		return t.progress.trackDiskIO(f)
 	}
@@ -182,20 +182,20 @@ func (t *destination) trackWriteIO(f func() error) error {
 
 // trackCreatedFile records that this backup created a file, so that the file can be removed if the
 // backup fails.
-func (t *destination) trackCreatedFile(name string) {
+func (t *backupDestination) trackCreatedFile(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.createdFiles = append(t.createdFiles, name)
 }
 
 // removeAllCreatedFiles removes all files that this run created.
-func (t *destination) removeAllCreatedFiles(ctx context.Context) error {
+func (t *backupDestination) removeAllCreatedFiles(ctx context.Context) error {
 	return t.removeCreatedFiles(ctx, func(string) bool { return true })
 }
 
 // removeNewTopicFiles removes the segment files that this backup created for a topic, except those
 // that the given manifest entry lists.
-func (t *destination) removeNewTopicFiles(ctx context.Context, topic *Topic) error {
+func (t *backupDestination) removeNewTopicFiles(ctx context.Context, topic *Topic) error {
 	has := map[string]bool{}
 	for i := range topic.Partitions {
 		for _, s := range topic.Partitions[i].Segments {
@@ -207,7 +207,7 @@ func (t *destination) removeNewTopicFiles(ctx context.Context, topic *Topic) err
 
 // removeCreatedFiles removes each file that this backup created and for which match returns true,
 // newest first. It does so even if ctx has ended.
-func (t *destination) removeCreatedFiles(ctx context.Context, match func(name string) bool) error {
+func (t *backupDestination) removeCreatedFiles(ctx context.Context, match func(name string) bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	t.mu.Lock()
@@ -224,7 +224,7 @@ func (t *destination) removeCreatedFiles(ctx context.Context, match func(name st
 
 // commitManifest stores m as the manifest. maybeStored is true if m was stored or may have been
 // stored despite an error. The files that m lists must not be removed in that case.
-func (t *destination) commitManifest(ctx context.Context, m *Manifest) (maybeStored bool, err error) {
+func (t *backupDestination) commitManifest(ctx context.Context, m *Manifest) (maybeStored bool, err error) {
 	if err := m.validate(); err != nil {
 		return false, fmt.Errorf("the new manifest failed validation: %w", err)
 	}
@@ -248,7 +248,7 @@ func (t *destination) commitManifest(ctx context.Context, m *Manifest) (maybeSto
 
 // checkManifestUnchanged returns ErrChanged if the stored manifest has changed since this backup
 // started.
-func (t *destination) checkManifestUnchanged(ctx context.Context) error {
+func (t *backupDestination) checkManifestUnchanged(ctx context.Context) error {
 	now, err := readManifestBytes(ctx, t.Place)
 	if errors.Is(err, ErrNoManifest) {
 		now, err = nil, nil
@@ -264,7 +264,7 @@ func (t *destination) checkManifestUnchanged(ctx context.Context) error {
 //
 // A concurrent backup may already have replaced b with a manifest that extends it. The result is
 // therefore also true if the stored manifest lists a segment file that this backup wrote.
-func (t *destination) mayHaveStoredManifest(ctx context.Context, b []byte) bool {
+func (t *backupDestination) mayHaveStoredManifest(ctx context.Context, b []byte) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	now, err := readManifestBytes(ctx, t.Place)
@@ -274,7 +274,7 @@ func (t *destination) mayHaveStoredManifest(ctx context.Context, b []byte) bool 
 	listsSuffix := func(suffix string) bool {
 		return suffix != "" && bytes.Contains(now, []byte("-"+suffix+segmentExtension))
 	}
-	return err != nil || bytes.Equal(now, b) || listsSuffix(t.segmentSuffix) || listsSuffix(t.recopySuffix)
+	return err != nil || bytes.Equal(now, b) || listsSuffix(t.segmentSuffix) || listsSuffix(t.recopiedSegmentSuffix)
 }
 
 // fileUpload is a writer that streams the content of one backup file to Place.Put.
@@ -283,7 +283,7 @@ type fileUpload struct {
 	result chan error
 }
 
-func (t *destination) startUpload(ctx context.Context, name string) *fileUpload {
+func (t *backupDestination) startUpload(ctx context.Context, name string) *fileUpload {
 	from, to := io.Pipe()
 	u := &fileUpload{to, make(chan error, 1)}
 	t.trackCreatedFile(name)

@@ -81,7 +81,7 @@ func (b *backupRun) describePartitions(ctx context.Context, t *multiraftv1.Topic
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
 	desc, err := b.client.Describe(callCtx, t.GetName(), true, partitions...)
-	b.progress.watchdogActivityCount.Add(1)
+	b.progress.progressEventCount.Add(1)
 	switch {
 	case errors.Is(err, client.UnknownTopic) && b.isTopicDeleted(ctx, t.GetTopicId()):
 		return nil, nil

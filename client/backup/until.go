@@ -51,12 +51,12 @@ func (a *openedBackup) manifestAt(ctx context.Context, t time.Time, names []stri
 	if after == nil { // the whole backup is older than t
 		return before, []string{fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that backup cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339))}, nil
 	}
-	u := &pointInTimeFinder{openedBackup: a, cutoff: t, topicsWithoutAppendTimes: map[string]bool{}, isSelected: topicSelector(names), compactedTopics: map[string]bool{}}
+	u := &pointInTimeFinder{openedBackup: a, cutoff: t, topicsWithoutAppendTimes: map[string]bool{}, isSelected: topicSelector(names), topicsCompactedPastCutoff: map[string]bool{}}
 	if view, err = u.combineRestorePoints(ctx, before, after); err != nil {
 		return nil, nil, err
 	}
-	if compacted := formatTruncatedList(sortedKeys(u.compactedTopics)); compacted != "" && before == nil {
-		return nil, nil, a.compactedError(ctx, t, compacted, u.isSelected)
+	if compacted := formatTruncatedList(sortedKeys(u.topicsCompactedPastCutoff)); compacted != "" && before == nil {
+		return nil, nil, a.cutoffCompactedError(ctx, t, compacted, u.isSelected)
 	} else if compacted != "" {
 		notes = append(notes, fmt.Sprintf("compaction removed records that are needed for the requested time, so some partitions of these topics are restored as they were at the last backup before it (%s): %s", before.Ended.Format(time.RFC3339), compacted))
 	}
@@ -75,9 +75,9 @@ type pointInTimeFinder struct {
 	mu sync.Mutex
 	// topicsWithoutAppendTimes holds the topics whose batches lack the time when they were stored.
 	topicsWithoutAppendTimes map[string]bool
-	// compactedTopics holds the selected topics that cannot be restored as of the cutoff time.
-	// Compaction may have removed values that were still current at that time.
-	compactedTopics map[string]bool
+	// topicsCompactedPastCutoff holds the selected topics that cannot be restored as of the cutoff
+	// time. Compaction may have removed values that were still current at that time.
+	topicsCompactedPastCutoff map[string]bool
 }
 
 // combineRestorePoints builds a manifest of the cluster's state at the time u.cutoff. It merges the
@@ -105,7 +105,7 @@ func (u *pointInTimeFinder) combineRestorePoints(ctx context.Context, before, af
 	// Drop topics that are only in the later restore point and have no records before the cutoff.
 	// They were presumably created after the cutoff.
 	view.Topics = slices.DeleteFunc(view.Topics, func(t Topic) bool { return before != nil && !known[t.ID] && t.Records() == 0 })
-	view.Topics = dedupeByName(view.Topics)
+	view.Topics = dedupeTopicsByName(view.Topics)
 	return view, nil
 }
 
@@ -121,7 +121,7 @@ func (u *pointInTimeFinder) combinePartitions(before, after *Topic) []Partition 
 		if !ok || was.Start >= is.Start {
 			continue
 		}
-		if g := of.Partitions[i].generation(is.Generation); g.startOfContiguousRange(is.End) <= was.Start {
+		if g := of.Partitions[i].generationByNumber(is.Generation); g.startOfContiguousRange(is.End) <= was.Start {
 			positions, horizon := is.Positions, is.Horizon
 			*is = g.withOffsetRange(was.Start, is.End)
 			is.Positions, is.Horizon = positions, horizon
@@ -130,9 +130,9 @@ func (u *pointInTimeFinder) combinePartitions(before, after *Topic) []Partition 
 	return all
 }
 
-// dedupeByName keeps one topic per name. If a topic was deleted and re-created, it keeps the newest
-// topic of that name that has records.
-func dedupeByName(topics []Topic) []Topic {
+// dedupeTopicsByName keeps one topic per name. If a topic was deleted and re-created, it keeps the
+// newest topic of that name that has records.
+func dedupeTopicsByName(topics []Topic) []Topic {
 	last := map[string]uint64{}
 	for i := range topics {
 		if t := &topics[i]; last[t.Name] == 0 || t.Records() > 0 {
@@ -165,22 +165,22 @@ func (u *pointInTimeFinder) trimPartitionsToCutoff(ctx context.Context, view, be
 		}
 		positions := p.Positions
 		if end < p.Horizon {
-			*p = u.fallBackToEarlierPoint(todo[i].topic, p, before)
+			*p = u.partitionAtEarlierPoint(todo[i].topic, p, before)
 		} else {
 			*p = p.withOffsetRange(p.Start, end)
 		}
-		p.Positions = positionsUpTo(positions, p.End)
+		p.Positions = capCommittedOffsets(positions, p.End)
 		return nil
 	})
 }
 
-// fallBackToEarlierPoint is used when compaction prevents restoring partition p to the cutoff time.
-// It returns the partition as it was at the last restore point before the cutoff. If that restore
-// point is nil or lacks the partition, the result has no records.
-func (u *pointInTimeFinder) fallBackToEarlierPoint(t *Topic, p *Partition, before *Manifest) Partition {
+// partitionAtEarlierPoint is used when compaction prevents restoring partition p to the cutoff
+// time. It returns the partition as it was at the last restore point before the cutoff. If that
+// restore point is nil or lacks the partition, the result has no records.
+func (u *pointInTimeFinder) partitionAtEarlierPoint(t *Topic, p *Partition, before *Manifest) Partition {
 	if u.isSelected(t) {
 		u.mu.Lock()
-		u.compactedTopics[t.Name] = true
+		u.topicsCompactedPastCutoff[t.Name] = true
 		u.mu.Unlock()
 	}
 	if before != nil {

@@ -35,12 +35,12 @@ func (a *openedBackup) checkCutoffNotTooEarly(ctx context.Context, view *Manifes
 		}
 	}
 	if !hasKnownTopic {
-		earliest, ok, err := a.earliestCutoff(ctx, points, isSelected)
+		earliest, ok, err := a.earliestRestorableTime(ctx, points, isSelected)
 		if err != nil {
 			return nil, err
 		}
 		if ok && cutoff.Before(earliest) {
-			return nil, tooEarlyError(cutoff, earliest, names)
+			return nil, cutoffTooEarlyError(cutoff, earliest, names)
 		}
 	}
 	if len(emptyTopics) > 0 {
@@ -68,11 +68,11 @@ func topicSelector(names []string) func(*Topic) bool {
 	return func(t *Topic) bool { return len(names) == 0 || selected[t.Name] }
 }
 
-// compactedError returns an error that wraps ErrCompacted, for topics that compaction has made
-// impossible to restore as of the cutoff time. The message names the topics and the earliest time
-// that can be restored.
-func (a *openedBackup) compactedError(ctx context.Context, cutoff time.Time, topics string, isSelected func(*Topic) bool) error {
-	earliest, _, err := a.earliestCutoff(ctx, a.restorePoints(), isSelected)
+// cutoffCompactedError returns an error that wraps ErrCompacted, for topics that compaction has
+// made impossible to restore as of the cutoff time. The message names the topics and the earliest
+// time that can be restored.
+func (a *openedBackup) cutoffCompactedError(ctx context.Context, cutoff time.Time, topics string, isSelected func(*Topic) bool) error {
+	earliest, _, err := a.earliestRestorableTime(ctx, a.restorePoints(), isSelected)
 	if err != nil {
 		return err
 	}
@@ -80,20 +80,20 @@ func (a *openedBackup) compactedError(ctx context.Context, cutoff time.Time, top
 		ErrCompacted, cutoff.UTC().Format(time.RFC3339), topics, earliest.UTC().Format(time.RFC3339))
 }
 
-func tooEarlyError(cutoff, earliest time.Time, names []string) error {
+func cutoffTooEarlyError(cutoff, earliest time.Time, names []string) error {
 	scope := ""
 	if len(names) > 0 {
-		scope = " for " + formatTruncatedList(dedupe(names))
+		scope = " for " + formatTruncatedList(dedupeNames(names))
 	}
 	return fmt.Errorf("%w (%s), so nothing was restored; the earliest usable time%s is %s", ErrTooEarly, cutoff.UTC().Format(time.RFC3339), scope, earliest.UTC().Format(time.RFC3339))
 }
 
-// earliestCutoff returns the earliest time, in whole seconds, to which the selected topics can be
-// restored. A restore to that time includes at least one record. In a compacted partition, it also
-// reaches Partition.Horizon, the offset before which a restore could be missing keys.
+// earliestRestorableTime returns the earliest time, in whole seconds, to which the selected topics
+// can be restored. A restore to that time includes at least one record. In a compacted partition,
+// it also reaches Partition.Horizon, the offset before which a restore could be missing keys.
 //
 // ok is false if the selected topics have no records in any restore point.
-func (a *openedBackup) earliestCutoff(ctx context.Context, points []Point, isSelected func(*Topic) bool) (earliest time.Time, ok bool, err error) {
+func (a *openedBackup) earliestRestorableTime(ctx context.Context, points []Point, isSelected func(*Topic) bool) (earliest time.Time, ok bool, err error) {
 	first := slices.IndexFunc(points, func(p Point) bool {
 		return slices.ContainsFunc(p.Topics, func(t Topic) bool { return isSelected(&t) && t.Records() > 0 })
 	})

@@ -78,23 +78,23 @@ func VerifyIn(ctx context.Context, p Place, progress *Progress) (m *Manifest, pr
 // verifyResult is the result of reading and checking a backup's segments.
 type verifyResult struct {
 	problems []error
-	// largestRecordBytes maps each topic ID to the size of its largest record, counting key, value
-	// and headers.
-	largestRecordBytes map[uint64]int
-	contents           map[*Partition]partitionContents
+	// largestRecordBytesByTopic maps each topic ID to the size of its largest record, counting key,
+	// value and headers.
+	largestRecordBytesByTopic map[uint64]int
+	contentsByPartition       map[*Partition]partitionContents
 }
 
 // partitionContents summarizes the records that verification found in one partition's segment
 // files, counting only those within the partition's offset range.
 type partitionContents struct {
-	records            int64
+	recordCount        int64
 	endOffset          int64 // offset after the last record, or the start offset if there is none
 	largestRecordBytes int
 }
 
 // verifyTopics reads and checks all segments of the given topics.
 func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verifyResult, error) {
-	s := verifyResult{largestRecordBytes: map[uint64]int{}, contents: map[*Partition]partitionContents{}}
+	s := verifyResult{largestRecordBytesByTopic: map[uint64]int{}, contentsByPartition: map[*Partition]partitionContents{}}
 	var todo []*partitionReader
 	var total int64
 	for _, t := range topics {
@@ -111,8 +111,8 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 		found, problems, err := a.verifyPartition(ctx, src)
 		mu.Lock()
 		defer mu.Unlock()
-		s.largestRecordBytes[src.topic.ID] = max(s.largestRecordBytes[src.topic.ID], found.largestRecordBytes)
-		s.contents[src.partition] = found
+		s.largestRecordBytesByTopic[src.topic.ID] = max(s.largestRecordBytesByTopic[src.topic.ID], found.largestRecordBytes)
+		s.contentsByPartition[src.partition] = found
 		s.problems = append(s.problems, problems[:min(len(problems), reportedProblemsMax-len(s.problems))]...)
 		a.progress.markPartitionDone()
 		return err
@@ -145,7 +145,7 @@ func (a *openedBackup) verifyPartition(ctx context.Context, src *partitionReader
 		if err != nil {
 			problems = append(problems, corruptBackupError(src.currentSegment.fileName, "invalid batch at offset %d: %v", info.BaseOffset, err))
 		}
-		found.records, found.largestRecordBytes = found.records+int64(info.Count), max(found.largestRecordBytes, size)
+		found.recordCount, found.largestRecordBytes = found.recordCount+int64(info.Count), max(found.largestRecordBytes, size)
 		a.progress.addRecordsAndBytes(int64(info.Count), 0)
 	}
 }

@@ -19,7 +19,7 @@ var errUploadAborted = errors.New("the segment upload was canceled")
 
 // partitionWriter writes the segments of one partition.
 type partitionWriter struct {
-	destination      *destination
+	destination      *backupDestination
 	topicID          uint64
 	partition        uint32
 	fileSuffix       string
@@ -38,7 +38,7 @@ type partitionWriter struct {
 	hasher         hash.Hash
 }
 
-func newPartitionWriter(t *destination, topic uint64, partition uint32, fileSuffix string) *partitionWriter {
+func newPartitionWriter(t *backupDestination, topic uint64, partition uint32, fileSuffix string) *partitionWriter {
 	return &partitionWriter{destination: t, topicID: topic, partition: partition, fileSuffix: fileSuffix, segmentWriter: bufio.NewWriterSize(nil, ioBufferBytes), hasher: sha256.New()}
 }
 

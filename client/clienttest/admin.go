@@ -37,7 +37,7 @@ func (s *adminService) CreateTopic(_ context.Context, req *multiraftv1.CreateTop
 	}
 	t := s.cluster.createTopicLocked(req.GetName(), int(req.GetPartitions()))
 	if t.retention = req.GetRetention(); !s.cluster.emulateOlderRelease {
-		t.topicConfigs, t.compacting = req.GetSettings(), s.cluster.supportsCompaction() && requestsCompaction(req)
+		t.topicConfigs, t.compactionEnabled = req.GetSettings(), s.cluster.supportsCompaction() && isCompactionRequested(req)
 		t.initLogStartOffsets(req.GetFirstOffsets())
 	}
 	s.cluster.topicIDByCreateRequestID[string(req.GetRequestId())] = t.id
@@ -86,12 +86,12 @@ func (s *adminService) AlterTopic(_ context.Context, req *multiraftv1.AlterTopic
 	}
 	t.retention = r
 	if req.Compacting != nil {
-		t.compacting = req.GetCompacting() && s.cluster.supportsCompaction()
+		t.compactionEnabled = req.GetCompacting() && s.cluster.supportsCompaction()
 	}
 	if req.Replicas != nil {
 		s.cluster.setReplicationFactor(t, int(req.GetReplicas()))
 	}
-	return &multiraftv1.AlterTopicResponse{TopicId: t.id, Retention: r, Replicas: uint32(s.cluster.replicationFactor(t)), Compacting: t.compacting}, nil
+	return &multiraftv1.AlterTopicResponse{TopicId: t.id, Retention: r, Replicas: uint32(s.cluster.replicationFactor(t)), Compacting: t.compactionEnabled}, nil
 }
 
 func (s *adminService) AddPartitions(_ context.Context, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
@@ -136,7 +136,7 @@ func (s *adminService) ListTopics(context.Context, *multiraftv1.ListTopicsReques
 	resp := &multiraftv1.ListTopicsResponse{}
 	for _, t := range s.cluster.topics {
 		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.cluster.replicationFactor(t)),
-			Retention: t.retention, Settings: t.topicConfigs, Compacting: t.compacting})
+			Retention: t.retention, Settings: t.topicConfigs, Compacting: t.compactionEnabled})
 	}
 	slices.SortFunc(resp.Topics, func(a, b *multiraftv1.TopicSummary) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	return resp, nil
@@ -145,7 +145,7 @@ func (s *adminService) ListTopics(context.Context, *multiraftv1.ListTopicsReques
 func (s *adminService) ClusterStatus(context.Context, *multiraftv1.ClusterStatusRequest) (*multiraftv1.ClusterStatusResponse, error) {
 	s.cluster.mu.Lock()
 	defer s.cluster.mu.Unlock()
-	resp := &multiraftv1.ClusterStatusResponse{ClusterId: s.cluster.clusterID, MetadataLeader: 1, Groups: 1, Version: s.cluster.version}
+	resp := &multiraftv1.ClusterStatusResponse{ClusterId: s.cluster.clusterID, MetadataLeader: 1, Groups: 1, Version: s.cluster.clusterVersion}
 	if s.cluster.emulateOlderRelease {
 		resp.Version = 0
 	}

@@ -77,7 +77,7 @@ type Cluster struct {
 	disasterRecoveryIDHeader string
 	requiredAuthHeader       string // required authorization header, set by SetLogin; "" if none
 	emulateOlderRelease      bool   // act like an older multiraftd release; set by SetPlainOnly
-	version                  uint32 // the cluster version; set by SetVersion
+	clusterVersion           uint32 // the cluster version; set by SetVersion
 	coordinator              groupCoordinator
 }
 
@@ -89,18 +89,18 @@ type topic struct {
 	topicConfigs           []*multiraftv1.TopicSetting
 	initialLogStartOffsets []int64 // initial log start offset of each partition; nil means 0
 	replicationFactor      int     // 0 means the number of nodes
-	// compacting is only reported to clients. No records are removed until a test calls
+	// compactionEnabled is only reported to clients. No records are removed until a test calls
 	// Cluster.Compact.
-	compacting bool
+	compactionEnabled bool
 }
 
 type node struct {
-	id                 uint64
-	addr               string
-	rack               string        // set by SetRack
-	server             *grpc.Server  // nil while the node is stopped
-	serverStopped      chan struct{} // closed when server has closed its listener
-	endPortReservation func()        // nil if the port is not reserved
+	id            uint64
+	addr          string
+	rack          string        // set by SetRack
+	server        *grpc.Server  // nil while the node is stopped
+	serverStopped chan struct{} // closed when server has closed its listener
+	releasePort   func()        // nil if the port is not reserved
 }
 
 // Start starts a cluster of n nodes with IDs 1 to n.
@@ -111,7 +111,7 @@ func Start(n int) (*Cluster, error) {
 // StartAt starts a cluster with the given cluster ID and one node per address. Use it to start a
 // different cluster at the addresses of stopped nodes.
 func StartAt(id string, addrs ...string) (*Cluster, error) {
-	c := &Cluster{topics: make(map[string]*topic), topicIDByCreateRequestID: make(map[string]uint64), recordBytesMax: 4 << 20, clusterID: id, version: defaultClusterVersion}
+	c := &Cluster{topics: make(map[string]*topic), topicIDByCreateRequestID: make(map[string]uint64), recordBytesMax: 4 << 20, clusterID: id, clusterVersion: defaultClusterVersion}
 	c.coordinator = groupCoordinator{cluster: c, groups: make(map[string]*multiraftv1.DescribeConsumerGroupResponse), members: make(map[string]*groupMember)}
 	for i, addr := range addrs {
 		c.nodes = append(c.nodes, &node{id: uint64(i + 1), addr: addr})
@@ -131,11 +131,11 @@ func (c *Cluster) StartNode(id uint64) error {
 	if n.server != nil {
 		return fmt.Errorf("clienttest: node %d is already running", id)
 	}
-	if n.endPortReservation == nil {
+	if n.releasePort == nil {
 		// Ignore a failure to reserve the port. Either the address is a host name, which cannot be
 		// reserved, or Listen below fails too.
 		if addr, free, err := reservePort(n.addr); err == nil {
-			n.addr, n.endPortReservation = addr, free
+			n.addr, n.releasePort = addr, free
 		}
 	}
 	lis, err := net.Listen("tcp", n.addr)
@@ -185,9 +185,9 @@ func (c *Cluster) StopNode(id uint64) {
 }
 
 func (n *node) releaseReservedPort() {
-	if n.endPortReservation != nil {
-		n.endPortReservation()
-		n.endPortReservation = nil
+	if n.releasePort != nil {
+		n.releasePort()
+		n.releasePort = nil
 	}
 }
 

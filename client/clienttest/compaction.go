@@ -19,16 +19,16 @@ const (
 func (c *Cluster) SetVersion(version uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.version = version
+	c.clusterVersion = version
 }
 
 func (c *Cluster) supportsCompaction() bool {
-	return c.version >= compactionMinClusterVersion && !c.emulateOlderRelease
+	return c.clusterVersion >= compactionMinClusterVersion && !c.emulateOlderRelease
 }
 
-// requestsCompaction reports whether req asks for a compacted topic, either with its Compacting
+// isCompactionRequested reports whether req asks for a compacted topic, either with its Compacting
 // field or with the cleanup.policy config.
-func requestsCompaction(req *multiraftv1.CreateTopicRequest) bool {
+func isCompactionRequested(req *multiraftv1.CreateTopicRequest) bool {
 	if req.Compacting != nil {
 		return req.GetCompacting()
 	}

@@ -200,7 +200,7 @@ func (s *logService) Describe(_ context.Context, req *multiraftv1.DescribeReques
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "topic "+req.GetName()+" does not exist", 0))
 	}
 	resp := &multiraftv1.DescribeResponse{Name: t.name, TopicId: t.id, RecordBytesMax: s.cluster.recordBytesMax,
-		RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes(), TakesCompressed: !s.cluster.emulateOlderRelease, Settings: t.topicConfigs, Compacting: t.compacting}
+		RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes(), TakesCompressed: !s.cluster.emulateOlderRelease, Settings: t.topicConfigs, Compacting: t.compactionEnabled}
 	for i, p := range t.partitions {
 		if named := req.GetPartitions(); len(named) > 0 && !slices.Contains(named, uint32(i)) {
 			continue

@@ -37,10 +37,10 @@ type partition struct {
 type producerState struct {
 	epoch         int16
 	nextSequence  int32
-	recentBatches []dedupBatchMetadata
+	recentBatches []recentBatchInfo
 }
 
-type dedupBatchMetadata struct {
+type recentBatchInfo struct {
 	baseSequence int32
 	recordCount  int
 	baseOffset   int64
@@ -111,7 +111,7 @@ func (p *partition) storeBatch(b []byte, info recordbatch.Info) {
 	p.batches = append(p.batches, b)
 	if s := p.producers[info.ProducerID]; s != nil {
 		s.nextSequence = recordbatch.NextSequence(info.BaseSequence, info.Count)
-		s.recentBatches = append(s.recentBatches, dedupBatchMetadata{info.BaseSequence, info.Count, info.BaseOffset})
+		s.recentBatches = append(s.recentBatches, recentBatchInfo{info.BaseSequence, info.Count, info.BaseOffset})
 		s.recentBatches = s.recentBatches[max(0, len(s.recentBatches)-dedupWindowBatches):]
 	}
 	p.nextOffset = info.EndOffset()

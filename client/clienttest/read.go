@@ -23,11 +23,11 @@ type readStream struct {
 	responseBytesMax      int
 	sendCompressed        bool // send compressed batches without decompressing them
 	sendAppendTimes       bool // whether the client requested the time each batch was stored
-	// endMayMove is true if the stream extends endOffset when compaction passes it. Otherwise the
-	// reader could miss a key whose only remaining record is beyond the original end.
-	endMayMove        bool
-	clientRack        string
-	redirectNotBefore time.Time
+	// extendEndOnCompaction is true if the stream extends endOffset when compaction passes it.
+	// Otherwise the reader could miss a key whose only remaining record is beyond the original end.
+	extendEndOnCompaction bool
+	clientRack            string
+	redirectNotBefore     time.Time
 }
 
 func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreamingServer[multiraftv1.ReadResponse]) error {
@@ -74,7 +74,7 @@ func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *mult
 		return nil, nil, toStatusError(accessDeniedError("read"))
 	}
 	r := &readStream{service: s, partition: p, partitionID: req.GetPartition(), endOffset: p.nextOffset, responseBytesMax: int(req.GetMaxBytes()), sendCompressed: req.GetTakesCompressed() && !s.cluster.emulateOlderRelease, sendAppendTimes: req.GetLogTimes()}
-	r.endMayMove = !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
+	r.extendEndOnCompaction = !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
 	r.clientRack, r.redirectNotBefore = req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
 	if r.responseBytesMax == 0 {
 		r.responseBytesMax = defaultReadResponseBytes
@@ -150,7 +150,7 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 	if target := r.service.cluster.redirectTarget(r.partition, r.service.nodeID, r.clientRack); target != nil && !time.Now().Before(r.redirectNotBefore) {
 		return &multiraftv1.ReadResponse{NextOffset: r.nextOffset, EndOffset: r.endOffset, Redirect: target}, nil, nil
 	}
-	if r.endMayMove {
+	if r.extendEndOnCompaction {
 		r.endOffset = max(r.endOffset, r.partition.compaction.GetHorizon())
 	}
 	resp := &multiraftv1.ReadResponse{HighWatermark: r.partition.nextOffset, LogStart: r.partition.logStartOffset, EndOffset: r.endOffset, Compaction: r.partition.compaction}

@@ -76,10 +76,10 @@ func runAppendCommand(ctx context.Context, j *benchJob) error {
 // runWorkload runs the producers and adds their results to the report. If the workload was
 // interrupted or some records failed, it returns both the workload and an error. If the workload
 // could not be run or measured, it returns only an error.
-func (j *benchJob) runWorkload(ctx context.Context, p *load.Payload) (*produceWorkload, error) {
-	var l *produceWorkload
+func (j *benchJob) runWorkload(ctx context.Context, p *load.Payload) (*producerWorkload, error) {
+	var l *producerWorkload
 	if err := j.withTimeout(ctx, func(ctx context.Context) (err error) {
-		l, err = newProduceWorkload(ctx, j.options, j.topic.partitionCount, p)
+		l, err = newProducerWorkload(ctx, j.options, j.topic.partitionCount, p)
 		return err
 	}); err != nil {
 		return nil, err
@@ -100,9 +100,9 @@ func (j *benchJob) runWorkload(ctx context.Context, p *load.Payload) (*produceWo
 	return l, nil
 }
 
-// stopOnEOFReader returns stdin if --until-eof is set, and nil otherwise. The benchmark ends when
+// stdinIfUntilEOF returns stdin if --until-eof is set, and nil otherwise. The benchmark ends when
 // the returned reader reaches EOF.
-func (j *benchJob) stopOnEOFReader() io.Reader {
+func (j *benchJob) stdinIfUntilEOF() io.Reader {
 	if j.stopAtStdinEOF {
 		return j.stdin
 	}

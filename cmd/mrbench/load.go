@@ -18,9 +18,9 @@ const (
 	bufferBytesMin      = 1 << 20 // minimum buffer size of a producer
 )
 
-// produceWorkload is a benchmark workload together with its producers and their cluster
+// producerWorkload is a benchmark workload together with its producers and their cluster
 // connections.
-type produceWorkload struct {
+type producerWorkload struct {
 	*load.Load
 	producers []load.Producer
 	clients   []*client.Client // connections used only for producing
@@ -37,8 +37,8 @@ func (p producerAdapter) Append(ctx context.Context, partition int, _ uint64, va
 	return err
 }
 
-func newProduceWorkload(ctx context.Context, o *options, partitions int, p *load.Payload) (*produceWorkload, error) {
-	l := &produceWorkload{Load: load.New(load.Config{Partitions: partitions, Clients: o.clientCount, Window: o.inFlightRecordsMax, TotalRecords: o.recordLimit, RecordsPerSecond: o.recordsPerSecond,
+func newProducerWorkload(ctx context.Context, o *options, partitions int, p *load.Payload) (*producerWorkload, error) {
+	l := &producerWorkload{Load: load.New(load.Config{Partitions: partitions, Clients: o.clientCount, InFlightRecordsMax: o.inFlightRecordsMax, TotalRecords: o.recordLimit, RecordsPerSecond: o.recordsPerSecond,
 		BatchBytes: o.batchBytes, Linger: o.linger}, p)}
 	for id, g := range l.Clients() {
 		if id%producersPerClient == 0 {
@@ -48,7 +48,7 @@ func newProduceWorkload(ctx context.Context, o *options, partitions int, p *load
 			}
 			l.clients = append(l.clients, c)
 		}
-		onAck := func(a client.Ack) { g.AckedOldestRecords(int(a.Partition), a.Records, a.Err) }
+		onAck := func(a client.Ack) { g.CompleteOldestRecords(int(a.Partition), a.Records, a.Err) }
 		one, err := l.clients[len(l.clients)-1].NewProducer(ctx, o.topic, o.producerConfig(onAck))
 		if err != nil {
 			return nil, errors.Join(err, l.close())
@@ -66,7 +66,7 @@ func newProduceWorkload(ctx context.Context, o *options, partitions int, p *load
 
 // close closes the producers without flushing, and then closes the clients. A finished run has no
 // records left to flush.
-func (l *produceWorkload) close() error {
+func (l *producerWorkload) close() error {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	var errs []error
@@ -81,12 +81,12 @@ func (l *produceWorkload) close() error {
 }
 
 // run runs the workload and returns its result and the CPU time that this process used.
-func (l *produceWorkload) run(ctx context.Context, j *benchJob) (res *load.Result, cpu time.Duration, err error) {
+func (l *producerWorkload) run(ctx context.Context, j *benchJob) (res *load.Result, cpu time.Duration, err error) {
 	before, err := cpuTime()
 	if err != nil {
 		return nil, 0, err
 	}
-	res = l.Run(ctx, l.producers, j.runDuration, j.stopOnEOFReader(), j.stderr)
+	res = l.Run(ctx, l.producers, j.runDuration, j.stdinIfUntilEOF(), j.stderr)
 	after, err := cpuTime()
 	return res, after - before, err
 }

@@ -71,7 +71,7 @@ func TestAppendReportMatchesStoredRecords(t *testing.T) {
 			cluster := startCluster(t)
 			r := runBenchJSON(t, cluster, "append --topic t --create --partitions 6 --records 10007 --size 16 --clients 3 --window 300 --verify --mode "+mode, exitOK)
 			a := r.AppendStats
-			if a == nil || a.Records != 10007 || a.Errors != 0 || a.RecordsPerS <= 0 || a.Batches == 0 || a.LatencyMillis.Max <= 0 {
+			if a == nil || a.Records != 10007 || a.FailedRecords != 0 || a.RecordsPerS <= 0 || a.Batches == 0 || a.LatencyMillis.Max <= 0 {
 				t.Fatalf("append %+v", a)
 			}
 			if n, used := countStoredRecords(t, cluster, "t", 6); n != 10007 || used != 6 {
@@ -116,7 +116,7 @@ func TestAppendFailurePrintsPartialReport(t *testing.T) {
 		return clienttest.None
 	})
 	r := runBenchJSON(t, cluster, "append --topic t --records 100000 --clients 1 --window 64 --verify", exitFailed)
-	if r.AppendStats.Errors == 0 || r.AppendStats.Records == 0 || r.AppendStats.Records >= 100000 || r.Verification.failed() || r.Verification.AckedRecords != r.AppendStats.Records {
+	if r.AppendStats.FailedRecords == 0 || r.AppendStats.Records == 0 || r.AppendStats.Records >= 100000 || r.Verification.failed() || r.Verification.AckedRecords != r.AppendStats.Records {
 		t.Errorf("append %+v, verify %+v", r.AppendStats, r.Verification)
 	}
 }

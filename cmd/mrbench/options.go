@@ -106,7 +106,7 @@ func (o *options) validate(producesRecords bool) error {
 		refuse(o.valueBytes < 0 || o.valueBytes > valueBytesMax, "--size must be between 0 and %d bytes, not %d", valueBytesMax, o.valueBytes)
 		refuse(o.inFlightRecordsMax < o.clientCount || o.inFlightRecordsMax > inFlightRecordsFlagMax, "--window must be between the number of clients (%d) and %d, not %d", o.clientCount, inFlightRecordsFlagMax, o.inFlightRecordsMax)
 		refuse(o.batchBytes < 1, "--batch-bytes must be positive")
-		refuse(o.verifyAfterRun && o.valueBytes < load.StampBytes, "--verify needs a --size of at least %d bytes", load.StampBytes)
+		refuse(o.verifyAfterRun && o.valueBytes < load.ValueHeaderBytes, "--verify needs a --size of at least %d bytes", load.ValueHeaderBytes)
 		if o.recordLimit == 0 && o.runDuration == 0 && !o.stopAtStdinEOF {
 			o.runDuration = defaultRunDuration
 		}

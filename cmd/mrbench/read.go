@@ -114,14 +114,14 @@ func readAvailableRecords(ctx context.Context, r *client.Reader, buf []client.Re
 // tailReaders consumes all partitions while the producers are still writing. The readers stop at
 // the end offsets that waitUntilCaughtUp sets.
 type tailReaders struct {
-	wg                    sync.WaitGroup
-	ctx                   context.Context // canceled when the first reader fails
-	cancel                context.CancelCauseFunc
-	endOffsetsKnownCtx    context.Context // canceled once endOffsets holds the final values
-	signalEndOffsetsKnown context.CancelFunc
-	endOffsets            []atomic.Int64
-	lastReadElapsedNanos  atomic.Int64 // arrival time of the last record, relative to startedAt
-	startedAt             time.Time
+	wg                      sync.WaitGroup
+	ctx                     context.Context // canceled when the first reader fails
+	cancel                  context.CancelCauseFunc
+	endOffsetsKnownCtx      context.Context // canceled once endOffsets holds the final values
+	signalEndOffsetsKnown   context.CancelFunc
+	endOffsets              []atomic.Int64
+	lastReadSinceStartNanos atomic.Int64 // arrival time of the last record, relative to startedAt
+	startedAt               time.Time
 }
 
 func startTailReaders(ctx context.Context, c *client.Client, o *options, ranges []offsetRange, sink recordSink) *tailReaders {
@@ -155,7 +155,7 @@ func (f *tailReaders) readPartition(c *client.Client, o *options, partition int,
 		}
 		if err == nil && len(buf) > 0 {
 			nextOffset = buf[len(buf)-1].Offset + 1
-			f.lastReadElapsedNanos.Store(int64(time.Since(f.startedAt)))
+			f.lastReadSinceStartNanos.Store(int64(time.Since(f.startedAt)))
 			err = sink(partition, buf)
 		}
 	}
@@ -171,7 +171,7 @@ func (f *tailReaders) waitUntilCaughtUp(ranges []offsetRange, producersDoneAt ti
 	}
 	f.signalEndOffsetsKnown()
 	f.wg.Wait()
-	return max(time.Duration(f.lastReadElapsedNanos.Load())-producersDoneAt.Sub(f.startedAt), 0), context.Cause(f.ctx)
+	return max(time.Duration(f.lastReadSinceStartNanos.Load())-producersDoneAt.Sub(f.startedAt), 0), context.Cause(f.ctx)
 }
 
 // abort stops the readers immediately and waits for them.

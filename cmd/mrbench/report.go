@@ -16,7 +16,7 @@ type benchReport struct {
 	Command      string            `json:"command"`
 	Topic        string            `json:"topic"`
 	Workload     workloadParams    `json:"load"`
-	AppendStats  *load.Figures     `json:"append,omitempty"`
+	AppendStats  *load.Stats       `json:"append,omitempty"`
 	Stalls       *load.StallReport `json:"stops,omitempty"`
 	ReadStats    *readStats        `json:"read,omitempty"`
 	CPU          *cpuUsage         `json:"client_cpu,omitempty"`
@@ -82,13 +82,13 @@ func (r *benchReport) setWorkloadResult(j *benchJob, res *load.Result, cpu time.
 	if res == nil {
 		return
 	}
-	r.AppendStats = res.Figures(j.valueBytes)
+	r.AppendStats = res.Stats(j.valueBytes)
 	if j.recordsPerSecond > 0 {
 		behind := toMillis(res.MaxScheduleLag)
 		r.AppendStats.ScheduleLagMillis = &behind
 	}
 	r.Stalls = res.Stalls
-	r.setCPUUsage(cpu, res.Acknowledged, res.Elapsed)
+	r.setCPUUsage(cpu, res.AckedRecords, res.Elapsed)
 }
 
 func (r *benchReport) setCPUUsage(cpuUsed time.Duration, records uint64, elapsed time.Duration) {
@@ -142,7 +142,7 @@ func (r *benchReport) writeText(w io.Writer) {
 	}
 }
 
-func writeAppendStats(w io.Writer, a *load.Figures) {
+func writeAppendStats(w io.Writer, a *load.Stats) {
 	fmt.Fprintf(w, "appended\t%d records in %.2f s: %.0f records/s, %.2f MB/s\n", a.Records, a.ElapsedSeconds, a.RecordsPerS, a.MBPerS)
 	fmt.Fprintf(w, "batches\t%d, averaging %.1f records each\n", a.Batches, a.RecordsPerBatch)
 	l := a.LatencyMillis
@@ -150,7 +150,7 @@ func writeAppendStats(w io.Writer, a *load.Figures) {
 	if a.ScheduleLagMillis != nil {
 		fmt.Fprintf(w, "behind\tproducers fell up to %.1f ms behind the schedule set by --rate\n", *a.ScheduleLagMillis)
 	}
-	fmt.Fprintf(w, "errors\t%d records not acknowledged\n", a.Errors)
+	fmt.Fprintf(w, "errors\t%d records not acknowledged\n", a.FailedRecords)
 }
 
 func (v *verifyResult) writeText(w io.Writer) {
@@ -159,7 +159,7 @@ func (v *verifyResult) writeText(w io.Writer) {
 		result = "FAILED"
 	}
 	fmt.Fprintf(w, "verify\t%s: %d acknowledged, %d missing, %d duplicated, %d changed, %d reordered; %d records stored but not acknowledged, %d records from other producers\n",
-		result, v.AckedRecords, v.MissingRecords, v.DuplicatedRecords, v.ModifiedRecords, v.ReorderedRecords, v.StoredDespiteError, v.RecordsFromOtherProducers)
+		result, v.AckedRecords, v.MissingRecords, v.DuplicatedRecords, v.ModifiedRecords, v.ReorderedRecords, v.FailedButStoredRecords, v.RecordsFromOtherProducers)
 }
 
 func writeStalls(w io.Writer, s *load.StallReport) {

@@ -18,9 +18,9 @@ type verifyResult struct {
 	ModifiedRecords uint64 `json:"changed"`
 	// ReorderedRecords counts records that are stored after a later record of the same client.
 	ReorderedRecords uint64 `json:"reordered"`
-	// StoredDespiteError counts records that were stored although their append returned an error.
-	// Such a record is not a bug if the append's outcome was unknown.
-	StoredDespiteError        uint64 `json:"refused_but_stored"`
+	// FailedButStoredRecords counts records that were stored although their append returned an
+	// error. Such a record is not a bug if the append's outcome was unknown.
+	FailedButStoredRecords    uint64 `json:"refused_but_stored"`
 	RecordsFromOtherProducers uint64 `json:"foreign"` // written by other runs or programs
 	FirstProblem              string `json:"example,omitempty"`
 }
@@ -121,7 +121,7 @@ func (c *recordChecker) compareWithClientOutcome(o load.ClientOutcome, failedSeq
 	for seq := range o.AppendedRecords {
 		switch there := c.wasReadBack(o.ClientID, seq); {
 		case failedSequences[seq] && there:
-			c.result.StoredDespiteError++
+			c.result.FailedButStoredRecords++
 		case failedSequences[seq]:
 		case there:
 			c.result.AckedRecords++

@@ -91,7 +91,7 @@ func TestCheckerAllowsUnacknowledgedRecords(t *testing.T) {
 	p := load.NewPayload(1, 16)
 	refused := load.SequenceRanges{{From: 98, To: 100}}
 	v := verifyRecords(p, makeStoredRecords(p, 100)[:199], refused) // omit record 99 of client 1
-	if v.failed() || v.AckedRecords != 198 || v.StoredDespiteError != 1 {
+	if v.failed() || v.AckedRecords != 198 || v.FailedButStoredRecords != 1 {
 		t.Errorf("%+v", v)
 	}
 }

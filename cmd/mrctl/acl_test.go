@@ -13,9 +13,9 @@ import (
 
 // aclStep is an mrctl command with its expected exit code and a part of its output.
 type aclStep struct {
-	user, args string // an empty user runs the command without credentials
-	code       int
-	want       string
+	user, args   string // an empty user runs the command without credentials
+	wantExitCode int
+	wantOutput   string
 }
 
 // runSteps runs mrctl commands in order. It logs every user in with root's password file, so all
@@ -24,8 +24,8 @@ func (g *authFixture) runSteps(steps ...aclStep) {
 	g.Helper()
 	for _, s := range steps {
 		r := g.runAs(s.user, g.rootPasswordFile, "record\n", splitShellWords(s.args+"\n")...)
-		if output := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.exitCode != s.code || !strings.Contains(output, s.want) {
-			g.Fatalf("%s: mrctl %s: %+v, want %d and %q", s.user, s.args, r, s.code, s.want)
+		if output := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.exitCode != s.wantExitCode || !strings.Contains(output, s.wantOutput) {
+			g.Fatalf("%s: mrctl %s: %+v, want %d and %q", s.user, s.args, r, s.wantExitCode, s.wantOutput)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func startACLFixture(t *testing.T) (*authFixture, *client.Client) {
 	return g, c
 }
 
-func TestACLIsEnforcedOrRejected(t *testing.T) {
+func TestACLValidationAndEnforcement(t *testing.T) {
 	t.Parallel()
 	g, _ := startACLFixture(t)
 	g.runSteps([]aclStep{
@@ -137,7 +137,7 @@ func TestRestoreKeepsMeaningOfACLs(t *testing.T) {
 	}
 }
 
-func TestRequiredAuthenticationClosesWildcard(t *testing.T) {
+func TestRequiredAuthenticationBlocksAnonymous(t *testing.T) {
 	t.Parallel()
 	g, _ := startACLFixture(t)
 	const note = "also admits anonymous clients"

@@ -17,7 +17,7 @@ import (
 func newTestCommandTree() *cobra.Command {
 	root := newRootCommand(cli.NewOptions(version, io.Discard, io.Discard))
 	addHelpAndCompletionCommands(root)
-	wrapArgValidatorsRecursively(root)
+	configureUsageErrors(root)
 	return root
 }
 

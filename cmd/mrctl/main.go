@@ -46,7 +46,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 	// Add the built-in commands after SetOut, because cobra's completion command captures the
 	// output writer at creation.
 	addHelpAndCompletionCommands(root)
-	wrapArgValidatorsRecursively(root)
+	configureUsageErrors(root)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return cli.ExitOK
@@ -122,11 +122,11 @@ stderr.`,
 	return root
 }
 
-// wrapArgValidatorsRecursively makes argument errors of cmd and all its subcommands exit with
+// configureUsageErrors makes argument errors of cmd and all its subcommands exit with
 // ExitUsage. It also sets the "did you mean" suggestions. Finally, it makes it a usage error to run
 // a parent command without a subcommand. By default, cobra would let a bare "mrctl completion"
 // succeed.
-func wrapArgValidatorsRecursively(cmd *cobra.Command) {
+func configureUsageErrors(cmd *cobra.Command) {
 	if !cmd.Runnable() {
 		cmd.RunE = cli.RequireSubcommand
 	}
@@ -136,6 +136,6 @@ func wrapArgValidatorsRecursively(cmd *cobra.Command) {
 	}
 	cmd.SuggestFor = commandSynonyms[cmd.CommandPath()]
 	for _, sub := range cmd.Commands() {
-		wrapArgValidatorsRecursively(sub)
+		configureUsageErrors(sub)
 	}
 }

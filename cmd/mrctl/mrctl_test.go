@@ -202,7 +202,7 @@ func TestReadSkipsPartitionsBelowFromOffset(t *testing.T) {
 	}
 }
 
-func TestFollowWaitsForFromOffsetPerPartition(t *testing.T) {
+func TestReadFollowWaitsInEachPartition(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 2)
 	c.mustRun(numberedLines(3), "append", "t", "--partition", "0")

@@ -13,20 +13,20 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-// hookedOutput calls beforeWrite before each write.
-type hookedOutput struct {
+// writerWithHook calls beforeWrite before each write.
+type writerWithHook struct {
 	written     bytes.Buffer
 	beforeWrite func()
 }
 
-func (o *hookedOutput) Write(p []byte) (int, error) {
+func (o *writerWithHook) Write(p []byte) (int, error) {
 	o.beforeWrite()
 	return o.written.Write(p)
 }
 
-// TestReadToEndMissesNoCompactedKey overwrites and compacts the only key of partition 1 while mrctl
-// is still printing partition 0. mrctl must print the key anyway.
-func TestReadToEndMissesNoCompactedKey(t *testing.T) {
+// TestReadSeesKeyCompactedDuringRead overwrites and compacts the only key of partition 1 while
+// mrctl is still printing partition 0. mrctl must print the key anyway.
+func TestReadSeesKeyCompactedDuringRead(t *testing.T) {
 	t.Parallel()
 	ctx, cluster := testkit.Context(t), nodes.Start(t, 1)
 	c := cluster.Client(client.Config{})
@@ -40,7 +40,7 @@ func TestReadToEndMissesNoCompactedKey(t *testing.T) {
 	large := strings.Repeat("x", 2*records.ReadBufferBytes)
 	put(0, large)
 	put(1, "old")
-	out := &hookedOutput{beforeWrite: sync.OnceFunc(func() {
+	out := &writerWithHook{beforeWrite: sync.OnceFunc(func() {
 		put(1, "new")
 		testkit.Eventually(t, "partition 1 is compacted", func() bool {
 			desc, err := c.Describe(ctx, "t", true)

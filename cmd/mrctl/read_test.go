@@ -80,7 +80,7 @@ func TestReadSkipsRecordsDeletedByRetention(t *testing.T) {
 	}
 }
 
-func TestIdleFollowExitsWhenStdoutCloses(t *testing.T) {
+func TestReadFollowExitsWhenStdoutCloses(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	c.mustRun("one\n", "append", "t")

@@ -30,17 +30,17 @@ func (f rackFixture) run(args string) (int, string) {
 	return code, strings.Join(strings.Fields(out.String()), " ")
 }
 
-// want runs a command once, and checks its exit code and a regular expression for its output.
-func (f rackFixture) want(args string, wantCode int, pattern string) {
+// wantOutput runs a command once, and checks its exit code and a regular expression for its output.
+func (f rackFixture) wantOutput(args string, wantCode int, pattern string) {
 	f.t.Helper()
 	if code, out := f.run(args); code != wantCode || !regexp.MustCompile(pattern).MatchString(out) {
 		f.t.Fatalf("mrctl %s: exit code %d, want %d and %q in: %s", args, code, wantCode, pattern, out)
 	}
 }
 
-// await reruns an mrctl command until its exit code and output match. Use it for a query that
+// awaitOutput reruns an mrctl command until its exit code and output match. Use it for a query that
 // reflects a change only after a delay.
-func (f rackFixture) await(args string, wantCode int, pattern string) {
+func (f rackFixture) awaitOutput(args string, wantCode int, pattern string) {
 	f.t.Helper()
 	testkit.Eventually(f.t, fmt.Sprintf("mrctl %s exits with %d and prints %q", args, wantCode, pattern), func() bool {
 		code, out := f.run(args)
@@ -77,28 +77,28 @@ func TestRebalanceCommands(t *testing.T) {
 	// configuration, which puts it in rack c.
 	inRack := func(cfg *node.Config) { cfg.Rack, cfg.RebalanceAfter = "caab"[cfg.ID:cfg.ID+1], time.Hour }
 	f := rackFixture{nodes.Start(t, 3, inRack), t}
-	f.await("cluster health", cli.ExitOK, "fewer than three racks")
-	f.want("topic create t --partitions 1 --replicas 3", cli.ExitOK, "")
-	f.want("append t", cli.ExitOK, "")
+	f.awaitOutput("cluster health", cli.ExitOK, "fewer than three racks")
+	f.wantOutput("topic create t --partitions 1 --replicas 3", cli.ExitOK, "")
+	f.wantOutput("append t", cli.ExitOK, "")
 	f.AddNode(inRack)
 
-	f.await("cluster health", cli.ExitCheckFailed, "1 partition.* would stop if rack a fails.* wait while the replicas are moved")
-	f.await("cluster rebalance", cli.ExitOK, `Rebalancing: on State: moves start in .* t 0 [12] 4 0.0 MB rack planned`)
+	f.awaitOutput("cluster health", cli.ExitCheckFailed, "1 partition.* would stop if rack a fails.* wait while the replicas are moved")
+	f.awaitOutput("cluster rebalance", cli.ExitOK, `Rebalancing: on State: moves start in .* t 0 [12] 4 0.0 MB rack planned`)
 	f.awaitMetric("groups_rack_dependent")
 	f.awaitMetric(`rebalance_moves{state="planned"}`)
 	f.awaitMetric(`rebalance_bytes{state="planned"}`)
-	f.await("node can-stop --rack a", cli.ExitCheckFailed, `partition 0\) would lose its quorum without rack a`)
-	f.await("node can-stop --rack b -o json", cli.ExitOK, `^{"rack":"b","can_stop":true,"reasons":\[\]}$`)
-	f.want("node can-stop --rack d", cli.ExitFailed, `no node is in rack "d"`)
+	f.awaitOutput("node can-stop --rack a", cli.ExitCheckFailed, `partition 0\) would lose its quorum without rack a`)
+	f.awaitOutput("node can-stop --rack b -o json", cli.ExitOK, `^{"rack":"b","can_stop":true,"reasons":\[\]}$`)
+	f.wantOutput("node can-stop --rack d", cli.ExitFailed, `no node is in rack "d"`)
 
-	f.want("cluster rebalance --pause", cli.ExitOK, "Rebalancing: off")
-	f.await("cluster health", cli.ExitCheckFailed, "rebalancing is off")
-	f.want("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "")
-	f.await("topic describe t", cli.ExitOK, "PINNED-PARTITIONS .?0")
-	f.await("cluster rebalance -o json", cli.ExitOK, `"enabled":false.*"pinned":\[{"topic":"t","partition":0}\],"pinned_count":1`)
-	f.await("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "the partition stops if rack a fails .* mrctl partition unpin t 0")
-	f.want("partition unpin t", cli.ExitOK, "")
-	f.await("cluster rebalance -o json", cli.ExitOK, `"pinned_count":0`)
+	f.wantOutput("cluster rebalance --pause", cli.ExitOK, "Rebalancing: off")
+	f.awaitOutput("cluster health", cli.ExitCheckFailed, "rebalancing is off")
+	f.wantOutput("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "")
+	f.awaitOutput("topic describe t", cli.ExitOK, "PINNED-PARTITIONS .?0")
+	f.awaitOutput("cluster rebalance -o json", cli.ExitOK, `"enabled":false.*"pinned":\[{"topic":"t","partition":0}\],"pinned_count":1`)
+	f.awaitOutput("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "the partition stops if rack a fails .* mrctl partition unpin t 0")
+	f.wantOutput("partition unpin t", cli.ExitOK, "")
+	f.awaitOutput("cluster rebalance -o json", cli.ExitOK, `"pinned_count":0`)
 }
 
 func TestRebalanceUsageErrors(t *testing.T) {

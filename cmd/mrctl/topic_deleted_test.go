@@ -17,7 +17,7 @@ func TestTopicUndeleteRestoresRecords(t *testing.T) {
 	if r := c.run(nil, "topic", "delete", "t"); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") || !strings.Contains(r.stdout, "DELETED") {
 		t.Fatalf("%+v", r)
 	}
-	var list []topic.DeletedSummary
+	var list []topic.DeletedTopicSummary
 	if err := json.Unmarshal([]byte(c.mustRun("", "topic", "list", "--deleted", "-o", "json")), &list); err != nil || len(list) != 1 || list[0].Name != "t" || list[0].UndeleteDeadline == "" {
 		t.Fatalf("%v %+v", err, list)
 	}

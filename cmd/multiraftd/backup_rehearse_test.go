@@ -46,7 +46,7 @@ func TestBackupRehearseVerifiesAndCleansUp(t *testing.T) {
 	}
 }
 
-func TestRestoreUntilUsesLeaderAppendTime(t *testing.T) {
+func TestPointInTimeRestoreUsesAppendTime(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
@@ -68,8 +68,8 @@ func TestRestoreUntilUsesLeaderAppendTime(t *testing.T) {
 	mrctlStdout(ctx, t, c, "restore", dir, "--topic", "kinds", "--as", "before", "--until", moment.Format(time.RFC3339))
 	for p := range 2 {
 		got := digestRecords(ctx, t, c, "before", p, "end")
-		if got != digestRecords(ctx, t, c, "kinds", p, "450") || got.lines != 450 {
-			t.Errorf("partition %d has %d records, or others", p, got.lines)
+		if got != digestRecords(ctx, t, c, "kinds", p, "450") || got.lineCount != 450 {
+			t.Errorf("partition %d has %d records, or others", p, got.lineCount)
 		}
 	}
 }

@@ -43,8 +43,8 @@ func runMrctlAllowingFailure(ctx context.Context, c *localcluster.Cluster, args 
 // outputDigest is the size and hash of a command's output. Whole topics are too large to compare in
 // memory.
 type outputDigest struct {
-	lines, bytes int
-	sum          [sha256.Size]byte
+	lineCount, byteCount int
+	sum                  [sha256.Size]byte
 }
 
 // digestRecords returns the size and hash of a partition's records below toOffset. The hash covers
@@ -62,8 +62,8 @@ func digestRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, t
 	for err == nil {
 		var n int
 		n, err = out.Read(buf)
-		p.bytes += n
-		p.lines += bytes.Count(buf[:n], []byte("\n"))
+		p.byteCount += n
+		p.lineCount += bytes.Count(buf[:n], []byte("\n"))
 		hash.Write(buf[:n])
 	}
 	if end := cmd.Wait(); !errors.Is(err, io.EOF) || end != nil {
@@ -95,7 +95,7 @@ func appendVariedRecords(ctx context.Context, t *testing.T, cl *client.Client, t
 // appendBulkRecords appends records of 1000 bytes to a topic with two partitions.
 func appendBulkRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, records int) {
 	t.Helper()
-	bench := c.Command(ctx, "mrbench", "append", "--addr", c.JoinedClientAddrs(), "--topic", topic, "--partitions", "2", "--records", fmt.Sprint(records), "--size", "1000")
+	bench := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic, "--partitions", "2", "--records", fmt.Sprint(records), "--size", "1000")
 	if out, err := bench.CombinedOutput(); err != nil {
 		t.Fatalf("mrbench: %v\n%s", err, out)
 	}
@@ -106,7 +106,7 @@ func appendBulkRecords(ctx context.Context, t *testing.T, c *localcluster.Cluste
 func killLeaders(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, stop <-chan struct{}) (kills int) {
 	t.Helper()
 	for {
-		leader := leaderOf(ctx, t, c, topic)
+		leader := awaitPartitionZeroLeader(ctx, t, c, topic)
 		_, err := c.Kill(leader)
 		must(t, err)
 		select {
@@ -115,7 +115,7 @@ func killLeaders(ctx context.Context, t *testing.T, c *localcluster.Cluster, top
 			kills++
 		}
 		must(t, c.Start(leader))
-		must(t, c.Healthy(ctx))
+		must(t, c.WaitHealthy(ctx))
 		select {
 		case <-stop:
 			return kills
@@ -176,9 +176,9 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 			got := digestRecords(ctx, t, to, topic, p, "end")
 			// Compare only as many records as were restored, because the source topic kept growing
 			// after the backup.
-			end := fmt.Sprint(got.lines)
-			if want := digestRecords(ctx, t, from, topic, p, end); got != want || got.lines == 0 {
-				t.Errorf("%s/%d: %d bytes of records came back as %d", topic, p, want.bytes, got.bytes)
+			end := fmt.Sprint(got.lineCount)
+			if want := digestRecords(ctx, t, from, topic, p, end); got != want || got.lineCount == 0 {
+				t.Errorf("%s/%d: %d bytes of records came back as %d", topic, p, want.byteCount, got.byteCount)
 			}
 			if topic == "kinds" && got != digestRecords(ctx, t, from, topic, p, "end") {
 				t.Errorf("%s/%d: something was appended after it was complete, and is not in the backup", topic, p)
@@ -215,8 +215,8 @@ func TestRestoreResumesAfterKill(t *testing.T) {
 	}
 	mrctlStdout(ctx, t, c, args...)
 	for p := range 2 {
-		if want, got := digestRecords(ctx, t, c, "t", p, "end"), digestRecords(ctx, t, c, "again", p, "end"); got != want || got.lines == 0 {
-			t.Errorf("partition %d: %d bytes of records came back as %d", p, want.bytes, got.bytes)
+		if want, got := digestRecords(ctx, t, c, "t", p, "end"), digestRecords(ctx, t, c, "again", p, "end"); got != want || got.lineCount == 0 {
+			t.Errorf("partition %d: %d bytes of records came back as %d", p, want.byteCount, got.byteCount)
 		}
 	}
 }

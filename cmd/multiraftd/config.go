@@ -21,9 +21,9 @@ import (
 
 const envPrefix = "MULTIRAFT_"
 
-// envSourcePrefix starts the label that shows which environment variable a setting came from. The
-// variable's name follows the prefix.
-const envSourcePrefix = "environment "
+// envSourceLabelPrefix starts the label that shows which environment variable a setting came from.
+// The variable's name follows the prefix.
+const envSourceLabelPrefix = "environment "
 
 // envVarName returns the name of the environment variable for a setting.
 func envVarName(key string) string {
@@ -95,7 +95,7 @@ func (e mergedSettings) applyEnvVars() (problems []string) {
 			problems = append(problems, fmt.Sprintf("unknown environment variable %s%s", name, suggestSimilarEnvVars(name)))
 			continue
 		}
-		e[key] = settingValue{text, envSourcePrefix + name}
+		e[key] = settingValue{text, envSourceLabelPrefix + name}
 	}
 	return problems
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// fileStates returns the size and modification time of everything under dir, by path.
-func fileStates(t *testing.T, dir string) map[string]string {
+// fileSizesAndModTimes returns the size and modification time of everything under dir, by path.
+func fileSizesAndModTimes(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	must(t, filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
@@ -43,7 +43,7 @@ func TestConfigCheckPredictsStartFailures(t *testing.T) {
 	}
 	must(t, errors.Join(os.MkdirAll("unused/store", 0o700), os.WriteFile("node.yaml", fmt.Appendf(nil,
 		"data-dir: new/data\nnode-id: 1\nclient-addr: 127.0.0.1:0\npeer-addr: %s\nbootstrap: 1=%[1]s\n", peer), 0o600)))
-	before := fileStates(t, ".")
+	before := fileSizesAndModTimes(t, ".")
 
 	for args, want := range map[string]string{
 		"":                                         "",
@@ -81,7 +81,7 @@ func TestConfigCheckPredictsStartFailures(t *testing.T) {
 			t.Errorf("%s: exit %d, want %q in: %s", args, code, want, stderr)
 		}
 	}
-	if after := fileStates(t, "."); !maps.Equal(before, after) {
+	if after := fileSizesAndModTimes(t, "."); !maps.Equal(before, after) {
 		t.Errorf("files changed from %v to %v", before, after)
 	}
 }

@@ -14,7 +14,7 @@ func suggestSimilarConfigKeys(key string) string {
 	for _, s := range allSettings {
 		names = append(names, s.name)
 	}
-	if meant := cliutil.DidYouMeanSuffix(strings.ReplaceAll(key, "_", "-"), names); meant != "" {
+	if meant := cliutil.FormatDidYouMean(strings.ReplaceAll(key, "_", "-"), names); meant != "" {
 		return meant
 	}
 	return "; valid configuration keys are the flags of multiraftd start"
@@ -27,7 +27,7 @@ func suggestSimilarEnvVars(name string) string {
 	for _, s := range allSettings {
 		names = append(names, envVarName(s.name))
 	}
-	return cliutil.DidYouMeanSuffix(name, names)
+	return cliutil.FormatDidYouMean(name, names)
 }
 
 // yamlValueToFlagText returns a YAML value as the literal text that a flag would carry. It does not

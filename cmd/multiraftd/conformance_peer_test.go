@@ -179,7 +179,7 @@ func (p *fakePeer) clusterID() string {
 }
 
 func (p *fakePeer) handshake() *raftv1.Handshake {
-	return &raftv1.Handshake{Header: p.rpcHeader(), StoreId: p.storeID(), ToNode: 1, Version: uint32(raftcore.VersionKnown)}
+	return &raftv1.Handshake{Header: p.rpcHeader(), StoreId: p.storeID(), ToNode: 1, Version: uint32(raftcore.LatestSupportedVersion)}
 }
 
 // metadataGroupHeader returns a header for the metadata Raft group, in which replica IDs equal node

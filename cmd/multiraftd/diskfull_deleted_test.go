@@ -23,7 +23,7 @@ func TestDiskFullPurgesDeletedTopic(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	cl := openClusterClient(t, c)
 	for _, topic := range []string{"a", "b"} {
 		if _, _, err := cl.CreateTopic(ctx, topic, 1, 1); err != nil {

@@ -78,7 +78,7 @@ func awaitDiskSpace(ctx context.Context, t *testing.T, cl *client.Client, dir, t
 // if any record is rejected.
 func appendMiBRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, n int) {
 	t.Helper()
-	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.JoinedClientAddrs(), "--topic", topic, "--records", fmt.Sprint(n), "--size", fmt.Sprint(1<<20)).CombinedOutput()
+	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic, "--records", fmt.Sprint(n), "--size", fmt.Sprint(1<<20)).CombinedOutput()
 	if err != nil {
 		t.Fatalf("mrbench: %v\n%s", err, out)
 	}
@@ -115,7 +115,7 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	cl := openClusterClient(t, c)
 	for _, topic := range []string{"a", "b"} {
 		if _, _, err := cl.CreateTopic(ctx, topic, 1, 1); err != nil {
@@ -170,5 +170,5 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	awaitDiskSpace(ctx, t, cl, dir, "a")
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 }

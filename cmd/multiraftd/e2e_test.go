@@ -63,7 +63,7 @@ func startCluster(t *testing.T, flags ...string) (*localcluster.Cluster, context
 		}
 	})
 	must(t, c.StartAll())
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	return c, ctx
 }
 
@@ -76,7 +76,7 @@ func must(t *testing.T, err error) {
 
 func openClusterClient(t *testing.T, c *localcluster.Cluster) *client.Client {
 	t.Helper()
-	cl, err := client.Open(client.Config{Addrs: strings.Split(c.JoinedClientAddrs(), ",")})
+	cl, err := client.Open(client.Config{Addrs: strings.Split(c.ClientAddrsFlagValue(), ",")})
 	must(t, err)
 	t.Cleanup(func() { must(t, cl.Close()) })
 	return cl
@@ -203,7 +203,7 @@ func TestKillLeaderNoLossOrDuplicates(t *testing.T) {
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	for range 4 {
 		l.waitForMoreAcks(t, 500)
-		leader := leaderOf(ctx, t, c, "t")
+		leader := awaitPartitionZeroLeader(ctx, t, c, "t")
 		_, err := c.Kill(leader)
 		must(t, err)
 		l.waitForMoreAcks(t, 500)
@@ -212,8 +212,8 @@ func TestKillLeaderNoLossOrDuplicates(t *testing.T) {
 	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
-// leaderOf waits until partition 0 has a leader and returns its node ID.
-func leaderOf(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string) (leader int) {
+// awaitPartitionZeroLeader waits until partition 0 has a leader and returns its node ID.
+func awaitPartitionZeroLeader(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string) (leader int) {
 	t.Helper()
 	testkit.Eventually(t, "topic "+topic+" has a leader", func() (err error) {
 		if leader, _, err = c.Leader(ctx, topic, 0); err == nil && leader == 0 {
@@ -353,7 +353,7 @@ func TestStartFailuresReportCause(t *testing.T) {
 		})
 	}
 	must(t, c.Start(2)) // node 2 still starts: the failed starts left its data directory intact
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 }
 
 func killNode(c *localcluster.Cluster, id int) error {

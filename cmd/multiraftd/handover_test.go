@@ -63,7 +63,7 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 	}
 	for id := 1; id <= 3; id++ {
 		restart(c, id)
-		must(t, c.Healthy(ctx))
+		must(t, c.WaitHealthy(ctx))
 	}
 	for i, end := range ends {
 		p := uint32(i)
@@ -178,7 +178,7 @@ func TestLeaderTransferSkipsStoppingNodes(t *testing.T) {
 		t.Errorf("nodes 1 and 2 stop: %d groups were handed over %d times", groups, moved)
 	}
 	must(t, c.StartAll())
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	if moved := together(1, 2, 3); moved > 3*groups {
 		t.Errorf("all stop: %d groups were handed over %d times", groups, moved)
 	}

@@ -66,9 +66,9 @@ func (m *nodeInstallation) acceptsRemotePeers() bool {
 // and is owned by the node's user.
 func (m *nodeInstallation) dataDirParent() string { return filepath.Dir(m.settings.Text("data-dir")) }
 
-// settingAddrWithHost returns an address made of host and the port of an address setting. key names
-// the setting, such as "peer-addr".
-func (m *nodeInstallation) settingAddrWithHost(host, key string) (string, error) {
+// addrWithConfiguredPort returns an address made of host and the port of an address setting. key
+// names the setting, such as "peer-addr".
+func (m *nodeInstallation) addrWithConfiguredPort(host, key string) (string, error) {
 	_, port, err := net.SplitHostPort(m.settings.Text(key))
 	if err != nil {
 		return "", usageErrorf("%s: %s: %v", m.configFile, key, err)
@@ -84,11 +84,11 @@ func (m *nodeInstallation) enableRemoteAccess(host string, editMore func(*config
 		return err
 	}
 	for _, name := range []string{"client", "peer"} {
-		address, err := m.settingAddrWithHost(host, name+"-addr")
+		address, err := m.addrWithConfiguredPort(host, name+"-addr")
 		if err != nil {
 			return err
 		}
-		everywhere, err := m.settingAddrWithHost("", name+"-addr")
+		everywhere, err := m.addrWithConfiguredPort("", name+"-addr")
 		if err != nil {
 			return err
 		}

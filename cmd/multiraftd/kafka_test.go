@@ -26,14 +26,14 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	mustCreateTopic(t, ctx, openClusterClient(t, c), "t", 1)
 
 	producer, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.DefaultProduceTopic("t"), kgo.MaxBufferedRecords(100),
 		kgo.MetadataMinAge(100*time.Millisecond))
 	must(t, err)
 	defer producer.Close()
-	leader, acks := leaderOf(ctx, t, c, "t"), kgo.AbortingFirstErrPromise(producer)
+	leader, acks := awaitPartitionZeroLeader(ctx, t, c, "t"), kgo.AbortingFirstErrPromise(producer)
 	for i := range records {
 		producer.Produce(ctx, kgo.StringRecord(fmt.Sprint("record ", i)), acks.Promise())
 		if i == records/2 {

@@ -21,9 +21,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// startClusterWithJoiners bootstraps three nodes and then joins the given number of additional
+// startClusterAndJoinNodes bootstraps three nodes and then joins the given number of additional
 // nodes.
-func startClusterWithJoiners(t *testing.T, joiningNodes int, flags ...string) (*localcluster.Cluster, context.Context) {
+func startClusterAndJoinNodes(t *testing.T, joiningNodes int, flags ...string) (*localcluster.Cluster, context.Context) {
 	t.Helper()
 	must(t, buildBinaries())
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
@@ -32,7 +32,7 @@ func startClusterWithJoiners(t *testing.T, joiningNodes int, flags ...string) (*
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	for id := 4; id < 4+joiningNodes; id++ {
 		must(t, c.Start(id))
 		waitForLogText(t, c, id, fmt.Sprintf("as node %d", id))
@@ -106,7 +106,7 @@ func metadataLeader(ctx context.Context, t *testing.T, cl *client.Client) int {
 func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := startClusterWithJoiners(t, 1)
+	c, ctx := startClusterAndJoinNodes(t, 1)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 4)
 	movePartitionToNodes123(ctx, t, c)
@@ -117,7 +117,7 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 		t.Fatalf("mrctl says\n%s", output)
 	}
 	output = mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "3,4,2")
-	if leader := leaderOf(ctx, t, c, "t"); leader != 3 || !strings.Contains(output, "[3 4 2]") || !strings.Contains(output, "t/0: the leader is node 3") {
+	if leader := awaitPartitionZeroLeader(ctx, t, c, "t"); leader != 3 || !strings.Contains(output, "[3 4 2]") || !strings.Contains(output, "t/0: the leader is node 3") {
 		t.Fatalf("leader is node %d, want 3; mrctl output:\n%s", leader, output)
 	}
 	for _, stage := range []string{"msg=learner ", "learner -> caught up", "learner -> caught up -> voter"} {
@@ -126,7 +126,7 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	runMrctlExpectingExit(ctx, t, c, 1, "partition", "move", "t", "0", "--to", "2,3,77")
 	runMrctlExpectingExit(ctx, t, c, 1, "node", "remove", "1")
 	mrctlCombinedOutput(ctx, t, c, "partition", "transfer-leader", "t", "0", "--to", "4")
-	if leader := leaderOf(ctx, t, c, "t"); leader != 4 {
+	if leader := awaitPartitionZeroLeader(ctx, t, c, "t"); leader != 4 {
 		t.Fatalf("node %d leads", leader)
 	}
 	output = mrctlCombinedOutput(ctx, t, c, "node", "drain", "1")
@@ -143,7 +143,7 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	l.waitForMoreAcks(t, 500)
 	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
 	mrctlCombinedOutput(ctx, t, c, "node", "remove", "1")
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	// Node 1 has been removed from the cluster, so it must refuse to start on its old data
 	// directory and print what to do instead.
 	must(t, c.Start(1))
@@ -155,7 +155,7 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := startClusterWithJoiners(t, 2)
+	c, ctx := startClusterAndJoinNodes(t, 2)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 12)
 	testkit.Eventually(t, "five voters of the metadata group", func() bool {
@@ -181,7 +181,7 @@ func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 		}
 		l.waitForMoreAcks(t, 200)
 		must(t, c.Start(controller))
-		must(t, c.Healthy(ctx))
+		must(t, c.WaitHealthy(ctx))
 	}
 	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
@@ -204,7 +204,7 @@ func pickNewReplicaNodes(currentNodes []int, excludedNode int) string {
 func TestMoveWaitsForDownNode(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := startClusterWithJoiners(t, 1)
+	c, ctx := startClusterAndJoinNodes(t, 1)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 1)
 	movePartitionToNodes123(ctx, t, c)
@@ -233,7 +233,7 @@ func TestMoveWaitsForDownNode(t *testing.T) {
 func TestMoveToDownNodeCanBeCanceled(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := startClusterWithJoiners(t, 1)
+	c, ctx := startClusterAndJoinNodes(t, 1)
 	mustCreateTopic(t, ctx, openClusterClient(t, c), "t", 1)
 	movePartitionToNodes123(ctx, t, c)
 	must(t, killNode(c, 4))
@@ -256,7 +256,7 @@ func TestMoveToDownNodeCanBeCanceled(t *testing.T) {
 func TestDeadNodeIsReplacedAutomatically(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := startClusterWithJoiners(t, 1, "--replace-after", "2s")
+	c, ctx := startClusterAndJoinNodes(t, 1, "--replace-after", "2s")
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 6)
 	l := startBackgroundProducer(ctx, t, cl, "t")
@@ -273,7 +273,7 @@ func TestDeadNodeIsReplacedAutomatically(t *testing.T) {
 	})
 	t.Logf("replaced after %v", time.Since(begin))
 	must(t, c.Start(3)) // node 3 deletes its replaced replicas and becomes usable again
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	// Retry the move while the automatic replacement is still in progress. The controller marks the
 	// replacement as complete shortly after the Raft membership changes, and rejects new moves
 	// until then.
@@ -315,7 +315,7 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, c.Join(3, c.ClientAddr(1)))
 	waitForLogText(t, c, 3, "as node 4")
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	for p, nodes := range replicaNodes(ctx, t, c, "t") {
 		if !slices.Equal(nodes, []int{1, 2, 4}) {
 			t.Errorf("partition %d is on %v", p, nodes)
@@ -343,7 +343,7 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	copied := filepath.Join(t.TempDir(), "copy")
 	must(t, os.CopyFS(copied, os.DirFS(c.DataDir(3))))
 	must(t, c.Start(3))
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	l.waitForMoreAcks(t, 200)
 	must(t, killNode(c, 3))
 	must(t, os.RemoveAll(c.DataDir(3)))
@@ -366,14 +366,14 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, c.Join(3, c.ClientAddr(1)))
 	waitForLogText(t, c, 3, "as node 4")
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
 func TestNodeRestartsWithNewAddress(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := startClusterWithJoiners(t, 1)
+	c, ctx := startClusterAndJoinNodes(t, 1)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 4)
 	mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
@@ -382,7 +382,7 @@ func TestNodeRestartsWithNewAddress(t *testing.T) {
 		args := append([]string{"start", "--data-dir", c.DataDir(4), "--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0"}, how...)
 		cmd := exec.CommandContext(ctx, filepath.Join(binDir, "multiraftd"), args...)
 		must(t, cmd.Start())
-		must(t, c.Healthy(ctx))
+		must(t, c.WaitHealthy(ctx))
 		testkit.Eventually(t, "whichever node is asked knows that node 4 is elsewhere, and alive", func() bool {
 			st, err := cl.ClusterStatus(ctx)
 			must(t, err)
@@ -392,6 +392,6 @@ func TestNodeRestartsWithNewAddress(t *testing.T) {
 		must(t, cmd.Process.Kill())
 		_ = cmd.Wait() // always an error, because the process was killed
 		must(t, c.Start(4))
-		must(t, c.Healthy(ctx))
+		must(t, c.WaitHealthy(ctx))
 	}
 }

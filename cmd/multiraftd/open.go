@@ -56,7 +56,7 @@ func remoteAccessCommand() *cobra.Command {
 }
 
 func (m *nodeInstallation) allowRemoteHostsToJoin(ctx context.Context, host string, newHosts []string) error {
-	address, err := m.settingAddrWithHost(host, "peer-addr")
+	address, err := m.addrWithConfiguredPort(host, "peer-addr")
 	if err != nil {
 		return err
 	}

@@ -75,16 +75,16 @@ func (o *recoverOptions) run(ctx context.Context, out io.Writer) error {
 	if err := r.prepareRecoveryPlan(ctx, lost); err != nil || !o.applyChanges {
 		return err
 	}
-	if err := errors.Join(r.applyRecoveryPlan(), propagateDirOwner(r.dataDir)); err != nil {
+	if err := errors.Join(r.applyRecoveryPlan(), chownContentsToDirOwner(r.dataDir)); err != nil {
 		return err
 	}
 	r.printRecoveryResult()
 	return nil
 }
 
-// propagateDirOwner gives everything under dir the same owner as dir. The command may run as root
-// while the node runs as another user.
-func propagateDirOwner(dir string) error {
+// chownContentsToDirOwner gives everything under dir the same owner as dir. The command may run as
+// root while the node runs as another user.
+func chownContentsToDirOwner(dir string) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -188,7 +188,7 @@ func readRecoveryReport(file string) (*recovery.Report, error) {
 // applyRecoveryPlan writes the changes of the disaster recovery plan to this node's store in one
 // atomic batch.
 func (r *recoveryRun) applyRecoveryPlan() (err error) {
-	if err := node.RaiseOffline(r.dataDir, raftcore.FeatureRecovery.Version()); err != nil {
+	if err := node.RaiseOffline(r.dataDir, raftcore.FeatureMinorityRecovery.Version()); err != nil {
 		return err
 	}
 	kv, err := node.OpenOffline(r.dataDir, true)

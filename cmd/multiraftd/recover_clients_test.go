@@ -20,7 +20,7 @@ func TestRecoveryReusesLostOffsets(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
-	awaitGroupCoordinators(ctx, t, c)
+	awaitCoordinatorRaftGroups(ctx, t, c)
 	cl, options := openClusterClient(t, c), backup.Options{Dir: filepath.Join(t.TempDir(), "backup"), Incremental: true, NoConsumers: true}
 	mustCreateTopic(t, ctx, cl, "t", 1)
 	appendRange := func(value string, from, to int) {

@@ -25,7 +25,7 @@ func TestRecoveryStopsBackupOfCompactedTopic(t *testing.T) {
 	_, _, err := cl.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "t", Partitions: 1, Replicas: 3,
 		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1", "delete.retention.ms": "0"}})
 	must(t, err)
-	deleteKeyAndAwaitPurge(ctx, t, cl)
+	deleteKeyAndAwaitCompaction(ctx, t, cl)
 	topic, err := cl.Describe(ctx, "t", false)
 	must(t, err)
 	testkit.Eventually(t, "node 1 has the first records", func() bool {
@@ -34,13 +34,13 @@ func TestRecoveryStopsBackupOfCompactedTopic(t *testing.T) {
 	})
 	_, err = c.Stop(1)
 	must(t, err)
-	deleteKeyAndAwaitPurge(ctx, t, cl)
+	deleteKeyAndAwaitCompaction(ctx, t, cl)
 	_, err = backup.Backup(ctx, cl, options)
 	must(t, errors.Join(err, killNode(c, 2), killNode(c, 3)))
 	runRecover(ctx, t, c, 0, "--data-dir", c.DataDir(1), "--lost", "2,3", "--apply")
 	must(t, c.Start(1))
-	deleteKeyAndAwaitPurge(ctx, t, cl)
-	deleteKeyAndAwaitPurge(ctx, t, cl)
+	deleteKeyAndAwaitCompaction(ctx, t, cl)
+	deleteKeyAndAwaitCompaction(ctx, t, cl)
 	if _, err := backup.Backup(ctx, cl, options); !errors.Is(err, backup.ErrShorter) {
 		t.Errorf("adding to the backup from before the recovery: %v", err)
 	}
@@ -48,16 +48,16 @@ func TestRecoveryStopsBackupOfCompactedTopic(t *testing.T) {
 	for range 2 {
 		_, err = backup.Backup(ctx, cl, options)
 		must(t, err)
-		deleteKeyAndAwaitPurge(ctx, t, cl)
+		deleteKeyAndAwaitCompaction(ctx, t, cl)
 	}
 	if out := mrctlStdout(ctx, t, c, "backup", "rehearse", options.Dir, "--work-dir", t.TempDir(), "-o", "json"); !strings.Contains(out, `"records":1,`) {
 		t.Errorf("test restore of the new backup: %s", out)
 	}
 }
 
-// deleteKeyAndAwaitPurge appends three records to topic "t": a value for key "a", a tombstone for
-// "a", and a value for key "b". It waits until compaction has left only the last record.
-func deleteKeyAndAwaitPurge(ctx context.Context, t *testing.T, cl *client.Client) {
+// deleteKeyAndAwaitCompaction appends three records to topic "t": a value for key "a", a tombstone
+// for "a", and a value for key "b". It waits until compaction has left only the last record.
+func deleteKeyAndAwaitCompaction(ctx context.Context, t *testing.T, cl *client.Client) {
 	t.Helper()
 	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{})
 	must(t, err)

@@ -123,10 +123,10 @@ func (r *recoveryRun) printAffectedRaftGroups() {
 			where = fmt.Sprintf("the replica on node %d is corrupt; node %d will create an empty replica", g.CorruptReplicaNode, g.SoleVoterNode)
 		}
 		if g.TopicID != 0 {
-			sure, end = fmt.Sprint(g.SurvivingRecordsEnd), fmt.Sprint(g.EndOffsetAfterRecovery)
+			sure, end = fmt.Sprint(g.SurvivingEndOffset), fmt.Sprint(g.EndOffsetAfterRecovery)
 		}
-		if g.KnownEndBeforeLoss > g.EndOffsetAfterRecovery {
-			lost = fmt.Sprintf("%d to %d", g.EndOffsetAfterRecovery, g.KnownEndBeforeLoss-1)
+		if g.EndOffsetBeforeLoss > g.EndOffsetAfterRecovery {
+			lost = fmt.Sprintf("%d to %d", g.EndOffsetAfterRecovery, g.EndOffsetBeforeLoss-1)
 		} else if g.RecreateEmpty {
 			lost = "all"
 		}
@@ -155,7 +155,7 @@ func (r *recoveryRun) printOffsetResets() {
 	for i := range r.recoveryPlan.ConsumerOffsetResets {
 		b := &r.recoveryPlan.ConsumerOffsetResets[i]
 		kind := "committed offset"
-		if b.PendingFor != nil {
+		if b.PendingTxnProducer != nil {
 			kind = "offset in an open transaction"
 		}
 		fmt.Fprintf(r.out, "Consumer group %s: the %s will be reset from %d to %d in %s.\n", quote.Printable(b.ConsumerGroup), kind, b.Offset, b.NewOffset, &b.Partition)
@@ -223,7 +223,7 @@ func (r *recoveryRun) printStartCommands() {
 	}
 	fmt.Fprint(r.out, "Once the surviving nodes are running, the cluster accepts writes again. The cluster copies replicas to replacement nodes automatically. "+
 		"For each lost node, start a replacement on an empty data directory. Fill in the uppercase placeholders:\n\n")
-	r.printStartCommand(settings.replacementCommand(join))
+	r.printStartCommand(settings.replacementNodeCommand(join))
 	if settings.Values["client-tls-cert"] != "" || settings.Values["peer-tls-cert"] != "" {
 		fmt.Fprint(r.out, "A replacement gets a new node ID, so it cannot use the certificate of a lost node. To issue a certificate without a node ID, run: mrctl cert node DIR any HOST\n\n")
 	}

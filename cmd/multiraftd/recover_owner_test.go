@@ -19,7 +19,7 @@ func TestRecoverAsRootKeepsFileOwner(t *testing.T) {
 	must(t, os.Mkdir(filepath.Dir(file), 0o700))
 	must(t, os.WriteFile(file, nil, 0o600))
 	must(t, os.Chown(dir, nodeUID, nodeUID))
-	must(t, propagateDirOwner(dir))
+	must(t, chownContentsToDirOwner(dir))
 	for _, name := range []string{file, filepath.Dir(file)} {
 		info, err := os.Stat(name)
 		must(t, err)

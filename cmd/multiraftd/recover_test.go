@@ -66,10 +66,10 @@ func hashFiles(t *testing.T, dir string) map[string][sha256.Size]byte {
 	return all
 }
 
-// awaitGroupCoordinators waits until every consumer group coordinator has a replica on all three
-// nodes, and each replica has applied its first entry. The coordinators are Raft groups 2 to 17.
-// The wait is needed because a new cluster reports healthy before they exist.
-func awaitGroupCoordinators(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
+// awaitCoordinatorRaftGroups waits until every consumer group coordinator has a replica on all
+// three nodes, and each replica has applied its first entry. The coordinators are Raft groups 2 to
+// 17. The wait is needed because a new cluster reports healthy before they exist.
+func awaitCoordinatorRaftGroups(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	cl := openClusterClient(t, c)
 	for g := uint64(2); g <= 17; g++ {
@@ -103,7 +103,7 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	must(t, err)
 	defer func() { must(t, c.Close()) }()
 	must(t, c.StartAll())
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "orders", 2)
 	appendRoundRobin(ctx, t, cl, "orders", "before", 20)
@@ -155,7 +155,7 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 		}
 		return true
 	})
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	appendRoundRobin(ctx, t, cl, "orders", "still", 2)
 }
 
@@ -187,7 +187,7 @@ func TestRecoverRefusesIfUnsafeOrUnneeded(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
-	awaitGroupCoordinators(ctx, t, c)
+	awaitCoordinatorRaftGroups(ctx, t, c)
 	refused := func(code int, words string, args ...string) {
 		t.Helper()
 		if output := runRecover(ctx, t, c, code, args...); !strings.Contains(output, words) {
@@ -217,5 +217,5 @@ func TestRecoverRefusesIfUnsafeOrUnneeded(t *testing.T) {
 	}
 	must(t, c.Start(1))
 	must(t, c.Start(2))
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 }

@@ -15,15 +15,16 @@ import (
 // commands. They contain no secrets.
 type startSettings struct {
 	Values map[string]string `json:"values"` // setting name to value; paths are absolute
-	// FromFile lists the settings that came from the configuration file and do not depend on the
-	// working directory. A start command with --config needs no flags for them.
-	FromFile []string `json:"from_file,omitempty"`
-	// Secret lists the settings that were omitted from Values because they may contain a secret.
-	Secret []string `json:"secret,omitempty"`
+	// NamesFromConfigFile lists the settings that came from the configuration file and do not
+	// depend on the working directory. A start command with --config needs no flags for them.
+	NamesFromConfigFile []string `json:"from_file,omitempty"`
+	// OmittedSecretNames lists the settings that were omitted from Values because they may contain
+	// a secret.
+	OmittedSecretNames []string `json:"secret,omitempty"`
 }
 
-// passwordSetting is the entry in startSettings.Secret which records that the node took its
-// password from the MULTIRAFT_PASSWORD environment variable.
+// passwordSetting is the entry in startSettings.OmittedSecretNames which records that the node took
+// its password from the MULTIRAFT_PASSWORD environment variable.
 const passwordSetting = "password"
 
 // encodeStartSettings returns the settings that differ from the defaults, as a JSON-encoded
@@ -42,17 +43,17 @@ func (e mergedSettings) encodeStartSettings() (string, error) {
 				return "", err
 			}
 		}
-		if text == v.text && v.source != flagSourceLabel(def.name) && !strings.HasPrefix(v.source, envSourcePrefix) {
-			s.FromFile = append(s.FromFile, def.name)
+		if text == v.text && v.source != flagSourceLabel(def.name) && !strings.HasPrefix(v.source, envSourceLabelPrefix) {
+			s.NamesFromConfigFile = append(s.NamesFromConfigFile, def.name)
 		}
 		if (def.name == "otlp-endpoint" || isURL) && urlMayContainSecret(text) {
-			s.Secret = append(s.Secret, def.name)
+			s.OmittedSecretNames = append(s.OmittedSecretNames, def.name)
 		} else {
 			s.Values[def.name] = text
 		}
 	}
 	if e.Text("user") != "" && e.Text("password-file") == "" {
-		s.Secret = append(s.Secret, passwordSetting)
+		s.OmittedSecretNames = append(s.OmittedSecretNames, passwordSetting)
 	}
 	text, err := json.Marshal(s)
 	return string(text), err
@@ -83,35 +84,35 @@ func (s *startSettings) restartCommand(dataDir string) (command string, envVars 
 	words := []string{"multiraftd", "start", "--data-dir", quote.Word(dataDir)}
 	omitted := []string{"data-dir", "config"}
 	if info, err := os.Stat(s.Values["config"]); err == nil && info.Mode().IsRegular() {
-		words, omitted = append(words, "--config", quote.Word(s.Values["config"])), append(omitted, s.FromFile...)
+		words, omitted = append(words, "--config", quote.Word(s.Values["config"])), append(omitted, s.NamesFromConfigFile...)
 	}
-	return s.completeCommand(words, omitted, nil)
+	return s.buildCommandLine(words, omitted, nil)
 }
 
-// replacementPlaceholders is used when "multiraftd recover" prints the start command for a
+// perNodeSettingPlaceholders is used when "multiraftd recover" prints the start command for a
 // replacement node. It maps each setting that differs between nodes to the placeholder that is
 // printed instead of a value.
-var replacementPlaceholders = map[string]string{
+var perNodeSettingPlaceholders = map[string]string{
 	"client-addr": "HOST:PORT", "peer-addr": "HOST:PORT", "http-addr": "HOST:PORT", "kafka-addr": "HOST:PORT",
 	"advertise-client": "HOST:PORT", "advertise-peer": "HOST:PORT", "advertise-kafka": "HOST:PORT", "rack": "RACK",
 	"client-tls-cert": "CERT_FILE", "client-tls-key": "KEY_FILE", "peer-tls-cert": "CERT_FILE", "peer-tls-key": "KEY_FILE",
 }
 
-// replacementCommand is like restartCommand, but for a new node that joins through joinAddr. The
-// command cannot use the configuration file, because that file describes the existing node.
-func (s *startSettings) replacementCommand(joinAddr string) (command string, envVars []string) {
-	command, envVars = s.completeCommand([]string{"multiraftd", "start", "--data-dir", "NEW_DIR"}, []string{"data-dir", "config", "node-id", "bootstrap", "bootstrap-or-join", "join"}, replacementPlaceholders)
+// replacementNodeCommand is like restartCommand, but for a new node that joins through joinAddr.
+// The command cannot use the configuration file, because that file describes the existing node.
+func (s *startSettings) replacementNodeCommand(joinAddr string) (command string, envVars []string) {
+	command, envVars = s.buildCommandLine([]string{"multiraftd", "start", "--data-dir", "NEW_DIR"}, []string{"data-dir", "config", "node-id", "bootstrap", "bootstrap-or-join", "join"}, perNodeSettingPlaceholders)
 	return command + " --join " + quote.Word(joinAddr), envVars
 }
 
-// completeCommand appends a flag to the command in words for each setting that is not in omitted.
+// buildCommandLine appends a flag to the command in words for each setting that is not in omitted.
 // It returns the command line and the environment variables that the command needs.
-func (s *startSettings) completeCommand(words, omitted []string, placeholders map[string]string) (command string, envVars []string) {
+func (s *startSettings) buildCommandLine(words, omitted []string, placeholders map[string]string) (command string, envVars []string) {
 	for _, def := range allSettings {
 		if slices.Contains(omitted, def.name) {
 			continue
 		}
-		if slices.Contains(s.Secret, def.name) {
+		if slices.Contains(s.OmittedSecretNames, def.name) {
 			envVars = append(envVars, envVarName(def.name))
 		}
 		text, ok := s.Values[def.name]
@@ -133,7 +134,7 @@ func (s *startSettings) completeCommand(words, omitted []string, placeholders ma
 			words = append(words, "--"+def.name, quote.Word(text))
 		}
 	}
-	if slices.Contains(s.Secret, passwordSetting) {
+	if slices.Contains(s.OmittedSecretNames, passwordSetting) {
 		envVars = append(envVars, passwordEnv)
 	}
 	return strings.Join(words, " "), envVars

@@ -39,7 +39,7 @@ func TestStartCommandsOmitSecrets(t *testing.T) {
 		`--rack "$(printf 'it\047s\012here')" --log-level warn --user root --insecure`+envVars {
 		t.Errorf("restart: %s", got)
 	}
-	if got := fmt.Sprint(s.replacementCommand("[::1]:1")); got != "multiraftd start --data-dir NEW_DIR --http-addr '' --kafka-addr 'HOST:PORT,HOST:PORT' --kafka-auto-create=false "+
+	if got := fmt.Sprint(s.replacementNodeCommand("[::1]:1")); got != "multiraftd start --data-dir NEW_DIR --http-addr '' --kafka-addr 'HOST:PORT,HOST:PORT' --kafka-auto-create=false "+
 		"--rack RACK --log-level warn --user root --insecure --join '[::1]:1'"+envVars {
 		t.Errorf("replacement: %s", got)
 	}
@@ -49,7 +49,7 @@ func FuzzStartSettings(f *testing.F) {
 	f.Add(`{"values":{"kafka-addr":"a:1,b:2","insecure":"; x"},"from_file":["rack"],"secret":["password"]}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		if s := decodeStartSettings(text); s != nil {
-			if command, _ := s.replacementCommand("a:1"); !strings.HasPrefix(command, "multiraftd start ") {
+			if command, _ := s.replacementNodeCommand("a:1"); !strings.HasPrefix(command, "multiraftd start ") {
 				t.Error(command)
 			}
 		}
@@ -100,7 +100,7 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	two, awaitTwo := startInShell(t, dir, fmt.Sprintf(common, 2, addr(), peer2, addr()), http2, "MULTIRAFT_HTTP_ADDR="+http2)
 	awaitOne()
 	awaitTwo()
-	wantConfigCheckWhileRunning(t, dataDir, peer1, peer2)
+	verifyConfigCheckOnLiveNode(t, dataDir, peer1, peer2)
 	must(t, localcluster.KillAll(one, two))
 
 	code, stdout, stderr := runCommand(t, "recover", "--data-dir", dataDir, "--lost", "2", "--apply")
@@ -127,9 +127,9 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	testkit.Eventually(t, "the joined node has recorded its settings", func() bool { return strings.Contains(node.StartSettingsOffline(newDir), http3) })
 }
 
-// wantConfigCheckWhileRunning checks "config check" for the running node 1. The node's own port must
-// count as free, but the port of another node must not.
-func wantConfigCheckWhileRunning(t *testing.T, dataDir, ownAddr, otherAddr string) {
+// verifyConfigCheckOnLiveNode checks "config check" for the running node 1. The node's own port
+// must count as free, but the port of another node must not.
+func verifyConfigCheckOnLiveNode(t *testing.T, dataDir, ownAddr, otherAddr string) {
 	t.Helper()
 	for arg, want := range map[string]string{"--node-id=1": "ok\n", "--node-id=2": "belongs to node 1", "--http-addr=" + otherAddr: "already in use"} {
 		if _, stdout, stderr := runCommand(t, "config", "check", "--data-dir", dataDir, "--client-addr=127.0.0.1:0", "--peer-addr", ownAddr, arg); !strings.Contains(stdout+stderr, want) {

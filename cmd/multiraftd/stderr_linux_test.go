@@ -58,7 +58,7 @@ func startSingleNode(ctx context.Context, t *testing.T, stderr *os.File) (cmd *e
 var droppedLinesMetricPattern = regexp.MustCompile(`(?m)^multiraft_stderr_lines_lost_total [1-9]`)
 
 // A node must bootstrap, create topics and stop cleanly even if its stderr is full or closed.
-func TestStderrUnreadDoesNotBlockNode(t *testing.T) {
+func TestUnreadStderrDoesNotBlockNode(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
 	for name, gone := range map[string]bool{"nobody reads": false, "who read has gone": true} {

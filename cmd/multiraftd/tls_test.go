@@ -105,7 +105,7 @@ func startTLSCluster(t *testing.T) (*localcluster.Cluster, *testCA, context.Cont
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	return c, o, ctx
 }
 
@@ -135,9 +135,9 @@ func wantMrctlFailure(ctx context.Context, t *testing.T, code int, wantText stri
 func TestTLSClusterJoinsAndForwardsRequests(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	c, o, ctx := startTLSCluster(t)
-	cl := o.openTLSClient(c, c.JoinedClientAddrs())
+	cl := o.openTLSClient(c, c.ClientAddrsFlagValue())
 	mustCreateTopic(t, ctx, cl, "t", 1)
-	leader := leaderOf(ctx, t, c, "t")
+	leader := awaitPartitionZeroLeader(ctx, t, c, "t")
 	follower := leader%3 + 1
 	l := startBackgroundProducer(ctx, t, o.openTLSClient(c, c.ClientAddr(follower)), "t")
 	l.waitForMoreAcks(t, 500)
@@ -154,14 +154,14 @@ func TestTLSClusterJoinsAndForwardsRequests(t *testing.T) {
 	}
 	must(t, killNode(c, leader))
 	must(t, c.Start(leader))
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	wantPartitionZeroRecords(ctx, t, cl, "t", n)
 }
 
 func TestTLSRejectsBadCertificates(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	c, o, ctx := startTLSCluster(t)
-	cl := o.openTLSClient(c, c.JoinedClientAddrs())
+	cl := o.openTLSClient(c, c.ClientAddrsFlagValue())
 	mustCreateTopic(t, ctx, cl, "t", 1)
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	foreign := newTestCA(ctx, t)
@@ -215,7 +215,7 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 				must(t, killNode(c, 3))
 			}
 			must(t, c.Start(3))
-			must(t, c.Healthy(ctx))
+			must(t, c.WaitHealthy(ctx))
 		})
 	}
 	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
@@ -224,7 +224,7 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 func TestTLSRotationWithoutRestart(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	c, o, ctx := startTLSCluster(t)
-	cl := o.openTLSClient(c, c.JoinedClientAddrs())
+	cl := o.openTLSClient(c, c.ClientAddrsFlagValue())
 	mustCreateTopic(t, ctx, cl, "t", 1)
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	l.waitForMoreAcks(t, 200)
@@ -251,7 +251,7 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 	next.useClientCert("client-test")
 	must(t, killNode(c, 2)) // the restart forces new handshakes in both directions
 	must(t, c.Start(2))
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	l.waitForMoreAcks(t, 200) // existing connections keep working
 	for _, id := range []int{1, 3} {
 		if out := scrapeMetrics(ctx, t, c.HTTPAddr(id)); !strings.Contains(out, `multiraft_tls_reloads_total{address="peer"}`) || strings.Contains(out, `multiraft_tls_reloads_total{address="peer"} 0`) {

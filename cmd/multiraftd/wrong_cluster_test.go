@@ -77,7 +77,7 @@ func restartAsDifferentCluster(ctx context.Context, t *testing.T, c *localcluste
 		}
 	}
 	must(t, c.StartAll())
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	st, err := openClusterClient(t, c).ClusterStatus(ctx)
 	must(t, err)
 	return st.GetClusterId()

@@ -21,9 +21,9 @@ const (
 	// retryDelayMillis is how long the cleaner waits before it retries a partition whose compaction
 	// has failed.
 	retryDelayMillis = 60_000
-	// waitMinutesMax is how long a compaction job may wait before it counts as overdue and runs
+	// jobWaitMinutesMax is how long a compaction job may wait before it counts as overdue and runs
 	// first. Without this limit, partitions with a higher dirty ratio could delay a job forever.
-	waitMinutesMax = 10
+	jobWaitMinutesMax = 10
 	// commandsInFlightMax limits how many compaction commands the cleaner may have proposed to Raft
 	// at one time.
 	commandsInFlightMax = 8
@@ -43,8 +43,9 @@ type Limits struct {
 // Config holds the dependencies of a cleaner.
 type Config struct {
 	Log actors.Log
-	// HasSpace reports whether this node and a majority of the given voters have free disk space.
-	HasSpace       func(voters []raftcore.NodeID) bool
+	// HasDiskSpace reports whether this node and a majority of the given voters have free disk
+	// space.
+	HasDiskSpace   func(voters []raftcore.NodeID) bool
 	Limits         Limits
 	TicksPerMinute int
 	Counters       *actors.CompactionCounters
@@ -53,21 +54,21 @@ type Config struct {
 
 // cleaner is the actor that runs log compaction, on one partition at a time.
 type cleaner struct {
-	cfg      Config
-	nowTicks int
-	waiting  []queuedJob
-	running  *runningPass // nil if the cleaner is idle
+	cfg         Config
+	nowTicks    int
+	waitingJobs []queuedJob
+	currentPass *runningPass // nil if the cleaner is idle
 	// writeBudgetBytes is the token bucket that limits the write rate. Compaction pauses while the
 	// value is negative.
 	writeBudgetBytes int64
-	// extraCommands is how many compaction commands the cleaner may propose at once, beyond the
-	// first.
+	// extraCommandsPerStep is how many compaction commands the cleaner may propose at once, beyond
+	// the first.
 	//
 	// Proposing one command at a time disturbs client appends least. However, that is too slow if a
 	// busy leader takes long to commit each command. The number therefore grows while commit
 	// latency, and not the rate limit, holds compaction back.
-	extraCommands int
-	stepScheduled bool
+	extraCommandsPerStep int
+	stepScheduled        bool
 }
 
 // queuedJob is a compaction job that is due and waits for its turn.
@@ -80,16 +81,16 @@ type queuedJob struct {
 type runningPass struct {
 	queuedJob
 	pass *compaction.Pass
-	// proposed is the compaction step whose commands the leader is replicating, or nil.
-	proposed *compaction.Step
+	// proposedStep is the compaction step whose commands the leader is replicating, or nil.
+	proposedStep *compaction.StepResult
 	// stalledTicks counts the ticks during which the cleaner has been proposing compaction commands
 	// without getting any accepted. It is -1 if the cleaner is not waiting for an acceptance.
 	stalledTicks int
 }
 
-// nextStep is the message that the cleaner sends to itself to do the next small piece of compaction
-// work. Splitting the work lets the cleaner handle other messages in between.
-type nextStep struct{}
+// runStepMessage is the message that the cleaner sends to itself to do the next small piece of
+// compaction work. Splitting the work lets the cleaner handle other messages in between.
+type runStepMessage struct{}
 
 // Props returns the actor.Props for spawning the cleaner. The Router (the actor that routes a
 // node's messages) spawns it.
@@ -103,49 +104,49 @@ func (c *cleaner) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *actors.CompactionJob:
 		c.enqueueIfDue(ctx, m)
-	case *actors.ReplacementStored:
-		c.onReplacementStored(m)
+	case *actors.CompactionStored:
+		c.onCompactionResult(m)
 	case *actors.ClockTick:
 		c.tick()
 		c.abandonPassIfStalled(ctx)
-	case nextStep:
+	case runStepMessage:
 		c.stepScheduled = false
 		c.step(ctx)
 	default:
 		return
 	}
-	if c.running != nil && c.running.Canceled() {
-		c.running = nil
+	if c.currentPass != nil && c.currentPass.Canceled() {
+		c.currentPass = nil
 	}
 	if c.canStep() && !c.stepScheduled {
 		c.stepScheduled = true
-		ctx.Send(ctx.Self(), nextStep{})
+		ctx.Send(ctx.Self(), runStepMessage{})
 	}
 }
 
 func (c *cleaner) canStep() bool {
-	if c.running == nil {
-		return len(c.waiting) > 0
+	if c.currentPass == nil {
+		return len(c.waitingJobs) > 0
 	}
-	return c.running.proposed == nil && c.writeBudgetBytes >= 0
+	return c.currentPass.proposedStep == nil && c.writeBudgetBytes >= 0
 }
 
 func (c *cleaner) tick() {
 	c.nowTicks++
 	perTick := max(1, int64(float64(c.cfg.Limits.BytesPerSecond)*60/float64(c.cfg.TicksPerMinute)))
-	if c.running != nil && c.running.proposed != nil && c.writeBudgetBytes > 0 {
-		c.extraCommands = min(c.extraCommands+1, commandsInFlightMax-1)
-	} else if c.running == nil || c.writeBudgetBytes < 0 {
-		c.extraCommands = max(c.extraCommands-1, 0)
+	if c.currentPass != nil && c.currentPass.proposedStep != nil && c.writeBudgetBytes > 0 {
+		c.extraCommandsPerStep = min(c.extraCommandsPerStep+1, commandsInFlightMax-1)
+	} else if c.currentPass == nil || c.writeBudgetBytes < 0 {
+		c.extraCommandsPerStep = max(c.extraCommandsPerStep-1, 0)
 	}
 	c.writeBudgetBytes = min(c.writeBudgetBytes+perTick, perTick)
-	c.waiting = slices.DeleteFunc(c.waiting, func(j queuedJob) bool { return j.Canceled() })
-	due, oldestTick := len(c.waiting), c.nowTicks
+	c.waitingJobs = slices.DeleteFunc(c.waitingJobs, func(j queuedJob) bool { return j.Canceled() })
+	due, oldestTick := len(c.waitingJobs), c.nowTicks
 	if due > 0 {
-		oldestTick = c.waiting[0].queuedAtTick
+		oldestTick = c.waitingJobs[0].queuedAtTick
 	}
-	if c.running != nil {
-		due, oldestTick = due+1, min(oldestTick, c.running.queuedAtTick)
+	if c.currentPass != nil {
+		due, oldestTick = due+1, min(oldestTick, c.currentPass.queuedAtTick)
 	}
 	c.cfg.Counters.PartitionsDue.Store(int64(due))
 	c.cfg.Counters.DelaySeconds.Store(int64((c.nowTicks - oldestTick) * 60 / c.cfg.TicksPerMinute))
@@ -155,63 +156,63 @@ func (c *cleaner) tick() {
 // for a minute and other jobs are waiting. Otherwise one stuck partition would block the compaction
 // of all others.
 func (c *cleaner) abandonPassIfStalled(ctx actor.Context) {
-	r := c.running
+	r := c.currentPass
 	if r == nil || r.stalledTicks < 0 {
 		return
 	}
-	if r.stalledTicks++; r.stalledTicks > c.cfg.TicksPerMinute && len(c.waiting) > 0 {
-		c.running = nil
-		c.fail(ctx, r.queuedJob, errStalled)
+	if r.stalledTicks++; r.stalledTicks > c.cfg.TicksPerMinute && len(c.waitingJobs) > 0 {
+		c.currentPass = nil
+		c.failJob(ctx, r.queuedJob, errStalled)
 	}
 }
 
 func (c *cleaner) enqueueIfDue(ctx actor.Context, job *actors.CompactionJob) {
 	j := queuedJob{CompactionJob: job, queuedAtTick: c.nowTicks}
-	err := c.withSource(job, func(s *compaction.Source) (err error) {
+	err := c.withPartitionView(job, func(s *compaction.Source) (err error) {
 		j.plan, err = job.Policy.Plan(s, job.NowMillis)
 		return err
 	})
 	switch {
 	case err != nil:
-		c.fail(ctx, j, err)
+		c.failJob(ctx, j, err)
 	case j.plan.Due:
-		c.waiting = append(c.waiting, j)
+		c.waitingJobs = append(c.waitingJobs, j)
 	default:
 		job.Finish(j.plan.RecheckAtMillis)
 	}
 }
 
-// takeMostUrgent removes and returns the overdue job that has waited longest, or else the job with
-// the highest dirty ratio.
-func (c *cleaner) takeMostUrgent() queuedJob {
+// takeMostUrgentJob removes and returns the overdue job that has waited longest, or else the job
+// with the highest dirty ratio.
+func (c *cleaner) takeMostUrgentJob() queuedJob {
 	best := 0
-	for i, j := range c.waiting {
-		if j.plan.Overdue || c.nowTicks-j.queuedAtTick >= waitMinutesMax*c.cfg.TicksPerMinute {
+	for i, j := range c.waitingJobs {
+		if j.plan.Overdue || c.nowTicks-j.queuedAtTick >= jobWaitMinutesMax*c.cfg.TicksPerMinute {
 			best = i
 			break
 		}
-		if j.plan.DirtyRatio > c.waiting[best].plan.DirtyRatio {
+		if j.plan.DirtyRatio > c.waitingJobs[best].plan.DirtyRatio {
 			best = i
 		}
 	}
-	j := c.waiting[best]
-	c.waiting = slices.Delete(c.waiting, best, best+1)
+	j := c.waitingJobs[best]
+	c.waitingJobs = slices.Delete(c.waitingJobs, best, best+1)
 	return j
 }
 
 // startPass starts compacting the partition of the most urgent job. It first recomputes the job's
 // plan, because the partition may have grown while the job waited.
 func (c *cleaner) startPass(ctx actor.Context) {
-	j := c.takeMostUrgent()
-	err := c.withSource(j.CompactionJob, func(s *compaction.Source) (err error) {
+	j := c.takeMostUrgentJob()
+	err := c.withPartitionView(j.CompactionJob, func(s *compaction.Source) (err error) {
 		if j.plan, err = j.Policy.Plan(s, j.NowMillis); err == nil && j.plan.Due {
-			c.running = &runningPass{queuedJob: j, pass: compaction.NewPass(s, j.plan, c.cfg.Limits.Limits), stalledTicks: -1}
+			c.currentPass = &runningPass{queuedJob: j, pass: compaction.NewPass(s, j.plan, c.cfg.Limits.Limits), stalledTicks: -1}
 		}
 		return err
 	})
 	if err != nil {
-		c.running = nil
-		c.fail(ctx, j, err)
+		c.currentPass = nil
+		c.failJob(ctx, j, err)
 	} else if !j.plan.Due {
 		j.Finish(j.plan.RecheckAtMillis)
 	}
@@ -221,60 +222,60 @@ func (c *cleaner) step(ctx actor.Context) {
 	if !c.canStep() {
 		return
 	}
-	r := c.running
+	r := c.currentPass
 	if r == nil {
 		c.startPass(ctx)
 		return
 	}
-	var step compaction.Step
-	err := c.withSource(r.CompactionJob, func(s *compaction.Source) (err error) {
-		step, err = r.pass.Step(s, 1+c.extraCommands)
+	var step compaction.StepResult
+	err := c.withPartitionView(r.CompactionJob, func(s *compaction.Source) (err error) {
+		step, err = r.pass.Step(s, 1+c.extraCommandsPerStep)
 		return err
 	})
 	c.cfg.Counters.BytesRead.Add(uint64(step.BytesRead))
-	if err == nil && slices.ContainsFunc(step.Commands, func(m compaction.Command) bool { return m.HasRecords }) && !c.cfg.HasSpace(r.Voters) {
+	if err == nil && slices.ContainsFunc(step.Commands, func(m compaction.Command) bool { return m.HasRecords }) && !c.cfg.HasDiskSpace(r.Voters) {
 		err = errNoSpace
 	}
 	if err != nil {
-		c.running = nil
-		c.fail(ctx, r.queuedJob, err)
+		c.currentPass = nil
+		c.failJob(ctx, r.queuedJob, err)
 	} else if len(step.Commands) > 0 {
 		c.propose(ctx, &step)
 	}
 }
 
-func (c *cleaner) propose(ctx actor.Context, step *compaction.Step) {
-	m := &actors.ProposeReplacement{Job: c.running.CompactionJob, Cleaner: ctx.Self()}
+func (c *cleaner) propose(ctx actor.Context, step *compaction.StepResult) {
+	m := &actors.ProposeCompaction{Job: c.currentPass.CompactionJob, Cleaner: ctx.Self()}
 	for _, command := range step.Commands {
 		m.Payloads = append(m.Payloads, command.Payload)
 		c.writeBudgetBytes -= int64(len(command.Payload))
 	}
-	c.running.proposed, c.running.stalledTicks = step, max(c.running.stalledTicks, 0)
+	c.currentPass.proposedStep, c.currentPass.stalledTicks = step, max(c.currentPass.stalledTicks, 0)
 	ctx.Send(m.Job.Replica, m)
 }
 
-func (c *cleaner) onReplacementStored(m *actors.ReplacementStored) {
-	r := c.running
+func (c *cleaner) onCompactionResult(m *actors.CompactionStored) {
+	r := c.currentPass
 	if r == nil || r.CompactionJob != m.Job {
 		return
 	}
-	for _, command := range r.proposed.Commands[:m.Accepted] {
+	for _, command := range r.proposedStep.Commands[:m.AcceptedCommands] {
 		c.cfg.Counters.BytesWritten.Add(uint64(len(command.Payload)))
 		c.cfg.Counters.RecordsRemoved.Add(uint64(command.RecordsRemoved))
 	}
-	if r.pass.Advance(m.Accepted); m.Accepted > 0 {
+	if r.pass.Advance(m.AcceptedCommands); m.AcceptedCommands > 0 {
 		r.stalledTicks = -1
 	}
-	if r.proposed = nil; r.pass.Finished() {
+	if r.proposedStep = nil; r.pass.Finished() {
 		c.cfg.Counters.Passes.Add(1)
-		c.running = nil
+		c.currentPass = nil
 		r.Finish(0)
 	}
 }
 
-// fail ends a compaction job after an error. If the error shows that stored data is corrupt, fail
-// also notifies the replica that was being compacted.
-func (c *cleaner) fail(ctx actor.Context, job queuedJob, err error) {
+// failJob ends a compaction job after an error. If the error shows that stored data is corrupt,
+// fail also notifies the replica that was being compacted.
+func (c *cleaner) failJob(ctx actor.Context, job queuedJob, err error) {
 	if job.Canceled() || errors.Is(err, compaction.ErrInterrupted) {
 		job.Finish(0)
 		return
@@ -288,10 +289,10 @@ func (c *cleaner) fail(ctx actor.Context, job queuedJob, err error) {
 	job.Fail(job.NowMillis + elapsedMillis + retryDelayMillis)
 }
 
-// withSource calls f with a new point-in-time view of the job's partition, and then closes the
-// view. The cleaner never keeps a view open, because an open view prevents the key-value store from
-// freeing disk space.
-func (c *cleaner) withSource(job *actors.CompactionJob, f func(*compaction.Source) error) error {
+// withPartitionView calls f with a new point-in-time view of the job's partition, and then closes
+// the view. The cleaner never keeps a view open, because an open view prevents the key-value store
+// from freeing disk space.
+func (c *cleaner) withPartitionView(job *actors.CompactionJob, f func(*compaction.Source) error) error {
 	v, err := c.cfg.Log.View()
 	if err != nil {
 		return err

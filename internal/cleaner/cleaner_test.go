@@ -10,18 +10,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func TestCleanerRunsOnlyDuePasses(t *testing.T) {
+func TestCleanerCompactsOnlyWhenDue(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, BytesPerSecondDefault)
 	due, tooYoung := f.newJob(2, "abab"), f.newJob(3, "abab")
 	tooYoung.Policy.MinLagMillis, tooYoung.Policy.HeadMillis = 500, 4000
 	f.deliver(due, tooYoung)
-	if got := f.finishPasses(); !slices.Equal(got, []raftcore.GroupID{2}) {
+	if got := f.runAllCompactions(); !slices.Equal(got, []raftcore.GroupID{2}) {
 		t.Errorf("compacted the groups %v, want only group 2", got)
 	}
 	f.wantFinished(due, 0)
 	f.wantFinished(tooYoung, nowMillis+2000)
-	f.wantCounts(1, 0)
+	f.wantPassAndFailureCounts(1, 0)
 	if c := &f.counters; c.RecordsRemoved.Load() != 2 || c.BytesRead.Load() < 4*valueBytes || c.BytesWritten.Load()/valueBytes != 2 {
 		t.Errorf("removed %d records, read %d bytes and wrote %d, want 2 of 4 records removed", c.RecordsRemoved.Load(), c.BytesRead.Load(), c.BytesWritten.Load())
 	}
@@ -35,18 +35,18 @@ func TestCleanerOrdersJobsByUrgency(t *testing.T) {
 		want        []raftcore.GroupID
 	}{
 		{"overdue and then dirtiest", 0, []raftcore.GroupID{9, 4, 3, 2}},
-		{"in order of arrival after a long wait", waitMinutesMax * 60, []raftcore.GroupID{9, 2, 3, 4}},
+		{"in order of arrival after a long wait", jobWaitMinutesMax * 60, []raftcore.GroupID{9, 2, 3, 4}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFixture(t, BytesPerSecondDefault)
 			f.deliver(f.newJob(2, "abc"), f.newJob(3, "a"), f.newJob(4, "abcdefg"))
-			f.finishPasses()
+			f.runAllCompactions()
 			f.deliver(f.newJob(9, "a")) // keeps the cleaner busy while the other jobs wait
 			quarterDirty, halfDirty, overdue := f.newJob(2, "a"), f.newJob(3, "a"), f.newJob(4, "a")
 			overdue.Policy.MaxLagMillis = 0
 			f.deliver(quarterDirty, halfDirty, overdue)
 			f.cleaner.nowTicks += c.waitSeconds
-			if got := f.finishPasses(); !slices.Equal(got, c.want) {
+			if got := f.runAllCompactions(); !slices.Equal(got, c.want) {
 				t.Errorf("compacted the groups in the order %v, want %v", got, c.want)
 			}
 		})
@@ -68,7 +68,7 @@ func TestCleanerLimitsWriteRate(t *testing.T) {
 		}
 		f.advanceSeconds(1)
 	}
-	f.wantCounts(1, 0)
+	f.wantPassAndFailureCounts(1, 0)
 }
 
 func TestCleanerReportsDuePartitionsAndDelay(t *testing.T) {
@@ -79,7 +79,7 @@ func TestCleanerReportsDuePartitionsAndDelay(t *testing.T) {
 	f.deliver(f.newJob(3, "a"))
 	f.advanceSeconds(2)
 	f.wantGauges(2, 7)
-	f.finishPasses()
+	f.runAllCompactions()
 	f.advanceSeconds(1)
 	f.wantGauges(0, 0)
 }
@@ -94,8 +94,8 @@ func TestCleanerWritesNoRecordsToFullDisk(t *testing.T) {
 	f.diskIsFull = true
 	f.deliver(job)
 	f.advanceSeconds(90)
-	f.finishPasses()
-	f.wantCounts(0, 1)
+	f.runAllCompactions()
+	f.wantPassAndFailureCounts(0, 1)
 	f.wantFinished(job, nowMillis+91_000+retryDelayMillis)
 	if removed, written := f.counters.RecordsRemoved.Load(), f.counters.BytesWritten.Load(); removed == 0 || written >= valueBytes {
 		t.Errorf("removed %d records and wrote %d bytes, want some removed and none written", removed, written)
@@ -103,8 +103,8 @@ func TestCleanerWritesNoRecordsToFullDisk(t *testing.T) {
 	f.diskIsFull = false
 	f.deliver(f.newJob(2, ""))
 	f.advanceSeconds(1)
-	f.finishPasses()
-	f.wantCounts(1, 1)
+	f.runAllCompactions()
+	f.wantPassAndFailureCounts(1, 1)
 }
 
 func TestCleanerDropsCanceledJobs(t *testing.T) {
@@ -119,34 +119,34 @@ func TestCleanerDropsCanceledJobs(t *testing.T) {
 	f.wantGauges(1, 2)
 	// A late response for the canceled job must not affect the job that is running now.
 	f.deliver(lateResponse)
-	if got := f.finishPasses(); !slices.Equal(got, []raftcore.GroupID{4}) {
+	if got := f.runAllCompactions(); !slices.Equal(got, []raftcore.GroupID{4}) {
 		t.Errorf("compacted the groups %v, want only group 4", got)
 	}
-	f.wantCounts(1, 0)
+	f.wantPassAndFailureCounts(1, 0)
 }
 
-func TestCleanerAbandonsPassThatCannotCommit(t *testing.T) {
+func TestCleanerAbandonsJobThatCannotCommit(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, BytesPerSecondDefault)
 	f.deliver(f.newJob(2, "ab"), f.newJob(3, "ab"))
 	f.takeProposal()
 	f.advanceSeconds(61)
-	if got := f.finishPasses(); !slices.Equal(got, []raftcore.GroupID{3}) {
+	if got := f.runAllCompactions(); !slices.Equal(got, []raftcore.GroupID{3}) {
 		t.Errorf("compacted the groups %v, want only group 3", got)
 	}
-	f.wantCounts(1, 1)
+	f.wantPassAndFailureCounts(1, 1)
 }
 
-func TestCleanerRepeatsRefusedCommand(t *testing.T) {
+func TestCleanerRetriesRejectedCommand(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, BytesPerSecondDefault)
 	job := f.newJob(2, "aba")
 	f.deliver(job)
 	f.takeProposal()
 	f.advanceSeconds(1)
-	f.deliver(&actors.ReplacementStored{Job: job})
-	f.finishPasses()
-	f.wantCounts(1, 0)
+	f.deliver(&actors.CompactionStored{Job: job})
+	f.runAllCompactions()
+	f.wantPassAndFailureCounts(1, 0)
 	if removed := f.counters.RecordsRemoved.Load(); removed != 1 {
 		t.Errorf("counted %d removed records, want 1", removed)
 	}
@@ -155,16 +155,16 @@ func TestCleanerRepeatsRefusedCommand(t *testing.T) {
 // A compaction command that an earlier leader proposed can be applied during a compaction pass,
 // which interrupts the pass. The cleaner must not count that as a failure, and must not delay the
 // retry.
-func TestCleanerEndsInterruptedPass(t *testing.T) {
+func TestCleanerFinishesInterruptedJob(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, BytesPerSecondDefault)
 	job := f.newJob(2, "ab")
 	f.deliver(job)
 	f.applyProposal(f.takeProposal())
 	f.advanceSeconds(1)
-	f.deliver(&actors.ReplacementStored{Job: job})
+	f.deliver(&actors.CompactionStored{Job: job})
 	f.wantFinished(job, 0)
-	f.wantCounts(0, 0)
+	f.wantPassAndFailureCounts(0, 0)
 }
 
 func TestCleanerContinuesAfterReadError(t *testing.T) {
@@ -184,7 +184,7 @@ func TestCleanerContinuesAfterReadError(t *testing.T) {
 		}
 		f.viewErr = nil
 		f.deliver(f.newJob(2, ""))
-		f.finishPasses()
-		f.wantCounts(1, 2)
+		f.runAllCompactions()
+		f.wantPassAndFailureCounts(1, 2)
 	}
 }

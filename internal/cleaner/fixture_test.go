@@ -37,7 +37,7 @@ type fixture struct {
 	viewErr    error // if set, View fails
 
 	mailbox     []any
-	proposals   []*actors.ProposeReplacement // sent to a leader and not applied yet
+	proposals   []*actors.ProposeCompaction // sent to a leader and not applied yet
 	corruptions []*actors.CorruptionDetected
 }
 
@@ -51,7 +51,7 @@ type replica struct {
 func newFixture(t *testing.T, bytesPerSecond int64) *fixture {
 	f := &fixture{t: t, KV: store.NewMem(), replicas: map[raftcore.GroupID]*replica{}}
 	f.cleaner = &cleaner{cfg: Config{
-		Log: f, HasSpace: func([]raftcore.NodeID) bool { return !f.diskIsFull }, Limits: Limits{compaction.Limits{PackBytes: valueBytes}, bytesPerSecond},
+		Log: f, HasDiskSpace: func([]raftcore.NodeID) bool { return !f.diskIsFull }, Limits: Limits{compaction.Limits{PackBytes: valueBytes}, bytesPerSecond},
 		TicksPerMinute: ticksPerMinute, Counters: &f.counters, Logger: slog.New(slog.DiscardHandler),
 	}}
 	return f
@@ -69,7 +69,7 @@ func (f *fixture) Self() *actor.PID { return nil }
 
 func (f *fixture) Send(_ *actor.PID, message any) {
 	switch m := message.(type) {
-	case *actors.ProposeReplacement:
+	case *actors.ProposeCompaction:
 		f.proposals = append(f.proposals, m)
 	case *actors.CorruptionDetected:
 		f.corruptions = append(f.corruptions, m)
@@ -97,12 +97,12 @@ func (f *fixture) apply(g raftcore.GroupID, payload []byte) raftcore.Verdict {
 	r := f.replicas[g]
 	state := r.log.AppliedState().Clone()
 	at := raftcore.Position{Index: state.AppliedIndex + 1, Term: 2}
-	e := raftcore.Entry{Time: nowMillis, Version: raftcore.VersionKnown, Payloads: [][]byte{payload}}
+	e := raftcore.Entry{Time: nowMillis, Version: raftcore.LatestSupportedVersion, Payloads: [][]byte{payload}}
 	var b store.Batch
 	r.log.Append(&b, &raftpb.Message{Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}}})
 	outcomes := r.machine.Apply(at, &e, &b)
-	state.AppliedIndex, state.AppliedTerm, state.ClusterVersion = at.Index, at.Term, raftcore.VersionKnown
-	r.log.PutAppliedStateHolding(&b, state, r.machine.TakeHeldEntries())
+	state.AppliedIndex, state.AppliedTerm, state.ClusterVersion = at.Index, at.Term, raftcore.LatestSupportedVersion
+	r.log.PutAppliedStateKeepingEntries(&b, state, r.machine.TakeHeldEntries())
 	testkit.Must(f.t, f.Commit(&b, true))
 	return outcomes[0].Verdict
 }
@@ -139,7 +139,7 @@ func (f *fixture) newJob(g raftcore.GroupID, keys string) *actors.CompactionJob 
 }
 
 // takeProposal removes and returns the cleaner's only proposal in flight.
-func (f *fixture) takeProposal() *actors.ProposeReplacement {
+func (f *fixture) takeProposal() *actors.ProposeCompaction {
 	f.t.Helper()
 	if len(f.proposals) != 1 {
 		f.t.Fatalf("%d proposals are in flight, want 1", len(f.proposals))
@@ -150,11 +150,11 @@ func (f *fixture) takeProposal() *actors.ProposeReplacement {
 }
 
 // applyProposal applies a proposal as the leader would, and returns the leader's response.
-func (f *fixture) applyProposal(p *actors.ProposeReplacement) *actors.ReplacementStored {
-	response := &actors.ReplacementStored{Job: p.Job}
+func (f *fixture) applyProposal(p *actors.ProposeCompaction) *actors.CompactionStored {
+	response := &actors.CompactionStored{Job: p.Job}
 	for _, payload := range p.Payloads {
 		if f.apply(p.Job.Group, payload) == raftcore.Accepted {
-			response.Accepted++
+			response.AcceptedCommands++
 		}
 	}
 	return response
@@ -169,9 +169,9 @@ func (f *fixture) applyProposals() {
 	}
 }
 
-// finishPasses applies the proposed compaction commands until the cleaner has no work. It returns
-// the IDs of the Raft groups in the order in which they were compacted.
-func (f *fixture) finishPasses() (groups []raftcore.GroupID) {
+// runAllCompactions applies the proposed compaction commands until the cleaner has no work. It
+// returns the IDs of the Raft groups in the order in which they were compacted.
+func (f *fixture) runAllCompactions() (groups []raftcore.GroupID) {
 	f.t.Helper()
 	for len(f.proposals) > 0 {
 		p := f.takeProposal()
@@ -191,7 +191,7 @@ func (f *fixture) wantFinished(job *actors.CompactionJob, wantRecheckAtMillis in
 	}
 }
 
-func (f *fixture) wantCounts(passes, failures uint64) {
+func (f *fixture) wantPassAndFailureCounts(passes, failures uint64) {
 	f.t.Helper()
 	if p, n := f.counters.Passes.Load(), f.counters.Failures.Load(); p != passes || n != failures {
 		f.t.Errorf("%d passes and %d failures, want %d and %d", p, n, passes, failures)

@@ -20,16 +20,16 @@ type leaderPlanner struct {
 
 	healthFindings []actors.Finding
 	// Raft groups by leader node, sorted by ID.
-	groupsLedBy map[raftcore.NodeID][]raftcore.GroupID
-	// leavingReplicas holds the replicas that rebalancing will move off their nodes. It is empty
-	// unless rebalancing has replica moves in progress.
-	leavingReplicas map[groupOnNode]bool
+	raftGroupsByLeaderNode map[raftcore.NodeID][]raftcore.GroupID
+	// replicasBeingMovedAway holds the replicas that rebalancing will move off their nodes. It is
+	// empty unless rebalancing has replica moves in progress.
+	replicasBeingMovedAway map[raftGroupNodeKey]bool
 	// leadersPerNodeMax caps leader balancing: a node that leads this many Raft groups is given no
 	// more leaderships.
 	leadersPerNodeMax int
 }
 
-type groupOnNode struct {
+type raftGroupNodeKey struct {
 	group raftcore.GroupID
 	node  raftcore.NodeID
 }
@@ -39,7 +39,7 @@ type groupOnNode struct {
 //
 //   - It runs only when the controller has been active for a minute, all live nodes have sent a
 //     status report, and no replicas are moving. Replica moves that rebalancing started do not
-//     block it, because they can take hours (see limitTransfersDuringAutomaticMoves).
+//     block it, because they can take hours (see limitTransfersWhileRebalancing).
 //   - It moves a Raft group's leader at most once a minute.
 //   - It counts transfers requested in the last minute as done, so that stale reports cannot make
 //     it move too many leaders.
@@ -48,8 +48,8 @@ type groupOnNode struct {
 //   - It moves leaders off nodes without a Kafka address, unless no node has one.
 func (l *leaderPlanner) balanceLeaders() {
 	c := l.controller
-	automaticMoves := len(c.rebalancing.running)
-	if l.movesInProgress > automaticMoves || automaticMoves == 0 && len(l.metadataCommands) > 0 || len(l.leaderTransfers) > 0 || c.nowTicks-c.termStartTick < c.cfg.MinuteTicks {
+	automaticMoves := len(c.rebalancing.runningMoves)
+	if l.movesInProgressCount > automaticMoves || automaticMoves == 0 && len(l.metadataCommands) > 0 || len(l.leaderTransfers) > 0 || c.nowTicks-c.termStartTick < c.cfg.MinuteTicks {
 		return
 	}
 	leaders := map[raftcore.NodeID]int{}
@@ -67,11 +67,11 @@ func (l *leaderPlanner) balanceLeaders() {
 		}
 	}
 	excluded := l.excludeNonKafkaNodes(leaders)
-	l.groupsLedBy, l.leadersPerNodeMax = map[raftcore.NodeID][]raftcore.GroupID{}, math.MaxInt
+	l.raftGroupsByLeaderNode, l.leadersPerNodeMax = map[raftcore.NodeID][]raftcore.GroupID{}, math.MaxInt
 	for _, g := range slices.Sorted(maps.Keys(c.leaderReports)) {
 		if report := c.leaderReport(g); report != nil {
 			node := report.leaderNode
-			l.groupsLedBy[node] = append(l.groupsLedBy[node], g)
+			l.raftGroupsByLeaderNode[node] = append(l.raftGroupsByLeaderNode[node], g)
 			if report.leaderTransferTarget != 0 && c.nowTicks-c.lastLeaderChangeTick[g] < c.cfg.MinuteTicks {
 				node = report.leaderTransferTarget
 			}
@@ -81,7 +81,7 @@ func (l *leaderPlanner) balanceLeaders() {
 		}
 	}
 	if automaticMoves > 0 {
-		l.limitTransfersDuringAutomaticMoves(len(leaders))
+		l.limitTransfersWhileRebalancing(len(leaders))
 	}
 	for range c.cfg.Plan.Balance {
 		if !l.moveLeaderToKafkaNode(excluded, leaders) && !l.rebalanceOneLeader(leaders) {
@@ -90,18 +90,18 @@ func (l *leaderPlanner) balanceLeaders() {
 	}
 }
 
-// limitTransfersDuringAutomaticMoves rules out the leadership transfers that would have to be
+// limitTransfersWhileRebalancing rules out the leadership transfers that would have to be
 // undone once rebalancing has finished. A replica that is about to be moved away must not become a
 // leader. A node must not get more than the average number of leaders.
-func (l *leaderPlanner) limitTransfersDuringAutomaticMoves(eligibleNodes int) {
+func (l *leaderPlanner) limitTransfersWhileRebalancing(eligibleNodes int) {
 	c := l.controller
 	l.leadersPerNodeMax = len(c.leaderReports) / max(1, eligibleNodes)
-	l.leavingReplicas = map[groupOnNode]bool{}
-	for _, m := range c.rebalancing.planned {
-		l.leavingReplicas[groupOnNode{m.Group, m.From}] = true
+	l.replicasBeingMovedAway = map[raftGroupNodeKey]bool{}
+	for _, m := range c.rebalancing.plannedMoves {
+		l.replicasBeingMovedAway[raftGroupNodeKey{m.Group, m.From}] = true
 	}
-	for _, m := range c.rebalancing.running { // The order does not matter for a set.
-		l.leavingReplicas[groupOnNode{m.Group, m.From}] = true
+	for _, m := range c.rebalancing.runningMoves { // The order does not matter for a set.
+		l.replicasBeingMovedAway[raftGroupNodeKey{m.Group, m.From}] = true
 	}
 }
 
@@ -183,14 +183,14 @@ func (l *leaderPlanner) rebalanceOneLeader(leaders map[raftcore.NodeID]int) bool
 // replica) is on the destination node.
 func (l *leaderPlanner) findLeaderTransferCandidate(from, to raftcore.NodeID) (found *groupLeaderReport, replica raftcore.ReplicaID) {
 	c := l.controller
-	for _, id := range l.groupsLedBy[from] {
+	for _, id := range l.raftGroupsByLeaderNode[from] {
 		report := c.leaderReport(id)
 		last, moved := c.lastLeaderChangeTick[id]
 		if id == raftcore.MetadataGroup || moved && c.nowTicks-last < c.cfg.MinuteTicks || len(report.GetConfState().GetVotersOutgoing()) > 0 {
 			continue
 		}
 		g, ok := l.clusterMetadata.Group(id)
-		if !ok || g.Moving || l.leavingReplicas[groupOnNode{id, to}] {
+		if !ok || g.Moving || l.replicasBeingMovedAway[raftGroupNodeKey{id, to}] {
 			continue
 		}
 		i := slices.IndexFunc(g.Current, func(m metadata.Member) bool { return m.Node == to })
@@ -213,8 +213,8 @@ func (l *leaderPlanner) findLeaderTransferCandidate(from, to raftcore.NodeID) (f
 // collectHealthFindings adds warnings to the cluster health report for replicas that cannot be
 // moved and for lagging followers.
 func (l *leaderPlanner) collectHealthFindings() {
-	for _, n := range slices.Sorted(maps.Keys(l.unmovableByNode)) {
-		s := l.unmovableByNode[n]
+	for _, n := range slices.Sorted(maps.Keys(l.unmovableReplicasByNode)) {
+		s := l.unmovableReplicasByNode[n]
 		f := actors.Finding{
 			Node: n,
 			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including a replica of %s", s.replicaCount, n, s.examplePartition),

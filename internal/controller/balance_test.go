@@ -14,11 +14,11 @@ import (
 // move that an operator started pauses leader balancing.
 func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
-	r.clusterVersion = raftcore.VersionKnown
-	r.applyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.VersionKnown, "c"))
+	r.clusterVersion = raftcore.LatestSupportedVersion
+	r.applyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.LatestSupportedVersion, "c"))
 	groups := r.createTopic("t", 48, 3)
 	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
-		NodeId: 4, StoreId: "s4", StartNumber: 1, Rules: uint32(raftcore.VersionKnown), ClientAddr: "node4:1"}}}})
+		NodeId: 4, StoreId: "s4", StartNumber: 1, Rules: uint32(raftcore.LatestSupportedVersion), ClientAddr: "node4:1"}}}})
 	r.blockReplicaMoves = true
 	r.tick(600)
 	if r.countLoggedActions("target") < 2 {

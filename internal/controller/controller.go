@@ -21,8 +21,8 @@ const (
 	concurrentMovesMax              = 8
 	commandsPerPlanMax              = 32
 	deletionConfirmationsPerPlanMax = 256
-	transfersPerPlanMax             = 32
-	leaderBalancesPerPlanMax        = 4
+	leaderTransfersPerPlanMax       = 32
+	balancingTransfersPerPlanMax    = 4
 	healthFindingsMax               = 50
 	// A new controller collects node status reports for this many election timeouts before it acts.
 	warmupElectionTimeouts = 2
@@ -35,14 +35,14 @@ const (
 	// Before the controller moves a leader replica off a draining node, it waits up to this many
 	// election timeouts for the leadership to be transferred.
 	lagWarningElectionTimeouts = 5
-	groupsPerReportMax         = 1000
+	raftGroupsPerReportMax     = 1000
 )
 
 func withDefaultLimits(l actors.PlanLimits) actors.PlanLimits {
 	return actors.PlanLimits{
 		TargetsOpen: cmp.Or(l.TargetsOpen, concurrentMovesMax), Commands: cmp.Or(l.Commands, commandsPerPlanMax),
-		Confirmations: cmp.Or(l.Confirmations, deletionConfirmationsPerPlanMax), Transfers: cmp.Or(l.Transfers, transfersPerPlanMax),
-		Balance: cmp.Or(l.Balance, leaderBalancesPerPlanMax),
+		Confirmations: cmp.Or(l.Confirmations, deletionConfirmationsPerPlanMax), Transfers: cmp.Or(l.Transfers, leaderTransfersPerPlanMax),
+		Balance: cmp.Or(l.Balance, balancingTransfersPerPlanMax),
 	}
 }
 
@@ -62,9 +62,9 @@ type controller struct {
 	// is not the leader. termStartTick is the tick at which the controller first saw that term.
 	metadataLeaderTerm uint64
 	termStartTick      int
-	// pendingProposals counts the proposed commands that have no result yet.
+	// pendingProposalCount counts the proposed commands that have no result yet.
 	// firstPendingProposalTick is the tick at which the first of them was proposed.
-	pendingProposals, firstPendingProposalTick int
+	pendingProposalCount, firstPendingProposalTick int
 
 	nodeReports     map[raftcore.NodeID]*nodeReport
 	leaderReports   map[raftcore.GroupID]*groupLeaderReport
@@ -102,9 +102,9 @@ type groupLeaderReport struct {
 	leaderTransferTarget raftcore.NodeID
 	// laggingSinceTick maps a lagging replica's ID to the tick at which its lag was first reported.
 	laggingSinceTick map[uint64]int
-	// transfersDueToCorruption counts the leadership transfers that were requested because the
+	// corruptLeaderTransferCount counts the leadership transfers that were requested because the
 	// leader's data is corrupt.
-	transfersDueToCorruption int
+	corruptLeaderTransferCount int
 	*raftv1.LedGroup
 }
 
@@ -134,7 +134,7 @@ func Props(cfg actors.ControllerConfig, opts ...actor.PropsOption) *actor.Props 
 	cfg.MinuteTicks = cmp.Or(cfg.MinuteTicks, actors.TicksPerMinuteDefault)
 	cfg.RebalanceAfterTicks = cmp.Or(cfg.RebalanceAfterTicks, rebalanceAfterMinutesDefault*cfg.MinuteTicks)
 	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, actors.ElectionTicksDefault)
-	cfg.LedPerReportMax = cmp.Or(cfg.LedPerReportMax, groupsPerReportMax)
+	cfg.LedPerReportMax = cmp.Or(cfg.LedPerReportMax, raftGroupsPerReportMax)
 	cfg.Plan = withDefaultLimits(cfg.Plan)
 	return actor.PropsFromProducer(func() actor.Actor {
 		c := &controller{cfg: cfg}
@@ -164,10 +164,10 @@ func (c *controller) onTick(ctx actor.Context, w *ClusterTick) {
 	if c.metadataLeaderTerm != 0 {
 		c.trackNodeChanges()
 	}
-	if c.pendingProposals > 0 && c.nowTicks-c.firstPendingProposalTick > proposalExpiryElectionTimeouts*c.cfg.ElectionTicks {
-		c.pendingProposals = 0
+	if c.pendingProposalCount > 0 && c.nowTicks-c.firstPendingProposalTick > proposalExpiryElectionTimeouts*c.cfg.ElectionTicks {
+		c.pendingProposalCount = 0
 	}
-	if c.metadataLeaderTerm == 0 || c.pendingProposals > 0 || c.nowTicks-c.termStartTick < warmupElectionTimeouts*c.cfg.ElectionTicks || c.nowTicks%max(1, c.cfg.ElectionTicks/plansPerElectionTimeout) != 0 {
+	if c.metadataLeaderTerm == 0 || c.pendingProposalCount > 0 || c.nowTicks-c.termStartTick < warmupElectionTimeouts*c.cfg.ElectionTicks || c.nowTicks%max(1, c.cfg.ElectionTicks/plansPerElectionTimeout) != 0 {
 		return
 	}
 	p := newPlanningRound(c)
@@ -188,7 +188,7 @@ func (w *ClusterTick) metadataLeaderTerm() uint64 {
 // metadata Raft group. Term 0 means that the node is not the leader, and deactivates the
 // controller.
 func (c *controller) resetForTerm(term uint64) {
-	c.metadataLeaderTerm, c.termStartTick, c.pendingProposals, c.lastDiskFullPurgeTick = term, c.nowTicks, 0, 0
+	c.metadataLeaderTerm, c.termStartTick, c.pendingProposalCount, c.lastDiskFullPurgeTick = term, c.nowTicks, 0, 0
 	c.nodeReports, c.leaderReports = map[raftcore.NodeID]*nodeReport{}, map[raftcore.GroupID]*groupLeaderReport{}
 	c.failedReplicas, c.lastLeaderChangeTick, c.drainTransferStartTick = map[replicaKey]replicaFailure{}, map[raftcore.GroupID]int{}, map[raftcore.GroupID]int{}
 	c.corruptReplicas = map[replicaKey]replicaCorruption{}
@@ -234,7 +234,7 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 		}
 		report := &groupLeaderReport{receivedTick: c.nowTicks, leaderNode: from, LedGroup: g, laggingSinceTick: before.computeLagStartTicks(g, c.nowTicks)}
 		if before != nil && before.leaderNode == from {
-			report.leaderTransferTarget, report.transfersDueToCorruption = before.leaderTransferTarget, before.transfersDueToCorruption
+			report.leaderTransferTarget, report.corruptLeaderTransferCount = before.leaderTransferTarget, before.corruptLeaderTransferCount
 		} else if before != nil {
 			c.lastLeaderChangeTick[id] = c.nowTicks
 		}
@@ -282,16 +282,16 @@ func (c *controller) executePlan(ctx actor.Context, p *planningRound) {
 		if err != nil { // Marshal fails only on invalid UTF-8, which these commands never contain
 			panic(fmt.Errorf("encode controller command: %w", err))
 		}
-		if c.pendingProposals == 0 {
+		if c.pendingProposalCount == 0 {
 			c.firstPendingProposalTick = c.nowTicks
 		}
-		c.pendingProposals++
+		c.pendingProposalCount++
 		c.cfg.Counters.ControllerCommands.Add(1)
 		c.cfg.Logger.Info("controller is proposing a metadata command", "command", command.String())
 		ctx.Send(c.latestClusterTick.MetadataReplicaPID, &actors.Propose{Payload: payload, Reply: &proposalReplyForwarder{ctx.ActorSystem().Root, ctx.Self(), c.metadataLeaderTerm, command}})
 	}
 	if p.versionToFinalize > 0 {
-		ctx.Send(ctx.Parent(), &RaiseVersionRequest{Version: p.versionToFinalize})
+		ctx.Send(ctx.Parent(), &UpgradeClusterVersionRequest{Version: p.versionToFinalize})
 	}
 	for _, ask := range p.leaderTransfers {
 		c.lastLeaderChangeTick[ask.Group] = c.nowTicks
@@ -305,7 +305,7 @@ func (c *controller) onProposalResult(m *proposalResult) {
 	if m.term != c.metadataLeaderTerm {
 		return
 	}
-	c.pendingProposals = max(0, c.pendingProposals-1)
+	c.pendingProposalCount = max(0, c.pendingProposalCount-1)
 	switch err, _ := m.result.Outcome.Value.(error); {
 	case m.result.Err != nil:
 		c.cfg.Logger.Info("controller could not confirm that its change to the cluster metadata was applied", "command", m.command.String(), "err", m.result.Err)

@@ -108,7 +108,7 @@ func TestDrainWithoutSpareNodeIsReported(t *testing.T) {
 	}
 }
 
-func TestDrainProceedsIfTransferIsIgnored(t *testing.T) {
+func TestDrainProceedsIfLeaderTransferFails(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "", "")
 	r.createTopic("t", 1, 3)
 	r.ignoreLeaderTransfers = true
@@ -225,7 +225,7 @@ func TestMoveCompletesOnlyOnExactMembership(t *testing.T) {
 	wantOpen("where it was")
 	g.members = target.Voters
 	wantOpen("by a leader that has not received the target")
-	g.membershipTargetID = target.ID
+	g.appliedReplicaSetID = target.ID
 	r.nodeReportMutators[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.VotersOutgoing = []uint64{1, 2, 3} }
 	wantOpen("in a joint configuration")
 	r.nodeReportMutators[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.Learners = []uint64{9} }
@@ -253,7 +253,7 @@ func TestMoveIgnoresStaleLeaderReport(t *testing.T) {
 	}
 }
 
-func TestLeaderBalancingWithCooldown(t *testing.T) {
+func TestLeaderBalancingRespectsCooldown(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	groups := r.createTopic("t", 12, 3)
 	for _, g := range groups {
@@ -370,7 +370,7 @@ func TestHealthFindingForPersistentLag(t *testing.T) {
 	}
 }
 
-func TestHealthFindingIgnoresRemovedNodeLag(t *testing.T) {
+func TestHealthCheckIgnoresLagOfRemovedNode(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	r.createTopic("t", 1, 3)
 	r.tick(40)

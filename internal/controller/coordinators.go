@@ -15,7 +15,7 @@ const coordinatorCountDefault = 16
 // all bootstrap nodes have registered, because the first node would otherwise host every
 // coordinator.
 func (p *planningRound) planCoordinatorCreation() {
-	if p.controller.cfg.Coordinators < 0 || !p.clusterMetadata.Version().Has(raftcore.FeatureCoordinators) || p.clusterMetadata.Coordinators() != nil || len(p.metadataCommands) > 0 {
+	if p.controller.cfg.Coordinators < 0 || !p.clusterMetadata.Version().Has(raftcore.FeatureGroupCoordinators) || p.clusterMetadata.Coordinators() != nil || len(p.metadataCommands) > 0 {
 		return
 	}
 	voters, recorded := p.clusterMetadata.Target(raftcore.MetadataGroup)

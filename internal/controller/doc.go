@@ -12,8 +12,8 @@
 // [Props]. The Router sends it a [ClusterTick] on each tick, and a [NodeReportReceived] for each
 // status report from a node. Only the controller on the leader of the metadata Raft group acts. It
 // periodically builds a plan (plan.go), proposes the plan's commands to that Raft group, and sends
-// [LeaderTransferRequest] and [RaiseVersionRequest] to the Router. Problems that it cannot fix
-// become findings (warnings) in the cluster health report.
+// [LeaderTransferRequest] and [UpgradeClusterVersionRequest] to the Router. Problems that it cannot
+// fix become findings (warnings) in the cluster health report.
 //
 // The controller stores nothing on disk. After a failover, the new controller rebuilds its state
 // from the metadata and from new status reports. The controller also runs in the deterministic

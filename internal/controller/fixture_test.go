@@ -58,11 +58,11 @@ type testCluster struct {
 }
 
 type testRaftGroup struct {
-	leader             raftcore.NodeID
-	term               uint64
-	members            []metadata.Member
-	membershipTargetID uint64
-	laggingReplicas    []uint64
+	leader              raftcore.NodeID
+	term                uint64
+	members             []metadata.Member
+	appliedReplicaSetID uint64
+	laggingReplicas     []uint64
 }
 
 const testElectionTicks = 10
@@ -210,7 +210,7 @@ func (r *testCluster) completeReplicaMoves() {
 	}
 	for id, g := range r.groups {
 		if t, ok := r.metadataStateMachine.State().Target(id); ok {
-			g.members, g.membershipTargetID = t.Voters, t.ID
+			g.members, g.appliedReplicaSetID = t.Voters, t.ID
 			if !slices.ContainsFunc(g.members, func(m metadata.Member) bool { return m.Node == g.leader }) {
 				g.leader = g.members[0].Node
 				g.term++
@@ -225,7 +225,7 @@ func (r *testCluster) buildNodeReport(n raftcore.NodeID) *raftv1.NodeReport {
 		if g.leader != n {
 			continue
 		}
-		led := &raftv1.LedGroup{GroupId: uint64(id), Term: g.term, TargetId: g.membershipTargetID, ConfState: &raftv1.ConfState{}, Lagging: g.laggingReplicas}
+		led := &raftv1.LedGroup{GroupId: uint64(id), Term: g.term, TargetId: g.appliedReplicaSetID, ConfState: &raftv1.ConfState{}, Lagging: g.laggingReplicas}
 		for _, m := range g.members {
 			led.ConfState.Voters = append(led.ConfState.Voters, uint64(m.ID))
 			if m.Node == n {

@@ -33,7 +33,7 @@ func (c *controller) recordCorruptReplicas(from raftcore.NodeID, rep *raftv1.Nod
 		}
 		c.corruptReplicas[k], named[k] = replicaCorruption{from, known.firstReportedTick, c.nowTicks, r.GetDamage(), r.GetRepairing()}, true
 	}
-	round := c.ticksToReportAll(len(rep.GetCorrupt()), int(rep.GetCorruptCount()))
+	round := c.ticksToReportAllReplicas(len(rep.GetCorrupt()), int(rep.GetCorruptCount()))
 	for k, r := range c.corruptReplicas { // entries are independent: the order does not matter
 		if r.node == from && !named[k] && c.nowTicks-r.lastReportedTick >= round {
 			delete(c.corruptReplicas, k)
@@ -60,7 +60,7 @@ type corruptReplicaPlanner struct{ *sharedPlannerState }
 // remain.
 func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members []metadata.Member) bool {
 	report := h.controller.leaderReport(g.ID)
-	if !h.clusterMetadata.Version().Has(raftcore.FeatureReplaceCorrupt) || report == nil {
+	if !h.clusterMetadata.Version().Has(raftcore.FeatureReplaceCorruptReplica) || report == nil {
 		return false
 	}
 	if _, needed := h.needsReplacement(g.ID, raftcore.ReplicaID(report.GetLeaderId()), report); needed {
@@ -135,7 +135,7 @@ const transferRetryElectionTimeouts = 2
 func (h *corruptReplicaPlanner) moveLeadershipToHealthyVoter(report *groupLeaderReport, healthy []uint64) {
 	last, moved := h.controller.lastLeaderChangeTick[raftcore.GroupID(report.GetGroupId())]
 	if len(healthy) > 0 && (!moved || h.controller.nowTicks-last >= transferRetryElectionTimeouts*h.controller.cfg.ElectionTicks) {
-		h.requestLeaderTransfer(report, raftcore.ReplicaID(healthy[report.transfersDueToCorruption%len(healthy)]))
-		report.transfersDueToCorruption++
+		h.requestLeaderTransfer(report, raftcore.ReplicaID(healthy[report.corruptLeaderTransferCount%len(healthy)]))
+		report.corruptLeaderTransferCount++
 	}
 }

@@ -70,7 +70,7 @@ func TestCorruptReplicaKeptIfUnsafeToReplace(t *testing.T) {
 	}
 }
 
-func TestFailedReplicaKeptAcrossPartialReports(t *testing.T) {
+func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks}, metadataLeaderTerm: 5}
 	c.resetForTerm(5)
 	c.latestClusterTick = &ClusterTick{ClusterMetadata: newClusterWithCorruptReplica(t, raftcore.Version4).metadataStateMachine.State()}
@@ -148,7 +148,7 @@ func TestCorruptLeaderTransfersLeadership(t *testing.T) {
 // requests alternate between two voters, and the leader rejects a request while the previous
 // transfer is running. If the requests came too fast, every request for the second voter could be
 // rejected.
-func TestCorruptLeaderGetsTimeToAbandonTransfer(t *testing.T) {
+func TestCorruptLeaderTransferRetriesAreSpaced(t *testing.T) {
 	r := newClusterWithCorruptReplica(t, raftcore.Version4)
 	r.blockReplicaMoves, r.ignoreLeaderTransfers = true, true
 	r.tick(30)

@@ -47,6 +47,6 @@ type LeaderTransferRequest struct {
 	TargetReplica raftcore.ReplicaID
 }
 
-// RaiseVersionRequest asks the Router actor to save a newer cluster version (the version of the
-// storage and replication formats) on this node's disk. All nodes support that version.
-type RaiseVersionRequest struct{ Version raftcore.Version }
+// UpgradeClusterVersionRequest asks the Router actor to save a newer cluster version (the version
+// of the storage and replication formats) on this node's disk. All nodes support that version.
+type UpgradeClusterVersionRequest struct{ Version raftcore.Version }

@@ -34,12 +34,12 @@ type sharedPlannerState struct {
 	// replicasPerNode holds how many replicas each node will have once all replica moves in
 	// progress have completed.
 	replicasPerNode map[raftcore.NodeID]int
-	// movesInProgress counts the Raft groups whose replicas are moving. A Raft group without a
+	// movesInProgressCount counts the Raft groups whose replicas are moving. A Raft group without a
 	// leader is not counted, because it transfers no data.
-	movesInProgress  int
-	unmovableByNode  map[raftcore.NodeID]*unmovableReplicas
-	metadataCommands []*metav1.Command
-	leaderTransfers  []LeaderTransferRequest
+	movesInProgressCount    int
+	unmovableReplicasByNode map[raftcore.NodeID]*unmovableReplicas
+	metadataCommands        []*metav1.Command
+	leaderTransfers         []LeaderTransferRequest
 }
 
 // shareStateWithPlanners points each planner at p.sharedPlannerState.
@@ -63,13 +63,13 @@ type unmovableReplicas struct {
 func newPlanningRound(c *controller) *planningRound {
 	p := new(planningRound)
 	p.shareStateWithPlanners()
-	p.controller, p.clusterMetadata, p.replicasPerNode, p.unmovableByNode = c, c.latestClusterTick.ClusterMetadata, map[raftcore.NodeID]int{}, map[raftcore.NodeID]*unmovableReplicas{}
+	p.controller, p.clusterMetadata, p.replicasPerNode, p.unmovableReplicasByNode = c, c.latestClusterTick.ClusterMetadata, map[raftcore.NodeID]int{}, map[raftcore.NodeID]*unmovableReplicas{}
 	p.racks = metadata.NewRackLayout(p.clusterMetadata.Nodes())
 	p.clusterMetadata.Groups(func(g metadata.Group) bool {
 		voters := g.Current
 		if g.Moving {
 			if c.leaderReport(g.ID) != nil {
-				p.movesInProgress++
+				p.movesInProgressCount++
 			}
 			voters = g.Open.Voters
 			if g.Open.Automatic() {
@@ -91,9 +91,9 @@ func (p *planningRound) runPlanners() {
 	p.planCoordinatorCreation()
 	p.clusterMetadata.Groups(func(g metadata.Group) bool {
 		if g.Moving {
-			p.planMovingGroup(g)
+			p.planOngoingReplicaMove(g)
 		} else {
-			p.planNonMovingGroup(g)
+			p.planNewReplicaMove(g)
 		}
 		return len(p.metadataCommands) < p.controller.cfg.Plan.Commands
 	})
@@ -133,10 +133,10 @@ func (s *sharedPlannerState) setTargetReplicas(g raftcore.GroupID, nodes []raftc
 	return t
 }
 
-// planMovingGroup plans changes for a Raft group whose replicas are being moved. It marks the move
-// as complete once the Raft membership equals the move's target replica set. If a replica in the
-// target set must itself be replaced, it chooses a new target set.
-func (p *planningRound) planMovingGroup(g metadata.Group) {
+// planOngoingReplicaMove plans changes for a Raft group whose replicas are being moved. It marks
+// the move as complete once the Raft membership equals the move's target replica set. If a replica
+// in the target set must itself be replaced, it chooses a new target set.
+func (p *planningRound) planOngoingReplicaMove(g metadata.Group) {
 	if report := p.controller.leaderReport(g.ID); report != nil && report.GetTargetId() == g.Open.ID && hasTargetMembership(report, g.Open) {
 		p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_GroupSettled{
 			GroupSettled: &metav1.GroupSettled{GroupId: uint64(g.ID), TargetId: g.Open.ID}}})
@@ -160,16 +160,16 @@ func hasTargetMembership(report *groupLeaderReport, t metadata.Target) bool {
 	return !slices.ContainsFunc(t.Voters, func(m metadata.Member) bool { return !slices.Contains(cs.GetVoters(), uint64(m.ID)) })
 }
 
-// planNonMovingGroup plans changes for a Raft group that has no replica move in progress. It moves
+// planNewReplicaMove plans changes for a Raft group that has no replica move in progress. It moves
 // replicas off draining, dead or removed nodes, and applies the topic's replication factor. If the
 // leader is on a draining node, it transfers the leadership first. A Raft group without a leader
 // cannot be moved.
-func (p *planningRound) planNonMovingGroup(g metadata.Group) {
-	if p.movesInProgress >= p.controller.cfg.Plan.TargetsOpen {
+func (p *planningRound) planNewReplicaMove(g metadata.Group) {
+	if p.movesInProgressCount >= p.controller.cfg.Plan.TargetsOpen {
 		return
 	}
 	if p.replaceCorruptReplica(g, g.Current) {
-		p.movesInProgress++
+		p.movesInProgressCount++
 		return
 	}
 	unwanted := slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return p.controller.evictionReason(g.ID, m) != "" })
@@ -178,16 +178,16 @@ func (p *planningRound) planNonMovingGroup(g metadata.Group) {
 	}
 	next, changed := p.replaceEvictedReplicas(g, g.Current)
 	next, resized := p.resizeReplicaSet(g, next)
-	if p.waitForLeaderToLeaveDrainingNode(g) || !changed && !resized || p.controller.leaderReport(g.ID) == nil {
+	if p.moveLeaderOffDrainingNode(g) || !changed && !resized || p.controller.leaderReport(g.ID) == nil {
 		return
 	}
-	p.movesInProgress++
+	p.movesInProgressCount++
 	p.setTargetReplicas(g.ID, next, false)
 }
 
-// waitForLeaderToLeaveDrainingNode asks a leader on a draining node to transfer leadership, and
+// moveLeaderOffDrainingNode asks a leader on a draining node to transfer leadership, and
 // reports whether the replica move should wait for that.
-func (p *planningRound) waitForLeaderToLeaveDrainingNode(g metadata.Group) bool {
+func (p *planningRound) moveLeaderOffDrainingNode(g metadata.Group) bool {
 	c, report := p.controller, p.controller.leaderReport(g.ID)
 	if report == nil || !p.isDraining(report.leaderNode) {
 		delete(c.drainTransferStartTick, g.ID)
@@ -300,10 +300,10 @@ func (s *sharedPlannerState) hasPendingReplicaDeletion(n raftcore.NodeID, g raft
 }
 
 func (p *planningRound) recordUnmovableReplica(g metadata.Group, n raftcore.NodeID, reason string) {
-	s := p.unmovableByNode[n]
+	s := p.unmovableReplicasByNode[n]
 	if s == nil {
 		s = &unmovableReplicas{evictionReason: reason, examplePartition: fmt.Sprintf("topic %s partition %d (Raft group %d)", g.Topic.GetName(), g.Partition, g.ID)}
-		p.unmovableByNode[n] = s
+		p.unmovableReplicasByNode[n] = s
 	}
 	s.replicaCount++
 }

@@ -14,9 +14,9 @@ import (
 // may not use. The reserve ensures that rebalancing cannot delay the replacement of a failed node.
 const movesReservedForReplacement = 2
 
-// replanElectionTimeouts is the interval, in election timeouts, at which the controller recomputes
-// its rebalancing plan.
-const replanElectionTimeouts = 5
+// replanAfterElectionTimeouts is the interval, in election timeouts, at which the controller
+// recomputes its rebalancing plan.
+const replanAfterElectionTimeouts = 5
 
 // rebalancePlanner starts the replica moves that balance the cluster. Package rebalance chooses
 // those moves.
@@ -31,7 +31,7 @@ type rebalancePlanner struct {
 // enabled, and no node may have joined, restarted, gone down or come back recently.
 func (s *sharedPlannerState) automaticMovesAllowed() bool {
 	c := s.controller
-	return metadata.RebalancingEnabled(s.clusterMetadata) && c.ticksUntilStable() == 0 && len(c.brieflyUnreachableNodes()) == 0
+	return metadata.RebalancingEnabled(s.clusterMetadata) && c.ticksUntilRebalanceAllowed() == 0 && len(c.brieflyUnreachableNodes()) == 0
 }
 
 // planAutomaticMoves refreshes the rebalancing plan and starts the plan's next replica moves. It
@@ -45,23 +45,23 @@ func (r *rebalancePlanner) planAutomaticMoves() {
 	c.recordFinishedMoves(r.runningMoves)
 	// Skip rebalancing if this planning round has already proposed a replica move for another
 	// reason, because the moves could overlap.
-	if !slices.ContainsFunc(r.metadataCommands, changesTarget) {
+	if !slices.ContainsFunc(r.metadataCommands, isReplicaMoveCommand) {
 		if c.nowTicks >= state.nextPlanTick {
-			state.planned = rebalance.Plan(r.racks, r.describeNodes(), r.describeGroups())
-			state.nextPlanTick = c.nowTicks + replanElectionTimeouts*c.cfg.ElectionTicks
-			state.balanced = state.balanced || len(state.planned)+len(r.runningMoves) == 0
+			state.plannedMoves = rebalance.Plan(r.racks, r.describeNodes(), r.describeGroups())
+			state.nextPlanTick = c.nowTicks + replanAfterElectionTimeouts*c.cfg.ElectionTicks
+			state.isBalanced = state.isBalanced || len(state.plannedMoves)+len(r.runningMoves) == 0
 		}
 		if r.automaticMovesAllowed() {
 			r.startPlannedMoves()
 		}
 	}
 	r.rebalanceStatus = &rebalance.Status{
-		WaitTicks: c.ticksUntilStable(), WaitingFor: c.brieflyUnreachableNodes(), Running: r.runningMoves, Planned: state.planned,
-		CompletedMoves: state.completedMoves, CompletedBytes: state.completedBytes,
+		WaitTicks: c.ticksUntilRebalanceAllowed(), WaitingFor: c.brieflyUnreachableNodes(), Running: r.runningMoves, Planned: state.plannedMoves,
+		CompletedMoves: state.completedMoveCount, CompletedBytes: state.movedBytes,
 	}
 }
 
-func changesTarget(c *metav1.Command) bool {
+func isReplicaMoveCommand(c *metav1.Command) bool {
 	return c.GetSetTarget() != nil || c.GetReplaceReplica() != nil
 }
 
@@ -81,7 +81,7 @@ func (r *rebalancePlanner) describeNodes() (nodes []rebalance.Node) {
 		if n.down || n.draining {
 			continue
 		}
-		node := rebalance.Node{ID: n.id, LeavingBytes: leaving[n.id], RefusesReplicas: true}
+		node := rebalance.Node{ID: n.id, PendingFreeBytes: leaving[n.id], RefusesReplicas: true}
 		if latest := c.nodeReports[n.id]; latest != nil {
 			rep := latest.report
 			node.DiskBytes, node.RefusesReplicas = rep.GetDiskBytes(), rep.GetDiskFull() || rep.GetDiskStalled()
@@ -95,7 +95,7 @@ func (r *rebalancePlanner) describeNodes() (nodes []rebalance.Node) {
 func (r *rebalancePlanner) describeGroups() (groups []rebalance.Group) {
 	r.clusterMetadata.Groups(func(g metadata.Group) bool {
 		fixed := g.Pinned || g.Moving && !g.Open.Automatic() || !g.Moving && !r.isReadyToMove(g)
-		groups = append(groups, rebalance.Group{ID: g.ID, Nodes: g.DesiredNodes(), Bytes: r.controller.replicaBytes(g.ID), Fixed: fixed})
+		groups = append(groups, rebalance.Group{ID: g.ID, Nodes: g.DesiredNodes(), ReplicaBytes: r.controller.replicaBytes(g.ID), Immovable: fixed})
 		return true
 	})
 	return groups
@@ -121,9 +121,9 @@ func (r *rebalancePlanner) startPlannedMoves() {
 	limits, state := r.controller.cfg.Plan, &r.controller.rebalancing
 	var waiting []rebalance.Move
 	visited := map[raftcore.GroupID]bool{}
-	for i, m := range state.planned {
-		if r.movesInProgress >= max(1, limits.TargetsOpen-movesReservedForReplacement) || len(r.metadataCommands) >= limits.Commands {
-			waiting = append(waiting, state.planned[i:]...)
+	for i, m := range state.plannedMoves {
+		if r.movesInProgressCount >= max(1, limits.TargetsOpen-movesReservedForReplacement) || len(r.metadataCommands) >= limits.Commands {
+			waiting = append(waiting, state.plannedMoves[i:]...)
 			break
 		}
 		if visited[m.Group] || !r.startMove(m) {
@@ -131,7 +131,7 @@ func (r *rebalancePlanner) startPlannedMoves() {
 		}
 		visited[m.Group] = true
 	}
-	state.planned = waiting
+	state.plannedMoves = waiting
 }
 
 // startMove proposes a planned move, and reports whether it did. The cluster may have changed since
@@ -143,7 +143,7 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 	}
 	nodes := g.DesiredNodes()
 	to, _ := r.clusterMetadata.Node(m.To)
-	at, gain := slices.Index(nodes, m.From), r.racks.SpreadGain(nodes, m.From, m.To)
+	at, gain := slices.Index(nodes, m.From), r.racks.RackSpreadGain(nodes, m.From, m.To)
 	switch {
 	case at < 0, slices.Contains(nodes, m.To), !r.acceptsReplicas(to), r.hasPendingReplicaDeletion(m.To, g.ID), gain < 0,
 		m.Reason == metav1.MoveReason_MOVE_REASON_RACK && gain == 0,
@@ -152,7 +152,7 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 	}
 	nodes[at] = m.To
 	r.setTargetReplicas(g.ID, nodes, false).Reason = m.Reason
-	r.movesInProgress++
+	r.movesInProgressCount++
 	r.replicasPerNode[m.From]--
 	r.replicasPerNode[m.To]++
 	r.runningMoves = append(r.runningMoves, m)
@@ -168,7 +168,7 @@ func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
 	if !g.Open.Automatic() || report == nil {
 		return false
 	}
-	added := missingFrom(g.Current, g.Open.Voters)
+	added := firstMemberNotIn(g.Current, g.Open.Voters)
 	if !c.isDown(added.Node) && !c.recentNodeReport(added.Node).GetDiskFull() || slices.Contains(report.GetConfState().GetVoters(), uint64(added.ID)) {
 		return false
 	}
@@ -188,13 +188,13 @@ func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
 // describeAutomaticMove describes the replica move that rebalancing is running for Raft group g.
 func (c *controller) describeAutomaticMove(g metadata.Group) rebalance.Move {
 	return rebalance.Move{
-		Group: g.ID, From: missingFrom(g.Open.Voters, g.Current).Node, To: missingFrom(g.Current, g.Open.Voters).Node,
+		Group: g.ID, From: firstMemberNotIn(g.Open.Voters, g.Current).Node, To: firstMemberNotIn(g.Current, g.Open.Voters).Node,
 		Bytes: c.replicaBytes(g.ID), Reason: g.Open.Reason,
 	}
 }
 
-// missingFrom returns the first of members that is not in set, or the zero Member.
-func missingFrom(set, members []metadata.Member) metadata.Member {
+// firstMemberNotIn returns the first of members that is not in set, or the zero Member.
+func firstMemberNotIn(set, members []metadata.Member) metadata.Member {
 	for _, m := range members {
 		if !slices.Contains(set, m) {
 			return m
@@ -220,16 +220,16 @@ func (c *controller) recordFinishedMoves(running []rebalance.Move) {
 	for _, m := range running {
 		stillRunning[m.Group] = m
 	}
-	for _, id := range slices.Sorted(maps.Keys(state.running)) {
-		m := state.running[id]
+	for _, id := range slices.Sorted(maps.Keys(state.runningMoves)) {
+		m := state.runningMoves[id]
 		if _, ok := stillRunning[id]; ok {
 			continue
 		}
 		if g, _ := c.latestClusterTick.ClusterMetadata.Group(id); slices.Contains(g.DesiredNodes(), m.To) {
-			state.completedMoves, state.completedBytes = state.completedMoves+1, state.completedBytes+m.Bytes
+			state.completedMoveCount, state.movedBytes = state.completedMoveCount+1, state.movedBytes+m.Bytes
 			state.recentMoves = append(state.recentMoves, completedMove{m, c.nowTicks})
 		}
 	}
-	state.running = stillRunning
+	state.runningMoves = stillRunning
 	state.recentMoves = slices.DeleteFunc(state.recentMoves, func(m completedMove) bool { return c.nowTicks-m.completedTick >= c.cfg.RebalanceAfterTicks })
 }

@@ -10,44 +10,45 @@ import (
 
 const rebalanceAfterMinutesDefault = 5
 
-// downElectionTimeouts is how many election timeouts a node must be unreachable before rebalancing
-// treats it as down. A node that goes down restarts the waiting period before automatic replica
-// moves.
+// nodeDownAfterElectionTimeouts is how many election timeouts a node must be unreachable before
+// rebalancing treats it as down. A node that goes down restarts the waiting period before automatic
+// replica moves.
 //
 // A shorter outage only delays the next move. If it restarted the waiting period too, a busy
 // cluster would never be rebalanced.
-const downElectionTimeouts = 10
+const nodeDownAfterElectionTimeouts = 10
 
 // rebalanceState holds the controller's in-memory state for automatic replica moves. A new
 // controller starts with an empty state, so it restarts the waiting period during which no node may
 // join, restart or go down.
 type rebalanceState struct {
-	nodes           []nodeCondition // sorted by ID
-	nodesChangeTick int             // tick at which the nodes field last changed
+	nodes              []nodeCondition // sorted by ID
+	lastNodeChangeTick int             // tick at which the nodes field last changed
 
-	// planned lists the replica moves that have not started yet. The slice is never modified in
-	// place, only replaced.
-	planned      []rebalance.Move
+	// plannedMoves lists the replica moves that have not started yet. The slice is never modified
+	// in place, only replaced.
+	plannedMoves []rebalance.Move
 	nextPlanTick int
-	running      map[raftcore.GroupID]rebalance.Move
+	runningMoves map[raftcore.GroupID]rebalance.Move
 	// recentMoves lists the completed replica moves whose source node may not have freed the
 	// replica's disk space yet.
 	recentMoves []completedMove
 
-	// balanced is true if a rebalancing plan found nothing to move, and no move has started since.
-	balanced       bool
-	completedMoves int
-	completedBytes uint64
+	// isBalanced is true if a rebalancing plan found nothing to move, and no move has started
+	// since.
+	isBalanced         bool
+	completedMoveCount int
+	movedBytes         uint64
 }
 
 // nodeCondition holds the properties of a node that must stay unchanged for a while before
 // rebalancing starts. Without that wait, a rolling restart or a flapping zone would move data back
 // and forth.
 type nodeCondition struct {
-	id             raftcore.NodeID
-	rack           string
-	startNumber    uint64
-	draining, down bool
+	id                raftcore.NodeID
+	rack              string
+	processStartCount uint64
+	draining, down    bool
 }
 
 type completedMove struct {
@@ -56,10 +57,10 @@ type completedMove struct {
 }
 
 func (s *rebalanceState) recordStartedMove(m rebalance.Move) {
-	if s.balanced {
-		s.balanced, s.completedMoves, s.completedBytes = false, 0, 0
+	if s.isBalanced {
+		s.isBalanced, s.completedMoveCount, s.movedBytes = false, 0, 0
 	}
-	s.running[m.Group] = m
+	s.runningMoves[m.Group] = m
 }
 
 // trackNodeChanges detects whether a node has joined, left, restarted, gone down, come back, or
@@ -72,16 +73,16 @@ func (c *controller) trackNodeChanges() {
 		nodes = append(nodes, nodeCondition{id, n.GetRack(), n.GetStartNumber(), n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, c.isDown(id)})
 	}
 	if s := &c.rebalancing; !slices.Equal(nodes, s.nodes) {
-		s.nodes, s.nodesChangeTick, s.nextPlanTick = nodes, c.nowTicks, c.nowTicks
+		s.nodes, s.lastNodeChangeTick, s.nextPlanTick = nodes, c.nowTicks, c.nowTicks
 	}
 }
 
 func (c *controller) isDown(n raftcore.NodeID) bool {
-	return n != c.cfg.Node && c.latestClusterTick.TicksSinceLastMessage[n] >= downElectionTimeouts*c.cfg.ElectionTicks
+	return n != c.cfg.Node && c.latestClusterTick.TicksSinceLastMessage[n] >= nodeDownAfterElectionTimeouts*c.cfg.ElectionTicks
 }
 
-func (c *controller) ticksUntilStable() int {
-	return max(0, c.rebalancing.nodesChangeTick+c.cfg.RebalanceAfterTicks-c.nowTicks)
+func (c *controller) ticksUntilRebalanceAllowed() int {
+	return max(0, c.rebalancing.lastNodeChangeTick+c.cfg.RebalanceAfterTicks-c.nowTicks)
 }
 
 // brieflyUnreachableNodes returns the nodes that have sent no message recently or are stopping, but

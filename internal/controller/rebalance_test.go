@@ -64,17 +64,18 @@ func (r *testCluster) rackLayout() metadata.RackLayout {
 	return metadata.NewRackLayout(r.metadataStateMachine.State().Nodes())
 }
 
-// newGrownCluster returns a cluster that has just grown from three nodes to six. The old nodes host
-// 23 partitions and one coordinator Raft group, which has no leader. The new nodes are empty.
-func newGrownCluster(t *testing.T) (*testCluster, []raftcore.GroupID) {
+// newClusterWithThreeNewNodes returns a cluster that has just grown from three nodes to six. The
+// old nodes host 23 partitions and one coordinator Raft group, which has no leader. The new nodes
+// are empty.
+func newClusterWithThreeNewNodes(t *testing.T) (*testCluster, []raftcore.GroupID) {
 	r := newRebalancingCluster(t, 0, "a", "b", "c")
 	groups := r.createTopic("t", 23, 3)
 	r.joinNodes("a", "b", "c")
 	return r, groups
 }
 
-func TestJoinedNodesGetReplicasAfterWait(t *testing.T) {
-	r, _ := newGrownCluster(t)
+func TestNewNodesGetReplicasAfterRebalanceDelay(t *testing.T) {
+	r, _ := newClusterWithThreeNewNodes(t)
 	r.tick(testRebalanceAfterTicks - 10)
 	r.wantReplicaCounts(24, 24, 24, 0, 0, 0)
 	if s := r.healthFindings.Rebalancing.Load(); len(s.Planned) != 36 || s.WaitTicks == 0 {
@@ -87,17 +88,17 @@ func TestJoinedNodesGetReplicasAfterWait(t *testing.T) {
 	}
 }
 
-func TestNodeChangeRestartsWait(t *testing.T) {
+func TestNodeChangeResetsRebalanceDelay(t *testing.T) {
 	for name, change := range map[string]func(*testCluster){ // the order does not matter
 		"new controller": func(r *testCluster) { r.metadataTerm++ },
 		"join":           func(r *testCluster) { r.joinNodes("a") },
-		"outage":         func(r *testCluster) { r.ticksSinceLastMessage[2] = downElectionTimeouts * testElectionTicks },
+		"outage":         func(r *testCluster) { r.ticksSinceLastMessage[2] = nodeDownAfterElectionTimeouts * testElectionTicks },
 		"restart": func(r *testCluster) {
 			r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 				Node: &metav1.Node{NodeId: 2, StoreId: "s1", StartNumber: 2, Rack: "b", Rules: uint32(raftcore.Version8)}}}})
 		},
 	} {
-		r, _ := newGrownCluster(t)
+		r, _ := newClusterWithThreeNewNodes(t)
 		r.tick(testRebalanceAfterTicks - 10)
 		change(r)
 		r.tick(1)
@@ -109,8 +110,8 @@ func TestNodeChangeRestartsWait(t *testing.T) {
 	}
 }
 
-func TestBriefSilenceOnlyDelaysMoves(t *testing.T) {
-	r, _ := newGrownCluster(t)
+func TestBriefNodeOutageOnlyPausesRebalancing(t *testing.T) {
+	r, _ := newClusterWithThreeNewNodes(t)
 	r.tick(testRebalanceAfterTicks - 30)
 	r.ticksSinceLastMessage[4] = 1
 	r.tick(60)
@@ -121,7 +122,7 @@ func TestBriefSilenceOnlyDelaysMoves(t *testing.T) {
 }
 
 func TestPausedRebalancingPlansButDoesNotMove(t *testing.T) {
-	r, _ := newGrownCluster(t)
+	r, _ := newClusterWithThreeNewNodes(t)
 	r.setRebalancing(false)
 	r.tick(testRebalanceAfterTicks + 50)
 	r.wantReplicaCounts(24, 24, 24, 0, 0, 0)
@@ -134,7 +135,7 @@ func TestPausedRebalancingPlansButDoesNotMove(t *testing.T) {
 }
 
 func TestRebalancingSkipsPinnedAndLaggingGroups(t *testing.T) {
-	r, groups := newGrownCluster(t)
+	r, groups := newClusterWithThreeNewNodes(t)
 	for _, g := range groups[:5] {
 		nodes := r.mustGetGroup(g).Current
 		r.moveReplicas(g, uint64(nodes[2].Node), uint64(nodes[1].Node), uint64(nodes[0].Node))
@@ -149,8 +150,8 @@ func TestRebalancingSkipsPinnedAndLaggingGroups(t *testing.T) {
 	}
 }
 
-func TestAutomaticMovesLeaveRoomAndAreCanceledWhenStalled(t *testing.T) {
-	r, _ := newGrownCluster(t)
+func TestRebalancingLimitsMovesAndCancelsStalled(t *testing.T) {
+	r, _ := newClusterWithThreeNewNodes(t)
 	r.tick(testRebalanceAfterTicks - 10)
 	r.blockReplicaMoves = true
 	r.tick(50)
@@ -158,7 +159,7 @@ func TestAutomaticMovesLeaveRoomAndAreCanceledWhenStalled(t *testing.T) {
 		t.Fatalf("running moves: %+v", running)
 	}
 	r.wantReplicaCounts(22, 22, 22, 2, 2, 2)
-	r.ticksSinceLastMessage[6] = downElectionTimeouts * testElectionTicks
+	r.ticksSinceLastMessage[6] = nodeDownAfterElectionTimeouts * testElectionTicks
 	r.tick(20)
 	r.wantReplicaCounts(22, 22, 24, 2, 2, 0)
 	if completed := r.healthFindings.Rebalancing.Load().CompletedMoves; completed != 0 {
@@ -166,7 +167,7 @@ func TestAutomaticMovesLeaveRoomAndAreCanceledWhenStalled(t *testing.T) {
 	}
 }
 
-func TestSpreadIsRestoredAfterRackOutage(t *testing.T) {
+func TestRackDiversityIsRestoredAfterOutage(t *testing.T) {
 	r := newRebalancingCluster(t, 200, "a", "b", "c", "a", "b", "c")
 	groups := r.createTopic("t", 24, 3)
 	countExposed := func() (count int) {
@@ -217,7 +218,7 @@ func TestMetadataVotersSurviveLossOfAnyRack(t *testing.T) {
 // The metadata Raft group stays at three voters only if those can be spread to survive the loss of
 // a rack. Here all three are in one rack, and rebalancing is off and so cannot spread them. The
 // Raft group must therefore grow to five voters.
-func TestVotersInOneRackGrowWhileRebalancingIsOff(t *testing.T) {
+func TestMetadataVotersGrowToFiveIfNotRebalancing(t *testing.T) {
 	r := newRebalancingCluster(t, 0, "a", "a", "a")
 	r.setRebalancing(false)
 	r.joinNodes("b", "c")
@@ -226,7 +227,7 @@ func TestVotersInOneRackGrowWhileRebalancingIsOff(t *testing.T) {
 	}
 }
 
-func TestFullDiskShedsReplicasOnceWhileSpaceIsFreedLate(t *testing.T) {
+func TestStaleDiskUsageCausesNoExtraReplicaMoves(t *testing.T) {
 	r := newRebalancingCluster(t, 0, "", "", "")
 	r.createTopic("t", 12, 1)
 	for n, free := range map[raftcore.NodeID]uint64{1: 900, 2: 250, 3: 900} { // the order does not matter

@@ -35,7 +35,7 @@ func TestReplicaDeletionNeedsNodeReport(t *testing.T) {
 	}
 }
 
-func TestRemovalBacklogDoesNotBlockMoves(t *testing.T) {
+func TestReplicaDeletionBacklogDoesNotBlockMoves(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "", "")
 	groups := r.createTopic("t", 4, 3)
 	r.tick(40)
@@ -71,7 +71,7 @@ func TestRemovalBacklogDoesNotBlockMoves(t *testing.T) {
 }
 
 func TestControllerPrunesDeletedGroups(t *testing.T) {
-	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks, LedPerReportMax: groupsPerReportMax, Counters: &actors.Counters{}, Logger: slog.New(slog.DiscardHandler)}}
+	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks, LedPerReportMax: raftGroupsPerReportMax, Counters: &actors.Counters{}, Logger: slog.New(slog.DiscardHandler)}}
 	c.onTick(nil, &ClusterTick{ClusterMetadata: metadata.EmptyState(), MetadataReplicaStatus: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}}})
 	// Two nodes in turn report that they lead the same Raft groups, which the controller records as
 	// a leader change.

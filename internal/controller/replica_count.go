@@ -61,7 +61,7 @@ func (c *replicaCountPlanner) shrinkReplicaSet(g metadata.Group, nodes []raftcor
 		})
 		next = slices.DeleteFunc(next, func(n raftcore.NodeID) bool { return n == worst })
 	}
-	if slices.ContainsFunc(next, func(n raftcore.NodeID) bool { return c.removalPriority(g, report, n) > priorityHealthy }) {
+	if slices.ContainsFunc(next, func(n raftcore.NodeID) bool { return c.removalPriority(g, report, n) > removalPriorityHealthy }) {
 		return nodes, false
 	}
 	for _, n := range nodes {
@@ -75,25 +75,25 @@ func (c *replicaCountPlanner) shrinkReplicaSet(g metadata.Group, nodes []raftcor
 // When a Raft group has too many replicas, the controller removes the replica with the highest of
 // these priorities first.
 const (
-	priorityLeader = iota
-	priorityHealthy
-	priorityLagging
-	priorityUnavailable
+	removalPriorityLeader = iota
+	removalPriorityHealthy
+	removalPriorityLagging
+	removalPriorityUnavailable
 )
 
 func (c *replicaCountPlanner) removalPriority(g metadata.Group, report *groupLeaderReport, n raftcore.NodeID) int {
 	i := slices.IndexFunc(g.Current, func(m metadata.Member) bool { return m.Node == n })
 	if i < 0 || !c.controller.isAlive(n) || c.controller.evictionReason(g.ID, g.Current[i]) != "" {
-		return priorityUnavailable
+		return removalPriorityUnavailable
 	}
 	_, failed := c.controller.failedReplicas[replicaKey{g.ID, g.Current[i].ID}]
 	switch {
 	case failed || slices.Contains(report.GetLagging(), uint64(g.Current[i].ID)):
-		return priorityLagging
+		return removalPriorityLagging
 	case n == report.leaderNode:
-		return priorityLeader
+		return removalPriorityLeader
 	}
-	return priorityHealthy
+	return removalPriorityHealthy
 }
 
 // countNodesInSameRack counts the nodes that are in n's rack.

@@ -112,10 +112,10 @@ func (v *metadataVoterPlanner) votersMax(current []raftcore.NodeID) int {
 // canMoveVoters reports whether the voters of the metadata Raft group may be rebalanced now.
 // Automatic replica moves must be allowed, and every voter must be up and caught up.
 func (v *metadataVoterPlanner) canMoveVoters(current []raftcore.NodeID) bool {
-	return v.automaticMovesAllowed() && !slices.ContainsFunc(current, func(n raftcore.NodeID) bool { return !v.isMetadataCaughtUp(n) })
+	return v.automaticMovesAllowed() && !slices.ContainsFunc(current, func(n raftcore.NodeID) bool { return !v.isMetadataReplicaCaughtUp(n) })
 }
 
-func (v *metadataVoterPlanner) isMetadataCaughtUp(n raftcore.NodeID) bool {
+func (v *metadataVoterPlanner) isMetadataReplicaCaughtUp(n raftcore.NodeID) bool {
 	report := v.controller.leaderReport(raftcore.MetadataGroup)
 	return report != nil && v.controller.isAlive(n) && !slices.Contains(report.GetLagging(), uint64(n))
 }
@@ -125,7 +125,7 @@ func (v *metadataVoterPlanner) isMetadataCaughtUp(n raftcore.NodeID) bool {
 // that rack with a node in another rack. It never replaces this node, which is the leader.
 func (v *metadataVoterPlanner) spreadVotersOverRacks(current []raftcore.NodeID) []raftcore.NodeID {
 	rack, exposed := v.racks.CriticalRack(current)
-	if !exposed || !v.racks.Complete() || !v.canMoveVoters(current) {
+	if !exposed || !v.racks.AllNodesHaveRacks() || !v.canMoveVoters(current) {
 		return current
 	}
 	for _, from := range slices.Backward(current) {
@@ -133,11 +133,11 @@ func (v *metadataVoterPlanner) spreadVotersOverRacks(current []raftcore.NodeID) 
 			continue
 		}
 		spare := slices.DeleteFunc(v.eligibleNonVoters(current), func(to raftcore.NodeID) bool {
-			return v.racks.SpreadGain(current, from, to) <= 0 || !v.isMetadataCaughtUp(to)
+			return v.racks.RackSpreadGain(current, from, to) <= 0 || !v.isMetadataReplicaCaughtUp(to)
 		})
 		if len(spare) > 0 {
 			return append(withoutNode(current, from), slices.MaxFunc(spare, func(a, b raftcore.NodeID) int {
-				return cmp.Compare(v.racks.SpreadGain(current, from, a), v.racks.SpreadGain(current, from, b))
+				return cmp.Compare(v.racks.RackSpreadGain(current, from, a), v.racks.RackSpreadGain(current, from, b))
 			}))
 		}
 	}
@@ -154,10 +154,10 @@ func (v *metadataVoterPlanner) shouldRemoveVoter(n raftcore.NodeID) bool {
 	return v.isDraining(n) || after > 0 && n != v.controller.cfg.Node && v.controller.latestClusterTick.TicksSinceLastMessage[n] >= after
 }
 
-// replacementWaitElectionTimeouts applies when a voter of the metadata Raft group is draining and
+// newVoterWaitElectionTimeouts applies when a voter of the metadata Raft group is draining and
 // its possible replacement node is unreachable. The controller waits this many election timeouts
 // for that node before it removes the voter without a replacement.
-const replacementWaitElectionTimeouts = 10
+const newVoterWaitElectionTimeouts = 10
 
 // nonVoterMayBeRestarting reports whether a node that is not a voter of the metadata Raft group was
 // reachable recently, and so may only be restarting. The planner waits for such a node instead of
@@ -165,7 +165,7 @@ const replacementWaitElectionTimeouts = 10
 func (v *metadataVoterPlanner) nonVoterMayBeRestarting(current []raftcore.NodeID) bool {
 	return slices.ContainsFunc(v.clusterMetadata.Nodes(), func(n *metav1.Node) bool {
 		id := raftcore.NodeID(n.GetNodeId())
-		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.controller.latestClusterTick.TicksSinceLastMessage[id] < replacementWaitElectionTimeouts*v.controller.cfg.ElectionTicks
+		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.controller.latestClusterTick.TicksSinceLastMessage[id] < newVoterWaitElectionTimeouts*v.controller.cfg.ElectionTicks
 	})
 }
 

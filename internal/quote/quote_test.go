@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-var awkwardNames = []string{
+var hardToQuoteNames = []string{
 	"", "plain-1.x_y", "team a;b", "it's", `"`, `\`, `a\nb`, "$(echo x)", "`echo x`", "$HOME", "*", "?", "[::1]:7071", "~", "~root", "#a", "{a,b}", "!!", "=sh",
 	"a && b", "a|b", ">a", "%s", "-x", "--", " a ", "grün", "a\nb", "\na", "a\r", "a\tb", "\x1b[2J", "-\x011", "%d\x7f'\\", "\u202eabc", "\u0085", "\xff\xfe",
 }
@@ -24,14 +24,14 @@ func parseInShell(t *testing.T, shell, line string) []string {
 	return strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")
 }
 
-func TestWordSurvivesShell(t *testing.T) {
+func TestWordRoundTripsThroughShell(t *testing.T) {
 	var words []string
-	for _, name := range awkwardNames {
+	for _, name := range hardToQuoteNames {
 		words = append(words, Word(name))
 	}
 	for _, shell := range []string{"sh", "bash"} {
-		if got := parseInShell(t, shell, strings.Join(words, " ")); !slices.Equal(got, awkwardNames) {
-			t.Errorf("%s reads\n%q, want\n%q", shell, got, awkwardNames)
+		if got := parseInShell(t, shell, strings.Join(words, " ")); !slices.Equal(got, hardToQuoteNames) {
+			t.Errorf("%s reads\n%q, want\n%q", shell, got, hardToQuoteNames)
 		}
 	}
 }
@@ -39,7 +39,7 @@ func TestWordSurvivesShell(t *testing.T) {
 // Word can emit a $(printf ...) substitution, from which a shell drops NUL bytes and trailing
 // newlines. The quoted form of a name such as "billing\n" must never evaluate to "billing", because
 // a command would then act on the wrong object.
-func TestWordNeverSelectsSimilarName(t *testing.T) {
+func TestWordKeepsSimilarNamesDistinct(t *testing.T) {
 	for _, name := range []string{"billing\n", "billing\n\n", "billing\x00", "bill\x00ing", "billing\x00\n"} {
 		if got := parseInShell(t, "sh", Word(name)); len(got) != 1 || got[0] == "billing" {
 			t.Errorf("sh reads %q as %q", name, got)
@@ -80,7 +80,7 @@ func TestPrintableEscapesOnlyUnprintable(t *testing.T) {
 
 // FuzzWord checks that a quoted word is printable, and that it grows at most linearly.
 func FuzzWord(f *testing.F) {
-	for _, name := range awkwardNames {
+	for _, name := range hardToQuoteNames {
 		f.Add(name)
 	}
 	f.Fuzz(func(t *testing.T, s string) {

@@ -42,9 +42,9 @@ type RepairRequest struct {
 type Config struct {
 	Log    actors.Log
 	Sender actors.Sender
-	// NodesWithLog returns the other nodes that may have a Raft group's log entries and are up.
+	// NodesWithRaftLog returns the other nodes that may have a Raft group's log entries and are up.
 	// allUp is false if a node that may have them is down.
-	NodesWithLog         func(raftcore.GroupID) (nodes []raftcore.NodeID, allUp bool)
+	NodesWithRaftLog     func(raftcore.GroupID) (nodes []raftcore.NodeID, allUp bool)
 	ElectionTimeoutTicks int
 	Counters             *actors.Counters
 	Logger               *slog.Logger
@@ -75,14 +75,14 @@ type repairer struct {
 // groupRepairProgress is the repair progress of one Raft group that has corrupt entries.
 type groupRepairProgress struct {
 	corruptFile string
-	// storeGeneration is the KeyGeneration of the most recently found corrupt entry. That number is
+	// keyGeneration is the KeyGeneration of the most recently found corrupt entry. That number is
 	// part of the replica's storage keys, and changes when the replica installs a snapshot.
-	storeGeneration                  uint64
+	keyGeneration                    uint64
 	entriesToRepair, entriesRepaired int
-	// lastProgressTick is the tick at which the stall timer was last reset. The repair counts as
+	// stallTimerStartTick is the tick at which the stall timer was last reset. The repair counts as
 	// stalled repairStallElectionTimeouts later. A repaired entry resets the timer, and so does a
 	// peer that fails to respond.
-	lastProgressTick int
+	stallTimerStartTick int
 }
 
 // entryRequest tracks a request to peers for an intact copy of a Raft log entry. While the request
@@ -149,8 +149,8 @@ func (r *repairer) enqueueCorruptEntries(m *RepairRequest) {
 			g = &groupRepairProgress{}
 			r.progressByGroup[ref.Group] = g
 		}
-		if g.entriesToRepair == 0 || g.storeGeneration != ref.KeyGeneration {
-			g.corruptFile, g.storeGeneration, g.lastProgressTick = m.Corruption.File, ref.KeyGeneration, r.nowTicks
+		if g.entriesToRepair == 0 || g.keyGeneration != ref.KeyGeneration {
+			g.corruptFile, g.keyGeneration, g.stallTimerStartTick = m.Corruption.File, ref.KeyGeneration, r.nowTicks
 			r.cfg.Logger.Error("replica is corrupt; repairing its log entries from other nodes",
 				"group", ref.Group, "index", ref.Index, "file", m.Corruption.File, "err", m.Corruption)
 		}
@@ -188,9 +188,9 @@ func (r *repairer) requestEntryFromPeers(ctx actor.Context, ref store.EntryRef) 
 		r.finishEntryRepair(ctx, ref)
 		return
 	}
-	sources, allUp := r.cfg.NodesWithLog(ref.Group)
+	sources, allUp := r.cfg.NodesWithRaftLog(ref.Group)
 	if !allUp {
-		r.progressByGroup[ref.Group].lastProgressTick = r.nowTicks
+		r.progressByGroup[ref.Group].stallTimerStartTick = r.nowTicks
 	}
 	if len(sources) == 0 {
 		r.retryLater(ref)
@@ -261,7 +261,7 @@ func (r *repairer) handleEntryResponse(ctx actor.Context, from raftcore.NodeID, 
 func (r *repairer) finishEntryRepair(ctx actor.Context, ref store.EntryRef) {
 	delete(r.corruptEntries, ref)
 	g := r.progressByGroup[ref.Group]
-	g.lastProgressTick = r.nowTicks
+	g.stallTimerStartTick = r.nowTicks
 	if g.entriesToRepair--; g.entriesToRepair > 0 {
 		return
 	}
@@ -273,7 +273,7 @@ func (r *repairer) finishEntryRepair(ctx actor.Context, ref store.EntryRef) {
 func (r *repairer) tick(ctx actor.Context) {
 	r.nowTicks++
 	for len(r.inFlightRequests) > 0 && r.inFlightRequests[0].deadlineTick <= r.nowTicks {
-		r.progressByGroup[r.inFlightRequests[0].Group].lastProgressTick = r.nowTicks
+		r.progressByGroup[r.inFlightRequests[0].Group].stallTimerStartTick = r.nowTicks
 		r.retryLater(r.inFlightRequests[0].EntryRef)
 		r.inFlightRequests = r.inFlightRequests[1:]
 	}
@@ -291,8 +291,8 @@ func (r *repairer) tick(ctx actor.Context) {
 func (r *repairer) sendRepairStatus(ctx actor.Context, id raftcore.GroupID) {
 	status := &actors.RepairStatus{Group: id}
 	if g := r.progressByGroup[id]; g != nil {
-		status.State, status.File, status.Generation = actors.Repairing, g.corruptFile, g.storeGeneration
-		if r.nowTicks-g.lastProgressTick >= repairStallElectionTimeouts*r.cfg.ElectionTimeoutTicks {
+		status.State, status.File, status.Generation = actors.Repairing, g.corruptFile, g.keyGeneration
+		if r.nowTicks-g.stallTimerStartTick >= repairStallElectionTimeouts*r.cfg.ElectionTimeoutTicks {
 			status.State = actors.RepairStalled
 		}
 	}

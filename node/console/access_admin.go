@@ -19,15 +19,15 @@ import (
 // passwordBytesMax is the size limit of a new password, the same as that of a password file.
 const passwordBytesMax = 4096
 
-// accessAdmin serves the pages and forms for users and ACLs.
-type accessAdmin struct{ console *Console }
+// userAndACLPages serves the pages and forms for users and ACLs.
+type userAndACLPages struct{ console *Console }
 
 type userRow struct {
 	*multiraftv1.UserSummary
 	IsSuperUser bool
 }
 
-func (a accessAdmin) serveUsers(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+func (a userAndACLPages) serveUsers(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	resp, err := a.console.accessClient.ListUsers(v.ctx, &multiraftv1.ListUsersRequest{})
 	if err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func createUserForm(*http.Request, *visitor) (*formPage, error) {
 		Fields: append([]formField{{Name: "name", Label: "Name", Required: true}}, passwordFields(false, "Leave empty for a user that logs in only with a client certificate.")...)}, nil
 }
 
-func (a accessAdmin) createUser(r *http.Request, v *visitor) (string, error) {
+func (a userAndACLPages) createUser(r *http.Request, v *visitor) (string, error) {
 	keys, err := submittedPasswordKeys(r)
 	if err != nil {
 		return "", err
@@ -91,7 +91,7 @@ func setPasswordForm(r *http.Request, v *visitor) (*formPage, error) {
 	return f, nil
 }
 
-func (a accessAdmin) setPassword(r *http.Request, v *visitor) (string, error) {
+func (a userAndACLPages) setPassword(r *http.Request, v *visitor) (string, error) {
 	keys, err := submittedPasswordKeys(r)
 	if err != nil {
 		return "", err
@@ -113,7 +113,7 @@ func deleteUserForm(r *http.Request, _ *visitor) (*formPage, error) {
 		Text: []string{"The user and all ACLs for the user are deleted permanently. Clients that logged in with the user's password are disconnected."}}, nil
 }
 
-func (a accessAdmin) deleteUser(r *http.Request, v *visitor) (string, error) {
+func (a userAndACLPages) deleteUser(r *http.Request, v *visitor) (string, error) {
 	name := r.FormValue("name")
 	if err := checkConfirmation(r, name); err != nil {
 		return "", err
@@ -180,7 +180,7 @@ func parseACLToken(token string) (aclRow, error) {
 	return row, nil
 }
 
-func (a accessAdmin) serveACLs(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+func (a userAndACLPages) serveACLs(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	resp, err := a.console.accessClient.ListRules(v.ctx, &multiraftv1.ListRulesRequest{})
 	if err != nil {
 		return nil, err
@@ -221,7 +221,7 @@ func addACLForm(*http.Request, *visitor) (*formPage, error) {
 	}}, nil
 }
 
-func (a accessAdmin) addACL(r *http.Request, v *visitor) (string, error) {
+func (a userAndACLPages) addACL(r *http.Request, v *visitor) (string, error) {
 	field := func(name string) string { return strings.TrimSpace(r.FormValue(name)) }
 	if !slices.Contains(aclPermissions, field("permission")) || !slices.Contains(aclPatterns, field("pattern")) {
 		return "", usageError(`cannot add the ACL: the field "permission" must be allow or deny, and the field "pattern" must be literal or prefix`)
@@ -257,7 +257,7 @@ func removeACLForm(r *http.Request, _ *visitor) (*formPage, error) {
 	return &formPage{Title: "Remove ACL", ConfirmName: rule.GetPrincipal(), CancelURL: "/acls", Text: []string{capitalize(rule.String()) + ".", effect}}, nil
 }
 
-func (a accessAdmin) removeACL(r *http.Request, v *visitor) (string, error) {
+func (a userAndACLPages) removeACL(r *http.Request, v *visitor) (string, error) {
 	rule, err := parseACLToken(r.FormValue("acl"))
 	if err != nil {
 		return "", err

@@ -56,10 +56,10 @@ func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []part
 	}
 }
 
-// readablePartitions refreshes the partitions' offsets, and returns a copy in which each partition
-// ends at its last stable offset. Records beyond that offset cannot be read while a transaction is
-// open. If a paging cursor moved past them, they would never be shown.
-func (t topicReader) readablePartitions(ctx context.Context, partitions []partitionStatus) []partitionStatus {
+// partitionsUpToStableOffset refreshes the partitions' offsets, and returns a copy in which each
+// partition ends at its last stable offset. Records beyond that offset cannot be read while a
+// transaction is open. If a paging cursor moved past them, they would never be shown.
+func (t topicReader) partitionsUpToStableOffset(ctx context.Context, partitions []partitionStatus) []partitionStatus {
 	t.refreshRemoteOffsets(ctx, partitions)
 	partitions = slices.Clone(partitions)
 	for i := range partitions {
@@ -239,7 +239,7 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 func (t topicReader) tail(ctx context.Context, partitions []partitionStatus, after offsetCursor, isPoll bool, page *tailPage) {
 	ctx, cancel := context.WithTimeout(ctx, pageReadTimeout)
 	defer cancel()
-	partitions = t.readablePartitions(ctx, partitions)
+	partitions = t.partitionsUpToStableOffset(ctx, partitions)
 	sources := make([]*recordSource, len(partitions))
 	for i := range partitions {
 		sources[i] = t.newSource(&partitions[i], after[i], partitions[i].End, true)

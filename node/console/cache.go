@@ -9,17 +9,17 @@ import (
 const (
 	// refreshInterval is how old a cached result must be before a page view refreshes it.
 	refreshInterval = 4 * time.Second
-	// refreshPauseFactor keeps slow queries from running often. The pause between two refreshes is
-	// at least this many times the duration of the last refresh.
-	refreshPauseFactor = 10
+	// refreshPauseToQueryTimeRatio keeps slow queries from running often. The pause between two
+	// refreshes is at least this many times the duration of the last refresh.
+	refreshPauseToQueryTimeRatio = 10
 	// refreshIntervalMax caps the pause between two refreshes of a cached result.
 	refreshIntervalMax = 15 * time.Second
 	// cacheIdleTimeout is how long an unused result stays cached.
 	cacheIdleTimeout = time.Minute
-	// firstResultTimeout is how long a page waits for a query if nothing is cached. refreshTimeout
-	// is how long a page waits if an older result is cached.
-	firstResultTimeout = 100 * time.Millisecond
-	refreshTimeout     = 20 * time.Millisecond
+	// waitForFirstResultTimeout is how long a page waits for a query if nothing is cached.
+	// waitForRefreshTimeout is how long a page waits if an older result is cached.
+	waitForFirstResultTimeout = 100 * time.Millisecond
+	waitForRefreshTimeout     = 20 * time.Millisecond
 )
 
 // cachedResult is the latest result of a query.
@@ -58,7 +58,7 @@ func (k *resultCache[T]) refreshIfStale(c *Console) pendingRefresh {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.lastUsedAt = time.Now()
-	wait := min(max(refreshInterval, refreshPauseFactor*k.fetchDuration), refreshIntervalMax)
+	wait := min(max(refreshInterval, refreshPauseToQueryTimeRatio*k.fetchDuration), refreshIntervalMax)
 	if k.fetchDone == nil && time.Since(k.lastFetchAt) >= wait && c.runInBackground(func() { k.fetchAndStore(c.ctx) }) {
 		k.fetchDone = make(chan struct{})
 	}
@@ -111,9 +111,9 @@ type pendingRefresh struct {
 // awaitRefreshes waits briefly for cache refreshes to finish. It waits longer for a cache that has
 // no earlier result to show.
 func awaitRefreshes(ctx context.Context, all ...pendingRefresh) {
-	first, cancel := context.WithTimeout(ctx, firstResultTimeout)
+	first, cancel := context.WithTimeout(ctx, waitForFirstResultTimeout)
 	defer cancel()
-	newer, cancel := context.WithTimeout(ctx, refreshTimeout)
+	newer, cancel := context.WithTimeout(ctx, waitForRefreshTimeout)
 	defer cancel()
 	for _, a := range all {
 		enough := first

@@ -16,7 +16,7 @@ import (
 var templateFuncs = template.FuncMap{
 	"number": formatNumber, "count": pluralize[int], "count64": pluralize[int64], "bytes": formatBytes, "rate": formatRate, "ago": formatAge, "because": describeLagCause, "lasts": formatDuration, "clock": formatTimeOfDay, "commands": splitTextAndCommands,
 	"query": encodeQuery, "ms": func(ms int64) string { return formatDuration(time.Duration(ms) * time.Millisecond) }, "percent": func(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) },
-	"moment": formatTimestamp, "second": formatSecond, "upper": capitalize,
+	"moment": formatTimestamp, "second": formatTimestampToSecond, "upper": capitalize,
 }
 
 // formatNumber formats an integer with thousands separators.
@@ -91,8 +91,10 @@ func formatTimestamp(millis int64) string {
 	return time.UnixMilli(millis).UTC().Format("2006-01-02 15:04:05.000")
 }
 
-// formatSecond formats Unix milliseconds in UTC, truncated to the second.
-func formatSecond(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.DateTime) }
+// formatTimestampToSecond formats Unix milliseconds in UTC, truncated to the second.
+func formatTimestampToSecond(millis int64) string {
+	return time.UnixMilli(millis).UTC().Format(time.DateTime)
+}
 
 // textSegment is a part of a sentence: either plain text or a shell command.
 type textSegment struct{ Text, Code string }

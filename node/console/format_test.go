@@ -61,8 +61,8 @@ func TestFormatValueDetectsKind(t *testing.T) {
 			t.Errorf("%q is %+v", tc.bytes, v)
 		}
 	}
-	long := formatValue([]byte(strings.Repeat("ä", valueBytesMax)))
-	if !long.Truncated || len(long.Expanded) != valueBytesMax || strings.ToValidUTF8(long.Preview, "?") != long.Preview {
+	long := formatValue([]byte(strings.Repeat("ä", expandedValueBytesMax)))
+	if !long.Truncated || len(long.Expanded) != expandedValueBytesMax || strings.ToValidUTF8(long.Preview, "?") != long.Preview {
 		t.Errorf("a long text is cut to %d bytes", len(long.Expanded))
 	}
 }

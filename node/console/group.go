@@ -48,13 +48,13 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 	return &pageToRender{templateName: "group", title: resp.GetGroup(), autoRefresh: !g.OffsetsWereReset, templateData: g}, nil
 }
 
-func deleteGroupForm(r *http.Request, _ *visitor) (*formPage, error) {
+func deleteConsumerGroupForm(r *http.Request, _ *visitor) (*formPage, error) {
 	name := r.FormValue("name")
 	return &formPage{Title: "Delete consumer group", Subject: name, ConfirmName: name, CancelURL: pageURL("/group", "name", name),
 		Text: []string{"The committed offsets of the consumer group are deleted permanently. The consumer group must have no members."}}, nil
 }
 
-func (c *Console) deleteGroup(r *http.Request, v *visitor) (string, error) {
+func (c *Console) deleteConsumerGroup(r *http.Request, v *visitor) (string, error) {
 	name := r.FormValue("name")
 	if err := checkConfirmation(r, name); err != nil {
 		return "", err

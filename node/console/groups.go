@@ -53,9 +53,9 @@ func (c *Console) fetchConsumerLags(ctx context.Context) (*consumerLags, error) 
 	return s, nil
 }
 
-// mostLaggingInTopic returns the consumer group with the highest lag in a topic, among those that
-// the visitor may see. It returns nil if none lags.
-func (s *consumerLags) mostLaggingInTopic(v *visitor, topic string) *consumerGroupLag {
+// mostLaggingConsumerGroupIn returns the consumer group with the highest lag in a topic, among
+// those that the visitor may see. It returns nil if none lags.
+func (s *consumerLags) mostLaggingConsumerGroupIn(v *visitor, topic string) *consumerGroupLag {
 	if s == nil {
 		return nil
 	}

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	sampleInterval = 10 * time.Second
-	eventsMax      = 50
-	rateSamplesMax = 60              // append rate samples kept: 10 minutes
-	sampleGapMin   = 3 * time.Second // minimum time between samples for computing a rate
-	sampleGapMax   = time.Minute
+	sampleInterval        = 10 * time.Second
+	eventsMax             = 50
+	rateSamplesMax        = 60              // append rate samples kept: 10 minutes
+	timeBetweenSamplesMin = 3 * time.Second // minimum time between samples for computing a rate
+	timeBetweenSamplesMax = time.Minute
 )
 
 // clusterEvent is an entry in the list of recent cluster events.
@@ -29,8 +29,8 @@ type clusterEvent struct {
 
 // endOffsetsSample holds the end offsets and leaders of Raft groups at one time.
 type endOffsetsSample struct {
-	at            time.Time
-	groupStatuses []api.Standing // sorted by Raft group ID
+	at                time.Time
+	raftGroupStatuses []api.Standing // sorted by Raft group ID
 }
 
 // activityHistory holds the recent cluster events and append rates that this node has observed.
@@ -55,8 +55,8 @@ func (c *Console) updateActivityHistory(now time.Time) {
 	l.recordNodeChanges(c, now)
 	// Compare with the previous sample only if it covers more than half as many Raft groups as this
 	// one. A sample taken right after the node started may cover only a few.
-	if before := l.localOffsetSamples[0]; 2*len(before.groupStatuses) > len(here.groupStatuses) {
-		l.recordLeaderChanges(before.groupStatuses, here.groupStatuses, now)
+	if before := l.localOffsetSamples[0]; 2*len(before.raftGroupStatuses) > len(here.raftGroupStatuses) {
+		l.recordLeaderChanges(before.raftGroupStatuses, here.raftGroupStatuses, now)
 		l.appendRates = append(l.appendRates, appendRateBetween(before, here))
 		l.appendRates = l.appendRates[max(0, len(l.appendRates)-rateSamplesMax):]
 	}
@@ -152,12 +152,12 @@ func (l *activityHistory) addClusterOffsetSample(now endOffsetsSample) (before e
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range slices.Concat(l.clusterOffsetSamples[:], l.localOffsetSamples[:]) {
-		if apart := now.at.Sub(s.at); apart >= sampleGapMin && apart <= sampleGapMax {
+		if apart := now.at.Sub(s.at); apart >= timeBetweenSamplesMin && apart <= timeBetweenSamplesMax {
 			before = s
 			break
 		}
 	}
-	if now.at.Sub(l.clusterOffsetSamples[0].at) >= sampleGapMin {
+	if now.at.Sub(l.clusterOffsetSamples[0].at) >= timeBetweenSamplesMin {
 		l.clusterOffsetSamples[1] = l.clusterOffsetSamples[0]
 	}
 	l.clusterOffsetSamples[0] = now
@@ -166,8 +166,8 @@ func (l *activityHistory) addClusterOffsetSample(now endOffsetsSample) (before e
 
 // appendRateBetween returns the records appended per second between two samples.
 func appendRateBetween(before, now endOffsetsSample) (all float64) {
-	for _, g := range now.groupStatuses {
-		if was, ok := findRaftGroupStatus(before.groupStatuses, g.Group); ok {
+	for _, g := range now.raftGroupStatuses {
+		if was, ok := findRaftGroupStatus(before.raftGroupStatuses, g.Group); ok {
 			all += float64(max(g.End-was.End, 0))
 		}
 	}

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	rowsPerPageMax   = 25
-	laggingGroupsMax = 5 // lagging consumer groups shown on the home page or a topic page
-	eventsShownMax   = 8
-	normalLagMsMax   = 10_000 // lag below this is normal for a consumer that commits periodically
+	rowsPerPageMax                = 25
+	laggingConsumerGroupsShownMax = 5 // lagging consumer groups shown on the home page or a topic page
+	eventsShownMax                = 8
+	normalLagMsMax                = 10_000 // lag below this is normal for a consumer that commits periodically
 )
 
 // homePage is the template data of the overview page.
@@ -49,14 +49,15 @@ func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) 
 		h.Events, rates = c.history.copyEventsAndRates()
 		h.Events, h.AppendRateChart = h.Events[:min(len(h.Events), eventsShownMax)], newRateChart(rates)
 	}
-	h.LaggingGroups, h.CaughtUpGroupCount = h.Groups.Value.mostLaggingGroups(v)
+	h.LaggingGroups, h.CaughtUpGroupCount = h.Groups.Value.mostLaggingConsumerGroups(v)
 	h.Topics = c.listTopics(r, v, h.Stats.Value, h.Groups.Value)
 	return &pageToRender{templateName: "home", title: "Overview", autoRefresh: true, templateData: h}, nil
 }
 
-// mostLaggingGroups returns the consumer groups with the highest lag, and the number of consumer
-// groups that are not lagging. It considers only the consumer groups that the visitor may see.
-func (s *consumerLags) mostLaggingGroups(v *visitor) (all []laggingConsumerGroup, caughtUp int) {
+// mostLaggingConsumerGroups returns the consumer groups with the highest lag, and the number of
+// consumer groups that are not lagging. It considers only the consumer groups that the visitor may
+// see.
+func (s *consumerLags) mostLaggingConsumerGroups(v *visitor) (all []laggingConsumerGroup, caughtUp int) {
 	if s == nil {
 		return nil, 0
 	}
@@ -65,7 +66,7 @@ func (s *consumerLags) mostLaggingGroups(v *visitor) (all []laggingConsumerGroup
 		case !v.canSeeConsumerGroup(g.GetGroup()):
 		case g.GetLagMs() < normalLagMsMax:
 			caughtUp++
-		case len(all) < laggingGroupsMax:
+		case len(all) < laggingConsumerGroupsShownMax:
 			all = append(all, summarizeLag(g, v))
 		}
 	}
@@ -163,7 +164,7 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 	}
 	if r.FormValue("sort") == "lag" {
 		for i := range found {
-			found[i].Lag = s.mostLaggingInTopic(v, found[i].Name)
+			found[i].Lag = s.mostLaggingConsumerGroupIn(v, found[i].Name)
 		}
 	}
 	if order := topicSortOrders[r.FormValue("sort")]; order != nil {
@@ -171,7 +172,7 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 	}
 	l := paginate(found, r, all)
 	for i := range l.Rows {
-		l.Rows[i].Lag = s.mostLaggingInTopic(v, l.Rows[i].Name)
+		l.Rows[i].Lag = s.mostLaggingConsumerGroupIn(v, l.Rows[i].Name)
 	}
 	return l
 }

@@ -61,7 +61,7 @@ func (p offsetSpec) String() string {
 	case atOffset:
 		return " from offset " + formatNumber(p.value)
 	case atTime:
-		return " stored since " + formatSecond(p.value) + " UTC"
+		return " stored since " + formatTimestampToSecond(p.value) + " UTC"
 	}
 	return ""
 }

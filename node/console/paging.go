@@ -62,9 +62,9 @@ type recordSource struct {
 // hasMore reports whether records may remain.
 func (s *recordSource) hasMore() bool { return len(s.buffered) > 0 || s.low < s.high }
 
-// fill reads up to count records into the buffer, if the buffer is empty. After a read error, fill
-// does nothing.
-func (s *recordSource) fill(ctx context.Context, count int) {
+// fillBuffer reads up to count records into the buffer, if the buffer is empty. After a read error,
+// fill does nothing.
+func (s *recordSource) fillBuffer(ctx context.Context, count int) {
 	if len(s.buffered) > 0 || s.low >= s.high || s.err != nil {
 		return
 	}
@@ -112,7 +112,7 @@ func (s *recordSource) fillBackward(ctx context.Context, count int) error {
 	return nil
 }
 
-func (s *recordSource) take() displayRecord {
+func (s *recordSource) takeNextRecord() displayRecord {
 	r := s.buffered[0]
 	if s.buffered, s.position = s.buffered[1:], r.Offset; !s.backward {
 		s.position++
@@ -133,18 +133,18 @@ func (s *recordSource) precedes(other *recordSource) bool {
 // leader stored them: oldest first when reading forward, newest first when reading backward. It
 // stops early once the records reach pageBytesMax.
 func mergeRecords(ctx context.Context, sources []*recordSource, limit int) (page []displayRecord) {
-	forEachConcurrently(len(sources), func(i int) { sources[i].fill(ctx, (limit-1)/len(sources)+1) })
+	forEachConcurrently(len(sources), func(i int) { sources[i].fillBuffer(ctx, (limit-1)/len(sources)+1) })
 	for bytes := 0; len(page) < limit && bytes < pageBytesMax; {
 		var next *recordSource
 		for _, s := range sources {
-			if s.fill(ctx, limit-len(page)); len(s.buffered) > 0 && (next == nil || s.precedes(next)) {
+			if s.fillBuffer(ctx, limit-len(page)); len(s.buffered) > 0 && (next == nil || s.precedes(next)) {
 				next = s
 			}
 		}
 		if next == nil {
 			break
 		}
-		page = append(page, next.take())
+		page = append(page, next.takeNextRecord())
 		bytes += page[len(page)-1].bytes
 	}
 	return page

@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// sourceOver returns a source that reads the records in [low, high) from a slice.
-func sourceOver(log []displayRecord, low, high int64, backward bool) *recordSource {
+// newSliceRecordSource returns a source that reads the records in [low, high) from a slice.
+func newSliceRecordSource(log []displayRecord, low, high int64, backward bool) *recordSource {
 	s := &recordSource{backward: backward, low: low, high: high, position: low, readLimit: math.MaxInt}
 	if backward {
 		s.position = high
@@ -52,8 +52,8 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 			for len(got) < len(want) {
 				sources := make([]*recordSource, n)
 				for p := range sources {
-					if sources[p] = sourceOver(logs[p], cursor[p], ends[p], false); backward {
-						sources[p] = sourceOver(logs[p], 0, cursor[p], true)
+					if sources[p] = newSliceRecordSource(logs[p], cursor[p], ends[p], false); backward {
+						sources[p] = newSliceRecordSource(logs[p], 0, cursor[p], true)
 					}
 				}
 				page := mergeRecords(t.Context(), sources, recordsPerPageMax)
@@ -75,9 +75,9 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 }
 
 func TestMergeRecordsSurvivesFailedPartition(t *testing.T) {
-	failed := sourceOver(nil, 3, 9, true)
+	failed := newSliceRecordSource(nil, 3, 9, true)
 	failed.read = func(context.Context, int64, int64, int) ([]displayRecord, error) { return nil, errors.New("down") }
-	page := mergeRecords(t.Context(), []*recordSource{failed, sourceOver([]displayRecord{{Offset: 4}}, 0, 5, true)}, recordsPerPageMax)
+	page := mergeRecords(t.Context(), []*recordSource{failed, newSliceRecordSource([]displayRecord{{Offset: 4}}, 0, 5, true)}, recordsPerPageMax)
 	if len(page) != 1 || failed.err == nil || failed.position != 9 {
 		t.Errorf("got %d records, error %v and position %d; want 1 record, an error and position 9", len(page), failed.err, failed.position)
 	}

@@ -26,7 +26,7 @@ const (
 	searchTimeMax        = time.Second     // a longer search pauses and offers a link to continue
 	readTimeout          = 2 * time.Second // timeout for one read of a partition
 	searchTextBytesMax   = 200
-	problemsShownMax     = 3 // unreadable partitions that a page lists
+	readErrorsShownMax   = 3 // unreadable partitions that a page lists
 )
 
 // recordQueryResults holds the parameters and results of browsing, searching or tailing a topic.
@@ -50,12 +50,12 @@ func (f *recordQueryResults) autoRefreshes() bool {
 }
 
 // addReadProblem adds a message to the page about a partition that cannot be read. Only the first
-// problemsShownMax partitions are listed.
+// readErrorsShownMax partitions are listed.
 func (f *recordQueryResults) addReadProblem(partition uint32, err error) {
 	switch {
-	case len(f.Problems) < problemsShownMax:
+	case len(f.Problems) < readErrorsShownMax:
 		f.Problems = append(f.Problems, fmt.Sprintf("cannot read partition %d: %s", partition, errorMessage(err)))
-	case len(f.Problems) == problemsShownMax:
+	case len(f.Problems) == readErrorsShownMax:
 		f.Problems = append(f.Problems, "more partitions cannot be read")
 	}
 }
@@ -97,7 +97,7 @@ func (c *Console) browseOrSearchRecords(r *http.Request, v *visitor, t *metav1.T
 	}
 	defer done()
 	reader := topicReader{c, t}
-	partitions = reader.readablePartitions(v.ctx, partitions)
+	partitions = reader.partitionsUpToStableOffset(v.ctx, partitions)
 	if f.Query != "" {
 		c.searchRecords(v, t, partitions, place, r.FormValue("on"), f)
 	} else if err := reader.browse(r, partitions, place, f); err != nil {
@@ -176,7 +176,7 @@ func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest,
 				}
 				r := &storedRecord{records[i], records[i].TimestampMillis}
 				if seconds := uint32(header.LeaderEpoch); seconds > leaderEpochMax {
-					r.storedMs = int64(seconds) * 1000
+					r.storedAtMs = int64(seconds) * 1000
 				}
 				if next = r.Offset + 1; !f(r) {
 					return next, nil

@@ -59,7 +59,7 @@ type pageToRender struct {
 type pageFunc func(http.ResponseWriter, *http.Request, *visitor) (*pageToRender, error)
 
 func (c *Console) routes() http.Handler {
-	mux, topics, users := http.NewServeMux(), topicAdmin{c}, accessAdmin{c}
+	mux, topics, users := http.NewServeMux(), topicAdminPages{c}, userAndACLPages{c}
 	// Map order does not matter.
 	for name, kind := range map[string]string{"page.css": "text/css; charset=utf-8", "page.js": "text/javascript; charset=utf-8"} {
 		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
@@ -81,7 +81,7 @@ func (c *Console) routes() http.Handler {
 		"POST /reset": c.serveOffsetResetCommit, "POST /create": c.serveCreateTopic, "POST /append": c.serveAppend, "POST /lead": c.serveTransferLeader,
 		"GET /tail": c.serveTail, "GET /deleted": topics.serveDeletedTopics, "GET /users": users.serveUsers, "GET /acls": users.serveACLs,
 	} {
-		mux.HandleFunc(pattern, c.pageHandler(requireReadAndModify(act)))
+		mux.HandleFunc(pattern, c.pageHandler(requireReadAndModifyAccess(act)))
 	}
 	// Map order does not matter.
 	for pattern, a := range map[string]formAction{
@@ -89,22 +89,22 @@ func (c *Console) routes() http.Handler {
 		"POST /add-partitions": {topics.addPartitionsForm, topics.addPartitions},
 		"POST /delete-topic":   {topics.deleteTopicForm, topics.deleteTopic},
 		"POST /undelete-topic": {topics.undeleteTopicForm, topics.undeleteTopic},
-		"POST /delete-group":   {deleteGroupForm, c.deleteGroup},
+		"POST /delete-group":   {deleteConsumerGroupForm, c.deleteConsumerGroup},
 		"POST /create-user":    {createUserForm, users.createUser},
 		"POST /set-password":   {setPasswordForm, users.setPassword},
 		"POST /delete-user":    {deleteUserForm, users.deleteUser},
 		"POST /add-acl":        {addACLForm, users.addACL},
 		"POST /remove-acl":     {removeACLForm, users.removeACL},
 	} {
-		mux.HandleFunc(strings.Replace(pattern, "POST", "GET", 1), c.pageHandler(requireReadAndModify(a.serveForm)))
-		mux.HandleFunc(pattern, c.pageHandler(requireReadAndModify(a.serveSubmission)))
+		mux.HandleFunc(strings.Replace(pattern, "POST", "GET", 1), c.pageHandler(requireReadAndModifyAccess(a.serveForm)))
+		mux.HandleFunc(pattern, c.pageHandler(requireReadAndModifyAccess(a.serveSubmission)))
 	}
 	return withCrossOriginProtection(mux)
 }
 
-// requireReadAndModify wraps a handler that reads records, users or ACLs, or makes changes. The
-// wrapper rejects visitors who may only view the cluster's status.
-func requireReadAndModify(next pageFunc) pageFunc {
+// requireReadAndModifyAccess wraps a handler that reads records, users or ACLs, or makes changes.
+// The wrapper rejects visitors who may only view the cluster's status.
+func requireReadAndModifyAccess(next pageFunc) pageFunc {
 	return func(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 		if !v.canReadRecordsAndModify {
 			return nil, errRemoteBrowserDenied

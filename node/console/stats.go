@@ -21,7 +21,7 @@ type clusterStats struct {
 	LeaderlessPartitions int
 	RecordsPerSecond     float64
 	Bytes                int64
-	groupStatuses        []api.Standing // sorted by Raft group ID
+	raftGroupStatuses    []api.Standing // sorted by Raft group ID
 	outOfSyncNodes       map[raftcore.GroupID][]raftcore.NodeID
 	oldestTransactions   map[raftcore.GroupID]*multiraftv1.OldestTransaction
 }
@@ -60,9 +60,9 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 	// leaderless.
 	meta := c.cfg.Meta()
 	found := c.cfg.Services.Survey(ctx)
-	now.groupStatuses = found.Groups
+	now.raftGroupStatuses = found.Groups
 	before := c.history.addClusterOffsetSample(now)
-	f := &clusterStats{groupStatuses: found.Groups, outOfSyncNodes: found.OutOfSync, oldestTransactions: found.OldestTransactions, topicsByID: make(map[uint64]topicStats, len(meta.Topics()))}
+	f := &clusterStats{raftGroupStatuses: found.Groups, outOfSyncNodes: found.OutOfSync, oldestTransactions: found.OldestTransactions, topicsByID: make(map[uint64]topicStats, len(meta.Topics()))}
 	leads := map[raftcore.NodeID]int{}
 	for _, g := range found.Groups {
 		leads[g.Leader]++
@@ -89,7 +89,7 @@ func (f *clusterStats) summarizeTopic(t *metav1.Topic, before, now endOffsetsSam
 	seconds := now.at.Sub(before.at).Seconds()
 	for _, p := range t.GetPartitions() {
 		id := raftcore.GroupID(p.GetGroupId())
-		st, ok := findRaftGroupStatus(now.groupStatuses, id)
+		st, ok := findRaftGroupStatus(now.raftGroupStatuses, id)
 		if !ok || st.Leader == 0 {
 			all.LeaderlessPartitions++
 		} else if len(metadata.RaftGroupOfPartition(p).Current)-len(f.outOfSyncNodes[id]) < int(t.GetReplicas()) {
@@ -97,7 +97,7 @@ func (f *clusterStats) summarizeTopic(t *metav1.Topic, before, now endOffsetsSam
 		}
 		all.Records += st.End - st.Start
 		all.Bytes += st.Bytes
-		if was, known := findRaftGroupStatus(before.groupStatuses, id); known && ok {
+		if was, known := findRaftGroupStatus(before.raftGroupStatuses, id); known && ok {
 			all.RecordsPerSecond = max(all.RecordsPerSecond, 0) + float64(max(st.End-was.End, 0))/seconds
 		}
 	}

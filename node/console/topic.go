@@ -121,14 +121,14 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 		return nil, err
 	}
 	awaitRefreshes(r.Context(), c.statsCache.refreshIfStale(c), c.consumerLagCache.refreshIfStale(c))
-	p := topicPage{ID: t.GetTopicId(), ReplicationFactor: t.GetReplicas(), Retention: formatCleanup(t.GetConfig()), IsCompacted: t.GetConfig().GetCompacting(), Settings: t.GetConfig().GetSettings()}
+	p := topicPage{ID: t.GetTopicId(), ReplicationFactor: t.GetReplicas(), Retention: formatCleanupPolicy(t.GetConfig()), IsCompacted: t.GetConfig().GetCompacting(), Settings: t.GetConfig().GetSettings()}
 	partitions := c.partitionStatuses(t)
 	p.RecordResults, p.ReadDeniedReason = c.browseOrSearchRecords(r, v, t, partitions)
-	p.topicStats = sumPartitions(t, partitions)
+	p.topicStats = sumPartitionStats(t, partitions)
 	p.RecordsPerSecond = c.statsCache.lastResult().Value.statsOf(t).RecordsPerSecond
 	if s := c.consumerLagCache.lastResult().Value; s != nil {
 		for _, l := range s.byTopic[t.GetName()] {
-			if v.canSeeConsumerGroup(l.Group) && len(p.LaggingGroups) < laggingGroupsMax {
+			if v.canSeeConsumerGroup(l.Group) && len(p.LaggingGroups) < laggingConsumerGroupsShownMax {
 				p.LaggingGroups = append(p.LaggingGroups, l)
 			}
 		}
@@ -142,7 +142,7 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 	return &pageToRender{templateName: "topic", title: t.GetName(), autoRefresh: p.RecordResults.autoRefreshes(), templateData: p}, nil
 }
 
-func sumPartitions(t *metav1.Topic, partitions []partitionStatus) topicStats {
+func sumPartitionStats(t *metav1.Topic, partitions []partitionStatus) topicStats {
 	sum := topicStats{Name: t.GetName(), Partitions: len(partitions), ReplicationKnown: true}
 	for _, p := range partitions {
 		sum.Records += p.End - p.Start
@@ -169,7 +169,7 @@ func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
 		p.PartitionNumber = uint32(i)
 		p.Standing, p.hasLocalReplica = c.cfg.Services.Standing(id)
 		if p.HasStatus = p.hasLocalReplica; !p.HasStatus {
-			p.Standing, p.HasStatus = findRaftGroupStatus(cached.groupStatuses, id)
+			p.Standing, p.HasStatus = findRaftGroupStatus(cached.raftGroupStatuses, id)
 			p.OldestTransaction = cached.oldestTransactions[id]
 		} else if p.OldestTransaction = c.cfg.Services.OldestTransaction(id); p.OldestTransaction != nil {
 			p.unstableOffsets = max(p.End-p.OldestTransaction.GetLastStableOffset(), 0)
@@ -210,8 +210,8 @@ func (c *Console) liveNodes() (all []uint64) {
 	return all
 }
 
-// formatCleanup describes which records a topic keeps.
-func formatCleanup(cfg *metav1.TopicConfig) string {
+// formatCleanupPolicy describes which records a topic keeps.
+func formatCleanupPolicy(cfg *metav1.TopicConfig) string {
 	switch policy := metadata.CleanupPolicyOf(cfg); {
 	case cfg.GetCompacting() && policy.Delete:
 		return formatRetention(cfg) + ", compacted"
@@ -280,7 +280,7 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 		return err
 	}
 	var settings []*multiraftv1.TopicSetting
-	if policy := r.FormValue("cleanup"); policy == metadata.CompactedPolicy && days > 0 {
+	if policy := r.FormValue("cleanup"); policy == metadata.CompactPolicy && days > 0 {
 		return usageError("the cleanup policy compact ignores the retention: leave the retention empty, or select compact,delete")
 	} else if policy != "" && policy != metadata.DeletePolicy {
 		settings = []*multiraftv1.TopicSetting{{Name: metadata.CleanupPolicy, Value: &policy}}

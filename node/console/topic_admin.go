@@ -26,8 +26,8 @@ const (
 	metadataPollInterval = 5 * time.Millisecond
 )
 
-// topicAdmin serves the pages and forms that change a topic.
-type topicAdmin struct{ console *Console }
+// topicAdminPages serves the pages and forms that change a topic.
+type topicAdminPages struct{ console *Console }
 
 // awaitTopicChange waits until a committed change of a topic is visible in this node's metadata, so
 // that the next page shows it. isApplied receives nil while the topic does not exist.
@@ -50,7 +50,7 @@ func (c *Console) awaitTopicChange(ctx context.Context, id uint64, isApplied fun
 }
 
 // topicToChange returns the topic of a submitted form. The form must carry the topic's ID.
-func (a topicAdmin) topicToChange(r *http.Request, v *visitor) (*metav1.Topic, error) {
+func (a topicAdminPages) topicToChange(r *http.Request, v *visitor) (*metav1.Topic, error) {
 	if _, err := parseFormInt(r, "topic_id", 1, math.MaxInt64); err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ type settingRow struct {
 
 // settingRows returns the rows of the settings page of topic t. Each row holds one Kafka topic
 // setting and its value in t.
-func (a topicAdmin) settingRows(v *visitor, t *metav1.Topic) (rows []settingRow, err error) {
+func (a topicAdminPages) settingRows(v *visitor, t *metav1.Topic) (rows []settingRow, err error) {
 	// The default of max.message.bytes is the node's record size limit, which Describe returns.
 	described, err := a.console.logClient.Describe(v.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: t.GetTopicId()}, Partitions: []uint32{0}})
 	if err != nil {
@@ -99,7 +99,7 @@ func (a topicAdmin) settingRows(v *visitor, t *metav1.Topic) (rows []settingRow,
 	return rows, nil
 }
 
-func (a topicAdmin) serveSettings(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+func (a topicAdminPages) serveSettings(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	t, err := a.console.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
@@ -122,16 +122,16 @@ func (a topicAdmin) serveSettings(_ http.ResponseWriter, r *http.Request, v *vis
 	return &pageToRender{templateName: "settings", title: "Settings of " + t.GetName(), templateData: p}, nil
 }
 
-// canDeleteRecords reports whether changing a setting can make the cluster delete records.
-func canDeleteRecords(setting string) bool {
-	return slices.Contains([]string{settings.RetentionMs, settings.RetentionBytes, metadata.CleanupPolicy, compaction.DeleteRetentionMs, compaction.MinLagMs}, setting)
+// settingCanDeleteRecords reports whether changing a setting can make the cluster delete records.
+func settingCanDeleteRecords(setting string) bool {
+	return slices.Contains([]string{settings.RetentionMs, settings.RetentionBytes, metadata.CleanupPolicy, compaction.SettingDeleteRetentionMs, compaction.SettingMinLagMs}, setting)
 }
 
 func errUnknownSetting(name string) error {
 	return usageError(fmt.Sprintf("there is no topic setting named %.80q", name))
 }
 
-func (a topicAdmin) editSettingForm(r *http.Request, v *visitor) (*formPage, error) {
+func (a topicAdminPages) editSettingForm(r *http.Request, v *visitor) (*formPage, error) {
 	t, err := a.console.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
@@ -148,13 +148,13 @@ func (a topicAdmin) editSettingForm(r *http.Request, v *visitor) (*formPage, err
 	f := &formPage{Title: "Change setting", Subject: s.Name + " of " + t.GetName(), Text: []string{s.Description}, ResetLabel: "Reset to default",
 		Fields:    []formField{{Name: "value", Label: s.Name, Value: s.Value, Hint: "Default: " + cmp.Or(s.DefaultValue, "empty")}},
 		SubmitURL: topicURL(r.URL.Path, t, "setting", s.Name), CancelURL: pageURL("/settings", "name", t.GetName())}
-	if canDeleteRecords(s.Name) {
+	if settingCanDeleteRecords(s.Name) {
 		f.ConfirmName, f.Text = t.GetName(), append(f.Text, "Changing or resetting this setting can delete records permanently.")
 	}
 	return f, nil
 }
 
-func (a topicAdmin) editSetting(r *http.Request, v *visitor) (string, error) {
+func (a topicAdminPages) editSetting(r *http.Request, v *visitor) (string, error) {
 	t, err := a.topicToChange(r, v)
 	if err != nil {
 		return "", err
@@ -168,7 +168,7 @@ func (a topicAdmin) editSetting(r *http.Request, v *visitor) (string, error) {
 	if r.FormValue("reset") == "" {
 		change.Value = new(r.FormValue("value"))
 	}
-	if canDeleteRecords(change.GetName()) {
+	if settingCanDeleteRecords(change.GetName()) {
 		if err := checkConfirmation(r, t.GetName()); err != nil {
 			return "", err
 		}
@@ -187,7 +187,7 @@ func (a topicAdmin) editSetting(r *http.Request, v *visitor) (string, error) {
 	return pageURL("/settings", "name", t.GetName(), "done", "setting-changed"), nil
 }
 
-func (a topicAdmin) addPartitionsForm(r *http.Request, v *visitor) (*formPage, error) {
+func (a topicAdminPages) addPartitionsForm(r *http.Request, v *visitor) (*formPage, error) {
 	t, err := a.console.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
@@ -198,7 +198,7 @@ func (a topicAdmin) addPartitionsForm(r *http.Request, v *visitor) (*formPage, e
 		Fields: []formField{{Name: "partitions", Label: "Total number of partitions", Type: "number", Value: strconv.Itoa(n + 1), Required: true}}}, nil
 }
 
-func (a topicAdmin) addPartitions(r *http.Request, v *visitor) (string, error) {
+func (a topicAdminPages) addPartitions(r *http.Request, v *visitor) (string, error) {
 	t, err := a.topicToChange(r, v)
 	if err != nil {
 		return "", err
@@ -218,7 +218,7 @@ func (a topicAdmin) addPartitions(r *http.Request, v *visitor) (string, error) {
 	return pageURL("/topic", "name", t.GetName(), "done", "partitions-added"), nil
 }
 
-func (a topicAdmin) deleteTopicForm(r *http.Request, v *visitor) (*formPage, error) {
+func (a topicAdminPages) deleteTopicForm(r *http.Request, v *visitor) (*formPage, error) {
 	t, err := a.console.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
@@ -235,7 +235,7 @@ func (a topicAdmin) deleteTopicForm(r *http.Request, v *visitor) (*formPage, err
 		Text: []string{"The topic and all its records are deleted, and clients can no longer use the topic. " + undo}}, nil
 }
 
-func (a topicAdmin) deleteTopic(r *http.Request, v *visitor) (string, error) {
+func (a topicAdminPages) deleteTopic(r *http.Request, v *visitor) (string, error) {
 	t, err := a.topicToChange(r, v)
 	if err != nil {
 		return "", err
@@ -254,7 +254,7 @@ func (a topicAdmin) deleteTopic(r *http.Request, v *visitor) (string, error) {
 	return pageURL("/", "done", "topic-purged"), nil
 }
 
-func (a topicAdmin) serveDeletedTopics(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+func (a topicAdminPages) serveDeletedTopics(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	resp, err := a.console.adminClient.ListDeletedTopics(v.ctx, &multiraftv1.ListDeletedTopicsRequest{})
 	if err != nil {
 		return nil, err
@@ -262,7 +262,7 @@ func (a topicAdmin) serveDeletedTopics(_ http.ResponseWriter, r *http.Request, v
 	return &pageToRender{templateName: "deleted", title: "Deleted topics", templateData: searchAndPaginate(resp.GetTopics(), r, (*multiraftv1.DeletedTopicSummary).GetName)}, nil
 }
 
-func (a topicAdmin) undeleteTopicForm(r *http.Request, v *visitor) (*formPage, error) {
+func (a topicAdminPages) undeleteTopicForm(r *http.Request, v *visitor) (*formPage, error) {
 	resp, err := a.console.adminClient.ListDeletedTopics(v.ctx, &multiraftv1.ListDeletedTopicsRequest{})
 	if err != nil {
 		return nil, err
@@ -277,7 +277,7 @@ func (a topicAdmin) undeleteTopicForm(r *http.Request, v *visitor) (*formPage, e
 	return nil, usageError("cannot undelete the topic: the topic is not in the list of deleted topics")
 }
 
-func (a topicAdmin) undeleteTopic(r *http.Request, v *visitor) (string, error) {
+func (a topicAdminPages) undeleteTopic(r *http.Request, v *visitor) (string, error) {
 	id, err := parseFormInt(r, "topic_id", 1, math.MaxInt64)
 	if err != nil {
 		return "", err

@@ -14,7 +14,7 @@ import (
 
 // Layout and limits of a trace diagram. Lengths are in SVG user units.
 const (
-	timeAxisLeft   = 230 // x coordinate where the time axis starts, right of the span names
+	timeAxisStartX = 230 // x coordinate where the time axis starts, right of the span names
 	timeAxisWidth  = 535
 	rowHeight      = 20
 	spansMax       = 200
@@ -112,19 +112,19 @@ func (d *traceDiagram) layOutBars(spans []spanWithNodeID) {
 	add("", 0)
 	d.Duration, d.Height = formatNanos(end-begin), len(d.Bars)*rowHeight+24
 	for i := range 5 {
-		d.AxisTicks = append(d.AxisTicks, timeAxisTick{svgLength(timeAxisLeft + timeAxisWidth*float64(i)/4), formatNanos((end - begin) * int64(i) / 4)})
+		d.AxisTicks = append(d.AxisTicks, timeAxisTick{svgLength(timeAxisStartX + timeAxisWidth*float64(i)/4), formatNanos((end - begin) * int64(i) / 4)})
 	}
 }
 
 func (d *traceDiagram) addBar(s spanWithNodeID, depth int, begin int64, scale float64) {
 	b := traceSpanBar{Name: s.GetName(), Node: fmt.Sprintf("node %d", s.node), Duration: formatNanos(s.GetEndUnixNano() - s.GetStartUnixNano()), Color: (s.node - 1) % 5,
 		Indent: svgLength(min(depth, indentDepthMax) * 10), Y: svgLength(len(d.Bars)*rowHeight + 22), FailureMessage: s.GetFailure()}
-	b.X = svgLength(timeAxisLeft + float64(s.GetStartUnixNano()-begin)*scale)
+	b.X = svgLength(timeAxisStartX + float64(s.GetStartUnixNano()-begin)*scale)
 	b.Width = svgLength(max(float64(s.GetEndUnixNano()-s.GetStartUnixNano())*scale, 1.5))
 	switch b.LabelPosition = "after"; {
 	case b.Width > timeAxisWidth/2:
 		b.LabelPosition = "inside"
-	case b.LabelAfterX() > timeAxisLeft+timeAxisWidth-40:
+	case b.LabelAfterX() > timeAxisStartX+timeAxisWidth-40:
 		b.LabelPosition = "before"
 	}
 	for _, a := range s.GetAttributes() {

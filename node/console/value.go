@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	previewBytesMax = 160     // bytes of a value in the one-line preview
-	valueBytesMax   = 8 << 10 // bytes of an expanded value; /record serves the whole value
-	headersShownMax = 50      // headers shown per record
-	hexDumpBytesMax = 512     // bytes in the hex dump of a binary value
+	previewBytesMax       = 160     // bytes of a value in the one-line preview
+	expandedValueBytesMax = 8 << 10 // bytes of an expanded value; /record serves the whole value
+	headersShownMax       = 50      // headers shown per record
+	hexDumpBytesMax       = 512     // bytes in the hex dump of a binary value
 )
 
 // displayValue is a record key, value or header value, formatted for display.
@@ -40,7 +40,7 @@ func formatValue(b []byte) displayValue {
 	default:
 		v.Kind = "text"
 		v.Preview = string(bytes.Join(bytes.Fields(truncateUTF8(b, previewBytesMax)), []byte(" ")))
-		v.Expanded, v.Truncated = string(truncateUTF8(b, valueBytesMax)), len(b) > valueBytesMax
+		v.Expanded, v.Truncated = string(truncateUTF8(b, expandedValueBytesMax)), len(b) > expandedValueBytesMax
 		if indented := indentJSON(b); indented != "" {
 			v.Kind, v.Expanded = "JSON", indented
 		} else if len(b) <= previewBytesMax && !bytes.ContainsAny(b, "\n\t") {
@@ -66,16 +66,16 @@ func isPrintable(b []byte) bool {
 	if !utf8.Valid(b) {
 		return false
 	}
-	return !bytes.ContainsFunc(truncateUTF8(b, valueBytesMax), func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
+	return !bytes.ContainsFunc(truncateUTF8(b, expandedValueBytesMax), func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
 }
 
 // indentJSON returns b indented if it is a JSON object or array of moderate size, and "" otherwise.
 func indentJSON(b []byte) string {
-	if b = bytes.TrimSpace(b); len(b) == 0 || len(b) > valueBytesMax || b[0] != '{' && b[0] != '[' {
+	if b = bytes.TrimSpace(b); len(b) == 0 || len(b) > expandedValueBytesMax || b[0] != '{' && b[0] != '[' {
 		return ""
 	}
 	var out bytes.Buffer
-	if json.Indent(&out, b, "", "  ") != nil || out.Len() > 4*valueBytesMax {
+	if json.Indent(&out, b, "", "  ") != nil || out.Len() > 4*expandedValueBytesMax {
 		return ""
 	}
 	return out.String()
@@ -84,7 +84,7 @@ func indentJSON(b []byte) string {
 // storedRecord is a record with the time at which the partition leader stored it.
 type storedRecord struct {
 	recordbatch.Record
-	storedMs int64 // Unix milliseconds, truncated to the second
+	storedAtMs int64 // Unix milliseconds, truncated to the second
 }
 
 // displayRecord is a record formatted for display. Its size is bounded, however large the record.
@@ -106,7 +106,7 @@ type displayHeader struct {
 }
 
 func formatRecord(partition uint32, r *storedRecord) displayRecord {
-	s := displayRecord{Partition: partition, Offset: r.Offset, StoredMs: r.storedMs, TimeMs: r.TimestampMillis, Key: formatValue(r.Key), Value: formatValue(r.Value),
+	s := displayRecord{Partition: partition, Offset: r.Offset, StoredMs: r.storedAtMs, TimeMs: r.TimestampMillis, Key: formatValue(r.Key), Value: formatValue(r.Value),
 		OmittedHeaders: max(0, len(r.Headers)-headersShownMax), bytes: r.Bytes()}
 	for _, h := range r.Headers[:len(r.Headers)-s.OmittedHeaders] {
 		value := formatValue(h.Value)

@@ -12,9 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// FuzzPlaces fuzzes the "from" URL parameter and the Last-Event-ID header. Every value that is
-// accepted must yield a valid start position.
-func FuzzPlaces(f *testing.F) {
+// FuzzStartPosition fuzzes the "from" URL parameter and the Last-Event-ID header. Every value that
+// is accepted must yield a valid start position.
+func FuzzStartPosition(f *testing.F) {
 	for _, s := range [][2]string{{"start", ""}, {"-10", "1,2"}, {"2026-12-24T07:00:00Z", ",5"}, {"x", "9223372036854775808,1"}, {"-9223372036854775808", "-1,0"}} {
 		f.Add(s[0], s[1])
 	}
@@ -45,7 +45,7 @@ func FuzzAppendRequest(f *testing.F) {
 	safe := regexp.MustCompile(`^[\w%+.~", -]*$`)
 	f.Fuzz(func(t *testing.T, query string, body []byte) {
 		q, unknown, err := parseQuery(query, []string{"key", "split", "follow", recordHeaderParameter})
-		if names := formatUnknownNames(unknown); !safe.MatchString(names) || len(names) > 2<<10 {
+		if names := formatUnknownParameters(unknown); !safe.MatchString(names) || len(names) > 2<<10 {
 			t.Errorf("unsafe header value %q", names)
 		}
 		_, followErr := parseBool(q, "follow")

@@ -67,7 +67,7 @@ type queryHandler func(w http.ResponseWriter, r *http.Request, q url.Values)
 func (rt route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	q, unknown, err := parseQuery(r.URL.RawQuery, rt.parameters)
 	if len(unknown) > 0 {
-		w.Header().Set(unknownParametersHeader, formatUnknownNames(unknown))
+		w.Header().Set(unknownParametersHeader, formatUnknownParameters(unknown))
 	}
 	if err != nil {
 		writeBadRequest(w, "%v", err)

@@ -37,8 +37,8 @@ func TestErrorsSetRetryAfter(t *testing.T) {
 	}
 }
 
-func TestUnknownParametersAreNamed(t *testing.T) {
-	long := strings.Repeat("x", unknownNameBytesMax)
+func TestUnknownParametersListedInHeader(t *testing.T) {
+	long := strings.Repeat("x", unknownParameterNameBytesMax)
 	for query, want := range map[string]string{ // map order does not matter
 		"":                      "",
 		"b=1&a&b=2":             "a, b",

@@ -19,8 +19,8 @@ const recordHeaderParameter = "header"
 const (
 	recordHeadersMax = 100
 	// These two limits keep unknownParametersHeader below 2 KiB. Proxies reject long headers.
-	unknownNamesMax     = 10
-	unknownNameBytesMax = 64
+	unknownParametersListedMax   = 10
+	unknownParameterNameBytesMax = 64
 )
 
 // parseQuery parses a query string. It returns the parameters that are listed in known, and the
@@ -46,18 +46,18 @@ func parseQuery(rawQuery string, known []string) (q url.Values, unknown []string
 	return q, unknown, nil
 }
 
-// formatUnknownNames returns the value of unknownParametersHeader. The client chooses the names, so
-// they are percent-encoded and truncated.
-func formatUnknownNames(names []string) string {
+// formatUnknownParameters returns the value of unknownParametersHeader. The client chooses the
+// names, so they are percent-encoded and truncated.
+func formatUnknownParameters(names []string) string {
 	var shown []string
 	for i, name := range names {
 		switch {
-		case i == unknownNamesMax:
+		case i == unknownParametersListedMax:
 			return strings.Join(append(shown, "..."), ", ")
 		case name == "":
 			shown = append(shown, `""`)
-		case len(name) > unknownNameBytesMax:
-			shown = append(shown, url.QueryEscape(name[:unknownNameBytesMax])+"...")
+		case len(name) > unknownParameterNameBytesMax:
+			shown = append(shown, url.QueryEscape(name[:unknownParameterNameBytesMax])+"...")
 		default:
 			shown = append(shown, url.QueryEscape(name))
 		}

@@ -19,11 +19,11 @@ import (
 
 // readParams holds the parsed parameters of a read request.
 type readParams struct {
-	topic            *multiraftv1.DescribeResponse
-	partitions       []int
-	setStartPosition startPositionSetter
-	recordLimit      int  // maximum number of records; 0 means no limit
-	uncommitted      bool // include the records of open and aborted transactions
+	topic              *multiraftv1.DescribeResponse
+	partitions         []int
+	setStartPosition   startPositionSetter
+	recordLimit        int  // maximum number of records; 0 means no limit
+	includeUncommitted bool // include the records of open and aborted transactions
 }
 
 // serveRead serves records, either as JSON lines up to the current end or as an endless event
@@ -47,7 +47,7 @@ func (h *Handler) serveRead(w http.ResponseWriter, r *http.Request, q url.Values
 	}
 	follows, err := parseBool(q, "follow")
 	if err == nil {
-		params.uncommitted, err = parseBool(q, "uncommitted")
+		params.includeUncommitted, err = parseBool(q, "uncommitted")
 	}
 	if err != nil {
 		writeBadRequest(w, "%v", err)
@@ -115,7 +115,7 @@ func (h *Handler) writeJSONLines(w http.ResponseWriter, r *http.Request, params 
 func (h *Handler) readPartition(ctx context.Context, params readParams, partition int, follow bool, onStart func(int64) error, f func(*recordbatch.Record) error) error {
 	ctx, cancel := context.WithCancel(ctx) // ends the RPC if f stops early
 	defer cancel()
-	req := &multiraftv1.ReadRequest{TopicId: params.topic.GetTopicId(), Partition: uint32(partition), Follow: follow, TakesGaps: true, Uncommitted: params.uncommitted}
+	req := &multiraftv1.ReadRequest{TopicId: params.topic.GetTopicId(), Partition: uint32(partition), Follow: follow, TakesGaps: true, Uncommitted: params.includeUncommitted}
 	params.setStartPosition(req, params.topic.GetPartitions()[partition])
 	rpc, err := h.logClient.Read(ctx, req)
 	if err != nil {

@@ -19,9 +19,9 @@ import (
 // groups lose their leader together, an operator needs a few traces, not 10,000.
 const rareTracesPerSecondMax = 20
 
-// spansExemptFromRatio lists the spans of rare operations. They are sampled regardless of the
+// rareOperationSpans lists the spans of rare operations. They are sampled regardless of the
 // sampling ratio, up to a rate limit.
-var spansExemptFromRatio = map[string]bool{
+var rareOperationSpans = map[string]bool{
 	trace.SpanElection: true, trace.SpanMembership: true, trace.SpanMove: true, trace.SpanSnapshot: true, trace.SpanTransfer: true,
 }
 
@@ -56,9 +56,9 @@ type Tracer struct {
 	readsRecordHeaders bool
 	recentTraces       *Ring
 	exporter           *exporter // nil if export is disabled
-	// rareOpsInWindow counts the rare operations, such as elections, during the Unix second in
-	// rareOpsWindowStart.
-	rareOpsWindowStart, rareOpsInWindow atomic.Int64
+	// rareOpsThisSecond counts the rare operations, such as elections, during the Unix second in
+	// rareOpsUnixSecond.
+	rareOpsUnixSecond, rareOpsThisSecond atomic.Int64
 }
 
 // New returns a tracer. It does not connect to the collector yet.
@@ -104,7 +104,7 @@ func putLittleEndian(to []byte, v uint64) {
 
 func (t *Tracer) shouldSample(name string) bool {
 	switch {
-	case spansExemptFromRatio[name]:
+	case rareOperationSpans[name]:
 		return t.sampleRareOperation(time.Now().Unix())
 	case t.sampleAll:
 		return true
@@ -117,10 +117,10 @@ func (t *Tracer) shouldSample(name string) bool {
 // rareTracesPerSecondMax operations per second; now is in Unix seconds. A race at the start of a
 // second may admit one extra trace.
 func (t *Tracer) sampleRareOperation(now int64) bool {
-	if last := t.rareOpsWindowStart.Load(); last != now && t.rareOpsWindowStart.CompareAndSwap(last, now) {
-		t.rareOpsInWindow.Store(0)
+	if last := t.rareOpsUnixSecond.Load(); last != now && t.rareOpsUnixSecond.CompareAndSwap(last, now) {
+		t.rareOpsThisSecond.Store(0)
 	}
-	return t.rareOpsInWindow.Add(1) <= rareTracesPerSecondMax
+	return t.rareOpsThisSecond.Add(1) <= rareTracesPerSecondMax
 }
 
 // Ended implements trace.Sink.

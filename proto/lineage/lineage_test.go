@@ -17,7 +17,7 @@ func newStartWithHistory(ids ...byte) (s Start) {
 	return s
 }
 
-func TestStartDetectsCopiedStore(t *testing.T) {
+func TestStartDetectsCopiedDataDir(t *testing.T) {
 	for _, row := range []struct {
 		what            string
 		known, claim    Start
@@ -60,9 +60,9 @@ func TestStartHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// TestRandomStoreCopiesAreDetected simulates two copies of a data directory. They share a random
+// TestStartDetectsRandomDataDirCopies simulates two copies of a data directory. They share a random
 // number of startups, and are then started independently.
-func TestRandomStoreCopiesAreDetected(t *testing.T) {
+func TestStartDetectsRandomDataDirCopies(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		common := newStartWithHistory(rapid.SliceOfN(rapid.ByteRange(0, 99), 1, 80).Draw(t, "common")...)
 		grow := func(s Start, label string, from, to byte) Start {

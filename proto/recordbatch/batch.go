@@ -121,7 +121,7 @@ func ParseHeader(b []byte) (Info, error) { return parseHeader(b, false) }
 func ParseStoredHeader(b []byte) (Info, error) { return parseHeader(b, true) }
 
 func parseHeader(b []byte, isStored bool) (Info, error) {
-	if err := checkLengthMagicAttributes(b, isStored); err != nil {
+	if err := checkBatchFraming(b, isStored); err != nil {
 		return Info{}, err
 	}
 	i := Info{
@@ -145,8 +145,8 @@ func parseHeader(b []byte, isStored bool) (Info, error) {
 	return i, nil
 }
 
-// checkLengthMagicAttributes checks the length, magic byte and attributes of a batch.
-func checkLengthMagicAttributes(b []byte, isStored bool) error {
+// checkBatchFraming checks the length, magic byte and attributes of a batch.
+func checkBatchFraming(b []byte, isStored bool) error {
 	if len(b) < HeaderBytes {
 		return malformedError("length", "batch has %d bytes, but the header alone needs %d", len(b), HeaderBytes)
 	}

@@ -28,7 +28,7 @@ func validate(b []byte, lim Limits, isStored bool) (Info, error) {
 	if len(b) > lim.BatchBytesMax {
 		return Info{}, fmt.Errorf("%w: the batch has %d bytes, the limit is %d", ErrBatchTooLarge, len(b), lim.BatchBytesMax)
 	}
-	info, err := checkBatchRejectCompressed(b, isStored)
+	info, err := checkUncompressedBatch(b, isStored)
 	if err != nil {
 		return Info{}, err
 	}
@@ -46,8 +46,8 @@ func validate(b []byte, lim Limits, isStored bool) (Info, error) {
 			return Info{}, fmt.Errorf("%w: record %d of the batch has %d bytes, but the limit is %d", ErrRecordTooLarge, i, size, lim.RecordBytesMax)
 		}
 	}
-	if r.lastDeltaRead != int64(info.LastOffsetDelta) {
-		return Info{}, malformedError("records", "the last record has offset delta %d, but the batch header declares %d", r.lastDeltaRead, info.LastOffsetDelta)
+	if r.previousOffsetDelta != int64(info.LastOffsetDelta) {
+		return Info{}, malformedError("records", "the last record has offset delta %d, but the batch header declares %d", r.previousOffsetDelta, info.LastOffsetDelta)
 	}
 	if !info.LogAppendTime {
 		info.MaxTimestamp = latest
@@ -59,7 +59,7 @@ func validate(b []byte, lim Limits, isStored bool) (Info, error) {
 // offsets may have gaps, as in a compacted batch. Keys and values alias b. Decode allocates at most
 // a small multiple of len(b).
 func Decode(b []byte) ([]Record, error) {
-	info, err := checkBatchRejectCompressed(b, true)
+	info, err := checkUncompressedBatch(b, true)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func Decode(b []byte) ([]Record, error) {
 // Times calls f with the offset and timestamp of each record in b, in order, until f returns false.
 // It checks the records that it visits as Decode does, and allocates only on error.
 func Times(b []byte, f func(offset, millis int64) bool) error {
-	info, err := checkBatchRejectCompressed(b, true)
+	info, err := checkUncompressedBatch(b, true)
 	if err != nil {
 		return err
 	}
@@ -99,8 +99,8 @@ func Times(b []byte, f func(offset, millis int64) bool) error {
 	return r.checkNoTrailingBytes()
 }
 
-// checkBatchRejectCompressed verifies the header and checksum, and rejects a compressed batch.
-func checkBatchRejectCompressed(b []byte, isStored bool) (Info, error) {
+// checkUncompressedBatch verifies the header and checksum, and rejects a compressed batch.
+func checkUncompressedBatch(b []byte, isStored bool) (Info, error) {
 	info, err := check(b, isStored)
 	if err != nil {
 		return Info{}, err
@@ -206,8 +206,8 @@ func (rec *partlyDecodedRecord) readHeaders() []Header {
 // recordReader reads the records of an uncompressed batch in order.
 type recordReader struct {
 	fieldReader
-	lastDeltaRead int64 // offset delta of the previous record, or -1
-	unusedOffsets int64 // number of offsets in the batch that have no record
+	previousOffsetDelta int64 // offset delta of the previous record, or -1
+	missingRecordCount  int64 // number of offsets in the batch that have no record
 }
 
 func newRecordReader(b []byte, info *Info) recordReader {
@@ -221,10 +221,10 @@ func (r *recordReader) checkRecord(rec *partlyDecodedRecord, i int) error {
 	if r.failed || rec.bodyReader.failed || len(rec.bodyReader.remainingBytes) != 0 {
 		return malformedError("records", "the size of record %d does not match its length field", i)
 	}
-	if rec.offsetDelta <= r.lastDeltaRead || rec.offsetDelta > int64(i)+r.unusedOffsets {
+	if rec.offsetDelta <= r.previousOffsetDelta || rec.offsetDelta > int64(i)+r.missingRecordCount {
 		return malformedError("records", "record %d has unexpected offset delta %d", i, rec.offsetDelta)
 	}
-	r.lastDeltaRead = rec.offsetDelta
+	r.previousOffsetDelta = rec.offsetDelta
 	return nil
 }
 

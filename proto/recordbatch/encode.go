@@ -9,13 +9,13 @@ import (
 
 // Upper bounds on the encoding overhead of one record header and of one record, in bytes.
 const (
-	headerOverheadMax = 2 * binary.MaxVarintLen32
-	recordOverheadMax = 1 + 5*binary.MaxVarintLen32 + binary.MaxVarintLen64
+	headerOverheadBytesMax = 2 * binary.MaxVarintLen32
+	recordOverheadBytesMax = 1 + 5*binary.MaxVarintLen32 + binary.MaxVarintLen64
 )
 
 // EncodedBytesMax returns an upper bound on the number of bytes that r adds to a batch.
 func (r *Record) EncodedBytesMax() int {
-	return r.Bytes() + recordOverheadMax + headerOverheadMax*len(r.Headers)
+	return r.Bytes() + recordOverheadBytesMax + headerOverheadBytesMax*len(r.Headers)
 }
 
 // Encode appends one uncompressed batch of rs to dst, growing dst at most once. On error it returns

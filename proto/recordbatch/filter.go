@@ -13,14 +13,14 @@ type KeyedRecord struct {
 	IsTombstone bool
 }
 
-func (rec *partlyDecodedRecord) keyed(info *Info) KeyedRecord {
+func (rec *partlyDecodedRecord) toKeyedRecord(info *Info) KeyedRecord {
 	return KeyedRecord{Offset: info.BaseOffset + rec.offsetDelta, Key: rec.key, IsTombstone: rec.key != nil && rec.value == nil}
 }
 
 // Keys calls f for each record of the uncompressed batch b, in order, until f returns false. It
 // checks the records that it visits as Decode does, and allocates only on error.
 func Keys(b []byte, f func(KeyedRecord) bool) error {
-	info, err := checkBatchRejectCompressed(b, true)
+	info, err := checkUncompressedBatch(b, true)
 	if err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func Keys(b []byte, f func(KeyedRecord) bool) error {
 		var rec partlyDecodedRecord
 		r.readRecord(&rec)
 		rec.skipHeaders()
-		if err := r.checkRecord(&rec, i); err != nil || !f(rec.keyed(&info)) {
+		if err := r.checkRecord(&rec, i); err != nil || !f(rec.toKeyedRecord(&info)) {
 			return err
 		}
 	}
@@ -42,7 +42,7 @@ func Keys(b []byte, f func(KeyedRecord) bool) error {
 // The kept records have the same bytes, offsets and timestamps as before. The batch keeps its base
 // offset, and ends at its last kept record.
 func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
-	info, err := checkBatchRejectCompressed(b, true)
+	info, err := checkUncompressedBatch(b, true)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
 		if err := r.checkRecord(&rec, i); err != nil {
 			return nil, err
 		}
-		if !keep(rec.keyed(&info)) {
+		if !keep(rec.toKeyedRecord(&info)) {
 			continue
 		}
 		switch end := len(b) - len(r.remainingBytes); {

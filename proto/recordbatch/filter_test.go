@@ -42,7 +42,7 @@ func TestKeysDistinguishesNullFromEmpty(t *testing.T) {
 	}
 }
 
-func TestFilterKeepsEverySubset(t *testing.T) {
+func TestFilterHandlesEverySubsetOfRecords(t *testing.T) {
 	for mask := range 256 {
 		checkFilter(t, keyedBatch(t), uint8(mask))
 	}
@@ -69,7 +69,7 @@ func checkFilter(t *testing.T, b []byte, mask uint8) {
 	}
 }
 
-func TestBatchWithGapsIsOnlyValidAsStored(t *testing.T) {
+func TestBatchWithGapsPassesOnlyStoredChecks(t *testing.T) {
 	b, err := Filter(keyedBatch(t), func(r KeyedRecord) bool { return r.Offset%2 == 1 })
 	if err != nil {
 		t.Fatal(err)

@@ -64,7 +64,7 @@ func decompressRecords(out *bytes.Buffer, codec Codec, b []byte, decodeSnappy sn
 		return decompressSnappy(out, b, decodeSnappy)
 	case LZ4:
 		return copyWithSizeLimit(out, lz4.NewReader(bytes.NewReader(b)))
-	default: // Zstd: checkLengthMagicAttributes rejects all other codecs
+	default: // Zstd: checkBatchFraming rejects all other codecs
 		return decompressZstd(out, b)
 	}
 }

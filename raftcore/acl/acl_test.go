@@ -42,7 +42,7 @@ func decideByLinearScan(rules map[Rule]bool, caller Caller, op Operation, resour
 			return false
 		}
 		includes := r.Operation == op || r.Operation == All
-		for _, more := range implyingOperationsByOp[op] {
+		for _, more := range operationsImplying[op] {
 			includes = includes || r.Operation == more
 		}
 		allowed = allowed || !r.Deny && includes

@@ -19,10 +19,10 @@ func (r HostRange) contains(host string) bool {
 	return err == nil && r.prefix.Contains(addr.Unmap().WithZone(""))
 }
 
-// StoredRange parses the host of a stored ACL that was created as a CIDR range. It returns the zero
-// value if host is not a CIDR range. The set of accepted hosts must never change, because all
+// ParseStoredRange parses the host of a stored ACL that was created as a CIDR range. It returns the
+// zero value if host is not a CIDR range. The set of accepted hosts must never change, because all
 // builds must get the same result when they apply a Raft entry that holds an ACL.
-func StoredRange(host string) HostRange {
+func ParseStoredRange(host string) HostRange {
 	prefix, err := netip.ParsePrefix(host)
 	if err != nil {
 		return HostRange{}
@@ -45,11 +45,11 @@ func ParseHost(host string) (canonical string, r HostRange, err error) {
 		return "", r, fmt.Errorf("the host %.80q is not an IP address or a CIDR range such as 10.0.0.0/8; host names, ports, lists and partial wildcards are not supported", host)
 	}
 	switch addr = addr.Unmap(); {
-	case !canBeClient(addr):
+	case !isPossibleClientAddr(addr):
 		return "", r, fmt.Errorf("no client connects from the address %.80q; to match all clients, omit the host or use %s", host, AnyHost)
-	case needsZone(addr) && addr.Zone() == "":
+	case needsIPv6Zone(addr) && addr.Zone() == "":
 		return "", r, fmt.Errorf("the link-local address %s needs a zone, which is the node's network interface, as in %[1]s%%eth0; to match any interface, use %[1]s/128", addr)
-	case addr.Zone() != "" && (!needsZone(addr) || strings.ContainsFunc(addr.Zone(), func(c rune) bool { return c <= ' ' || c == '*' })):
+	case addr.Zone() != "" && (!needsIPv6Zone(addr) || strings.ContainsFunc(addr.Zone(), func(c rune) bool { return c <= ' ' || c == '*' })):
 		return "", r, fmt.Errorf("the host %.80q has an invalid zone: only a link-local address has one, and it must be the name of a network interface", host)
 	}
 	return addr.String(), r, nil
@@ -69,7 +69,7 @@ func parseRange(host string) (canonical string, r HostRange, err error) {
 	switch {
 	case prefix != prefix.Masked():
 		return "", r, fmt.Errorf("the CIDR range %s has address bits set after its prefix; use %s for the whole range, or %s for one address", host, prefix.Masked(), prefix.Addr())
-	case prefix.IsSingleIP() && !canBeClient(prefix.Addr()), isMulticastRange(prefix):
+	case prefix.IsSingleIP() && !isPossibleClientAddr(prefix.Addr()), isMulticastRange(prefix):
 		return "", r, fmt.Errorf("no client connects from an address in the range %s; to match all clients, omit the host or use %s", host, AnyHost)
 	}
 	return prefix.String(), HostRange{prefix}, nil
@@ -80,15 +80,15 @@ func isMulticastRange(p netip.Prefix) bool {
 	return p.Addr().IsMulticast() && (p.Bits() >= 8 || p.Addr().Is4() && p.Bits() >= 4)
 }
 
-// canBeClient reports whether addr can be the source address of a TCP connection. Unspecified,
-// multicast and broadcast addresses cannot.
-func canBeClient(addr netip.Addr) bool {
+// isPossibleClientAddr reports whether addr can be the source address of a TCP connection.
+// Unspecified, multicast and broadcast addresses cannot.
+func isPossibleClientAddr(addr netip.Addr) bool {
 	return !addr.WithZone("").IsUnspecified() && !addr.IsMulticast() && addr != netip.AddrFrom4([4]byte{255, 255, 255, 255})
 }
 
-// needsZone reports whether addr is an IPv6 link-local address. A node sees such a client address
-// with a zone, which names the network interface, as in fe80::1%eth0.
-func needsZone(addr netip.Addr) bool { return addr.Is6() && addr.IsLinkLocalUnicast() }
+// needsIPv6Zone reports whether addr is an IPv6 link-local address. A node sees such a client
+// address with a zone, which names the network interface, as in fe80::1%eth0.
+func needsIPv6Zone(addr netip.Addr) bool { return addr.Is6() && addr.IsLinkLocalUnicast() }
 
 // ParseClientAddress parses an IP address and returns it in the canonical form that a node uses for
 // client addresses. An IPv4-mapped IPv6 address becomes IPv4.

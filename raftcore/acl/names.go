@@ -92,9 +92,9 @@ var operationsByKind = map[Kind][]Operation{
 // Operations returns the valid operations for k in numeric order.
 func (k Kind) Operations() []Operation { return operationsByKind[k] }
 
-// implyingOperationsByOp maps an operation to the operations that imply it. For example, permission
+// operationsImplying maps an operation to the operations that imply it. For example, permission
 // to write to a topic implies permission to describe it.
-var implyingOperationsByOp = map[Operation][]Operation{
+var operationsImplying = map[Operation][]Operation{
 	Describe:        {Read, Write, Delete, Alter},
 	DescribeConfigs: {AlterConfigs},
 }

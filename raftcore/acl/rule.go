@@ -113,7 +113,7 @@ func (r Rule) allows(caller Caller, op Operation) bool {
 	if r.Deny {
 		return false
 	}
-	for _, more := range implyingOperationsByOp[op] {
+	for _, more := range operationsImplying[op] {
 		if r.appliesTo(caller, more) {
 			return true
 		}

@@ -10,45 +10,45 @@ import (
 
 // recordFilter removes superseded records and expired tombstones from batches.
 type recordFilter struct {
-	keys                 *keyMap
-	logStart, expiredEnd raftcore.Offset
+	keys                           *keyMap
+	logStart, expiredTombstonesEnd raftcore.Offset
 }
 
 // filteredBatch is what remains of a batch after compaction has removed records. Its Data is nil if
 // no record remains.
 type filteredBatch struct {
 	partition.StoredBatch
-	plainBytes     int
-	firstTombstone raftcore.Offset // offset of the first kept tombstone, or partition.NoTombstone
-	purgedEnd      raftcore.Offset // the offset after the last expired tombstone, or 0
-	removedRecords int
+	uncompressedBytes    int
+	firstTombstoneOffset raftcore.Offset // offset of the first kept tombstone, or partition.NoTombstone
+	removedTombstonesEnd raftcore.Offset // the offset after the last expired tombstone, or 0
+	removedRecordCount   int
 }
 
-// hasRecords reports whether b holds records that compaction may keep. Transaction markers and
+// hasUserRecords reports whether b holds records that compaction may keep. Transaction markers and
 // aborted batches do not.
-func hasRecords(b *partition.StoredBatch) bool { return !b.Info.Control && !b.IsAborted }
+func hasUserRecords(b *partition.StoredBatch) bool { return !b.Info.Control && !b.IsAborted }
 
 // apply returns b without the records that compaction removes. If b loses no record, it is not
 // re-encoded. A batch of a committed transaction becomes non-transactional, because compaction
 // removes the transaction's commit marker.
 func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
-	if !hasRecords(b) {
+	if !hasUserRecords(b) {
 		return filteredBatch{}, nil
 	}
 	if b.Info.Transactional {
 		if _, err := recordbatch.CheckStored(b.Data); err != nil {
-			return filteredBatch{}, batchError(b, err)
+			return filteredBatch{}, wrapBatchError(b, err)
 		}
 		recordbatch.SetTransactional(b.Data, false)
 		b.Info.Transactional = false
 	}
-	out := filteredBatch{StoredBatch: *b, firstTombstone: partition.NoTombstone}
-	plain, err := decompressed(b)
+	out := filteredBatch{StoredBatch: *b, firstTombstoneOffset: partition.NoTombstone}
+	plain, err := decompressBatch(b)
 	if err == nil {
 		plain, err = recordbatch.Filter(plain, func(r recordbatch.KeyedRecord) bool { return f.keeps(r, &out) })
 	}
-	switch out.plainBytes = len(plain); {
-	case err != nil || out.removedRecords == 0:
+	switch out.uncompressedBytes = len(plain); {
+	case err != nil || out.removedRecordCount == 0:
 	case plain == nil:
 		out.Data = nil
 	default:
@@ -56,7 +56,7 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 			out.Info, err = recordbatch.ParseStoredHeader(out.Data)
 		}
 	}
-	return out, batchError(b, err)
+	return out, wrapBatchError(b, err)
 }
 
 // keeps reports whether r survives compaction. It also updates the tombstone offsets and the count
@@ -64,26 +64,26 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 func (f *recordFilter) keeps(r recordbatch.KeyedRecord, out *filteredBatch) bool {
 	switch offset := raftcore.Offset(r.Offset); {
 	case offset < f.logStart, r.Key != nil && f.keys.supersedes(r.Key, offset):
-	case r.IsTombstone && offset < f.expiredEnd:
-		out.purgedEnd = offset + 1
+	case r.IsTombstone && offset < f.expiredTombstonesEnd:
+		out.removedTombstonesEnd = offset + 1
 	case r.IsTombstone:
-		out.firstTombstone = min(out.firstTombstone, offset)
+		out.firstTombstoneOffset = min(out.firstTombstoneOffset, offset)
 		return true
 	default:
 		return true
 	}
-	out.removedRecords++
+	out.removedRecordCount++
 	return false
 }
 
-func decompressed(b *partition.StoredBatch) ([]byte, error) {
+func decompressBatch(b *partition.StoredBatch) ([]byte, error) {
 	if b.Info.Compression == 0 {
 		return b.Data, nil
 	}
 	return recordbatch.Inflate(b.Data)
 }
 
-func batchError(b *partition.StoredBatch, err error) error {
+func wrapBatchError(b *partition.StoredBatch, err error) error {
 	if err == nil {
 		return nil
 	}

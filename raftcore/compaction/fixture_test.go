@@ -19,14 +19,14 @@ var testPrefix = store.StateMachineKeyPrefix(testGroup, 1)
 // fixture is one replica of a partition: a Raft log and a state machine in an in-memory key-value
 // store. It truncates the Raft log as early as the state machine allows.
 type fixture struct {
-	t         testing.TB
-	kv        *store.MemKV
-	log       *store.Log
-	machine   *partition.StateMachine
-	term      uint64
-	nowMillis int64
-	limits    Limits
-	appended  []storedRecord // every record that was ever appended, in offset order
+	t               testing.TB
+	kv              *store.MemKV
+	log             *store.Log
+	machine         *partition.StateMachine
+	term            uint64
+	nowMillis       int64
+	limits          Limits
+	appendedRecords []storedRecord // every record that was ever appended, in offset order
 }
 
 // storedRecord is a record with the term and time of the Raft entry in which it was originally
@@ -76,15 +76,15 @@ func (f *fixture) reopen() {
 func (f *fixture) apply(payloads ...[]byte) []raftcore.Outcome {
 	state := f.log.AppliedState().Clone()
 	at := raftcore.Position{Index: state.AppliedIndex + 1, Term: f.term}
-	e := raftcore.Entry{Time: f.nowMillis, Version: raftcore.VersionKnown, Payloads: payloads}
+	e := raftcore.Entry{Time: f.nowMillis, Version: raftcore.LatestSupportedVersion, Payloads: payloads}
 	var b store.Batch
 	f.log.Append(&b, &raftpb.Message{Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}}})
 	outcomes := f.machine.Apply(at, &e, &b)
-	state.AppliedIndex, state.AppliedTerm, state.ClusterVersion = at.Index, at.Term, raftcore.VersionKnown
+	state.AppliedIndex, state.AppliedTerm, state.ClusterVersion = at.Index, at.Term, raftcore.LatestSupportedVersion
 	if i := f.machine.Discarded(); i > state.LastTruncated.Index {
 		state.LastTruncated = raftcore.Position{Index: i, Term: must(f.log.Term(uint64(i)))}
 	}
-	f.log.PutAppliedStateHolding(&b, state, f.machine.TakeHeldEntries())
+	f.log.PutAppliedStateKeepingEntries(&b, state, f.machine.TakeHeldEntries())
 	f.commit(&b)
 	return outcomes
 }
@@ -99,14 +99,14 @@ func (f *fixture) appendBatches(batches ...[]byte) {
 		plain := must(recordbatch.Inflate(batches[i]))
 		recordbatch.SetBase(plain, int64(o.Offset), 0)
 		for _, r := range must(recordbatch.Decode(plain)) {
-			f.appended = append(f.appended, storedRecord{r, f.term, f.nowMillis})
+			f.appendedRecords = append(f.appendedRecords, storedRecord{r, f.term, f.nowMillis})
 		}
 	}
 }
 
-// put appends one batch. Its arguments are alternating keys and values, and "-" stands for a null
-// key or value.
-func (f *fixture) put(keysAndValues ...string) {
+// appendKeyValues appends one batch. Its arguments are alternating keys and values, and "-" stands
+// for a null key or value.
+func (f *fixture) appendKeyValues(keysAndValues ...string) {
 	f.t.Helper()
 	nullable := func(s string) []byte {
 		if s == "-" {
@@ -138,8 +138,8 @@ func (f *fixture) startPass(p Policy) (pass *Pass) {
 // calls the function meanwhile.
 func (f *fixture) step(pass *Pass, meanwhile func()) {
 	f.t.Helper()
-	var step Step
-	f.withSource(func(s *Source) { step = must(pass.Step(s, 1+len(f.appended)%4)) })
+	var step StepResult
+	f.withSource(func(s *Source) { step = must(pass.Step(s, 1+len(f.appendedRecords)%4)) })
 	accepted := 0
 	for i, c := range step.Commands {
 		meanwhile()
@@ -160,7 +160,7 @@ func (f *fixture) compact(p Policy) (passes int) {
 		for !pass.Finished() {
 			f.step(pass, func() {})
 		}
-		if passes++; passes > len(f.appended)+2 {
+		if passes++; passes > len(f.appendedRecords)+2 {
 			f.t.Fatalf("a pass is still due after %d passes", passes)
 		}
 	}
@@ -190,8 +190,8 @@ func (f *fixture) readAll(chunkBytes int) (all []storedRecord) {
 	return all
 }
 
-// expect checks the partition's records, each written as offset:key=value.
-func (f *fixture) expect(want string) {
+// expectRecords checks the partition's records, each written as offset:key=value.
+func (f *fixture) expectRecords(want string) {
 	f.t.Helper()
 	var got []string
 	for _, r := range f.readAll(1) {

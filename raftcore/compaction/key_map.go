@@ -17,13 +17,13 @@ import (
 type keyMapSlot struct {
 	hashHigh uint64
 	hashLow  uint32
-	// distance is the offset minus keyMap.origin. It is 0 in an empty slot.
-	distance uint32
+	// relativeOffset is the offset minus keyMap.originOffset. It is 0 in an empty slot.
+	relativeOffset uint32
 }
 
 const (
 	// keyMapSlotBytes is the memory per slot: 16 bytes for the keyMapSlot and 1 byte of
-	// keyMap.superseded.
+	// keyMap.supersededBitset.
 	keyMapSlotBytes = 16 + 1
 	// keyMapLoadPercentMax is the hash table's maximum load factor. It keeps the lookup of a
 	// missing key short.
@@ -38,15 +38,16 @@ const (
 type keyMap struct {
 	slots             []keyMapSlot
 	keyCount, keysMax int
-	origin            raftcore.Offset // one less than the first offset that was added
+	originOffset      raftcore.Offset // one less than the first offset that was added
 	highSeed, lowSeed maphash.Seed
-	// superseded is a bitset for the first 8*len(superseded) offsets from origin. Bit i is set if
-	// the record at offset origin+i has a later record with the same key. A scan in offset order
-	// reads the bitset sequentially, whereas a lookup in slots would cost a cache miss per record.
-	superseded []uint8
-	// prefetched receives the sum of the prefetch loads in putAll, so that the compiler cannot
+	// supersededBitset is a bitset for the first 8*len(superseded) offsets from origin. Bit i is
+	// set if the record at offset origin+i has a later record with the same key. A scan in offset
+	// order reads the bitset sequentially, whereas a lookup in slots would cost a cache miss per
+	// record.
+	supersededBitset []uint8
+	// prefetchSink receives the sum of the prefetch loads in putAll, so that the compiler cannot
 	// optimize them away.
-	prefetched uint32
+	prefetchSink uint32
 }
 
 // hashedKey is the hash of a record's key, with the record's offset.
@@ -61,25 +62,25 @@ type hashedKey struct {
 func newKeyMap(keys int64, bytesMax int) *keyMap {
 	n := int(max(1, min(keys, int64(bytesMax)/keyMapSlotBytes*keyMapLoadPercentMax/100)))
 	slots := max(n+1, n*100/keyMapLoadPercentMax)
-	return &keyMap{slots: make([]keyMapSlot, slots), superseded: make([]uint8, slots), keysMax: n, highSeed: maphash.MakeSeed(), lowSeed: maphash.MakeSeed()}
+	return &keyMap{slots: make([]keyMapSlot, slots), supersededBitset: make([]uint8, slots), keysMax: n, highSeed: maphash.MakeSeed(), lowSeed: maphash.MakeSeed()}
 }
 
 func (m *keyMap) hash(key []byte, offset raftcore.Offset) hashedKey {
 	return hashedKey{maphash.Bytes(m.highSeed, key), uint32(maphash.Bytes(m.lowSeed, key)), offset}
 }
 
-func (m *keyMap) firstProbe(k hashedKey) uint64 {
+func (m *keyMap) firstProbeIndex(k hashedKey) uint64 {
 	i, _ := bits.Mul64(k.high, uint64(len(m.slots)))
 	return i
 }
 
 // find returns the slot of a key, or the empty slot in which the key belongs.
 func (m *keyMap) find(k hashedKey) *keyMapSlot {
-	for i := m.firstProbe(k); ; i++ {
+	for i := m.firstProbeIndex(k); ; i++ {
 		if i == uint64(len(m.slots)) {
 			i = 0
 		}
-		if slot := &m.slots[i]; slot.distance == 0 || slot.hashHigh == k.high && slot.hashLow == k.low {
+		if slot := &m.slots[i]; slot.relativeOffset == 0 || slot.hashHigh == k.high && slot.hashLow == k.low {
 			return slot
 		}
 	}
@@ -93,9 +94,9 @@ func (m *keyMap) putAll(keys []hashedKey) int {
 	// their cache misses.
 	var sum uint32
 	for _, k := range keys {
-		sum += m.slots[m.firstProbe(k)].distance
+		sum += m.slots[m.firstProbeIndex(k)].relativeOffset
 	}
-	m.prefetched = sum
+	m.prefetchSink = sum
 	for i, k := range keys {
 		if !m.put(k) {
 			return i
@@ -106,18 +107,18 @@ func (m *keyMap) putAll(keys []hashedKey) int {
 
 func (m *keyMap) put(k hashedKey) bool {
 	if m.keyCount == 0 {
-		m.origin = k.offset - 1
+		m.originOffset = k.offset - 1
 	}
 	slot := m.find(k)
 	switch {
-	case k.offset-m.origin > math.MaxUint32, slot.distance == 0 && m.keyCount == m.keysMax:
+	case k.offset-m.originOffset > math.MaxUint32, slot.relativeOffset == 0 && m.keyCount == m.keysMax:
 		return false
-	case slot.distance == 0:
+	case slot.relativeOffset == 0:
 		m.keyCount++
-	case int(slot.distance/8) < len(m.superseded):
-		m.superseded[slot.distance/8] |= 1 << (slot.distance % 8)
+	case int(slot.relativeOffset/8) < len(m.supersededBitset):
+		m.supersededBitset[slot.relativeOffset/8] |= 1 << (slot.relativeOffset % 8)
 	}
-	*slot = keyMapSlot{k.high, k.low, uint32(k.offset - m.origin)}
+	*slot = keyMapSlot{k.high, k.low, uint32(k.offset - m.originOffset)}
 	return true
 }
 
@@ -127,9 +128,9 @@ func (m *keyMap) supersedes(key []byte, offset raftcore.Offset) bool {
 	if m.keyCount == 0 {
 		return false
 	}
-	if distance := offset - m.origin; offset > m.origin && int64(distance/8) < int64(len(m.superseded)) {
-		return m.superseded[distance/8]&(1<<(distance%8)) != 0
+	if distance := offset - m.originOffset; offset > m.originOffset && int64(distance/8) < int64(len(m.supersededBitset)) {
+		return m.supersededBitset[distance/8]&(1<<(distance%8)) != 0
 	}
 	slot := m.find(m.hash(key, offset))
-	return slot.distance != 0 && m.origin+raftcore.Offset(slot.distance) > offset
+	return slot.relativeOffset != 0 && m.originOffset+raftcore.Offset(slot.relativeOffset) > offset
 }

@@ -22,7 +22,7 @@ func TestCompactionMatchesModel(t *testing.T) {
 	t.Parallel()
 	for run := range uint64(testkit.QuickOrLong(60, 3000)) {
 		rng := rand.New(rand.NewPCG(uint64(testkit.Seed()), run))
-		m := &model{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng, policy: eager}
+		m := &model{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng, policy: eagerPolicy}
 		m.policy.MinLagMillis, m.policy.HeadBytes, m.policy.HeadMillis = rng.Int64N(2)*300, rng.Int64N(400), rng.Int64N(500)
 		var pass *Pass
 		for range 60 {
@@ -30,17 +30,17 @@ func TestCompactionMatchesModel(t *testing.T) {
 				pass = m.startPass(m.policy)
 			}
 			if pass == nil {
-				m.randomChange()
+				m.applyRandomChange()
 			} else {
-				m.step(pass, m.randomChange)
+				m.step(pass, m.applyRandomChange)
 			}
-			m.check()
+			m.checkInvariants()
 		}
 		for range 3 {
 			m.nowMillis += 2000
 			m.compact(m.policy)
 		}
-		m.check()
+		m.checkInvariants()
 		m.checkFullyCompacted()
 	}
 }
@@ -51,7 +51,7 @@ type model struct {
 	policy Policy
 }
 
-func (m *model) randomChange() {
+func (m *model) applyRandomChange() {
 	m.nowMillis += m.rng.Int64N(200)
 	switch n := m.rng.IntN(40); {
 	case n < 16:
@@ -69,7 +69,7 @@ func (m *model) randomChange() {
 func (m *model) randomBatch() []byte {
 	records := make([]recordbatch.Record, 1+m.rng.IntN(4))
 	for i := range records {
-		records[i] = recordbatch.Record{Key: []byte{byte(m.rng.IntN(12))}, Value: bytes.Repeat([]byte{byte(len(m.appended))}, m.rng.IntN(60)), TimestampMillis: m.rng.Int64N(100)}
+		records[i] = recordbatch.Record{Key: []byte{byte(m.rng.IntN(12))}, Value: bytes.Repeat([]byte{byte(len(m.appendedRecords))}, m.rng.IntN(60)), TimestampMillis: m.rng.Int64N(100)}
 		if n := m.rng.IntN(20); n == 0 {
 			records[i].Key = nil
 		} else if n < 5 {
@@ -92,8 +92,8 @@ func (m *model) truncate() {
 	var err error
 	retention := partition.Retention{Millis: m.rng.Int64N(2) * 2000, Bytes: m.rng.Int64N(2) * 700}
 	m.withSource(func(s *Source) {
-		if retention == (partition.Retention{}) && len(m.appended) > 0 {
-			t, ok, err = partition.NewTruncationToOffset(s.view, testPrefix, raftcore.Offset(m.appended[m.rng.IntN(len(m.appended))].Offset+1))
+		if retention == (partition.Retention{}) && len(m.appendedRecords) > 0 {
+			t, ok, err = partition.NewTruncationToOffset(s.view, testPrefix, raftcore.Offset(m.appendedRecords[m.rng.IntN(len(m.appendedRecords))].Offset+1))
 		} else {
 			t, ok, err = retention.Truncation(s.view, testPrefix, s.entries, m.nowMillis)
 		}
@@ -114,10 +114,10 @@ func (m *model) truncate() {
 	}
 }
 
-func (m *model) check() {
+func (m *model) checkInvariants() {
 	s, served := m.machine.Summary(), m.readAll(m.rng.IntN(500))
 	rest, hasOlderRecord := served, map[string]bool{}
-	for i, r := range m.appended {
+	for i, r := range m.appendedRecords {
 		if len(rest) > 0 && rest[0].Offset == r.Offset {
 			if !reflect.DeepEqual(rest[0], r) {
 				m.t.Fatalf("read %+v, but appended %+v", rest[0], r)
@@ -128,10 +128,10 @@ func (m *model) check() {
 			rest, hasOlderRecord[string(r.Key)] = rest[1:], r.Key != nil || hasOlderRecord[""]
 			continue
 		}
-		superseded := r.Key != nil && slices.ContainsFunc(m.appended[i+1:], func(later storedRecord) bool {
+		superseded := r.Key != nil && slices.ContainsFunc(m.appendedRecords[i+1:], func(later storedRecord) bool {
 			return later.Key != nil && bytes.Equal(later.Key, r.Key) && raftcore.Offset(later.Offset) < s.Horizon && later.appendMillis <= m.nowMillis-m.policy.MinLagMillis
 		})
-		expired := r.Key != nil && r.Value == nil && !hasOlderRecord[string(r.Key)] && raftcore.Offset(r.Offset) < s.PurgedEnd && i < len(m.appended)-1
+		expired := r.Key != nil && r.Value == nil && !hasOlderRecord[string(r.Key)] && raftcore.Offset(r.Offset) < s.PurgedEnd && i < len(m.appendedRecords)-1
 		if raftcore.Offset(r.Offset) >= s.LogStart && !superseded && !expired {
 			m.t.Fatalf("record %+v is missing; summary %+v", r, s)
 		}
@@ -142,7 +142,7 @@ func (m *model) check() {
 	m.withSource(func(s *Source) {
 		m.checkTimestampSearch(s, served)
 		m.checkEpochEnd(s, served)
-		m.checkHeldEntries(s)
+		m.checkOnlyPacksSurviveTruncation(s)
 	})
 }
 
@@ -170,15 +170,16 @@ func (m *model) checkEpochEnd(s *Source, served []storedRecord) {
 	term := 1 + m.rng.Uint64N(m.term)
 	_, end, err := partition.LeaderEpochEndOffset(s.view, testPrefix, s.entries, term)
 	end = must(end, err)
-	if slices.ContainsFunc(m.appended, func(r storedRecord) bool { return r.term <= term && r.Offset >= int64(end) }) ||
+	if slices.ContainsFunc(m.appendedRecords, func(r storedRecord) bool { return r.term <= term && r.Offset >= int64(end) }) ||
 		slices.ContainsFunc(served, func(r storedRecord) bool { return r.term > term && r.Offset < int64(end) }) {
 		m.t.Fatalf("term %d ends at offset %d, but the records are %+v", term, end, served)
 	}
 }
 
-// checkHeldEntries checks which entries remain in storage after the Raft log is truncated. Every
-// pack (a Raft entry of compacted records) must remain, and no other truncated entry may.
-func (m *model) checkHeldEntries(s *Source) {
+// checkOnlyPacksSurviveTruncation checks which entries remain in storage after the Raft log is
+// truncated. Every pack (a Raft entry of compacted records) must remain, and no other truncated
+// entry may.
+func (m *model) checkOnlyPacksSurviveTruncation(s *Source) {
 	isPack := map[raftcore.Index]bool{}
 	_, found, err := partition.FindPack(s.view, testPrefix, 0, func(p *partition.Pack) bool {
 		isPack[p.RaftIndex] = true

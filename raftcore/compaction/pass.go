@@ -33,14 +33,14 @@ const (
 	keysPerPut = 128
 )
 
-type phase uint8
+type passPhase uint8
 
 const (
-	mappingKeys phase = iota
-	packingRows
-	rewritingPacks
-	finishing
-	finished
+	phaseMapKeys passPhase = iota
+	phasePackBatches
+	phaseRewritePacks
+	phaseFinishing
+	phaseFinished
 )
 
 // Pass is one compaction pass over a partition. Call Step until Finished returns true. If Step
@@ -48,36 +48,36 @@ const (
 // then call Advance.
 type Pass struct {
 	// progress is the position of the pass, assuming that all commands of the latest step are
-	// accepted. If the partition refuses command i, the pass resumes from ifRefused[i].
+	// accepted. If the partition refuses command i, the pass resumes from progressIfRefused[i].
 	progress
-	ifRefused          []progress
+	progressIfRefused  []progress
 	hasAcceptedCommand bool
 
-	limits Limits
-	filter recordFilter
-	limit  raftcore.Offset // end of the range to compact; lowered if the key map fills up
+	limits        Limits
+	filter        recordFilter
+	dirtyRangeEnd raftcore.Offset // end of the range to compact; lowered if the key map fills up
 	// oldPacksEnd is the end offset of the packs (Raft entries of compacted records) that earlier
 	// passes wrote. This pass wrote the packs after it, so they need no more filtering.
-	oldPacksEnd raftcore.Offset
-	proposedEnd raftcore.Offset // end offset of the range that the latest command replaces
+	oldPacksEnd       raftcore.Offset
+	proposedEndOffset raftcore.Offset // end offset of the range that the latest command replaces
 
-	// unpacked holds batches that were read but did not fit in the previous pack (a Raft entry of
-	// compacted records). They start at proposedEnd.
-	unpacked []partition.StoredBatch
+	// leftoverBatches holds batches that were read but did not fit in the previous pack (a Raft
+	// entry of compacted records). They start at proposedEndOffset.
+	leftoverBatches []partition.StoredBatch
 }
 
 type progress struct {
-	phase phase
+	phase passPhase
 	// Partition's count of applied compaction commands, after this pass's latest one.
 	revision uint64
-	// cursor is the next offset to add to the key map. In the rewritingPacks phase, it is the end
-	// offset of the last pack (a Raft entry of compacted records) that was checked.
+	// cursor is the next offset to add to the key map. In the phaseRewritePacks phase, it is the
+	// end offset of the last pack (a Raft entry of compacted records) that was checked.
 	cursor raftcore.Offset
 }
 
-// Step is the result of Pass.Step: the commands to propose, and how many bytes were read to compute
-// them.
-type Step struct {
+// StepResult is the result of Pass.Step: the commands to propose, and how many bytes were read to
+// compute them.
+type StepResult struct {
 	Commands  []Command
 	BytesRead int64
 }
@@ -94,29 +94,29 @@ type Command struct {
 func NewPass(s *Source, plan Plan, l Limits) *Pass {
 	l = Limits{KeyMapBytes: cmp.Or(l.KeyMapBytes, KeyMapBytesMax), PackBytes: cmp.Or(l.PackBytes, packBytesDefault)}
 	return &Pass{
-		progress: progress{revision: s.Revision, cursor: s.DirtyStart()}, limits: l, limit: max(plan.Limit, s.CleanEnd), oldPacksEnd: s.PackedEnd,
-		filter: recordFilter{keys: newKeyMap(int64(plan.Limit-s.DirtyStart()), l.KeyMapBytes), expiredEnd: plan.ExpiredEnd},
+		progress: progress{revision: s.Revision, cursor: s.DirtyStart()}, limits: l, dirtyRangeEnd: max(plan.Limit, s.CleanEnd), oldPacksEnd: s.PackedEnd,
+		filter: recordFilter{keys: newKeyMap(int64(plan.Limit-s.DirtyStart()), l.KeyMapBytes), expiredTombstonesEnd: plan.ExpiredEnd},
 	}
 }
 
 // Finished reports whether the last command of the pass was accepted.
-func (p *Pass) Finished() bool { return p.phase == finished }
+func (p *Pass) Finished() bool { return p.phase == phaseFinished }
 
 // Advance records how many commands of the latest step the partition accepted. The accepted
 // commands are always a prefix, because each command requires the partition revision that the
 // previous command produces. The next step redoes the work of the refused commands.
 func (p *Pass) Advance(accepted int) {
-	if accepted < len(p.ifRefused) {
-		p.progress = p.ifRefused[accepted]
+	if accepted < len(p.progressIfRefused) {
+		p.progress = p.progressIfRefused[accepted]
 	}
-	p.ifRefused, p.hasAcceptedCommand = p.ifRefused[:0], p.hasAcceptedCommand || accepted > 0
+	p.progressIfRefused, p.hasAcceptedCommand = p.progressIfRefused[:0], p.hasAcceptedCommand || accepted > 0
 }
 
 // Step does a limited amount of work on the current state of the partition, and returns at most
 // commandsMax commands.
-func (p *Pass) Step(current *Source, commandsMax int) (step Step, err error) {
+func (p *Pass) Step(current *Source, commandsMax int) (step StepResult, err error) {
 	if current.Revision != p.revision {
-		return Step{}, ErrInterrupted
+		return StepResult{}, ErrInterrupted
 	}
 	// Until one command of this pass is accepted, return only one at a time. The Raft log may still
 	// hold a compaction command from an earlier leader. If that command is applied, it causes this
@@ -126,56 +126,56 @@ func (p *Pass) Step(current *Source, commandsMax int) (step Step, err error) {
 		commandsMax = 1
 	}
 	s := *current // a copy, updated to assume that each command built below is accepted
-	for p.phase != finished && len(step.Commands) < commandsMax && step.BytesRead < p.readBytesMax() {
+	for p.phase != phaseFinished && len(step.Commands) < commandsMax && step.BytesRead < p.readBytesMax() {
 		var c commandBuilder
 		err := p.buildCommand(&s, &c)
-		if step.BytesRead += c.bytesRead; err != nil || !c.isNeeded && len(step.Commands) == 0 {
+		if step.BytesRead += c.bytesRead; err != nil || !c.mustPropose && len(step.Commands) == 0 {
 			return step, err
 		}
-		if c.isNeeded {
+		if c.mustPropose {
 			step.Commands = append(step.Commands, c.command)
-			p.assumeAccepted()
-			s.Revision, s.PackedEnd = p.revision, max(s.PackedEnd, p.proposedEnd)
+			p.assumeCommandAccepted()
+			s.Revision, s.PackedEnd = p.revision, max(s.PackedEnd, p.proposedEndOffset)
 		}
 	}
 	return step, nil
 }
 
-func (p *Pass) assumeAccepted() {
-	p.ifRefused = append(p.ifRefused, p.progress)
+func (p *Pass) assumeCommandAccepted() {
+	p.progressIfRefused = append(p.progressIfRefused, p.progress)
 	p.revision++
 	switch p.phase {
-	case rewritingPacks:
-		p.cursor = p.proposedEnd
-	case finishing:
-		p.phase = finished
+	case phaseRewritePacks:
+		p.cursor = p.proposedEndOffset
+	case phaseFinishing:
+		p.phase = phaseFinished
 	}
 }
 
 // buildCommand does the next unit of work in the current phase of the pass. If that work produces a
-// command to propose, buildCommand encodes it in c and sets c.isNeeded.
+// command to propose, buildCommand encodes it in c and sets c.mustPropose.
 func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
 	p.filter.logStart, p.cursor = s.LogStart, max(p.cursor, s.LogStart)
-	if p.phase == mappingKeys && p.cursor >= p.limit {
-		p.phase, p.cursor = packingRows, s.LogStart
+	if p.phase == phaseMapKeys && p.cursor >= p.dirtyRangeEnd {
+		p.phase, p.cursor = phasePackBatches, s.LogStart
 	}
-	if p.phase == packingRows && s.RowsStart() >= p.limit {
-		p.phase, p.unpacked = rewritingPacks, nil
+	if p.phase == phasePackBatches && s.RowsStart() >= p.dirtyRangeEnd {
+		p.phase, p.leftoverBatches = phaseRewritePacks, nil
 	}
 	switch p.phase {
-	case mappingKeys:
+	case phaseMapKeys:
 		err = p.mapKeys(s, c)
-	case packingRows:
-		err = p.packRows(s, c)
-	case rewritingPacks:
+	case phasePackBatches:
+		err = p.packOldestBatches(s, c)
+	case phaseRewritePacks:
 		err = p.rewritePacks(s, c)
-	case finishing:
-		c.isNeeded, c.replacement.CleanEnd = true, p.limit
+	case phaseFinishing:
+		c.mustPropose, c.replacement.CleanEnd = true, p.dirtyRangeEnd
 	}
-	if err != nil || !c.isNeeded {
+	if err != nil || !c.mustPropose {
 		return err
 	}
-	c.replacement.Horizon, p.proposedEnd = p.limit, c.replacement.To
+	c.replacement.Horizon, p.proposedEndOffset = p.dirtyRangeEnd, c.replacement.To
 	c.command.HasRecords = !c.replacement.Batches.IsEmpty()
 	c.command.Payload, err = c.replacement.Encode(s.view, s.keyPrefix, s.appliedIndex, &s.Summary)
 	return err
@@ -185,69 +185,69 @@ func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
 // p.limit to the offset of the first record that did not fit. That offset may be in the middle of a
 // batch.
 func (p *Pass) mapKeys(s *Source, c *commandBuilder) error {
-	batches, err := partition.ReadStored(s.view, s.keyPrefix, s.entries, p.cursor, p.limits.PackBytes)
+	batches, err := partition.ReadStoredBatches(s.view, s.keyPrefix, s.entries, p.cursor, p.limits.PackBytes)
 	if err == nil && len(batches) == 0 {
 		// No batch is left to map. The remaining offsets held only transaction markers and aborted
 		// batches, which an earlier pass has removed.
-		p.cursor = p.limit
+		p.cursor = p.dirtyRangeEnd
 	}
-	for i := 0; i < len(batches) && p.cursor < p.limit && err == nil; i++ {
+	for i := 0; i < len(batches) && p.cursor < p.dirtyRangeEnd && err == nil; i++ {
 		b := &batches[i]
 		c.bytesRead += int64(len(b.Data))
-		err = batchError(b, p.mapBatch(b))
+		err = wrapBatchError(b, p.mapBatchKeys(b))
 		p.cursor = b.EndOffset()
 	}
 	return err
 }
 
-func (p *Pass) mapBatch(b *partition.StoredBatch) error {
-	if !hasRecords(b) {
+func (p *Pass) mapBatchKeys(b *partition.StoredBatch) error {
+	if !hasUserRecords(b) {
 		return nil
 	}
-	plain, err := decompressed(b)
+	plain, err := decompressBatch(b)
 	if err != nil {
 		return err
 	}
 	keys := make([]hashedKey, 0, keysPerPut)
 	put := func() {
 		if added := p.filter.keys.putAll(keys); added < len(keys) {
-			p.limit = keys[added].offset
+			p.dirtyRangeEnd = keys[added].offset
 		}
 		keys = keys[:0]
 	}
 	err = recordbatch.Keys(plain, func(r recordbatch.KeyedRecord) bool {
 		offset := raftcore.Offset(r.Offset)
-		if offset >= p.cursor && offset < p.limit && r.Key != nil {
+		if offset >= p.cursor && offset < p.dirtyRangeEnd && r.Key != nil {
 			if keys = append(keys, p.filter.keys.hash(r.Key, offset)); len(keys) == keysPerPut {
 				put()
 			}
 		}
-		return offset < p.limit
+		return offset < p.dirtyRangeEnd
 	})
 	put()
 	return err
 }
 
-// packRows builds one new pack (a Raft entry of compacted records). It fills the pack with the
-// surviving records of the oldest batches that are still in their original Raft entries.
-func (p *Pass) packRows(s *Source, c *commandBuilder) (err error) {
+// packOldestBatches builds one new pack (a Raft entry of compacted records). It fills the pack with
+// the surviving records of the oldest batches that are still in their original Raft entries.
+func (p *Pass) packOldestBatches(s *Source, c *commandBuilder) (err error) {
 	r := &c.replacement
-	if r.From, r.To, c.isNeeded = s.RowsStart(), s.RowsStart(), true; r.From != p.proposedEnd {
-		p.unpacked = nil
+	if r.From, r.To, c.mustPropose = s.RowsStart(), s.RowsStart(), true; r.From != p.proposedEndOffset {
+		p.leftoverBatches = nil
 	}
-	for r.To < p.limit && c.bytesRead < p.readBytesMax() {
-		if len(p.unpacked) == 0 {
-			if p.unpacked, err = partition.ReadStored(s.view, s.keyPrefix, s.entries, r.To, p.limits.PackBytes); err != nil {
+	for r.To < p.dirtyRangeEnd && c.bytesRead < p.readBytesMax() {
+		if len(p.leftoverBatches) == 0 {
+			if p.leftoverBatches, err = partition.ReadStoredBatches(s.view, s.keyPrefix, s.entries, r.To, p.limits.PackBytes); err != nil {
 				return err
 			}
 		}
-		b := &p.unpacked[0]
+		b := &p.leftoverBatches[0]
 		kept, err := p.filter.apply(b)
-		if err != nil || kept.Data != nil && !r.Batches.HasRoomFor(int64(max(kept.plainBytes, len(kept.Data))), int64(p.limits.PackBytes)) {
+		if err != nil || kept.Data != nil && !r.Batches.HasRoomFor(int64(max(kept.uncompressedBytes, len(kept.Data))), int64(p.limits.PackBytes)) {
 			return err
 		}
 		c.add(b, &kept)
-		r.To, p.unpacked = b.EndOffset(), p.unpacked[1:]
+		r.To, p.leftoverBatches = b.EndOffset(), p.leftoverBatches[1:]
 	}
 	return nil
 }
@@ -259,7 +259,7 @@ func (p *Pass) rewritePacks(s *Source, c *commandBuilder) error {
 	r, packBytes := &c.replacement, int64(p.limits.PackBytes)
 	pack, found, err := p.nextOldPack(s, p.cursor, p.mayLoseRecords)
 	if err != nil || !found {
-		p.phase = finishing
+		p.phase = phaseFinishing
 		return err
 	}
 	r.From = pack.BaseOffset
@@ -268,18 +268,18 @@ func (p *Pass) rewritePacks(s *Source, c *commandBuilder) error {
 			return err
 		}
 		r.To = pack.EndOffset
-		if c.isNeeded = c.isNeeded || c.command.RecordsRemoved > 0; !c.isNeeded && pack.PlainBytes >= packBytes/2 {
+		if c.mustPropose = c.mustPropose || c.command.RecordsRemoved > 0; !c.mustPropose && pack.UncompressedBytes >= packBytes/2 {
 			break
 		}
 		if pack, found, err = p.nextOldPack(s, r.To, nil); err != nil {
 			return err
 		}
-		if !found || !r.Batches.HasRoomFor(pack.PlainBytes, packBytes) || c.bytesRead >= p.readBytesMax() {
+		if !found || !r.Batches.HasRoomFor(pack.UncompressedBytes, packBytes) || c.bytesRead >= p.readBytesMax() {
 			break
 		}
-		c.isNeeded = true
+		c.mustPropose = true
 	}
-	if !c.isNeeded {
+	if !c.mustPropose {
 		p.cursor = r.To
 	}
 	return nil
@@ -289,7 +289,7 @@ func (p *Pass) rewritePacks(s *Source, c *commandBuilder) error {
 // compacted records), and must therefore read it. If the key map is empty, only a pack with an
 // expired tombstone qualifies.
 func (p *Pass) mayLoseRecords(pack *partition.Pack) bool {
-	return p.filter.keys.keyCount > 0 || pack.FirstTombstone < p.filter.expiredEnd
+	return p.filter.keys.keyCount > 0 || pack.FirstTombstone < p.filter.expiredTombstonesEnd
 }
 
 // nextOldPack returns the first pack (a Raft entry of compacted records) that ends after the given
@@ -297,7 +297,7 @@ func (p *Pass) mayLoseRecords(pack *partition.Pack) bool {
 // wrote it, or if it starts at or after p.limit.
 func (p *Pass) nextOldPack(s *Source, from raftcore.Offset, matches func(*partition.Pack) bool) (partition.Pack, bool, error) {
 	pack, found, err := partition.FindPack(s.view, s.keyPrefix, from, matches)
-	return pack, found && pack.EndOffset <= p.oldPacksEnd && pack.BaseOffset < p.limit, err
+	return pack, found && pack.EndOffset <= p.oldPacksEnd && pack.BaseOffset < p.dirtyRangeEnd, err
 }
 
 func (p *Pass) readBytesMax() int64 { return packsReadPerStepMax * int64(p.limits.PackBytes) }
@@ -307,17 +307,17 @@ type commandBuilder struct {
 	replacement partition.Replacement
 	command     Command
 	bytesRead   int64
-	isNeeded    bool // the command has work to record, so it must be proposed
+	mustPropose bool // the command has work to record, so it must be proposed
 }
 
 // add adds the batch kept to the command. kept is what remains of the batch original after
 // filtering.
 func (c *commandBuilder) add(original *partition.StoredBatch, kept *filteredBatch) {
 	c.bytesRead += int64(len(original.Data))
-	c.command.RecordsRemoved += kept.removedRecords
-	c.replacement.PurgedEnd = max(c.replacement.PurgedEnd, kept.purgedEnd)
+	c.command.RecordsRemoved += kept.removedRecordCount
+	c.replacement.PurgedEnd = max(c.replacement.PurgedEnd, kept.removedTombstonesEnd)
 	if kept.Data != nil {
-		c.replacement.Batches.Add(&kept.StoredBatch, kept.plainBytes, kept.firstTombstone)
+		c.replacement.Batches.Add(&kept.StoredBatch, kept.uncompressedBytes, kept.firstTombstoneOffset)
 	}
 }
 

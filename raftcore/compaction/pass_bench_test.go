@@ -28,6 +28,6 @@ func BenchmarkPass(b *testing.B) {
 		update()
 		b.SetBytes(f.machine.Summary().RowBytes)
 		b.StartTimer()
-		f.compact(eager)
+		f.compact(eagerPolicy)
 	}
 }

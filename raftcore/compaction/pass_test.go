@@ -9,17 +9,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// eager is a policy that compacts even the newest records. Any uncompacted record makes a
+// eagerPolicy is a policy that compacts even the newest records. Any uncompacted record makes a
 // compaction pass due.
-var eager = Policy{Enabled: true, DeleteRetentionMillis: 1000, MaxLagMillis: math.MaxInt64}
+var eagerPolicy = Policy{Enabled: true, DeleteRetentionMillis: 1000, MaxLagMillis: math.MaxInt64}
 
 func TestPassKeepsLatestValueAndKeylessRecords(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
-	f.put("a", "1", "-", "x", "", "1", "b", "1")
-	f.put("a", "2", "-", "-", "", "2")
-	f.compact(eager)
-	f.expect("1:=x 3:b=1 4:a=2 5:= 6:=2")
+	f.appendKeyValues("a", "1", "-", "x", "", "1", "b", "1")
+	f.appendKeyValues("a", "2", "-", "-", "", "2")
+	f.compact(eagerPolicy)
+	f.expectRecords("1:=x 3:b=1 4:a=2 5:= 6:=2")
 }
 
 // A tombstone's retention period starts when a compaction pass first processes the tombstone, not
@@ -27,15 +27,15 @@ func TestPassKeepsLatestValueAndKeylessRecords(t *testing.T) {
 func TestTombstoneRetentionStartsAtPass(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
-	f.put("a", "1", "a", "-", "b", "1")
+	f.appendKeyValues("a", "1", "a", "-", "b", "1")
 	f.nowMillis += 5000
-	f.compact(eager)
-	f.nowMillis += eager.DeleteRetentionMillis - 1
-	f.compact(eager)
-	f.expect("1:a= 2:b=1")
+	f.compact(eagerPolicy)
+	f.nowMillis += eagerPolicy.DeleteRetentionMillis - 1
+	f.compact(eagerPolicy)
+	f.expectRecords("1:a= 2:b=1")
 	f.nowMillis++
-	f.compact(eager)
-	f.expect("2:b=1")
+	f.compact(eagerPolicy)
+	f.expectRecords("2:b=1")
 	if s := f.machine.Summary(); s.PurgedEnd != 2 || s.LogStart != 0 || f.machine.HasTombstonesToExpire() {
 		t.Fatalf("summary %+v, want PurgedEnd 2, LogStart 0 and no tombstones", s)
 	}
@@ -44,46 +44,46 @@ func TestTombstoneRetentionStartsAtPass(t *testing.T) {
 func TestLastRecordStaysEvenIfExpiredTombstone(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
-	f.put("a", "1", "a", "-")
-	f.compact(eager)
+	f.appendKeyValues("a", "1", "a", "-")
+	f.compact(eagerPolicy)
 	f.nowMillis += 5000
-	if n := f.compact(eager); n != 0 {
+	if n := f.compact(eagerPolicy); n != 0 {
 		t.Fatalf("the last record made %d passes due", n)
 	}
-	f.expect("1:a=")
-	f.put("b", "1")
-	f.compact(eager)
-	f.expect("2:b=1")
+	f.expectRecords("1:a=")
+	f.appendKeyValues("b", "1")
+	f.compact(eagerPolicy)
+	f.expectRecords("2:b=1")
 }
 
-func TestRecordWithinMinLagSupersedesNothing(t *testing.T) {
+func TestRecordWithinMinLagKeepsOlderRecords(t *testing.T) {
 	t.Parallel()
-	f, p := newFixture(t, Limits{}), eager
+	f, p := newFixture(t, Limits{}), eagerPolicy
 	p.MinLagMillis = 100
-	f.put("a", "1", "a", "2")
+	f.appendKeyValues("a", "1", "a", "2")
 	f.nowMillis += 100
-	f.put("a", "3")
+	f.appendKeyValues("a", "3")
 	f.nowMillis += 99
 	f.compact(p)
-	f.expect("1:a=2 2:a=3")
+	f.expectRecords("1:a=2 2:a=3")
 }
 
 func TestFullKeyMapEndsPassInsideBatch(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{KeyMapBytes: 1})
-	f.put("a", "1", "b", "1", "a", "2", "b", "2")
-	if n := f.compact(eager); n != 4 {
+	f.appendKeyValues("a", "1", "b", "1", "a", "2", "b", "2")
+	if n := f.compact(eagerPolicy); n != 4 {
 		t.Fatalf("a map for one key took %d passes, want 4", n)
 	}
-	f.expect("2:a=2 3:b=2")
+	f.expectRecords("2:a=2 3:b=2")
 }
 
-func TestPassStopsAfterCommandOfAnotherPass(t *testing.T) {
+func TestPassStopsAfterConcurrentPass(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
-	f.put("a", "1", "a", "2")
-	pass := f.startPass(eager)
-	f.compact(eager)
+	f.appendKeyValues("a", "1", "a", "2")
+	pass := f.startPass(eagerPolicy)
+	f.compact(eagerPolicy)
 	f.withSource(func(s *Source) {
 		if _, err := pass.Step(s, 1); !errors.Is(err, ErrInterrupted) {
 			t.Fatalf("got %v, want ErrInterrupted", err)
@@ -94,15 +94,15 @@ func TestPassStopsAfterCommandOfAnotherPass(t *testing.T) {
 // A compaction command of an earlier leader is applied after the new leader has computed its first
 // commands. The two leaders split the records into packs (Raft entries of compacted records) at
 // different offsets. None of the new leader's commands may therefore take effect.
-func TestNoCommandFollowsOneOfAnotherPass(t *testing.T) {
+func TestPassCommandsRefusedAfterStaleCommand(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
 	for _, key := range []string{"a", "b", "c"} {
-		f.put(key, "1")
+		f.appendKeyValues(key, "1")
 	}
 	firstCommands := func(l Limits) (commands []Command) {
 		f.limits = l
-		for pass := f.startPass(eager); len(commands) == 0; {
+		for pass := f.startPass(eagerPolicy); len(commands) == 0; {
 			f.withSource(func(s *Source) { commands = must(pass.Step(s, 8)).Commands })
 		}
 		return commands
@@ -111,24 +111,24 @@ func TestNoCommandFollowsOneOfAnotherPass(t *testing.T) {
 	for _, c := range append(earlier[:1], later...) {
 		f.apply(c.Payload)
 	}
-	f.expect("0:a=1 1:b=1 2:c=1")
+	f.expectRecords("0:a=1 1:b=1 2:c=1")
 }
 
 func TestUndeleteRestartsTombstoneRetention(t *testing.T) {
 	t.Parallel()
-	f, p := newFixture(t, Limits{}), eager
-	f.put("a", "-", "b", "1")
+	f, p := newFixture(t, Limits{}), eagerPolicy
+	f.appendKeyValues("a", "-", "b", "1")
 	f.compact(p)
 	f.nowMillis += 5000
 	p.UndeletedMillis = f.nowMillis
 	f.compact(p)
-	f.expect("0:a= 1:b=1")
+	f.expectRecords("0:a= 1:b=1")
 	f.nowMillis += p.DeleteRetentionMillis
 	f.compact(p)
-	f.expect("1:b=1")
+	f.expectRecords("1:b=1")
 }
 
-func TestPlanWaitsForHeadRatioAndMaxLag(t *testing.T) {
+func TestPlanHonorsHeadDirtyRatioAndMaxLag(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
 	p := Policy{Enabled: true, MaxLagMillis: 10_000, DirtyRatioMin: 0.5, HeadMillis: 1000, HeadBytes: 1 << 20}
@@ -139,11 +139,11 @@ func TestPlanWaitsForHeadRatioAndMaxLag(t *testing.T) {
 			t.Fatalf("at %d: %+v, want Due %v and a later recheck", f.nowMillis, plan, want)
 		}
 	}
-	f.put("a", "1", "b", "1", "c", "1", "d", "1")
+	f.appendKeyValues("a", "1", "b", "1", "c", "1", "d", "1")
 	expectDue(1499, false)
 	expectDue(1, true)
 	f.compact(p)
-	f.put("a", "2") // less than half of the partition's bytes are now uncompacted
+	f.appendKeyValues("a", "2") // less than half of the partition's bytes are now uncompacted
 	expectDue(9999, false)
 	expectDue(1, true)
 }
@@ -152,15 +152,15 @@ func TestPlanWaitsForHeadRatioAndMaxLag(t *testing.T) {
 // abandoned. The next pass finds no batch at those offsets, and must still finish.
 func TestPassFinishesAfterRemovedTransaction(t *testing.T) {
 	t.Parallel()
-	f, p := newFixture(t, Limits{}), &modelProducer{transactions: 1}
-	f.put("a", "1")
+	f, p := newFixture(t, Limits{}), &modelProducer{transactionCount: 1}
+	f.appendKeyValues("a", "1")
 	aborted := must(recordbatch.Encode(nil, p.Producer, []recordbatch.Record{{Key: []byte("a")}}))
 	recordbatch.SetTransactional(aborted, true)
-	f.apply(p.command(transaction.NotEnded), aborted, p.command(transaction.Aborted))
-	for abandoned := f.startPass(eager); f.machine.Summary().PackedEnd == 0; {
+	f.apply(p.transactionCommand(transaction.NotEnded), aborted, p.transactionCommand(transaction.Aborted))
+	for abandoned := f.startPass(eagerPolicy); f.machine.Summary().PackedEnd == 0; {
 		f.step(abandoned, func() {})
 	}
-	pass := f.startPass(eager)
+	pass := f.startPass(eagerPolicy)
 	for steps := 0; !pass.Finished() && steps < 10; steps++ {
 		f.step(pass, func() {})
 	}

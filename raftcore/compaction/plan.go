@@ -53,7 +53,7 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 	if plan.Limit, err = p.cleanableEnd(s, nowMillis); err != nil || plan.Limit <= s.DirtyStart() {
 		return err
 	}
-	bytes, err := partition.RowBytesBefore(s.view, s.keyPrefix, plan.Limit)
+	bytes, err := partition.UncompactedBytesBefore(s.view, s.keyPrefix, plan.Limit)
 	plan.DirtyRatio = float64(bytes) / float64(max(1, bytes+s.PackBytes))
 	// True if an earlier pass moved records into packs (Raft entries of compacted records) but did
 	// not finish compacting them, because it was abandoned or its key map filled up.
@@ -69,22 +69,22 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 //   - The offset of the first record that is younger than MinLagMillis.
 //   - The last stable offset.
 func (p *Policy) cleanableEnd(s *Source, nowMillis int64) (raftcore.Offset, error) {
-	byLag, err := s.endOfRecordsAged(p.MinLagMillis, nowMillis)
+	byLag, err := s.endOfRecordsOlderThan(p.MinLagMillis, nowMillis)
 	if err != nil {
 		return 0, err
 	}
-	byAge, err := s.endOfRecordsAged(p.HeadMillis, nowMillis)
+	byAge, err := s.endOfRecordsOlderThan(p.HeadMillis, nowMillis)
 	if err != nil {
 		return 0, err
 	}
-	bySize, err := partition.StartOfLastRowBytes(s.view, s.keyPrefix, p.HeadBytes)
+	bySize, err := partition.UncompactedTailStart(s.view, s.keyPrefix, p.HeadBytes)
 	return min(byLag, max(byAge, bySize), s.LastStable), err
 }
 
 func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
-	history, err := partition.LoadPassHistory(s.view, s.keyPrefix)
+	history, err := partition.LoadCompactionHistory(s.view, s.keyPrefix)
 	for _, pass := range history {
-		if plan.hasPassed(addMillis(max(pass.Millis, p.UndeletedMillis), p.DeleteRetentionMillis), nowMillis) {
+		if plan.hasPassed(addMillis(max(pass.CompletedAtMillis, p.UndeletedMillis), p.DeleteRetentionMillis), nowMillis) {
 			plan.ExpiredEnd = pass.CleanEnd
 		}
 	}

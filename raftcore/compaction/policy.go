@@ -10,12 +10,12 @@ import (
 
 // Names of the Kafka topic settings that affect compaction.
 const (
-	DeleteRetentionMs = "delete.retention.ms"
-	MinLagMs          = "min.compaction.lag.ms"
-	MaxLagMs          = "max.compaction.lag.ms"
-	MinDirtyRatio     = "min.cleanable.dirty.ratio"
-	SegmentMs         = "segment.ms"
-	SegmentBytes      = "segment.bytes"
+	SettingDeleteRetentionMs = "delete.retention.ms"
+	SettingMinLagMs          = "min.compaction.lag.ms"
+	SettingMaxLagMs          = "max.compaction.lag.ms"
+	SettingMinDirtyRatio     = "min.cleanable.dirty.ratio"
+	SettingSegmentMs         = "segment.ms"
+	SettingSegmentBytes      = "segment.bytes"
 )
 
 // The default values of delete.retention.ms and min.cleanable.dirty.ratio, as in Kafka.
@@ -60,14 +60,14 @@ func PolicyOf(c *metav1.TopicConfig) Policy {
 		return Policy{}
 	}
 	p := Policy{
-		Enabled: true, DeleteRetentionMillis: intSetting(c, DeleteRetentionMs, deleteRetentionMillisDefault), MinLagMillis: intSetting(c, MinLagMs, 0),
-		MaxLagMillis: intSetting(c, MaxLagMs, math.MaxInt64), DirtyRatioMin: dirtyRatioMinDefault, HeadBytes: min(intSetting(c, SegmentBytes, headBytesMax), headBytesMax),
+		Enabled: true, DeleteRetentionMillis: intSetting(c, SettingDeleteRetentionMs, deleteRetentionMillisDefault), MinLagMillis: intSetting(c, SettingMinLagMs, 0),
+		MaxLagMillis: intSetting(c, SettingMaxLagMs, math.MaxInt64), DirtyRatioMin: dirtyRatioMinDefault, HeadBytes: min(intSetting(c, SettingSegmentBytes, headBytesMax), headBytesMax),
 	}
 	// Records younger than HeadMillis may be left uncompacted. Keep HeadMillis at most half of
 	// MaxLagMillis. If the two were equal, those records would be overdue right after each pass,
 	// and a busy partition would be compacted continuously.
-	p.HeadMillis = min(intSetting(c, SegmentMs, headMillisMax), p.MaxLagMillis/2, headMillisMax)
-	value, _ := metadata.LookupSetting(c, MinDirtyRatio)
+	p.HeadMillis = min(intSetting(c, SettingSegmentMs, headMillisMax), p.MaxLagMillis/2, headMillisMax)
+	value, _ := metadata.LookupSetting(c, SettingMinDirtyRatio)
 	if ratio, err := strconv.ParseFloat(value, 64); err == nil && ratio >= 0 {
 		p.DirtyRatioMin = ratio
 	}

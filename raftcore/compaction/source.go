@@ -26,13 +26,13 @@ func OpenSource(v store.View, g raftcore.GroupID) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Source{view: v, keyPrefix: store.StateMachineKeyPrefix(g, generation), entries: partition.EntriesIn(v, g, generation), appliedIndex: applied.AppliedIndex}
+	s := &Source{view: v, keyPrefix: store.StateMachineKeyPrefix(g, generation), entries: partition.NewRaftEntrySource(v, g, generation), appliedIndex: applied.AppliedIndex}
 	s.Summary, err = partition.LoadSummary(v, s.keyPrefix)
 	return s, err
 }
 
-// endOfRecordsAged returns the offset after the last record that is at least ageMillis old.
-func (s *Source) endOfRecordsAged(ageMillis, nowMillis int64) (raftcore.Offset, error) {
+// endOfRecordsOlderThan returns the offset after the last record that is at least ageMillis old.
+func (s *Source) endOfRecordsOlderThan(ageMillis, nowMillis int64) (raftcore.Offset, error) {
 	if ageMillis == 0 {
 		// Include every record, even one whose append time is slightly ahead of this node's clock.
 		return s.HighWatermark, nil

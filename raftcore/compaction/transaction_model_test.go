@@ -27,16 +27,16 @@ func TestTransactionsMatchModel(t *testing.T) {
 		var pass *Pass
 		for step := range 120 {
 			if m.removesRecords && (pass == nil || pass.Finished()) && rng.IntN(8) == 0 {
-				pass = m.startPass(eager)
+				pass = m.startPass(eagerPolicy)
 			}
-			if m.randomChange(); pass != nil && !pass.Finished() {
-				m.step(pass, m.randomChange)
+			if m.applyRandomChange(); pass != nil && !pass.Finished() {
+				m.step(pass, m.applyRandomChange)
 			}
 			if step%4 == 3 {
-				m.withSource(m.check)
+				m.withSource(m.checkAllReads)
 			}
 		}
-		m.finish()
+		m.finishAndCheckCompaction()
 	}
 }
 
@@ -50,8 +50,8 @@ type transactionModel struct {
 
 type modelProducer struct {
 	recordbatch.Producer
-	transactions uint64
-	open         *modelTransaction
+	transactionCount uint64
+	openTransaction  *modelTransaction
 }
 
 type modelTransaction struct {
@@ -67,7 +67,7 @@ type modelRecord struct {
 
 func (r *modelRecord) isCommittedData() bool { return !r.isMarker && r.result == transaction.Committed }
 
-func (m *transactionModel) randomChange() {
+func (m *transactionModel) applyRandomChange() {
 	m.nowMillis += m.rng.Int64N(200)
 	switch n := m.rng.IntN(40); {
 	case n < 2:
@@ -102,34 +102,34 @@ func (m *transactionModel) randomPayload() []byte {
 	switch n := m.rng.IntN(20); {
 	case n < 2:
 		return m.randomBatch(recordbatch.None, &modelTransaction{result: transaction.Committed})
-	case p.open == nil || n == 2:
-		if p.open != nil { // beginning a new transaction aborts the open one, without a marker
-			p.open.result = transaction.Aborted
+	case p.openTransaction == nil || n == 2:
+		if p.openTransaction != nil { // beginning a new transaction aborts the open one, without a marker
+			p.openTransaction.result = transaction.Aborted
 		}
-		p.ID, p.transactions, p.open = int64(id), p.transactions+1, &modelTransaction{}
-		return p.command(transaction.NotEnded)
+		p.ID, p.transactionCount, p.openTransaction = int64(id), p.transactionCount+1, &modelTransaction{}
+		return p.transactionCommand(transaction.NotEnded)
 	case n < 12:
-		b := m.randomBatch(p.Producer, p.open)
+		b := m.randomBatch(p.Producer, p.openTransaction)
 		recordbatch.SetTransactional(b, true)
 		p.Sequence += int32(must(recordbatch.CheckStored(b)).Count)
 		return b
 	case n < 15:
-		return m.end(p, transaction.Committed)
+		return m.endTransaction(p, transaction.Committed)
 	}
-	return m.end(p, transaction.Aborted)
+	return m.endTransaction(p, transaction.Aborted)
 }
 
-func (p *modelProducer) command(result coordinatorv1.TransactionResult) []byte {
+func (p *modelProducer) transactionCommand(result coordinatorv1.TransactionResult) []byte {
 	return must(partition.EncodeTransactionCommand(&coordinatorv1.ParticipantCommand{
-		Id: "id", Producer: &coordinatorv1.ProducerIdentity{Id: p.ID}, Number: &coordinatorv1.TransactionNumber{Sequence: p.transactions}, Result: result}))
+		Id: "id", Producer: &coordinatorv1.ProducerIdentity{Id: p.ID}, Number: &coordinatorv1.TransactionNumber{Sequence: p.transactionCount}, Result: result}))
 }
 
-func (m *transactionModel) end(p *modelProducer, result coordinatorv1.TransactionResult) []byte {
-	if p.open.result = result; p.open.hasRecords {
-		m.records = append(m.records, modelRecord{modelTransaction: p.open, isMarker: true})
+func (m *transactionModel) endTransaction(p *modelProducer, result coordinatorv1.TransactionResult) []byte {
+	if p.openTransaction.result = result; p.openTransaction.hasRecords {
+		m.records = append(m.records, modelRecord{modelTransaction: p.openTransaction, isMarker: true})
 	}
-	p.open = nil
-	return p.command(result)
+	p.openTransaction = nil
+	return p.transactionCommand(result)
 }
 
 func (m *transactionModel) randomBatch(p recordbatch.Producer, t *modelTransaction) []byte {
@@ -166,7 +166,7 @@ func (m *transactionModel) truncate() {
 	}
 }
 
-func (m *transactionModel) check(s *Source) {
+func (m *transactionModel) checkAllReads(s *Source) {
 	stable := raftcore.Offset(len(m.records))
 	if i := slices.IndexFunc(m.records, func(r modelRecord) bool { return r.result == transaction.NotEnded }); i >= 0 {
 		stable = max(raftcore.Offset(i), s.LogStart)
@@ -263,20 +263,21 @@ func (m *transactionModel) checkTimestampSearch(s *Source, offsets []raftcore.Of
 	compare(latest, got, ok, err)
 }
 
-// finish ends all transactions, and checks that compaction then leaves no trace of the aborted ones.
-func (m *transactionModel) finish() {
+// finishAndCheckCompaction ends all transactions, and checks that compaction then leaves no trace
+// of the aborted ones.
+func (m *transactionModel) finishAndCheckCompaction() {
 	for i := range m.producers {
-		if p := &m.producers[i]; p.open != nil {
-			m.applyAll(m.end(p, transaction.Aborted))
+		if p := &m.producers[i]; p.openTransaction != nil {
+			m.applyAll(m.endTransaction(p, transaction.Aborted))
 		}
 	}
-	m.withSource(m.check)
-	for m.nowMillis++; m.plan(eager).Due; {
-		for pass := m.startPass(eager); !pass.Finished(); {
+	m.withSource(m.checkAllReads)
+	for m.nowMillis++; m.plan(eagerPolicy).Due; {
+		for pass := m.startPass(eagerPolicy); !pass.Finished(); {
 			m.step(pass, func() {})
 		}
 	}
-	m.withSource(m.check)
+	m.withSource(m.checkAllReads)
 	m.withSource(func(s *Source) {
 		for _, o := range m.checkRead(s, s.LogStart, s.HighWatermark, partition.ReadOptions{}) {
 			if !m.records[o].isCommittedData() {

@@ -26,30 +26,30 @@ func (s GroupState) String() string {
 
 // classicGroup is a consumer group that uses the classic protocol and has members or pending joins.
 type classicGroup struct {
-	coordinator                 *Coordinator
-	id                          string
-	state                       GroupState
-	generation                  int32
-	generationBumpAfterFailover int64 // generation numbers to skip once, after a Raft leader change
-	protocolType                string
-	protocol                    string
-	leaderID                    string
-	members                     []*classicMember // in join order
-	pendingMemberIDs            map[string]bool  // IDs given out with ErrMemberIDRequired and not used yet
+	coordinator       *Coordinator
+	id                string
+	state             GroupState
+	generation        int32
+	generationsToSkip int64 // generation numbers to skip once, after a Raft leader change
+	protocolType      string
+	protocol          string
+	leaderID          string
+	members           []*classicMember // in join order
+	pendingMemberIDs  map[string]bool  // IDs given out with ErrMemberIDRequired and not used yet
 
 	// stateTransitionCount counts the group's state transitions. Timers and write callbacks save it
 	// when they are created, and do nothing if it has changed by the time they run.
-	stateTransitionCount         int
-	delayingFirstRebalance       bool  // the initial rebalance is delayed so that more members can join
-	lastJoinMillis               int64 // time at which the last new member joined
-	assignmentWriteInFlight      bool  // this generation's assignment is being written
-	emptyGenerationWriteInFlight bool  // the generation without members is being written
+	stateTransitionCount    int
+	delayingFirstRebalance  bool  // the initial rebalance is delayed so that more members can join
+	lastJoinMillis          int64 // time at which the last new member joined
+	assignmentWriteInFlight bool  // this generation's assignment is being written
+	storingEmptyGeneration  bool  // the generation without members is being written
 }
 
 // restoreFromGeneration resets g to its last stored generation.
 func (g *classicGroup) restoreFromGeneration(stored *coordinatorv1.Generation) {
 	g.generation, g.protocolType = stored.GetNumber(), stored.GetProtocolType()
-	g.generationBumpAfterFailover = int64((g.coordinator.term-stored.GetTerm())%termDistanceMax) * generationsPerTerm
+	g.generationsToSkip = int64((g.coordinator.term-stored.GetTerm())%elapsedTermsModulus) * generationsPerTerm
 	if len(stored.GetMembers()) == 0 {
 		return
 	}
@@ -68,17 +68,17 @@ func (g *classicGroup) restoreFromGeneration(stored *coordinatorv1.Generation) {
 // pass the generation check.
 //
 // The leader skips generationsPerTerm numbers for each Raft term since the consumer group was last
-// stored. The number of terms is taken modulo termDistanceMax.
+// stored. The number of terms is taken modulo elapsedTermsModulus.
 const (
-	generationsPerTerm = 1000
-	termDistanceMax    = 1_000_000
+	generationsPerTerm  = 1000
+	elapsedTermsModulus = 1_000_000
 )
 
 // nextGeneration returns the next generation number. The first call after a Raft leader change
 // skips the numbers that the previous leader may have used.
 func (g *classicGroup) nextGeneration() int32 {
-	n := (int64(g.generation)+g.generationBumpAfterFailover)%math.MaxInt32 + 1
-	g.generationBumpAfterFailover = 0
+	n := (int64(g.generation)+g.generationsToSkip)%math.MaxInt32 + 1
+	g.generationsToSkip = 0
 	return int32(n)
 }
 
@@ -227,9 +227,9 @@ func (g *classicGroup) becomeEmpty() {
 const writeRetryBackoffMillis = 1000
 
 func (g *classicGroup) storeEmptyGeneration() {
-	g.emptyGenerationWriteInFlight = true
+	g.storingEmptyGeneration = true
 	g.coordinator.proposeCommand(newStoreGenerationCommand(g.toGenerationRecord()), func(err error) {
-		g.emptyGenerationWriteInFlight = false
+		g.storingEmptyGeneration = false
 		switch {
 		case g.state != Empty:
 		case err != nil:
@@ -243,7 +243,7 @@ func (g *classicGroup) storeEmptyGeneration() {
 // unloadIfEmpty drops g from the Coordinator if it has no members or pending joins. Nothing is
 // lost, because the replicated StateMachine holds all state of an empty group.
 func (g *classicGroup) unloadIfEmpty() {
-	if g.state == Empty && len(g.pendingMemberIDs) == 0 && !g.emptyGenerationWriteInFlight {
+	if g.state == Empty && len(g.pendingMemberIDs) == 0 && !g.storingEmptyGeneration {
 		delete(g.coordinator.classicGroups, g.id)
 	}
 }

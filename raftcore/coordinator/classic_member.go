@@ -67,7 +67,7 @@ func (g *classicGroup) memberByInstanceID(name string) *classicMember {
 }
 
 // findMember returns the member that sent a request. It returns ErrFencedInstance if the request's
-// group.instance.id belongs to another member.
+// group.instance.transactionalID belongs to another member.
 func (g *classicGroup) findMember(id, instance string) (*classicMember, error) {
 	if instance != "" {
 		m := g.memberByInstanceID(instance)
@@ -85,9 +85,9 @@ func (g *classicGroup) findMember(id, instance string) (*classicMember, error) {
 	return nil, ErrUnknownMember
 }
 
-// findMemberCheckingGeneration returns the classic group and member that sent a request, after
+// findMemberInGeneration returns the classic group and member that sent a request, after
 // checking the request's generation.
-func (c *Coordinator) findMemberCheckingGeneration(group string, generation int32, id, instance string) (*classicGroup, *classicMember, error) {
+func (c *Coordinator) findMemberInGeneration(group string, generation int32, id, instance string) (*classicGroup, *classicMember, error) {
 	g := c.classicGroups[group]
 	if g == nil {
 		return nil, nil, ErrUnknownMember
@@ -128,7 +128,7 @@ func (r *HeartbeatRequest) serve(c *Coordinator) {
 		b.enqueue(r)
 		return
 	}
-	g, m, err := c.findMemberCheckingGeneration(r.Group, r.Generation, r.MemberID, r.InstanceID)
+	g, m, err := c.findMemberInGeneration(r.Group, r.Generation, r.MemberID, r.InstanceID)
 	if err == nil {
 		if g.renewSession(m); g.state == PreparingRebalance {
 			err = ErrRebalancing

@@ -16,7 +16,7 @@ func (r *ConsumerHeartbeatRequest) serve(c *Coordinator) {
 	g := c.serverAssignedGroups[r.Group]
 	switch {
 	case !isValidGroupID(r.Group):
-		r.Refuse(ErrInvalidGroup)
+		r.Refuse(ErrInvalidGroupID)
 	case r.Assignor != "" && assignorIndex(r.Assignor) < 0:
 		r.Refuse(ErrUnsupportedAssignor)
 	case g != nil:
@@ -60,7 +60,7 @@ func (r *ConsumerHeartbeatRequest) updateMembers(g *serverAssignedGroup) (*serve
 }
 
 // handleStaticMemberLeave handles the temporary leave of a static member. The partitions of its
-// target assignment stay reserved for the next member with the same group.instance.id.
+// target assignment stay reserved for the next member with the same group.instance.transactionalID.
 func (g *serverAssignedGroup) handleStaticMemberLeave(m *serverAssignedMember) {
 	for _, p := range m.assignedAndRevokingPartitions().without(m.targetAssignment) {
 		delete(g.partitionOwners, p)
@@ -128,7 +128,7 @@ func (g *serverAssignedGroup) updateFromHeartbeat(m *serverAssignedMember, r *Co
 	next.Rack, next.Assignor = cmp.Or(r.Rack, next.Rack), cmp.Or(r.Assignor, next.Assignor)
 	next.ClientId, next.Host = cmp.Or(r.ClientID, next.ClientId), cmp.Or(r.ClientHost, next.Host)
 	if r.RebalanceTimeoutMillis > 0 {
-		next.RebalanceMs = min(RebalanceMillisMax, r.RebalanceTimeoutMillis)
+		next.RebalanceMs = min(RebalanceTimeoutMillisMax, r.RebalanceTimeoutMillis)
 	}
 	if r.SubscribedTopics != nil {
 		next.Topics = r.SubscribedTopics

@@ -124,7 +124,7 @@ func (c *Coordinator) loadClassicGroup(id string) *classicGroup {
 func (c *Coordinator) proposeCommand(command *coordinatorv1.Command, onDone func(error)) {
 	payload, err := proto.Marshal(command)
 	if err != nil { // fails only for strings that are not UTF-8
-		onDone(ErrInvalidGroup)
+		onDone(ErrInvalidGroupID)
 		return
 	}
 	c.propose(payload, onDone)

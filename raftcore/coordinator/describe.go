@@ -82,21 +82,21 @@ func (r *ListGroupsRequest) serve(c *Coordinator) {
 func (r *DeleteGroupRequest) serve(c *Coordinator) {
 	g := c.classicGroups[r.Group]
 	switch {
-	case len(c.stateMachine.pending.byGroup[r.Group]) > 0:
-		r.Refuse(ErrNotEmpty)
+	case len(c.stateMachine.pendingOffsets.byGroup[r.Group]) > 0:
+		r.Refuse(ErrGroupNotEmpty)
 	case g == nil && c.stateMachine.groups[r.Group] == nil:
 		r.Refuse(ErrUnknownGroup)
 	case c.serverAssignedGroups[r.Group] != nil:
-		r.Refuse(ErrNotEmpty)
+		r.Refuse(ErrGroupNotEmpty)
 	case g == nil:
 		c.deleteGroup(r.Group, r.Reply)
 	case g.state != Empty:
-		r.Refuse(ErrNotEmpty)
+		r.Refuse(ErrGroupNotEmpty)
 	default:
 		// A client that was given a member ID but has not joined with it is not a member yet.
 		clear(g.pendingMemberIDs)
 		g.unloadIfEmpty()
-		if c.stateMachine.groups[r.Group] == nil && !g.emptyGenerationWriteInFlight {
+		if c.stateMachine.groups[r.Group] == nil && !g.storingEmptyGeneration {
 			r.Reply(nil)
 			return
 		}

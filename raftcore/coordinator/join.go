@@ -33,9 +33,9 @@ func (r *JoinRequest) serve(c *Coordinator) {
 func (c *Coordinator) validateJoin(r *JoinRequest) error {
 	switch {
 	case !isValidGroupID(r.Group):
-		return ErrInvalidGroup
-	case r.SessionTimeoutMillis < SessionMillisMin || r.SessionTimeoutMillis > SessionMillisMax:
-		return ErrSessionTimeout
+		return ErrInvalidGroupID
+	case r.SessionTimeoutMillis < SessionTimeoutMillisMin || r.SessionTimeoutMillis > SessionTimeoutMillisMax:
+		return ErrInvalidSessionTimeout
 	case r.ProtocolType == "" || len(r.Protocols) == 0:
 		return ErrInconsistentProtocol
 	case protocolMetadataBytes(r.Protocols) > c.limits.GenerationBytes:
@@ -126,7 +126,7 @@ func (g *classicGroup) addNewMember(r *JoinRequest, id string) {
 func (r *JoinRequest) toMember(id string, assignment []byte) *coordinatorv1.Member {
 	return &coordinatorv1.Member{
 		Id: id, Instance: r.InstanceID, ClientId: r.ClientID, Host: r.ClientHost, SessionMs: r.SessionTimeoutMillis,
-		RebalanceMs: min(RebalanceMillisMax, max(0, cmp.Or(r.RebalanceTimeoutMillis, r.SessionTimeoutMillis))), Protocols: r.Protocols, Assignment: assignment,
+		RebalanceMs: min(RebalanceTimeoutMillisMax, max(0, cmp.Or(r.RebalanceTimeoutMillis, r.SessionTimeoutMillis))), Protocols: r.Protocols, Assignment: assignment,
 	}
 }
 
@@ -148,8 +148,8 @@ func (g *classicGroup) rejoin(m *classicMember, r *JoinRequest) {
 }
 
 // replaceStaticMember replaces static member m with a new member that has the same
-// group.instance.id, as happens when the consumer restarts. A stable consumer group does not
-// rebalance unless its selected protocol changes.
+// group.instance.transactionalID, as happens when the consumer restarts. A stable consumer group
+// does not rebalance unless its selected protocol changes.
 func (g *classicGroup) replaceStaticMember(m *classicMember, r *JoinRequest) {
 	m.failPendingRequests(ErrFencedInstance)
 	if g.leaderID == m.GetId() {

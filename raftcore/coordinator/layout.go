@@ -17,10 +17,10 @@ import (
 // those in package partition, so neither state machine can mistake the other's keys for its own.
 // Each value is a format version byte followed by a protobuf message.
 const (
-	markerKeySpace = 64 // marks the Raft group as a coordinator; written at creation
-	groupKeySpace  = 65 // key: consumer group ID; value: the latest generation
-	offsetKeySpace = 66 // key: group ID length, group ID, topic ID, partition
-	memberKeySpace = 67 // key: group ID length, group ID, member ID
+	coordinatorFlagKeySpace = 64 // marks the Raft group as a coordinator; written at creation
+	groupKeySpace           = 65 // key: consumer group ID; value: the latest generation
+	offsetKeySpace          = 66 // key: group ID length, group ID, topic ID, partition
+	memberKeySpace          = 67 // key: group ID length, group ID, member ID
 
 	// These key spaces require raftcore.FeatureTransactions.
 	transactionKeySpace       = 68 // key: transactional ID; see package transaction
@@ -35,13 +35,13 @@ const (
 // PutInitialState marks a new Raft group as a consumer group coordinator. b is the batch that
 // creates the Raft group.
 func PutInitialState(b *store.Batch, prefix []byte) {
-	b.Set(coordinatorMarkerKey(prefix), []byte{formatVersion})
+	b.Set(coordinatorFlagKey(prefix), []byte{formatVersion})
 }
 
 // IsCoordinator reports whether the Raft group stored under prefix is a consumer group coordinator.
 // It returns false for a replica that has not received its first snapshot yet.
 func IsCoordinator(v store.View, prefix []byte) (bool, error) {
-	_, err := v.Get(coordinatorMarkerKey(prefix))
+	_, err := v.Get(coordinatorFlagKey(prefix))
 	if errors.Is(err, store.ErrNotFound) {
 		return false, nil
 	}
@@ -140,7 +140,9 @@ func putProtoMessage(b *store.Batch, key []byte, msg proto.Message) {
 	b.Set(key, value)
 }
 
-func coordinatorMarkerKey(prefix []byte) []byte { return append(slices.Clone(prefix), markerKeySpace) }
+func coordinatorFlagKey(prefix []byte) []byte {
+	return append(slices.Clone(prefix), coordinatorFlagKeySpace)
+}
 
 func (m *StateMachine) groupKey(id string) []byte {
 	return append(append(slices.Clone(m.keyPrefix), groupKeySpace), id...)

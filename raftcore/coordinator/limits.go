@@ -4,13 +4,13 @@ import "cmp"
 
 // Limits on client requests. They match Kafka's where Kafka has one.
 const (
-	GroupIDBytesMax        = 1024
-	OffsetMetadataBytesMax = 4096
-	SessionMillisMin       = 6_000
-	SessionMillisMax       = 30 * 60_000
-	// RebalanceMillisMax caps a member's rebalance timeout. Kafka has no cap, and the Java client
-	// requests 5 minutes.
-	RebalanceMillisMax = 60 * 60_000
+	GroupIDBytesMax         = 1024
+	OffsetMetadataBytesMax  = 4096
+	SessionTimeoutMillisMin = 6_000
+	SessionTimeoutMillisMax = 30 * 60_000
+	// RebalanceTimeoutMillisMax caps a member's rebalance timeout. Kafka has no cap, and the Java
+	// client requests 5 minutes.
+	RebalanceTimeoutMillisMax = 60 * 60_000
 	// OffsetRetentionMillis is how long a consumer group without members keeps its committed
 	// offsets.
 	OffsetRetentionMillis = 7 * 24 * 60 * 60_000

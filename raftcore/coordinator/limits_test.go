@@ -22,7 +22,7 @@ func TestThePageOnLimitsMatchesCoordinator(t *testing.T) {
 		"Metadata per committed offset":                      fmt.Sprintf("%d bytes", OffsetMetadataBytesMax),
 		"Session timeout, server-side assignment":            fmt.Sprintf("%d s", l.SessionMillis/1000),
 		"Topic subscription pattern length":                  fmt.Sprintf("%d bytes", patternBytesMax),
-		"Session timeout, classic protocol":                  fmt.Sprintf("%d s to %d min", SessionMillisMin/1000, SessionMillisMax/60_000),
+		"Session timeout, classic protocol":                  fmt.Sprintf("%d s to %d min", SessionTimeoutMillisMin/1000, SessionTimeoutMillisMax/60_000),
 		"Offset retention for an empty consumer group":       fmt.Sprintf("%d days", OffsetRetentionMillis/(24*60*60_000)),
 	} {
 		if row := "\n| " + what + " | " + most + " |\n"; !strings.Contains(string(page), row) {
@@ -45,13 +45,13 @@ func TestLimitsRejectOffsetCommitsAndJoins(t *testing.T) {
 		return got
 	}
 	join := func(group string, metadata int) (got error) {
-		r.coordinator.Serve(&JoinRequest{Group: group, GeneratedMemberID: group, SessionTimeoutMillis: SessionMillisMin, ProtocolType: "consumer", Protocols: protocolsWithMetadataSize(metadata),
+		r.coordinator.Serve(&JoinRequest{Group: group, GeneratedMemberID: group, SessionTimeoutMillis: SessionTimeoutMillisMin, ProtocolType: "consumer", Protocols: protocolsWithMetadataSize(metadata),
 			Reply: func(_ JoinResponse, err error) { got = err }})
 		return got
 	}
 	for i, got := range []struct{ err, want error }{
 		{commit("a", 0, 1), nil}, {commit("a", 2, 3), ErrLimitReached}, {commit("b", 0), nil}, {commit("c"), ErrLimitReached},
-		{commit("", 0), ErrInvalidGroup}, {commit(strings.Repeat("a", GroupIDBytesMax+1)), ErrInvalidGroup}, {commit("\xff"), ErrInvalidGroup},
+		{commit("", 0), ErrInvalidGroupID}, {commit(strings.Repeat("a", GroupIDBytesMax+1)), ErrInvalidGroupID}, {commit("\xff"), ErrInvalidGroupID},
 		{join("a", 1001), ErrLimitReached}, {join("a", 10), nil}, {join("a", 991), ErrLimitReached}, {join("b", 10), nil}, {join("b", 10), ErrLimitReached},
 	} {
 		if got.err != got.want {
@@ -70,13 +70,13 @@ func TestLimitsApplyToServerAssignedGroups(t *testing.T) {
 		return got
 	}
 	classic := func(member string) (got error) {
-		r.coordinator.Serve(&JoinRequest{Group: "a", MemberID: member, SessionTimeoutMillis: SessionMillisMin, ProtocolType: consumerProtocolType, Protocols: protocolsWithMetadataSize(0), Reply: func(_ JoinResponse, err error) { got = err }})
+		r.coordinator.Serve(&JoinRequest{Group: "a", MemberID: member, SessionTimeoutMillis: SessionTimeoutMillisMin, ProtocolType: consumerProtocolType, Protocols: protocolsWithMetadataSize(0), Reply: func(_ JoinResponse, err error) { got = err }})
 		r.completeProposals(nil)
 		return got
 	}
 	for i, got := range []struct{ err, want error }{
 		{join("a", "1"), nil}, {join("a", "2", strings.Repeat("x", 500)), ErrLimitReached}, {join("a", strings.Repeat("x", memberIDBytesMax+1)), ErrUnknownMember},
-		{join("b", "1"), nil}, {join("c", "1"), ErrLimitReached}, {join("a", "2"), nil}, {join("a", "3"), ErrLimitReached}, {classic("3"), ErrInconsistentProtocol}, {join("", "1"), ErrInvalidGroup},
+		{join("b", "1"), nil}, {join("c", "1"), ErrLimitReached}, {join("a", "2"), nil}, {join("a", "3"), ErrLimitReached}, {classic("3"), ErrInconsistentProtocol}, {join("", "1"), ErrInvalidGroupID},
 		{join("a", "1", strings.Repeat("x", 500)), ErrLimitReached}, {join("a", "1", "u"), nil},
 	} {
 		if got.err != got.want {

@@ -21,7 +21,7 @@ type StateMachine struct {
 
 	transactions       *transaction.CoordinatorState
 	offsetTransactions *transaction.ParticipantState
-	pending            pendingOffsets
+	pendingOffsets     pendingOffsets
 }
 
 // storedGroup is the replicated state of one consumer group. Its protobuf messages are shared with
@@ -183,7 +183,7 @@ func removesAllConsumers(c *coordinatorv1.Consumers, current map[string]*coordin
 // depend on each replica's clock.
 func (m *StateMachine) applyGroupOrOffsetDeletion(c *coordinatorv1.Forget, b *store.Batch) bool {
 	g := m.groups[c.GetGroup()]
-	if g == nil || c.GetWhole() && len(g.generation.GetMembers())+len(g.consumers)+len(m.pending.byGroup[c.GetGroup()]) > 0 {
+	if g == nil || c.GetWhole() && len(g.generation.GetMembers())+len(g.consumers)+len(m.pendingOffsets.byGroup[c.GetGroup()]) > 0 {
 		return false
 	}
 	if c.GetWhole() {

@@ -86,7 +86,7 @@ func FuzzOpen(f *testing.F) {
 		var b store.Batch
 		b.Set(append(store.StateMachineKeyPrefix(7, 1), key...), value)
 		r.commitBatch(&b)
-		decodetest.Bounded(t, len(key)+len(value), openAllocBytesPerInputByte, func() {
+		decodetest.Bounded(t, len(key)+len(value), allocBytesPerStoredByteMax, func() {
 			if _, err := r.openStateMachine(); err != nil && !errors.Is(err, ErrCorrupt) {
 				t.Errorf("got %v", err)
 			}
@@ -94,12 +94,12 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-const openAllocBytesPerInputByte = 300
+const allocBytesPerStoredByteMax = 300
 
-// FuzzClassic stores a classic group with an arbitrary subscription and assignment. It then sends a
-// KIP-848 heartbeat and a classic JoinGroup. Both must get a reply, and the stored state must still
-// load.
-func FuzzClassic(f *testing.F) {
+// FuzzClassicGroupConversion stores a classic group with an arbitrary subscription and assignment.
+// It then sends a KIP-848 heartbeat and a classic JoinGroup. Both must get a reply, and the stored
+// state must still load.
+func FuzzClassicGroupConversion(f *testing.F) {
 	reads := []consumerprotocol.Partitions{{Topic: "t", Partitions: []uint32{0, 1}}}
 	f.Add(consumerprotocol.AppendSubscription(nil, consumerprotocol.Subscription{Topics: []string{"t"}, Owned: reads}), consumerprotocol.AppendAssignment(nil, reads))
 	f.Fuzz(func(t *testing.T, metadata, assignment []byte) {
@@ -124,8 +124,9 @@ func FuzzClassic(f *testing.F) {
 
 var singleTestTopic = &testTopics{all: []Topic{{1, "t", 4}}}
 
-// FuzzPattern checks that any subscription pattern is rejected or compiled within bounded memory.
-func FuzzPattern(f *testing.F) {
+// FuzzSubscriptionPattern checks that any subscription pattern is rejected or compiled within
+// bounded memory.
+func FuzzSubscriptionPattern(f *testing.F) {
 	for _, pattern := range []string{".*(?:(?:orders)|(?:bills)).*", "((a{100}){100}){100}", `\pL{1000}`, "a)(b", "(?i)[^a-z]*$"} {
 		f.Add(pattern)
 	}

@@ -59,21 +59,21 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 	return b, nil
 }
 
-// classicMemberMetadataBytesMax limits the size of the classic subscriptions and assignments that
+// classicMetadataBytesMax limits the size of the classic subscriptions and assignments that
 // the coordinator parses, because they decode to many times their size.
-const classicMemberMetadataBytesMax = 256 << 10
+const classicMetadataBytesMax = 256 << 10
 
 // parseSubscription parses a classic member's topic subscription. Every assignment protocol of a
 // member carries the same subscription, so it reads only the first.
 func parseSubscription(protocols []*coordinatorv1.Protocol) (consumerprotocol.Subscription, error) {
-	if len(protocols) == 0 || len(protocols[0].GetMetadata()) > classicMemberMetadataBytesMax {
+	if len(protocols) == 0 || len(protocols[0].GetMetadata()) > classicMetadataBytesMax {
 		return consumerprotocol.Subscription{}, ErrInconsistentProtocol
 	}
 	return consumerprotocol.ParseSubscription(protocols[0].GetMetadata())
 }
 
 func (c *Coordinator) parseAssignment(m *coordinatorv1.Member) (partitionSet, bool) {
-	if len(m.GetAssignment()) > classicMemberMetadataBytesMax {
+	if len(m.GetAssignment()) > classicMetadataBytesMax {
 		return nil, false
 	}
 	all, err := consumerprotocol.ParseAssignment(m.GetAssignment())
@@ -207,9 +207,9 @@ func (r *JoinRequest) prepareReply(g *serverAssignedGroup, m *serverAssignedMemb
 	return func() { r.Reply(j, nil) }
 }
 
-// findMemberCheckingGeneration returns the classic member that sent a request, after checking its
+// findMemberInGeneration returns the classic member that sent a request, after checking its
 // generation.
-func (g *serverAssignedGroup) findMemberCheckingGeneration(generation int32, id, instance string) (*serverAssignedMember, error) {
+func (g *serverAssignedGroup) findMemberInGeneration(generation int32, id, instance string) (*serverAssignedMember, error) {
 	m, err := g.findMember(id, instance)
 	switch {
 	case err != nil:
@@ -224,7 +224,7 @@ func (g *serverAssignedGroup) findMemberCheckingGeneration(generation int32, id,
 }
 
 func (r *SyncRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
-	return g.findMemberCheckingGeneration(r.Generation, r.MemberID, r.InstanceID)
+	return g.findMemberInGeneration(r.Generation, r.MemberID, r.InstanceID)
 }
 
 func (r *SyncRequest) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
@@ -233,7 +233,7 @@ func (r *SyncRequest) prepareReply(g *serverAssignedGroup, m *serverAssignedMemb
 }
 
 func (r *HeartbeatRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
-	return g.findMemberCheckingGeneration(r.Generation, r.MemberID, r.InstanceID)
+	return g.findMemberInGeneration(r.Generation, r.MemberID, r.InstanceID)
 }
 
 func (r *HeartbeatRequest) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {

@@ -27,8 +27,8 @@ func (r *OffsetCommitRequest) serve(c *Coordinator) {
 func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordinatorv1.Committed, error) {
 	switch {
 	case !isValidGroupID(r.Group):
-		return nil, ErrInvalidGroup
-	case c.stateMachine.committedOffsetCount+c.stateMachine.pending.count+len(r.Offsets) > c.limits.Offsets || c.hasNoRoomForGroup(r.Group):
+		return nil, ErrInvalidGroupID
+	case c.stateMachine.committedOffsetCount+c.stateMachine.pendingOffsets.count+len(r.Offsets) > c.limits.Offsets || c.wouldExceedGroupLimit(r.Group):
 		return nil, ErrLimitReached
 	}
 	// Producers before Kafka 2.5 send no member ID in a transactional commit, so the member check
@@ -60,12 +60,12 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 	return accepted, nil
 }
 
-// hasNoRoomForGroup reports whether a consumer group is new and would exceed Limits.Groups. The
+// wouldExceedGroupLimit reports whether a consumer group is new and would exceed Limits.Groups. The
 // count is approximate: an existing consumer group counts twice if it is stored and also has
 // offsets in an open transaction.
-func (c *Coordinator) hasNoRoomForGroup(id string) bool {
+func (c *Coordinator) wouldExceedGroupLimit(id string) bool {
 	m := c.stateMachine
-	return m.groups[id] == nil && m.pending.byGroup[id] == nil && len(m.groups)+len(m.pending.byGroup) >= c.limits.Groups
+	return m.groups[id] == nil && m.pendingOffsets.byGroup[id] == nil && len(m.groups)+len(m.pendingOffsets.byGroup) >= c.limits.Groups
 }
 
 func (r *OffsetCommitRequest) isFromNonMember() bool {
@@ -89,7 +89,7 @@ func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 	case r.isFromNonMember():
 		return ErrUnknownMember
 	}
-	_, m, err := c.findMemberCheckingGeneration(r.Group, r.Generation, r.MemberID, r.InstanceID)
+	_, m, err := c.findMemberInGeneration(r.Group, r.Generation, r.MemberID, r.InstanceID)
 	if err != nil {
 		return err
 	}
@@ -169,26 +169,27 @@ func (r *OffsetFetchRequest) serve(c *Coordinator) {
 			return
 		}
 	}
-	if g := c.serverAssignedGroups[r.Group]; g != nil && g.members[r.WithholdFrom] != nil {
-		g.members[r.WithholdFrom].withheldPartitions = c.stateMachine.pending.partitionsOf(r.Group, r.Partitions)
+	if g := c.serverAssignedGroups[r.Group]; g != nil && g.members[r.WithholdFromMemberID] != nil {
+		g.members[r.WithholdFromMemberID].withheldPartitions = c.stateMachine.pendingOffsets.partitionsOf(r.Group, r.Partitions)
 	}
 	offsets := c.stateMachine.committedOffsets(r.Group, r.Partitions)
 	if r.RequireStable {
-		for _, p := range c.stateMachine.pending.partitionsOf(r.Group, r.Partitions) {
-			if r.OnUnstable == nil {
+		for _, p := range c.stateMachine.pendingOffsets.partitionsOf(r.Group, r.Partitions) {
+			if r.OnUnstableOffset == nil {
 				r.Refuse(ErrUnstableOffsets)
 				return
 			}
-			r.OnUnstable(p)
+			r.OnUnstableOffset(p)
 		}
-		pending := c.stateMachine.pending.byGroup[r.Group]
+		pending := c.stateMachine.pendingOffsets.byGroup[r.Group]
 		offsets = slices.DeleteFunc(offsets, func(o *coordinatorv1.Committed) bool { return pending[partitionOf(o)] != nil })
 	}
 	r.Reply(offsets, nil)
 }
 
-// ForEachCommitted calls f for every committed offset, sorted by consumer group and partition.
-func (m *StateMachine) ForEachCommitted(f func(group string, o *coordinatorv1.Committed)) {
+// ForEachCommittedOffset calls f for every committed offset, sorted by consumer group and
+// partition.
+func (m *StateMachine) ForEachCommittedOffset(f func(group string, o *coordinatorv1.Committed)) {
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
 		for _, o := range m.committedOffsets(id, nil) {
 			f(id, o)
@@ -270,7 +271,7 @@ func (c *Coordinator) ExpireOffsets(nowMillis int64, isTopicDeleted func(topic u
 		if proposed == groupsExpiredPerCallMax {
 			return
 		}
-		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil && len(c.stateMachine.pending.byGroup[id]) == 0 && s.lastUsedMillis(undeletedAt) < nowMillis-OffsetRetentionMillis {
+		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil && len(c.stateMachine.pendingOffsets.byGroup[id]) == 0 && s.lastUsedMillis(undeletedAt) < nowMillis-OffsetRetentionMillis {
 			c.deleteGroup(id, ignoreResult)
 			proposed++
 		} else if gone := s.partitionsOfTopics(isTopicDeleted); len(gone) > 0 {

@@ -79,13 +79,13 @@ func (p *pendingOffsets) partitionsOf(group string, wanted []Partition) []Partit
 	return slices.DeleteFunc(slices.Clone(wanted), func(w Partition) bool { return pending[w] == nil })
 }
 
-// ForEachPending calls f for every offset that was committed inside a transaction that is still
-// open. The offsets are sorted by consumer group, then by partition, then in the order of the
+// ForEachPendingOffset calls f for every offset that was committed inside a transaction that is
+// still open. The offsets are sorted by consumer group, then by partition, then in the order of the
 // commits.
-func (m *StateMachine) ForEachPending(f func(group string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity)) {
-	for _, group := range slices.Sorted(maps.Keys(m.pending.byGroup)) {
-		for _, p := range m.pending.partitionsOf(group, nil) {
-			for _, e := range m.pending.entries(groupPartition{group, p}) {
+func (m *StateMachine) ForEachPendingOffset(f func(group string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity)) {
+	for _, group := range slices.Sorted(maps.Keys(m.pendingOffsets.byGroup)) {
+		for _, p := range m.pendingOffsets.partitionsOf(group, nil) {
+			for _, e := range m.pendingOffsets.entries(groupPartition{group, p}) {
 				f(group, e.GetOffset(), m.offsetTransactions.Open(e.GetProducerId()).GetCommand().GetProducer())
 			}
 		}
@@ -139,7 +139,7 @@ func (m *StateMachine) applyTransactionalCommit(c *coordinatorv1.TransactionalCo
 			continue
 		}
 		stored[at] = true
-		others := slices.DeleteFunc(slices.Clone(m.pending.entries(at)), func(e *coordinatorv1.PendingOffsets_Entry) bool { return e.GetProducerId() == producer.ID })
+		others := slices.DeleteFunc(slices.Clone(m.pendingOffsets.entries(at)), func(e *coordinatorv1.PendingOffsets_Entry) bool { return e.GetProducerId() == producer.ID })
 		m.storePendingOffsets(at, append(others, &coordinatorv1.PendingOffsets_Entry{ProducerId: producer.ID, Offset: o}), b)
 	}
 	return raftcore.Outcome{}
@@ -147,10 +147,10 @@ func (m *StateMachine) applyTransactionalCommit(c *coordinatorv1.TransactionalCo
 
 // endPendingOffsets commits or discards the offsets of a producer's transaction.
 func (m *StateMachine) endPendingOffsets(producerID int64, commit bool, now int64, b *store.Batch) {
-	for _, at := range slices.SortedFunc(maps.Keys(m.pending.byProducerID[producerID]), func(a, b groupPartition) int {
+	for _, at := range slices.SortedFunc(maps.Keys(m.pendingOffsets.byProducerID[producerID]), func(a, b groupPartition) int {
 		return cmp.Or(cmp.Compare(a.group, b.group), comparePartitions(a.Partition, b.Partition))
 	}) {
-		entries := m.pending.entries(at)
+		entries := m.pendingOffsets.entries(at)
 		i := slices.IndexFunc(entries, func(e *coordinatorv1.PendingOffsets_Entry) bool { return e.GetProducerId() == producerID })
 		if !commit {
 			m.storePendingOffsets(at, slices.Concat(entries[:i], entries[i+1:]), b)
@@ -164,14 +164,14 @@ func (m *StateMachine) endPendingOffsets(producerID int64, commit bool, now int6
 // storePendingOffsets replaces the offsets that open transactions have committed for one consumer
 // group and partition.
 func (m *StateMachine) storePendingOffsets(at groupPartition, entries []*coordinatorv1.PendingOffsets_Entry, b *store.Batch) {
-	if len(entries)+len(m.pending.entries(at)) == 0 {
+	if len(entries)+len(m.pendingOffsets.entries(at)) == 0 {
 		return
 	}
-	if m.pending.set(at, entries); len(entries) == 0 {
+	if m.pendingOffsets.set(at, entries); len(entries) == 0 {
 		b.Delete(pendingOffsetKey(m.keyPrefix, at))
 		return
 	}
-	putProtoMessage(b, pendingOffsetKey(m.keyPrefix, at), m.pending.byGroup[at.group][at.Partition])
+	putProtoMessage(b, pendingOffsetKey(m.keyPrefix, at), m.pendingOffsets.byGroup[at.group][at.Partition])
 }
 
 func pendingOffsetKey(prefix []byte, at groupPartition) []byte {
@@ -192,6 +192,6 @@ func (m *StateMachine) loadPendingOffsets(key, value []byte) error {
 			return fmt.Errorf("%w: pending offset %v has an invalid key or no open transaction", ErrCorrupt, e)
 		}
 	}
-	m.pending.set(at, p.GetEntries())
+	m.pendingOffsets.set(at, p.GetEntries())
 	return nil
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// participantCommand encodes the command that begins or ends a producer's transaction at the
+// beginOrEndTransactionCmd encodes the command that begins or ends a producer's transaction at the
 // coordinator of its offsets. It is for the producer's first transaction, in epoch 0.
-func participantCommand(t testing.TB, producerID int64, result coordinatorv1.TransactionResult) []byte {
+func beginOrEndTransactionCmd(t testing.TB, producerID int64, result coordinatorv1.TransactionResult) []byte {
 	return encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Participant{Participant: &coordinatorv1.ParticipantCommand{
 		Id: "id", Producer: &coordinatorv1.ProducerIdentity{Id: producerID}, Number: &coordinatorv1.TransactionNumber{Sequence: 1}, Result: result}}})
 }
@@ -22,13 +22,13 @@ func participantCommand(t testing.TB, producerID int64, result coordinatorv1.Tra
 func newTransactionFixture(t testing.TB) *fixture {
 	r := newFixture(t)
 	r.clusterVersion = raftcore.Version8
-	r.applyCommands(participantCommand(t, 1, transaction.NotEnded), participantCommand(t, 2, transaction.NotEnded))
+	r.applyCommands(beginOrEndTransactionCmd(t, 1, transaction.NotEnded), beginOrEndTransactionCmd(t, 2, transaction.NotEnded))
 	return r
 }
 
-// commitAs commits an offset for consumer group "g" inside the producer's transaction. If
-// producerID is 0, the commit is not transactional.
-func (r *fixture) commitAs(producerID, offset int64) (err error) {
+// commitOffsetAsProducer commits an offset for consumer group "g" inside the producer's
+// transaction. If producerID is 0, the commit is not transactional.
+func (r *fixture) commitOffsetAsProducer(producerID, offset int64) (err error) {
 	request := &OffsetCommitRequest{Group: "g", Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: offset}}, Reply: func(e error) { err = e }}
 	if producerID != 0 {
 		request.Producer = &transaction.Producer{ID: producerID}
@@ -83,14 +83,14 @@ func TestPendingOffsetsApplyInLogOrder(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newTransactionFixture(t)
 			for _, one := range c.commits {
-				if err := r.commitAs(one.producerID, one.offset); err != nil {
+				if err := r.commitOffsetAsProducer(one.producerID, one.offset); err != nil {
 					t.Fatal(err)
 				}
 			}
 			r.wantOffsets(c.before, c.isStableBeforeEnds)
-			r.applyCommands(participantCommand(t, 2, c.result2), participantCommand(t, 1, c.result1))
-			if r.machine.pending.count != 0 {
-				t.Errorf("%d offsets are still pending", r.machine.pending.count)
+			r.applyCommands(beginOrEndTransactionCmd(t, 2, c.result2), beginOrEndTransactionCmd(t, 1, c.result1))
+			if r.machine.pendingOffsets.count != 0 {
+				t.Errorf("%d offsets are still pending", r.machine.pendingOffsets.count)
 			}
 			r.wantOffsets(c.want, true)
 		})
@@ -99,26 +99,26 @@ func TestPendingOffsetsApplyInLogOrder(t *testing.T) {
 
 func TestPendingOffsetsNeedOpenTransaction(t *testing.T) {
 	r := newTransactionFixture(t)
-	if err := r.commitAs(3, 5); !errors.Is(err, ErrWriteNotConfirmed) {
+	if err := r.commitOffsetAsProducer(3, 5); !errors.Is(err, ErrWriteNotConfirmed) {
 		t.Errorf("got %v, want ErrWriteNotConfirmed", err)
 	}
 	r.wantOffsets("", true)
 	r = newFixture(t)
 	r.clusterVersion = raftcore.Version7
-	if o := r.applyCommands(participantCommand(t, 1, transaction.NotEnded)); o[0].Verdict != raftcore.Invalid {
+	if o := r.applyCommands(beginOrEndTransactionCmd(t, 1, transaction.NotEnded)); o[0].Verdict != raftcore.Invalid {
 		t.Errorf("at cluster version 7: got %v, want Invalid", o[0].Verdict)
 	}
 }
 
-func TestPendingOffsetsKeepGroup(t *testing.T) {
+func TestPendingOffsetsPreventGroupDeletion(t *testing.T) {
 	r := newTransactionFixture(t)
 	var deleteErr error
-	if err := errors.Join(r.commitAs(0, 1), r.commitAs(1, 5)); err != nil {
+	if err := errors.Join(r.commitOffsetAsProducer(0, 1), r.commitOffsetAsProducer(1, 5)); err != nil {
 		t.Fatal(err)
 	}
 	r.coordinator.Serve(&DeleteGroupRequest{Group: "g", Reply: func(err error) { deleteErr = err }})
 	forget := encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}}})
-	if r.applyCommands(forget); !errors.Is(deleteErr, ErrNotEmpty) {
+	if r.applyCommands(forget); !errors.Is(deleteErr, ErrGroupNotEmpty) {
 		t.Errorf("got %v, want ErrNotEmpty", deleteErr)
 	}
 	r.wantOffsets("1", false)
@@ -128,7 +128,7 @@ func TestRepeatedPendingOffsetIsWrittenOnce(t *testing.T) {
 	r, b := newTransactionFixture(t), new(store.Batch)
 	offsets := []*coordinatorv1.Committed{{TopicId: 1, Offset: 4}, {TopicId: 1, Offset: 5}}
 	r.machine.applyTransactionalCommit(&coordinatorv1.TransactionalCommit{Producer: &coordinatorv1.ProducerIdentity{Id: 1}, Commit: &coordinatorv1.Commit{Group: "g", Offsets: offsets}}, b)
-	if got := r.machine.pending.entries(groupPartition{"g", Partition{TopicID: 1}}); len(b.Ops()) != 1 || len(got) != 1 || got[0].GetOffset().GetOffset() != 5 {
+	if got := r.machine.pendingOffsets.entries(groupPartition{"g", Partition{TopicID: 1}}); len(b.Ops()) != 1 || len(got) != 1 || got[0].GetOffset().GetOffset() != 5 {
 		t.Errorf("got %d writes and the pending offsets %v, want one write of offset 5", len(b.Ops()), got)
 	}
 }
@@ -136,7 +136,7 @@ func TestRepeatedPendingOffsetIsWrittenOnce(t *testing.T) {
 func TestPendingOffsetsCountTowardGroupLimit(t *testing.T) {
 	r := newTransactionFixture(t)
 	r.coordinator.limits.Groups = 1
-	if err := errors.Join(r.commitAs(1, 5), r.commitAs(2, 6)); err != nil {
+	if err := errors.Join(r.commitOffsetAsProducer(1, 5), r.commitOffsetAsProducer(2, 6)); err != nil {
 		t.Fatal(err)
 	}
 	var err error
@@ -151,13 +151,13 @@ func TestPendingOffsetsCountTowardGroupLimit(t *testing.T) {
 func FuzzTransactionCommand(f *testing.F) {
 	pending := encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_TransactionalCommit{TransactionalCommit: &coordinatorv1.TransactionalCommit{
 		Producer: &coordinatorv1.ProducerIdentity{Id: 2}, Commit: &coordinatorv1.Commit{Group: "g", Offsets: []*coordinatorv1.Committed{committedOffset(0), committedOffset(0)}}}}})
-	f.Add(pending, participantCommand(f, 2, transaction.Committed))
+	f.Add(pending, beginOrEndTransactionCmd(f, 2, transaction.Committed))
 	f.Add(encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Transaction{Transaction: &coordinatorv1.TransactionCommand{
 		Id: "id", SpareProducerId: new(int64(1)), Operation: &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{}}}}}),
 		encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_RecoverTransactions{RecoverTransactions: &coordinatorv1.RecoverTransactions{CoordinatorTruncated: true}}}))
 	summarize := func(m *StateMachine) string {
-		s := fmt.Sprint(m.pending.count, m.committedOffsetCount, m.transactions.All(), m.offsetTransactions.AllOpen())
-		m.ForEachPending(func(group string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity) {
+		s := fmt.Sprint(m.pendingOffsets.count, m.committedOffsetCount, m.transactions.All(), m.offsetTransactions.AllOpen())
+		m.ForEachPendingOffset(func(group string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity) {
 			s += fmt.Sprint(group, o, p)
 		})
 		return s

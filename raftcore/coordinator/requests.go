@@ -16,7 +16,7 @@ type Request interface {
 // JoinRequest is Kafka's JoinGroup request. It is answered once all members have joined.
 type JoinRequest struct {
 	Group string
-	// Member ID and group.instance.id; each is empty if the client has none.
+	// Member ID and group.instance.transactionalID; each is empty if the client has none.
 	MemberID, InstanceID string
 	// GeneratedMemberID is the member ID to assign if the client has none.
 	//
@@ -79,7 +79,7 @@ const (
 	// LeaveEpoch removes the member from the group.
 	LeaveEpoch = -1
 	// StaticLeaveEpoch means that a static member leaves temporarily. The next member that joins
-	// with the same group.instance.id gets its partitions.
+	// with the same group.instance.transactionalID gets its partitions.
 	StaticLeaveEpoch = -2
 )
 
@@ -163,17 +163,17 @@ type OffsetFetchRequest struct {
 	MemberID    string
 	MemberEpoch int32
 	Partitions  []Partition
-	// RequireStable omits each offset that an open transaction may still change. OnUnstable is
-	// called before Reply for each affected partition. If OnUnstable is nil, the request fails with
-	// ErrUnstableOffsets instead.
-	RequireStable bool
-	OnUnstable    func(Partition)
-	// WithholdFrom optionally names a member of a KIP-848 consumer group. The caller holds back
-	// part of that member's assignment: the partitions whose offsets an open transaction may still
-	// change. The consumer group is described as Reconciling, not Stable, until a later request for
-	// that member finds no such partition.
-	WithholdFrom string
-	Reply        func([]*coordinatorv1.Committed, error)
+	// RequireStable omits each offset that an open transaction may still change. OnUnstableOffset
+	// is called before Reply for each affected partition. If OnUnstableOffset is nil, the request
+	// fails with ErrUnstableOffsets instead.
+	RequireStable    bool
+	OnUnstableOffset func(Partition)
+	// WithholdFromMemberID optionally names a member of a KIP-848 consumer group. The caller holds
+	// back part of that member's assignment: the partitions whose offsets an open transaction may
+	// still change. The consumer group is described as Reconciling, not Stable, until a later
+	// request for that member finds no such partition.
+	WithholdFromMemberID string
+	Reply                func([]*coordinatorv1.Committed, error)
 }
 
 // DescribeGroupRequest asks for the state and members of a consumer group.

@@ -28,10 +28,10 @@ type consumerGroupSim struct {
 	delayedRequests   []func() // requests to deliver again later
 	faultsDisabled    bool
 	ownerChangeCounts map[Partition]int64 // how many times each partition has got a new owner
-	// lastCommitOwnershipEpoch identifies, for each partition, the latest owner that had an offset
+	// lastCommittingOwner identifies, for each partition, the latest owner that had an offset
 	// commit acknowledged. The value is the partition's count in ownerChangeCounts when that owner
 	// took over.
-	lastCommitOwnershipEpoch map[Partition]int64
+	lastCommittingOwner map[Partition]int64
 }
 
 // simMember is the client-side state of a simulated group member.
@@ -44,8 +44,8 @@ type simMember struct {
 	// ownedPartitions holds the partitions being read. The member releases revoked ones after a
 	// delay.
 	ownedPartitions             partitionSet
-	ownershipEpochByPartition   map[Partition]int64
-	memberEpochAtConsumeStart   int32 // member epoch in which the member last started reading
+	ownerNumberByPartition      map[Partition]int64
+	epochWhenReadingBegan       int32 // member epoch in which the member last started reading
 	releaseRevokedAtMillis      int64
 	nextRequestAtMillis         int64
 	lastSuccessfulRequestMillis int64 // send time of the last request that succeeded
@@ -60,7 +60,7 @@ const (
 )
 
 func newConsumerGroupSim(t *testing.T, seed uint64) *consumerGroupSim {
-	c := &consumerGroupSim{fixture: newFixture(t), rnd: rand.New(rand.NewPCG(seed, 1)), topics: &testTopics{all: []Topic{{1, "t", 5}, {2, "u", 2}}}, ownerChangeCounts: map[Partition]int64{}, lastCommitOwnershipEpoch: map[Partition]int64{}}
+	c := &consumerGroupSim{fixture: newFixture(t), rnd: rand.New(rand.NewPCG(seed, 1)), topics: &testTopics{all: []Topic{{1, "t", 5}, {2, "u", 2}}}, ownerChangeCounts: map[Partition]int64{}, lastCommittingOwner: map[Partition]int64{}}
 	c.fixture.topics = func() Topics { return c.topics }
 	c.fixture.startNewTerm()
 	return c
@@ -72,7 +72,7 @@ func (c *consumerGroupSim) shouldInjectFault(n int) bool {
 
 func (c *consumerGroupSim) addMember() {
 	c.memberIDsIssued++
-	s := &simMember{sim: c, usesClassicProtocol: c.rnd.IntN(3) == 0, lastSuccessfulRequestMillis: c.simTimeMillis, ownershipEpochByPartition: map[Partition]int64{}}
+	s := &simMember{sim: c, usesClassicProtocol: c.rnd.IntN(3) == 0, lastSuccessfulRequestMillis: c.simTimeMillis, ownerNumberByPartition: map[Partition]int64{}}
 	s.takeNewMemberID()
 	c.members = append(c.members, s)
 }
@@ -153,7 +153,7 @@ func (c *consumerGroupSim) checkExclusiveOwnership() {
 func (c *consumerGroupSim) checkCommittedOffsets() {
 	c.t.Helper()
 	for _, o := range c.machine.committedOffsets("g", nil) {
-		if latest := c.lastCommitOwnershipEpoch[partitionOf(o)]; o.GetOffset() < latest {
+		if latest := c.lastCommittingOwner[partitionOf(o)]; o.GetOffset() < latest {
 			c.t.Fatalf("at %d reader %d of %v undoes what reader %d has committed", c.simTimeMillis, o.GetOffset(), partitionOf(o), latest)
 		}
 	}
@@ -200,14 +200,14 @@ func (s *simMember) commitOffsets() {
 	c := s.sim
 	r := &OffsetCommitRequest{Group: "g", Generation: s.memberEpoch, MemberID: s.id}
 	for _, p := range s.ownedPartitions {
-		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.PartitionIndex, Offset: s.ownershipEpochByPartition[p]})
+		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.PartitionIndex, Offset: s.ownerNumberByPartition[p]})
 	}
 	r.Reply = func(err error) {
 		if err != nil {
 			return
 		}
 		for _, o := range r.Offsets {
-			c.lastCommitOwnershipEpoch[partitionOf(o)] = max(c.lastCommitOwnershipEpoch[partitionOf(o)], o.GetOffset())
+			c.lastCommittingOwner[partitionOf(o)] = max(c.lastCommittingOwner[partitionOf(o)], o.GetOffset())
 		}
 		c.checkCommittedOffsets()
 	}
@@ -284,12 +284,12 @@ func (s *simMember) handleAssignment(a ConsumerHeartbeatResponse, err error) {
 // same generation, which Kafka allows in a stable consumer group.
 func (s *simMember) startConsumingAssignment() {
 	for _, p := range s.assignedPartitions.without(s.ownedPartitions) {
-		if !s.usesClassicProtocol || s.memberEpoch != s.memberEpochAtConsumeStart {
+		if !s.usesClassicProtocol || s.memberEpoch != s.epochWhenReadingBegan {
 			s.sim.ownerChangeCounts[p]++
-			s.ownershipEpochByPartition[p] = s.sim.ownerChangeCounts[p]
+			s.ownerNumberByPartition[p] = s.sim.ownerChangeCounts[p]
 		}
 	}
-	s.ownedPartitions, s.memberEpochAtConsumeStart = s.ownedPartitions.union(s.assignedPartitions), s.memberEpoch
+	s.ownedPartitions, s.epochWhenReadingBegan = s.ownedPartitions.union(s.assignedPartitions), s.memberEpoch
 }
 
 // sendClassicRequest sends the next request of a classic member. The member uses eager rebalancing:

@@ -18,7 +18,7 @@ func TestGroupOffsetsAreSortedAndLimited(t *testing.T) {
 			}})
 	}
 	r.completeProposals(nil)
-	r.coordinator.Serve(&JoinRequest{Group: "c", GeneratedMemberID: "m", SessionTimeoutMillis: SessionMillisMin, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
+	r.coordinator.Serve(&JoinRequest{Group: "c", GeneratedMemberID: "m", SessionTimeoutMillis: SessionTimeoutMillisMin, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
 		Reply: func(JoinResponse, error) {}})
 	for most, want := range map[int]string{6: "[c 2 a 2 b 2] 0", 5: "[c 2 a 2] 1", 1: "[] 3"} {
 		r.coordinator.Serve(&GroupOffsetsRequest{MaxOffsets: most, Reply: func(s GroupOffsetsResponse, err error) {

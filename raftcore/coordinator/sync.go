@@ -11,7 +11,7 @@ func (r *SyncRequest) serve(c *Coordinator) {
 		b.enqueue(r)
 		return
 	}
-	g, m, err := c.findMemberCheckingGeneration(r.Group, r.Generation, r.MemberID, r.InstanceID)
+	g, m, err := c.findMemberInGeneration(r.Group, r.Generation, r.MemberID, r.InstanceID)
 	switch {
 	case err != nil:
 	case r.ProtocolType != "" && r.ProtocolType != g.protocolType || r.Protocol != "" && r.Protocol != g.protocol:

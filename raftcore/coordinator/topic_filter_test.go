@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-// hideTopic is a TopicFilter that rejects one topic.
-type hideTopic string
+// topicHidingFilter is a TopicFilter that rejects one topic.
+type topicHidingFilter string
 
-func (h hideTopic) Allows(topic string) bool { return topic != string(h) }
+func (h topicHidingFilter) Allows(topic string) bool { return topic != string(h) }
 
 // The coordinator does not store topic filters (the ACL checks for pattern subscriptions). Until
 // the members' heartbeats supply them again, a new Raft leader must neither change the assignment
@@ -32,13 +32,13 @@ func TestTopicFilterAcrossLeaderChange(t *testing.T) {
 		return last[member].Assignment
 	}
 	for range 3 {
-		heartbeat("a", hideTopic("secret"))
-		heartbeat("b", hideTopic("secret"))
+		heartbeat("a", topicHidingFilter("secret"))
+		heartbeat("b", topicHidingFilter("secret"))
 	}
 	r.startNewTerm()
 	r.coordinator.AdvanceClock(1)
 	r.completeProposals(nil)
-	a, b := heartbeat("a", hideTopic("secret")), heartbeat("b", hideTopic("secret"))
+	a, b := heartbeat("a", topicHidingFilter("secret")), heartbeat("b", topicHidingFilter("secret"))
 	if _, _, rebalances := r.coordinator.GroupStats(); rebalances != 0 || !slices.Equal(a, []Partition{{1, 0}}) || !slices.Equal(b, []Partition{{1, 1}}) {
 		t.Errorf("after a leader change: %d rebalances, assignments %v and %v", rebalances, a, b)
 	}
@@ -48,7 +48,7 @@ func TestTopicFilterAcrossLeaderChange(t *testing.T) {
 	r.startNewTerm()
 	r.coordinator.AdvanceClock(1)
 	r.completeProposals(nil)
-	if a := heartbeat("a", hideTopic("secret")); slices.ContainsFunc(a, func(p Partition) bool { return p.TopicID == 2 }) {
+	if a := heartbeat("a", topicHidingFilter("secret")); slices.ContainsFunc(a, func(p Partition) bool { return p.TopicID == 2 }) {
 		t.Errorf("a is assigned a hidden topic that b reads: %v", a)
 	}
 }

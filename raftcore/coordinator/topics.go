@@ -96,19 +96,19 @@ func matchingTopics(pattern string, topics Topics) (all []Topic) {
 
 // subscriptionResolver resolves the subscriptions of a consumer group's members to existing topics.
 type subscriptionResolver struct {
-	topics           Topics
-	targetTopicIDs   map[uint64]bool    // the topics in the members' current target assignments
-	topicsByPattern  map[string][]Topic // caches the topics that match each pattern
-	allowedByPattern map[filteredPattern][]Topic
+	topics                  Topics
+	targetTopicIDs          map[uint64]bool    // the topics in the members' current target assignments
+	matchingTopicsByPattern map[string][]Topic // caches the topics that match each pattern
+	allowedTopicsByPattern  map[patternAndFilter][]Topic
 }
 
-type filteredPattern struct {
+type patternAndFilter struct {
 	pattern string
 	filter  TopicFilter
 }
 
 func newSubscriptionResolver(topics Topics, members map[string]*serverAssignedMember) *subscriptionResolver {
-	w := &subscriptionResolver{topics, map[uint64]bool{}, map[string][]Topic{}, map[filteredPattern][]Topic{}}
+	w := &subscriptionResolver{topics, map[uint64]bool{}, map[string][]Topic{}, map[patternAndFilter][]Topic{}}
 	for _, m := range members { // builds a set, so order does not matter
 		for _, p := range m.targetAssignment {
 			w.targetTopicIDs[p.TopicID] = true
@@ -125,7 +125,7 @@ func (w *subscriptionResolver) resolve(m *serverAssignedMember) (all []Topic) {
 		}
 	}
 	if m.GetPattern() != "" {
-		all = append(all, w.resolvePattern(filteredPattern{m.GetPattern(), m.topicFilter})...)
+		all = append(all, w.resolvePattern(patternAndFilter{m.GetPattern(), m.topicFilter})...)
 	}
 	slices.SortFunc(all, func(a, b Topic) int { return comparePartitions(Partition{TopicID: a.ID}, Partition{TopicID: b.ID}) })
 	return slices.Compact(all)
@@ -138,20 +138,20 @@ func (w *subscriptionResolver) resolve(m *serverAssignedMember) (all []Topic) {
 // the pattern matches only the topics that the consumer group already reads, which keeps the
 // assignment stable. This does not reveal a forbidden topic to the member: the member receives
 // partitions only in a heartbeat response, and the heartbeat supplies the filter first.
-func (w *subscriptionResolver) resolvePattern(p filteredPattern) []Topic {
-	if allowed, ok := w.allowedByPattern[p]; ok {
+func (w *subscriptionResolver) resolvePattern(p patternAndFilter) []Topic {
+	if allowed, ok := w.allowedTopicsByPattern[p]; ok {
 		return allowed
 	}
-	if _, ok := w.topicsByPattern[p.pattern]; !ok {
-		w.topicsByPattern[p.pattern] = matchingTopics(p.pattern, w.topics)
+	if _, ok := w.matchingTopicsByPattern[p.pattern]; !ok {
+		w.matchingTopicsByPattern[p.pattern] = matchingTopics(p.pattern, w.topics)
 	}
 	var allowed []Topic
-	for _, t := range w.topicsByPattern[p.pattern] {
+	for _, t := range w.matchingTopicsByPattern[p.pattern] {
 		if p.filter == nil && w.targetTopicIDs[t.ID] || p.filter != nil && p.filter.Allows(t.Name) {
 			allowed = append(allowed, t)
 		}
 	}
-	w.allowedByPattern[p] = allowed
+	w.allowedTopicsByPattern[p] = allowed
 	return allowed
 }
 
@@ -164,5 +164,5 @@ func (g *serverAssignedGroup) filterChangesSubscription(m *serverAssignedMember,
 		return false
 	}
 	w := newSubscriptionResolver(g.coordinator.currentTopics(), g.members)
-	return !slices.Equal(w.resolvePattern(filteredPattern{m.GetPattern(), m.topicFilter}), w.resolvePattern(filteredPattern{m.GetPattern(), filter}))
+	return !slices.Equal(w.resolvePattern(patternAndFilter{m.GetPattern(), m.topicFilter}), w.resolvePattern(patternAndFilter{m.GetPattern(), filter}))
 }

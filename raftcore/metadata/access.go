@@ -98,7 +98,7 @@ func RuleFromProto(r *metav1.Rule) acl.Rule {
 	rule := acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: acl.Operation(r.GetOperation()), Deny: r.GetDeny(),
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(r.GetKind()), Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
 	if r.GetHostIsRange() {
-		rule.HostRange = acl.StoredRange(rule.Host)
+		rule.HostRange = acl.ParseStoredRange(rule.Host)
 	}
 	return rule
 }
@@ -220,7 +220,7 @@ func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Ve
 		return invalidFieldErrorf("authentication_required", "cluster version %d cannot require authentication; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	if c.Revision != nil && c.GetRevision() != a.Revision() {
-		return ErrAccessChanged
+		return ErrUsersOrACLsChanged
 	}
 	for _, name := range c.GetGone() {
 		if _, ok := a.User(name); !ok {

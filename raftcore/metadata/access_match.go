@@ -26,8 +26,8 @@ func NormalizeNewRule(r acl.Rule) (acl.Rule, error) {
 	return r, cmp.Or(checkPrincipalCanMatch(r.Principal), checkPatternCanMatch(r.Pattern))
 }
 
-// WhyNeverMatches returns the reason why a stored ACL never matches, or "" if the ACL works.
-func WhyNeverMatches(r acl.Rule) string {
+// WhyRuleNeverMatches returns the reason why a stored ACL never matches, or "" if the ACL works.
+func WhyRuleNeverMatches(r acl.Rule) string {
 	normalized, err := NormalizeNewRule(r)
 	var invalid *InvalidError
 	switch {

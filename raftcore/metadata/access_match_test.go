@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// TestUnmatchableACLsStillLoad checks that WhyNeverMatches detects each kind of ACL that can never
-// match a request, and that the state machine still stores and loads such ACLs.
+// TestUnmatchableACLsStillLoad checks that WhyRuleNeverMatches detects each kind of ACL that can
+// never match a request, and that the state machine still stores and loads such ACLs.
 func TestUnmatchableACLsStillLoad(t *testing.T) {
 	w := newAccessControlFixture(t)
 	w.entryClusterVersion = raftcore.Version8
@@ -42,7 +42,7 @@ func TestUnmatchableACLsStillLoad(t *testing.T) {
 		{"User:ada", acl.Topic, "t", false, "0:0:0:0:0:0:0:1", "canonical form, ::1"},
 	} {
 		r := acl.Rule{Principal: tt.principal, Host: tt.host, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: tt.kind, Name: tt.name}, Prefixed: tt.prefixed}}
-		if why := WhyNeverMatches(r); (why == "") != (tt.why == "") || !strings.Contains(why, tt.why) {
+		if why := WhyRuleNeverMatches(r); (why == "") != (tt.why == "") || !strings.Contains(why, tt.why) {
 			t.Errorf("%q: got %q, want %q", r, why, tt.why)
 		}
 		w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: []*metav1.Rule{RuleToProto(r)}}))
@@ -53,10 +53,10 @@ func TestUnmatchableACLsStillLoad(t *testing.T) {
 	}
 }
 
-// TestRangeAndAuthenticationNeedVersion8 checks that an ACL with a CIDR range and the setting that
+// TestCIDRACLAndRequiredAuthNeedVersion8 checks that an ACL with a CIDR range and the setting that
 // requires authentication both need cluster version 8. Both must survive a restart and a disaster
 // recovery.
-func TestRangeAndAuthenticationNeedVersion8(t *testing.T) {
+func TestCIDRACLAndRequiredAuthNeedVersion8(t *testing.T) {
 	w := newFixtureWithPartition(t)
 	rule := allowReadRule("ada", "orders.")
 	rule.Host, rule.HostIsRange = "10.0.0.0/8", true

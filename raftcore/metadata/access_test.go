@@ -104,7 +104,7 @@ func TestUserAndACLChangeIsAtomic(t *testing.T) {
 		change *metav1.ChangeAccess
 		why    error
 	}{
-		"made for another revision": {&metav1.ChangeAccess{Revision: proto.Uint64(7), Users: []*metav1.User{testUser("eve")}}, ErrAccessChanged},
+		"made for another revision": {&metav1.ChangeAccess{Revision: proto.Uint64(7), Users: []*metav1.User{testUser("eve")}}, ErrUsersOrACLsChanged},
 		"deleting an unknown user":  {&metav1.ChangeAccess{Users: []*metav1.User{testUser("eve")}, Gone: []string{"nobody"}}, ErrUnknownUser},
 		"a rule without principal":  {&metav1.ChangeAccess{Users: []*metav1.User{testUser("eve")}, Rules: []*metav1.Rule{{}}}, ErrInvalid},
 		"a name with a colon":       {&metav1.ChangeAccess{Rules: []*metav1.Rule{allowReadRule("ada", "x")}, Users: []*metav1.User{testUser("a:b")}}, ErrInvalid},

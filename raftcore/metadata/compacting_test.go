@@ -8,9 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// TestCompactingFollowsPolicyAndVersion alters one topic step by step, and checks whether
+// TestCompactionFlagFollowsPolicyAndVersion alters one topic step by step, and checks whether
 // compaction is enabled after each step. A rejected step must leave the topic unchanged.
-func TestCompactingFollowsPolicyAndVersion(t *testing.T) {
+func TestCompactionFlagFollowsPolicyAndVersion(t *testing.T) {
 	w := newFixtureWithNodes(t, "")
 	w.mustApplyCommand(createTopicCmd(1, "t", 1, 1))
 	const v7, v8 = raftcore.Version7, raftcore.Version8
@@ -45,7 +45,7 @@ func TestCompactingFollowsPolicyAndVersion(t *testing.T) {
 	}
 }
 
-func TestCreateCompactingNeedsPolicyAndVersion(t *testing.T) {
+func TestCompactedTopicNeedsPolicyAndVersion(t *testing.T) {
 	w := newFixtureWithNodes(t, "")
 	for _, x := range []struct {
 		version raftcore.Version

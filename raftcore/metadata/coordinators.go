@@ -48,7 +48,7 @@ func (s *State) coordinatorReplicationFactor() (n int) {
 // createCoordinatorTopic creates the consumer group coordinators. If they exist already, the result
 // is Duplicate.
 func (m *topicCommandHandler) createCoordinatorTopic(c *metav1.CreateCoordinators, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if !entryVersion.Has(raftcore.FeatureCoordinators) {
+	if !entryVersion.Has(raftcore.FeatureGroupCoordinators) {
 		return refusedOutcome(invalidFieldErrorf("groups", "cluster version %d does not support consumer group coordinators; upgrade all nodes, then run mrctl cluster finalize", entryVersion))
 	}
 	if m.state.coordinatorTopic != nil {

@@ -167,7 +167,7 @@ func (m *topicCommandHandler) setDeletionTime(c *metav1.DateDeletion, b *store.B
 func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Batch) raftcore.Outcome {
 	d, ok := m.state.DeletedTopic(c.GetTopicId())
 	if !ok {
-		return m.undeleteUnretainedTopicOutcome(c)
+		return m.outcomeIfNothingToUndelete(c)
 	}
 	t := shallowCopyTopic(d.GetTopic())
 	t.Name, t.UndeletedMs = cmp.Or(c.GetName(), t.GetName()), c.GetTimeMs()
@@ -194,15 +194,15 @@ func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Ba
 	return raftcore.Outcome{Value: t}
 }
 
-// undeleteUnretainedTopicOutcome returns the result of an undelete command for a topic that is not
+// outcomeIfNothingToUndelete returns the result of an undelete command for a topic that is not
 // among the deleted topics. The result is Duplicate if the topic is live under the requested name,
-// and ErrNotDeleted otherwise.
-func (m *topicCommandHandler) undeleteUnretainedTopicOutcome(c *metav1.UndeleteTopic) raftcore.Outcome {
+// and ErrUnknownDeletedTopic otherwise.
+func (m *topicCommandHandler) outcomeIfNothingToUndelete(c *metav1.UndeleteTopic) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if ok && (c.GetName() == "" || c.GetName() == t.GetName()) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
-	return refusedOutcome(fmt.Errorf("%w: %d", ErrNotDeleted, c.GetTopicId()))
+	return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownDeletedTopic, c.GetTopicId()))
 }
 
 func (m *topicCommandHandler) validateUndelete(t *metav1.Topic) error {

@@ -37,7 +37,7 @@ func setUndeletePeriodCmd(ms int64) []byte {
 // cluster version.
 func newLatestVersionFixture(t testingT) *fixture {
 	w := newFixtureWithPartition(t)
-	w.entryClusterVersion = raftcore.VersionKnown
+	w.entryClusterVersion = raftcore.LatestSupportedVersion
 	return w
 }
 
@@ -78,7 +78,7 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 	if o := w.applyCommand(undeleteCmd(1, "")); o.Verdict != raftcore.Duplicate {
 		t.Errorf("again: %v %v", o.Verdict, o.Value)
 	}
-	if err := mustBeRejected(t, w.applyCommand(undeleteCmd(2, ""))); !errors.Is(err, ErrNotDeleted) {
+	if err := mustBeRejected(t, w.applyCommand(undeleteCmd(2, ""))); !errors.Is(err, ErrUnknownDeletedTopic) {
 		t.Errorf("one that did not wait: %v", err)
 	}
 }
@@ -155,7 +155,7 @@ func TestPurgeRequiresMatchingDeletionTime(t *testing.T) {
 	if len(w.machine.State().Deleted()) != 0 || w.countReplicaRemovals() != 3 {
 		t.Fatalf("left: %v; %d replicas are ordered deleted", w.machine.State().Deleted(), w.countReplicaRemovals())
 	}
-	if err := mustBeRejected(t, w.applyCommand(undeleteCmd(1, ""))); !errors.Is(err, ErrNotDeleted) {
+	if err := mustBeRejected(t, w.applyCommand(undeleteCmd(1, ""))); !errors.Is(err, ErrUnknownDeletedTopic) {
 		t.Fatalf("%v", err)
 	}
 }
@@ -185,7 +185,7 @@ func TestDeleteIsPermanentIfUndeleteDisabled(t *testing.T) {
 
 func TestDeletedTopicLimitPurgesOldest(t *testing.T) {
 	w := newFixtureWithNodes(t, "")
-	w.entryClusterVersion = raftcore.VersionKnown
+	w.entryClusterVersion = raftcore.LatestSupportedVersion
 	for i := range 12 {
 		w.mustApplyCommand(createTopicCmd(i, fmt.Sprint("t", i), PartitionsMax, 1))
 		// Deletion times decrease, so each topic is the oldest deleted one so far.

@@ -20,9 +20,9 @@ var (
 	// ErrClusterLimitReached means that the command would exceed a cluster-wide limit. See
 	// LimitError.
 	ErrClusterLimitReached = errors.New("metadata: a cluster-wide limit was reached")
-	// ErrStoreChanged means that a node registered with a different data directory ID (store ID)
+	// ErrDataDirChanged means that a node registered with a different data directory ID (store ID)
 	// than before. A node whose disk was wiped needs a new node ID.
-	ErrStoreChanged = errors.New("metadata: node is using a different data directory than it registered with")
+	ErrDataDirChanged = errors.New("metadata: node is using a different data directory than it registered with")
 	// ErrUnknownNode means that no cluster member has this node ID.
 	ErrUnknownNode = errors.New("metadata: unknown node")
 	// ErrNodeRemoved means that the node ID or data directory ID belongs to a removed node, which
@@ -33,34 +33,36 @@ var (
 	// ErrNodeInUse means that the node hosts replicas or is a voter in the metadata Raft group. See
 	// NodeInUseError.
 	ErrNodeInUse = errors.New("metadata: cannot remove a node that is still in use")
-	// ErrVotersUnknown means that the voters of the metadata Raft group are not recorded yet.
-	ErrVotersUnknown = errors.New("metadata: the cluster has not yet recorded which nodes vote in the metadata Raft group; try again shortly")
+	// ErrMetadataVotersUnknown means that the voters of the metadata Raft group are not recorded
+	// yet.
+	ErrMetadataVotersUnknown = errors.New("metadata: the cluster has not yet recorded which nodes vote in the metadata Raft group; try again shortly")
 	// ErrUnknownRaftGroup means that no partition has this Raft group ID.
 	ErrUnknownRaftGroup = errors.New("metadata: unknown Raft group")
 	// ErrUnknownTopic means that no topic has this ID.
 	ErrUnknownTopic = errors.New("metadata: unknown topic")
-	// ErrNotDeleted means that the topic ID does not belong to a deleted topic that can still be
-	// undeleted.
-	ErrNotDeleted = errors.New("metadata: cannot undelete the topic: no recoverable deleted topic has this ID")
+	// ErrUnknownDeletedTopic means that the topic ID does not belong to a deleted topic that can
+	// still be undeleted.
+	ErrUnknownDeletedTopic = errors.New("metadata: cannot undelete the topic: no recoverable deleted topic has this ID")
 	// ErrMoveInProgress means that another replica move is in progress for the Raft group. See
 	// MoveInProgressError.
 	ErrMoveInProgress = errors.New("metadata: another replica move is in progress for this Raft group")
 	// ErrAutomaticMoveDisabled means that the controller may not move the partition, because it is
 	// pinned or rebalancing is off.
 	ErrAutomaticMoveDisabled = errors.New("metadata: the partition is pinned or rebalancing is off")
-	// ErrRemovalPending means that the node must first delete its older replica of the Raft group.
-	ErrRemovalPending = errors.New("metadata: cannot place a replica on a node that is still deleting its previous replica of the same Raft group")
-	// ErrStaleStartNumber means that a node reported fewer starts than the cluster has recorded for
+	// ErrReplicaRemovalPending means that the node must first delete its older replica of the Raft
+	// group.
+	ErrReplicaRemovalPending = errors.New("metadata: cannot place a replica on a node that is still deleting its previous replica of the same Raft group")
+	// ErrDataDirOutdated means that a node reported fewer starts than the cluster has recorded for
 	// it. The node is therefore running from an old copy of its disk.
-	ErrStaleStartNumber = errors.New("metadata: node was started from an outdated copy of its data directory")
-	// ErrStoreCopied means that a node's disk was restored from a copy or cloned. Each start of a
+	ErrDataDirOutdated = errors.New("metadata: node was started from an outdated copy of its data directory")
+	// ErrDataDirCopied means that a node's disk was restored from a copy or cloned. Each start of a
 	// node has a random boot ID, and the history of boot IDs that the node reported does not match
 	// the recorded one.
-	ErrStoreCopied = errors.New("metadata: node was started from a copy of its data directory")
+	ErrDataDirCopied = errors.New("metadata: node was started from a copy of its data directory")
 	// ErrUnknownUser means that no user has this name.
 	ErrUnknownUser = errors.New("metadata: unknown user")
-	// ErrAccessChanged means that users or ACLs have changed since the command was built.
-	ErrAccessChanged = errors.New("metadata: users or ACLs were modified concurrently")
+	// ErrUsersOrACLsChanged means that users or ACLs have changed since the command was built.
+	ErrUsersOrACLsChanged = errors.New("metadata: users or ACLs were modified concurrently")
 	// ErrBuildTooOld means that the node's build does not support the cluster version.
 	ErrBuildTooOld = errors.New("metadata: a later build is needed")
 )

@@ -39,10 +39,10 @@ func validateOffsetRange(offsets []int64) error {
 }
 
 // validateCreateFirstOffsets checks the custom starting offsets in c. It rejects them unless
-// entryVersion has FeatureFirstOffsets, because older builds would ignore them and start each
+// entryVersion has FeatureNonzeroFirstOffset, because older builds would ignore them and start each
 // partition at offset 0.
 func validateCreateFirstOffsets(c *metav1.CreateTopic, entryVersion raftcore.Version) error {
-	if len(c.GetFirstOffsets()) > 0 && !entryVersion.Has(raftcore.FeatureFirstOffsets) {
+	if len(c.GetFirstOffsets()) > 0 && !entryVersion.Has(raftcore.FeatureNonzeroFirstOffset) {
 		return invalidFieldErrorf("first_offsets", "cluster version %d does not support creating a topic with custom starting offsets; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	return ValidateFirstOffsets(c.GetFirstOffsets(), c.GetPartitions())

@@ -138,7 +138,7 @@ func startReplicaMoveCmd(group uint64, supersede bool, voters ...uint64) []byte 
 	return encodeCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: group, Voters: voters, Supersede: supersede}}})
 }
 
-func orderedReplicaMoveCmd(group uint64, voters ...uint64) []byte {
+func operatorMoveCmd(group uint64, voters ...uint64) []byte {
 	return encodeCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: group, Voters: voters, Ordered: true}}})
 }
 

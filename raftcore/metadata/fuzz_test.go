@@ -94,7 +94,7 @@ func (x *fuzzRunner) nextFuzzedCommand() []byte {
 	case 6:
 		return replicaDeletedCmd(node, group, uint64(x.nextByte()%8))
 	case 7:
-		x.neverRestartedReplica.entryClusterVersion, x.restartingReplica.entryClusterVersion = raftcore.VersionKnown, raftcore.VersionKnown
+		x.neverRestartedReplica.entryClusterVersion, x.restartingReplica.entryClusterVersion = raftcore.LatestSupportedVersion, raftcore.LatestSupportedVersion
 		return raiseVersionCmd(raftcore.Version(x.nextByte()%6), uint64(x.nextByte())<<(x.nextByte()%64))
 	default:
 		topic := x.nextByte()
@@ -127,8 +127,8 @@ func (x *fuzzRunner) applyEntry(commands [][]byte) {
 }
 
 var commandRejectionErrors = []error{
-	ErrInvalid, ErrTopicExists, ErrNotEnoughNodes, ErrClusterLimitReached, ErrStoreChanged, ErrStaleStartNumber, ErrStoreCopied, ErrUnknownNode, ErrNodeRemoved, ErrNodeDraining,
-	ErrNodeInUse, ErrVotersUnknown, ErrUnknownRaftGroup, ErrUnknownTopic, ErrMoveInProgress, ErrRemovalPending, ErrBuildTooOld, ErrUnknownUser, ErrAccessChanged, ErrNotDeleted,
+	ErrInvalid, ErrTopicExists, ErrNotEnoughNodes, ErrClusterLimitReached, ErrDataDirChanged, ErrDataDirOutdated, ErrDataDirCopied, ErrUnknownNode, ErrNodeRemoved, ErrNodeDraining,
+	ErrNodeInUse, ErrMetadataVotersUnknown, ErrUnknownRaftGroup, ErrUnknownTopic, ErrMoveInProgress, ErrReplicaRemovalPending, ErrBuildTooOld, ErrUnknownUser, ErrUsersOrACLsChanged, ErrUnknownDeletedTopic,
 }
 
 // checkOutcome checks that the error of a Refused outcome wraps exactly one of

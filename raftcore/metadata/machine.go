@@ -158,7 +158,7 @@ func (m *StateMachine) applyCommand(payload []byte, entryVersion raftcore.Versio
 // command is invalid in a Raft entry of an older version. Older builds can apply that entry and
 // would skip the command, and all replicas must reach the same state.
 func (m *StateMachine) applyCommandSinceVersion6(command any, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if !entryVersion.Has(raftcore.FeatureUndelete) {
+	if !entryVersion.Has(raftcore.FeatureUndeleteTopic) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
 	switch c := command.(type) {
@@ -178,7 +178,7 @@ func (m *StateMachine) applyCommandSinceVersion6(command any, entryVersion raftc
 // applyCommandSinceVersion8 executes the commands introduced in cluster version 8. In an entry of
 // an older version they are invalid.
 func (m *StateMachine) applyCommandSinceVersion8(command any, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if !entryVersion.Has(raftcore.FeatureAutoCreateBlocks) {
+	if !entryVersion.Has(raftcore.FeatureAutoCreateBlocklist) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
 	switch c := command.(type) {

@@ -129,7 +129,7 @@ func TestRegisterRejectsClonedDataDirectory(t *testing.T) {
 	for what, c := range map[string][]byte{
 		"the same number": start(6, 9, 8, 4), "a later one": start(8, 9, 9, 9, 5, 4), "without an id": start(6, 0), "without earlier ids": start(7, 7),
 	} {
-		if err := mustBeRejected(t, w.applyCommand(c)); !errors.Is(err, ErrStoreCopied) {
+		if err := mustBeRejected(t, w.applyCommand(c)); !errors.Is(err, ErrDataDirCopied) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -148,10 +148,10 @@ func TestRegisterRejectsClonedDataDirectory(t *testing.T) {
 func TestRegisterRejectsWipedOrStaleDisk(t *testing.T) {
 	w := newFixture(t)
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 3, PeerAddr: "old:1"}))
-	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "b", StartNumber: 4}))); !errors.Is(err, ErrStoreChanged) {
+	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "b", StartNumber: 4}))); !errors.Is(err, ErrDataDirChanged) {
 		t.Fatalf("%v", err)
 	}
-	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 2}))); !errors.Is(err, ErrStaleStartNumber) {
+	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 2}))); !errors.Is(err, ErrDataDirOutdated) {
 		t.Fatalf("%v", err)
 	}
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 4, PeerAddr: "new:1"}))
@@ -356,7 +356,7 @@ func drawRandomUpdateCmd(t *rapid.T) []byte {
 	case 21:
 		return unpinCmd(rapid.Uint64Range(0, 4).Draw(t, "topic"), rapid.Ptr(rapid.Uint32Range(0, 3), true).Draw(t, "partition"))
 	case 22:
-		return orderedReplicaMoveCmd(group.Draw(t, "group"), nodes.Draw(t, "voters")...)
+		return operatorMoveCmd(group.Draw(t, "group"), nodes.Draw(t, "voters")...)
 	case 23:
 		return automaticMoveCmd(group.Draw(t, "group"), nodes.Draw(t, "voters")...)
 	case 17:
@@ -418,7 +418,7 @@ func topicDeletionCmdFromByte(topic uint64, choice byte) []byte {
 func TestApplyIsDeterministicAcrossRestarts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		steady, restarting := newFixture(t), newFixture(t)
-		steady.entryClusterVersion = rapid.SampledFrom([]raftcore.Version{0, raftcore.VersionKnown}).Draw(t, "by")
+		steady.entryClusterVersion = rapid.SampledFrom([]raftcore.Version{0, raftcore.LatestSupportedVersion}).Draw(t, "by")
 		restarting.entryClusterVersion = steady.entryClusterVersion
 		for range rapid.IntRange(1, 20).Draw(t, "entries") {
 			commands := drawCommands(t)

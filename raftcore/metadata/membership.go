@@ -172,7 +172,7 @@ func (s *State) metadataGroupTargetMembership() (Target, bool) {
 // Births calls f, in Raft group ID order, for each replica that a replica move has added on node n.
 // Such a replica is created empty and filled by a snapshot. Initial replicas are not included.
 func (s *State) Births(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.ReplicaID)) {
-	for _, id := range s.everReassignedRaftGroups {
+	for _, id := range s.movedRaftGroups {
 		p := s.partition(id)
 		for _, r := range append(slices.Clone(p.GetTarget().GetVoters()), p.GetMembers()...) {
 			if raftcore.NodeID(r.GetNodeId()) == n && !containsReplica(p.GetReplicas(), r) {

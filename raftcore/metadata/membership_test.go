@@ -63,7 +63,7 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 	}
 	// A move back to node 1 is refused until that node confirms that it has deleted its old
 	// replica. It then gets a replica with a new ID.
-	if err := mustBeRejected(t, w.applyCommand(moveReplicasCmd(2, 1, 2, 3))); !errors.Is(err, ErrRemovalPending) {
+	if err := mustBeRejected(t, w.applyCommand(moveReplicasCmd(2, 1, 2, 3))); !errors.Is(err, ErrReplicaRemovalPending) {
 		t.Fatalf("%v", err)
 	}
 	w.mustApplyCommand(replicaDeletedCmd(1, 2, 1))
@@ -110,14 +110,14 @@ func TestConcurrentMoveRequiresSupersedeFlag(t *testing.T) {
 	}
 }
 
-func TestOrderedReplicaMoveReordersVoters(t *testing.T) {
+func TestOperatorMoveReordersVoters(t *testing.T) {
 	w := newFixtureWithPartition(t)
-	if got := w.mustApplyCommand(orderedReplicaMoveCmd(2, 3, 1, 2)).(*Target); got.ID != 1 || !slices.Equal(got.Voters, []Member{{3, 3}, {1, 1}, {2, 2}}) {
+	if got := w.mustApplyCommand(operatorMoveCmd(2, 3, 1, 2)).(*Target); got.ID != 1 || !slices.Equal(got.Voters, []Member{{3, 3}, {1, 1}, {2, 2}}) {
 		t.Fatalf("%+v", got)
 	}
 	// Reordering the voters moves no replica, so it is accepted while another move is in progress.
-	w.mustApplyCommand(orderedReplicaMoveCmd(2, 2, 3, 1))
-	if o := w.applyCommand(orderedReplicaMoveCmd(2, 2, 3, 1)); o.Verdict != raftcore.Duplicate {
+	w.mustApplyCommand(operatorMoveCmd(2, 2, 3, 1))
+	if o := w.applyCommand(operatorMoveCmd(2, 2, 3, 1)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("the same order again: %v", o.Verdict)
 	}
 	if o := w.applyCommand(moveReplicasCmd(2, 3, 1, 2)); o.Verdict != raftcore.Duplicate {
@@ -183,7 +183,7 @@ func TestMoveRejectsIneligibleNodes(t *testing.T) {
 
 func TestJoinNeverReusesNodeIDs(t *testing.T) {
 	w := newFixtureWithNodes(t, "", "")
-	if err := mustBeRejected(t, w.applyCommand(joinNodeCmd("x"))); !errors.Is(err, ErrVotersUnknown) {
+	if err := mustBeRejected(t, w.applyCommand(joinNodeCmd("x"))); !errors.Is(err, ErrMetadataVotersUnknown) {
 		t.Fatalf("%v", err)
 	}
 	// Node 3 is an initial voter that has not registered yet.
@@ -262,7 +262,7 @@ func TestMetadataGroupFollowsNodeChanges(t *testing.T) {
 
 func TestRemoveNodeInUseRequiresForce(t *testing.T) {
 	w := newFixtureWithPartition(t)
-	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(4, false))); !errors.Is(err, ErrVotersUnknown) {
+	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(4, false))); !errors.Is(err, ErrMetadataVotersUnknown) {
 		t.Fatalf("%v", err)
 	}
 	w.mustApplyCommand(moveReplicasCmd(1, 2, 4, 5))

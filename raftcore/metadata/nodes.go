@@ -59,11 +59,11 @@ func (m *nodeCommandHandler) validateRegistration(known, n *metav1.Node, earlier
 	case known.GetStoreId() != n.GetStoreId():
 		// The error omits the recorded data directory ID. That ID is a secret: it is all that is
 		// needed to register as this node.
-		return fmt.Errorf("%w: node %d now has data directory ID %s, which is not the ID that the cluster recorded", ErrStoreChanged, id, n.GetStoreId())
+		return fmt.Errorf("%w: node %d now has data directory ID %s, which is not the ID that the cluster recorded", ErrDataDirChanged, id, n.GetStoreId())
 	case known.GetStartNumber() > n.GetStartNumber():
-		return fmt.Errorf("%w: according to its data directory, node %d has started %d times, but the cluster has already recorded %d starts", ErrStaleStartNumber, id, n.GetStartNumber(), known.GetStartNumber())
+		return fmt.Errorf("%w: according to its data directory, node %d has started %d times, but the cluster has already recorded %d starts", ErrDataDirOutdated, id, n.GetStartNumber(), known.GetStartNumber())
 	case !nodeBootHistory(n, earlierBootIDs).Follows(nodeBootHistory(known, nil)):
-		return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
+		return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrDataDirCopied, id, known.GetStartNumber(), n.GetStartNumber())
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (m *nodeCommandHandler) joinNode(n *metav1.Node, b *store.Batch) raftcore.O
 	}
 	switch {
 	case m.state.metadataVoters == nil:
-		return refusedOutcome(ErrVotersUnknown)
+		return refusedOutcome(ErrMetadataVotersUnknown)
 	case len(m.state.nodes) == NodesMax:
 		return refusedOutcome(&LimitError{"nodes", NodesMax})
 	}
@@ -222,7 +222,7 @@ func (m *nodeCommandHandler) validateRemoveNode(c *metav1.RemoveNode) error {
 	votes := m.isMetadataVoter(c.GetNodeId())
 	switch {
 	case m.state.metadataVoters == nil:
-		return ErrVotersUnknown
+		return ErrMetadataVotersUnknown
 	case len(m.state.removedNodes) == RemovedNodeHistoryMax && !c.GetForget():
 		return &LimitError{"removed nodes", RemovedNodeHistoryMax}
 	case votes && len(m.state.metadataVoters.GetNodeIds()) == 1:

@@ -178,7 +178,7 @@ func (m *stateLoader) loadPartition(ids []uint64, value []byte) error {
 	}
 	t, n, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
 	t.Partitions[n] = p // safe to modify: the topic is not shared yet
-	m.state.everReassignedRaftGroups = append(m.state.everReassignedRaftGroups, raftcore.GroupID(p.GetGroupId()))
+	m.state.movedRaftGroups = append(m.state.movedRaftGroups, raftcore.GroupID(p.GetGroupId()))
 	return nil
 }
 

@@ -11,23 +11,23 @@ import (
 // simulator all use it to evaluate the placement of a Raft group's voters, so that they reach the
 // same conclusions. Nodes without a rack count as one rack.
 type RackLayout struct {
-	rackByNode map[raftcore.NodeID]string
-	racks      []string       // sorted racks with at least one non-draining node
-	nodeCounts map[string]int // number of non-draining nodes per rack
-	draining   []raftcore.NodeID
+	rackByNode      map[raftcore.NodeID]string
+	racks           []string       // sorted racks with at least one non-draining node
+	nodeCountByRack map[string]int // number of non-draining nodes per rack
+	drainingNodes   []raftcore.NodeID
 }
 
 // NewRackLayout returns the layout of the given nodes.
 func NewRackLayout(nodes []*metav1.Node) RackLayout {
-	l := RackLayout{rackByNode: make(map[raftcore.NodeID]string, len(nodes)), nodeCounts: map[string]int{}}
+	l := RackLayout{rackByNode: make(map[raftcore.NodeID]string, len(nodes)), nodeCountByRack: map[string]int{}}
 	for _, n := range nodes {
 		id := raftcore.NodeID(n.GetNodeId())
 		l.rackByNode[id] = n.GetRack()
 		if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
-			l.draining = append(l.draining, id)
+			l.drainingNodes = append(l.drainingNodes, id)
 			continue
 		}
-		if l.nodeCounts[n.GetRack()]++; l.nodeCounts[n.GetRack()] == 1 {
+		if l.nodeCountByRack[n.GetRack()]++; l.nodeCountByRack[n.GetRack()] == 1 {
 			l.racks = append(l.racks, n.GetRack())
 		}
 	}
@@ -42,10 +42,10 @@ func (l RackLayout) Rack(n raftcore.NodeID) string { return l.rackByNode[n] }
 func (l RackLayout) Racks() []string { return l.racks }
 
 // NodeCount returns the number of nodes in a rack that are not draining.
-func (l RackLayout) NodeCount(rack string) int { return l.nodeCounts[rack] }
+func (l RackLayout) NodeCount(rack string) int { return l.nodeCountByRack[rack] }
 
-// Complete reports whether every node that is not draining has a rack.
-func (l RackLayout) Complete() bool { return len(l.racks) > 0 && l.nodeCounts[""] == 0 }
+// AllNodesHaveRacks reports whether every node that is not draining has a rack.
+func (l RackLayout) AllNodesHaveRacks() bool { return len(l.racks) > 0 && l.nodeCountByRack[""] == 0 }
 
 // CountInRack returns how many of the nodes are in a rack.
 func (l RackLayout) CountInRack(nodes []raftcore.NodeID, rack string) (count int) {
@@ -69,28 +69,28 @@ func (l RackLayout) CriticalRack(voters []raftcore.NodeID) (rack string, critica
 	return rack, most > 0 && 2*most >= len(voters)
 }
 
-// SpreadGain rates moving one voter between the two given nodes. The result is positive if the move
-// spreads the voters more evenly over the racks, 0 if it makes no difference, and negative if it
-// spreads them less evenly.
-func (l RackLayout) SpreadGain(voters []raftcore.NodeID, from, to raftcore.NodeID) int {
+// RackSpreadGain rates moving one voter between the two given nodes. The result is positive if the
+// move spreads the voters more evenly over the racks, 0 if it makes no difference, and negative if
+// it spreads them less evenly.
+func (l RackLayout) RackSpreadGain(voters []raftcore.NodeID, from, to raftcore.NodeID) int {
 	if l.rackByNode[from] == l.rackByNode[to] {
 		return 0
 	}
 	return l.CountInRack(voters, l.rackByNode[from]) - l.CountInRack(voters, l.rackByNode[to]) - 1
 }
 
-// Repairable reports whether the voters depend on one rack for their majority, and moving one of
-// them to another rack would spread them more evenly. The destination must be a node that is not
-// draining. The result is false if a node that is not draining has no rack.
-func (l RackLayout) Repairable(voters []raftcore.NodeID) bool {
+// CanRelieveCriticalRack reports whether the voters depend on one rack for their majority, and
+// moving one of them to another rack would spread them more evenly. The destination must be a node
+// that is not draining. The result is false if a node that is not draining has no rack.
+func (l RackLayout) CanRelieveCriticalRack(voters []raftcore.NodeID) bool {
 	rack, critical := l.CriticalRack(voters)
-	if !critical || !l.Complete() {
+	if !critical || !l.AllNodesHaveRacks() {
 		return false
 	}
 	most := l.CountInRack(voters, rack)
-	staying := slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool { return slices.Contains(l.draining, n) })
+	staying := slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool { return slices.Contains(l.drainingNodes, n) })
 	return slices.ContainsFunc(l.racks, func(other string) bool {
-		return l.CountInRack(voters, other) <= most-2 && l.CountInRack(staying, other) < l.nodeCounts[other]
+		return l.CountInRack(voters, other) <= most-2 && l.CountInRack(staying, other) < l.nodeCountByRack[other]
 	})
 }
 
@@ -101,9 +101,9 @@ func (l RackLayout) MetadataVotersMax() int {
 	// Five voters survive the loss of a rack only if no rack holds more than two of them.
 	usable := 0
 	for _, rack := range l.racks {
-		usable += min(l.nodeCounts[rack], MetadataVotersMax/2)
+		usable += min(l.nodeCountByRack[rack], MetadataVotersMax/2)
 	}
-	if l.Complete() && len(l.racks) >= 3 && usable < MetadataVotersMax {
+	if l.AllNodesHaveRacks() && len(l.racks) >= 3 && usable < MetadataVotersMax {
 		return 3
 	}
 	return MetadataVotersMax

@@ -22,7 +22,7 @@ func layoutOf(letters string) RackLayout {
 	return NewRackLayout(nodes)
 }
 
-func TestCriticalRackAndRepairable(t *testing.T) {
+func TestCriticalRackDetectionAndRepair(t *testing.T) {
 	for _, c := range []struct {
 		racks      string
 		voters     []raftcore.NodeID
@@ -47,7 +47,7 @@ func TestCriticalRackAndRepairable(t *testing.T) {
 		if !critical {
 			rack = "none"
 		}
-		if repairable := layout.Repairable(c.voters); rack != c.critical || repairable != c.repairable {
+		if repairable := layout.CanRelieveCriticalRack(c.voters); rack != c.critical || repairable != c.repairable {
 			t.Errorf("racks %s, voters %v: critical rack %q, repairable %v; want %q, %v", c.racks, c.voters, rack, repairable, c.critical, c.repairable)
 		}
 	}

@@ -30,9 +30,9 @@ func (m *placementCommandHandler) setRebalancing(enabled bool, b *store.Batch) r
 	return raftcore.Outcome{}
 }
 
-// pinInPlace pins a partition, so that automatic rebalancing skips it, without moving it. It is
-// used when an operator requests the nodes that the partition is already on.
-func (m *placementCommandHandler) pinInPlace(p *metav1.Partition, b *store.Batch) raftcore.Outcome {
+// pinWithoutMoving pins a partition, so that automatic rebalancing skips it, without moving it. It
+// is used when an operator requests the nodes that the partition is already on.
+func (m *placementCommandHandler) pinWithoutMoving(p *metav1.Partition, b *store.Batch) raftcore.Outcome {
 	next := proto.CloneOf(p)
 	// A partition's own record must have a nonzero replica move ID (TargetId), so use 1 if the
 	// partition has never moved.

@@ -87,12 +87,12 @@ func TestOperatorMoveOverridesAutomaticMove(t *testing.T) {
 		w := newFixtureWithRebalancing(t)
 		w.mustApplyCommand(automaticMoveCmd(2, 1, 2, 4))
 		w.wantPinned(false)
-		w.mustApplyCommand(orderedReplicaMoveCmd(2, nodes...))
+		w.mustApplyCommand(operatorMoveCmd(2, nodes...))
 		w.wantPinned(true)
 		if open := w.partitionRaftGroup().Open; open.Automatic() || !slices.Contains(open.Nodes(), raftcore.NodeID(nodes[2])) {
 			t.Errorf("after a move to %v the target is %+v", nodes, open)
 		}
-		if err := mustBeRejected(t, w.applyCommand(orderedReplicaMoveCmd(2, 3, 4, 5))); !errors.Is(err, ErrMoveInProgress) {
+		if err := mustBeRejected(t, w.applyCommand(operatorMoveCmd(2, 3, 4, 5))); !errors.Is(err, ErrMoveInProgress) {
 			t.Errorf("a second operator's move: %v", err)
 		}
 	}
@@ -103,7 +103,7 @@ func TestLateCancelDoesNotUndoOperatorMove(t *testing.T) {
 	w.mustApplyCommand(automaticMoveCmd(2, 1, 2, 4))
 	cancel := encodeCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{
 		GroupId: 2, Voters: []uint64{1, 2, 3}, Supersede: true, ExpectedTargetId: w.partitionRaftGroup().Open.ID}}})
-	w.mustApplyCommand(orderedReplicaMoveCmd(2, 1, 2, 5))
+	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 5))
 	mustBeRejected(t, w.applyCommand(cancel))
 	w.wantPinned(true)
 }
@@ -111,7 +111,7 @@ func TestLateCancelDoesNotUndoOperatorMove(t *testing.T) {
 func TestPinLifecycle(t *testing.T) {
 	w := newFixtureWithRebalancing(t)
 	settle := func() { w.mustApplyCommand(replicaMoveCompletedCmd(2, w.partitionRaftGroup().Open.ID)) }
-	w.mustApplyCommand(orderedReplicaMoveCmd(2, 1, 2, 4))
+	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 4))
 	settle()
 	w.mustApplyCommand(replaceReplicaCmd(2, 1))
 	settle()
@@ -129,7 +129,7 @@ func TestPinLifecycle(t *testing.T) {
 	}
 	w.wantPinned(false)
 
-	w.mustApplyCommand(orderedReplicaMoveCmd(2, 1, 2, 5))
+	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 5))
 	settle()
 	// A move by the controller, not by an operator, unpins the partition.
 	w.mustApplyCommand(moveReplicasCmd(2, 1, 2))
@@ -139,7 +139,7 @@ func TestPinLifecycle(t *testing.T) {
 func TestMoveBeforeVersion8DoesNotPin(t *testing.T) {
 	w := newFixtureWithPartition(t)
 	w.entryClusterVersion = raftcore.Version7
-	w.mustApplyCommand(orderedReplicaMoveCmd(2, 1, 2, 4))
+	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 4))
 	w.wantPinned(false)
 	for _, o := range w.applyCommands(setRebalancingCmd(true), unpinCmd(1, nil)) {
 		if o.Verdict != raftcore.Invalid {

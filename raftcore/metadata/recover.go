@@ -24,7 +24,7 @@ const replicationFactorChangePending = math.MaxUint64
 // other replicas on the remaining nodes are scheduled for removal. The controller later restores
 // each partition's replication factor.
 func (m *StateMachine) applyDisasterRecovery(c *metav1.Recover, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if !entryVersion.Has(raftcore.FeatureRecovery) {
+	if !entryVersion.Has(raftcore.FeatureMinorityRecovery) {
 		return refusedOutcome(invalidFieldErrorf("recover", "cluster version %d does not support disaster recovery", entryVersion))
 	}
 	if err := m.validateDisasterRecovery(c); err != nil {

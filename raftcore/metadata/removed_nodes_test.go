@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func removeNodeEvictingHistoryCmd(node uint64) []byte {
+func removeNodeDropOldestCmd(node uint64) []byte {
 	return encodeCommand(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: node, Force: true, Forget: true}}})
 }
 
@@ -31,17 +31,17 @@ func newFixtureWithRemovedNodes(t *testing.T) (w *fixture, last uint64) {
 	return w, last - 1
 }
 
-func TestRemovedNodeRejectedAfterHistoryEviction(t *testing.T) {
+func TestRemovedNodeRejectedAfterRecordDropped(t *testing.T) {
 	w, last := newFixtureWithRemovedNodes(t)
 	w.mustApplyCommand(joinNodeCmd("one more"))
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(last+1, true))); !errors.Is(err, ErrClusterLimitReached) {
 		t.Fatalf("as before rules 2: %v", err)
 	}
 	// The list of removed nodes is full, so this removal drops its first record, that of node 4.
-	w.mustApplyCommand(removeNodeEvictingHistoryCmd(last + 1))
+	w.mustApplyCommand(removeNodeDropOldestCmd(last + 1))
 	// The list of removed nodes is full, and drops the record with the lowest node ID. Here that is
 	// the new record of node 1 itself.
-	w.mustApplyCommand(removeNodeEvictingHistoryCmd(1))
+	w.mustApplyCommand(removeNodeDropOldestCmd(1))
 	for range 2 {
 		s := w.machine.State()
 		if len(s.removedNodes) != RemovedNodeHistoryMax {
@@ -54,7 +54,7 @@ func TestRemovedNodeRejectedAfterHistoryEviction(t *testing.T) {
 			if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: uint64(id), StoreId: "s", StartNumber: 9}))); !errors.Is(err, ErrNodeRemoved) {
 				t.Errorf("node %d registers: %v", id, err)
 			}
-			if o := w.applyCommand(removeNodeEvictingHistoryCmd(uint64(id))); o.Verdict != raftcore.Duplicate {
+			if o := w.applyCommand(removeNodeDropOldestCmd(uint64(id))); o.Verdict != raftcore.Duplicate {
 				t.Errorf("node %d is removed again: %v", id, o.Verdict)
 			}
 		}

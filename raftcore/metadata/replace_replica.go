@@ -17,7 +17,7 @@ import (
 // new one has caught up. Until then the metadata lists two replicas on the node, but only the new
 // one runs.
 func (m *placementCommandHandler) replaceReplica(c *metav1.ReplaceReplica, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
-	if !entryVersion.Has(raftcore.FeatureReplaceCorrupt) {
+	if !entryVersion.Has(raftcore.FeatureReplaceCorruptReplica) {
 		return refusedOutcome(invalidFieldErrorf("replace_replica", "cluster version %d does not support replacing a replica on the same node; upgrade all nodes, then run mrctl cluster finalize", entryVersion))
 	}
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))

@@ -46,7 +46,7 @@ func TestReplaceReplicaAssignsNewID(t *testing.T) {
 	if g := w.partitionRaftGroup(); !slices.Equal(g.Current, []Member{{1, 1}, {2, 2}, {5, 3}}) {
 		t.Errorf("%+v", g.Current)
 	}
-	if err := mustBeRejected(t, w.applyCommand(replaceReplicaCmd(2, 5))); !errors.Is(err, ErrRemovalPending) {
+	if err := mustBeRejected(t, w.applyCommand(replaceReplicaCmd(2, 5))); !errors.Is(err, ErrReplicaRemovalPending) {
 		t.Errorf("while others are to be deleted: %v", err)
 	}
 }

@@ -23,7 +23,7 @@ func (w *fixture) checkReplicaCount(why string, group raftcore.GroupID, want int
 func TestReplicaCountFollowsLatestRequest(t *testing.T) {
 	w := newFixtureWithNodes(t, "", "", "", "")
 	w.mustApplyCommand(createTopicCmd(1, "t", 2, 3))
-	w.mustApplyCommand(orderedReplicaMoveCmd(2, 1))
+	w.mustApplyCommand(operatorMoveCmd(2, 1))
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 1))
 	w.entryClusterVersion = raftcore.Version3
 	w.checkReplicaCount("after a manual move to one node", 2, 1)
@@ -41,7 +41,7 @@ func TestReplicaCountFollowsLatestRequest(t *testing.T) {
 	w.mustApplyCommand(moveReplicasCmd(2, 2, 3, 4))
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 3))
 	w.checkReplicaCount("it has got them", 2, 3)
-	w.mustApplyCommand(orderedReplicaMoveCmd(2, 2, 3))
+	w.mustApplyCommand(operatorMoveCmd(2, 2, 3))
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 4))
 	w.checkReplicaCount("after a later manual move", 2, 2)
 	topic := w.mustApplyCommand(setReplicationFactorCmd(1, 4)).(*metav1.Topic)

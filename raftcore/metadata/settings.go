@@ -19,11 +19,11 @@ import (
 
 // Kafka setting names and values that several packages use.
 const (
-	CleanupPolicy   = "cleanup.policy"
-	CompactedPolicy = "compact"
-	DeletePolicy    = "delete"
-	RetentionMs     = "retention.ms"
-	RetentionBytes  = "retention.bytes"
+	CleanupPolicy  = "cleanup.policy"
+	CompactPolicy  = "compact"
+	DeletePolicy   = "delete"
+	RetentionMs    = "retention.ms"
+	RetentionBytes = "retention.bytes"
 )
 
 // LookupSetting returns the value of a topic setting and whether it is set.
@@ -44,15 +44,16 @@ type CleanupPolicies struct{ Compact, Delete bool }
 func CleanupPolicyOf(c *metav1.TopicConfig) CleanupPolicies {
 	value, set := LookupSetting(c, CleanupPolicy)
 	items := strings.Split(value, ",")
-	return CleanupPolicies{Compact: slices.Contains(items, CompactedPolicy), Delete: !set || slices.Contains(items, DeletePolicy)}
+	return CleanupPolicies{Compact: slices.Contains(items, CompactPolicy), Delete: !set || slices.Contains(items, DeletePolicy)}
 }
 
-// compactsAfterAlter reports whether a topic is compacted after a command has changed its config.
+// isCompactedAfterAlter reports whether a topic is compacted after a command has changed its
+// config.
 //
 // Earlier releases accepted the compact policy and kept every record. Such a topic is compacted
 // only once an operator asks for it or changes the policy. Setting the same policy again does not
 // count, because tools such as MirrorMaker do that periodically.
-func compactsAfterAlter(before, after *metav1.TopicConfig, c *metav1.AlterTopic, entryVersion raftcore.Version) bool {
+func isCompactedAfterAlter(before, after *metav1.TopicConfig, c *metav1.AlterTopic, entryVersion raftcore.Version) bool {
 	switch policy := CleanupPolicyOf(after); {
 	case c.Compacting != nil:
 		return c.GetCompacting()
@@ -67,12 +68,12 @@ func compactsAfterAlter(before, after *metav1.TopicConfig, c *metav1.AlterTopic,
 func validateCleanupPolicy(c *metav1.TopicConfig, entryVersion raftcore.Version) error {
 	policy, _ := LookupSetting(c, CleanupPolicy)
 	switch supported := entryVersion.Has(raftcore.FeatureCompaction); {
-	case !supported && policy == CompactedPolicy && (c.GetRetentionMs() != 0 || c.GetRetentionBytes() != 0):
-		return invalidFieldErrorf("settings", "%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two", CleanupPolicy, CompactedPolicy)
+	case !supported && policy == CompactPolicy && (c.GetRetentionMs() != 0 || c.GetRetentionBytes() != 0):
+		return invalidFieldErrorf("settings", "%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two", CleanupPolicy, CompactPolicy)
 	case c.GetCompacting() && !supported:
 		return invalidFieldErrorf("compacting", "cluster version %d does not support log compaction; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	case c.GetCompacting() && !CleanupPolicyOf(c).Compact:
-		return invalidFieldErrorf("compacting", "cannot turn on compaction, because the topic's %s does not include %s", CleanupPolicy, CompactedPolicy)
+		return invalidFieldErrorf("compacting", "cannot turn on compaction, because the topic's %s does not include %s", CleanupPolicy, CompactPolicy)
 	}
 	return nil
 }
@@ -96,10 +97,10 @@ func MergeSettings(settings, changes []*metav1.TopicSetting) []*metav1.TopicSett
 	return next
 }
 
-// RetentionLimit converts a value of retention.ms or retention.bytes to the form of the RetentionMs
-// and RetentionBytes fields. In those fields 0 means unlimited, which Kafka writes as a negative
-// number. Kafka's limit of 0 therefore becomes the smallest limit, 1.
-func RetentionLimit(value string) int64 {
+// ParseRetentionLimit converts a value of retention.ms or retention.bytes to the form of the
+// RetentionMs and RetentionBytes fields. In those fields 0 means unlimited, which Kafka writes as a
+// negative number. Kafka's limit of 0 therefore becomes the smallest limit, 1.
+func ParseRetentionLimit(value string) int64 {
 	n, err := strconv.ParseInt(value, 10, 64)
 	if err != nil || n < 0 {
 		return 0
@@ -120,7 +121,7 @@ func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.V
 		default:
 			continue
 		}
-		if entryVersion.Has(raftcore.FeatureAllTopicSettings) && RetentionLimit(s.GetValue()) == n {
+		if entryVersion.Has(raftcore.FeatureAllTopicSettings) && ParseRetentionLimit(s.GetValue()) == n {
 			// The setting already means this limit, so keep its text. For example, "0" means a
 			// limit of 1.
 			continue
@@ -133,11 +134,11 @@ func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.V
 	}
 }
 
-// markIgnoredRetentionAsSet handles a topic whose cleanup policy lacks delete, and therefore
+// addIgnoredRetentionSettings handles a topic whose cleanup policy lacks delete, and therefore
 // ignores the fields RetentionMs and RetentionBytes. It copies each such limit into the matching
 // Kafka setting, if that is unset. The gRPC API reports an ignored limit only as a setting, so a
 // backup of the topic would otherwise lose the limit.
-func markIgnoredRetentionAsSet(c *metav1.TopicConfig, entryVersion raftcore.Version) {
+func addIgnoredRetentionSettings(c *metav1.TopicConfig, entryVersion raftcore.Version) {
 	if !entryVersion.Has(raftcore.FeatureCompaction) || CleanupPolicyOf(c).Delete {
 		return
 	}

@@ -34,9 +34,9 @@ type State struct {
 	// coordinatorTopic holds the consumer group coordinators as a topic with ID 0. It is nil until
 	// they are created.
 	coordinatorTopic *metav1.Topic
-	// everReassignedRaftGroups lists the Raft groups that have had a replica move, in ascending
+	// movedRaftGroups lists the Raft groups that have had a replica move, in ascending
 	// order.
-	everReassignedRaftGroups []raftcore.GroupID
+	movedRaftGroups []raftcore.GroupID
 	// metadataVoters lists the voters of the metadata Raft group. It is nil until they are stored.
 	metadataVoters         *metav1.MetadataVoters
 	removedNodes           []*metav1.RemovedNode         // sorted by ID

@@ -53,7 +53,7 @@ func dumpState(s *State) string {
 	fmt.Fprintln(&b, s.Access().Rules().List())
 	fmt.Fprintln(&b, s.raftGroupIDRanges)
 	t, ok := s.Target(raftcore.MetadataGroup)
-	fmt.Fprintln(&b, t, ok, s.everReassignedRaftGroups, s.partitionCount)
+	fmt.Fprintln(&b, t, ok, s.movedRaftGroups, s.partitionCount)
 	for _, n := range slices.Sorted(maps.Keys(s.pendingReplicaRemovals)) {
 		fmt.Fprintln(&b, n, s.pendingReplicaRemovals[n])
 	}
@@ -63,7 +63,7 @@ func dumpState(s *State) string {
 func TestStateIsImmutableAndConsistent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newFixture(t)
-		w.entryClusterVersion = raftcore.VersionKnown
+		w.entryClusterVersion = raftcore.LatestSupportedVersion
 		var states []*State
 		var dumps []string
 		for range rapid.IntRange(1, 20).Draw(t, "entries") {

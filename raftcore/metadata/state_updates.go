@@ -131,7 +131,7 @@ func withoutTopic(s *State, t *metav1.Topic) *State {
 	next.partitionCount -= len(t.GetPartitions())
 	gone := raftGroupRangesOf(t)
 	next.raftGroupIDRanges = slices.DeleteFunc(slices.Clone(s.raftGroupIDRanges), func(r raftGroupRange) bool { return r.topicID == t.GetTopicId() })
-	next.everReassignedRaftGroups = slices.DeleteFunc(slices.Clone(s.everReassignedRaftGroups), func(g raftcore.GroupID) bool {
+	next.movedRaftGroups = slices.DeleteFunc(slices.Clone(s.movedRaftGroups), func(g raftcore.GroupID) bool {
 		return slices.ContainsFunc(gone, func(r raftGroupRange) bool { return g >= r.firstGroup && g < r.end() })
 	})
 	return &next
@@ -146,14 +146,14 @@ func withUndeletedTopic(s *State, t *metav1.Topic) *State {
 	i, _ = slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
 	next.topicsByName = slices.Insert(slices.Clone(s.topicsByName), i, t)
 	next.partitionCount += len(t.GetPartitions())
-	next.raftGroupIDRanges, next.everReassignedRaftGroups = append(slices.Clone(s.raftGroupIDRanges), raftGroupRangesOf(t)...), slices.Clone(s.everReassignedRaftGroups)
+	next.raftGroupIDRanges, next.movedRaftGroups = append(slices.Clone(s.raftGroupIDRanges), raftGroupRangesOf(t)...), slices.Clone(s.movedRaftGroups)
 	slices.SortFunc(next.raftGroupIDRanges, func(a, b raftGroupRange) int { return cmp.Compare(a.firstGroup, b.firstGroup) })
 	for _, p := range t.GetPartitions() {
 		if p.GetTargetId() > 0 {
-			next.everReassignedRaftGroups = append(next.everReassignedRaftGroups, raftcore.GroupID(p.GetGroupId()))
+			next.movedRaftGroups = append(next.movedRaftGroups, raftcore.GroupID(p.GetGroupId()))
 		}
 	}
-	slices.Sort(next.everReassignedRaftGroups)
+	slices.Sort(next.movedRaftGroups)
 	return &next
 }
 
@@ -183,15 +183,15 @@ func withAutoCreateBlocks(s *State, a AutoCreateBlocks) *State {
 }
 
 // withPartition returns a state in which p replaces the partition with the same Raft group ID. It
-// also adds that ID to everReassignedRaftGroups.
+// also adds that ID to movedRaftGroups.
 func withPartition(s *State, p *metav1.Partition) *State {
 	t, n, _ := s.Partition(raftcore.GroupID(p.GetGroupId()))
 	changed := shallowCopyTopic(t)
 	changed.Partitions = slices.Clone(t.GetPartitions())
 	changed.Partitions[n] = p
 	next := withTopicReplaced(s, changed)
-	if i, ok := slices.BinarySearch(s.everReassignedRaftGroups, raftcore.GroupID(p.GetGroupId())); !ok {
-		next.everReassignedRaftGroups = slices.Insert(slices.Clone(s.everReassignedRaftGroups), i, raftcore.GroupID(p.GetGroupId()))
+	if i, ok := slices.BinarySearch(s.movedRaftGroups, raftcore.GroupID(p.GetGroupId())); !ok {
+		next.movedRaftGroups = slices.Insert(slices.Clone(s.movedRaftGroups), i, raftcore.GroupID(p.GetGroupId()))
 	}
 	return next
 }

@@ -48,7 +48,7 @@ func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, entryVer
 	same := sameNodes(desiredReplicas(p), c.GetVoters())
 	if same && !overridesAutomatic && (!c.GetOrdered() || slices.EqualFunc(desiredReplicas(p), c.GetVoters(), func(r *metav1.Replica, n uint64) bool { return r.GetNodeId() == n })) {
 		if supportsRebalancing && c.GetOrdered() && !p.GetPinned() {
-			return m.pinInPlace(p, b)
+			return m.pinWithoutMoving(p, b)
 		}
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: &Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}}
 	}
@@ -137,7 +137,7 @@ func (m *placementCommandHandler) validateNewReplica(p *metav1.Partition, node u
 	}
 	for _, r := range m.state.Removals(raftcore.NodeID(node)) {
 		if r.Group == raftcore.GroupID(p.GetGroupId()) {
-			return fmt.Errorf("%w: node %d, Raft group %d", ErrRemovalPending, node, r.Group)
+			return fmt.Errorf("%w: node %d, Raft group %d", ErrReplicaRemovalPending, node, r.Group)
 		}
 	}
 	return nil

@@ -75,8 +75,8 @@ func (m *topicCommandHandler) alterTopic(c *metav1.AlterTopic, entryVersion raft
 		next.Config.RetentionBytes = c.GetRetentionBytes()
 	}
 	copyRetentionToKafkaSettings(next.Config, entryVersion)
-	markIgnoredRetentionAsSet(next.Config, entryVersion)
-	next.Config.Compacting = compactsAfterAlter(t.GetConfig(), next.Config, c, entryVersion)
+	addIgnoredRetentionSettings(next.Config, entryVersion)
+	next.Config.Compacting = isCompactedAfterAlter(t.GetConfig(), next.Config, c, entryVersion)
 	if err := validateTopicConfig(next.Config, entryVersion); err != nil {
 		return refusedOutcome(err)
 	}
@@ -159,7 +159,7 @@ func (m *topicCommandHandler) deleteTopic(c *metav1.DeleteTopic, entryVersion ra
 	case !ok:
 		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, id))
 	}
-	retain := c.GetWaits() && entryVersion.Has(raftcore.FeatureUndelete) && m.state.KeepDeletedMillis() > 0
+	retain := c.GetWaits() && entryVersion.Has(raftcore.FeatureUndeleteTopic) && m.state.KeepDeletedMillis() > 0
 	for _, p := range t.GetPartitions() {
 		if m.nodeLoads.adjustLoadForPartition(p, -1); !retain {
 			m.placementHandler.scheduleReplicaRemovals(p, nil, b)

@@ -91,7 +91,7 @@ func (m *StateMachine) loadClusterVersion(v store.View) error {
 		return fmt.Errorf("decode the cluster version: %w", err)
 	}
 	m.state.clusterVersion = raftcore.Version(c.GetVersion())
-	if m.state.clusterVersion > raftcore.VersionKnown {
+	if m.state.clusterVersion > raftcore.LatestSupportedVersion {
 		return &raftcore.NewerVersionError{Operation: "reading the stored cluster metadata", RequiredVersion: m.state.clusterVersion}
 	}
 	return nil

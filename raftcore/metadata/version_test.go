@@ -87,7 +87,7 @@ func TestOldBuildRejectedAfterRaiseVersion(t *testing.T) {
 
 func TestOpenRejectsNewerClusterVersion(t *testing.T) {
 	w := newFixture(t)
-	w.entryClusterVersion = raftcore.VersionKnown + 1
+	w.entryClusterVersion = raftcore.LatestSupportedVersion + 1
 	w.mustApplyCommand(raiseVersionCmd(w.entryClusterVersion, 0))
 	var newer *raftcore.NewerVersionError
 	if _, err := w.openStateMachine(); !errors.As(err, &newer) || newer.RequiredVersion != w.entryClusterVersion {

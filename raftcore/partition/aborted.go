@@ -12,44 +12,44 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-const abortedFormat = 1
+const abortedTransactionFormat = 1
 
 // abortedTransaction is an entry of the partition's index of aborted transactions. The producer's
 // batches at the offsets [first, end) are aborted. The index is ordered by end offset.
 type abortedTransaction struct {
 	producerID int64
 	first, end raftcore.Offset
-	// stableAfter is the last stable offset just after this transaction was aborted. Every
-	// transaction that is aborted later starts at or after stableAfter.
-	stableAfter raftcore.Offset
+	// lastStableAfterAbort is the last stable offset just after this transaction was aborted. Every
+	// transaction that is aborted later starts at or after lastStableAfterAbort.
+	lastStableAfterAbort raftcore.Offset
 }
 
 // abortedIndexKey returns the smallest key of the aborted transactions that have the given end
 // offset.
 func abortedIndexKey(prefix []byte, end raftcore.Offset) []byte {
-	return appendKey(nil, prefix, abortedKeySpace, uint64(end))
+	return appendKey(nil, prefix, abortedTransactionKeySpace, uint64(end))
 }
 
 func (t *abortedTransaction) put(prefix []byte, b *store.Batch) {
-	value := binary.AppendUvarint(binary.AppendUvarint([]byte{abortedFormat}, uint64(t.first)), uint64(t.stableAfter))
+	value := binary.AppendUvarint(binary.AppendUvarint([]byte{abortedTransactionFormat}, uint64(t.first)), uint64(t.lastStableAfterAbort))
 	b.Set(binary.BigEndian.AppendUint64(abortedIndexKey(prefix, t.end), uint64(t.producerID)), value)
 }
 
 func decodeAbortedTransaction(prefix, key, value []byte) (t abortedTransaction, err error) {
-	f := newVarintFieldDecoder(value, abortedFormat, abortedFormat)
-	t.first, t.stableAfter = f.offset(), f.offset()
+	f := newVarintFieldDecoder(value, abortedTransactionFormat, abortedTransactionFormat)
+	t.first, t.lastStableAfterAbort = f.offset(), f.offset()
 	if len(key) == len(prefix)+keySuffixBytes+8 {
 		t.end, t.producerID = raftcore.Offset(idFromKey(prefix, key[:len(key)-8])), int64(binary.BigEndian.Uint64(key[len(key)-8:]))
 	}
-	if !f.fullyDecoded() || t.first >= t.end || t.stableAfter > t.end || t.producerID < 0 {
+	if !f.fullyDecoded() || t.first >= t.end || t.lastStableAfterAbort > t.end || t.producerID < 0 {
 		err = corruptErrorf("cannot decode the aborted transaction with key %x and value %x", key, value)
 	}
 	return t, err
 }
 
-// abortedFilter finds the batches that one read must skip because their transaction was aborted. It
-// loads the index of aborted transactions piece by piece as the read advances.
-type abortedFilter struct {
+// abortedBatchFilter finds the batches that one read must skip because their transaction was
+// aborted. It loads the index of aborted transactions piece by piece as the read advances.
+type abortedBatchFilter struct {
 	view       store.View
 	keyPrefix  []byte
 	abortedEnd raftcore.Offset // no aborted transaction extends beyond this offset
@@ -62,7 +62,7 @@ type abortedFilter struct {
 
 // isAborted reports whether the producer's batch at offset belongs to an aborted transaction.
 // offset must be below the last stable offset, and must increase from call to call.
-func (f *abortedFilter) isAborted(producerID int64, offset raftcore.Offset) (bool, error) {
+func (f *abortedBatchFilter) isAborted(producerID int64, offset raftcore.Offset) (bool, error) {
 	if offset >= f.abortedEnd {
 		return false, nil
 	}
@@ -76,13 +76,13 @@ func (f *abortedFilter) isAborted(producerID int64, offset raftcore.Offset) (boo
 	return i < len(all) && all[i].first <= offset, nil
 }
 
-// abortedPerScanMin is the minimum number of aborted transactions that one scan of their index
+// transactionsPerScanMin is the minimum number of aborted transactions that one scan of their index
 // loads, if that many remain.
-const abortedPerScanMin = 32
+const transactionsPerScanMin = 32
 
 // loadThrough loads every aborted transaction whose offset range contains offset. It may load later
 // ones too.
-func (f *abortedFilter) loadThrough(offset raftcore.Offset) error {
+func (f *abortedBatchFilter) loadThrough(offset raftcore.Offset) error {
 	if f.byProducerID == nil {
 		f.byProducerID = map[int64][]abortedTransaction{}
 	}
@@ -95,9 +95,9 @@ func (f *abortedFilter) loadThrough(offset raftcore.Offset) error {
 		}
 		// Never stop between two transactions that have the same end offset. The index orders them
 		// by producer ID, not by when they were aborted.
-		if stopped = count >= abortedPerScanMin && stable > offset && t.end >= f.loadedEnd; !stopped {
+		if stopped = count >= transactionsPerScanMin && stable > offset && t.end >= f.loadedEnd; !stopped {
 			f.byProducerID[t.producerID] = append(f.byProducerID[t.producerID], t)
-			count, stable, f.loadedEnd = count+1, max(stable, t.stableAfter), t.end+1
+			count, stable, f.loadedEnd = count+1, max(stable, t.lastStableAfterAbort), t.end+1
 		}
 		return !stopped
 	})

@@ -22,7 +22,7 @@ func OffsetAtAppendTime(v store.View, prefix []byte, src RaftEntrySource, timest
 // the log start if there is none.
 func (b *partitionState) endOfBatchesBefore(v store.View, prefix []byte, src RaftEntrySource, millis int64) (raftcore.Offset, error) {
 	end, err := b.searchIndexRows(v, prefix, func(r *offsetIndexRow, millis int64) bool { return r.logAppendTimeMillis >= millis }, millis)
-	if err != nil || end > b.rowsStart() {
+	if err != nil || end > b.firstIndexedOffset() {
 		return end, err
 	}
 	if end = b.logStart; !b.hasPackedRange() {

@@ -61,7 +61,7 @@ func (s *Summary) DirtyStart() raftcore.Offset { return max(s.LogStart, s.CleanE
 func (s *Summary) RowsStart() raftcore.Offset { return max(s.LogStart, s.PackedEnd) }
 
 func (b *partitionState) summary() Summary {
-	return Summary{b.compaction, b.logStart, b.highWatermark, b.rowBytes(), b.lastStable()}
+	return Summary{b.compaction, b.logStart, b.highWatermark, b.uncompactedBytes(), b.lastStableOffset()}
 }
 
 // Summary returns the partition's current Summary.
@@ -69,7 +69,7 @@ func (m *StateMachine) Summary() Summary { return m.state.summary() }
 
 // HasTombstonesToExpire reports whether the compacted part of the log (before CleanEnd) may still
 // hold tombstones.
-func (m *StateMachine) HasTombstonesToExpire() bool { return len(m.passHistory) > 0 }
+func (m *StateMachine) HasTombstonesToExpire() bool { return len(m.compactionHistory) > 0 }
 
 // LoadSummary returns the Summary stored in v.
 func LoadSummary(v store.View, prefix []byte) (Summary, error) {
@@ -77,37 +77,37 @@ func LoadSummary(v store.View, prefix []byte) (Summary, error) {
 	return b.summary(), err
 }
 
-// CompletedPass records that a compaction pass finished the log up to the offset CleanEnd, and
-// when.
-type CompletedPass struct {
-	CleanEnd raftcore.Offset
-	Millis   int64 // when the pass completed, by the leaders' timestamps in the log
+// CompactionPassRecord records that a compaction pass finished the log up to the offset CleanEnd,
+// and when.
+type CompactionPassRecord struct {
+	CleanEnd          raftcore.Offset
+	CompletedAtMillis int64 // when the pass completed, by the leaders' timestamps in the log
 }
 
-// PassHistory lists completed compaction passes, oldest first. It determines when tombstones
+// CompactionHistory lists completed compaction passes, oldest first. It determines when tombstones
 // expire. A tombstone's retention starts when the first pass that covers its offset completes,
 // because only then are all older values of its key gone. A pass is omitted if no tombstone lies
 // before its CleanEnd.
-type PassHistory []CompletedPass
+type CompactionHistory []CompactionPassRecord
 
 const (
-	passHistoryFormat = 1
-	// passHistoryLenMax limits the length of a PassHistory, and must be the same on all replicas.
-	// If this many compaction passes are spread over delete.retention.ms, a tombstone is kept about
-	// 1/16 of that time longer than necessary.
-	passHistoryLenMax = 32
+	compactionHistoryFormat = 1
+	// compactionHistoryLenMax limits the length of a CompactionHistory, and must be the same on all
+	// replicas. If this many compaction passes are spread over delete.retention.ms, a tombstone is
+	// kept about 1/16 of that time longer than necessary.
+	compactionHistoryLenMax = 32
 )
 
 // withPass returns h with compaction pass p appended. If the list is then too long, it drops one
 // pass: the one with the shortest time between its predecessor and its successor. The tombstones of
 // the dropped pass expire with its successor instead, so they never expire early.
-func (h PassHistory) withPass(p CompletedPass) PassHistory {
-	if h = append(h, p); len(h) <= passHistoryLenMax {
+func (h CompactionHistory) withPass(p CompactionPassRecord) CompactionHistory {
+	if h = append(h, p); len(h) <= compactionHistoryLenMax {
 		return h
 	}
 	drop := 1
 	for i := 2; i < len(h)-1; i++ {
-		if h[i+1].Millis-h[i-1].Millis < h[drop+1].Millis-h[drop-1].Millis {
+		if h[i+1].CompletedAtMillis-h[i-1].CompletedAtMillis < h[drop+1].CompletedAtMillis-h[drop-1].CompletedAtMillis {
 			drop = i
 		}
 	}
@@ -118,36 +118,38 @@ func (h PassHistory) withPass(p CompletedPass) PassHistory {
 // advances CleanEnd and updates the pass history, which determines when tombstones expire.
 func (m *StateMachine) recordCompletedPass(cleanEnd raftcore.Offset, writes *store.Batch) {
 	firstTombstone := m.packs.firstTombstone()
-	h := slices.DeleteFunc(m.passHistory, func(p CompletedPass) bool { return p.CleanEnd <= firstTombstone })
+	h := slices.DeleteFunc(m.compactionHistory, func(p CompactionPassRecord) bool { return p.CleanEnd <= firstTombstone })
 	if cleanEnd > m.state.compaction.CleanEnd && cleanEnd > firstTombstone {
-		h = h.withPass(CompletedPass{cleanEnd, m.state.logAppendTimeMillis})
+		h = h.withPass(CompactionPassRecord{cleanEnd, m.state.logAppendTimeMillis})
 	}
-	m.passHistory, m.state.compaction.CleanEnd = h, max(m.state.compaction.CleanEnd, cleanEnd)
-	writes.Set(passHistoryKey(m.keyPrefix), encodePassHistory(h))
+	m.compactionHistory, m.state.compaction.CleanEnd = h, max(m.state.compaction.CleanEnd, cleanEnd)
+	writes.Set(compactionHistoryKey(m.keyPrefix), encodeCompactionHistory(h))
 }
 
-func encodePassHistory(h PassHistory) []byte {
-	value := []byte{passHistoryFormat}
+func encodeCompactionHistory(h CompactionHistory) []byte {
+	value := []byte{compactionHistoryFormat}
 	for _, p := range h {
-		value = binary.AppendVarint(binary.AppendUvarint(value, uint64(p.CleanEnd)), p.Millis)
+		value = binary.AppendVarint(binary.AppendUvarint(value, uint64(p.CleanEnd)), p.CompletedAtMillis)
 	}
 	return value
 }
 
-func passHistoryKey(prefix []byte) []byte { return append(slices.Clone(prefix), passHistoryKeySpace) }
+func compactionHistoryKey(prefix []byte) []byte {
+	return append(slices.Clone(prefix), compactionHistoryKeySpace)
+}
 
-// LoadPassHistory returns the history of compaction passes that is stored in v.
-func LoadPassHistory(v store.View, prefix []byte) (h PassHistory, err error) {
-	value, err := v.Get(passHistoryKey(prefix))
+// LoadCompactionHistory returns the history of compaction passes that is stored in v.
+func LoadCompactionHistory(v store.View, prefix []byte) (h CompactionHistory, err error) {
+	value, err := v.Get(compactionHistoryKey(prefix))
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("partition: read the history of compaction passes: %w", err)
 	}
-	f := newVarintFieldDecoder(value, passHistoryFormat, passHistoryFormat)
-	for len(f.unreadBytes) > 0 && len(h) < passHistoryLenMax {
-		h = append(h, CompletedPass{f.offset(), f.varint()})
+	f := newVarintFieldDecoder(value, compactionHistoryFormat, compactionHistoryFormat)
+	for len(f.unreadBytes) > 0 && len(h) < compactionHistoryLenMax {
+		h = append(h, CompactionPassRecord{f.offset(), f.varint()})
 	}
 	if !f.fullyDecoded() {
 		return nil, corruptErrorf("cannot decode the history of compaction passes %x", value)

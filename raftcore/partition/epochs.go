@@ -34,7 +34,7 @@ func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term
 	}
 	// Binary search invariant: records before offset lo have a term <= term, and records from hi on
 	// have a later term.
-	lo, hi := b.rowsStart(), b.highWatermark
+	lo, hi := b.firstIndexedOffset(), b.highWatermark
 	for probe := hi - 1; lo < hi; probe = lo + (hi-lo)/2 {
 		r, t, err := termAt(probe)
 		switch {
@@ -46,7 +46,7 @@ func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term
 			lo, last = r.endOffset(), t
 		}
 	}
-	if lo > b.rowsStart() || !b.hasPackedRange() {
+	if lo > b.firstIndexedOffset() || !b.hasPackedRange() {
 		return last, lo, nil
 	}
 	end, err = b.epochEndInPacks(v, prefix, src, epochOfTerm(term))

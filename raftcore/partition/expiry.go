@@ -54,13 +54,13 @@ func decodeProducerExpiry(payload []byte) (ProducerExpiry, bool) {
 // IdleMillis returns how long a producer must be idle before its session may expire.
 func (m *StateMachine) IdleMillis() int64 { return m.limits.IdleMillis }
 
-// Forgetting returns the ProducerExpiry command that the leader should propose, or false if none is
-// needed.
+// BuildProducerExpiry returns the ProducerExpiry command that the leader should propose, or false
+// if none is needed.
 //
 // A producer session never expires if it has a batch at or after the offset idleBefore. The caller
 // must pass the high watermark as it was at least Limits.IdleMillis ago. The command expires
 // slightly more sessions than necessary, so that the next command is not due immediately.
-func (m *StateMachine) Forgetting(idleBefore raftcore.Offset) (ProducerExpiry, bool) {
+func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (ProducerExpiry, bool) {
 	f := ProducerExpiry{ExpireSessionsBefore: m.state.sessionExpiryCutoff, TrimDedupWindowsBefore: m.state.dedupWindowTrimCutoff}
 	oldest := m.producerSessions.leastRecentlyUsed()
 	if !m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry) || oldest == nil || oldest.lastBatch.offset < m.state.sessionExpiryCutoff {

@@ -19,7 +19,7 @@ var smallProducerSessionLimits = Limits{Sessions: 4, SessionsMost: 8, Windows: 2
 // reports whether one was due.
 func (w *fixture) applyProducerExpiryIfDue(idleBefore raftcore.Offset) bool {
 	w.t.Helper()
-	f, ok := w.machine.Forgetting(idleBefore)
+	f, ok := w.machine.BuildProducerExpiry(idleBefore)
 	if !ok {
 		return false
 	}
@@ -36,7 +36,7 @@ func maybeAddProducerExpiry(t *rapid.T, w *fixture, payloads [][]byte) [][]byte 
 		w.clusterVersion = raftcore.Version3
 	}
 	_, high := w.machine.Bounds()
-	if f, ok := w.machine.Forgetting(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))); ok {
+	if f, ok := w.machine.BuildProducerExpiry(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))); ok {
 		payloads = append(payloads, f.AppendTo(nil))
 	}
 	return payloads
@@ -89,7 +89,7 @@ func TestExpiryEvictsOnlyIdleSessions(t *testing.T) {
 func TestExpiryKeepsProducerThatWritesAgain(t *testing.T) {
 	w := newFixtureWith(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, 6)
-	f, _ := w.machine.Forgetting(6)
+	f, _ := w.machine.BuildProducerExpiry(6)
 	expectOutcomes(t, w.applyRaftEntry(1, f.AppendTo(nil), producerBatch(1, 1, 1)), "accepted 2", "accepted 6")
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "accepted 7", "unknown producer -1")
 }
@@ -117,7 +117,7 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 	for id := range int64(3) {
 		w.applyRaftEntry(1, producerBatch(id, 0, 1), producerBatch(id, 1, 2), producerBatch(id, 3, 1))
 	}
-	f, ok := w.machine.Forgetting(8)
+	f, ok := w.machine.BuildProducerExpiry(8)
 	if want := (ProducerExpiry{0, 8}); !ok || f != want {
 		t.Fatalf("%+v, %v, want %+v", f, ok, want)
 	}
@@ -129,7 +129,7 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 	if n := w.machine.producerSessions.dedupWindowSlab.allocatedCount(); n != 2 {
 		t.Fatalf("%d windows are kept", n)
 	}
-	if f, ok := w.machine.Forgetting(8); ok {
+	if f, ok := w.machine.BuildProducerExpiry(8); ok {
 		t.Fatalf("%+v is ordered again", f)
 	}
 }
@@ -240,7 +240,7 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 				}
 				payloads, ids = append(payloads, payload), append(ids, id)
 			}
-			if f, ok := steady.machine.Forgetting(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))); ok {
+			if f, ok := steady.machine.BuildProducerExpiry(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))); ok {
 				payloads = append(payloads, f.AppendTo(nil))
 			}
 			if rapid.Bool().Draw(t, "restart") {

@@ -41,9 +41,9 @@ func FuzzStoredValue(f *testing.F) {
 	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, offsetCount: 1 << 40, hasTimestamp: true, keepsOffsets: true}))
 	f.Add(uint8(packKeySpace), id(300), encodePackValue(&Pack{BaseOffset: 7, EndOffset: 300, RaftIndex: 9, Bytes: 70, MaxTimestamp: -1, FirstTombstone: NoTombstone}))
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{highWatermark: 300, clusterVersion: raftcore.Version8, transactions: transactionOffsets{true, 299, 200}}))
-	f.Add(uint8(passHistoryKeySpace), []byte{}, encodePassHistory(PassHistory{{7, -1}, {300, 1 << 40}}))
+	f.Add(uint8(compactionHistoryKeySpace), []byte{}, encodeCompactionHistory(CompactionHistory{{7, -1}, {300, 1 << 40}}))
 	f.Fuzz(func(t *testing.T, space uint8, suffix, value []byte) {
-		space %= passHistoryKeySpace + 1
+		space %= compactionHistoryKeySpace + 1
 		key := append(append(slices.Clone(testKeyPrefix), space), suffix...)
 		decodetest.Bounded(t, len(value), decodetest.PerByte, func() {
 			againKey, again, err := decodeAndReencode(t, space, key, value)
@@ -70,7 +70,7 @@ func decodeAndReencode(t *testing.T, space byte, key, value []byte) (againKey, a
 	case packKeySpace:
 		p, err := decodePackValue(testKeyPrefix, key, value)
 		return packKey(testKeyPrefix, p.EndOffset), encodePackValue(&p), err
-	case stateKeySpace, passHistoryKeySpace:
+	case stateKeySpace, compactionHistoryKeySpace:
 		kv, b := store.NewMem(), new(store.Batch)
 		b.Set(append(slices.Clone(testKeyPrefix), space), value)
 		if err := kv.Commit(b, false); err != nil {
@@ -80,9 +80,9 @@ func decodeAndReencode(t *testing.T, space byte, key, value []byte) (againKey, a
 		if err != nil {
 			t.Fatal(err)
 		}
-		if space == passHistoryKeySpace {
-			h, err := LoadPassHistory(v, testKeyPrefix)
-			return key, encodePassHistory(h), errors.Join(err, v.Close())
+		if space == compactionHistoryKeySpace {
+			h, err := LoadCompactionHistory(v, testKeyPrefix)
+			return key, encodeCompactionHistory(h), errors.Join(err, v.Close())
 		}
 		loaded, err := loadPartitionState(v, testKeyPrefix)
 		return key, appendPartitionState(nil, loaded), errors.Join(err, v.Close())
@@ -247,7 +247,7 @@ func (a *applyFuzzer) fuzzProducerExpiry(op byte) {
 	case 0:
 		a.neverRestartedReplica.clusterVersion, a.restartingReplica.clusterVersion = raftcore.Version3, raftcore.Version3
 	case 1:
-		if f, ok := a.neverRestartedReplica.machine.Forgetting(o); ok {
+		if f, ok := a.neverRestartedReplica.machine.BuildProducerExpiry(o); ok {
 			a.payloads = append(a.payloads, f.AppendTo(nil))
 		}
 	case 2:

@@ -14,14 +14,14 @@ import (
 // A key space is the first key byte after the state machine's prefix, and identifies the type of
 // record.
 const (
-	stateKeySpace       = 0
-	offsetIndexKeySpace = 1
-	sessionKeySpace     = 2
-	timeIndexKeySpace   = 3
-	packKeySpace        = 4
-	passHistoryKeySpace = 5
-	transactionKeySpace = 6
-	abortedKeySpace     = 7
+	stateKeySpace              = 0
+	offsetIndexKeySpace        = 1
+	sessionKeySpace            = 2
+	timeIndexKeySpace          = 3
+	packKeySpace               = 4
+	compactionHistoryKeySpace  = 5
+	transactionKeySpace        = 6
+	abortedTransactionKeySpace = 7
 )
 
 // The first byte of each stored value is its format version. Older builds reject unknown formats,
@@ -81,20 +81,24 @@ type partitionState struct {
 	transactions transactionOffsets
 }
 
-// rowsStart returns the first offset that is read through the offset index. Earlier offsets are
-// deleted, or are read from packs (Raft entries of compacted records).
-func (b *partitionState) rowsStart() raftcore.Offset { return max(b.logStart, b.compaction.PackedEnd) }
+// firstIndexedOffset returns the first offset that is read through the offset index. Earlier
+// offsets are deleted, or are read from packs (Raft entries of compacted records).
+func (b *partitionState) firstIndexedOffset() raftcore.Offset {
+	return max(b.logStart, b.compaction.PackedEnd)
+}
 
 // hasPackedRange reports whether some retained offsets are read from packs (Raft entries of
 // compacted records).
 func (b *partitionState) hasPackedRange() bool { return b.compaction.PackedEnd > b.logStart }
 
 // retainedBytes returns the total size of the retained batches.
-func (b *partitionState) retainedBytes() int64 { return b.rowBytes() + b.compaction.PackBytes }
+func (b *partitionState) retainedBytes() int64 { return b.uncompactedBytes() + b.compaction.PackBytes }
 
-// rowBytes returns the total size of the batches that the offset index covers: those that are
-// retained and not compacted yet.
-func (b *partitionState) rowBytes() int64 { return int64(b.totalBytesWritten - b.bytesBeforeLogStart) }
+// uncompactedBytes returns the total size of the batches that the offset index covers: those that
+// are retained and not compacted yet.
+func (b *partitionState) uncompactedBytes() int64 {
+	return int64(b.totalBytesWritten - b.bytesBeforeLogStart)
+}
 
 // offsetIndexRow is an entry of the offset index. It maps a range of offsets to the Raft entry that
 // holds them.
@@ -277,7 +281,7 @@ func (f *varintFieldDecoder) fullyDecoded() bool { return !f.malformed && len(f.
 // PutInitialState writes the initial state of a partition that starts at the given offset instead
 // of 0. b is the write batch that creates the Raft group. It requires cluster version 4.
 func PutInitialState(b *store.Batch, prefix []byte, first raftcore.Offset) {
-	b.Set(partitionStateKey(prefix), appendPartitionState(nil, partitionState{highWatermark: first, logStart: first, clusterVersion: raftcore.FeatureFirstOffsets.Version()}))
+	b.Set(partitionStateKey(prefix), appendPartitionState(nil, partitionState{highWatermark: first, logStart: first, clusterVersion: raftcore.FeatureNonzeroFirstOffset.Version()}))
 }
 
 // loadPartitionState reads the partition state. It returns the zero state for a partition that
@@ -294,7 +298,7 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 	b := partitionState{highWatermark: raftcore.Offset(f.uvarintAtMost(offsetMax)), logStart: raftcore.Offset(f.uvarintAtMost(offsetMax)), logAppendTimeMillis: f.varint()}
 	b.totalBytesWritten, b.bytesBeforeLogStart, b.lastDeletableRaftIndex = f.uvarintAtMost(math.MaxInt64), f.uvarint(), raftcore.Index(f.uvarint())
 	if f.formatVersion >= stateFormat3 {
-		b.clusterVersion = raftcore.Version(f.uvarintAtMost(uint64(raftcore.VersionKnown)))
+		b.clusterVersion = raftcore.Version(f.uvarintAtMost(uint64(raftcore.LatestSupportedVersion)))
 		b.sessionExpiryCutoff, b.dedupWindowTrimCutoff = raftcore.Offset(f.uvarintAtMost(uint64(b.highWatermark))), raftcore.Offset(f.uvarintAtMost(uint64(b.highWatermark)))
 		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureProducerExpiry) || b.sessionExpiryCutoff > b.dedupWindowTrimCutoff
 	}
@@ -309,7 +313,7 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 	if f.formatVersion >= stateFormat6 {
 		b.transactions = f.readTransactionOffsets(b.highWatermark)
 	}
-	if !f.fullyDecoded() || b.logStart > b.highWatermark || b.bytesBeforeLogStart > b.totalBytesWritten || b.rowsStart() == b.highWatermark && b.rowBytes() != 0 {
+	if !f.fullyDecoded() || b.logStart > b.highWatermark || b.bytesBeforeLogStart > b.totalBytesWritten || b.firstIndexedOffset() == b.highWatermark && b.uncompactedBytes() != 0 {
 		return partitionState{}, corruptErrorf("cannot decode the stored partition state %x", value)
 	}
 	return b, nil

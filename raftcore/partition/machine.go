@@ -21,8 +21,8 @@ const (
 
 // StateMachine is the replicated state machine of one partition.
 //
-// Invariant: the rows of the stored offset index cover [rowsStart, high watermark) without gaps or
-// overlaps. Open checks the first and the last row, and reads check the rows that they use.
+// Invariant: the rows of the stored offset index cover [firstIndexedOffset, high watermark) without
+// gaps or overlaps. Open checks the first and the last row, and reads check the rows that they use.
 type StateMachine struct {
 	keyPrefix         []byte
 	limits            Limits
@@ -30,7 +30,7 @@ type StateMachine struct {
 	state             partitionState
 	producerSessions  producerSessionTable
 	packs             packDirectory
-	passHistory       PassHistory
+	compactionHistory CompactionHistory
 	transactions      *transaction.ParticipantState
 
 	// The following fields are temporary state for the Raft entry being applied.
@@ -65,10 +65,10 @@ func Open(v store.View, prefix []byte, l Limits) (*StateMachine, error) {
 }
 
 func (m *StateMachine) checkFirstIndexRow(v store.View) error {
-	if m.state.rowsStart() == m.state.highWatermark {
+	if m.state.firstIndexedOffset() == m.state.highWatermark {
 		return nil
 	}
-	first, err := indexRowAt(v, m.keyPrefix, m.state.rowsStart(), m.state.highWatermark)
+	first, err := indexRowAt(v, m.keyPrefix, m.state.firstIndexedOffset(), m.state.highWatermark)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (m *StateMachine) checkFirstIndexRow(v store.View) error {
 }
 
 func (m *StateMachine) checkLastIndexRow(v store.View) error {
-	end := m.state.rowsStart()
+	end := m.state.firstIndexedOffset()
 	var undecodable error
 	err := v.Scan(indexRowKey(m.keyPrefix, 0), indexRowKey(m.keyPrefix, -1), true, func(key, value []byte) bool {
 		var last offsetIndexRow
@@ -242,7 +242,7 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 	}
 	if o.Verdict == raftcore.Accepted && info.Transactional {
 		m.transactions.RecordWrite(info.ProducerID, o.Offset, b)
-		m.updateFirstUnstable()
+		m.updateFirstUnstableOffset()
 	}
 	return o
 }
@@ -316,7 +316,7 @@ func (m *StateMachine) deleteOldestSession(b *store.Batch) {
 //
 // The keys and values share one allocation.
 func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before partitionState, b *store.Batch) {
-	if m.state.rowsStart() != before.rowsStart() {
+	if m.state.firstIndexedOffset() != before.firstIndexedOffset() {
 		m.deleteTruncatedIndexRows(b)
 	}
 	first := before.highWatermark
@@ -348,15 +348,15 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 }
 
 // deleteTruncatedIndexRows deletes the offset index rows, time index blocks and aborted
-// transactions that lie entirely before rowsStart. The records before that offset have been deleted
-// or compacted.
+// transactions that lie entirely before firstIndexedOffset. The records before that offset have
+// been deleted or compacted.
 func (m *StateMachine) deleteTruncatedIndexRows(b *store.Batch) {
 	b.DeleteRange(indexRowKey(m.keyPrefix, 0), indexRowKey(m.keyPrefix, m.offsetIndexStart))
 	if m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {
-		b.DeleteRange(timeIndexBlockKey(m.keyPrefix, 0), timeIndexBlockKey(m.keyPrefix, m.state.rowsStart()+1))
+		b.DeleteRange(timeIndexBlockKey(m.keyPrefix, 0), timeIndexBlockKey(m.keyPrefix, m.state.firstIndexedOffset()+1))
 	}
-	if m.state.transactions.abortedEnd > 0 {
-		b.DeleteRange(abortedIndexKey(m.keyPrefix, 0), abortedIndexKey(m.keyPrefix, m.state.rowsStart()+1))
+	if m.state.transactions.abortedEndOffset > 0 {
+		b.DeleteRange(abortedIndexKey(m.keyPrefix, 0), abortedIndexKey(m.keyPrefix, m.state.firstIndexedOffset()+1))
 	}
 }
 

@@ -26,9 +26,9 @@ type Pack struct {
 	RaftIndex raftcore.Index // index of the Raft entry; set when that entry is applied
 
 	Bytes int64 // total size of the batches
-	// PlainBytes is the size that the batches would have without compression. It is an upper bound
-	// on their size after they are compacted again.
-	PlainBytes int64
+	// UncompressedBytes is the size that the batches would have without compression. It is an upper
+	// bound on their size after they are compacted again.
+	UncompressedBytes int64
 
 	// These are the append times and leader epochs of the first and last batch, as they were before
 	// compaction.
@@ -43,7 +43,7 @@ type StoredBatch struct {
 	Data         []byte
 	Info         recordbatch.Info
 	AppendMillis int64 // when the batch was first appended, by the leaders' clocks
-	// IsAborted is set by ReadStored for a batch of an aborted transaction.
+	// IsAborted is set by ReadStoredBatches for a batch of an aborted transaction.
 	IsAborted bool
 }
 
@@ -74,7 +74,7 @@ func (w *PackBuilder) Add(b *StoredBatch, plainBytes int, firstTombstone raftcor
 	w.body = append(binary.AppendVarint(w.body, b.AppendMillis-p.LastAppendMillis), b.Data...)
 	p.EndOffset, p.LastAppendMillis, p.LastEpoch = b.EndOffset(), b.AppendMillis, b.Info.LeaderEpoch
 	p.Bytes += int64(len(b.Data))
-	p.PlainBytes += int64(max(plainBytes, len(b.Data)) + packedBatchOverheadMax)
+	p.UncompressedBytes += int64(max(plainBytes, len(b.Data)) + packedBatchOverheadMax)
 	p.MaxTimestamp, p.FirstTombstone = max(p.MaxTimestamp, b.Info.MaxTimestamp), min(p.FirstTombstone, firstTombstone)
 }
 
@@ -84,12 +84,12 @@ func (w *PackBuilder) IsEmpty() bool { return len(w.body) == 0 }
 // HasRoomFor reports whether a batch of plainBytes (uncompressed) can be added without making the
 // total exceed plainBytesMax. An empty builder has room for any batch.
 func (w *PackBuilder) HasRoomFor(plainBytes, plainBytesMax int64) bool {
-	return w.IsEmpty() || w.pack.PlainBytes+plainBytes+packedBatchOverheadMax <= plainBytesMax
+	return w.IsEmpty() || w.pack.UncompressedBytes+plainBytes+packedBatchOverheadMax <= plainBytesMax
 }
 
 // appendTo appends all fields except RaftIndex.
 func (p *Pack) appendTo(dst []byte) []byte {
-	for _, n := range [...]int64{int64(p.BaseOffset), int64(p.EndOffset), p.Bytes, p.PlainBytes, int64(p.FirstEpoch), int64(p.LastEpoch), int64(p.FirstTombstone)} {
+	for _, n := range [...]int64{int64(p.BaseOffset), int64(p.EndOffset), p.Bytes, p.UncompressedBytes, int64(p.FirstEpoch), int64(p.LastEpoch), int64(p.FirstTombstone)} {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
 	for _, n := range [...]int64{p.FirstAppendMillis, p.LastAppendMillis, p.MaxTimestamp} {
@@ -98,12 +98,12 @@ func (p *Pack) appendTo(dst []byte) []byte {
 	return dst
 }
 
-// packFields is the number of varints that Pack.appendTo writes.
-const packFields = 10
+// packFieldCount is the number of varints that Pack.appendTo writes.
+const packFieldCount = 10
 
 func (f *varintFieldDecoder) readPack() Pack {
 	p := Pack{
-		BaseOffset: f.offset(), EndOffset: f.offset(), Bytes: int64(f.uvarintAtMost(math.MaxInt32)), PlainBytes: int64(f.uvarintAtMost(math.MaxInt32)),
+		BaseOffset: f.offset(), EndOffset: f.offset(), Bytes: int64(f.uvarintAtMost(math.MaxInt32)), UncompressedBytes: int64(f.uvarintAtMost(math.MaxInt32)),
 		FirstEpoch: int32(f.uvarintAtMost(math.MaxInt32)), LastEpoch: int32(f.uvarintAtMost(math.MaxInt32)), FirstTombstone: f.offset(),
 		FirstAppendMillis: f.varint(), LastAppendMillis: f.varint(), MaxTimestamp: f.varint(),
 	}

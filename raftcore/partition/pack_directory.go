@@ -11,8 +11,8 @@ import (
 // packDirectory is an in-memory list of a partition's packs (Raft entries of compacted records).
 // StateMachine.Apply needs it because Apply cannot read the store.
 type packDirectory struct {
-	byOffset []packRef
-	entries  store.HeldEntries // the Raft entries that hold the compacted records
+	byOffset    []packRef
+	heldEntries store.HeldEntries // the Raft entries that hold the compacted records
 }
 
 // packRef locates a pack (a Raft entry of compacted records). It holds only the fields of Pack that
@@ -23,13 +23,13 @@ type packRef struct {
 	bytes                                 int64
 }
 
-func refOf(p *Pack) packRef {
+func newPackRef(p *Pack) packRef {
 	return packRef{p.BaseOffset, p.EndOffset, p.FirstTombstone, p.RaftIndex, p.Bytes}
 }
 
-// firstEndingAfter returns the index in d.byOffset of the first pack (Raft entry of compacted
+// firstPackEndingAfter returns the index in d.byOffset of the first pack (Raft entry of compacted
 // records) that ends after offset o.
-func (d *packDirectory) firstEndingAfter(o raftcore.Offset) int {
+func (d *packDirectory) firstPackEndingAfter(o raftcore.Offset) int {
 	return sort.Search(len(d.byOffset), func(i int) bool { return d.byOffset[i].endOffset > o })
 }
 
@@ -49,7 +49,7 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 	d, bytes, end := &m.packs, int64(0), raftcore.Offset(0)
 	p, misplaced, err := FindPack(v, m.keyPrefix, 0, func(p *Pack) bool {
 		overlaps := p.BaseOffset < end
-		d.byOffset, d.entries.Held = append(d.byOffset, refOf(p)), append(d.entries.Held, p.RaftIndex)
+		d.byOffset, d.heldEntries.Held = append(d.byOffset, newPackRef(p)), append(d.heldEntries.Held, p.RaftIndex)
 		bytes, end = bytes+p.Bytes, p.EndOffset
 		return overlaps || end <= m.state.logStart || end > m.state.compaction.PackedEnd
 	})
@@ -61,8 +61,8 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 	case bytes != m.state.compaction.PackBytes:
 		return corruptErrorf("the index of compacted records lists %d bytes, but the partition state has %d", bytes, m.state.compaction.PackBytes)
 	}
-	slices.Sort(d.entries.Held)
-	m.passHistory, err = LoadPassHistory(v, m.keyPrefix)
+	slices.Sort(d.heldEntries.Held)
+	m.compactionHistory, err = LoadCompactionHistory(v, m.keyPrefix)
 	return err
 }
 
@@ -70,16 +70,16 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 // compacted records. It also returns the entries that have stopped being needed since the previous
 // call. The result is valid until the next Apply.
 func (m *StateMachine) TakeHeldEntries() store.HeldEntries {
-	entries := m.packs.entries
-	m.packs.entries.Released = nil
+	entries := m.packs.heldEntries
+	m.packs.heldEntries.Released = nil
 	return entries
 }
 
 // addPack stores a pack (a Raft entry that holds compacted records) when that entry is applied.
 func (m *StateMachine) addPack(p *Pack, writes *store.Batch) {
 	d := &m.packs
-	d.byOffset = slices.Insert(d.byOffset, d.firstEndingAfter(p.EndOffset), refOf(p))
-	d.entries.Held = append(d.entries.Held, p.RaftIndex)
+	d.byOffset = slices.Insert(d.byOffset, d.firstPackEndingAfter(p.EndOffset), newPackRef(p))
+	d.heldEntries.Held = append(d.heldEntries.Held, p.RaftIndex)
 	m.state.compaction.PackBytes += p.Bytes
 	writes.Set(packKey(m.keyPrefix, p.EndOffset), encodePackValue(p))
 }
@@ -88,7 +88,7 @@ func (m *StateMachine) addPack(p *Pack, writes *store.Batch) {
 // to]. It marks their entries as released, so that the store can delete them.
 func (m *StateMachine) removePacks(from, to raftcore.Offset, writes *store.Batch) {
 	d := &m.packs
-	lo, hi := d.firstEndingAfter(from), d.firstEndingAfter(to)
+	lo, hi := d.firstPackEndingAfter(from), d.firstPackEndingAfter(to)
 	if lo == hi {
 		return
 	}
@@ -100,13 +100,13 @@ func (m *StateMachine) removePacks(from, to raftcore.Offset, writes *store.Batch
 	}
 	slices.Sort(released)
 	d.byOffset = slices.Delete(d.byOffset, lo, hi)
-	d.entries.Held = withoutSorted(d.entries.Held, released)
-	d.entries.Released = append(d.entries.Released, released...)
+	d.heldEntries.Held = removeSortedSubset(d.heldEntries.Held, released)
+	d.heldEntries.Released = append(d.heldEntries.Released, released...)
 }
 
-// withoutSorted removes the elements of subset from the first list, in place, and returns the
+// removeSortedSubset removes the elements of subset from the first list, in place, and returns the
 // result. Both lists must be sorted.
-func withoutSorted(all, subset []raftcore.Index) []raftcore.Index {
+func removeSortedSubset(all, subset []raftcore.Index) []raftcore.Index {
 	return slices.DeleteFunc(all, func(i raftcore.Index) bool {
 		if len(subset) == 0 || subset[0] != i {
 			return false

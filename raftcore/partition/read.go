@@ -37,8 +37,8 @@ type ReadOptions struct {
 // store.View as the offset index lookup. The caller owns the data and may modify it.
 type RaftEntrySource func(i raftcore.Index) (raftcore.Position, []byte, error)
 
-// EntriesIn returns a RaftEntrySource that reads the entries of Raft group g from v.
-func EntriesIn(v store.View, g raftcore.GroupID, generation uint64) RaftEntrySource {
+// NewRaftEntrySource returns a RaftEntrySource that reads the entries of Raft group g from v.
+func NewRaftEntrySource(v store.View, g raftcore.GroupID, generation uint64) RaftEntrySource {
 	return func(i raftcore.Index) (raftcore.Position, []byte, error) {
 		return store.ReadEntryData(v, g, generation, i)
 	}
@@ -68,27 +68,27 @@ func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.O
 // exceeds the limit. A read at the high watermark returns no batches. A read outside the log
 // returns an *OutOfRangeError.
 func Read(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, opts ReadOptions) (Chunk, error) {
-	f := readResultBuilder{entrySource: src, bytesLeft: opts.MaxBytes, withAppendTimes: opts.WithAppendTimes, withMarkers: opts.WithMarkers, omittedEpoch: -1}
+	f := readResultBuilder{entrySource: src, bytesLeft: opts.MaxBytes, withAppendTimes: opts.WithAppendTimes, withMarkers: opts.WithMarkers, lastOmittedLeaderEpoch: -1}
 	if err := f.read(v, prefix, from, &opts); err != nil {
 		return Chunk{}, err
 	}
 	if opts.WithMarkers && len(f.result.Batches) == 0 && f.result.Next > from {
 		marker := recordbatch.NewMarker(0, 0, true, recordbatch.NoTimestamp)
-		recordbatch.SetBase(marker, int64(f.result.Next-1), f.omittedEpoch)
+		recordbatch.SetBase(marker, int64(f.result.Next-1), f.lastOmittedLeaderEpoch)
 		f.result.Batches = [][]byte{marker}
 	}
 	return f.result, nil
 }
 
-// ReadStored is like Read, but also returns the header and append time of each batch. It returns
-// the rest of the last Raft entry even if that exceeds maxBytes, so that no entry is read twice. It
-// stops at the last stable offset, and includes markers and aborted batches.
-func ReadStored(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, maxBytes int) ([]StoredBatch, error) {
-	f := readResultBuilder{entrySource: src, bytesLeft: maxBytes, collectsStored: true}
+// ReadStoredBatches is like Read, but also returns the header and append time of each batch. It
+// returns the rest of the last Raft entry even if that exceeds maxBytes, so that no entry is read
+// twice. It stops at the last stable offset, and includes markers and aborted batches.
+func ReadStoredBatches(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, maxBytes int) ([]StoredBatch, error) {
+	f := readResultBuilder{entrySource: src, bytesLeft: maxBytes, collectsStoredBatches: true}
 	if err := f.read(v, prefix, from, &ReadOptions{CommittedOnly: true}); err != nil {
 		return nil, err
 	}
-	return f.stored, nil
+	return f.storedBatches, nil
 }
 
 func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offset, opts *ReadOptions) error {
@@ -99,9 +99,9 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 	if from < b.logStart || from > b.highWatermark {
 		return &OutOfRangeError{from, b.logStart, b.highWatermark}
 	}
-	f.result = Chunk{Next: from, LastStable: b.lastStable(), HighWatermark: b.highWatermark, LogStart: b.logStart, Compaction: b.compaction}
-	if f.end = b.highWatermark; opts.CommittedOnly {
-		f.end, f.aborted = f.result.LastStable, abortedFilter{view: v, keyPrefix: prefix, abortedEnd: b.transactions.abortedEnd}
+	f.result = Chunk{Next: from, LastStable: b.lastStableOffset(), HighWatermark: b.highWatermark, LogStart: b.logStart, Compaction: b.compaction}
+	if f.endOffset = b.highWatermark; opts.CommittedOnly {
+		f.endOffset, f.abortedFilter = f.result.LastStable, abortedBatchFilter{view: v, keyPrefix: prefix, abortedEnd: b.transactions.abortedEndOffset}
 	}
 	for f.result.Next < b.compaction.PackedEnd && !f.isFull() {
 		if err := f.addNextPack(v, prefix, opts.BeforeRead); err != nil {
@@ -109,13 +109,13 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 		}
 	}
 	scan := cmp.Or(opts.IndexRowsPerScan, indexRowsPerScan)
-	for f.result.Next < f.end && !f.isFull() {
+	for f.result.Next < f.endOffset && !f.isFull() {
 		rows, err := indexRowsFrom(v, prefix, f.result.Next, b.highWatermark, scan)
 		if err != nil {
 			return err
 		}
 		rows = f.indexRowsWithinByteLimit(rows, &b, opts.BeforeRead)
-		if last := len(rows) - 1; opts.Prefetch != nil && last > 0 && rows[last].endOffset() < f.end {
+		if last := len(rows) - 1; opts.Prefetch != nil && last > 0 && rows[last].endOffset() < f.endOffset {
 			if err := opts.Prefetch(rows[0].raftIndex, rows[last].raftIndex); err != nil {
 				return fmt.Errorf("partition: prefetch Raft entries: %w", err)
 			}
@@ -181,19 +181,19 @@ type readResultBuilder struct {
 	bytesLeft       int
 	withAppendTimes bool // put each batch's append time in its leader epoch field
 	withMarkers     bool
-	end             raftcore.Offset // batches from this offset on are not read
+	endOffset       raftcore.Offset // batches from this offset on are not read
 	// Identifies aborted batches to skip; the zero value skips none.
-	aborted            abortedFilter
-	hasAdvanced        bool  // a batch was added or skipped
-	omittedEpoch       int32 // leader epoch of the last batch skipped as aborted or as a marker
-	byteLimitReached   bool  // a batch did not fit or is beyond end, so no more are added
-	entryExceededLimit bool  // the batches of a Raft entry did not fit, so no more entries are read
+	abortedFilter          abortedBatchFilter
+	hasAdvanced            bool  // a batch was added or skipped
+	lastOmittedLeaderEpoch int32 // leader epoch of the last batch skipped as aborted or as a marker
+	byteLimitReached       bool  // a batch did not fit or is beyond end, so no more are added
+	entryExceededLimit     bool  // the batches of a Raft entry did not fit, so no more entries are read
 
-	// collectsStored is set by callers that need StoredBatch values, such as ReadStored. Batches
-	// are then also added to stored, and a Raft entry is added completely even if it exceeds the
-	// byte limit.
-	collectsStored bool
-	stored         []StoredBatch
+	// collectsStoredBatches is set by callers that need StoredBatch values, such as
+	// ReadStoredBatches. Batches are then also added to stored, and a Raft entry is added
+	// completely even if it exceeds the byte limit.
+	collectsStoredBatches bool
+	storedBatches         []StoredBatch
 }
 
 func (f *readResultBuilder) isFull() bool { return f.byteLimitReached || f.entryExceededLimit }
@@ -227,7 +227,7 @@ func (f *readResultBuilder) indexRowsWithinByteLimit(rows []offsetIndexRow, b *p
 	bytes := 0
 	for i := range rows {
 		size := batchBytesOfFirstRow(rows[i:], b)
-		if rows[i].firstOffset >= f.end || (i > 0 || f.hasAdvanced) && size > f.bytesLeft-bytes {
+		if rows[i].firstOffset >= f.endOffset || (i > 0 || f.hasAdvanced) && size > f.bytesLeft-bytes {
 			rows, f.entryExceededLimit = rows[:i], true
 			break
 		}
@@ -272,7 +272,7 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 			refused = refused[1:]
 			continue
 		}
-		payload = markerOrBatch(payload, r.logAppendTimeMillis)
+		payload = convertCommandToMarker(payload, r.logAppendTimeMillis)
 		info, err := recordbatch.ParseStoredHeader(payload)
 		if err != nil {
 			return corruptErrorf("Raft entry %d has an invalid header in record batch %d: %v", r.raftIndex, i, err)
@@ -287,7 +287,7 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 			info.BaseOffset = int64(offset)
 		}
 		info.LeaderEpoch = epochOfTerm(at.Term)
-		if err := f.addUnlessOmitted(&StoredBatch{Data: payload, Info: info, AppendMillis: r.logAppendTimeMillis}); err != nil || f.byteLimitReached {
+		if err := f.addOrOmitBatch(&StoredBatch{Data: payload, Info: info, AppendMillis: r.logAppendTimeMillis}); err != nil || f.byteLimitReached {
 			return err
 		}
 		offset = raftcore.Offset(info.EndOffset())
@@ -298,23 +298,23 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 	return nil
 }
 
-// addUnlessOmitted adds an uncompacted batch to the result. It skips the batch if it is aborted or
+// addOrOmitBatch adds an uncompacted batch to the result. It skips the batch if it is aborted or
 // is a transaction marker and the read options exclude those. A skipped batch counts against the
 // byte limit, which bounds the work of a read.
-func (f *readResultBuilder) addUnlessOmitted(b *StoredBatch) (err error) {
-	if f.byteLimitReached = b.BaseOffset() >= f.end; f.byteLimitReached || b.EndOffset() <= f.result.Next {
+func (f *readResultBuilder) addOrOmitBatch(b *StoredBatch) (err error) {
+	if f.byteLimitReached = b.BaseOffset() >= f.endOffset; f.byteLimitReached || b.EndOffset() <= f.result.Next {
 		return nil
 	}
 	if b.Info.Transactional && !b.Info.Control {
-		if b.IsAborted, err = f.aborted.isAborted(b.Info.ProducerID, b.BaseOffset()); err != nil {
+		if b.IsAborted, err = f.abortedFilter.isAborted(b.Info.ProducerID, b.BaseOffset()); err != nil {
 			return err
 		}
 	}
-	if f.collectsStored || !b.IsAborted && (f.withMarkers || !b.Info.Control) {
+	if f.collectsStoredBatches || !b.IsAborted && (f.withMarkers || !b.Info.Control) {
 		f.addBatch(b)
 		return nil
 	}
-	f.result.Next, f.hasAdvanced, f.omittedEpoch = b.EndOffset(), true, b.Info.LeaderEpoch
+	f.result.Next, f.hasAdvanced, f.lastOmittedLeaderEpoch = b.EndOffset(), true, b.Info.LeaderEpoch
 	f.bytesLeft -= len(b.Data)
 	return nil
 }
@@ -331,8 +331,8 @@ func (f *readResultBuilder) addBatch(b *StoredBatch) {
 	if b.EndOffset() <= f.result.Next {
 		return
 	}
-	if f.collectsStored {
-		f.stored = append(f.stored, *b)
+	if f.collectsStoredBatches {
+		f.storedBatches = append(f.storedBatches, *b)
 	} else if len(f.result.Batches) > 0 && len(b.Data) > f.bytesLeft {
 		f.byteLimitReached = true
 		return

@@ -12,14 +12,14 @@ import (
 // (Kafka's magic byte) must be 2, and byte 16 of this prefix is not. The length is no protection
 // here: a Replacement can be longer than a batch header.
 const (
-	replacementMagic   = "mrreplace-records"
-	replacementVersion = 1
-	replacementFields  = 11 // number of varint fields that precede the compacted records
+	replacementMagic      = "mrreplace-records"
+	replacementVersion    = 1
+	replacementFieldCount = 11 // number of varint fields that precede the compacted records
 )
 
 // ReplacementOverheadMax is the maximum size of an encoded Replacement that holds one batch, minus
 // the size of that batch.
-const ReplacementOverheadMax = len(replacementMagic) + 1 + (replacementFields+packFields)*binary.MaxVarintLen64 + packedBatchOverheadMax
+const ReplacementOverheadMax = len(replacementMagic) + 1 + (replacementFieldCount+packFieldCount)*binary.MaxVarintLen64 + packedBatchOverheadMax
 
 // Replacement is the command that applies a result of log compaction. It replaces the batches whose
 // end offset is in (From, To] with batches that hold only the surviving records. Only the leader
@@ -44,9 +44,9 @@ type Replacement struct {
 	// all but the last.
 	Horizon, PurgedEnd, CleanEnd raftcore.Offset
 
-	// rows describes where the offset index (the uncompacted records) starts after the command is
-	// applied.
-	rows Truncation
+	// offsetIndexTruncation describes where the offset index (the uncompacted records) starts after
+	// the command is applied.
+	offsetIndexTruncation Truncation
 }
 
 // Encode returns r as the payload of a Raft entry. r must have been computed from the view v, and
@@ -58,21 +58,21 @@ func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.
 		return nil, err
 	}
 	r.Revision, r.LogStart = s.Revision, s.LogStart
-	r.rows = Truncation{To: max(r.To, s.RowsStart()), Bytes: b.totalBytesWritten, Discard: appliedIndex}
+	r.offsetIndexTruncation = Truncation{To: max(r.To, s.RowsStart()), Bytes: b.totalBytesWritten, Discard: appliedIndex}
 	// If uncompacted records remain, the Raft log may be discarded only up to the entry before the
 	// first of them. The Raft index of a pack (an entry of compacted records) is no guide: a pack
 	// is appended after uncompacted entries with higher offsets.
-	if r.rows.To < b.highWatermark {
-		r.rows, err = b.truncationToRow(v, prefix, r.rows.To)
+	if r.offsetIndexTruncation.To < b.highWatermark {
+		r.offsetIndexTruncation, err = b.newUncompactedTruncation(v, prefix, r.offsetIndexTruncation.To)
 	}
 	return r.appendTo(make([]byte, 0, ReplacementOverheadMax+len(r.Batches.body))), err
 }
 
 func (r *Replacement) appendTo(dst []byte) []byte {
 	dst = append(append(dst, replacementMagic...), replacementVersion)
-	for _, n := range [replacementFields]uint64{
+	for _, n := range [replacementFieldCount]uint64{
 		r.Revision, uint64(r.LogStart), uint64(r.From), uint64(r.To), uint64(r.Horizon), uint64(r.PurgedEnd), uint64(r.CleanEnd),
-		uint64(r.rows.To), r.rows.Bytes, uint64(r.rows.Discard), uint64(r.rows.Into),
+		uint64(r.offsetIndexTruncation.To), r.offsetIndexTruncation.Bytes, uint64(r.offsetIndexTruncation.Discard), uint64(r.offsetIndexTruncation.Into),
 	} {
 		dst = binary.AppendUvarint(dst, n)
 	}
@@ -96,7 +96,7 @@ func decodeReplacement(payload []byte) (Replacement, bool) {
 	f := newVarintFieldDecoder(payload[len(replacementMagic):], replacementVersion, replacementVersion)
 	r := Replacement{
 		Revision: f.uvarint(), LogStart: f.offset(), From: f.offset(), To: f.offset(), Horizon: f.offset(), PurgedEnd: f.offset(), CleanEnd: f.offset(),
-		rows: Truncation{To: f.offset(), Bytes: f.uvarint(), Discard: raftcore.Index(f.uvarint()), Into: int64(f.offset())},
+		offsetIndexTruncation: Truncation{To: f.offset(), Bytes: f.uvarint(), Discard: raftcore.Index(f.uvarint()), Into: int64(f.offset())},
 	}
 	if len(f.unreadBytes) > 0 {
 		r.Batches.pack = f.readPack()
@@ -114,7 +114,7 @@ func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, write
 	if ok && (r.Revision != c.Revision || r.LogStart != b.logStart) {
 		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrStaleReplacement}
 	}
-	if !ok || !m.isValidRowsStart(&r, at) || !m.isValidPackRange(&r) {
+	if !ok || !m.isValidOffsetIndexStart(&r, at) || !m.isValidPackRange(&r) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
 	m.removePacks(r.From, r.To, writes)
@@ -122,24 +122,24 @@ func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, write
 		p.RaftIndex = at
 		m.addPack(&p, writes)
 	}
-	m.offsetIndexStart = r.rows.To - raftcore.Offset(r.rows.Into)
-	b.bytesBeforeLogStart, b.lastDeletableRaftIndex = r.rows.Bytes, max(b.lastDeletableRaftIndex, r.rows.Discard)
+	m.offsetIndexStart = r.offsetIndexTruncation.To - raftcore.Offset(r.offsetIndexTruncation.Into)
+	b.bytesBeforeLogStart, b.lastDeletableRaftIndex = r.offsetIndexTruncation.Bytes, max(b.lastDeletableRaftIndex, r.offsetIndexTruncation.Discard)
 	c.Revision++
-	c.PackedEnd, c.Horizon, c.PurgedEnd = r.rows.To, max(c.Horizon, r.Horizon), max(c.PurgedEnd, r.PurgedEnd)
+	c.PackedEnd, c.Horizon, c.PurgedEnd = r.offsetIndexTruncation.To, max(c.Horizon, r.Horizon), max(c.PurgedEnd, r.PurgedEnd)
 	if r.CleanEnd > 0 {
 		m.recordCompletedPass(r.CleanEnd, writes)
 	}
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: r.To}
 }
 
-// isValidRowsStart reports whether r is consistent with the partition's state. It checks the
+// isValidOffsetIndexStart reports whether r is consistent with the partition's state. It checks the
 // offsets of r, and r.rows, which gives the start of the offset index after r is applied.
-func (m *StateMachine) isValidRowsStart(r *Replacement, at raftcore.Index) bool {
-	b, t := &m.state, &r.rows
+func (m *StateMachine) isValidOffsetIndexStart(r *Replacement, at raftcore.Index) bool {
+	b, t := &m.state, &r.offsetIndexTruncation
 	switch {
-	case t.To != max(r.To, b.rowsStart()) || max(t.To, r.Horizon) > b.highWatermark || max(r.CleanEnd, r.PurgedEnd) > t.To,
+	case t.To != max(r.To, b.firstIndexedOffset()) || max(t.To, r.Horizon) > b.highWatermark || max(r.CleanEnd, r.PurgedEnd) > t.To,
 		t.Discard >= at || t.Into > int64(t.To) || t.Bytes < b.bytesBeforeLogStart || t.Bytes > b.totalBytesWritten,
-		t.To == b.rowsStart() && t.Bytes != b.bytesBeforeLogStart,
+		t.To == b.firstIndexedOffset() && t.Bytes != b.bytesBeforeLogStart,
 		t.To == b.highWatermark && (t.Into > 0 || t.Bytes != b.totalBytesWritten):
 		return false
 	}
@@ -149,14 +149,14 @@ func (m *StateMachine) isValidRowsStart(r *Replacement, at raftcore.Index) bool 
 // isValidPackRange reports whether the offset range of r is valid. The pack (Raft entry of
 // compacted records) that r adds must not overlap the packs that r leaves in place.
 func (m *StateMachine) isValidPackRange(r *Replacement) bool {
-	if r.From > r.To || r.From > m.state.rowsStart() {
+	if r.From > r.To || r.From > m.state.firstIndexedOffset() {
 		return false
 	}
 	if r.Batches.IsEmpty() {
 		return true
 	}
 	p, packs := &r.Batches.pack, m.packs.byOffset
-	lo, hi := m.packs.firstEndingAfter(r.From), m.packs.firstEndingAfter(r.To)
+	lo, hi := m.packs.firstPackEndingAfter(r.From), m.packs.firstPackEndingAfter(r.To)
 	return p.EndOffset > max(r.From, m.state.logStart) && p.EndOffset <= r.To &&
 		(lo == 0 || packs[lo-1].endOffset <= p.BaseOffset) && (hi == len(packs) || packs[hi].baseOffset >= p.EndOffset)
 }

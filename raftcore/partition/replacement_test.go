@@ -37,7 +37,7 @@ func (w *fixture) withView(f func(store.View) error) {
 func (w *fixture) encodeReplacement(r Replacement, keep ...int64) (payload []byte) {
 	w.t.Helper()
 	w.withView(func(v store.View) error {
-		batches, err := ReadStored(v, testKeyPrefix, w.readRaftEntry, r.From, math.MaxInt)
+		batches, err := ReadStoredBatches(v, testKeyPrefix, w.readRaftEntry, r.From, math.MaxInt)
 		for _, b := range batches {
 			kept, filterErr := recordbatch.Filter(b.Data, func(r recordbatch.KeyedRecord) bool { return slices.Contains(keep, r.Offset) })
 			if err = errors.Join(err, filterErr); kept != nil {
@@ -103,7 +103,7 @@ func TestPackKeepsAppendTimesAndTerms(t *testing.T) {
 				t.Errorf("time %d is at offset %d, %v; want %d", millis, got, err, want)
 			}
 		}
-		batches, err := ReadStored(v, testKeyPrefix, w.readRaftEntry, 0, math.MaxInt)
+		batches, err := ReadStoredBatches(v, testKeyPrefix, w.readRaftEntry, 0, math.MaxInt)
 		if len(batches) != 3 || batches[0].Info.LeaderEpoch != 3 || batches[1].Info.LeaderEpoch != 5 {
 			t.Errorf("batches %+v, want the leader epochs 3 and 5 first", batches)
 		}
@@ -170,41 +170,42 @@ func TestStateFormat5OnlyAfterCompaction(t *testing.T) {
 	}
 }
 
-func TestPassHistoryCoversOnlyTombstones(t *testing.T) {
+func TestPassHistoryKeptOnlyForTombstones(t *testing.T) {
 	w := newCompactableFixture(t)
 	for i, x := range []struct {
 		r    Replacement
 		keep []int64
-		want PassHistory
+		want CompactionHistory
 	}{
 		{Replacement{To: 3, CleanEnd: 3}, nil, nil},
-		{Replacement{From: 3, To: 6, CleanEnd: 6}, []int64{3}, PassHistory{{6, 1001}}},
-		{Replacement{From: 6, To: 9, CleanEnd: 9}, []int64{6}, PassHistory{{6, 1001}, {9, 1002}}},
-		{Replacement{From: 3, To: 4, CleanEnd: 9}, nil, PassHistory{{9, 1002}}},
+		{Replacement{From: 3, To: 6, CleanEnd: 6}, []int64{3}, CompactionHistory{{6, 1001}}},
+		{Replacement{From: 6, To: 9, CleanEnd: 9}, []int64{6}, CompactionHistory{{6, 1001}, {9, 1002}}},
+		{Replacement{From: 3, To: 4, CleanEnd: 9}, nil, CompactionHistory{{9, 1002}}},
 	} {
 		w.applyRaftEntry(1000+int64(i), w.encodeReplacement(x.r, x.keep...))
-		if w.reopenStateMachine(); !slices.Equal(w.machine.passHistory, x.want) {
-			t.Fatalf("after pass %d: %v, want %v", i, w.machine.passHistory, x.want)
+		if w.reopenStateMachine(); !slices.Equal(w.machine.compactionHistory, x.want) {
+			t.Fatalf("after pass %d: %v, want %v", i, w.machine.compactionHistory, x.want)
 		}
 	}
 }
 
-// A full PassHistory drops the records of some compaction passes, which can delay the expiry of
-// tombstones. The remaining records must be evenly spaced in time, so that the delay stays small.
-func TestPassHistoryThinsEvenly(t *testing.T) {
+// A full CompactionHistory drops the records of some compaction passes, which can delay the expiry
+// of tombstones. The remaining records must be evenly spaced in time, so that the delay stays
+// small.
+func TestPassHistoryStaysEvenlySpaced(t *testing.T) {
 	const passes = 1000
-	var h PassHistory
+	var h CompactionHistory
 	for i := range int64(passes) {
-		h = h.withPass(CompletedPass{raftcore.Offset(i), i})
+		h = h.withPass(CompactionPassRecord{raftcore.Offset(i), i})
 	}
 	for i := 1; i < len(h); i++ {
-		if len(h) != passHistoryLenMax || h[len(h)-1].Millis != passes-1 || h[i].Millis != int64(h[i].CleanEnd) || h[i].Millis-h[i-1].Millis > passes/15 {
+		if len(h) != compactionHistoryLenMax || h[len(h)-1].CompletedAtMillis != passes-1 || h[i].CompletedAtMillis != int64(h[i].CleanEnd) || h[i].CompletedAtMillis-h[i-1].CompletedAtMillis > passes/15 {
 			t.Fatalf("history %v", h)
 		}
 	}
 }
 
-func TestKeepOffsetsLeavesGaps(t *testing.T) {
+func TestBatchWithKeptOffsetsLeavesGaps(t *testing.T) {
 	sparse := func(base raftcore.Offset, sequence int32) []byte {
 		b, err := recordbatch.Filter(producerBatch(1, sequence, 3), func(r recordbatch.KeyedRecord) bool { return r.Offset != 1 })
 		if err != nil {
@@ -256,10 +257,12 @@ func FuzzReplacement(f *testing.F) {
 		})
 		// Apply cannot read the offset index, so it cannot detect a wrong r.rows and trusts the
 		// leader. Skip the checks if it accepted such a command.
-		if w.applyRaftEntry(900, payload)[0].Verdict == raftcore.Accepted && r.rows != correct.rows {
+		if w.applyRaftEntry(900, payload)[0].Verdict == raftcore.Accepted && r.offsetIndexTruncation != correct.offsetIndexTruncation {
 			return
 		}
-		describe := func() string { return fmt.Sprint(w.machine.state, w.machine.packs.byOffset, w.machine.passHistory) }
+		describe := func() string {
+			return fmt.Sprint(w.machine.state, w.machine.packs.byOffset, w.machine.compactionHistory)
+		}
 		want := describe()
 		if w.reopenStateMachine(); describe() != want {
 			t.Errorf("reopened as %s, was %s", describe(), want)

@@ -69,23 +69,23 @@ func CheckFollowerFetchOffset(offset, logStart, high raftcore.Offset) error {
 	return nil
 }
 
-// IsCompactedEnoughToRead reports whether this replica may serve a read of a compacted partition.
+// IsCompactionCaughtUp reports whether this replica may serve a read of a compacted partition.
 // Each argument is the offset up to which a replica has completed log compaction. The leader must
 // have reported leaderCleanEnd after the request arrived.
 //
 // A replica whose compaction is behind the leader's could serve a key's old value. While catching
 // up, it could then remove the key's tombstone before the client reads it. The client would never
 // learn of the deletion.
-func IsCompactedEnoughToRead(localCleanEnd, leaderCleanEnd raftcore.Offset) bool {
+func IsCompactionCaughtUp(localCleanEnd, leaderCleanEnd raftcore.Offset) bool {
 	return localCleanEnd >= leaderCleanEnd
 }
 
-// ExtendReadEnd returns the new end offset for a client that is reading a partition to its end. end
-// is the client's current end offset, and c is the compaction state that came with the last chunk
-// it read.
+// ExtendReadEndOffset returns the new end offset for a client that is reading a partition to its
+// end. end is the client's current end offset, and c is the compaction state that came with the
+// last chunk it read.
 //
 // The end may have to advance, because log compaction may have removed a key's old value while the
 // key's new value lies beyond end. The client would otherwise miss that key.
-func ExtendReadEnd(end raftcore.Offset, c CompactionState) raftcore.Offset {
+func ExtendReadEndOffset(end raftcore.Offset, c CompactionState) raftcore.Offset {
 	return max(end, c.Horizon)
 }

@@ -92,24 +92,24 @@ func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, 
 		}
 	}
 	if r.Bytes > 0 && b.retainedBytes() > r.Bytes {
-		bySize, err := b.startOfLastBytes(v, prefix, r.Bytes)
+		bySize, err := b.logStartToRetainBytes(v, prefix, r.Bytes)
 		if err != nil {
 			return Truncation{}, false, err
 		}
 		to = max(to, bySize)
 	}
-	if to = min(to, b.lastStable()); to <= b.logStart {
+	if to = min(to, b.lastStableOffset()); to <= b.logStart {
 		return Truncation{}, false, nil
 	}
 	t, err := b.newTruncationToOffset(v, prefix, to)
 	return t, err == nil, err
 }
 
-// startOfLastBytes returns the offset from which the partition must be kept to retain at least the
-// given number of bytes. The offset is on the boundary of a Raft entry, compacted or not. The
+// logStartToRetainBytes returns the offset from which the partition must be kept to retain at least
+// the given number of bytes. The offset is on the boundary of a Raft entry, compacted or not. The
 // partition must be larger than the given size.
-func (b *partitionState) startOfLastBytes(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
-	if b.rowBytes() < bytes {
+func (b *partitionState) logStartToRetainBytes(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
+	if b.uncompactedBytes() < bytes {
 		start, excess := b.logStart, b.retainedBytes()-bytes
 		_, _, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool {
 			if excess -= p.Bytes; excess >= 0 {
@@ -127,28 +127,28 @@ func (b *partitionState) startOfLastBytes(v store.View, prefix []byte, bytes int
 		return 0, err
 	}
 	last, err := indexRowAt(v, prefix, after-1, b.highWatermark)
-	return max(last.firstOffset, b.rowsStart()), err
+	return max(last.firstOffset, b.firstIndexedOffset()), err
 }
 
-// StartOfLastRowBytes returns the offset at which the partition's last bytes begin. It takes as
+// UncompactedTailStart returns the offset at which the partition's last bytes begin. It takes as
 // many of the newest Raft entries as fit in the given size, and returns their first offset. It
 // considers only entries that have not been compacted.
-func StartOfLastRowBytes(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
+func UncompactedTailStart(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
 	b, err := loadPartitionState(v, prefix)
-	if err != nil || b.rowBytes() <= bytes {
-		return b.rowsStart(), err
+	if err != nil || b.uncompactedBytes() <= bytes {
+		return b.firstIndexedOffset(), err
 	}
 	return b.searchIndexRows(v, prefix, func(r *offsetIndexRow, before int64) bool { return int64(r.cumulativeBytesBefore) >= before }, int64(b.totalBytesWritten)-bytes)
 }
 
-// RowBytesBefore returns the total size of the uncompacted Raft entries that end at or before
-// offset o.
-func RowBytesBefore(v store.View, prefix []byte, o raftcore.Offset) (int64, error) {
+// UncompactedBytesBefore returns the total size of the uncompacted Raft entries that end at or
+// before offset o.
+func UncompactedBytesBefore(v store.View, prefix []byte, o raftcore.Offset) (int64, error) {
 	switch b, err := loadPartitionState(v, prefix); {
-	case err != nil || o <= b.rowsStart():
+	case err != nil || o <= b.firstIndexedOffset():
 		return 0, err
 	case o >= b.highWatermark:
-		return b.rowBytes(), nil
+		return b.uncompactedBytes(), nil
 	default:
 		r, err := indexRowAt(v, prefix, o, b.highWatermark)
 		return int64(r.cumulativeBytesBefore - b.bytesBeforeLogStart), err
@@ -176,15 +176,15 @@ func (b *partitionState) newTruncationToOffset(v store.View, prefix []byte, to r
 		return Truncation{To: to}, nil
 	}
 	if to < b.highWatermark {
-		return b.truncationToRow(v, prefix, to)
+		return b.newUncompactedTruncation(v, prefix, to)
 	}
 	r, err := indexRowAt(v, prefix, to-1, b.highWatermark)
 	return Truncation{To: to, Bytes: b.totalBytesWritten, Discard: r.raftIndex}, err
 }
 
-// truncationToRow builds the Truncation that moves the log start to the given offset. The offset
-// must be in the offset index, that is, uncompacted and below the high watermark.
-func (b *partitionState) truncationToRow(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
+// newUncompactedTruncation builds the Truncation that moves the log start to the given offset. The
+// offset must be in the offset index, that is, uncompacted and below the high watermark.
+func (b *partitionState) newUncompactedTruncation(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
 	r, err := indexRowAt(v, prefix, to, b.highWatermark)
 	return Truncation{To: to, Bytes: r.cumulativeBytesBefore, Discard: r.raftIndex - 1, Into: int64(to - r.firstOffset)}, err
 }
@@ -195,7 +195,7 @@ func (b *partitionState) truncationToRow(v store.View, prefix []byte, to raftcor
 func (b *partitionState) searchIndexRows(v store.View, prefix []byte, matches func(*offsetIndexRow, int64) bool, limit int64) (raftcore.Offset, error) {
 	// Invariant: matches is false for the rows before offset lo, and true for those at or after
 	// offset hi.
-	lo, hi := b.rowsStart(), b.highWatermark
+	lo, hi := b.firstIndexedOffset(), b.highWatermark
 	for lo < hi {
 		r, err := indexRowAt(v, prefix, lo+(hi-lo)/2, b.highWatermark)
 		if err != nil {

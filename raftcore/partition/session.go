@@ -93,16 +93,16 @@ func (s *producerSession) checkDuplicate(window []batchMeta, base int32, count i
 	if s.lastBatch.baseSequence == base && int(s.lastBatch.recordCount) == count {
 		return raftcore.Duplicate, s.lastBatch.offset
 	}
-	behind := s.distanceToNextSequence(base)
-	if behind <= sequenceDistanceMax && uint64(behind) <= s.recordsWritten && behind-int64(count) >= s.distanceToNextSequence(first.baseSequence) {
+	behind := s.sequencesBehindExpected(base)
+	if behind <= sequenceDistanceMax && uint64(behind) <= s.recordsWritten && behind-int64(count) >= s.sequencesBehindExpected(first.baseSequence) {
 		return raftcore.Duplicate, -1 // older than all remembered batches, so its offset is unknown
 	}
 	return raftcore.SequenceGap, -1
 }
 
-// distanceToNextSequence returns how many sequence numbers base is behind the next expected one,
+// sequencesBehindExpected returns how many sequence numbers base is behind the next expected one,
 // allowing for wraparound.
-func (s *producerSession) distanceToNextSequence(base int32) int64 {
+func (s *producerSession) sequencesBehindExpected(base int32) int64 {
 	return int64((uint32(s.nextSequence()) - uint32(base)) & math.MaxInt32)
 }
 

@@ -61,9 +61,9 @@ func heapBytes() uint64 {
 	return s.HeapAlloc
 }
 
-// BenchmarkIndexAMillionSessions measures rebuilding the producer ID hash table. That happens
+// BenchmarkRebuildSessionHashTable measures rebuilding the producer ID hash table. That happens
 // whenever the number of producers doubles, and delays the batch being applied.
-func BenchmarkIndexAMillionSessions(b *testing.B) {
+func BenchmarkRebuildSessionHashTable(b *testing.B) {
 	var all slab[producerSession]
 	for i := range int64(1 << 20) {
 		_, s := all.alloc()

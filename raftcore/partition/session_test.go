@@ -216,7 +216,7 @@ func dumpState(m *StateMachine) (s []string) {
 
 // A batch marked by MarkAsOldestUnacked starts a producer session at any sequence number. The
 // session then rejects gaps and detects duplicates like any other, also after a restart.
-func TestMarkedBatchStartsSession(t *testing.T) {
+func TestOldestUnackedBatchStartsSession(t *testing.T) {
 	marked := func(sequence int32) []byte {
 		b := producerBatch(1, sequence, 2)
 		MarkAsOldestUnacked(b)

@@ -76,7 +76,7 @@ func (m *StateMachine) applyTimeIndexBackfill(s TimeIndexBackfill, entryStart ra
 	switch {
 	case s.EndOffset > entryStart:
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
-	case s.EndOffset <= m.state.rowsStart(): // the block's records have since been deleted or compacted
+	case s.EndOffset <= m.state.firstIndexedOffset(): // the block's records have since been deleted or compacted
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: m.state.logStart}
 	}
 	b.Set(timeIndexBlockKey(m.keyPrefix, s.EndOffset), appendTimeIndexBlock(nil, s.MaxTimestamp))

@@ -37,7 +37,7 @@ func FindMaxTimestamp(v store.View, prefix []byte, src RaftEntrySource) (Timed, 
 	if err != nil || s.logStart == s.highWatermark {
 		return Timed{}, false, err
 	}
-	latest, err := s.maxTimestampInPacks()
+	latest, err := s.maxCompactedTimestamp()
 	if err != nil {
 		return Timed{}, false, err
 	}
@@ -78,10 +78,10 @@ type timeSearch struct {
 func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource) (*timeSearch, error) {
 	b, err := loadPartitionState(v, prefix)
 	s := &timeSearch{partitionState: b, view: v, keyPrefix: prefix, entrySource: src, offsetIndexStart: b.highWatermark, firstTimeIndexedOffset: b.highWatermark}
-	if err != nil || b.rowsStart() == b.highWatermark {
+	if err != nil || b.firstIndexedOffset() == b.highWatermark {
 		return s, err
 	}
-	r, err := indexRowAt(v, prefix, b.rowsStart(), b.highWatermark)
+	r, err := indexRowAt(v, prefix, b.firstIndexedOffset(), b.highWatermark)
 	if s.offsetIndexStart, s.firstTimeIndexedOffset = r.firstOffset, r.firstOffset; err == nil && !r.hasTimestamp {
 		s.firstTimeIndexedOffset, err = b.searchIndexRows(v, prefix, func(r *offsetIndexRow, _ int64) bool { return r.hasTimestamp }, 0)
 	}
@@ -115,7 +115,7 @@ func (s *timeSearch) forEachTimeIndexBlock(from raftcore.Offset, f func(begin, e
 }
 
 func (s *timeSearch) findAtOrAfterTimestamp(millis int64) (Timed, bool, error) {
-	if found, ok, err := s.findInPacks(millis); ok || err != nil {
+	if found, ok, err := s.findInCompactedRecords(millis); ok || err != nil {
 		return found, ok, err
 	}
 	for from := s.offsetIndexStart; from < s.highWatermark; {
@@ -150,7 +150,7 @@ func (s *timeSearch) findTimestampInBlock(begin, end raftcore.Offset, millis int
 		if r, err = s.firstRowReachingTimestamp(begin, end, millis); err != nil || r.offsetCount == 0 {
 			break
 		}
-		err = s.forEachRecord(&r, millis, func(t Timed) bool {
+		err = s.forEachRecordInRow(&r, millis, func(t Timed) bool {
 			found, ok = t, t.TimeMillis >= millis
 			return !ok
 		})
@@ -181,9 +181,9 @@ func (s *timeSearch) maxTimestampBefore(end raftcore.Offset, floor int64) (int64
 		if err != nil || r.offsetCount == 0 {
 			return floor, err
 		}
-		if r.hasTimestamp && r.firstOffset >= s.rowsStart() {
+		if r.hasTimestamp && r.firstOffset >= s.firstIndexedOffset() {
 			floor = max(floor, r.maxTimestamp)
-		} else if err := s.forEachRecord(&r, floor, func(t Timed) bool {
+		} else if err := s.forEachRecordInRow(&r, floor, func(t Timed) bool {
 			floor = max(floor, t.TimeMillis)
 			return true
 		}); err != nil {
@@ -194,9 +194,9 @@ func (s *timeSearch) maxTimestampBefore(end raftcore.Offset, floor int64) (int64
 	return floor, nil
 }
 
-// findInPacks returns the first compacted record whose timestamp is at least millis. Compacted
-// records are stored in Raft entries called packs.
-func (s *timeSearch) findInPacks(millis int64) (found Timed, ok bool, err error) {
+// findInCompactedRecords returns the first compacted record whose timestamp is at least millis.
+// Compacted records are stored in Raft entries called packs.
+func (s *timeSearch) findInCompactedRecords(millis int64) (found Timed, ok bool, err error) {
 	for from := s.logStart; from < s.compaction.PackedEnd && !ok && err == nil; {
 		p, exists, findErr := FindPack(s.view, s.keyPrefix, from, func(p *Pack) bool { return p.MaxTimestamp >= millis })
 		if findErr != nil || !exists {
@@ -213,9 +213,9 @@ func (s *timeSearch) findInPacks(millis int64) (found Timed, ok bool, err error)
 	return found, ok, err
 }
 
-// maxTimestampInPacks returns the largest timestamp of any compacted record, or math.MinInt64 if
+// maxCompactedTimestamp returns the largest timestamp of any compacted record, or math.MinInt64 if
 // there is none. Compacted records are stored in Raft entries called packs.
-func (s *timeSearch) maxTimestampInPacks() (int64, error) {
+func (s *timeSearch) maxCompactedTimestamp() (int64, error) {
 	latest := int64(math.MinInt64)
 	if !s.hasPackedRange() {
 		return latest, nil
@@ -240,33 +240,35 @@ func (s *timeSearch) maxTimestampInPacks() (int64, error) {
 }
 
 // batchesOfRow returns the batches of the Raft entry that the offset index row r points to. It
-// omits batches that have been deleted or compacted, that is, those that end before rowsStart.
+// omits batches that have been deleted or compacted, that is, those that end before
+// firstIndexedOffset.
 func (s *timeSearch) batchesOfRow(r *offsetIndexRow) ([]StoredBatch, error) {
-	fill := readResultBuilder{result: Chunk{Next: max(r.firstOffset, s.rowsStart()), HighWatermark: s.highWatermark}, entrySource: s.entrySource, end: s.highWatermark, collectsStored: true}
+	fill := readResultBuilder{result: Chunk{Next: max(r.firstOffset, s.firstIndexedOffset()), HighWatermark: s.highWatermark}, entrySource: s.entrySource, endOffset: s.highWatermark, collectsStoredBatches: true}
 	err := fill.addBatchesOfIndexRow(r)
-	return fill.stored, err
+	return fill.storedBatches, err
 }
 
-// forEachRecord calls f for each retained record in the Raft entry that r points to, until f
+// forEachRecordInRow calls f for each retained record in the Raft entry that r points to, until f
 // returns false. It skips batches whose maximum timestamp is below millis.
-func (s *timeSearch) forEachRecord(r *offsetIndexRow, millis int64, f func(Timed) bool) error {
+func (s *timeSearch) forEachRecordInRow(r *offsetIndexRow, millis int64, f func(Timed) bool) error {
 	batches, err := s.batchesOfRow(r)
 	if err != nil {
 		return err
 	}
-	return s.forEachRecordOf(batches, millis, f)
+	return s.forEachRecordInBatches(batches, millis, f)
 }
 
-// forEachPackedRecord is like forEachRecord, but reads a pack (a Raft entry of compacted records).
+// forEachPackedRecord is like forEachRecordInRow, but reads a pack (a Raft entry of compacted
+// records).
 func (s *timeSearch) forEachPackedRecord(p *Pack, millis int64, f func(Timed) bool) error {
 	batches, err := ReadPack(s.entrySource, p)
 	if err != nil {
 		return err
 	}
-	return s.forEachRecordOf(batches, millis, f)
+	return s.forEachRecordInBatches(batches, millis, f)
 }
 
-func (s *timeSearch) forEachRecordOf(batches []StoredBatch, millis int64, f func(Timed) bool) (err error) {
+func (s *timeSearch) forEachRecordInBatches(batches []StoredBatch, millis int64, f func(Timed) bool) (err error) {
 	for i, more := 0, true; i < len(batches) && more; i++ {
 		b := &batches[i]
 		if b.Info.MaxTimestamp < millis || b.Info.Control {

@@ -39,37 +39,37 @@ func decodeTransactionCommand(payload []byte) (*coordinatorv1.ParticipantCommand
 // partitionState. It is zero if the partition has never aborted a transaction and has no records in
 // an open one.
 type transactionOffsets struct {
-	hasUnstable   bool
-	firstUnstable raftcore.Offset // first offset of the oldest open transaction, if hasUnstable
+	hasUnstableRecords  bool
+	firstUnstableOffset raftcore.Offset // first offset of the oldest open transaction, if hasUnstableRecords
 	// Highest end offset of any transaction ever aborted in this partition.
-	abortedEnd raftcore.Offset
+	abortedEndOffset raftcore.Offset
 }
 
 func (t *transactionOffsets) appendTo(dst []byte) []byte {
 	first := uint64(0)
-	if t.hasUnstable {
-		first = uint64(t.firstUnstable) + 1
+	if t.hasUnstableRecords {
+		first = uint64(t.firstUnstableOffset) + 1
 	}
-	return binary.AppendUvarint(binary.AppendUvarint(dst, first), uint64(t.abortedEnd))
+	return binary.AppendUvarint(binary.AppendUvarint(dst, first), uint64(t.abortedEndOffset))
 }
 
 func (f *varintFieldDecoder) readTransactionOffsets(highWatermark raftcore.Offset) (t transactionOffsets) {
 	if first := f.uvarintAtMost(uint64(highWatermark)); first > 0 {
-		t.hasUnstable, t.firstUnstable = true, raftcore.Offset(first-1)
+		t.hasUnstableRecords, t.firstUnstableOffset = true, raftcore.Offset(first-1)
 	}
-	t.abortedEnd = raftcore.Offset(f.uvarintAtMost(uint64(highWatermark)))
+	t.abortedEndOffset = raftcore.Offset(f.uvarintAtMost(uint64(highWatermark)))
 	f.malformed = f.malformed || t == transactionOffsets{}
 	return t
 }
 
-// lastStable returns the last stable offset: all records before it are committed or aborted. The
-// result is at least the log start offset, because DeleteRecords can delete the first records of an
-// open transaction.
-func (b *partitionState) lastStable() raftcore.Offset {
-	if !b.transactions.hasUnstable {
+// lastStableOffset returns the last stable offset: all records before it are committed or aborted.
+// The result is at least the log start offset, because DeleteRecords can delete the first records
+// of an open transaction.
+func (b *partitionState) lastStableOffset() raftcore.Offset {
+	if !b.transactions.hasUnstableRecords {
 		return b.highWatermark
 	}
-	return max(b.transactions.firstUnstable, b.logStart)
+	return max(b.transactions.firstUnstableOffset, b.logStart)
 }
 
 // Transactions returns the partition's transactions.
@@ -87,15 +87,15 @@ func (m *StateMachine) loadTransactions(v store.View) (err error) {
 		return fmt.Errorf("partition: read the stored transactions: %w", err)
 	}
 	stored := m.state.transactions
-	if m.updateFirstUnstable(); m.state.transactions != stored {
+	if m.updateFirstUnstableOffset(); m.state.transactions != stored {
 		return corruptErrorf("the open transactions do not match the stored last stable offset: %+v and %+v", m.state.transactions, stored)
 	}
 	return nil
 }
 
-func (m *StateMachine) updateFirstUnstable() {
+func (m *StateMachine) updateFirstUnstableOffset() {
 	oldest := m.transactions.OldestWithRecords()
-	m.state.transactions.hasUnstable, m.state.transactions.firstUnstable = oldest != nil, raftcore.Offset(oldest.GetFirstOffset())
+	m.state.transactions.hasUnstableRecords, m.state.transactions.firstUnstableOffset = oldest != nil, raftcore.Offset(oldest.GetFirstOffset())
 }
 
 // checkTransaction returns an error if a batch does not match its producer's transaction state. A
@@ -119,13 +119,13 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 	if closed == nil || closed.FirstOffset == nil {
 		return o
 	}
-	if m.updateFirstUnstable(); !effect.Committed {
-		aborted := abortedTransaction{producerID: c.GetProducer().GetId(), first: raftcore.Offset(closed.GetFirstOffset()), end: state.highWatermark, stableAfter: state.highWatermark}
-		if state.transactions.hasUnstable {
-			aborted.stableAfter = state.transactions.firstUnstable
+	if m.updateFirstUnstableOffset(); !effect.Committed {
+		aborted := abortedTransaction{producerID: c.GetProducer().GetId(), first: raftcore.Offset(closed.GetFirstOffset()), end: state.highWatermark, lastStableAfterAbort: state.highWatermark}
+		if state.transactions.hasUnstableRecords {
+			aborted.lastStableAfterAbort = state.transactions.firstUnstableOffset
 		}
 		aborted.put(m.keyPrefix, b)
-		state.transactions.abortedEnd = aborted.end
+		state.transactions.abortedEndOffset = aborted.end
 	}
 	// Only a transaction's own end command writes a marker. If the numbers differ, c belongs to a
 	// newer transaction and has aborted an older one that was left open.
@@ -136,9 +136,9 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 	return o
 }
 
-// markerOrBatch converts a command that ends a transaction into its Kafka transaction marker (a
-// control batch). It returns a payload that is not a transaction command unchanged.
-func markerOrBatch(payload []byte, appendMillis int64) []byte {
+// convertCommandToMarker converts a command that ends a transaction into its Kafka transaction
+// marker (a control batch). It returns a payload that is not a transaction command unchanged.
+func convertCommandToMarker(payload []byte, appendMillis int64) []byte {
 	c, ok := decodeTransactionCommand(payload)
 	if !ok {
 		return payload

@@ -61,7 +61,7 @@ func TestTruncationDeletesAbortedIndex(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.applyRaftEntry(1, truncation.AppendTo(nil))
-	f := abortedFilter{view: w.newStoreView(), keyPrefix: testKeyPrefix}
+	f := abortedBatchFilter{view: w.newStoreView(), keyPrefix: testKeyPrefix}
 	if err := f.loadThrough(0); err != nil || len(f.byProducerID) != 1 || len(f.byProducerID[1]) != 1 {
 		t.Errorf("got the aborted transactions %v and error %v, want only that of producer 1", f.byProducerID, err)
 	}
@@ -90,10 +90,10 @@ func FuzzTransactionCommand(f *testing.F) {
 // FuzzAbortedTransaction decodes arbitrary bytes as the stored record of an aborted transaction.
 // The record must either be reported as corrupt or encode back to the same bytes.
 func FuzzAbortedTransaction(f *testing.F) {
-	f.Add([]byte{7: 9, 15: 1}, []byte{abortedFormat, 3, 9})
-	f.Add([]byte{7: 9}, []byte{abortedFormat, 9, 10})
+	f.Add([]byte{7: 9, 15: 1}, []byte{abortedTransactionFormat, 3, 9})
+	f.Add([]byte{7: 9}, []byte{abortedTransactionFormat, 9, 10})
 	f.Fuzz(func(t *testing.T, suffix, value []byte) {
-		key := slices.Concat(testKeyPrefix, []byte{abortedKeySpace}, suffix)
+		key := slices.Concat(testKeyPrefix, []byte{abortedTransactionKeySpace}, suffix)
 		aborted, err := decodeAbortedTransaction(testKeyPrefix, key, value)
 		if errors.Is(err, ErrCorrupt) {
 			return

@@ -262,7 +262,7 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 	})
 }
 
-func FuzzNoOrderPanicsOrBreaksTheMachine(f *testing.F) {
+func FuzzControlCommand(f *testing.F) {
 	f.Add(Truncation{To: 2, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4}.AppendTo(nil))
 	f.Add(Truncation{To: math.MaxInt64, Bytes: math.MaxUint64, Discard: math.MaxUint64}.AppendTo(nil))
 	f.Add(Truncation{To: 3, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4, Into: 1}.AppendTo(nil))

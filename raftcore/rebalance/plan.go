@@ -12,16 +12,16 @@ import (
 // Disk usage thresholds, as fractions of a disk's size.
 const (
 	// Replicas move off a disk that is at least diskMoveUsageMin full, to a disk that is at least
-	// diskMoveGapMin emptier.
-	diskMoveUsageMin = 0.70
-	diskMoveGapMin   = 0.20
+	// diskMoveUsageGapMin emptier.
+	diskMoveUsageMin    = 0.70
+	diskMoveUsageGapMin = 0.20
 	// A move that balances replica counts may fill its destination disk up to countMoveUsageMax. It
-	// may also fill it up to the usage of the emptiest disk plus countMoveGapMax, if that is
+	// may also fill it up to the usage of the emptiest disk plus countMoveUsageGapMax, if that is
 	// higher.
-	countMoveUsageMax = 0.60
-	countMoveGapMax   = 0.10
-	// No move fills a disk beyond usageMax.
-	usageMax = 0.90
+	countMoveUsageMax    = 0.60
+	countMoveUsageGapMax = 0.10
+	// No move fills a disk beyond diskUsageMax.
+	diskUsageMax = 0.90
 )
 
 // Node is a running node that may gain and lose replicas.
@@ -30,9 +30,9 @@ type Node struct {
 	DiskBytes uint64 // size of the disk; 0 if unknown
 	// UsedBytes is the disk space in use, including that of replicas that are moving to the node.
 	UsedBytes uint64
-	// LeavingBytes is the part of UsedBytes that belongs to replicas which are moving away or have
-	// just moved away. Their space is freed only after a delay.
-	LeavingBytes uint64
+	// PendingFreeBytes is the part of UsedBytes that belongs to replicas which are moving away or
+	// have just moved away. Their space is freed only after a delay.
+	PendingFreeBytes uint64
 	// RefusesReplicas is true if the node must not get replicas, for example because its disk has
 	// stalled.
 	RefusesReplicas bool
@@ -41,12 +41,12 @@ type Node struct {
 // Group describes a Raft group to the planner. If a replica is being moved, Nodes lists the
 // placement that the move will produce.
 type Group struct {
-	ID    raftcore.GroupID
-	Nodes []raftcore.NodeID
-	Bytes uint64 // size of one replica
-	// Fixed is true if the Raft group's replicas must not move. They still count toward their
+	ID           raftcore.GroupID
+	Nodes        []raftcore.NodeID
+	ReplicaBytes uint64 // size of one replica
+	// Immovable is true if the Raft group's replicas must not move. They still count toward their
 	// nodes' load.
-	Fixed bool
+	Immovable bool
 }
 
 // Move replaces a Raft group's replica on node From with a new one on node To.
@@ -77,7 +77,7 @@ func Plan(racks metadata.RackLayout, nodes []Node, groups []Group) []Move {
 		}
 	}
 	p.planDiskMoves()
-	p.planCountMoves()
+	p.planReplicaCountMoves()
 	return p.moves
 }
 
@@ -92,19 +92,21 @@ type planner struct {
 type plannedNode struct {
 	Node
 	replicaCount int
-	// candidates lists the Raft groups whose replica may move off this node. Planned moves do not
-	// update it, so a plan never moves the same replica twice.
-	candidates []*Group
+	// movableGroups lists the Raft groups whose replica may move off this node. Planned moves do
+	// not update it, so a plan never moves the same replica twice.
+	movableGroups []*Group
 }
 
-// usageWith returns the disk usage after the node has received the given bytes. It assumes that no
-// space is freed in the meantime.
-func (n *plannedNode) usageWith(bytes uint64) float64 { return n.fractionOfDisk(n.UsedBytes + bytes) }
+// diskUsageAfterAdding returns the disk usage after the node has received the given bytes. It
+// assumes that no space is freed in the meantime.
+func (n *plannedNode) diskUsageAfterAdding(bytes uint64) float64 {
+	return n.fractionOfDisk(n.UsedBytes + bytes)
+}
 
-// usageWithout returns the fraction of the disk that would be in use after freeing LeavingBytes and
-// the given bytes.
-func (n *plannedNode) usageWithout(bytes uint64) float64 {
-	return n.fractionOfDisk(n.UsedBytes - min(n.UsedBytes, n.LeavingBytes+bytes))
+// diskUsageAfterFreeing returns the fraction of the disk that would be in use after freeing
+// PendingFreeBytes and the given bytes.
+func (n *plannedNode) diskUsageAfterFreeing(bytes uint64) float64 {
+	return n.fractionOfDisk(n.UsedBytes - min(n.UsedBytes, n.PendingFreeBytes+bytes))
 }
 
 func (n *plannedNode) fractionOfDisk(bytes uint64) float64 {
@@ -121,12 +123,12 @@ func compareReplicaCounts(a, b *plannedNode) int {
 // addGroup counts a Raft group's replicas toward their nodes' load, and reports whether those
 // replicas may be moved.
 func (p *planner) addGroup(g *Group) bool {
-	movable := !g.Fixed && !slices.ContainsFunc(g.Nodes, func(id raftcore.NodeID) bool { return p.nodeByID[id] == nil })
+	movable := !g.Immovable && !slices.ContainsFunc(g.Nodes, func(id raftcore.NodeID) bool { return p.nodeByID[id] == nil })
 	for _, id := range g.Nodes {
 		if n := p.nodeByID[id]; n != nil {
 			n.replicaCount++
 			if movable {
-				n.candidates = append(n.candidates, g)
+				n.movableGroups = append(n.movableGroups, g)
 			}
 		}
 	}
@@ -137,14 +139,14 @@ func (p *planner) addGroup(g *Group) bool {
 // shared by all kinds of move: for rack spread, disk usage and replica count.
 func (p *planner) canMove(g *Group, from, to *plannedNode) bool {
 	return !to.RefusesReplicas && slices.Contains(g.Nodes, from.ID) && !slices.Contains(g.Nodes, to.ID) &&
-		to.usageWith(g.Bytes) <= usageMax && p.racks.SpreadGain(g.Nodes, from.ID, to.ID) >= 0
+		to.diskUsageAfterAdding(g.ReplicaBytes) <= diskUsageMax && p.racks.RackSpreadGain(g.Nodes, from.ID, to.ID) >= 0
 }
 
 func (p *planner) addMove(g *Group, from, to *plannedNode, reason metav1.MoveReason) {
 	g.Nodes[slices.Index(g.Nodes, from.ID)] = to.ID
-	from.replicaCount, from.LeavingBytes = from.replicaCount-1, from.LeavingBytes+g.Bytes
-	to.replicaCount, to.UsedBytes = to.replicaCount+1, to.UsedBytes+g.Bytes
-	p.moves = append(p.moves, Move{g.ID, from.ID, to.ID, g.Bytes, reason})
+	from.replicaCount, from.PendingFreeBytes = from.replicaCount-1, from.PendingFreeBytes+g.ReplicaBytes
+	to.replicaCount, to.UsedBytes = to.replicaCount+1, to.UsedBytes+g.ReplicaBytes
+	p.moves = append(p.moves, Move{g.ID, from.ID, to.ID, g.ReplicaBytes, reason})
 }
 
 // planRackMove moves one replica of g out of a rack whose failure would cost g its majority, and
@@ -152,7 +154,7 @@ func (p *planner) addMove(g *Group, from, to *plannedNode, reason metav1.MoveRea
 // later move to balance replica counts. The destination is in the rack with the fewest replicas of
 // g.
 func (p *planner) planRackMove(g *Group) bool {
-	if !p.racks.Repairable(g.Nodes) {
+	if !p.racks.CanRelieveCriticalRack(g.Nodes) {
 		return false
 	}
 	rack, _ := p.racks.CriticalRack(g.Nodes)
@@ -165,7 +167,7 @@ func (p *planner) planRackMove(g *Group) bool {
 	}
 	bestGain := 0
 	for _, n := range p.nodes {
-		gain := p.racks.SpreadGain(g.Nodes, from.ID, n.ID)
+		gain := p.racks.RackSpreadGain(g.Nodes, from.ID, n.ID)
 		if p.canMove(g, from, n) && (gain > bestGain || to != nil && gain == bestGain && n.replicaCount < to.replicaCount) {
 			to, bestGain = n, gain
 		}
@@ -180,14 +182,16 @@ func (p *planner) planRackMove(g *Group) bool {
 // replica.
 func (p *planner) planDiskMoves() {
 	fullestFirst := slices.Clone(p.nodes)
-	slices.SortStableFunc(fullestFirst, func(a, b *plannedNode) int { return cmp.Compare(b.usageWithout(0), a.usageWithout(0)) })
+	slices.SortStableFunc(fullestFirst, func(a, b *plannedNode) int {
+		return cmp.Compare(b.diskUsageAfterFreeing(0), a.diskUsageAfterFreeing(0))
+	})
 	for _, from := range fullestFirst {
-		if from.usageWithout(0) < diskMoveUsageMin {
+		if from.diskUsageAfterFreeing(0) < diskMoveUsageMin {
 			continue
 		}
-		slices.SortStableFunc(from.candidates, func(a, b *Group) int { return cmp.Compare(b.Bytes, a.Bytes) })
-		for _, g := range from.candidates {
-			if g.Bytes == 0 || from.usageWithout(0) < diskMoveUsageMin {
+		slices.SortStableFunc(from.movableGroups, func(a, b *Group) int { return cmp.Compare(b.ReplicaBytes, a.ReplicaBytes) })
+		for _, g := range from.movableGroups {
+			if g.ReplicaBytes == 0 || from.diskUsageAfterFreeing(0) < diskMoveUsageMin {
 				break
 			}
 			if to := p.emptiestDiskFor(g, from); to != nil {
@@ -201,31 +205,31 @@ func (p *planner) planDiskMoves() {
 // full disk. It returns nil if no disk is empty enough.
 func (p *planner) emptiestDiskFor(g *Group, from *plannedNode) (best *plannedNode) {
 	for _, n := range p.nodes {
-		emptyEnough := n.DiskBytes > 0 && n.usageWith(0)+diskMoveGapMin <= from.usageWithout(0) && n.usageWith(g.Bytes) <= from.usageWithout(g.Bytes)
-		if emptyEnough && p.canMove(g, from, n) && (best == nil || n.usageWith(g.Bytes) < best.usageWith(g.Bytes)) {
+		emptyEnough := n.DiskBytes > 0 && n.diskUsageAfterAdding(0)+diskMoveUsageGapMin <= from.diskUsageAfterFreeing(0) && n.diskUsageAfterAdding(g.ReplicaBytes) <= from.diskUsageAfterFreeing(g.ReplicaBytes)
+		if emptyEnough && p.canMove(g, from, n) && (best == nil || n.diskUsageAfterAdding(g.ReplicaBytes) < best.diskUsageAfterAdding(g.ReplicaBytes)) {
 			best = n
 		}
 	}
 	return best
 }
 
-// planCountMoves evens out the number of replicas per node. It picks the replicas to move in a
-// fixed pseudo-random order, so that the moves are spread over all topics.
-func (p *planner) planCountMoves() {
+// planReplicaCountMoves evens out the number of replicas per node. It picks the replicas to move in
+// a fixed pseudo-random order, so that the moves are spread over all topics.
+func (p *planner) planReplicaCountMoves() {
 	for _, n := range p.nodes {
-		slices.SortFunc(n.candidates, func(a, b *Group) int { return cmp.Compare(shuffleKey(a.ID, n.ID), shuffleKey(b.ID, n.ID)) })
+		slices.SortFunc(n.movableGroups, func(a, b *Group) int { return cmp.Compare(shuffleKey(a.ID, n.ID), shuffleKey(b.ID, n.ID)) })
 	}
 	// For each pair of source and destination nodes, examined counts the source's candidates that
 	// were already considered. No candidate is considered twice for the same pair, which bounds the
 	// cost of a plan.
 	examined := map[[2]raftcore.NodeID]int{}
-	for p.planCountMove(examined) {
+	for p.planOneReplicaCountMove(examined) {
 	}
 }
 
-// planCountMove plans one move from a node with more replicas to a node with fewer, and reports
-// whether it found one.
-func (p *planner) planCountMove(examined map[[2]raftcore.NodeID]int) bool {
+// planOneReplicaCountMove plans one move from a node with more replicas to a node with fewer, and
+// reports whether it found one.
+func (p *planner) planOneReplicaCountMove(examined map[[2]raftcore.NodeID]int) bool {
 	slices.SortFunc(p.nodes, compareReplicaCounts)
 	emptiest := p.lowestDiskUsage()
 	for _, from := range slices.Backward(p.nodes) {
@@ -234,16 +238,16 @@ func (p *planner) planCountMove(examined map[[2]raftcore.NodeID]int) bool {
 				break
 			}
 			pair := [2]raftcore.NodeID{from.ID, to.ID}
-			i := slices.IndexFunc(from.candidates[examined[pair]:], func(g *Group) bool {
-				limit := max(countMoveUsageMax, min(emptiest, from.usageWithout(g.Bytes))+countMoveGapMax)
-				return to.usageWith(g.Bytes) <= limit && p.canMove(g, from, to)
+			i := slices.IndexFunc(from.movableGroups[examined[pair]:], func(g *Group) bool {
+				limit := max(countMoveUsageMax, min(emptiest, from.diskUsageAfterFreeing(g.ReplicaBytes))+countMoveUsageGapMax)
+				return to.diskUsageAfterAdding(g.ReplicaBytes) <= limit && p.canMove(g, from, to)
 			})
 			if i < 0 {
-				examined[pair] = len(from.candidates)
+				examined[pair] = len(from.movableGroups)
 				continue
 			}
 			examined[pair] += i + 1
-			p.addMove(from.candidates[examined[pair]-1], from, to, metav1.MoveReason_MOVE_REASON_REPLICA_COUNT)
+			p.addMove(from.movableGroups[examined[pair]-1], from, to, metav1.MoveReason_MOVE_REASON_REPLICA_COUNT)
 			return true
 		}
 	}
@@ -255,7 +259,7 @@ func (p *planner) lowestDiskUsage() float64 {
 	lowest := 1.0
 	for _, n := range p.nodes {
 		if n.DiskBytes > 0 {
-			lowest = min(lowest, n.usageWithout(0))
+			lowest = min(lowest, n.diskUsageAfterFreeing(0))
 		}
 	}
 	return lowest

@@ -16,17 +16,17 @@ import (
 func init() { testkit.SetRapidDefaultSeed() }
 
 // testCluster models a cluster. Each node's disk holds the node's replicas, plus the amount of
-// unrelated data in otherBytes.
+// unrelated data in nonReplicaBytesByNode.
 type testCluster struct {
-	racks      metadata.RackLayout
-	nodes      []Node
-	groups     []Group
-	otherBytes map[raftcore.NodeID]uint64
+	racks                 metadata.RackLayout
+	nodes                 []Node
+	groups                []Group
+	nonReplicaBytesByNode map[raftcore.NodeID]uint64
 }
 
 // newTestCluster returns one node per letter of racks, numbered from 1. A hyphen means no rack.
 func newTestCluster(racks string, diskBytes uint64) *testCluster {
-	c := &testCluster{otherBytes: map[raftcore.NodeID]uint64{}}
+	c := &testCluster{nonReplicaBytesByNode: map[raftcore.NodeID]uint64{}}
 	var registered []*metav1.Node
 	for i, rack := range strings.Split(racks, "") {
 		registered = append(registered, &metav1.Node{NodeId: uint64(i + 1), Rack: strings.Trim(rack, "-")})
@@ -38,7 +38,7 @@ func newTestCluster(racks string, diskBytes uint64) *testCluster {
 
 func (c *testCluster) addGroups(count int, bytes uint64, nodes ...raftcore.NodeID) {
 	for range count {
-		c.groups = append(c.groups, Group{ID: raftcore.GroupID(len(c.groups)), Nodes: slices.Clone(nodes), Bytes: bytes})
+		c.groups = append(c.groups, Group{ID: raftcore.GroupID(len(c.groups)), Nodes: slices.Clone(nodes), ReplicaBytes: bytes})
 	}
 }
 
@@ -46,13 +46,13 @@ func (c *testCluster) addGroups(count int, bytes uint64, nodes ...raftcore.NodeI
 func (c *testCluster) plan() []Move {
 	groups := slices.Clone(c.groups)
 	for i := range c.nodes {
-		c.nodes[i].UsedBytes = c.otherBytes[c.nodes[i].ID]
+		c.nodes[i].UsedBytes = c.nonReplicaBytesByNode[c.nodes[i].ID]
 	}
 	for i, g := range groups {
 		groups[i].Nodes = slices.Clone(g.Nodes)
 		for _, n := range g.Nodes {
 			if int(n) <= len(c.nodes) {
-				c.nodes[n-1].UsedBytes += g.Bytes
+				c.nodes[n-1].UsedBytes += g.ReplicaBytes
 			}
 		}
 	}
@@ -119,12 +119,12 @@ func TestRackMovesAlsoBalanceCounts(t *testing.T) {
 	}
 }
 
-func TestPlanSkipsWhatMustNotMove(t *testing.T) {
+func TestPlanSkipsForbiddenMoves(t *testing.T) {
 	for name, change := range map[string]func(*testCluster){ // the order does not matter
-		"fixed groups":           func(c *testCluster) { c.groups[0].Fixed, c.groups[1].Fixed = true, true },
+		"fixed groups":           func(c *testCluster) { c.groups[0].Immovable, c.groups[1].Immovable = true, true },
 		"replica on a down node": func(c *testCluster) { c.groups[0].Nodes[1], c.groups[1].Nodes[1] = 9, 9 },
 		"refusing node":          func(c *testCluster) { c.nodes[2].RefusesReplicas = true },
-		"nearly full disk":       func(c *testCluster) { c.otherBytes[3] = 90 },
+		"nearly full disk":       func(c *testCluster) { c.nonReplicaBytesByNode[3] = 90 },
 	} {
 		c := newTestCluster("aab", 100)
 		c.addGroups(2, 1, 1, 2)
@@ -146,7 +146,7 @@ func TestFullDiskShedsLargestReplica(t *testing.T) {
 	if got, want := c.plan()[0], (Move{0, 1, 2, 250, metav1.MoveReason_MOVE_REASON_DISK}); got != want {
 		t.Errorf("the first move is %+v, want %+v", got, want)
 	}
-	c.nodes[0].LeavingBytes = 100
+	c.nodes[0].PendingFreeBytes = 100
 	if moves := c.plan(); len(moves) > 0 {
 		t.Errorf("space that is about to be freed was ignored: %+v", moves)
 	}
@@ -157,7 +157,7 @@ func TestFullDiskShedsLargestReplica(t *testing.T) {
 func TestEquallyFullDisksStillBalanceCounts(t *testing.T) {
 	c := newTestCluster("--", 1e6)
 	c.addGroups(10, 1, 1)
-	c.otherBytes[1], c.otherBytes[2] = 8e5, 8e5
+	c.nonReplicaBytesByNode[1], c.nonReplicaBytesByNode[2] = 8e5, 8e5
 	if moves := c.plan(); len(moves) != 5 {
 		t.Errorf("got %+v, want 5 moves", moves)
 	}
@@ -168,7 +168,7 @@ func drawCluster(t *rapid.T) *testCluster {
 	var ids []raftcore.NodeID
 	for i, n := range c.nodes {
 		c.nodes[i].DiskBytes = rapid.Uint64Range(500, 2000).Draw(t, "disk")
-		c.otherBytes[n.ID] = c.nodes[i].DiskBytes * rapid.Uint64Range(0, 8).Draw(t, "other data") / 10
+		c.nonReplicaBytesByNode[n.ID] = c.nodes[i].DiskBytes * rapid.Uint64Range(0, 8).Draw(t, "other data") / 10
 		ids = append(ids, n.ID)
 	}
 	for range rapid.IntRange(1, 12).Draw(t, "topics") {

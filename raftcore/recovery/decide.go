@@ -67,14 +67,14 @@ type GroupRecovery struct {
 	// MajoritySurvived means that the Raft group has lost no data.
 	MajoritySurvived bool
 	// These offsets bound the partition's data loss:
-	//   - SurvivingRecordsEnd: all records below this offset are known to have survived.
+	//   - SurvivingEndOffset: all records below this offset are known to have survived.
 	//   - EndOffsetAfterRecovery: the partition's next offset after the recovery.
-	//   - KnownEndBeforeLoss: records below this offset are known to have existed. It is 0 if
+	//   - EndOffsetBeforeLoss: records below this offset are known to have existed. It is 0 if
 	//     there is no evidence of records beyond EndOffsetAfterRecovery.
-	SurvivingRecordsEnd, EndOffsetAfterRecovery, KnownEndBeforeLoss raftcore.Offset
-	// transactions is the command that makes a coordinator abort the open transactions that may
-	// have lost data. It is nil if there is no such command for this Raft group.
-	transactions *coordinatorv1.RecoverTransactions
+	SurvivingEndOffset, EndOffsetAfterRecovery, EndOffsetBeforeLoss raftcore.Offset
+	// transactionAbortCommand is the command that makes a coordinator abort the open transactions
+	// that may have lost data. It is nil if there is no such command for this Raft group.
+	transactionAbortCommand *coordinatorv1.RecoverTransactions
 }
 
 // OffsetReset resets a consumer group's committed offset to the end of the recovered log.
@@ -123,7 +123,7 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	if d.dropNonMemberReports(meta); slices.Contains(d.plan.NonMemberNodes, voter.node) {
 		return nil, fmt.Errorf("%w: node %d has the newest copy of the metadata, but that copy does not list the node as a cluster member", ErrNotMember, voter.node)
 	}
-	if err := d.classifySurvivorsAndLost(meta, lost); err != nil {
+	if err := d.classifyNodes(meta, lost); err != nil {
 		return nil, err
 	}
 	d.planPartitionRecoveries(meta)
@@ -209,9 +209,9 @@ func (d *recoveryPlanner) termAfterRecovery() uint64 {
 	return top + RecoveryTermIncrement
 }
 
-// classifySurvivorsAndLost adds each of the cluster's nodes to one of the plan's lists:
+// classifyNodes adds each of the cluster's nodes to one of the plan's lists:
 // SurvivingNodes, DeclaredLostNodes or NodesWithoutReport.
-func (d *recoveryPlanner) classifySurvivorsAndLost(meta *Metadata, lost []raftcore.NodeID) error {
+func (d *recoveryPlanner) classifyNodes(meta *Metadata, lost []raftcore.NodeID) error {
 	for _, n := range meta.Nodes {
 		survived := slices.ContainsFunc(d.reports, func(r *Report) bool { return r.Node == n.ID })
 		declaredLost := slices.Contains(lost, n.ID)
@@ -276,12 +276,12 @@ func (d *recoveryPlanner) planGroupRecovery(p Partition) {
 	if best := d.mostUpToDateReplica(p.Group); best != nil {
 		next.SoleVoterNode, next.SoleVoterReplica, next.EndOffsetAfterRecovery = best.node, best.Replica.ReplicaID, best.EndOffset
 		for _, s := range d.replicasByGroup[p.Group] {
-			next.SurvivingRecordsEnd, next.KnownEndBeforeLoss = max(next.SurvivingRecordsEnd, min(s.CommittedEndOffset, best.EndOffset)), max(next.KnownEndBeforeLoss, s.CommittedEndOffset)
+			next.SurvivingEndOffset, next.EndOffsetBeforeLoss = max(next.SurvivingEndOffset, min(s.CommittedEndOffset, best.EndOffset)), max(next.EndOffsetBeforeLoss, s.CommittedEndOffset)
 		}
 	} else {
 		next.RecreateEmpty, next.SoleVoterReplica, next.EndOffsetAfterRecovery = true, p.NextReplicaID, p.FirstOffset
 		next.SoleVoterNode = d.reports[uint64(p.Group)%uint64(len(d.reports))].Node
-		next.SurvivingRecordsEnd, next.CorruptReplicaNode = p.FirstOffset, d.nodeWithCorruptReplica(p.Group)
+		next.SurvivingEndOffset, next.CorruptReplicaNode = p.FirstOffset, d.nodeWithCorruptReplica(p.Group)
 	}
 	d.recoveryIndexByGroup[p.Group] = len(d.plan.GroupRecoveries)
 	d.plan.GroupRecoveries = append(d.plan.GroupRecoveries, next)
@@ -317,7 +317,7 @@ func (d *recoveryPlanner) planOffsetResets() {
 		g := &d.plan.GroupRecoveries[d.recoveryIndexByGroup[p.PartitionRaftGroup]]
 		// A partition with no surviving replica restarts at the highest offset that a consumer
 		// group has committed in it.
-		if g.KnownEndBeforeLoss = max(g.KnownEndBeforeLoss, p.Offset); g.RecreateEmpty {
+		if g.EndOffsetBeforeLoss = max(g.EndOffsetBeforeLoss, p.Offset); g.RecreateEmpty {
 			g.EndOffsetAfterRecovery = max(g.EndOffsetAfterRecovery, p.Offset)
 		}
 	}
@@ -328,8 +328,8 @@ func (d *recoveryPlanner) planOffsetResets() {
 	}
 	slices.SortStableFunc(d.plan.ConsumerOffsetResets, func(a, b OffsetReset) int { return cmp.Compare(a.CoordinatorRaftGroup, b.CoordinatorRaftGroup) })
 	for i := range d.plan.GroupRecoveries {
-		if g := &d.plan.GroupRecoveries[i]; g.KnownEndBeforeLoss <= g.EndOffsetAfterRecovery && !g.RecreateEmpty {
-			g.KnownEndBeforeLoss = 0
+		if g := &d.plan.GroupRecoveries[i]; g.EndOffsetBeforeLoss <= g.EndOffsetAfterRecovery && !g.RecreateEmpty {
+			g.EndOffsetBeforeLoss = 0
 		}
 	}
 	for _, b := range d.plan.ConsumerOffsetResets {
@@ -361,7 +361,7 @@ func (d *recoveryPlanner) mayHaveLostEntries(g raftcore.GroupID) bool {
 // raftcore.FeatureTransactions therefore never gets an abort command.
 func (d *recoveryPlanner) planTransactionAborts(meta *Metadata) {
 	for _, p := range meta.Partitions {
-		if newest := d.mostUpToDateReplica(p.Group); newest == nil || newest.TransactionalIDs == 0 {
+		if newest := d.mostUpToDateReplica(p.Group); newest == nil || newest.TransactionalIDCount == 0 {
 			continue
 		}
 		c := &coordinatorv1.RecoverTransactions{CoordinatorTruncated: d.mayHaveLostEntries(p.Group)}
@@ -376,7 +376,7 @@ func (d *recoveryPlanner) planTransactionAborts(meta *Metadata) {
 		}
 		slices.Sort(c.TruncatedGroups)
 		if c.TruncatedGroups = slices.Compact(c.TruncatedGroups); c.GetCoordinatorTruncated() || len(c.TruncatedGroups) > 0 {
-			d.includeCoordinator(p.Group).transactions = c
+			d.includeCoordinator(p.Group).transactionAbortCommand = c
 		}
 	}
 }

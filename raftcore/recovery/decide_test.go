@@ -71,8 +71,8 @@ func TestPlanPicksMostUpToDateReplica(t *testing.T) {
 	} {
 		c.one.VoterSets, c.two.VoterSets = lone, lone
 		d := groupRecoveryOf(t, mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, meta, c.one), newReport(2, meta, c.two)), 3)
-		if d.SoleVoterNode != c.want || d.SurvivingRecordsEnd != 7 {
-			t.Errorf("%s: recovers from node %d, complete below offset %d; want node %d and the other replica's offset 7", name, d.SoleVoterNode, d.SurvivingRecordsEnd, c.want)
+		if d.SoleVoterNode != c.want || d.SurvivingEndOffset != 7 {
+			t.Errorf("%s: recovers from node %d, complete below offset %d; want node %d and the other replica's offset 7", name, d.SoleVoterNode, d.SurvivingEndOffset, c.want)
 		}
 	}
 }
@@ -98,7 +98,7 @@ func TestLostLogRestartsAtConsumerOffset(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5))
 	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "a", PartitionRaftGroup: 4, Offset: 90}, {CoordinatorRaftGroup: 2, ConsumerGroup: "b", PartitionRaftGroup: 4, Offset: 70}}
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
-	if d := groupRecoveryOf(t, p, 4); !d.RecreateEmpty || d.SoleVoterNode != 1 || d.SoleVoterReplica != 4 || d.EndOffsetAfterRecovery != 90 || d.KnownEndBeforeLoss != 90 {
+	if d := groupRecoveryOf(t, p, 4); !d.RecreateEmpty || d.SoleVoterNode != 1 || d.SoleVoterReplica != 4 || d.EndOffsetAfterRecovery != 90 || d.EndOffsetBeforeLoss != 90 {
 		t.Errorf("got %+v", d)
 	}
 	if len(p.ConsumerOffsetResets) != 1 || p.ConsumerOffsetResets[0].ConsumerGroup != "b" || p.ConsumerOffsetResets[0].NewOffset != 90 {
@@ -110,10 +110,10 @@ func TestPlanResetsOffsetBeyondLogEnd(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 8), newReplica(4, 2, 5, 5, 5))
 	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "ahead", PartitionRaftGroup: 3, Offset: 12}, {CoordinatorRaftGroup: 2, ConsumerGroup: "in time", PartitionRaftGroup: 3, Offset: 8}}
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
-	if d := groupRecoveryOf(t, p, 3); d.SurvivingRecordsEnd != 5 || d.EndOffsetAfterRecovery != 8 || d.KnownEndBeforeLoss != 12 {
+	if d := groupRecoveryOf(t, p, 3); d.SurvivingEndOffset != 5 || d.EndOffsetAfterRecovery != 8 || d.EndOffsetBeforeLoss != 12 {
 		t.Errorf("got %+v", d)
 	}
-	if d := groupRecoveryOf(t, p, 4); d.KnownEndBeforeLoss != 0 {
+	if d := groupRecoveryOf(t, p, 4); d.EndOffsetBeforeLoss != 0 {
 		t.Errorf("nothing proves that group 4 has lost anything: %+v", d)
 	}
 	if len(p.ConsumerOffsetResets) != 1 || p.ConsumerOffsetResets[0].ConsumerGroup != "ahead" || p.ConsumerOffsetResets[0].NewOffset != 8 {
@@ -184,26 +184,26 @@ func TestPlanAbortsAffectedTransactions(t *testing.T) {
 		want         []uint64
 	}{{"healthy participant", []raftcore.GroupID{4}, nil}, {"truncated participant", []raftcore.GroupID{3, 4}, []uint64{3}}} {
 		newer, older := newReplica(2, 4, 9, 0, 0), newReplica(2, 4, 8, 0, 0)
-		newer.TransactionalIDs, older.TransactionalIDs, older.TransactionParticipants = 1, 1, c.participants
+		newer.TransactionalIDCount, older.TransactionalIDCount, older.TransactionParticipants = 1, 1, c.participants
 		meta, healthy := newReplica(1, 4, 9, 0, 0), newReplica(4, 2, 5, 5, 5)
 		p := mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, meta, newer, newReplica(3, 2, 5, 5, 5), healthy), newReport(2, meta, older, healthy))
 		if c.want == nil {
 			if p.HealthyGroupCount != 2 {
 				t.Errorf("%s: recovers %+v, want only the metadata and group 3", c.name, p.GroupRecoveries)
 			}
-		} else if g := groupRecoveryOf(t, p, 2); !g.MajoritySurvived || g.transactions.GetCoordinatorTruncated() || !reflect.DeepEqual(g.transactions.GetTruncatedGroups(), c.want) {
-			t.Errorf("%s: got %+v with the command %v, want the truncated groups %v", c.name, g, g.transactions, c.want)
+		} else if g := groupRecoveryOf(t, p, 2); !g.MajoritySurvived || g.transactionAbortCommand.GetCoordinatorTruncated() || !reflect.DeepEqual(g.transactionAbortCommand.GetTruncatedGroups(), c.want) {
+			t.Errorf("%s: got %+v with the command %v, want the truncated groups %v", c.name, g, g.transactionAbortCommand, c.want)
 		}
 	}
 }
 
 // If a coordinator has no transactional IDs, the plan must omit the command that aborts
 // transactions. The cluster may be at a version whose nodes cannot apply that command.
-func TestPlanOmitsCommandWithoutTransactions(t *testing.T) {
+func TestPlanOmitsAbortWithoutTransactions(t *testing.T) {
 	for ids, want := range []bool{false, true} {
 		coordinator := newReplica(2, 4, 9, 0, 0)
-		coordinator.TransactionalIDs = ids
-		c := groupRecoveryOf(t, mustBuildPlan(t, []raftcore.NodeID{2, 3}, newReport(1, newReplica(1, 4, 9, 0, 0), coordinator)), 2).transactions
+		coordinator.TransactionalIDCount = ids
+		c := groupRecoveryOf(t, mustBuildPlan(t, []raftcore.NodeID{2, 3}, newReport(1, newReplica(1, 4, 9, 0, 0), coordinator)), 2).transactionAbortCommand
 		if (c != nil) != want || c.GetCoordinatorTruncated() != want {
 			t.Errorf("with %d transactional IDs: got the command %v", ids, c)
 		}
@@ -214,7 +214,7 @@ func TestPlanOmitsCommandWithoutTransactions(t *testing.T) {
 // because the transaction may abort.
 func TestPlanKeepsResetOffsetPending(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 8))
-	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "g", PartitionRaftGroup: 3, Offset: 12, PendingFor: &Producer{7, 1}}}
+	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "g", PartitionRaftGroup: 3, Offset: 12, PendingTxnProducer: &Producer{7, 1}}}
 	var c coordinatorv1.Command
 	if err := proto.Unmarshal(mustBuildPlan(t, []raftcore.NodeID{2, 3}, one).offsetResetCommands(2)[0], &c); err != nil {
 		t.Fatal(err)

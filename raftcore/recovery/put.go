@@ -49,9 +49,9 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 		}
 	}
 	self.Recovery, self.Contacts = uint64(p.RecoveryNumber), peers
-	self.Format = uint32(max(self.Version(), raftcore.FeatureRecovery.Version()))
+	self.Format = uint32(max(self.Version(), raftcore.FeatureMinorityRecovery.Version()))
 	store.PutNodeRecord(b, self)
-	b.Require(raftcore.FeatureRecovery.Version())
+	b.Require(raftcore.FeatureMinorityRecovery.Version())
 	return nil
 }
 
@@ -59,9 +59,9 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 func (p *Plan) recreateEmptyGroup(g *GroupRecovery, b *store.Batch) {
 	birth := store.Birth{Group: g.Group, Replica: g.SoleVoterReplica, Members: map[raftcore.ReplicaID]raftcore.NodeID{g.SoleVoterReplica: g.SoleVoterNode}}
 	if g.TopicID == 0 {
-		birth.Machine = coordinator.PutInitialState
+		birth.InitStateMachine = coordinator.PutInitialState
 	} else if g.EndOffsetAfterRecovery > 0 {
-		birth.Machine = func(b *store.Batch, prefix []byte) { partition.PutInitialState(b, prefix, g.EndOffsetAfterRecovery) }
+		birth.InitStateMachine = func(b *store.Batch, prefix []byte) { partition.PutInitialState(b, prefix, g.EndOffsetAfterRecovery) }
 	}
 	// Write a tombstone first, to discard any corrupt or deleted replica that this node still has.
 	store.PutTombstone(b, g.Group, g.SoleVoterReplica)
@@ -74,13 +74,13 @@ func (p *Plan) makeReplicaSoleVoter(kv store.KV, g *GroupRecovery, nowMillis int
 	if err != nil {
 		return err
 	}
-	entry := raftcore.Entry{Time: nowMillis, Version: max(raftcore.FeatureRecovery.Version(), log.AppliedState().ClusterVersion)}
+	entry := raftcore.Entry{Time: nowMillis, Version: max(raftcore.FeatureMinorityRecovery.Version(), log.AppliedState().ClusterVersion)}
 	if g.Group == raftcore.MetadataGroup {
-		entry.Payloads = marshalCommands(metadata.NewRaiseVersionCommand(raftcore.FeatureRecovery.Version(), p.ClusterID), p.newRecoverCommand())
+		entry.Payloads = marshalCommands(metadata.NewRaiseVersionCommand(raftcore.FeatureMinorityRecovery.Version(), p.ClusterID), p.newRecoverCommand())
 	} else if g.TopicID == 0 {
 		entry.Payloads = p.offsetResetCommands(g.Group)
-		if g.transactions != nil {
-			entry.Payloads = append(entry.Payloads, marshalCommands(&coordinatorv1.Command{Command: &coordinatorv1.Command_RecoverTransactions{RecoverTransactions: g.transactions}})...)
+		if g.transactionAbortCommand != nil {
+			entry.Payloads = append(entry.Payloads, marshalCommands(&coordinatorv1.Command{Command: &coordinatorv1.Command_RecoverTransactions{RecoverTransactions: g.transactionAbortCommand}})...)
 		}
 	}
 	var finalEntryData []byte
@@ -104,7 +104,7 @@ func (p *Plan) newRecoverCommand() *metav1.Command {
 		}
 		r := &metav1.Recovered{GroupId: uint64(g.Group), Replica: &metav1.Replica{ReplicaId: uint64(g.SoleVoterReplica), NodeId: uint64(g.SoleVoterNode)}}
 		if g.TopicID != 0 {
-			r.Cut = &metav1.Cut{Recovery: uint64(p.RecoveryNumber), Sure: int64(g.SurvivingRecordsEnd), End: int64(g.EndOffsetAfterRecovery), Proven: int64(g.KnownEndBeforeLoss)}
+			r.Cut = &metav1.Cut{Recovery: uint64(p.RecoveryNumber), Sure: int64(g.SurvivingEndOffset), End: int64(g.EndOffsetAfterRecovery), Proven: int64(g.EndOffsetBeforeLoss)}
 		}
 		c.Groups = append(c.Groups, r)
 	}
@@ -120,7 +120,7 @@ func (p *Plan) offsetResetCommands(g raftcore.GroupID) (payloads [][]byte) {
 		commit := &coordinatorv1.Commit{Group: back.ConsumerGroup, Offsets: []*coordinatorv1.Committed{{TopicId: back.Partition.TopicID, Partition: back.Partition.PartitionIndex,
 			Offset: int64(back.NewOffset), LeaderEpoch: -1, Metadata: back.OffsetMetadata}}}
 		command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
-		if w := back.PendingFor; w != nil {
+		if w := back.PendingTxnProducer; w != nil {
 			// The offset belongs to an open transaction, which may still abort, so reset it within
 			// that transaction.
 			command.Command = &coordinatorv1.Command_TransactionalCommit{TransactionalCommit: &coordinatorv1.TransactionalCommit{

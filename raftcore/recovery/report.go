@@ -40,10 +40,10 @@ type Replica struct {
 	// Records below CommittedEndOffset are known to be committed.
 	CommittedEndOffset raftcore.Offset `json:"sure"`
 	EndOffset          raftcore.Offset `json:"end"` // offset after the last record in the log
-	// TransactionalIDs is the number of transactional IDs that this replica stores, if it belongs
-	// to a coordinator. TransactionParticipants lists the Raft groups that take part in the
+	// TransactionalIDCount is the number of transactional IDs that this replica stores, if it
+	// belongs to a coordinator. TransactionParticipants lists the Raft groups that take part in the
 	// coordinator's open transactions, in ascending order.
-	TransactionalIDs        int                `json:"transactional_ids,omitempty"`
+	TransactionalIDCount    int                `json:"transactional_ids,omitempty"`
 	TransactionParticipants []raftcore.GroupID `json:"transaction_participants,omitempty"`
 }
 
@@ -99,9 +99,9 @@ type CommittedOffset struct {
 	Offset               raftcore.Offset  `json:"offset"`
 	// OffsetMetadata is the metadata string that the client committed with the offset.
 	OffsetMetadata string `json:"note,omitempty"`
-	// PendingFor is nil unless the offset is pending in an open transaction. It then identifies
-	// that transaction's producer.
-	PendingFor *Producer `json:"pending_for,omitempty"`
+	// PendingTxnProducer is nil unless the offset is pending in an open transaction. It then
+	// identifies that transaction's producer.
+	PendingTxnProducer *Producer `json:"pending_for,omitempty"`
 }
 
 // Producer identifies a transactional producer.

@@ -207,7 +207,7 @@ func (r *Replica) addTransactions(states []*coordinatorv1.TransactionalState) {
 		}
 	}
 	slices.Sort(groups)
-	r.TransactionalIDs, r.TransactionParticipants = len(states), slices.Compact(groups)
+	r.TransactionalIDCount, r.TransactionParticipants = len(states), slices.Compact(groups)
 }
 
 func summarizeMetadata(s *metadata.State) *Metadata {
@@ -249,8 +249,8 @@ func (s *reportBuilder) addConsumerOffsets() {
 			}
 			s.report.ConsumerOffsets = append(s.report.ConsumerOffsets, CommittedOffset{s.coordinatorRaftGroupIDs[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata(), pendingFor})
 		}
-		m.ForEachCommitted(func(consumers string, o *coordinatorv1.Committed) { add(consumers, o, nil) })
-		m.ForEachPending(func(consumers string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity) {
+		m.ForEachCommittedOffset(func(consumers string, o *coordinatorv1.Committed) { add(consumers, o, nil) })
+		m.ForEachPendingOffset(func(consumers string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity) {
 			add(consumers, o, &Producer{p.GetId(), p.GetEpoch()})
 		})
 	}

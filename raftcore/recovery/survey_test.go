@@ -78,7 +78,7 @@ func newPopulatedDisk(t *testing.T, laterCommands ...*metav1.Command) *testDisk 
 		for g := raftcore.MetadataGroup; g <= topicGroup; g++ {
 			birth := store.Birth{Group: g, Replica: 1, Members: members}
 			if g == coordinatorGroup {
-				birth.Machine = coordinator.PutInitialState
+				birth.InitStateMachine = coordinator.PutInitialState
 			}
 			store.PutBirth(b, birth)
 		}

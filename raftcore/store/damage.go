@@ -41,11 +41,11 @@ func AsCorruptionError(g raftcore.GroupID, err error) *CorruptionError {
 	return nil
 }
 
-// CorruptionNotifier is a KV that can report corruption. OnDamage registers f, replacing any
+// CorruptionNotifier is a KV that can report corruption. OnCorruption registers f, replacing any
 // previous callback. The store calls f, from any goroutine, when a read or a background checksum
 // scan finds a corrupt value.
 type CorruptionNotifier interface {
-	OnDamage(f func(*CorruptionError))
+	OnCorruption(f func(*CorruptionError))
 }
 
 // Mark is a stored record that a replica is corrupt and has lost data that it acknowledged. The

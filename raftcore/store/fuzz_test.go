@@ -150,7 +150,7 @@ func FuzzOpenLog(f *testing.F) {
 	f.Add(identity.encode(), encodeHardState(5, 1, 9), birth(func(s *State) { s.LastTruncated.Index, s.AppliedIndex = 9, 9 }), uint64(10), entry, entry)
 	f.Add(identity.encode(), encodeHardState(5, 1, 9), birth(func(s *State) { s.LastTruncated.Index, s.AppliedIndex = math.MaxUint64, math.MaxUint64 }), uint64(0), []byte{}, []byte{})
 	f.Add(identity.encode(), encodeHardState(5, 1, math.MaxUint64), birth(func(*State) {}), uint64(math.MaxUint64), entry, entry)
-	f.Add(identity.encode(), encodeHardState(1, 0, 1), birth(func(s *State) { s.ClusterVersion = raftcore.VersionKnown + 1 }), uint64(2), entry, entry)
+	f.Add(identity.encode(), encodeHardState(1, 0, 1), birth(func(s *State) { s.ClusterVersion = raftcore.LatestSupportedVersion + 1 }), uint64(2), entry, entry)
 	f.Fuzz(func(t *testing.T, identity, hard, state []byte, first uint64, one, two []byte) {
 		kv, b := NewMem(), new(Batch)
 		id, err := decodeReplicaIdentity(testGroup, identity)

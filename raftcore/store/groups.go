@@ -88,8 +88,8 @@ type Birth struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID
 	Members map[raftcore.ReplicaID]raftcore.NodeID // the initial voters
-	// Machine, if not nil, adds the state machine's initial keys under prefix.
-	Machine func(b *Batch, prefix []byte)
+	// InitStateMachine, if not nil, adds the state machine's initial keys under prefix.
+	InitStateMachine func(b *Batch, prefix []byte)
 }
 
 // bootstrapLogPosition is the log position at which every Raft group starts. A new Raft group
@@ -98,15 +98,15 @@ type Birth struct {
 // changes.
 var bootstrapLogPosition = raftcore.Position{Index: 1, Term: 1}
 
-// PutBirth adds to b the records that bootstrap a new Raft group. They are the same on every
-// initial replica, except for the replica ID. Commit b with an fsync. The store must have no record
-// of the Raft group, not even a tombstone.
+// PutBirth adds to b the records that bootstrap a new Raft group. They are the same on
+// every initial replica, except for the replica ID. Commit b with an fsync. The store must have no
+// record of the Raft group, not even a tombstone.
 func PutBirth(b *Batch, birth Birth) {
 	PutBirthInTerm(b, birth, bootstrapLogPosition.Term)
 }
 
-// PutBirthInTerm is like PutBirth, but recreates a Raft group that existed before. term must be
-// higher than any term that the Raft group has used.
+// PutBirthInTerm is like PutBirth, but recreates a Raft group that existed
+// before. term must be higher than any term that the Raft group has used.
 func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 	voters := slices.Sorted(maps.Keys(birth.Members))
 	cs := &raftpb.ConfState{}
@@ -121,8 +121,8 @@ func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 	b.Set(raftGroupKey(birth.Group, keyKindIdentity), identity.encode())
 	b.Set(raftGroupKey(birth.Group, keyKindHardState), encodeHardState(term, 0, uint64(bootstrapLogPosition.Index)))
 	b.Set(generationDataKey(birth.Group, firstKeyGeneration, keyKindAppliedState), state.encode())
-	if birth.Machine != nil {
-		birth.Machine(b, StateMachineKeyPrefix(birth.Group, firstKeyGeneration))
+	if birth.InitStateMachine != nil {
+		birth.InitStateMachine(b, StateMachineKeyPrefix(birth.Group, firstKeyGeneration))
 	}
 }
 

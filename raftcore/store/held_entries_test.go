@@ -11,12 +11,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// truncateHolding truncates l through the given index, at the given cluster version.
-func truncateHolding(t *testing.T, kv KV, l *Log, v raftcore.Version, through raftcore.Index, entries HeldEntries) {
+// truncateKeepingHeldEntries truncates l through the given index, at the given cluster version.
+func truncateKeepingHeldEntries(t *testing.T, kv KV, l *Log, v raftcore.Version, through raftcore.Index, entries HeldEntries) {
 	t.Helper()
 	s, b := l.AppliedState().Clone(), new(Batch)
 	s.ClusterVersion, s.LastTruncated = v, raftcore.Position{Index: through, Term: 3}
-	l.PutAppliedStateHolding(b, s, entries)
+	l.PutAppliedStateKeepingEntries(b, s, entries)
 	must(t, kv.Commit(b, true))
 }
 
@@ -45,13 +45,13 @@ func TestHeldEntriesOutliveTruncation(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		l := createLogForSnapshot(t, kv, 10, 10, 1, 8)
-		truncateHolding(t, kv, l, raftcore.Version8, 6, HeldEntries{Held: []raftcore.Index{2, 3, 6, 8, 9}})
+		truncateKeepingHeldEntries(t, kv, l, raftcore.Version8, 6, HeldEntries{Held: []raftcore.Index{2, 3, 6, 8, 9}})
 		wantStoredEntries(t, kv, 7, 2, 3, 6, 7, 8, 9, 10)
 		// The state machine releases entry 8, but it must stay in the store because the log is
 		// truncated only through entry 6.
-		truncateHolding(t, kv, l, raftcore.Version8, 6, HeldEntries{Held: []raftcore.Index{2, 9}, Released: []raftcore.Index{3, 6, 8}})
+		truncateKeepingHeldEntries(t, kv, l, raftcore.Version8, 6, HeldEntries{Held: []raftcore.Index{2, 9}, Released: []raftcore.Index{3, 6, 8}})
 		wantStoredEntries(t, kv, 7, 2, 7, 8, 9, 10)
-		truncateHolding(t, kv, l, raftcore.Version8, 10, HeldEntries{Held: []raftcore.Index{2, 9}})
+		truncateKeepingHeldEntries(t, kv, l, raftcore.Version8, 10, HeldEntries{Held: []raftcore.Index{2, 9}})
 		wantStoredEntries(t, kv, 11, 2, 9)
 		must(t, kv.Close())
 	})
@@ -60,7 +60,7 @@ func TestHeldEntriesOutliveTruncation(t *testing.T) {
 func TestSnapshotCarriesHeldEntries(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		from, to := open(t), open(t)
-		truncateHolding(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version8, 8, HeldEntries{Held: []raftcore.Index{3, 8}})
+		truncateKeepingHeldEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version8, 8, HeldEntries{Held: []raftcore.Index{3, 8}})
 		s, chunks := readSnapshotChunks(t, from, 7)
 		l := openJoiningReplica(t, to)
 		receiveSnapshot(t, to, l, s, chunks)
@@ -73,7 +73,7 @@ func TestSnapshotCarriesHeldEntries(t *testing.T) {
 
 func TestHeldEntriesRequireVersion8(t *testing.T) {
 	from, to := NewMem(), NewMem()
-	truncateHolding(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version7, 8, HeldEntries{Held: []raftcore.Index{3}})
+	truncateKeepingHeldEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version7, 8, HeldEntries{Held: []raftcore.Index{3}})
 	if _, err := OpenLog(from, testGroup, 0); err == nil {
 		t.Error("a log with an entry before its start was opened")
 	}

@@ -50,10 +50,10 @@ type JournaledKV struct {
 	indexBatchBuilder    indexBatchBuilder
 	bytesSinceIndexFlush uint64
 
-	commitsWithDeletes atomic.Uint64
-	lastGCScan         gcScanResult // only the goroutine that calls CollectGarbage may use it
-	scrubCursor        []byte       // key at which the next Scrub resumes; used only by Scrub
-	onCorruption       atomic.Pointer[func(*CorruptionError)]
+	deleteCommitCount atomic.Uint64
+	lastGCScan        gcScanResult // only the goroutine that calls CollectGarbage may use it
+	scrubCursor       []byte       // key at which the next Scrub resumes; used only by Scrub
+	onCorruption      atomic.Pointer[func(*CorruptionError)]
 }
 
 // JournalOptions configure OpenJournaled.
@@ -173,7 +173,7 @@ func (k *JournaledKV) appendToJournalAndIndex(b *Batch) error {
 		return k.markFailed("update the journal index: %w", err)
 	}
 	if hasDeletes(b) {
-		k.commitsWithDeletes.Add(1)
+		k.deleteCommitCount.Add(1)
 	}
 	return nil
 }

@@ -41,8 +41,8 @@ type bufferedOp struct {
 func (g *indexBuffer) bufferCommit(b *Batch) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.keyValueBytes)+b.Bytes() > indexBufferBytesMax || slices.ContainsFunc(b.Ops(), deletesRange) {
-		return g.applyBufferedOpsThen(b)
+	if len(g.keyValueBytes)+b.Bytes() > indexBufferBytesMax || slices.ContainsFunc(b.Ops(), isRangeDeletion) {
+		return g.applyBufferedOpsAndBatch(b)
 	}
 	for _, op := range b.Ops() {
 		at := len(g.keyValueBytes)
@@ -52,13 +52,13 @@ func (g *indexBuffer) bufferCommit(b *Batch) error {
 	return g.failure
 }
 
-// deletesRange reports whether op is a range deletion, which must not be reordered with other
+// isRangeDeletion reports whether op is a range deletion, which must not be reordered with other
 // operations.
-func deletesRange(op Op) bool { return op.Kind == DeleteRange }
+func isRangeDeletion(op Op) bool { return op.Kind == DeleteRange }
 
-// applyBufferedOpsThen applies the buffered operations to the index. It then applies the operations
-// of next, without reordering them.
-func (g *indexBuffer) applyBufferedOpsThen(next *Batch) error {
+// applyBufferedOpsAndBatch applies the buffered operations to the index. It then applies the
+// operations of next, without reordering them.
+func (g *indexBuffer) applyBufferedOpsAndBatch(next *Batch) error {
 	g.buildSortedBatch()
 	g.sortedBatch.Merge(next)
 	if g.failure == nil && len(g.sortedBatch.Ops()) > 0 {
@@ -89,7 +89,7 @@ func (g *indexBuffer) keyOf(op bufferedOp) []byte {
 func (g *indexBuffer) applyBufferedOps() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.applyBufferedOpsThen(new(Batch))
+	return g.applyBufferedOpsAndBatch(new(Batch))
 }
 
 // View returns a view that includes all commits added so far.

@@ -12,11 +12,11 @@ const (
 	// journalValueBytesMin is the default minimum size of a value that is kept in the journal
 	// instead of the index.
 	journalValueBytesMin = 512
-	// pointerTag is the first byte of an index value that is a pointer into the journal. A real
-	// value that starts with this byte would look like a pointer, so it is always kept in the
+	// journalPointerTag is the first byte of an index value that is a pointer into the journal. A
+	// real value that starts with this byte would look like a pointer, so it is always kept in the
 	// journal, however small it is.
-	pointerTag   = 0xff
-	pointerBytes = 1 + 8 + 4 + 4
+	journalPointerTag   = 0xff
+	journalPointerBytes = 1 + 8 + 4 + 4
 )
 
 // replayPositionKey is the index key that holds the journal position from which replay starts.
@@ -46,7 +46,7 @@ func takeNextValueSpan(spans []journal.ValueSpan, uncached bool) (journal.ValueS
 
 func isStoredInJournal(op *Op, bytesMin int) bool {
 	size := len(op.Head) + len(op.Value)
-	return size >= bytesMin || len(op.Head) > 0 && op.Head[0] == pointerTag || len(op.Head) == 0 && size > 0 && op.Value[0] == pointerTag
+	return size >= bytesMin || len(op.Head) > 0 && op.Head[0] == journalPointerTag || len(op.Head) == 0 && size > 0 && op.Value[0] == journalPointerTag
 }
 
 // frameEncoder encodes a batch as a journal frame. Each operation is encoded as its kind, its key
@@ -107,7 +107,7 @@ type indexBatchBuilder struct {
 
 func (p *indexBatchBuilder) reset(valueCount int) {
 	p.batch.Reset()
-	if need := valueCount*pointerBytes + 8; cap(p.encodedPointers) < need {
+	if need := valueCount*journalPointerBytes + 8; cap(p.encodedPointers) < need {
 		p.encodedPointers = make([]byte, 0, need+need/2)
 	}
 	p.encodedPointers = p.encodedPointers[:0] // must not be reallocated: the batch points into it
@@ -156,7 +156,7 @@ func (p *indexBatchBuilder) buildFromFrame(f *journal.Frame) error {
 func (p *indexBatchBuilder) addJournalPointer(key []byte, spans []journal.ValueSpan, uncached bool) []journal.ValueSpan {
 	s, left := takeNextValueSpan(spans, uncached)
 	from := len(p.encodedPointers)
-	p.encodedPointers = append(p.encodedPointers, pointerTag)
+	p.encodedPointers = append(p.encodedPointers, journalPointerTag)
 	p.encodedPointers = binary.BigEndian.AppendUint64(p.encodedPointers, uint64(s.Position))
 	p.encodedPointers = binary.BigEndian.AppendUint32(p.encodedPointers, s.Length)
 	p.encodedPointers = binary.BigEndian.AppendUint32(p.encodedPointers, s.Checksum)
@@ -173,7 +173,7 @@ func (p *indexBatchBuilder) setReplayPosition(end journal.Position) {
 // decodeJournalPointer returns the journal span that an index value points to, or false if the
 // value is stored inline.
 func decodeJournalPointer(value []byte) (journal.ValueSpan, bool) {
-	if len(value) != pointerBytes || value[0] != pointerTag {
+	if len(value) != journalPointerBytes || value[0] != journalPointerTag {
 		return journal.ValueSpan{}, false
 	}
 	return journal.ValueSpan{

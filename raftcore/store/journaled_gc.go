@@ -20,7 +20,7 @@ const (
 
 // gcScanResult is the result of one garbage collection scan of the index.
 type gcScanResult struct {
-	commitsWithDeletes uint64
+	deleteCommitCount  uint64
 	activeSegment      uint32 // the segment that was being appended to
 	liveBytesBySegment map[uint32]int64
 	// hasSparseSegment is true if some segment holds little live data. Freeing that segment takes
@@ -78,7 +78,7 @@ func (k *JournaledKV) MayHaveGarbage() bool {
 
 // hasNewDeletes reports whether a commit has deleted keys since the last garbage collection.
 func (k *JournaledKV) hasNewDeletes() bool {
-	return k.commitsWithDeletes.Load() != k.lastGCScan.commitsWithDeletes
+	return k.deleteCommitCount.Load() != k.lastGCScan.deleteCommitCount
 }
 
 // CollectGarbage garbage collects the journal. It scans the whole index and drops the segments that
@@ -89,18 +89,18 @@ func (k *JournaledKV) hasNewDeletes() bool {
 // copied. If throttle returns false, copying stops. Only one goroutine at a time may call
 // CollectGarbage.
 func (k *JournaledKV) CollectGarbage(throttle func(bytes int) bool) error {
-	sparse, err := k.dropDeadAndFindSparse()
+	sparse, err := k.dropUnusedSegments()
 	if err != nil {
 		return err
 	}
-	return k.deleteDroppedThenRelocate(sparse, throttle)
+	return k.reclaimSegmentSpace(sparse, throttle)
 }
 
-// dropDeadAndFindSparse scans the index and drops the journal segments that hold no live values. It
+// dropUnusedSegments scans the index and drops the journal segments that hold no live values. It
 // returns the sparse (mostly empty) segments, whose live values should be copied to the end of the
 // journal.
-func (k *JournaledKV) dropDeadAndFindSparse() (sparse []uint32, err error) {
-	seen := gcScanResult{commitsWithDeletes: k.commitsWithDeletes.Load()}
+func (k *JournaledKV) dropUnusedSegments() (sparse []uint32, err error) {
+	seen := gcScanResult{deleteCommitCount: k.deleteCommitCount.Load()}
 	end, err := k.advanceReplayPosition()
 	if err != nil {
 		return nil, err
@@ -140,9 +140,9 @@ func (k *JournaledKV) advanceReplayPosition() (journal.Position, error) {
 	return end, nil
 }
 
-// deleteDroppedThenRelocate deletes the dropped segments, and then copies the live values out of
+// reclaimSegmentSpace deletes the dropped segments, and then copies the live values out of
 // the sparse (mostly empty) segments. Deleting comes first, because copying needs free disk space.
-func (k *JournaledKV) deleteDroppedThenRelocate(sparse []uint32, throttle func(bytes int) bool) error {
+func (k *JournaledKV) reclaimSegmentSpace(sparse []uint32, throttle func(bytes int) bool) error {
 	if err := k.DeleteDroppedSegments(); err != nil {
 		return err
 	}
@@ -195,7 +195,7 @@ type smallValueScanner interface {
 
 func scanSmallValues(v View, f func(key, value []byte) bool) error {
 	if s, ok := v.(smallValueScanner); ok {
-		return s.scanSmallValues(pointerBytes, f)
+		return s.scanSmallValues(journalPointerBytes, f)
 	}
 	return v.Scan(nil, bytes.Repeat([]byte{0xff}, entryKeyBytes+1), false, f)
 }

@@ -19,11 +19,11 @@ const (
 // keySpaceEnd sorts after all keys.
 var keySpaceEnd = bytes.Repeat([]byte{0xff}, dataKeyBytes)
 
-// OnDamage implements CorruptionNotifier.
-func (k *JournaledKV) OnDamage(f func(*CorruptionError)) { k.onCorruption.Store(&f) }
+// OnCorruption implements CorruptionNotifier.
+func (k *JournaledKV) OnCorruption(f func(*CorruptionError)) { k.onCorruption.Store(&f) }
 
 // reportIfCorrupt handles the error from reading a journal value. If the value is corrupt or its
-// disk sector is unreadable, it calls the OnDamage callback and returns a *CorruptionError. It
+// disk sector is unreadable, it calls the OnCorruption callback and returns a *CorruptionError. It
 // returns any other error unchanged.
 func (k *JournaledKV) reportIfCorrupt(key []byte, s journal.ValueSpan, err error) error {
 	if !errors.Is(err, journal.ErrDamaged) && !errors.Is(err, syscall.EIO) {
@@ -65,8 +65,8 @@ func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
 }
 
 // Scrub verifies the checksums of about bytesMax bytes of values, and reports corrupt ones to the
-// OnDamage callback. Each call resumes where the previous one stopped, and starts over after the
-// last key. Only one goroutine at a time may call it.
+// OnCorruption callback. Each call resumes where the previous one stopped, and starts over after
+// the last key. Only one goroutine at a time may call it.
 func (k *JournaledKV) Scrub(bytesMax int) error {
 	v, err := k.newView()
 	if err != nil {
@@ -78,7 +78,7 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 	err = v.View.Scan(k.scrubCursor, keySpaceEnd, false, func(key, value []byte) bool {
 		if s, ok := decodeJournalPointer(value); ok {
 			if buf, fault = v.readValueForMaintenance(buf[:0], key, s); errors.Is(fault, ErrDamaged) {
-				fault = nil // already reported to the OnDamage callback
+				fault = nil // already reported to the OnCorruption callback
 			}
 			read += max(len(buf), scrubValueCostMin)
 		}

@@ -122,7 +122,7 @@ func TestGCKeepsOpenViewsReadable(t *testing.T) {
 		commitKeyValues(t, r.kv, true, fmt.Sprintf("k%03d", i), strings.Repeat("x", 2000))
 	}
 	before, v := r.kv.journal.Bytes(), viewOf(t, r.kv)
-	if v.(SpaceRetainingView).KeepsSpace() {
+	if v.(SpaceRetainingView).RetainsDiskSpace() {
 		t.Fatal("a view keeps space before anything is deleted")
 	}
 	b := new(Batch)
@@ -134,7 +134,7 @@ func TestGCKeepsOpenViewsReadable(t *testing.T) {
 	for range 4 {
 		must(t, r.kv.CollectGarbage(func(int) bool { return true }))
 	}
-	if got := dumpRange(t, v, "k", "l", false); len(got) != 100 || !v.(SpaceRetainingView).KeepsSpace() {
+	if got := dumpRange(t, v, "k", "l", false); len(got) != 100 || !v.(SpaceRetainingView).RetainsDiskSpace() {
 		t.Fatalf("the view has %d values, want 100 and KeepsSpace true", len(got))
 	}
 	must(t, v.Close())
@@ -212,7 +212,7 @@ func TestScrubFindsCorruptValues(t *testing.T) {
 		must(t, r.kv.Commit(b, true))
 	}
 	var found []raftcore.GroupID
-	r.kv.OnDamage(func(d *CorruptionError) { found = append(found, d.Group) })
+	r.kv.OnCorruption(func(d *CorruptionError) { found = append(found, d.Group) })
 	for range 8 { // each call scrubs only part of the store
 		must(t, r.kv.Scrub(15<<10))
 	}

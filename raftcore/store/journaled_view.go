@@ -80,8 +80,8 @@ func (v *journaledView) readValueForMaintenance(dst, key []byte, s journal.Value
 	return dst, v.kv.reportIfCorrupt(key, s, err)
 }
 
-// KeepsSpace implements SpaceRetainingView.
-func (v *journaledView) KeepsSpace() bool { return v.kv.journal.BlocksDeletion(v.segmentPin) }
+// RetainsDiskSpace implements SpaceRetainingView.
+func (v *journaledView) RetainsDiskSpace() bool { return v.kv.journal.BlocksDeletion(v.segmentPin) }
 
 // boundaryKey implements boundaryKeyFinder.
 func (v *journaledView) boundaryKey(lo, hi []byte, reverse bool) ([]byte, error) {

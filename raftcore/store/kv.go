@@ -44,7 +44,7 @@ type View interface {
 // SpaceRetainingView is a View that can report whether it prevents disk space from being freed. An
 // open view keeps on disk all data that was deleted after it was opened, in any Raft group.
 type SpaceRetainingView interface {
-	KeepsSpace() bool
+	RetainsDiskSpace() bool
 }
 
 // Kind is the type of an operation in a Batch.
@@ -96,9 +96,9 @@ func (b *Batch) SetParts(key, head, value []byte) {
 }
 
 // MarkCold hints that the values added to b so far will not be read soon, so a KV may keep them out
-// of its caches. Reading b then requires a build that supports raftcore.FeatureColdValues.
+// of its caches. Reading b then requires a build that supports raftcore.FeatureColdJournalValues.
 func (b *Batch) MarkCold() {
-	b.Require(raftcore.FeatureColdValues.Version())
+	b.Require(raftcore.FeatureColdJournalValues.Version())
 	for i := range b.ops {
 		b.ops[i].Cold = true
 	}

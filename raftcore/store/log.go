@@ -118,7 +118,7 @@ func (l *Log) loadHardState(v View) error {
 // the entries between them.
 func (l *Log) loadFirstAndLastIndex(v View) error {
 	lo, hi := l.entryKeyAt(0), entryKeysUpperBound(l.entryKeyPrefix)
-	if l.appliedState.mayHoldEntries() {
+	if l.appliedState.mayKeepTruncatedEntries() {
 		lo = l.entryKeyAt(l.appliedState.LastTruncated.Index + 1)
 	}
 	firstKey, errFirst := findFirstOrLastKey(v, lo, hi, false)

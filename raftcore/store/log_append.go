@@ -81,7 +81,9 @@ func (l *Log) addEntriesToBatch(b *Batch, ents []*raftpb.Entry) {
 // PutAppliedState adds the applied state s to b, which should also hold the state machine's writes.
 // If s.LastTruncated has advanced, the log entries up to it are deleted in the same batch. The Log
 // keeps references to s.ConfState and s.Members, so the caller must not modify them afterwards.
-func (l *Log) PutAppliedState(b *Batch, s State) { l.PutAppliedStateHolding(b, s, HeldEntries{}) }
+func (l *Log) PutAppliedState(b *Batch, s State) {
+	l.PutAppliedStateKeepingEntries(b, s, HeldEntries{})
+}
 
 // HeldEntries lists the Raft entries that a state machine needs even after the log is truncated
 // past them, such as entries of compacted records. Raft no longer sees such an entry. It stays in
@@ -93,13 +95,13 @@ type HeldEntries struct {
 	Released []raftcore.Index
 }
 
-// PutAppliedStateHolding is like PutAppliedState, but log truncation skips entries.Held, which the
-// state machine still needs. It also deletes those of entries.Released that an earlier truncation
-// skipped.
+// PutAppliedStateKeepingEntries is like PutAppliedState, but log truncation skips entries.Held,
+// which the state machine still needs. It also deletes those of entries.Released that an earlier
+// truncation skipped.
 //
 // Replicas truncate their logs at different times, so these deletions must not be included in
 // State.StateMachineHash.
-func (l *Log) PutAppliedStateHolding(b *Batch, s State, entries HeldEntries) {
+func (l *Log) PutAppliedStateKeepingEntries(b *Batch, s State, entries HeldEntries) {
 	old := l.appliedState
 	if s.AppliedIndex < old.AppliedIndex || s.AppliedIndex > l.lastIndex || s.LastTruncated.Index < old.LastTruncated.Index || s.LastTruncated.Index > s.AppliedIndex {
 		panic(fmt.Sprintf("Raft group %d: cannot store applied index %d and truncated index %d: out of range (currently applied %d, truncated %d, last log index %d)",

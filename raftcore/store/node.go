@@ -210,8 +210,8 @@ func decodeFormatVersion(value []byte) (uint32, error) {
 		return 0, fmt.Errorf("%w: cannot decode the data directory's storage format version", ErrForeignDirectory)
 	}
 	format := binary.BigEndian.Uint32(value[len(formatMagic):])
-	if format > uint32(raftcore.VersionKnown) {
-		return 0, fmt.Errorf("%w: the store has format %d, but this build supports formats up to %d", ErrNewerFormat, format, raftcore.VersionKnown)
+	if format > uint32(raftcore.LatestSupportedVersion) {
+		return 0, fmt.Errorf("%w: the store has format %d, but this build supports formats up to %d", ErrNewerFormat, format, raftcore.LatestSupportedVersion)
 	}
 	return format, nil
 }

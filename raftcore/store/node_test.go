@@ -75,13 +75,13 @@ func TestOpenRejectsNewerFormat(t *testing.T) {
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
 	b := new(Batch)
-	PutNodeRecord(b, Node{Format: uint32(raftcore.VersionKnown) + 1})
+	PutNodeRecord(b, Node{Format: uint32(raftcore.LatestSupportedVersion) + 1})
 	must(t, kv.Commit(b, true))
 	if _, _, err := loadNode(t, kv); !errors.Is(err, ErrNewerFormat) {
 		t.Fatalf("LoadNode: %v", err)
 	}
 	must(t, kv.Close())
-	says := fmt.Sprintf("format %d, but this build supports formats up to %d", raftcore.VersionKnown+1, raftcore.VersionKnown)
+	says := fmt.Sprintf("format %d, but this build supports formats up to %d", raftcore.LatestSupportedVersion+1, raftcore.LatestSupportedVersion)
 	for range 2 { // the second attempt shows that the first released the lock
 		_, err = OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 		if !errors.Is(err, ErrNewerFormat) || !strings.Contains(err.Error(), says) {

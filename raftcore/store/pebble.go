@@ -118,7 +118,7 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 		close(k.writerGoroutineTasks)
 		return classifyOpenError(err)
 	}
-	k.reusedBatch = k.db.NewBatch(pebble.WithMaxRetainedSizeBytes(o.MemtableBytes / batchRetainedDivisor))
+	k.reusedBatch = k.db.NewBatch(pebble.WithMaxRetainedSizeBytes(o.MemtableBytes / batchReuseSizeDivisor))
 	if err := k.checkFormatVersion(); err != nil {
 		return errors.Join(err, k.Close())
 	}

@@ -19,8 +19,8 @@ const (
 	// garbage.
 	gcGrowthDivisor  = 8
 	gcGrowthBytesMin = 32 << 20
-	// Garbage collection may spend at most 1/scanTimeDivisor of the time on scanning the index.
-	scanTimeDivisor        = 20
+	// Garbage collection may spend at most 1/gcScanTimeDivisor of the time on scanning the index.
+	gcScanTimeDivisor      = 20
 	relocateBytesPerSecond = 16 << 20 // rate limit for relocating live values
 	// relocateTimeMax limits how long one garbage collection copies live values, because other
 	// maintenance waits meanwhile.
@@ -131,20 +131,20 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 
 // gcSchedule determines when the next garbage collection starts.
 type gcSchedule struct {
-	earliest, regular time.Time
+	earliestStart, regularStart time.Time
 	// Journal size at which garbage collection starts early, without waiting for the time in
 	// regular.
-	earlyAtBytes int64
+	earlyStartJournalBytes int64
 }
 
 // newGCSchedule returns the schedule after a collection that began at the given time, scanned the
 // index for scanTime, and left a journal of journalBytes.
 func newGCSchedule(began time.Time, scanTime time.Duration, journalBytes int64) gcSchedule {
-	return gcSchedule{began.Add(scanTimeDivisor * scanTime), began.Add(gcInterval), journalBytes + max(gcGrowthBytesMin, journalBytes/gcGrowthDivisor)}
+	return gcSchedule{began.Add(gcScanTimeDivisor * scanTime), began.Add(gcInterval), journalBytes + max(gcGrowthBytesMin, journalBytes/gcGrowthDivisor)}
 }
 
 func (s gcSchedule) isDue(now time.Time, journalBytes int64, hasNewDeletes bool) bool {
-	return now.After(s.earliest) && (now.After(s.regular) || hasNewDeletes && journalBytes >= s.earlyAtBytes)
+	return now.After(s.earliestStart) && (now.After(s.regularStart) || hasNewDeletes && journalBytes >= s.earlyStartJournalBytes)
 }
 
 // collectGarbage garbage collects the journal, with limits on how fast and how long it copies live
@@ -159,12 +159,12 @@ func (p *journaledPebble) collectGarbage(ctx context.Context) (next gcSchedule, 
 		return next, err
 	}
 	began := time.Now()
-	sparse, err := p.dropDeadAndFindSparse()
+	sparse, err := p.dropUnusedSegments()
 	if err != nil {
 		return next, err
 	}
 	scanned := time.Now()
-	err = p.deleteDroppedThenRelocate(sparse, func(bytes int) bool { return time.Since(scanned) < relocateTimeMax && throttleRelocation(ctx, bytes) })
+	err = p.reclaimSegmentSpace(sparse, func(bytes int) bool { return time.Since(scanned) < relocateTimeMax && throttleRelocation(ctx, bytes) })
 	return newGCSchedule(began, scanned.Sub(began), p.journal.Bytes()), err
 }
 

@@ -8,10 +8,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WriteCold implements journal.UncachedWriter. It writes the whole pages of the uncached parts with
-// direct I/O. Partial pages go through the page cache, because they are shared with adjacent data.
-// The caller must still call Sync, to flush the disk's cache and persist the file size.
-func (f *segmentFile) WriteCold(cached, uncached [][]byte, at int64) error {
+// WriteUncached implements journal.UncachedWriter. It writes the whole pages of the uncached parts
+// with direct I/O. Partial pages go through the page cache, because they are shared with adjacent
+// data. The caller must still call Sync, to flush the disk's cache and persist the file size.
+func (f *segmentFile) WriteUncached(cached, uncached [][]byte, at int64) error {
 	from := at + totalLength(cached)
 	if err := f.WriteParts(cached, at); err != nil {
 		return err

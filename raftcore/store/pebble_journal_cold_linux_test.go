@@ -21,7 +21,7 @@ func TestDirectAndBufferedWritesMix(t *testing.T) {
 				// Write zeros through the page cache first, as the journal does to preallocate
 				// space.
 				must(t, f.WriteParts([][]byte{make([]byte, 8*page)}, at))
-				must(t, f.WriteCold([][]byte{want[:warm]}, [][]byte{nil, want[warm : warm+3], nil, want[warm+3:]}, at))
+				must(t, f.WriteUncached([][]byte{want[:warm]}, [][]byte{nil, want[warm : warm+3], nil, want[warm+3:]}, at))
 				defer wantBytesAt(t, f, at, want) // deferred, to detect damage by later writes
 				at += int64(len(want))
 			}

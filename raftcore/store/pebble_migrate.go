@@ -91,15 +91,15 @@ func (m *journalMigratingKV) View() (View, error) {
 		return v, err
 	}
 	m.openViews.Add(1)
-	return &openCountingView{v.(*pebbleView), &m.openViews}, nil
+	return &countedView{v.(*pebbleView), &m.openViews}, nil
 }
 
-type openCountingView struct {
+type countedView struct {
 	*pebbleView
 	openViews *atomic.Int64
 }
 
-func (v *openCountingView) Close() error {
+func (v *countedView) Close() error {
 	defer v.openViews.Add(-1)
 	return v.pebbleView.Close()
 }
@@ -163,20 +163,21 @@ func (m *journalMigratingKV) migrateToJournal() error {
 	if err != nil {
 		return fmt.Errorf("%w: cannot migrate the data directory to the storage format of cluster version 4: %w", ErrFailed, err)
 	}
-	k.OnDamage(m.onCorruption)
+	k.OnCorruption(m.onCorruption)
 	m.activeKV = k
 	m.migratedToJournal.Store(true)
 	return nil
 }
 
-// OnDamage implements CorruptionNotifier. f is never called before the migration to the journal.
-// Until then, corruption cannot be attributed to one Raft group, so it fails the whole store.
-func (m *journalMigratingKV) OnDamage(f func(*CorruptionError)) {
+// OnCorruption implements CorruptionNotifier. f is never called before the migration to the
+// journal. Until then, corruption cannot be attributed to one Raft group, so it fails the whole
+// store.
+func (m *journalMigratingKV) OnCorruption(f func(*CorruptionError)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.onCorruption = f
 	if k, ok := m.activeKV.(CorruptionNotifier); ok {
-		k.OnDamage(f)
+		k.OnCorruption(f)
 	}
 }
 

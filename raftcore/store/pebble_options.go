@@ -57,10 +57,10 @@ const (
 	// Values of this size or more go to blob files, which compaction does not rewrite.
 	blobValueBytesMin = 512
 	// The pebble.Batch of a commit is kept for the next commit if its size is at most
-	// 1/batchRetainedDivisor of a memtable. Reuse avoids growing a new buffer, which copies the
+	// 1/batchReuseSizeDivisor of a memtable. Reuse avoids growing a new buffer, which copies the
 	// data repeatedly.
-	batchRetainedDivisor = 2
-	memtablesMax         = 4 // with this many memtables, writes stall until one is flushed
+	batchReuseSizeDivisor = 2
+	memtablesMax          = 4 // with this many memtables, writes stall until one is flushed
 	// With this many L0 sublevels, writes stall until compaction catches up. The limit is high
 	// because blob files keep the tables small.
 	l0SublevelsMax        = 1000

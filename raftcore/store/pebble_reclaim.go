@@ -18,9 +18,9 @@ import (
 // time. This rewrites keys and blob references, but hardly any values.
 
 const (
-	reclaimDelayDefault = 20 * time.Second
-	reclaimRangesMax    = 64   // ranges compacted per round
-	reclaimPendingMax   = 4096 // queue limit; Pebble's own compactions handle any further ranges
+	reclaimDelayDefault      = 20 * time.Second
+	reclaimRangesPerRoundMax = 64   // ranges compacted per round
+	reclaimPendingRangesMax  = 4096 // queue limit; Pebble's own compactions handle any further ranges
 )
 
 // keyRange is the half-open key range [lo, hi).
@@ -74,7 +74,7 @@ func (r *diskSpaceReclaimer) queueRange(k keyRange) {
 			return
 		}
 	}
-	if len(r.pendingRanges) < reclaimPendingMax {
+	if len(r.pendingRanges) < reclaimPendingRangesMax {
 		r.pendingRanges = append(r.pendingRanges, keyRange{bytes.Clone(k.lo), bytes.Clone(k.hi)})
 	}
 }
@@ -83,7 +83,7 @@ func (r *diskSpaceReclaimer) queueRange(k keyRange) {
 func (r *diskSpaceReclaimer) takePendingRanges() []keyRange {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n := min(len(r.pendingRanges), reclaimRangesMax)
+	n := min(len(r.pendingRanges), reclaimRangesPerRoundMax)
 	taken := slices.Clone(r.pendingRanges[:n])
 	r.pendingRanges = slices.Delete(r.pendingRanges, 0, n)
 	return taken
@@ -112,7 +112,7 @@ func (r *diskSpaceReclaimer) run(ctx context.Context, compact func(context.Conte
 					return
 				}
 			}
-			again = len(ranges) == reclaimRangesMax
+			again = len(ranges) == reclaimRangesPerRoundMax
 		}
 	}
 }

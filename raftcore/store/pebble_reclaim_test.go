@@ -148,17 +148,17 @@ func TestReclaimerMergesAndLimitsRanges(t *testing.T) {
 	if got := r.takePendingRanges(); len(got) != 2 || !bytes.Equal(got[0].lo, k(5)) || !bytes.Equal(got[0].hi, k(30)) || !bytes.Equal(got[1].lo, k(40)) {
 		t.Fatalf("%v", got)
 	}
-	for i := range 2 * reclaimPendingMax {
+	for i := range 2 * reclaimPendingRangesMax {
 		r.queueRange(keyRange{k(4 * i), k(4*i + 1)})
 	}
 	taken := 0
 	for n := len(r.takePendingRanges()); n > 0; n = len(r.takePendingRanges()) {
-		if taken += n; n > reclaimRangesMax {
+		if taken += n; n > reclaimRangesPerRoundMax {
 			t.Fatalf("%d ranges in one go", n)
 		}
 	}
-	if taken != reclaimPendingMax {
-		t.Fatalf("%d ranges were remembered, want %d", taken, reclaimPendingMax)
+	if taken != reclaimPendingRangesMax {
+		t.Fatalf("%d ranges were remembered, want %d", taken, reclaimPendingRangesMax)
 	}
 }
 

@@ -120,7 +120,7 @@ func TestScrubSurvivesBadSector(t *testing.T) {
 	must(t, err)
 	createLogForSnapshot(t, kv, 2, 2, 1, 600)
 	var found []*CorruptionError
-	kv.OnDamage(func(d *CorruptionError) { found = append(found, d) })
+	kv.OnCorruption(func(d *CorruptionError) { found = append(found, d) })
 	*disk.failing = true
 	must(t, kv.Scrub(1<<20))
 	if len(found) != 1 || found[0].Group != testGroup || !errors.Is(found[0], syscall.EIO) {

@@ -221,7 +221,7 @@ func (s *StagedSnapshot) validateEntry(suffix, value []byte) error {
 		return snapshotContentError("a Raft log entry in the snapshot has the invalid key %x", suffix)
 	}
 	i := raftcore.Index(binary.BigEndian.Uint64(suffix[1:]))
-	isHeld := i <= s.appliedState.LastTruncated.Index && s.appliedState.mayHoldEntries()
+	isHeld := i <= s.appliedState.LastTruncated.Index && s.appliedState.mayKeepTruncatedEntries()
 	if !isHeld && (i != s.nextEntryIndex || i > s.position.Index) {
 		return snapshotContentError("the snapshot contains Raft entry %d, but the next expected index is %d and the last allowed index is %d", i, s.nextEntryIndex, s.position.Index)
 	}

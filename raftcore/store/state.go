@@ -39,9 +39,11 @@ type State struct {
 	StateMachineHash uint64
 }
 
-// mayHoldEntries reports whether the store may keep entries that were truncated from the Raft log
-// (see HeldEntries). That happens only at cluster versions with Kafka log compaction.
-func (s *State) mayHoldEntries() bool { return s.ClusterVersion.Has(raftcore.FeatureCompaction) }
+// mayKeepTruncatedEntries reports whether the store may keep entries that were truncated from the
+// Raft log (see HeldEntries). That happens only at cluster versions with Kafka log compaction.
+func (s *State) mayKeepTruncatedEntries() bool {
+	return s.ClusterVersion.Has(raftcore.FeatureCompaction)
+}
 
 // Clone returns a deep copy of s.
 func (s *State) Clone() State {
@@ -115,7 +117,7 @@ func decodeState(value []byte) (State, error) {
 	}
 	if !d.invalid && len(d.remaining) > 0 {
 		s.ClusterVersion = raftcore.Version(d.readUvarintUpTo(math.MaxUint32))
-		if s.ClusterVersion > raftcore.VersionKnown {
+		if s.ClusterVersion > raftcore.LatestSupportedVersion {
 			return State{}, &raftcore.NewerVersionError{Operation: "reading this Raft group's stored state", RequiredVersion: s.ClusterVersion}
 		}
 		s.StateMachineHash = d.readUint64()

@@ -16,61 +16,61 @@ type Connection struct {
 	NewestID uint64
 }
 
-// connectionsPerGenerationMax limits the entries in each of the two maps of a connectionHistory.
+// historyMapEntriesMax limits the entries in each of the two maps of a connectionHistory.
 // When the recent map is full, it replaces the older map.
-const connectionsPerGenerationMax = 20_000
+const historyMapEntriesMax = 20_000
 
 // connectionHistory maps each recently used transactional ID to the client connection that its last
 // request arrived on. A Raft leader keeps it for one term. The zero value is ready to use.
 type connectionHistory struct {
-	recent, older map[string]lastRequest
-	// newestAtStart is the node's highest connection ID at the time when the recent map was
-	// created. For a transactional ID that is in neither map, it replaces the NewestID of the last
-	// request.
-	newestAtStart uint64
+	recentRequests, olderRequests map[string]lastRequest
+	// newestConnIDAtRotation is the node's highest connection ID at the time when the recent map
+	// was created. For a transactional ID that is in neither map, it replaces the NewestID of the
+	// last request.
+	newestConnIDAtRotation uint64
 }
 
 type lastRequest struct {
 	Connection
-	rejectedID uint64 // the ID of the connection that last got ErrRepeatRequest, or 0
+	rejectedConnID uint64 // the ID of the connection that last got ErrRepeatRequest, or 0
 }
 
-// record saves c as the connection of the latest executed request for a transactional ID.
-func (h *connectionHistory) record(id string, c Connection) {
+// recordRequest saves c as the connection of the latest executed request for a transactional ID.
+func (h *connectionHistory) recordRequest(id string, c Connection) {
 	if c.ID != 0 {
 		h.put(id, lastRequest{Connection: c}, c)
 	}
 }
 
-// check returns ErrRepeatRequest if a request on connection c may be older than a request that was
-// already executed for the transactional ID. Otherwise it records the request.
+// rejectIfDelayed returns ErrRepeatRequest if a request on connection c may be older than a request
+// that was already executed for the transactional ID. Otherwise it records the request.
 //
 // hadRequests is true if the ID may have had earlier requests that the history does not contain.
-func (h *connectionHistory) check(id string, c Connection, hadRequests bool) error {
+func (h *connectionHistory) rejectIfDelayed(id string, c Connection, hadRequests bool) error {
 	if c.ID == 0 {
 		return nil
 	}
-	last, known := h.recent[id]
+	last, known := h.recentRequests[id]
 	if !known {
-		last, known = h.older[id]
+		last, known = h.olderRequests[id]
 	}
 	if !known && hadRequests {
-		if last.NewestID = h.newestAtStart; h.recent == nil {
+		if last.NewestID = h.newestConnIDAtRotation; h.recentRequests == nil {
 			last.NewestID = c.NewestID
 		}
 	}
-	if c.ID <= last.NewestID && c.ID != last.ID && c.ID != last.rejectedID {
-		last.rejectedID = c.ID
+	if c.ID <= last.NewestID && c.ID != last.ID && c.ID != last.rejectedConnID {
+		last.rejectedConnID = c.ID
 		h.put(id, last, c)
 		return ErrRepeatRequest
 	}
-	h.record(id, c)
+	h.recordRequest(id, c)
 	return nil
 }
 
 func (h *connectionHistory) put(id string, r lastRequest, current Connection) {
-	if h.recent == nil || len(h.recent) >= connectionsPerGenerationMax {
-		h.older, h.recent, h.newestAtStart = h.recent, map[string]lastRequest{}, current.NewestID
+	if h.recentRequests == nil || len(h.recentRequests) >= historyMapEntriesMax {
+		h.olderRequests, h.recentRequests, h.newestConnIDAtRotation = h.recentRequests, map[string]lastRequest{}, current.NewestID
 	}
-	h.recent[id] = r
+	h.recentRequests[id] = r
 }

@@ -9,13 +9,13 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// expiriesPerCallMax limits how many transactional IDs one call of ExpireIDs deletes.
-const expiriesPerCallMax = 2000
+// expiredIDsPerCallMax limits how many transactional IDs one call of ExpireIDs deletes.
+const expiredIDsPerCallMax = 2000
 
-// graceTermsMax limits how many Raft terms can extend an open transaction's deadline. Each new
-// leader gives the transaction at least Limits.GraceMillis, so without this limit, frequent leader
-// changes would keep an abandoned transaction open forever.
-const graceTermsMax = 10
+// gracePeriodTermsMax limits how many Raft terms can extend an open transaction's deadline. Each
+// new leader gives the transaction at least Limits.GraceMillis, so without this limit, frequent
+// leader changes would keep an abandoned transaction open forever.
+const gracePeriodTermsMax = 10
 
 // Coordinator runs the transactions of one coordinator Raft group on its leader, for one term. It
 // holds the transaction timeouts and the waiting requests, and tracks which participants still need
@@ -25,23 +25,23 @@ type Coordinator struct {
 	state       *CoordinatorState
 	nowMillis   int64 // time since the term began, advanced by ticks
 	connections connectionHistory
-	// active holds the transactional IDs that have a transaction that is open or still ending.
+	// activeByID holds the transactional IDs that have a transaction that is open or still ending.
 	// activeInOrder has the same elements, in the order in which they were added.
-	active        map[string]*activeID
-	activeInOrder []*activeID
-	isBusy        bool
-	shutdownErr   error // set once the term has ended
+	activeByID        map[string]*activeTxnState
+	activeInOrder     []*activeTxnState
+	needsRegularTicks bool
+	shutdownErr       error // set once the term has ended
 }
 
 // NewCoordinator returns the Coordinator for a new leader's term. unixMillis is the current time on
 // which the clocks of a majority of the replicas agree, or 0 if they disagree.
 func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordinator {
 	cfg.Limits = cfg.Limits.withDefaults()
-	c := &Coordinator{cfg: cfg, state: s, active: map[string]*activeID{}}
+	c := &Coordinator{cfg: cfg, state: s, activeByID: map[string]*activeTxnState{}}
 	for _, t := range s.All() {
-		if a := c.track(t.GetId()); a != nil && t.GetOpen() != nil {
+		if a := c.refreshActiveState(t.GetId()); a != nil && t.GetOpen() != nil {
 			a.deadlineMillis = int64(t.GetTimeoutMs()) - max(0, unixMillis-t.GetOpen().GetStartMs())
-			if cfg.Term <= t.GetOpen().GetNumber().GetTerm()+graceTermsMax {
+			if cfg.Term <= t.GetOpen().GetNumber().GetTerm()+gracePeriodTermsMax {
 				a.deadlineMillis = max(a.deadlineMillis, cfg.Limits.GraceMillis)
 			}
 		}
@@ -53,27 +53,27 @@ func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordina
 func (c *Coordinator) Serve(r Request) { r.serve(c) }
 
 // Stats returns the number of transactional IDs and of open transactions.
-func (c *Coordinator) Stats() (ids, open int) { return len(c.state.byID), c.state.openCount }
+func (c *Coordinator) Stats() (ids, open int) { return len(c.state.byID), c.state.openTxnCount }
 
 // IsBusy reports whether AdvanceClock must be called regularly. Otherwise occasional calls suffice.
-func (c *Coordinator) IsBusy() bool { return c.isBusy }
+func (c *Coordinator) IsBusy() bool { return c.needsRegularTicks }
 
 // AdvanceClock advances the coordinator's clock by millis. It aborts the transactions that have
 // timed out, and resends the messages that have had no response.
 func (c *Coordinator) AdvanceClock(millis int64) {
-	c.nowMillis, c.isBusy = c.nowMillis+millis, false
+	c.nowMillis, c.needsRegularTicks = c.nowMillis+millis, false
 	for _, a := range c.activeInOrder {
 		c.abortIfTimedOut(a)
-		c.sendEnds(a)
-		c.runWaiters(a)
-		c.storeConfirmations(a)
-		c.isBusy = c.isBusy || c.state.byID[a.id].GetOpen() != nil || a.hasRunningParticipant || len(a.confirmed) > 0
+		c.sendEndCommands(a)
+		c.recheckWaiters(a)
+		c.proposeConfirmations(a)
+		c.needsRegularTicks = c.needsRegularTicks || c.state.byID[a.id].GetOpen() != nil || a.hasRunningParticipant || len(a.unproposedConfirmations) > 0
 	}
-	c.activeInOrder = slices.DeleteFunc(c.activeInOrder, func(a *activeID) bool {
-		if !isIdle(c.state.byID[a.id]) {
+	c.activeInOrder = slices.DeleteFunc(c.activeInOrder, func(a *activeTxnState) bool {
+		if !allTransactionsFinished(c.state.byID[a.id]) {
 			return false
 		}
-		delete(c.active, a.id)
+		delete(c.activeByID, a.id)
 		return true
 	})
 }
@@ -83,17 +83,17 @@ func (c *Coordinator) AdvanceClock(millis int64) {
 func (c *Coordinator) Shutdown(err error) {
 	c.shutdownErr = err
 	for _, a := range c.activeInOrder {
-		c.runWaiters(a)
+		c.recheckWaiters(a)
 	}
 }
 
 // propose replicates a command. It attaches the participants' confirmations of ended transactions
 // that have not been proposed yet, so that they need no command of their own.
 func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then func(Result, error)) {
-	a := c.active[command.GetId()]
+	a := c.activeByID[command.GetId()]
 	command.EpochLimit, command.Confirmations = c.cfg.Limits.Epoch, a.takeConfirmations()
 	c.cfg.Replica.ProposeTransaction(command, func(r Result, err error) {
-		a.finishStoring(command.GetConfirmations(), err)
+		a.finishConfirmationProposal(command.GetConfirmations(), err)
 		switch r.Ended {
 		case Committed:
 			c.cfg.Counters.Committed.Add(1)
@@ -101,7 +101,7 @@ func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then fu
 			c.cfg.Counters.Aborted.Add(1)
 		}
 		if c.shutdownErr == nil {
-			c.track(command.GetId())
+			c.refreshActiveState(command.GetId())
 		}
 		then(r, err)
 	})
@@ -134,13 +134,13 @@ func (c *Coordinator) afterConfirmingLeadership(then func(error)) {
 // producer p.
 func (c *Coordinator) addParticipants(id string, p *coordinatorv1.ProducerIdentity, groups []uint64, then func(error)) {
 	if c.checkLimits(id, p, groups) == nil {
-		c.proposeAdd(id, p, groups, then)
+		c.proposeAddParticipants(id, p, groups, then)
 		return
 	}
 	c.afterConfirmingLeadership(func(err error) {
 		if err == nil {
 			if err = c.checkLimits(id, p, groups); err == nil {
-				c.proposeAdd(id, p, groups, then)
+				c.proposeAddParticipants(id, p, groups, then)
 				return
 			}
 			c.cfg.Counters.RejectedByLimit.Add(1)
@@ -149,7 +149,7 @@ func (c *Coordinator) addParticipants(id string, p *coordinatorv1.ProducerIdenti
 	})
 }
 
-func (c *Coordinator) proposeAdd(id string, p *coordinatorv1.ProducerIdentity, groups []uint64, then func(error)) {
+func (c *Coordinator) proposeAddParticipants(id string, p *coordinatorv1.ProducerIdentity, groups []uint64, then func(error)) {
 	op := &coordinatorv1.TransactionCommand_Add_{Add: &coordinatorv1.TransactionCommand_Add{Producer: p, Participants: groups}}
 	c.propose(&coordinatorv1.TransactionCommand{Id: id, Operation: op}, func(_ Result, err error) { then(err) })
 }
@@ -161,7 +161,7 @@ func (c *Coordinator) checkLimits(id string, p *coordinatorv1.ProducerIdentity, 
 	t := c.state.byID[id]
 	count := len(t.GetOpen().GetParticipants())
 	for _, g := range groups {
-		if !isOpenAt(t, p, g) {
+		if !openTxnHasParticipant(t, p, g) {
 			count++
 		}
 	}
@@ -173,15 +173,15 @@ func (c *Coordinator) checkLimits(id string, p *coordinatorv1.ProducerIdentity, 
 		return nil
 	case count > max(c.cfg.Limits.Participants, len(t.GetOpen().GetParticipants())):
 		return ErrTooManyParticipants
-	case t.GetOpen() == nil && c.state.openCount >= c.cfg.Limits.Open:
+	case t.GetOpen() == nil && c.state.openTxnCount >= c.cfg.Limits.Open:
 		return ErrTooManyOpen
 	}
 	return nil
 }
 
-func (c *Coordinator) abortIfTimedOut(a *activeID) {
+func (c *Coordinator) abortIfTimedOut(a *activeTxnState) {
 	t := c.state.byID[a.id]
-	if t.GetOpen() == nil || compareNumbers(t.GetOpen().GetNumber(), a.timed) != 0 || c.nowMillis <= a.deadlineMillis || a.isAborting {
+	if t.GetOpen() == nil || compareTxnNumbers(t.GetOpen().GetNumber(), a.deadlineTxnNumber) != 0 || c.nowMillis <= a.deadlineMillis || a.isAborting {
 		return
 	}
 	a.isAborting = true
@@ -207,7 +207,7 @@ func (c *Coordinator) ExpireIDs(unixMillis int64) {
 	idleMillis, excess := c.cfg.Limits.IDIdleMillis, len(c.state.byID)-c.cfg.Limits.IDs/2
 	var candidates []*coordinatorv1.TransactionalState
 	for _, t := range c.state.byID { // sorted below, so map order does not matter
-		if age := unixMillis - t.GetUpdatedMs(); isIdle(t) && (age > idleMillis || excess > 0 && age > idleMillis/7) {
+		if age := unixMillis - t.GetUpdatedMs(); allTransactionsFinished(t) && (age > idleMillis || excess > 0 && age > idleMillis/7) {
 			candidates = append(candidates, t)
 		}
 	}
@@ -215,7 +215,7 @@ func (c *Coordinator) ExpireIDs(unixMillis int64) {
 		return cmp.Or(cmp.Compare(a.GetUpdatedMs(), b.GetUpdatedMs()), cmp.Compare(a.GetId(), b.GetId()))
 	})
 	for i, t := range candidates {
-		if i == expiriesPerCallMax || i >= excess && unixMillis-t.GetUpdatedMs() <= idleMillis {
+		if i == expiredIDsPerCallMax || i >= excess && unixMillis-t.GetUpdatedMs() <= idleMillis {
 			return
 		}
 		op := &coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs{ExpireIfUpdatedByMs: t.GetUpdatedMs()}
@@ -257,13 +257,13 @@ func (c *Coordinator) serveBeginRequest(from Address, r *coordinatorv1.Transacti
 	switch {
 	case !IsValidID(id):
 		respond(ErrInvalidID)
-	case isOpenAt(c.state.byID[id], p, g):
+	case openTxnHasParticipant(c.state.byID[id], p, g):
 		respond(nil)
 	case r.GetAdd():
 		c.addParticipants(id, p, []uint64{g}, respond)
 	default:
 		c.afterConfirmingLeadership(func(err error) {
-			if t := c.state.byID[id]; err == nil && !isOpenAt(t, p, g) {
+			if t := c.state.byID[id]; err == nil && !openTxnHasParticipant(t, p, g) {
 				err = cmp.Or(checkCurrentProducer(t, p, c.cfg.Limits.Epoch), error(ErrInvalidState))
 			}
 			respond(err)
@@ -279,7 +279,7 @@ func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMes
 	switch code, isDefinite := errors.AsType[Error](err); {
 	case isDefinite && code != ErrPreviousStillEnding:
 		response.Error = uint32(code)
-	case err == nil && isOpenAt(t, r.GetProducer(), uint64(to.Group)):
+	case err == nil && openTxnHasParticipant(t, r.GetProducer(), uint64(to.Group)):
 		response.Begin = &coordinatorv1.ParticipantCommand{Id: t.GetId(), Producer: r.GetProducer(), Number: t.GetOpen().GetNumber(), TimeoutMs: t.GetTimeoutMs()}
 	default:
 		return
@@ -293,7 +293,7 @@ func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMes
 func (c *Coordinator) abortIfOrphaned(participant Address, begin *coordinatorv1.ParticipantCommand) {
 	t := c.state.byID[begin.GetId()]
 	includesParticipant := func(known *coordinatorv1.Transaction) bool {
-		return compareNumbers(known.GetNumber(), begin.GetNumber()) == 0 && containsSorted(known.GetParticipants(), uint64(participant.Group))
+		return compareTxnNumbers(known.GetNumber(), begin.GetNumber()) == 0 && containsSorted(known.GetParticipants(), uint64(participant.Group))
 	}
 	if includesParticipant(t.GetOpen()) || slices.ContainsFunc(t.GetEnding(), includesParticipant) {
 		return

@@ -18,12 +18,12 @@ type stateUpdate struct {
 	nowMillis int64
 
 	isChanged bool
-	ended     coordinatorv1.TransactionResult
+	endResult coordinatorv1.TransactionResult
 }
 
 func (u *stateUpdate) applyConfirmations() {
 	for _, c := range u.command.GetConfirmations() {
-		i := slices.IndexFunc(u.GetEnding(), func(t *coordinatorv1.Transaction) bool { return compareNumbers(t.GetNumber(), c.GetNumber()) == 0 })
+		i := slices.IndexFunc(u.GetEnding(), func(t *coordinatorv1.Transaction) bool { return compareTxnNumbers(t.GetNumber(), c.GetNumber()) == 0 })
 		if i < 0 {
 			continue
 		}
@@ -40,16 +40,16 @@ func (u *stateUpdate) applyOperation() error {
 	case *coordinatorv1.TransactionCommand_Init_:
 		return u.applyInit(op.Init)
 	case *coordinatorv1.TransactionCommand_Add_:
-		return u.applyAdd(op.Add)
+		return u.applyAddParticipants(op.Add)
 	case *coordinatorv1.TransactionCommand_End_:
 		return u.applyEnd(op.End)
 	case *coordinatorv1.TransactionCommand_ForceAbort:
-		if u.GetOpen() == nil || compareNumbers(u.GetOpen().GetNumber(), op.ForceAbort) != 0 {
+		if u.GetOpen() == nil || compareTxnNumbers(u.GetOpen().GetNumber(), op.ForceAbort) != 0 {
 			return ErrInvalidState
 		}
 		u.forceAbort()
 	case *coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs:
-		if !isIdle(u.TransactionalState) || u.GetUpdatedMs() > op.ExpireIfUpdatedByMs {
+		if !allTransactionsFinished(u.TransactionalState) || u.GetUpdatedMs() > op.ExpireIfUpdatedByMs {
 			return ErrInvalidState
 		}
 		u.TransactionalState, u.isChanged = nil, true
@@ -57,7 +57,7 @@ func (u *stateUpdate) applyOperation() error {
 	return nil
 }
 
-func isIdle(t *coordinatorv1.TransactionalState) bool {
+func allTransactionsFinished(t *coordinatorv1.TransactionalState) bool {
 	return t.GetOpen() == nil && len(t.GetEnding()) == 0
 }
 
@@ -80,7 +80,7 @@ func (u *stateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) error 
 	if c.GetProducer() != nil && u.checkProducer(c.GetProducer()) != nil {
 		return ErrFenced
 	}
-	next, err := u.usableProducer(u.GetProducer().GetEpoch() + 1)
+	next, err := u.producerForEpoch(u.GetProducer().GetEpoch() + 1)
 	if err != nil {
 		return err
 	}
@@ -94,10 +94,10 @@ func (u *stateUpdate) checkProducer(p *coordinatorv1.ProducerIdentity) error {
 	return checkCurrentProducer(u.TransactionalState, p, u.command.GetEpochLimit())
 }
 
-// usableProducer returns the current producer ID paired with the given epoch. If that epoch has
+// producerForEpoch returns the current producer ID paired with the given epoch. If that epoch has
 // reached the epoch limit, it returns the command's spare (unused) producer ID with epoch 0
 // instead. The highest epoch is reserved for fencing.
-func (u *stateUpdate) usableProducer(epoch int32) (*coordinatorv1.ProducerIdentity, error) {
+func (u *stateUpdate) producerForEpoch(epoch int32) (*coordinatorv1.ProducerIdentity, error) {
 	switch {
 	case epoch < cmp.Or(u.command.GetEpochLimit(), epochLimitDefault):
 		return &coordinatorv1.ProducerIdentity{Id: u.GetProducer().GetId(), Epoch: epoch}, nil
@@ -111,14 +111,14 @@ func (u *stateUpdate) usableProducer(epoch int32) (*coordinatorv1.ProducerIdenti
 // which is reserved for fencing and must not be given to a producer. A forced abort can raise the
 // epoch to that value.
 func (u *stateUpdate) replaceReservedEpoch() error {
-	next, err := u.usableProducer(u.GetProducer().GetEpoch())
+	next, err := u.producerForEpoch(u.GetProducer().GetEpoch())
 	if err == nil && !isSameProducer(next, u.GetProducer()) {
 		u.Producer, u.isChanged = next, true
 	}
 	return err
 }
 
-func (u *stateUpdate) applyAdd(c *coordinatorv1.TransactionCommand_Add) error {
+func (u *stateUpdate) applyAddParticipants(c *coordinatorv1.TransactionCommand_Add) error {
 	if err := u.checkProducer(c.GetProducer()); err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (u *stateUpdate) applyAdd(c *coordinatorv1.TransactionCommand_Add) error {
 	if len(added) == 0 {
 		return nil
 	}
-	if slices.ContainsFunc(added, u.mustWaitForEnd) {
+	if slices.ContainsFunc(added, u.mustAwaitPreviousEnd) {
 		return ErrPreviousStillEnding
 	}
 	if u.GetOpen() == nil {
@@ -139,13 +139,13 @@ func (u *stateUpdate) applyAdd(c *coordinatorv1.TransactionCommand_Add) error {
 	return nil
 }
 
-// mustWaitForEnd reports whether participant g must confirm the end of an earlier transaction
+// mustAwaitPreviousEnd reports whether participant g must confirm the end of an earlier transaction
 // before it can be added to the current one.
 //
 // g may have one unconfirmed transaction with a different producer epoch, so that the next
 // transaction can open while that one ends. This is safe because the epoch identifies the
 // transaction that a write belongs to.
-func (u *stateUpdate) mustWaitForEnd(g uint64) bool {
+func (u *stateUpdate) mustAwaitPreviousEnd(g uint64) bool {
 	unconfirmed := 0
 	for _, t := range u.GetEnding() {
 		if containsSorted(t.GetParticipants(), g) {
@@ -169,14 +169,14 @@ func (u *stateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error {
 	switch {
 	case canEnd:
 	case isSameProducer(c.GetProducer(), u.GetLastProducer()):
-		return u.repeatEnd(result, c.GetRaiseEpoch())
+		return u.applyRepeatedEnd(result, c.GetRaiseEpoch())
 	case notCurrent != nil:
 		return notCurrent
 	default:
 		return ErrInvalidState
 	}
 	if c.GetRaiseEpoch() {
-		next, err := u.usableProducer(u.GetProducer().GetEpoch() + 1)
+		next, err := u.producerForEpoch(u.GetProducer().GetEpoch() + 1)
 		if err != nil {
 			return err
 		}
@@ -187,9 +187,9 @@ func (u *stateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error {
 	return nil
 }
 
-// repeatEnd handles an EndTxn for a transaction that has already ended, such as a retry. It returns
-// an error if the requested result conflicts with the recorded one.
-func (u *stateUpdate) repeatEnd(result coordinatorv1.TransactionResult, returnsProducer bool) error {
+// applyRepeatedEnd handles an EndTxn for a transaction that has already ended, such as a retry. It
+// returns an error if the requested result conflicts with the recorded one.
+func (u *stateUpdate) applyRepeatedEnd(result coordinatorv1.TransactionResult, returnsProducer bool) error {
 	switch last := u.GetLastResult(); {
 	case last == ForcedAbort && !returnsProducer:
 		// In version 1 of Kafka's transaction protocol, the response cannot carry the epoch that
@@ -215,7 +215,7 @@ func (u *stateUpdate) forceAbort() {
 
 func (u *stateUpdate) endOpenTransaction(result coordinatorv1.TransactionResult) {
 	if t := u.GetOpen(); t != nil {
-		t.Result, u.ended = result, result
+		t.Result, u.endResult = result, result
 		u.Open, u.Ending = nil, append(u.Ending, t)
 	}
 }

@@ -13,9 +13,9 @@ import (
 
 // CoordinatorState is the replicated state of a coordinator's transactional IDs.
 type CoordinatorState struct {
-	keyPrefix []byte
-	byID      map[string]*coordinatorv1.TransactionalState
-	openCount int
+	keyPrefix    []byte
+	byID         map[string]*coordinatorv1.TransactionalState
+	openTxnCount int
 	// changedIDs lists, with duplicates, the IDs that have changed since the last call of Flush.
 	changedIDs []string
 }
@@ -25,7 +25,7 @@ func LoadCoordinatorState(v store.View, keyPrefix []byte) (*CoordinatorState, er
 	s := &CoordinatorState{keyPrefix: slices.Clone(keyPrefix), byID: map[string]*coordinatorv1.TransactionalState{}}
 	return s, loadValues(v, keyPrefix, func(key []byte, t *coordinatorv1.TransactionalState) bool {
 		if s.byID[t.GetId()] = t; t.GetOpen() != nil {
-			s.openCount++
+			s.openTxnCount++
 		}
 		return IsValidID(t.GetId()) && isValidProducer(t.GetProducer()) && bytes.Equal(key, s.key(t.GetId()))
 	})
@@ -73,28 +73,28 @@ func (s *CoordinatorState) Apply(c *coordinatorv1.TransactionCommand, term uint6
 	wasOpen := u.GetOpen() != nil
 	u.applyConfirmations()
 	err := u.applyOperation()
-	s.record(c.GetId(), &u, wasOpen)
+	s.saveUpdate(c.GetId(), &u, wasOpen)
 	if err != nil {
 		return raftcore.Outcome{Verdict: raftcore.Refused, Value: err}
 	}
-	return raftcore.Outcome{Value: Result{ProducerOf(u.GetProducer()), u.ended}}
+	return raftcore.Outcome{Value: Result{ProducerOf(u.GetProducer()), u.endResult}}
 }
 
-// record stores the result of u as the state of transactional ID id, and updates the count of open
-// transactions.
-func (s *CoordinatorState) record(id string, u *stateUpdate, wasOpen bool) {
+// saveUpdate stores the result of u as the state of transactional ID id, and updates the count of
+// open transactions.
+func (s *CoordinatorState) saveUpdate(id string, u *stateUpdate, wasOpen bool) {
 	if !u.isChanged {
 		return
 	}
 	if s.changedIDs = append(s.changedIDs, id); wasOpen {
-		s.openCount--
+		s.openTxnCount--
 	}
 	if u.TransactionalState == nil {
 		delete(s.byID, id)
 		return
 	}
 	if s.byID[id], u.UpdatedMs = u.TransactionalState, u.nowMillis; u.GetOpen() != nil {
-		s.openCount++
+		s.openTxnCount++
 	}
 }
 
@@ -115,7 +115,7 @@ func (s *CoordinatorState) ApplyRecovery(c *coordinatorv1.RecoverTransactions, n
 			t.Producer, t.PreviousProducer = &coordinatorv1.ProducerIdentity{Id: t.GetProducer().GetId(), Epoch: epochLimitDefault}, nil
 			t.LastProducer, t.LastResult, u.isChanged = nil, NotEnded, true
 		}
-		s.record(t.GetId(), &u, wasOpen)
+		s.saveUpdate(t.GetId(), &u, wasOpen)
 	}
 }
 
@@ -136,8 +136,8 @@ func checkCurrentProducer(t *coordinatorv1.TransactionalState, p *coordinatorv1.
 	return ErrUnknownProducer
 }
 
-// isOpenAt reports whether the open transaction of t belongs to producer p and includes Raft group
-// g as a participant.
-func isOpenAt(t *coordinatorv1.TransactionalState, p *coordinatorv1.ProducerIdentity, g uint64) bool {
+// openTxnHasParticipant reports whether the open transaction of t belongs to producer p and
+// includes Raft group g as a participant.
+func openTxnHasParticipant(t *coordinatorv1.TransactionalState, p *coordinatorv1.ProducerIdentity, g uint64) bool {
 	return isSameProducer(t.GetOpen().GetProducer(), p) && containsSorted(t.GetOpen().GetParticipants(), g)
 }

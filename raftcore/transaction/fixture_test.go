@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	testID           = "id"
-	coordinatorGroup = 2
-	groupA, groupB   = 10, 11
-	testTimeout      = 60_000
+	testID            = "id"
+	coordinatorGroup  = 2
+	groupA, groupB    = 10, 11
+	testTimeoutMillis = 60_000
 )
 
 var (
@@ -35,35 +35,36 @@ func must[T any](v T, err error) T {
 // fixture connects one coordinator with its participants. Proposals and messages wait in a queue
 // until settle runs them.
 type fixture struct {
-	t            testing.TB
-	kv           *store.MemKV
-	limits       Limits
-	counters     Counters
-	term         uint64
-	nowMillis    int64
-	nextSpareID  int64
-	coordinator  *Coordinator
-	participants map[raftcore.GroupID]*Participant
-	queue        []func()
+	t             testing.TB
+	kv            *store.MemKV
+	limits        Limits
+	counters      Counters
+	term          uint64
+	nowMillis     int64
+	nextSpareID   int64
+	coordinator   *Coordinator
+	participants  map[raftcore.GroupID]*Participant
+	pendingEvents []func()
 
-	status        map[raftcore.GroupID]GroupStatus
+	groupStatuses map[raftcore.GroupID]GroupStatus
 	isUnreachable map[raftcore.GroupID]bool
 	proposalErr   error // if set, proposals and ReadIndex requests fail with it
 	commandBytes  int   // total size of the coordinator's commands
-	// results lists how each participant has closed its transactions: C is a commit, A an abort.
-	results map[raftcore.GroupID]string
+	// txnResultsByGroup lists how each participant has closed its transactions: C is a commit, A an
+	// abort.
+	txnResultsByGroup map[raftcore.GroupID]string
 }
 
 func newFixture(t testing.TB, l Limits) *fixture {
 	f := &fixture{t: t, kv: store.NewMem(), limits: l, nowMillis: 1_000_000, nextSpareID: 100, participants: map[raftcore.GroupID]*Participant{},
-		status: map[raftcore.GroupID]GroupStatus{}, isUnreachable: map[raftcore.GroupID]bool{}, results: map[raftcore.GroupID]string{}}
+		groupStatuses: map[raftcore.GroupID]GroupStatus{}, isUnreachable: map[raftcore.GroupID]bool{}, txnResultsByGroup: map[raftcore.GroupID]string{}}
 	f.restartCoordinator()
 	return f
 }
 
 func (f *fixture) config(g raftcore.GroupID) Config {
 	f.term++
-	h := &host{f, g}
+	h := &fakeRaftGroup{f, g}
 	return Config{Group: g, Term: f.term, Replica: h, Cluster: h, Limits: f.limits, Counters: &f.counters}
 }
 
@@ -73,7 +74,7 @@ func (f *fixture) commit(b *store.Batch) {
 	}
 }
 
-func load[S any](f *fixture, open func(store.View, []byte) (S, error), prefix []byte) (S, error) {
+func loadStoredState[S any](f *fixture, open func(store.View, []byte) (S, error), prefix []byte) (S, error) {
 	v := must(f.kv.View())
 	s, err := open(v, prefix)
 	return s, errors.Join(err, v.Close())
@@ -84,7 +85,7 @@ func (f *fixture) restartCoordinator() {
 	if f.coordinator != nil {
 		f.coordinator.Shutdown(errDeposed)
 	}
-	f.coordinator = NewCoordinator(must(load(f, LoadCoordinatorState, coordinatorPrefix)), f.config(coordinatorGroup), f.nowMillis)
+	f.coordinator = NewCoordinator(must(loadStoredState(f, LoadCoordinatorState, coordinatorPrefix)), f.config(coordinatorGroup), f.nowMillis)
 }
 
 func participantPrefix(g raftcore.GroupID) []byte {
@@ -95,25 +96,25 @@ func participantPrefix(g raftcore.GroupID) []byte {
 // restart, delete the entry from f.participants.
 func (f *fixture) participant(g raftcore.GroupID) *Participant {
 	if f.participants[g] == nil {
-		f.participants[g] = NewParticipant(must(load(f, LoadParticipantState, participantPrefix(g))), f.config(g))
+		f.participants[g] = NewParticipant(must(loadStoredState(f, LoadParticipantState, participantPrefix(g))), f.config(g))
 	}
 	return f.participants[g]
 }
 
-func (f *fixture) settle() {
-	for len(f.queue) > 0 {
-		next := f.queue[0]
-		f.queue = f.queue[1:]
+func (f *fixture) runPendingEvents() {
+	for len(f.pendingEvents) > 0 {
+		next := f.pendingEvents[0]
+		f.pendingEvents = f.pendingEvents[1:]
 		next()
 	}
 }
 
-func (f *fixture) advance(millis int64) {
+func (f *fixture) advanceClock(millis int64) {
 	f.nowMillis += millis
 	f.coordinator.AdvanceClock(millis)
 	f.participant(groupA).AdvanceClock(millis)
 	f.participant(groupB).AdvanceClock(millis)
-	f.settle()
+	f.runPendingEvents()
 }
 
 // reply is the result of a request. It is filled in when the request completes.
@@ -128,11 +129,11 @@ func (r *reply) setError(err error)        { r.err = err }
 func (f *fixture) serve(build func(*reply) Request) *reply {
 	r := &reply{err: errNoReply}
 	f.coordinator.Serve(build(r))
-	f.settle()
+	f.runPendingEvents()
 	return r
 }
 
-func (f *fixture) want(r *reply, err error) Producer {
+func (f *fixture) wantReplyError(r *reply, err error) Producer {
 	f.t.Helper()
 	if !errors.Is(r.err, err) {
 		f.t.Fatalf("got error %v, want %v", r.err, err)
@@ -142,38 +143,38 @@ func (f *fixture) want(r *reply, err error) Producer {
 
 func (f *fixture) wantResults(g raftcore.GroupID, want string) {
 	f.t.Helper()
-	if f.results[g] != want {
-		f.t.Fatalf("participant %d has the results %q, want %q", g, f.results[g], want)
+	if f.txnResultsByGroup[g] != want {
+		f.t.Fatalf("participant %d has the results %q, want %q", g, f.txnResultsByGroup[g], want)
 	}
 }
 
-func (f *fixture) spareID() *int64 {
+func (f *fixture) newSpareProducerID() *int64 {
 	f.nextSpareID++
 	return new(f.nextSpareID)
 }
 
-func (f *fixture) initID(id string, p Producer) *reply {
+func (f *fixture) initTransactionalID(id string, p Producer) *reply {
 	return f.serve(func(r *reply) Request {
-		return &InitRequest{ID: id, TimeoutMillis: testTimeout, Producer: p, SpareProducerID: f.spareID(), Reply: r.set}
+		return &InitRequest{ID: id, TimeoutMillis: testTimeoutMillis, Producer: p, SpareProducerID: f.newSpareProducerID(), Reply: r.set}
 	})
 }
 
 func (f *fixture) newProducer() Producer {
 	f.t.Helper()
-	return f.want(f.initID(testID, NoProducer), nil)
+	return f.wantReplyError(f.initTransactionalID(testID, NoProducer), nil)
 }
 
-func (f *fixture) add(p Producer, groups ...raftcore.GroupID) *reply {
+func (f *fixture) addParticipants(p Producer, groups ...raftcore.GroupID) *reply {
 	return f.serve(func(r *reply) Request {
 		return &AddRequest{ID: testID, Producer: p, Participants: groups, Reply: r.setError}
 	})
 }
 
-// end sends an EndRequest for producer p. It fills in the transactional ID, the producer, a spare
-// producer ID and the reply callback.
-func (f *fixture) end(p Producer, request EndRequest) *reply {
+// endTransaction sends an EndRequest for producer p. It fills in the transactional ID, the
+// producer, a spare producer ID and the reply callback.
+func (f *fixture) endTransaction(p Producer, request EndRequest) *reply {
 	return f.serve(func(r *reply) Request {
-		request.ID, request.Producer, request.SpareProducerID, request.Reply = testID, p, f.spareID(), r.set
+		request.ID, request.Producer, request.SpareProducerID, request.Reply = testID, p, f.newSpareProducerID(), r.set
 		return &request
 	})
 }
@@ -189,7 +190,7 @@ var (
 func (f *fixture) startWrite(g raftcore.GroupID, p Producer, addsParticipant bool) *reply {
 	r := &reply{err: errNoReply}
 	f.participant(g).Admit(Writer{testID, p, addsParticipant}, func(err error) {
-		f.queue = append(f.queue, func() {
+		f.pendingEvents = append(f.pendingEvents, func() {
 			if r.err = err; err == nil && !f.participant(g).state.Accepts(p) {
 				r.err = ErrNotBegun
 			}
@@ -199,23 +200,23 @@ func (f *fixture) startWrite(g raftcore.GroupID, p Producer, addsParticipant boo
 }
 
 func (f *fixture) writeV1(g raftcore.GroupID, p Producer) *reply {
-	defer f.settle()
+	defer f.runPendingEvents()
 	return f.startWrite(g, p, false)
 }
 
 func (f *fixture) writeV2(g raftcore.GroupID, p Producer) *reply {
-	defer f.settle()
+	defer f.runPendingEvents()
 	return f.startWrite(g, p, true)
 }
 
-// host implements the Replica and Cluster interfaces for one Raft group of a fixture.
-type host struct {
+// fakeRaftGroup implements the Replica and Cluster interfaces for one Raft group of a fixture.
+type fakeRaftGroup struct {
 	*fixture
 	group raftcore.GroupID
 }
 
-func propose[T any](h *host, apply func(*store.Batch) raftcore.Outcome, then func(T, error)) {
-	h.queue = append(h.queue, func() {
+func propose[T any](h *fakeRaftGroup, apply func(*store.Batch) raftcore.Outcome, then func(T, error)) {
+	h.pendingEvents = append(h.pendingEvents, func() {
 		o := raftcore.Outcome{Value: h.proposalErr}
 		if h.proposalErr == nil {
 			var b store.Batch
@@ -231,7 +232,7 @@ func propose[T any](h *host, apply func(*store.Batch) raftcore.Outcome, then fun
 	})
 }
 
-func (h *host) ProposeTransaction(c *coordinatorv1.TransactionCommand, then func(Result, error)) {
+func (h *fakeRaftGroup) ProposeTransaction(c *coordinatorv1.TransactionCommand, then func(Result, error)) {
 	c = proto.CloneOf(c)
 	h.commandBytes += proto.Size(c)
 	propose(h, func(b *store.Batch) raftcore.Outcome {
@@ -240,24 +241,24 @@ func (h *host) ProposeTransaction(c *coordinatorv1.TransactionCommand, then func
 	}, then)
 }
 
-func (h *host) ProposeParticipant(c *coordinatorv1.ParticipantCommand, then func(Effect, error)) {
+func (h *fakeRaftGroup) ProposeParticipant(c *coordinatorv1.ParticipantCommand, then func(Effect, error)) {
 	c = proto.CloneOf(c)
 	propose(h, func(b *store.Batch) raftcore.Outcome {
 		o, e := h.participant(h.group).state.Apply(c, h.nowMillis, b)
 		if e.Closed != nil {
-			h.results[h.group] += map[bool]string{true: "C", false: "A"}[e.Committed]
+			h.txnResultsByGroup[h.group] += map[bool]string{true: "C", false: "A"}[e.Committed]
 		}
 		return o
 	}, then)
 }
 
-func (h *host) ConfirmLeadership(then func(error)) {
-	h.queue = append(h.queue, func() { then(h.proposalErr) })
+func (h *fakeRaftGroup) ConfirmLeadership(then func(error)) {
+	h.pendingEvents = append(h.pendingEvents, func() { then(h.proposalErr) })
 }
 
-func (h *host) Send(to raftcore.GroupID, m *coordinatorv1.TransactionMessage, _ bool) {
+func (h *fakeRaftGroup) Send(to raftcore.GroupID, m *coordinatorv1.TransactionMessage, _ bool) {
 	m, from := proto.CloneOf(m), Address{Group: h.group}
-	h.queue = append(h.queue, func() {
+	h.pendingEvents = append(h.pendingEvents, func() {
 		switch {
 		case h.isUnreachable[to]:
 		case to == coordinatorGroup:
@@ -268,6 +269,8 @@ func (h *host) Send(to raftcore.GroupID, m *coordinatorv1.TransactionMessage, _ 
 	})
 }
 
-func (h *host) Respond(to Address, m *coordinatorv1.TransactionMessage) { h.Send(to.Group, m, false) }
-func (h *host) CoordinatorOf(string) (raftcore.GroupID, bool)           { return coordinatorGroup, true }
-func (h *host) GroupStatus(g raftcore.GroupID) GroupStatus              { return h.status[g] }
+func (h *fakeRaftGroup) Respond(to Address, m *coordinatorv1.TransactionMessage) {
+	h.Send(to.Group, m, false)
+}
+func (h *fakeRaftGroup) CoordinatorOf(string) (raftcore.GroupID, bool) { return coordinatorGroup, true }
+func (h *fakeRaftGroup) GroupStatus(g raftcore.GroupID) GroupStatus    { return h.groupStatuses[g] }

@@ -12,12 +12,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// newBusyFixture returns a fixture in which producer 101 has an open transaction at groupA, and a
-// write that waits at groupB.
-func newBusyFixture(t testing.TB) *fixture {
+// newFixtureWithOpenTxn returns a fixture in which producer 101 has an open transaction at groupA,
+// and a write that waits at groupB.
+func newFixtureWithOpenTxn(t testing.TB) *fixture {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()
-	f.want(f.writeV2(groupA, p), nil)
+	f.wantReplyError(f.writeV2(groupA, p), nil)
 	f.isUnreachable[coordinatorGroup] = true
 	f.writeV2(groupB, p)
 	clear(f.isUnreachable)
@@ -30,11 +30,11 @@ func equalMessages[M proto.Message](a, b []M) bool {
 
 // checkStoredState checks that the store holds the state that is in memory.
 func (f *fixture) checkStoredState() {
-	if stored := must(load(f, LoadCoordinatorState, coordinatorPrefix)); !equalMessages(stored.All(), f.coordinator.state.All()) || stored.openCount != f.coordinator.state.openCount {
+	if stored := must(loadStoredState(f, LoadCoordinatorState, coordinatorPrefix)); !equalMessages(stored.All(), f.coordinator.state.All()) || stored.openTxnCount != f.coordinator.state.openTxnCount {
 		f.t.Fatalf("the coordinator has %v, but has stored %v", f.coordinator.state.All(), stored.All())
 	}
 	for g, p := range f.participants { // the order does not matter
-		if stored := must(load(f, LoadParticipantState, participantPrefix(g))); !equalMessages(stored.AllOpen(), p.state.AllOpen()) || stored.ended.Len() != p.state.ended.Len() {
+		if stored := must(loadStoredState(f, LoadParticipantState, participantPrefix(g))); !equalMessages(stored.AllOpen(), p.state.AllOpen()) || stored.endedTxns.Len() != p.state.endedTxns.Len() {
 			f.t.Fatalf("participant %d has %v, but has stored %v", g, p.state.AllOpen(), stored.AllOpen())
 		}
 	}
@@ -55,7 +55,7 @@ func FuzzMessage(f *testing.F) {
 		f.Add(must(proto.Marshal(m)))
 	}
 	f.Fuzz(func(t *testing.T, encoded []byte) {
-		x, m := newBusyFixture(t), new(coordinatorv1.TransactionMessage)
+		x, m := newFixtureWithOpenTxn(t), new(coordinatorv1.TransactionMessage)
 		decodetest.Bounded(t, len(encoded), decodetest.PerByte, func() {
 			if proto.Unmarshal(encoded, m) != nil {
 				return
@@ -63,7 +63,7 @@ func FuzzMessage(f *testing.F) {
 			x.coordinator.Receive(Address{Group: groupB}, m)
 			x.participant(groupA).Receive(Address{Group: coordinatorGroup}, m)
 			x.participant(groupB).Receive(Address{Group: coordinatorGroup}, m)
-			x.advance(testTimeout + 1)
+			x.advanceClock(testTimeoutMillis + 1)
 		})
 		x.checkStoredState()
 	})
@@ -86,11 +86,11 @@ func FuzzCommand(f *testing.F) {
 		previous = encoded
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		x := newBusyFixture(t)
+		x := newFixtureWithOpenTxn(t)
 		for _, encoded := range [][]byte{first, second, first} {
 			if c := new(coordinatorv1.TransactionCommand); proto.Unmarshal(encoded, c) == nil {
 				x.coordinator.cfg.Replica.ProposeTransaction(c, func(Result, error) {}) // any result is acceptable
-				x.settle()
+				x.runPendingEvents()
 				x.checkStoredState()
 			}
 		}
@@ -100,19 +100,19 @@ func FuzzCommand(f *testing.F) {
 // FuzzStoredValue checks that any stored value either loads or is reported as corrupt. If the value
 // loads, a Coordinator or Participant must be able to run on the resulting state.
 func FuzzStoredValue(f *testing.F) {
-	seed := newBusyFixture(f)
+	seed := newFixtureWithOpenTxn(f)
 	f.Add(encodeValue(seed.coordinator.state.byID[testID]))
 	f.Add(encodeValue(seed.participant(groupA).state.Open(101)))
 	f.Fuzz(func(t *testing.T, value []byte) {
-		x := newBusyFixture(t)
+		x := newFixtureWithOpenTxn(t)
 		var b store.Batch
 		b.Set(x.coordinator.state.key(testID), value)
 		b.Set(x.participant(groupA).state.key(101), value)
 		x.commit(&b)
 		var coordinatorErr, participantErr error
 		decodetest.Bounded(t, len(value), decodetest.PerByte, func() {
-			_, coordinatorErr = load(x, LoadCoordinatorState, coordinatorPrefix)
-			_, participantErr = load(x, LoadParticipantState, participantPrefix(groupA))
+			_, coordinatorErr = loadStoredState(x, LoadCoordinatorState, coordinatorPrefix)
+			_, participantErr = loadStoredState(x, LoadParticipantState, participantPrefix(groupA))
 		})
 		for _, err := range []error{coordinatorErr, participantErr} {
 			if err != nil && !errors.Is(err, ErrCorrupt) {
@@ -125,7 +125,7 @@ func FuzzStoredValue(f *testing.F) {
 		if participantErr == nil {
 			delete(x.participants, groupA)
 		}
-		x.participant(groupA).CheckForOrphans(x.nowMillis)
-		x.advance(testTimeout + 1)
+		x.participant(groupA).CheckOrphanedTransactions(x.nowMillis)
+		x.advanceClock(testTimeoutMillis + 1)
 	})
 }

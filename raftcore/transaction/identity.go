@@ -41,9 +41,9 @@ func isSameProducer(a, b *coordinatorv1.ProducerIdentity) bool {
 	return a != nil && b != nil && a.GetId() == b.GetId() && a.GetEpoch() == b.GetEpoch()
 }
 
-// compareNumbers compares the numbers of two transactions of one transactional ID. A later
+// compareTxnNumbers compares the numbers of two transactions of one transactional ID. A later
 // transaction has a greater number, and nil sorts first.
-func compareNumbers(a, b *coordinatorv1.TransactionNumber) int {
+func compareTxnNumbers(a, b *coordinatorv1.TransactionNumber) int {
 	return cmp.Or(cmp.Compare(a.GetTerm(), b.GetTerm()), cmp.Compare(a.GetSequence(), b.GetSequence()))
 }
 

@@ -24,10 +24,10 @@ const (
 // so the coordinator can always fence a producer by raising the epoch by one.
 const epochLimitDefault = math.MaxInt16
 
-// endedStateMillisMax is how long a participant remembers an ended transaction, so that it can
+// endedTxnRetentionMillis is how long a participant remembers an ended transaction, so that it can
 // reject a delayed begin command. No such delay comes close to this time. The time is measured with
 // the timestamps in the Raft log, and all replicas must use the same value.
-const endedStateMillisMax = 3600 * 1000
+const endedTxnRetentionMillis = 3600 * 1000
 
 // Limits holds the limits and timeouts that Raft leaders apply to transactions. A zero field
 // selects its default. The replicas of a Raft group need not use the same values.

@@ -24,42 +24,42 @@ type Participant struct {
 	nowMillis     int64 // time since the term began, advanced by ticks
 	lastRequestID uint64
 	connections   connectionHistory
-	queues        map[int64]*writeQueue // by producer ID
-	// beginning holds, by producer ID, the commands that begin a transaction and are proposed but
-	// not yet applied.
-	beginning map[int64]*coordinatorv1.ParticipantCommand
-	// unverified holds the producer IDs whose open transaction began in an earlier Raft term. The
-	// next write of such a producer is checked with the coordinator again, because a disaster
-	// recovery may have lost the command that ended the transaction. In version 1 of Kafka's
-	// transaction protocol, the writes of the next transaction would then join the old one.
-	unverified map[int64]bool
+	writeQueues   map[int64]*writeQueue // by producer ID
+	// pendingBeginCommands holds, by producer ID, the commands that begin a transaction and are
+	// proposed but not yet applied.
+	pendingBeginCommands map[int64]*coordinatorv1.ParticipantCommand
+	// openTxnNeedsRecheck holds the producer IDs whose open transaction began in an earlier Raft
+	// term. The next write of such a producer is checked with the coordinator again, because a
+	// disaster recovery may have lost the command that ended the transaction. In version 1 of
+	// Kafka's transaction protocol, the writes of the next transaction would then join the old one.
+	openTxnNeedsRecheck map[int64]bool
 }
 
 // writeQueue holds the writes of one producer ID while the first of them waits for the coordinator.
 // Later writes wait too, or their sequence numbers would be out of order.
 type writeQueue struct {
 	writes []queuedWrite
-	// The request to the coordinator for writes[0].
-	request *coordinatorv1.TransactionMessage_BeginRequest
-	// writesAtRequest is the number of writes that were queued when the request was created. If the
-	// coordinator rejects the request, only those writes can fail. The transaction may have been
-	// opened before the later writes arrived.
-	writesAtRequest int
-	resend          resendTimer
+	// The beginRequest to the coordinator for writes[0].
+	beginRequest *coordinatorv1.TransactionMessage_BeginRequest
+	// writesCoveredByRequest is the number of writes that were queued when the request was created.
+	// If the coordinator rejects the request, only those writes can fail. The transaction may have
+	// been opened before the later writes arrived.
+	writesCoveredByRequest int
+	resend                 resendTimer
 }
 
 type queuedWrite struct {
 	Writer
 	deadlineMillis int64
-	then           func(error)
+	onDone         func(error)
 }
 
 // NewParticipant returns the Participant for a new leader's term.
 func NewParticipant(s *ParticipantState, cfg Config) *Participant {
 	cfg.Limits = cfg.Limits.withDefaults()
-	p := &Participant{cfg: cfg, state: s, queues: map[int64]*writeQueue{}, beginning: map[int64]*coordinatorv1.ParticipantCommand{}, unverified: map[int64]bool{}}
+	p := &Participant{cfg: cfg, state: s, writeQueues: map[int64]*writeQueue{}, pendingBeginCommands: map[int64]*coordinatorv1.ParticipantCommand{}, openTxnNeedsRecheck: map[int64]bool{}}
 	for _, t := range s.AllOpen() {
-		p.unverified[producerIDOf(t)] = true
+		p.openTxnNeedsRecheck[producerIDOf(t)] = true
 	}
 	return p
 }
@@ -68,14 +68,14 @@ func NewParticipant(s *ParticipantState, cfg Config) *Participant {
 // a delayed request from an earlier transaction. It is for offset commits, which have no sequence
 // number to reveal such a delay.
 func (p *Participant) CheckConnection(w Writer, c Connection) error {
-	return p.connections.check(w.ID, c, p.state.Open(w.Producer.ID) != nil || p.state.ended.find(w.Producer.ID) != nil)
+	return p.connections.rejectIfDelayed(w.ID, c, p.state.Open(w.Producer.ID) != nil || p.state.endedTxns.find(w.Producer.ID) != nil)
 }
 
 // Admit decides whether a transactional write may be proposed. It passes nil to the callback if the
 // caller must propose the write, and an error if the caller must not. Callbacks for one producer ID
 // run in the order of the Admit calls. The state machine can still reject an admitted write.
 func (p *Participant) Admit(w Writer, then func(error)) {
-	q := p.queues[w.Producer.ID]
+	q := p.writeQueues[w.Producer.ID]
 	switch {
 	case !IsValidID(w.ID):
 		then(ErrInvalidID)
@@ -83,41 +83,42 @@ func (p *Participant) Admit(w Writer, then func(error)) {
 		then(ErrUnknownProducer)
 	case q != nil:
 		q.writes = append(q.writes, queuedWrite{w, p.nowMillis + p.cfg.Limits.BeginWaitMillis, then})
-	case p.hasBegun(w):
+	case p.transactionHasBegun(w):
 		then(nil)
 	default:
 		q = &writeQueue{writes: []queuedWrite{{w, p.nowMillis + p.cfg.Limits.BeginWaitMillis, then}}}
-		p.queues[w.Producer.ID] = q
-		p.startRequest(q)
+		p.writeQueues[w.Producer.ID] = q
+		p.startBeginRequest(q)
 	}
 }
 
-// MustWait reports whether Admit would hold a write until the coordinator has responded.
-func (p *Participant) MustWait(w Writer) bool {
-	return p.queues[w.Producer.ID] != nil || !p.hasBegun(w)
+// MustWaitForCoordinator reports whether Admit would hold a write until the coordinator has
+// responded.
+func (p *Participant) MustWaitForCoordinator(w Writer) bool {
+	return p.writeQueues[w.Producer.ID] != nil || !p.transactionHasBegun(w)
 }
 
-func (p *Participant) hasBegun(w Writer) bool {
-	begin := p.beginning[w.Producer.ID]
-	if begin == nil && !p.unverified[w.Producer.ID] {
+func (p *Participant) transactionHasBegun(w Writer) bool {
+	begin := p.pendingBeginCommands[w.Producer.ID]
+	if begin == nil && !p.openTxnNeedsRecheck[w.Producer.ID] {
 		begin = p.state.Open(w.Producer.ID).GetCommand()
 	}
 	return begin.GetId() == w.ID && ProducerOf(begin.GetProducer()) == w.Producer
 }
 
-// startRequest sends a BeginRequest to the coordinator, to ask whether the first write in q belongs
-// to an open transaction.
-func (p *Participant) startRequest(q *writeQueue) {
+// startBeginRequest sends a BeginRequest to the coordinator, to ask whether the first write in q
+// belongs to an open transaction.
+func (p *Participant) startBeginRequest(q *writeQueue) {
 	p.lastRequestID++
 	w := q.writes[0]
-	q.request = &coordinatorv1.TransactionMessage_BeginRequest{Id: w.ID, Producer: w.Producer.Proto(), Add: w.AddsParticipant, Term: p.cfg.Term, RequestId: p.lastRequestID}
-	q.writesAtRequest, q.resend = len(q.writes), resendTimer{}
+	q.beginRequest = &coordinatorv1.TransactionMessage_BeginRequest{Id: w.ID, Producer: w.Producer.Proto(), Add: w.AddsParticipant, Term: p.cfg.Term, RequestId: p.lastRequestID}
+	q.writesCoveredByRequest, q.resend = len(q.writes), resendTimer{}
 	p.sendRequestIfDue(q)
 }
 
 func (p *Participant) sendRequestIfDue(q *writeQueue) {
 	if isDue, isRetry := q.resend.takeAttempt(p.nowMillis); isDue {
-		p.sendToCoordinator(q.request.GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_BeginRequest_{BeginRequest: q.request}}, isRetry)
+		p.sendToCoordinator(q.beginRequest.GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_BeginRequest_{BeginRequest: q.beginRequest}}, isRetry)
 	}
 }
 
@@ -152,7 +153,7 @@ func (p *Participant) propose(c *coordinatorv1.ParticipantCommand, then func(err
 			p.cfg.Counters.Orphaned.Add(1)
 		}
 		if err == nil && c.GetResult() == NotEnded {
-			delete(p.unverified, c.GetProducer().GetId())
+			delete(p.openTxnNeedsRecheck, c.GetProducer().GetId())
 		}
 		then(err)
 	})
@@ -160,59 +161,59 @@ func (p *Participant) propose(c *coordinatorv1.ParticipantCommand, then func(err
 
 func (p *Participant) handleBeginResponse(r *coordinatorv1.TransactionMessage_BeginResponse) {
 	id, begin := r.GetRequest().GetProducer().GetId(), r.GetBegin()
-	q := p.queues[id]
+	q := p.writeQueues[id]
 	switch {
-	case q == nil || r.GetRequest().GetTerm() != p.cfg.Term || r.GetRequest().GetRequestId() != q.request.GetRequestId():
+	case q == nil || r.GetRequest().GetTerm() != p.cfg.Term || r.GetRequest().GetRequestId() != q.beginRequest.GetRequestId():
 		return
 	case begin == nil:
 		first := q.writes[0].Writer
-		for n := q.writesAtRequest; n > 0 && q.writes[0].Writer == first; n-- {
-			q.completeFirst(Error(r.GetError()))
+		for n := q.writesCoveredByRequest; n > 0 && q.writes[0].Writer == first; n-- {
+			q.completeFirstWrite(Error(r.GetError()))
 		}
 	case p.state.isOutdated(begin):
 		// Ignore the response. It is late, or comes from a deposed leader of the coordinator.
 		return
 	default:
-		p.beginning[id] = begin
+		p.pendingBeginCommands[id] = begin
 		// The error can be ignored. If the begin command fails, the state machine rejects the
 		// writes that follow it.
 		p.propose(begin, func(error) {
-			if p.beginning[id] == begin {
-				delete(p.beginning, id)
+			if p.pendingBeginCommands[id] == begin {
+				delete(p.pendingBeginCommands, id)
 			}
 		})
 	}
-	p.continueQueue(id, q)
+	p.admitQueuedWrites(id, q)
 }
 
-func (q *writeQueue) completeFirst(err error) {
+func (q *writeQueue) completeFirstWrite(err error) {
 	w := q.writes[0]
 	q.writes[0], q.writes = queuedWrite{}, q.writes[1:]
-	w.then(err)
+	w.onDone(err)
 }
 
-// continueQueue admits the writes at the front of q whose transaction has begun. If writes remain,
-// it sends the coordinator a BeginRequest for the first of them.
-func (p *Participant) continueQueue(producerID int64, q *writeQueue) {
-	for len(q.writes) > 0 && p.hasBegun(q.writes[0].Writer) {
-		q.completeFirst(nil)
+// admitQueuedWrites admits the writes at the front of q whose transaction has begun. If writes
+// remain, it sends the coordinator a BeginRequest for the first of them.
+func (p *Participant) admitQueuedWrites(producerID int64, q *writeQueue) {
+	for len(q.writes) > 0 && p.transactionHasBegun(q.writes[0].Writer) {
+		q.completeFirstWrite(nil)
 	}
 	if len(q.writes) == 0 {
-		delete(p.queues, producerID)
+		delete(p.writeQueues, producerID)
 		return
 	}
-	p.startRequest(q)
+	p.startBeginRequest(q)
 }
 
 // IsBusy reports whether writes are waiting, in which case AdvanceClock must be called regularly.
-func (p *Participant) IsBusy() bool { return len(p.queues) > 0 }
+func (p *Participant) IsBusy() bool { return len(p.writeQueues) > 0 }
 
 // AdvanceClock advances the participant's clock by millis. It resends the requests that the
 // coordinator has not responded to, and fails the writes that have waited too long.
 func (p *Participant) AdvanceClock(millis int64) {
 	p.nowMillis += millis
-	for _, id := range slices.Sorted(maps.Keys(p.queues)) {
-		if q := p.queues[id]; p.nowMillis > q.writes[0].deadlineMillis {
+	for _, id := range slices.Sorted(maps.Keys(p.writeQueues)) {
+		if q := p.writeQueues[id]; p.nowMillis > q.writes[0].deadlineMillis {
 			// Fail all queued writes. Without the first, the later ones would have a sequence gap.
 			p.failQueue(id, ErrNotBegun)
 		} else {
@@ -222,22 +223,22 @@ func (p *Participant) AdvanceClock(millis int64) {
 }
 
 func (p *Participant) failQueue(producerID int64, err error) {
-	q := p.queues[producerID]
-	delete(p.queues, producerID)
+	q := p.writeQueues[producerID]
+	delete(p.writeQueues, producerID)
 	for len(q.writes) > 0 {
-		q.completeFirst(err)
+		q.completeFirstWrite(err)
 	}
 }
 
-// CheckForOrphans asks the coordinator of each suspicious open transaction whether it still knows
-// that transaction. A transaction is suspicious if it has exceeded its timeout, or if it began in
-// an earlier Raft term and has had no write in this term.
-func (p *Participant) CheckForOrphans(unixMillis int64) {
+// CheckOrphanedTransactions asks the coordinator of each suspicious open transaction whether it
+// still knows that transaction. A transaction is suspicious if it has exceeded its timeout, or if
+// it began in an earlier Raft term and has had no write in this term.
+func (p *Participant) CheckOrphanedTransactions(unixMillis int64) {
 	for _, t := range p.state.AllOpen() {
 		// The transaction's start time comes from the Raft log, and can be ahead of this clock.
 		// Also check a transaction that starts far in the future, because otherwise its check could
 		// be postponed indefinitely.
-		if age, timeout := unixMillis-t.GetTimeMs(), int64(t.GetCommand().GetTimeoutMs()); age > timeout || age < -timeout || p.unverified[producerIDOf(t)] {
+		if age, timeout := unixMillis-t.GetTimeMs(), int64(t.GetCommand().GetTimeoutMs()); age > timeout || age < -timeout || p.openTxnNeedsRecheck[producerIDOf(t)] {
 			p.sendToCoordinator(t.GetCommand().GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_OrphanCheck{OrphanCheck: t.GetCommand()}}, true)
 		}
 	}
@@ -245,7 +246,7 @@ func (p *Participant) CheckForOrphans(unixMillis int64) {
 
 // Shutdown fails all waiting writes with err when the Raft term ends.
 func (p *Participant) Shutdown(err error) {
-	for _, id := range slices.Sorted(maps.Keys(p.queues)) {
+	for _, id := range slices.Sorted(maps.Keys(p.writeQueues)) {
 		p.failQueue(id, err)
 	}
 }

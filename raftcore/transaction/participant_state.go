@@ -15,19 +15,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// expiriesPerCommandMax limits how many expired records of ended transactions one command deletes.
-// A command adds at most one such record, so the deletions keep up.
-const expiriesPerCommandMax = 16
+// expiredTxnsPerCommandMax limits how many expired records of ended transactions one command
+// deletes. A command adds at most one such record, so the deletions keep up.
+const expiredTxnsPerCommandMax = 16
 
 // ParticipantState is the replicated state of a Raft group that transactions write to, such as a
 // partition. It holds the latest transaction of each producer ID. Callers must not modify the
 // protobuf messages that its methods return.
 type ParticipantState struct {
 	keyPrefix []byte
-	open      map[int64]*coordinatorv1.ParticipantState // by producer ID
-	ended     endedTransactions
+	openTxns  map[int64]*coordinatorv1.ParticipantState // by producer ID
+	endedTxns endedTransactions
 	// Open transactions that have records, sorted by first offset.
-	withRecords []*coordinatorv1.ParticipantState
+	openTxnsWithRecords []*coordinatorv1.ParticipantState
 }
 
 // LoadParticipantState loads the state that is stored under keyPrefix.
@@ -40,7 +40,7 @@ func LoadParticipantState(v store.View, keyPrefix []byte) (*ParticipantState, er
 		s.insert(t)
 		return true
 	})
-	slices.SortFunc(s.withRecords, func(a, b *coordinatorv1.ParticipantState) int {
+	slices.SortFunc(s.openTxnsWithRecords, func(a, b *coordinatorv1.ParticipantState) int {
 		return cmp.Compare(a.GetFirstOffset(), b.GetFirstOffset())
 	})
 	return s, err
@@ -60,31 +60,31 @@ func (s *ParticipantState) key(producerID int64) []byte {
 
 // Open returns the open transaction of a producer ID, or nil.
 func (s *ParticipantState) Open(producerID int64) *coordinatorv1.ParticipantState {
-	return s.open[producerID]
+	return s.openTxns[producerID]
 }
 
 // HasOpen reports whether any transaction is open.
-func (s *ParticipantState) HasOpen() bool { return len(s.open) > 0 }
+func (s *ParticipantState) HasOpen() bool { return len(s.openTxns) > 0 }
 
 // AllOpen returns the open transactions, ordered by producer ID.
 func (s *ParticipantState) AllOpen() (all []*coordinatorv1.ParticipantState) {
-	for _, id := range slices.Sorted(maps.Keys(s.open)) {
-		all = append(all, s.open[id])
+	for _, id := range slices.Sorted(maps.Keys(s.openTxns)) {
+		all = append(all, s.openTxns[id])
 	}
 	return all
 }
 
 // OldestWithRecords returns the open transaction that has the lowest first offset, or nil.
 func (s *ParticipantState) OldestWithRecords() *coordinatorv1.ParticipantState {
-	if len(s.withRecords) == 0 {
+	if len(s.openTxnsWithRecords) == 0 {
 		return nil
 	}
-	return s.withRecords[0]
+	return s.openTxnsWithRecords[0]
 }
 
 // Accepts reports whether p has an open transaction, and may therefore write.
 func (s *ParticipantState) Accepts(p Producer) bool {
-	t := s.open[p.ID]
+	t := s.openTxns[p.ID]
 	return t != nil && ProducerOf(t.GetCommand().GetProducer()) == p
 }
 
@@ -92,10 +92,10 @@ func (s *ParticipantState) Accepts(p Producer) bool {
 // that is older than the producer's latest transaction.
 func (s *ParticipantState) isOutdated(c *coordinatorv1.ParticipantCommand) bool {
 	id := c.GetProducer().GetId()
-	if t := s.ended.find(id); t != nil {
-		return compareNumbers(c.GetNumber(), t.GetCommand().GetNumber()) <= 0
+	if t := s.endedTxns.find(id); t != nil {
+		return compareTxnNumbers(c.GetNumber(), t.GetCommand().GetNumber()) <= 0
 	}
-	return compareNumbers(c.GetNumber(), s.open[id].GetCommand().GetNumber()) < 0
+	return compareTxnNumbers(c.GetNumber(), s.openTxns[id].GetCommand().GetNumber()) < 0
 }
 
 // Effect describes how a begin or end command changed the producer's open transaction.
@@ -116,8 +116,8 @@ func (s *ParticipantState) Apply(c *coordinatorv1.ParticipantCommand, nowMillis 
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}, Effect{}
 	}
 	id, isBegin := c.GetProducer().GetId(), c.GetResult() == NotEnded
-	before := s.open[id]
-	isSame := before != nil && compareNumbers(c.GetNumber(), before.GetCommand().GetNumber()) == 0
+	before := s.openTxns[id]
+	isSame := before != nil && compareTxnNumbers(c.GetNumber(), before.GetCommand().GetNumber()) == 0
 	switch isOutdated := s.isOutdated(c); {
 	case isOutdated && isBegin:
 		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrNotBegun}, Effect{}
@@ -125,7 +125,7 @@ func (s *ParticipantState) Apply(c *coordinatorv1.ParticipantCommand, nowMillis 
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: -1}, Effect{}
 	}
 	s.remove(id)
-	s.expireEnded(nowMillis, b)
+	s.expireEndedTransactions(nowMillis, b)
 	t := &coordinatorv1.ParticipantState{Command: c, TimeMs: nowMillis}
 	s.insert(t)
 	b.Set(s.key(id), encodeValue(t))
@@ -136,7 +136,7 @@ func (s *ParticipantState) Apply(c *coordinatorv1.ParticipantCommand, nowMillis 
 // RecordWrite sets the first offset of a producer's open transaction, unless the transaction
 // already has records. offset must be higher than the offsets of all earlier calls.
 func (s *ParticipantState) RecordWrite(producerID int64, offset raftcore.Offset, b *store.Batch) {
-	before := s.open[producerID]
+	before := s.openTxns[producerID]
 	if before.FirstOffset != nil {
 		return
 	}
@@ -147,30 +147,30 @@ func (s *ParticipantState) RecordWrite(producerID int64, offset raftcore.Offset,
 
 func (s *ParticipantState) insert(t *coordinatorv1.ParticipantState) {
 	if t.GetCommand().GetResult() != NotEnded {
-		heap.Push(&s.ended, t)
+		heap.Push(&s.endedTxns, t)
 		return
 	}
-	if s.open == nil {
-		s.open = map[int64]*coordinatorv1.ParticipantState{}
+	if s.openTxns == nil {
+		s.openTxns = map[int64]*coordinatorv1.ParticipantState{}
 	}
-	if s.open[producerIDOf(t)] = t; t.FirstOffset != nil {
-		s.withRecords = append(s.withRecords, t)
+	if s.openTxns[producerIDOf(t)] = t; t.FirstOffset != nil {
+		s.openTxnsWithRecords = append(s.openTxnsWithRecords, t)
 	}
 }
 
 func (s *ParticipantState) remove(producerID int64) {
-	if i, ok := s.ended.indexByProducerID[producerID]; ok {
-		heap.Remove(&s.ended, i)
+	if i, ok := s.endedTxns.indexByProducerID[producerID]; ok {
+		heap.Remove(&s.endedTxns, i)
 	}
-	if i := slices.Index(s.withRecords, s.open[producerID]); i >= 0 {
-		s.withRecords = slices.Delete(s.withRecords, i, i+1)
+	if i := slices.Index(s.openTxnsWithRecords, s.openTxns[producerID]); i >= 0 {
+		s.openTxnsWithRecords = slices.Delete(s.openTxnsWithRecords, i, i+1)
 	}
-	delete(s.open, producerID)
+	delete(s.openTxns, producerID)
 }
 
-func (s *ParticipantState) expireEnded(nowMillis int64, b *store.Batch) {
-	for n := 0; n < expiriesPerCommandMax && s.ended.Len() > 0 && nowMillis-s.ended.all[0].GetTimeMs() > endedStateMillisMax; n++ {
-		b.Delete(s.key(producerIDOf(heap.Pop(&s.ended).(*coordinatorv1.ParticipantState))))
+func (s *ParticipantState) expireEndedTransactions(nowMillis int64, b *store.Batch) {
+	for n := 0; n < expiredTxnsPerCommandMax && s.endedTxns.Len() > 0 && nowMillis-s.endedTxns.all[0].GetTimeMs() > endedTxnRetentionMillis; n++ {
+		b.Delete(s.key(producerIDOf(heap.Pop(&s.endedTxns).(*coordinatorv1.ParticipantState))))
 	}
 }
 

@@ -53,10 +53,10 @@ func TestParticipantExpiresOnlyEndedState(t *testing.T) {
 	f := newFixture(t, Limits{})
 	f.applyAndRestart(participantCommand(1, 1, Aborted))
 	f.applyAndRestart(participantCommand(2, 1, NotEnded))
-	f.nowMillis += endedStateMillisMax + 1
+	f.nowMillis += endedTxnRetentionMillis + 1
 	f.applyAndRestart(participantCommand(3, 1, Aborted))
-	if s := f.participant(groupA).state; s.ended.find(1) != nil || s.Open(2) == nil || s.ended.find(3) == nil {
-		t.Errorf("got the open transactions %v and the ended ones %v", s.AllOpen(), s.ended.all)
+	if s := f.participant(groupA).state; s.endedTxns.find(1) != nil || s.Open(2) == nil || s.endedTxns.find(3) == nil {
+		t.Errorf("got the open transactions %v and the ended ones %v", s.AllOpen(), s.endedTxns.all)
 	}
 }
 
@@ -65,14 +65,14 @@ func TestAdmitKeepsOrderAndRetries(t *testing.T) {
 	w, order := Writer{testID, f.newProducer(), true}, []int(nil)
 	f.isUnreachable[coordinatorGroup] = true
 	for i := range 3 {
-		if !f.participant(groupA).MustWait(w) {
+		if !f.participant(groupA).MustWaitForCoordinator(w) {
 			t.Fatalf("write %d does not wait", i)
 		}
 		f.participant(groupA).Admit(w, func(err error) { order = append(order, must(i, err)) })
-		f.settle()
+		f.runPendingEvents()
 	}
 	f.isUnreachable[coordinatorGroup] = false
-	if f.advance(resendMillisMin); !slices.Equal(order, []int{0, 1, 2}) || f.participant(groupA).MustWait(w) || f.participant(groupA).IsBusy() {
+	if f.advanceClock(resendMillisMin); !slices.Equal(order, []int{0, 1, 2}) || f.participant(groupA).MustWaitForCoordinator(w) || f.participant(groupA).IsBusy() {
 		t.Errorf("admitted the writes %v, want all three and no more waiting", order)
 	}
 }
@@ -82,44 +82,44 @@ func TestAdmitFailsWithoutCoordinator(t *testing.T) {
 	p := f.newProducer()
 	f.isUnreachable[coordinatorGroup] = true
 	first := f.writeV2(groupA, p)
-	f.advance(5000)
+	f.advanceClock(5000)
 	second := f.writeV2(groupA, p)
-	f.want(first, errNoReply)
-	f.advance(1)
-	f.want(first, ErrNotBegun)
-	f.want(second, ErrNotBegun)
+	f.wantReplyError(first, errNoReply)
+	f.advanceClock(1)
+	f.wantReplyError(first, ErrNotBegun)
+	f.wantReplyError(second, ErrNotBegun)
 	third := f.writeV2(groupA, p)
 	f.participant(groupA).Shutdown(errDeposed)
-	f.settle()
-	f.want(third, errDeposed)
+	f.runPendingEvents()
+	f.wantReplyError(third, errDeposed)
 }
 
 // loseEndCommand commits a transaction with version 1 of Kafka's transaction protocol. It then
 // rolls participant groupA back to before the commit, as a disaster recovery can.
 func (f *fixture) loseEndCommand(p Producer) {
 	f.t.Helper()
-	f.want(f.add(p, groupA), nil)
-	f.want(f.writeV1(groupA, p), nil)
+	f.wantReplyError(f.addParticipants(p, groupA), nil)
+	f.wantReplyError(f.writeV1(groupA, p), nil)
 	var b store.Batch
 	s := f.participant(groupA).state
 	b.Set(s.key(p.ID), encodeValue(s.Open(p.ID)))
-	f.want(f.end(p, commitV1), nil)
-	f.advance(100)
+	f.wantReplyError(f.endTransaction(p, commitV1), nil)
+	f.advanceClock(100)
 	f.commit(&b)
 	delete(f.participants, groupA)
-	clear(f.results)
+	clear(f.txnResultsByGroup)
 }
 
 // A disaster recovery loses the command that ended a transaction, so that transaction stays open in
 // the partition. The producer's next transaction has the same epoch, but its writes must not join
 // the old transaction.
-func TestWriteDoesNotJoinOrphan(t *testing.T) {
+func TestWriteDoesNotJoinOrphanedTxn(t *testing.T) {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()
 	f.loseEndCommand(p)
-	f.want(f.add(p, groupA), nil)
-	f.want(f.writeV1(groupA, p), nil)
-	f.want(f.end(p, commitV1), nil)
+	f.wantReplyError(f.addParticipants(p, groupA), nil)
+	f.wantReplyError(f.writeV1(groupA, p), nil)
+	f.wantReplyError(f.endTransaction(p, commitV1), nil)
 	f.wantResults(groupA, "AC")
 }
 
@@ -127,21 +127,21 @@ func TestOrphanCheckAbortsOnlyOrphans(t *testing.T) {
 	f := newFixture(t, Limits{})
 	check := func() {
 		delete(f.participants, groupA)
-		f.participant(groupA).CheckForOrphans(f.nowMillis)
-		f.settle()
+		f.participant(groupA).CheckOrphanedTransactions(f.nowMillis)
+		f.runPendingEvents()
 	}
 	p := f.newProducer()
 	f.loseEndCommand(p)
 	check()
 	f.wantResults(groupA, "A")
 
-	f.want(f.writeV2(groupA, p), nil)
+	f.wantReplyError(f.writeV2(groupA, p), nil)
 	check()
 	f.isUnreachable[groupA] = true
-	f.want(f.end(p, commitV2), nil)
+	f.wantReplyError(f.endTransaction(p, commitV2), nil)
 	f.isUnreachable[groupA] = false
 	check()
-	f.advance(resendMillisMin)
+	f.advanceClock(resendMillisMin)
 	if f.wantResults(groupA, "AC"); f.counters.Orphaned.Load() != 1 {
 		t.Errorf("%d orphans are counted, want 1", f.counters.Orphaned.Load())
 	}

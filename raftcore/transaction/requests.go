@@ -105,7 +105,7 @@ func (r *InitRequest) serve(c *Coordinator) {
 		c.cfg.Counters.RejectedByLimit.Add(1)
 		r.Refuse(ErrTooManyIDs)
 	default:
-		c.connections.record(r.ID, r.Connection)
+		c.connections.recordRequest(r.ID, r.Connection)
 		op := &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{TimeoutMs: r.TimeoutMillis, Producer: r.Producer.Proto()}}
 		c.proposeAndReply(&coordinatorv1.TransactionCommand{Id: r.ID, SpareProducerId: r.SpareProducerID, Operation: op}, true, r.Reply)
 	}
@@ -116,7 +116,7 @@ func (r *AddRequest) serve(c *Coordinator) {
 		r.Refuse(ErrInvalidID)
 		return
 	}
-	c.connections.record(r.ID, r.Connection)
+	c.connections.recordRequest(r.ID, r.Connection)
 	groups := make([]uint64, len(r.Participants))
 	for i, g := range r.Participants {
 		groups[i] = uint64(g)
@@ -137,7 +137,7 @@ func (r *EndRequest) serve(c *Coordinator) {
 		r.Refuse(ErrInvalidID)
 		return
 	}
-	if err := c.connections.check(r.ID, r.Connection, c.state.byID[r.ID].GetOpen() != nil); err != nil {
+	if err := c.connections.rejectIfDelayed(r.ID, r.Connection, c.state.byID[r.ID].GetOpen() != nil); err != nil {
 		r.Refuse(err)
 		return
 	}
@@ -176,7 +176,7 @@ func (r *DescribeRequest) serve(c *Coordinator) {
 			states = append(states, c.state.byID[id])
 		}
 		for _, t := range states {
-			if t = c.withoutConfirmed(t); t != nil && (r.Filter == nil || r.Filter(t)) {
+			if t = c.withConfirmationsApplied(t); t != nil && (r.Filter == nil || r.Filter(t)) {
 				copies = append(copies, proto.CloneOf(t))
 			}
 		}

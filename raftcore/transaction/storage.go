@@ -10,12 +10,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// valueFormat is the first byte of each stored value. A protobuf message follows it.
-const valueFormat = 1
+// valueFormatVersion is the first byte of each stored value. A protobuf message follows it.
+const valueFormatVersion = 1
 
-// mustAppend appends the protobuf encoding of m to dst. It panics if a string in m is not valid
-// UTF-8.
-func mustAppend(dst []byte, m proto.Message) []byte {
+// mustAppendProto appends the protobuf encoding of m to dst. It panics if a string in m is not
+// valid UTF-8.
+func mustAppendProto(dst []byte, m proto.Message) []byte {
 	dst, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, m)
 	if err != nil {
 		panic(fmt.Sprintf("transaction: cannot encode %T: %v", m, err))
@@ -23,7 +23,7 @@ func mustAppend(dst []byte, m proto.Message) []byte {
 	return dst
 }
 
-func encodeValue(m proto.Message) []byte { return mustAppend([]byte{valueFormat}, m) }
+func encodeValue(m proto.Message) []byte { return mustAppendProto([]byte{valueFormatVersion}, m) }
 
 // loadValues decodes each stored value whose key begins with prefix, and passes the key and value
 // to the add callback. If the callback returns false, loadValues returns ErrCorrupt. The last byte
@@ -37,7 +37,7 @@ func loadValues[T any, M interface {
 	var corrupt error
 	err := v.Scan(prefix, end, false, func(key, value []byte) bool {
 		m := M(new(T))
-		if len(value) == 0 || value[0] != valueFormat || proto.Unmarshal(value[1:], m) != nil || !add(key, m) {
+		if len(value) == 0 || value[0] != valueFormatVersion || proto.Unmarshal(value[1:], m) != nil || !add(key, m) {
 			corrupt = fmt.Errorf("%w: invalid value with key %x", ErrCorrupt, key)
 		}
 		return corrupt == nil

@@ -31,9 +31,9 @@ type Summary struct {
 	StartMillis int64
 }
 
-// Unfinished returns the open transaction of t. If none is open, it returns the latest ended
-// transaction whose result some participants have not confirmed. Otherwise it returns nil.
-func Unfinished(t *coordinatorv1.TransactionalState) *coordinatorv1.Transaction {
+// UnfinishedTransaction returns the open transaction of t. If none is open, it returns the latest
+// ended transaction whose result some participants have not confirmed. Otherwise it returns nil.
+func UnfinishedTransaction(t *coordinatorv1.TransactionalState) *coordinatorv1.Transaction {
 	if ending := t.GetEnding(); t.GetOpen() == nil && len(ending) > 0 {
 		return ending[len(ending)-1]
 	}
@@ -43,7 +43,7 @@ func Unfinished(t *coordinatorv1.TransactionalState) *coordinatorv1.Transaction 
 // Summarize returns the Summary of t.
 func Summarize(t *coordinatorv1.TransactionalState) Summary {
 	s := Summary{ID: t.GetId(), Producer: ProducerOf(t.GetProducer()), TimeoutMillis: t.GetTimeoutMs(), StartMillis: -1}
-	unfinished := Unfinished(t)
+	unfinished := UnfinishedTransaction(t)
 	if unfinished != nil {
 		s.StartMillis = unfinished.GetStartMs()
 	}
@@ -84,7 +84,7 @@ func (r *ListRequest) serve(c *Coordinator) {
 		}
 		var selected []Summary
 		for _, t := range c.state.byID { // the reply has no particular order
-			if s := Summarize(c.withoutConfirmed(t)); r.Filter(s) {
+			if s := Summarize(c.withConfirmationsApplied(t)); r.Filter(s) {
 				selected = append(selected, s)
 			}
 		}

@@ -27,10 +27,10 @@ type Traces struct {
 	state     *CoordinatorState // nil unless the Raft group is a coordinator
 	startSpan func(name string, parent trace.Context) *trace.Span
 
-	coordinated map[string]*tracedTransaction // by transactional ID
-	// begun holds the trace contexts of the sampled transactions that are open in this Raft group,
-	// by transactional ID.
-	begun map[string]trace.Context
+	coordinatedTxns map[string]*tracedTransaction // by transactional ID
+	// openTxnContexts holds the trace contexts of the sampled transactions that are open in this
+	// Raft group, by transactional ID.
+	openTxnContexts map[string]trace.Context
 
 	lastWriter      Writer
 	lastWriterTrace trace.Context // the trace context that lastWriter sent, if any
@@ -40,20 +40,20 @@ type Traces struct {
 type tracedTransaction struct {
 	span             *trace.Span
 	commandsInFlight int
-	// endedNumber is the transaction's number. It is nil until the coordinator has applied the
+	// endedTxnNumber is the transaction's number. It is nil until the coordinator has applied the
 	// commit or abort.
-	endedNumber *coordinatorv1.TransactionNumber
+	endedTxnNumber *coordinatorv1.TransactionNumber
 }
 
 // NewTraces returns the Traces for a new leader's term. It also returns a Cluster that adds trace
 // contexts to messages, which the caller must use in place of cfg.Cluster. state is nil unless the
 // Raft group is a coordinator.
 func NewTraces(cfg Config, state *CoordinatorState, startSpan func(name string, parent trace.Context) *trace.Span) (*Traces, Cluster) {
-	t := &Traces{cfg: cfg, state: state, startSpan: startSpan, coordinated: map[string]*tracedTransaction{}, begun: map[string]trace.Context{}}
+	t := &Traces{cfg: cfg, state: state, startSpan: startSpan, coordinatedTxns: map[string]*tracedTransaction{}, openTxnContexts: map[string]trace.Context{}}
 	return t, tracedCluster{cfg.Cluster, t}
 }
 
-func (t *Traces) start(name string, parent trace.Context, id string) *trace.Span {
+func (t *Traces) startTransactionSpan(name string, parent trace.Context, id string) *trace.Span {
 	span := t.startSpan(name, parent)
 	if span == nil {
 		return nil
@@ -69,9 +69,9 @@ func (t *Traces) BeforeAdmit(w Writer, producerTrace trace.Context) {
 	}
 }
 
-// BeforeReceive saves the trace context of m, so that a command proposed for m joins that trace.
-// Call it just before Participant.Receive.
-func (t *Traces) BeforeReceive(m *coordinatorv1.TransactionMessage) {
+// BeforeParticipantReceive saves the trace context of m, so that a command proposed for m joins
+// that trace. Call it just before Participant.Receive.
+func (t *Traces) BeforeParticipantReceive(m *coordinatorv1.TransactionMessage) {
 	if t != nil {
 		// An unsampled or missing traceparent yields an invalid context, which disables tracing.
 		t.receivedTrace, _ = trace.Parse(m.GetTraceparent())
@@ -79,29 +79,29 @@ func (t *Traces) BeforeReceive(m *coordinatorv1.TransactionMessage) {
 }
 
 // BeforeCoordinatorReceive starts tracing a transaction if m is a BeginRequest with a sampled trace
-// context. Call it immediately before Coordinator.Receive. If DropFinished ran between the two
-// calls, it would drop the trace, because the transaction is not open yet.
+// context. Call it immediately before Coordinator.Receive. If DropFinishedTransactions ran between
+// the two calls, it would drop the trace, because the transaction is not open yet.
 func (t *Traces) BeforeCoordinatorReceive(m *coordinatorv1.TransactionMessage) {
 	if r := m.GetBeginRequest(); t != nil && IsValidID(r.GetId()) {
 		if parent, _ := trace.Parse(m.GetTraceparent()); parent.Valid() {
-			t.startTransaction(r.GetId(), parent)
+			t.startTracingTransaction(r.GetId(), parent)
 		}
 	}
 }
 
-// startTransaction starts the coordinator's span for a transaction. It does nothing if the
+// startTracingTransaction starts the coordinator's span for a transaction. It does nothing if the
 // transaction already has a span or is not sampled, or if tracedTransactionsMax is reached.
-func (t *Traces) startTransaction(id string, parent trace.Context) {
-	if t.undecided(id) != nil || len(t.coordinated) >= tracedTransactionsMax && t.coordinated[id] == nil {
+func (t *Traces) startTracingTransaction(id string, parent trace.Context) {
+	if t.undecidedTransaction(id) != nil || len(t.coordinatedTxns) >= tracedTransactionsMax && t.coordinatedTxns[id] == nil {
 		return
 	}
-	if span := t.start(trace.SpanTransactionCoordinate, parent, id); span != nil {
-		t.coordinated[id] = &tracedTransaction{span: span}
+	if span := t.startTransactionSpan(trace.SpanTransactionCoordinate, parent, id); span != nil {
+		t.coordinatedTxns[id] = &tracedTransaction{span: span}
 	}
 }
 
-func (t *Traces) undecided(id string) *tracedTransaction {
-	if traced := t.coordinated[id]; traced != nil && traced.endedNumber == nil {
+func (t *Traces) undecidedTransaction(id string) *tracedTransaction {
+	if traced := t.coordinatedTxns[id]; traced != nil && traced.endedTxnNumber == nil {
 		return traced
 	}
 	return nil
@@ -116,20 +116,20 @@ func (t *Traces) TraceCoordinatorCommand(c *coordinatorv1.TransactionCommand, th
 	id, name := c.GetId(), trace.SpanTransactionDecision
 	if c.GetAdd() != nil {
 		if name = trace.SpanTransactionAdd; t.state.byID[id].GetOpen() == nil {
-			t.startTransaction(id, trace.Context{})
+			t.startTracingTransaction(id, trace.Context{})
 		}
 	}
-	traced := t.undecided(id)
+	traced := t.undecidedTransaction(id)
 	if traced == nil {
 		return nil, then
 	}
 	traced.commandsInFlight++
-	span := t.start(name, traced.span.At(), id)
+	span := t.startTransactionSpan(name, traced.span.At(), id)
 	return span, func(r Result, err error) {
 		traced.commandsInFlight--
 		span.Fail(err)
 		if ending := t.state.byID[id].GetEnding(); r.Ended != NotEnded && len(ending) > 0 {
-			traced.endedNumber = ending[len(ending)-1].GetNumber()
+			traced.endedTxnNumber = ending[len(ending)-1].GetNumber()
 			span.Set(resultAttr(r.Ended))
 			traced.span.Set(resultAttr(r.Ended)).End()
 		}
@@ -145,15 +145,15 @@ func (t *Traces) TraceParticipantCommand(c *coordinatorv1.ParticipantCommand, th
 	if t == nil {
 		return nil, then
 	}
-	delete(t.begun, c.GetId())
+	delete(t.openTxnContexts, c.GetId())
 	if !t.receivedTrace.Valid() {
 		return nil, then
 	}
 	var span *trace.Span
 	if c.GetResult() != NotEnded {
-		span = t.start(trace.SpanTransactionEnd, t.receivedTrace, c.GetId()).Set(resultAttr(c.GetResult()))
-	} else if span = t.start(trace.SpanTransactionBegin, t.receivedTrace, c.GetId()); len(t.begun) < tracedTransactionsMax {
-		t.begun[c.GetId()] = t.receivedTrace
+		span = t.startTransactionSpan(trace.SpanTransactionEnd, t.receivedTrace, c.GetId()).Set(resultAttr(c.GetResult()))
+	} else if span = t.startTransactionSpan(trace.SpanTransactionBegin, t.receivedTrace, c.GetId()); len(t.openTxnContexts) < tracedTransactionsMax {
+		t.openTxnContexts[c.GetId()] = t.receivedTrace
 	}
 	return span, func(e Effect, err error) {
 		span.Fail(err)
@@ -170,27 +170,28 @@ func (t *Traces) StartWriteSpan(id string, appendSpan trace.Context) *trace.Span
 	if t == nil {
 		return nil
 	}
-	parent, isSampled := t.begun[id]
+	parent, isSampled := t.openTxnContexts[id]
 	if !isSampled || parent.TraceID == appendSpan.TraceID {
 		return nil
 	}
-	span := t.start(trace.SpanTransactionWrite, parent, id)
+	span := t.startTransactionSpan(trace.SpanTransactionWrite, parent, id)
 	span.Link(appendSpan)
 	return span
 }
 
-// DropFinished stops tracing the transactions that have ended at all participants or never opened.
-func (t *Traces) DropFinished() {
+// DropFinishedTransactions stops tracing the transactions that have ended at all participants or
+// never opened.
+func (t *Traces) DropFinishedTransactions() {
 	if t == nil {
 		return
 	}
-	for id, traced := range t.coordinated { // the entries are independent, so order does not matter
+	for id, traced := range t.coordinatedTxns { // the entries are independent, so order does not matter
 		state := t.state.byID[id]
-		if traced.endedNumber != nil && len(state.GetEnding()) == 0 || traced.endedNumber == nil && traced.commandsInFlight == 0 && state.GetOpen() == nil {
+		if traced.endedTxnNumber != nil && len(state.GetEnding()) == 0 || traced.endedTxnNumber == nil && traced.commandsInFlight == 0 && state.GetOpen() == nil {
 			// Fail has no effect if a commit or abort has already ended the span.
 			traced.span.Fail(errNotOpened)
 			traced.span.End()
-			delete(t.coordinated, id)
+			delete(t.coordinatedTxns, id)
 		}
 	}
 }
@@ -201,7 +202,7 @@ func (t *Traces) Shutdown(err error) {
 	if t == nil {
 		return
 	}
-	for _, traced := range t.coordinated { // the entries are independent, so order does not matter
+	for _, traced := range t.coordinatedTxns { // the entries are independent, so order does not matter
 		traced.span.Fail(err)
 		traced.span.End()
 	}
@@ -220,11 +221,11 @@ func (t *Traces) contextFor(m *coordinatorv1.TransactionMessage) trace.Context {
 	if r := m.GetBeginRequest(); r != nil && r.GetId() == t.lastWriter.ID && ProducerOf(r.GetProducer()) == t.lastWriter.Producer {
 		return t.lastWriterTrace
 	}
-	if traced := t.undecided(m.GetBeginResponse().GetBegin().GetId()); traced != nil {
+	if traced := t.undecidedTransaction(m.GetBeginResponse().GetBegin().GetId()); traced != nil {
 		return traced.span.At()
 	}
 	end := m.GetEndRequest()
-	if traced := t.coordinated[end.GetId()]; traced != nil && compareNumbers(traced.endedNumber, end.GetNumber()) == 0 {
+	if traced := t.coordinatedTxns[end.GetId()]; traced != nil && compareTxnNumbers(traced.endedTxnNumber, end.GetNumber()) == 0 {
 		return traced.span.At()
 	}
 	return trace.Context{}

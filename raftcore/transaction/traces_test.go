@@ -13,10 +13,10 @@ import (
 // either all new traces or none.
 type tracesFixture struct {
 	*Traces
-	ended []*trace.Span
+	endedSpans []*trace.Span
 }
 
-func (f *tracesFixture) Ended(s *trace.Span) { f.ended = append(f.ended, s) }
+func (f *tracesFixture) Ended(s *trace.Span) { f.endedSpans = append(f.endedSpans, s) }
 
 func newTracesFixture(sampleAll bool) *tracesFixture {
 	f := new(tracesFixture)
@@ -29,16 +29,16 @@ func newTracesFixture(sampleAll bool) *tracesFixture {
 	return f
 }
 
-func newOpeningCommand(id string) *coordinatorv1.TransactionCommand {
+func newAddParticipantCommand(id string) *coordinatorv1.TransactionCommand {
 	return &coordinatorv1.TransactionCommand{Id: id, Operation: &coordinatorv1.TransactionCommand_Add_{Add: &coordinatorv1.TransactionCommand_Add{}}}
 }
 
 func TestTracesUnsampledDoesNotAllocate(t *testing.T) {
-	f, add, begin := newTracesFixture(false), newOpeningCommand("id"), &coordinatorv1.ParticipantCommand{Id: "id"}
+	f, add, begin := newTracesFixture(false), newAddParticipantCommand("id"), &coordinatorv1.ParticipantCommand{Id: "id"}
 	m := &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_EndRequest{EndRequest: begin}}
 	if n := testing.AllocsPerRun(10, func() {
 		f.BeforeAdmit(Writer{ID: "id"}, trace.Context{})
-		f.BeforeReceive(m)
+		f.BeforeParticipantReceive(m)
 		first, _ := f.TraceCoordinatorCommand(add, nil)
 		second, _ := f.TraceParticipantCommand(begin, nil)
 		if first != nil || second != nil || f.StartWriteSpan("id", trace.Context{}) != nil || f.contextFor(m).Traceparent() != "" {
@@ -52,13 +52,13 @@ func TestTracesUnsampledDoesNotAllocate(t *testing.T) {
 func TestTracesEndWhenOpeningFails(t *testing.T) {
 	t.Parallel()
 	f := newTracesFixture(true)
-	_, then := f.TraceCoordinatorCommand(newOpeningCommand("id"), func(Result, error) {})
-	if f.DropFinished(); len(f.coordinated) != 1 {
+	_, then := f.TraceCoordinatorCommand(newAddParticipantCommand("id"), func(Result, error) {})
+	if f.DropFinishedTransactions(); len(f.coordinatedTxns) != 1 {
 		t.Fatal("the transaction is not traced while its first command is in flight")
 	}
 	then(Result{}, ErrFenced)
-	if f.DropFinished(); len(f.coordinated) != 0 || len(f.ended) != 2 || f.ended[1].Failure != errNotOpened.Error() {
-		t.Errorf("%d transactions are still traced, and the ended spans are %+v", len(f.coordinated), f.ended)
+	if f.DropFinishedTransactions(); len(f.coordinatedTxns) != 0 || len(f.endedSpans) != 2 || f.endedSpans[1].Failure != errNotOpened.Error() {
+		t.Errorf("%d transactions are still traced, and the ended spans are %+v", len(f.coordinatedTxns), f.endedSpans)
 	}
 }
 
@@ -66,9 +66,9 @@ func TestTracesAreLimitedAndEndWithTerm(t *testing.T) {
 	t.Parallel()
 	f := newTracesFixture(true)
 	for i := range tracedTransactionsMax + 1 {
-		f.TraceCoordinatorCommand(newOpeningCommand(string(rune('a'+i))), nil)
+		f.TraceCoordinatorCommand(newAddParticipantCommand(string(rune('a'+i))), nil)
 	}
-	if f.Shutdown(errors.New("deposed")); len(f.ended) != tracedTransactionsMax {
-		t.Errorf("%d spans have ended, want %d", len(f.ended), tracedTransactionsMax)
+	if f.Shutdown(errors.New("deposed")); len(f.endedSpans) != tracedTransactionsMax {
+		t.Errorf("%d spans have ended, want %d", len(f.endedSpans), tracedTransactionsMax)
 	}
 }

@@ -61,7 +61,7 @@ func ContextWithDenialHandler(ctx context.Context, handle func(acl.Resource, Eve
 	return context.WithValue(ctx, denialHandlerContextKey{}, handle)
 }
 
-func (g *Gate) noteDenial(ctx context.Context, on acl.Resource, e Event) {
+func (g *Gate) auditDenial(ctx context.Context, on acl.Resource, e Event) {
 	if handle, ok := ctx.Value(denialHandlerContextKey{}).(func(acl.Resource, Event)); ok {
 		handle(on, e)
 		return

@@ -74,8 +74,8 @@ func (g *Gate) CheckAuthenticated(ctx context.Context) error {
 // switch change. A cached decision for the same caller and request stays valid while the State is
 // unchanged.
 type State struct {
-	on, informed bool
-	revision     uint64
+	authorizationEnabled, metadataIsCurrent bool
+	revision                                uint64
 }
 
 // State returns a value that changes whenever authorization decisions may change. A caller that
@@ -84,7 +84,7 @@ func (g *Gate) State() State {
 	if !g.On() {
 		return State{}
 	}
-	return State{on: true, informed: g.cfg.Informed == nil || g.cfg.Informed(), revision: g.cfg.Meta().Access().Revision()}
+	return State{authorizationEnabled: true, metadataIsCurrent: g.cfg.Informed == nil || g.cfg.Informed(), revision: g.cfg.Meta().Access().Revision()}
 }
 
 // May returns nil if the caller in ctx may perform op on the resource, or on any of the
@@ -149,7 +149,7 @@ func (g *Gate) authorize(ctx context.Context, op acl.Operation, resource acl.Res
 		}
 		return nil
 	}
-	g.noteDenial(ctx, resource, Event{Who: caller, Act: op.String() + " " + resource.String(), Decision: Refused, Why: d})
+	g.auditDenial(ctx, resource, Event{Who: caller, Act: op.String() + " " + resource.String(), Decision: Refused, Why: d})
 	return d
 }
 

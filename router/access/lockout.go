@@ -25,7 +25,7 @@ func (g *Gate) LocksOut(ctx context.Context, before *metadata.Access, change *me
 	if g == nil || !hasCaller || caller.Node != 0 || !enabledAfter && !g.cfg.Insists {
 		return false
 	}
-	if g.hasAdmin(caller, usersAfter(before, change), clusterACLsAfter(before, change)) {
+	if g.hasAdmin(caller, usersAfterChange(before, change), clusterACLsAfterChange(before, change)) {
 		return false
 	}
 	// The change leaves no administrator who can log in. That is a lockout only if the change
@@ -44,8 +44,8 @@ func (g *Gate) hasAdmin(caller Caller, users []*metav1.User, rules *acl.Rules) b
 	})
 }
 
-// usersAfter returns the users that exist after the change, in no particular order.
-func usersAfter(before *metadata.Access, change *metav1.ChangeAccess) []*metav1.User {
+// usersAfterChange returns the users that exist after the change, in no particular order.
+func usersAfterChange(before *metadata.Access, change *metav1.ChangeAccess) []*metav1.User {
 	isReplaced := map[string]bool{}
 	for _, name := range change.GetGone() {
 		isReplaced[name] = true
@@ -57,10 +57,10 @@ func usersAfter(before *metadata.Access, change *metav1.ChangeAccess) []*metav1.
 	return append(kept, change.GetUsers()...)
 }
 
-// clusterACLsAfter returns the ACLs with the change applied to the cluster resource only. ACLs on
-// other resources stay as they were. Like the metadata state machine, it applies removals before
-// additions, and removes a deleted user's ACLs.
-func clusterACLsAfter(before *metadata.Access, change *metav1.ChangeAccess) *acl.Rules {
+// clusterACLsAfterChange returns the ACLs with the change applied to the cluster resource only.
+// ACLs on other resources stay as they were. Like the metadata state machine, it applies removals
+// before additions, and removes a deleted user's ACLs.
+func clusterACLsAfterChange(before *metadata.Access, change *metav1.ChangeAccess) *acl.Rules {
 	rules := before.Rules()
 	var removed []acl.Rule
 	for _, name := range change.GetGone() {

@@ -27,8 +27,9 @@ const (
 	// no quota goes unused. When the retry times reach the end of the period, they wrap around to
 	// its start.
 	retrySpreadWindow = 3 * time.Second
-	// evictionThresholdMin is the number of usage meters below which idle meters are not evicted.
-	evictionThresholdMin = 64
+	// metersBeforeEvictionMin is the number of usage meters below which idle meters are not
+	// evicted.
+	metersBeforeEvictionMin = 64
 )
 
 // Use is the kind of traffic that a quota limits.
@@ -81,15 +82,15 @@ type Quotas struct {
 	clusterMetadata func() *metadata.State
 	now             func() time.Time
 	counters        *QuotaCounters
-	quotaPresence   atomic.Pointer[quotaPresenceCache]
+	anyQuotaCache   atomic.Pointer[anyQuotaCacheEntry]
 
 	mu                     sync.Mutex // guards the fields below
 	meters                 map[meterKey]*usageMeter
 	meterEvictionThreshold int // number of meters at which idle ones are evicted
 }
 
-// quotaPresenceCache caches whether any user has a quota, for one revision of the metadata.
-type quotaPresenceCache struct {
+// anyQuotaCacheEntry caches whether any user has a quota, for one revision of the metadata.
+type anyQuotaCacheEntry struct {
 	accessMetadata  *metadata.Access
 	anyUserHasQuota bool
 }
@@ -110,7 +111,7 @@ type usageMeter struct {
 
 // NewQuotas returns a Quotas for the users in the metadata, with now as its clock.
 func NewQuotas(meta func() *metadata.State, now func() time.Time, counters *QuotaCounters) *Quotas {
-	return &Quotas{clusterMetadata: meta, now: now, counters: counters, meters: map[meterKey]*usageMeter{}, meterEvictionThreshold: evictionThresholdMin}
+	return &Quotas{clusterMetadata: meta, now: now, counters: counters, meters: map[meterKey]*usageMeter{}, meterEvictionThreshold: metersBeforeEvictionMin}
 }
 
 // Bound reports whether the caller in ctx has a quota for the given kind of traffic.
@@ -209,14 +210,14 @@ func (q *Quotas) callerRateLimit(ctx context.Context, use Use) (user string, rat
 // anyUserHasQuota reports whether any user has a quota. It scans the users once per metadata
 // change.
 func (q *Quotas) anyUserHasQuota(a *metadata.Access) bool {
-	if k := q.quotaPresence.Load(); k != nil && k.accessMetadata == a {
+	if k := q.anyQuotaCache.Load(); k != nil && k.accessMetadata == a {
 		return k.anyUserHasQuota
 	}
-	k := &quotaPresenceCache{accessMetadata: a, anyUserHasQuota: hasRateLimit(a.QuotaOf(""))}
+	k := &anyQuotaCacheEntry{accessMetadata: a, anyUserHasQuota: hasRateLimit(a.QuotaOf(""))}
 	for _, u := range a.Users() {
 		k.anyUserHasQuota = k.anyUserHasQuota || hasRateLimit(u.GetQuota())
 	}
-	q.quotaPresence.Store(k)
+	q.anyQuotaCache.Store(k)
 	return k.anyUserHasQuota
 }
 
@@ -248,7 +249,7 @@ func (q *Quotas) evictIdleMeters(now time.Time) {
 			delete(q.meters, key)
 		}
 	}
-	q.meterEvictionThreshold = max(evictionThresholdMin, 2*len(q.meters))
+	q.meterEvictionThreshold = max(metersBeforeEvictionMin, 2*len(q.meters))
 }
 
 // setRate changes the meter's quota, in bytes per second. It recomputes the remaining throttle time

@@ -170,11 +170,11 @@ func TestQuotaListsThrottledUsers(t *testing.T) {
 func TestQuotaEvictsIdleMeters(t *testing.T) {
 	m := newQuotaFixture(t)
 	m.applyAccessChange(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 1000}})
-	for i := range 100 * evictionThresholdMin {
+	for i := range 100 * metersBeforeEvictionMin {
 		m.Count(contextAsUser(t, fmt.Sprint("user ", i)), Appends, 1000)
 		m.currentTime = m.currentTime.Add(100 * time.Millisecond)
 	}
-	if n := len(m.meters); n > evictionThresholdMin {
+	if n := len(m.meters); n > metersBeforeEvictionMin {
 		t.Errorf("there are %d meters, and 10 users are not idle", n)
 	}
 }

@@ -49,7 +49,7 @@ type appendStream struct {
 	grpcStream          appendServerStream
 	ctx                 context.Context // canceled when the handler returns
 	requestOrigin       broker.RequestOrigin
-	responseBufferShare *flow.BufferShare
+	responseBufferShare *flow.BufferReservation
 	decodePermit        *decodePermit
 	pipeline            *broker.AppendPipeline
 	wakeWriter          chan struct{} // signals the writing goroutine; capacity 1
@@ -251,9 +251,9 @@ func (st *appendStream) validateAndRouteItem(pi *pendingAppendItem, it *multiraf
 	return st.pipeline.Admit(&pi.InFlightAppend, r.LocalReplica, it)
 }
 
-// Ended implements flow.ResultReceiver. It receives the item's result from the replica, or an error
-// if the proposal is abandoned.
-func (pi *pendingAppendItem) Ended(res actors.ProposeResult) {
+// OnResult implements flow.ResultReceiver. It receives the item's result from the replica, or an
+// error if the proposal is abandoned.
+func (pi *pendingAppendItem) OnResult(res actors.ProposeResult) {
 	receipt, err := pi.BuildReceipt(pi.queue.key.partition, res)
 	if err == nil {
 		pi.observeLatency(res.CompletedAtNanos)

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// FuzzBasic checks that any authorization header that parses encodes back to the same token.
-func FuzzBasic(f *testing.F) {
+// FuzzParseBasicAuth checks that any authorization header that parses encodes back to the same
+// token.
+func FuzzParseBasicAuth(f *testing.F) {
 	for _, s := range []string{"", "Basic", "Basic YWRhOnNlY3JldA==", "basic OjpiOg==", "Bearer x", "Basic !"} {
 		f.Add(s)
 	}

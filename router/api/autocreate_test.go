@@ -33,7 +33,7 @@ func (r *rpcErrorFixture) addAutoCreateBlockCasesBeforeUpgrade() {
 
 func (r *rpcErrorFixture) addAutoCreateBlockCases() {
 	r.addCase("AdminService.BlockAutoCreate", reason.InvalidArgument, func() error {
-		r.raiseToAutoCreateBlocks()
+		r.enableAutoCreateBlocks()
 		_, err := r.adminClient.BlockAutoCreate(r.ctx, &multiraftv1.BlockAutoCreateRequest{Blocks: make([]*multiraftv1.AutoCreateBlock, metadata.AutoCreateBlocksPerCommandMax+1)})
 		return err
 	})
@@ -49,18 +49,18 @@ func (r *rpcErrorFixture) addAutoCreateBlockCases() {
 	r.addCase("AdminService.ListAutoCreateBlocks", reason.Stopping, func() error { return end(s.ListAutoCreateBlocks(r.ctx, nil)) })
 }
 
-func (n *testNode) raiseToAutoCreateBlocks() {
-	n.core.Raise(raftcore.FeatureAutoCreateBlocks.Version())
-	testkit.Eventually(n.t, "the version has risen", func() bool { return n.core.Version().Has(raftcore.FeatureAutoCreateBlocks) })
+func (n *testNode) enableAutoCreateBlocks() {
+	n.core.Raise(raftcore.FeatureAutoCreateBlocklist.Version())
+	testkit.Eventually(n.t, "the version has risen", func() bool { return n.core.Version().Has(raftcore.FeatureAutoCreateBlocklist) })
 }
 
 // The metadata leader must reject the automatic creation of a blocked topic name, because the node
 // that sends the request may not know of the block yet. ListAutoCreateBlocks must return only the
 // names that the caller may describe.
-func TestAutoCreateBlockIsEnforcedAndHidden(t *testing.T) {
+func TestAutoCreateBlockRejectsAndFiltersList(t *testing.T) {
 	t.Parallel()
 	g := newAuthFixture(t)
-	g.raiseToAutoCreateBlocks()
+	g.enableAutoCreateBlocks()
 	root := g.contextAs("root")
 	_, err := g.adminClient.BlockAutoCreate(root, &multiraftv1.BlockAutoCreateRequest{Blocks: []*multiraftv1.AutoCreateBlock{{Name: "secret"}, {Name: "visible"}}})
 	must(t, err)

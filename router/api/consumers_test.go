@@ -147,7 +147,7 @@ func (r *rpcErrorFixture) addConsumerGroupCases() {
 	})
 	r.addCase("ConsumerService.DescribeConsumerGroup", reason.UnknownConsumerGroup, describe("nobody"))
 	r.addCase("ConsumerService.DeleteConsumerGroup", reason.UnknownConsumerGroup, deleteGroup("nobody"))
-	r.addCase("ConsumerService.DeleteConsumerGroup", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrNotEmpty, deleteGroup(group)))
+	r.addCase("ConsumerService.DeleteConsumerGroup", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrGroupNotEmpty, deleteGroup(group)))
 	r.addCase("ConsumerService.CommitOffsets", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrUnknownMember, commit(group, offsetToCommit(r.topicID, 0, 1))))
 	r.addCase("ConsumerService.CommitOffsets", reason.UnknownTopic, commit(group, offsetToCommit(99, 0, 1)))
 	r.addCase("ConsumerService.CommitOffsets", reason.UnknownPartition, commit(group, offsetToCommit(r.topicID, 7, 1)))

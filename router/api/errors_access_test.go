@@ -89,7 +89,7 @@ func (r *rpcErrorFixture) addUserAndACLCases() {
 	}
 	r.addCase("AccessService.SetAuthorization", reason.NotAllowed, authorize)
 	r.addCase("AccessService.SetAuthorization", reason.NodeUnverified, func() error {
-		_, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "mute", ClientAddr: "127.0.0.1:1", PeerAddr: "127.0.0.1:2", Rules: uint32(raftcore.VersionKnown)})
+		_, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "mute", ClientAddr: "127.0.0.1:1", PeerAddr: "127.0.0.1:2", Rules: uint32(raftcore.LatestSupportedVersion)})
 		must(r.t, err)
 		testkit.Eventually(r.t, "the other node is known", func() bool { return len(r.core.Table().Meta.Nodes()) == 2 })
 		return authorize()

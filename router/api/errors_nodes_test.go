@@ -18,7 +18,7 @@ func (r *rpcErrorFixture) addNodeAdminCases() {
 	}
 	r.addReplicaErrorCases("AdminService.JoinNode", join("s"))
 	r.addCase("AdminService.JoinNode", reason.InvalidArgument, join(""))
-	r.addMetadataErrorCases("AdminService.JoinNode", join("s"), metadata.ErrNodeRemoved, metadata.ErrVotersUnknown, metadata.ErrBuildTooOld)
+	r.addMetadataErrorCases("AdminService.JoinNode", join("s"), metadata.ErrNodeRemoved, metadata.ErrMetadataVotersUnknown, metadata.ErrBuildTooOld)
 	drain := func(id uint64) func() error {
 		return func() error {
 			_, err := r.adminClient.DrainNode(r.ctx, &multiraftv1.DrainNodeRequest{NodeId: id})
@@ -74,7 +74,7 @@ func (r *rpcErrorFixture) addPartitionMoveCases() {
 	r.addCase("AdminService.MovePartition", reason.UnknownTopic, move("nobody", 0, 1))
 	r.addCase("AdminService.MovePartition", reason.UnknownPartition, move("t", 9, 1))
 	r.addCase("AdminService.MovePartition", reason.UnknownNode, move("t", 0, 1, 77))
-	r.addMetadataErrorCases("AdminService.MovePartition", move("t", 0, 1), metadata.ErrNodeRemoved, metadata.ErrNodeDraining, metadata.ErrMoveInProgress, metadata.ErrRemovalPending, metadata.ErrUnknownRaftGroup)
+	r.addMetadataErrorCases("AdminService.MovePartition", move("t", 0, 1), metadata.ErrNodeRemoved, metadata.ErrNodeDraining, metadata.ErrMoveInProgress, metadata.ErrReplicaRemovalPending, metadata.ErrUnknownRaftGroup)
 	transfer := func(topic string, partition uint32) func() error {
 		return func() error {
 			_, err := r.adminClient.TransferLeader(r.ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: 2})
@@ -141,7 +141,7 @@ func (r *rpcErrorFixture) setRebalancing() error {
 	return err
 }
 
-func (r *rpcErrorFixture) unpin(topic string, partition uint32) func() error {
+func (r *rpcErrorFixture) unpinPartitionCall(topic string, partition uint32) func() error {
 	return func() error {
 		_, err := r.adminClient.UnpinPartitions(r.ctx, &multiraftv1.UnpinPartitionsRequest{Topic: topic, Partition: &partition})
 		return err
@@ -150,7 +150,7 @@ func (r *rpcErrorFixture) unpin(topic string, partition uint32) func() error {
 
 func (r *rpcErrorFixture) addRebalancingCasesBeforeUpgrade() {
 	r.addCase("AdminService.SetRebalancing", reason.UpgradeIncomplete, r.setRebalancing)
-	r.addCase("AdminService.UnpinPartitions", reason.UpgradeIncomplete, r.unpin("t", 0))
+	r.addCase("AdminService.UnpinPartitions", reason.UpgradeIncomplete, r.unpinPartitionCall("t", 0))
 	r.addCase("AdminService.DescribeRebalancing", reason.UpgradeIncomplete, func() error {
 		_, err := r.adminClient.DescribeRebalancing(r.ctx, &multiraftv1.DescribeRebalancingRequest{})
 		return err
@@ -161,9 +161,9 @@ func (r *rpcErrorFixture) addRebalancingCasesBeforeUpgrade() {
 // that raise the cluster version to 8.
 func (r *rpcErrorFixture) addRebalancingCases() {
 	r.addReplicaErrorCases("AdminService.SetRebalancing", r.setRebalancing)
-	r.addReplicaErrorCases("AdminService.UnpinPartitions", r.unpin("t", 0))
-	r.addCase("AdminService.UnpinPartitions", reason.UnknownTopic, r.unpin("missing", 0))
-	r.addCase("AdminService.UnpinPartitions", reason.UnknownPartition, r.unpin("t", 9))
+	r.addReplicaErrorCases("AdminService.UnpinPartitions", r.unpinPartitionCall("t", 0))
+	r.addCase("AdminService.UnpinPartitions", reason.UnknownTopic, r.unpinPartitionCall("missing", 0))
+	r.addCase("AdminService.UnpinPartitions", reason.UnknownPartition, r.unpinPartitionCall("t", 9))
 	for _, req := range []*multiraftv1.CanStopRequest{{Rack: "missing"}, {Rack: "a", NodeId: 1}} {
 		r.addCase("AdminService.CanStop", reason.InvalidArgument, func() error {
 			_, err := r.adminClient.CanStop(r.ctx, req)

@@ -170,15 +170,15 @@ func (r *rpcErrorFixture) addAppendCases() {
 	})
 	r.addCase("LogService.Append", reason.Overloaded, func() error {
 		o := r.services.broker.ResponseBuffer
-		full := o.OpenShare(r.ctx, "127.0.0.1", false)
+		full := o.NewReservation(r.ctx, "127.0.0.1", false)
 		must(r.t, full.Take(r.ctx, hostBufferBytesMax))
 		var waiting sync.WaitGroup
 		defer waiting.Wait()
 		defer full.Close()
 		for range flow.BufferWaitersMax {
-			waiting.Go(func() { _ = o.OpenShare(r.ctx, "127.0.0.1", false).AwaitSpace(r.ctx, 1) })
+			waiting.Go(func() { _ = o.NewReservation(r.ctx, "127.0.0.1", false).AwaitSpace(r.ctx, 1) })
 		}
-		testkit.Eventually(r.t, "the limit of waiting calls is reached", func() bool { return o.Usage().WaitingCalls == flow.BufferWaitersMax })
+		testkit.Eventually(r.t, "the limit of waiting calls is reached", func() bool { return o.Usage().WaitingCallCount == flow.BufferWaitersMax })
 		rpc, err := r.logClient.Append(r.ctx)
 		if err == nil {
 			_, err = rpc.Recv()
@@ -277,7 +277,7 @@ func (r *rpcErrorFixture) withFullDisk(call func() error) func() error {
 func (r *rpcErrorFixture) withReadLimitReached(call func() error) func() error {
 	return func() error {
 		r.services.broker.CallTracker.ConcurrentReadsMax = 0
-		defer func() { r.services.broker.CallTracker.ConcurrentReadsMax = flow.ReadStreamsMax }()
+		defer func() { r.services.broker.CallTracker.ConcurrentReadsMax = flow.DefaultConcurrentReadsMax }()
 		return call()
 	}
 }
@@ -309,7 +309,7 @@ func (r *rpcErrorFixture) addAdminCases() {
 		}
 	}
 	r.addReplicaErrorCases("AdminService.RegisterNode", register("s", 2))
-	r.addMetadataErrorCases("AdminService.RegisterNode", register("s", 2), metadata.ErrStaleStartNumber, metadata.ErrStoreCopied, metadata.ErrStoreChanged, metadata.ErrUnknownNode, metadata.ErrNodeRemoved, metadata.ErrBuildTooOld)
+	r.addMetadataErrorCases("AdminService.RegisterNode", register("s", 2), metadata.ErrDataDirOutdated, metadata.ErrDataDirCopied, metadata.ErrDataDirChanged, metadata.ErrUnknownNode, metadata.ErrNodeRemoved, metadata.ErrBuildTooOld)
 	r.addCase("AdminService.RegisterNode", reason.InvalidArgument, register("", 3))
 	r.addCase("AdminService.RegisterNode", reason.InvalidArgument, register(strings.Repeat("s", metadata.NodeFieldBytesMax+1), 3))
 	r.addCase("AdminService.NodeStatus", reason.InvalidArgument, func() error {

@@ -226,7 +226,7 @@ func (c *testCluster) startNode(id raftcore.NodeID, members map[raftcore.Replica
 	n.addr = lis.Addr().String()
 	boot := make([]byte, 16)
 	boot[0] = byte(id)
-	to := new(lateBoundFrameReceiver)
+	to := new(coreFrameReceiver)
 	n.peerLink = c.net.Attach(transport.Identity{ClusterID: "test", StoreID: fmt.Sprint("store-", id), Node: uint64(id), BootHistory: lineage.Start{Number: 1, ID: boot}}, to)
 	n.core = dispatch.StartCore(n.coreConfig())
 	to.core.Store(n.core)
@@ -244,22 +244,22 @@ func (c *testCluster) startNode(id raftcore.NodeID, members map[raftcore.Replica
 	return n
 }
 
-// lateBoundFrameReceiver passes peer traffic to a Core, and drops it until the Core has started.
-type lateBoundFrameReceiver struct{ core atomic.Pointer[dispatch.Core] }
+// coreFrameReceiver passes peer traffic to a Core, and drops it until the Core has started.
+type coreFrameReceiver struct{ core atomic.Pointer[dispatch.Core] }
 
-func (r *lateBoundFrameReceiver) Frame(from uint64, f *raftv1.Frame) {
+func (r *coreFrameReceiver) Frame(from uint64, f *raftv1.Frame) {
 	if c := r.core.Load(); c != nil {
 		c.Frame(from, f)
 	}
 }
 
-func (r *lateBoundFrameReceiver) Lost(node uint64, groups []uint64) {
+func (r *coreFrameReceiver) Lost(node uint64, groups []uint64) {
 	if c := r.core.Load(); c != nil {
 		c.Lost(node, groups)
 	}
 }
 
-func (r *lateBoundFrameReceiver) Gone(node uint64) {
+func (r *coreFrameReceiver) Gone(node uint64) {
 	if c := r.core.Load(); c != nil {
 		c.Gone(node)
 	}
@@ -306,7 +306,7 @@ func (n *testNode) close() {
 	n.peerLink.Detach()
 	n.stopTicker()
 	must(n.t, n.core.Stop())
-	if o := n.services.broker.ResponseBuffer.Usage(); o.ReservedBytes != 0 || o.ClientHosts != 0 || o.BlockedSends != 0 {
+	if o := n.services.broker.ResponseBuffer.Usage(); o.ReservedBytes != 0 || o.ClientHostCount != 0 || o.BlockedSendCount != 0 {
 		n.t.Errorf("node %d: %d bytes are still held for clients, %+v", n.id, o.ReservedBytes, o)
 	}
 	if load := n.inFlightProposalCount(); load != 0 {
@@ -329,7 +329,7 @@ func (n *testNode) activeReadCount() int64 {
 // blocked in a send.
 func (n *testNode) responseBufferUsage() (bytes int64, sending int) {
 	u := n.services.broker.ResponseBuffer.Usage()
-	return u.ReservedBytes, u.BlockedSends
+	return u.ReservedBytes, u.BlockedSendCount
 }
 
 // killNode stops a node's server, peer link and ticker, so that the other nodes see it as down.
@@ -345,7 +345,7 @@ func (n *testNode) registerInMetadata(ctx context.Context) {
 	n.t.Helper()
 	retryWhileRetriable(n.t, func() error {
 		_, err := n.services.RegisterNode(ctx, &multiraftv1.RegisterNodeRequest{NodeId: uint64(n.id), StoreId: fmt.Sprint("store-", n.id),
-			StartNumber: 1, ClientAddr: n.addr, PeerAddr: "unused", Rack: "", Rules: uint32(raftcore.VersionKnown)})
+			StartNumber: 1, ClientAddr: n.addr, PeerAddr: "unused", Rack: "", Rules: uint32(raftcore.LatestSupportedVersion)})
 		return err
 	})
 }

@@ -14,7 +14,7 @@ import (
 // A follower must return the same result as the leader for a list of records. This must hold even
 // if the list, forwarded on its own, would exceed the server's limit on nested protobuf messages
 // per request size.
-func TestForwardRecordListsLikeLeader(t *testing.T) {
+func TestForwardedRecordListGetsSameResult(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)

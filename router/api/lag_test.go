@@ -43,7 +43,7 @@ func (c *testCluster) joinGroup(ctx context.Context, group, topic string) (coord
 		return coordinatorNode != nil
 	})
 	joined, err := callCoordinator(ctx, coordinatorNode, group, func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
-		return &coordinator.JoinRequest{Group: group, GeneratedMemberID: "m", ClientID: "program", ClientHost: "/here", SessionTimeoutMillis: coordinator.SessionMillisMax, ProtocolType: consumerprotocol.Type,
+		return &coordinator.JoinRequest{Group: group, GeneratedMemberID: "m", ClientID: "program", ClientHost: "/here", SessionTimeoutMillis: coordinator.SessionTimeoutMillisMax, ProtocolType: consumerprotocol.Type,
 			Protocols: []*coordinatorv1.Protocol{{Name: "range"}}, Reply: reply}
 	})
 	must(c.t, err)

@@ -229,7 +229,7 @@ var docResourceNameReplacer = strings.NewReplacer("topic:none", "topic:orders", 
 func TestPermissionsOfEveryRPC(t *testing.T) {
 	t.Parallel()
 	g := newAuthFixture(t)
-	g.raiseToTransactionACLs()
+	g.enableTransactionalIDACLs()
 	var table strings.Builder
 	seen := map[string]bool{}
 	for _, a := range g.permissionCases() {

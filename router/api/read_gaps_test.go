@@ -171,17 +171,17 @@ func (n *testNode) compactImmediately(ctx context.Context, topic uint64) {
 	retryWhileRetriable(n.t, func() error { return n.setTopicSetting(ctx, topic, "max.compaction.lag.ms", "1") })
 }
 
-func (n *testNode) awaitCleanEnd(want raftcore.Offset) {
+func (n *testNode) awaitCompactedUpTo(want raftcore.Offset) {
 	n.t.Helper()
 	testkit.Eventually(n.t, "the partition is compacted", func() bool { return firstPartitionReplica(n).Board.Load().CleanEnd == want })
 }
 
-// pausingSink collects the responses of a read. It calls afterFirst after the first response, which
-// reports the read's end offset.
+// pausingSink collects the responses of a read. It calls afterFirstResponse after the first
+// response, which reports the read's end offset.
 type pausingSink struct {
 	broker.ReadSink
-	afterFirst func()
-	responses  []*multiraftv1.ReadResponse
+	afterFirstResponse func()
+	responses          []*multiraftv1.ReadResponse
 }
 
 func (*pausingSink) Reserve(context.Context, int64) error { return nil }
@@ -190,13 +190,13 @@ func (*pausingSink) Flush() error                         { return nil }
 
 func (s *pausingSink) Send(resp *multiraftv1.ReadResponse, _ *outgoing.Memory, _ int64) error {
 	if s.responses = append(s.responses, resp); len(s.responses) == 1 {
-		s.afterFirst()
+		s.afterFirstResponse()
 	}
 	return nil
 }
 
 // Compaction replaces a value after a read has begun. The read must continue to the new value.
-func TestReadEndFollowsCompaction(t *testing.T) {
+func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 	t.Parallel()
 	n, ctx := newSingleNode(t), testkit.Context(t)
 	n.raiseVersionAndWait(raftcore.Version8)
@@ -205,9 +205,9 @@ func TestReadEndFollowsCompaction(t *testing.T) {
 	n.appendKeyedValues(ctx, topic, "a=1", "b=old")
 	req := readRequestFromStart(topic, 0)
 	req.TakesGaps = true
-	sink := &pausingSink{afterFirst: func() {
+	sink := &pausingSink{afterFirstResponse: func() {
 		n.appendKeyedValues(ctx, topic, "b=new")
-		n.awaitCleanEnd(3)
+		n.awaitCompactedUpTo(3)
 		// This read blocks until the compacted records are readable.
 		_, err := n.readRecords(ctx, req)
 		must(t, err)
@@ -256,7 +256,7 @@ func TestReadCompactedOnOtherNodes(t *testing.T) {
 	}
 	unfreeze := follower.interceptingCore.freezeStore(t)
 	follower.appendKeyedValues(ctx, topic, "a=new")
-	follower.awaitCleanEnd(2)
+	follower.awaitCompactedUpTo(2)
 	_, err = follower.readRecords(ctx, req)
 	unfreeze()
 	wantReason(t, err, reason.NoLeader)

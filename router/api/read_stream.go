@@ -38,7 +38,7 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServerStream) er
 	ctx, cancel := context.WithCancel(withRequestOrigin(rpc.Context()))
 	defer cancel()
 	defer context.AfterFunc(s.broker.CallTracker.DrainStartedCtx, cancel)()
-	out := &readSink{BufferShare: s.broker.OpenResponseBufferShare(ctx), ctx: ctx, grpcStream: rpc, forwarder: s.forwarder}
+	out := &readSink{BufferReservation: s.broker.OpenResponseBufferShare(ctx), ctx: ctx, grpcStream: rpc, forwarder: s.forwarder}
 	defer out.Close()
 	err := s.broker.Reader.Read(ctx, req, out)
 	if err != nil && s.broker.CallTracker.DrainStartedCtx.Err() != nil && rpc.Context().Err() == nil {
@@ -50,7 +50,7 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServerStream) er
 // readSink sends the responses of one Read call. Responses that the client has not read yet count
 // against the node's response buffer limit. readSink implements broker.ReadSink.
 type readSink struct {
-	*flow.BufferShare
+	*flow.BufferReservation
 	ctx          context.Context // the call's context, which identifies its connection
 	forwarder    *forwarder
 	grpcStream   readServerStream

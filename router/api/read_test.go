@@ -76,7 +76,7 @@ func TestReadStartAndEndPositions(t *testing.T) {
 	}
 }
 
-func TestTailingReadWaitsAndCancelsWait(t *testing.T) {
+func TestTailingReadWaitsUntilCanceled(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	topic := c.nodes[1].createTopic(testkit.Context(t), "t", 1, 3)

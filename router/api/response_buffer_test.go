@@ -34,15 +34,15 @@ func (c viewCountingKV) View() (store.View, error) {
 	if err == nil {
 		c.openViews.Add(1)
 	}
-	return openCountingView{v, c.openViews}, err
+	return countedView{v, c.openViews}, err
 }
 
-type openCountingView struct {
+type countedView struct {
 	store.View
 	openViews *atomic.Int64
 }
 
-func (c openCountingView) Close() error {
+func (c countedView) Close() error {
 	c.openViews.Add(-1)
 	return c.View.Close()
 }
@@ -120,7 +120,7 @@ func TestSlowReaderIsDisconnected(t *testing.T) {
 	if bytes, _ := n.responseBufferUsage(); bytes > 2*broker.ReadBytesDefault {
 		t.Errorf("it holds %d bytes", bytes)
 	}
-	waiting := n.services.broker.ResponseBuffer.OpenShare(ctx, "127.0.0.1", false)
+	waiting := n.services.broker.ResponseBuffer.NewReservation(ctx, "127.0.0.1", false)
 	must(t, waiting.Take(ctx, hostBufferBytesMax))
 	waiting.Close()
 	var err error

@@ -29,12 +29,12 @@ const (
 	// may use half of it.
 	decompressedBytesMax = 128 << 20
 	connectionsMax       = 4096 // the default for ServerConfig.ConnectionsMax
-	// operatorConnsMax is the number of extra connections allowed beyond the connection limit, for
-	// AdminService calls and health checks.
-	operatorConnsMax = 64
-	// nodeConnsMax is the number of extra connections allowed beyond the connection limit, for
+	// extraAdminConnsMax is the number of extra connections allowed beyond the connection limit,
+	// for AdminService calls and health checks.
+	extraAdminConnsMax = 64
+	// extraNodeConnsMax is the number of extra connections allowed beyond the connection limit, for
 	// calls that other nodes forward.
-	nodeConnsMax = 64
+	extraNodeConnsMax = 64
 	// connectionRetryDelay is the retry delay suggested to a client that exceeds the connection
 	// limit.
 	connectionRetryDelay = 5 * time.Second
@@ -45,23 +45,23 @@ const (
 	streamResetsPerSecond       = 500
 	protocolViolationsMax       = 128 // burst limit for protocol violations per host
 	protocolViolationsPerSecond = 4
-	connStreamsMax              = 1000 // concurrent calls per connection, forwarded or not
-	streamsMax                  = 4096 // concurrent calls per node
-	// connStreamsGuaranteed is the number of concurrent calls that each connection may still make
-	// when the node has reached streamsMax.
-	connStreamsGuaranteed = 8
+	streamsPerConnMax           = 1000 // concurrent calls per connection, forwarded or not
+	streamsPerNodeMax           = 4096 // concurrent calls per node
+	// guaranteedStreamsPerConn is the number of concurrent calls that each connection may still
+	// make when the node has reached streamsPerNodeMax.
+	guaranteedStreamsPerConn = 8
 	// streamWindowBytes is the HTTP/2 flow control window of each stream. The window grows to fit a
 	// larger request.
-	streamWindowBytes = 64 << 10
-	connWindowBytes   = 4 << 20
-	handshakeTimeout  = 5 * time.Second
-	pingIntervalMin   = 5 * time.Second // the minimum time between a client's pings
-	idlePingInterval  = 30 * time.Second
-	idlePingTimeout   = 10 * time.Second
-	idleConnectionMax = 15 * time.Minute
-	writeTimeout      = 20 * time.Second // how long a write to a client may stay blocked
-	connectionAgeMax  = 12 * time.Hour   // older connections close gracefully
-	stopTimeout       = time.Second      // how long Close waits for connections to end
+	streamWindowBytes     = 64 << 10
+	connWindowBytes       = 4 << 20
+	handshakeTimeout      = 5 * time.Second
+	pingIntervalMin       = 5 * time.Second // the minimum time between a client's pings
+	idlePingInterval      = 30 * time.Second
+	idlePingTimeout       = 10 * time.Second
+	idleConnectionTimeout = 15 * time.Minute
+	writeTimeout          = 20 * time.Second // how long a write to a client may stay blocked
+	connectionAgeMax      = 12 * time.Hour   // older connections close gracefully
+	stopTimeout           = time.Second      // how long Close waits for connections to end
 )
 
 // connectionLimitConfig returns the limits that protect the server from untrusted clients and from
@@ -70,12 +70,12 @@ func (c ServerConfig) connectionLimitConfig(counters *guard.Counters) guard.Conf
 	limit := cmp.Or(c.ConnectionsMax, connectionsMax)
 	return guard.Config{
 		Limits: guard.Limits{
-			ConnectionsMax: limit, ConnectionsPerHostMax: limit, StreamsMax: streamsMax, GuaranteedStreamsPerConn: connStreamsGuaranteed,
+			ConnectionsMax: limit, ConnectionsPerHostMax: limit, StreamsMax: streamsPerNodeMax, GuaranteedStreamsPerConn: guaranteedStreamsPerConn,
 			ConnectsPerSecond: connectionsPerSecond, StreamResetBurst: streamResetsMax, StreamResetsPerSecond: streamResetsPerSecond, ProtocolViolationBurst: protocolViolationsMax, ProtocolViolationsPerSecond: protocolViolationsPerSecond,
 			PartialMessageBytesMax: int64(cmp.Or(c.PartialBytesMax, partialRequestBytesMax)), MessageBytesMax: requestBytesMax, DecompressedBytesMax: cmp.Or(c.PartialBytesMax, decompressedBytesMax), WriteTimeout: writeTimeout,
 		},
 		Overflow: guard.OverflowConfig{
-			ExtraConnsForAnyHost: operatorConnsMax, ExtraConnsForNodes: nodeConnsMax, IsNodeHost: c.IsNode, AllowsCall: allowedAboveConnLimit,
+			ExtraConnsForAnyHost: extraAdminConnsMax, ExtraConnsForNodes: extraNodeConnsMax, IsNodeHost: c.IsNode, AllowsCall: allowedAboveConnLimit,
 			RejectErr: tooManyConnectionsError(limit),
 		},
 		TooManyCallsErr: rpcErrorf(reason.Overloaded, "too many calls are in progress on this node"), NoMemoryErr: rpcErrorf(reason.Overloaded, "this node is handling too many compressed requests and has reached its memory limit for decompression"),
@@ -103,11 +103,11 @@ func allowedAboveConnLimit(call *tap.Info, fromNode bool) bool {
 func serverOptions(l *guard.Listener) []grpc.ServerOption {
 	return append(l.ServerOptions(),
 		grpc.MaxSendMsgSize(messageBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
-		grpc.MaxConcurrentStreams(connStreamsMax), grpc.ConnectionTimeout(handshakeTimeout), grpc.WaitForHandlers(true),
+		grpc.MaxConcurrentStreams(streamsPerConnMax), grpc.ConnectionTimeout(handshakeTimeout), grpc.WaitForHandlers(true),
 		grpc.StaticStreamWindowSize(streamWindowBytes), grpc.StaticConnWindowSize(connWindowBytes),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingIntervalMin, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
-			Time: idlePingInterval, Timeout: idlePingTimeout, MaxConnectionIdle: idleConnectionMax, MaxConnectionAge: connectionAgeMax,
+			Time: idlePingInterval, Timeout: idlePingTimeout, MaxConnectionIdle: idleConnectionTimeout, MaxConnectionAge: connectionAgeMax,
 		}),
 	)
 }

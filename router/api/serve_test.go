@@ -249,7 +249,7 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 	page, err := os.ReadFile("../../docs/limits.md")
 	must(t, err)
 	mib := func(n int) string { return fmt.Sprintf("%d MiB", n>>20) }
-	if operatorConnsMax != 64 || nodeConnsMax != 64 {
+	if extraAdminConnsMax != 64 || extraNodeConnsMax != 64 {
 		t.Error("docs/limits.md lists 64 reserved slots for any host and 64 for hosts of nodes")
 	}
 	for what, want := range map[string]string{
@@ -258,18 +258,18 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", streamResetsPerSecond, streamResetsMax),
 		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", protocolViolationsPerSecond, protocolViolationsMax),
 		"TLS and HTTP/2 handshake time":      formatSeconds(handshakeTimeout),
-		"Concurrent calls per connection":    fmt.Sprint(connStreamsMax),
-		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsMax, connStreamsGuaranteed),
+		"Concurrent calls per connection":    fmt.Sprint(streamsPerConnMax),
+		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsPerNodeMax, guaranteedStreamsPerConn),
 		"Header size per call":               fmt.Sprintf("%d KiB", headerBytesMax>>10),
 		"Message size":                       mib(requestBytesMax),
 		"Minimum ping interval":              formatSeconds(pingIntervalMin),
-		"Idle time without a call":           fmt.Sprintf("%.0f min", idleConnectionMax.Minutes()),
+		"Idle time without a call":           fmt.Sprintf("%.0f min", idleConnectionTimeout.Minutes()),
 		"Unread data per stream":             fmt.Sprintf("%d KiB or one message", streamWindowBytes>>10),
 		"Time that a write can stay blocked": formatSeconds(writeTimeout),
 
 		"Partially received messages, across all connections":        mib(partialRequestBytesMax),
 		"Decompressed size of all compressed messages in flight":     mib(decompressedBytesMax) + ", half of that per host",
-		"Concurrent `Read` and `Describe` calls":                     fmt.Sprint(flow.ReadStreamsMax),
+		"Concurrent `Read` and `Describe` calls":                     fmt.Sprint(flow.DefaultConcurrentReadsMax),
 		"Response buffer (responses that clients have not read yet)": mib(flow.ResponseBufferBytesMax) + ", " + mib(hostBufferBytesMax) + " per host",
 		"Calls waiting for response buffer space":                    fmt.Sprint(flow.BufferWaitersMax),
 		"Unacknowledged items per `Append` stream":                   fmt.Sprint(streamItemsMax),

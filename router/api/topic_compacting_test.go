@@ -12,7 +12,7 @@ import (
 // Before cluster version 8, the broker must reject a CreateTopic with the Compacting field without
 // proposing it. Otherwise the replicas could diverge: this build's state machine would reject the
 // command, and an older build's would accept it.
-func TestCreateWithCompactingNeedsUpgrade(t *testing.T) {
+func TestCreateCompactedTopicNeedsUpgrade(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
 	n.raiseVersionAndWait(raftcore.Version7)

@@ -62,7 +62,7 @@ func (n *testNode) initTransactionalID(id string) transaction.Producer {
 	return p
 }
 
-func (n *testNode) raiseToTransactionACLs() {
+func (n *testNode) enableTransactionalIDACLs() {
 	n.core.Raise(raftcore.FeatureTransactions.Version())
 	testkit.Eventually(n.t, "the version has risen", func() bool {
 		return n.core.Version().Has(raftcore.FeatureTransactions) && n.core.Table().Meta.Version().Has(raftcore.FeatureTransactions)
@@ -77,7 +77,7 @@ func TestTransactionalIDACLs(t *testing.T) {
 	rules := []*multiraftv1.AccessRule{parseACL("write transactional-id:own", false)}
 	_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: rules})
 	wantReason(t, err, reason.UpgradeIncomplete)
-	g.raiseToTransactionACLs()
+	g.enableTransactionalIDACLs()
 	g.changeACLs(rules, nil)
 	_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{parseACL("read transactional-id:own", false)}})
 	wantReason(t, err, reason.InvalidArgument)

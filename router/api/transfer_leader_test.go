@@ -15,7 +15,7 @@ import (
 // A voter that has just restarted cannot become the leader until the current leader has received a
 // message from it. TransferLeader must retry for such a voter, but must fail for a node that is not
 // a voter.
-func TestTransferLeaderWaitsOnlyForVoter(t *testing.T) {
+func TestTransferLeaderRetriesOnlyForVoter(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)

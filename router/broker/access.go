@@ -50,7 +50,7 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 		revision := before.Revision()
 		c.Revision = &revision
 		_, err = s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
-		if err != nil && !errors.Is(err, metadata.ErrAccessChanged) {
+		if err != nil && !errors.Is(err, metadata.ErrUsersOrACLsChanged) {
 			return nil, err
 		}
 		// Respond only after this node has applied the change, so that a new user can log in to
@@ -82,7 +82,7 @@ func changeAccessAtLeader[T any](ctx context.Context, s *AccessAdmin, req proto.
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAccessControl) {
 		return nil, errNeedsUpgrade(s.backend, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req, serveLocally)
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req, serveLocally)
 }
 
 // queryAccessAtLeader runs a read-only request for users or ACLs on the metadata leader. It calls
@@ -198,7 +198,7 @@ func buildACLChange(a *metadata.Access, add, remove []*metav1.Rule) *metav1.Chan
 	for _, r := range add {
 		rule := metadata.RuleFromProto(r)
 		active, inactive := rule, rule
-		active.HostRange, inactive.HostRange = acl.StoredRange(rule.Host), acl.HostRange{}
+		active.HostRange, inactive.HostRange = acl.ParseStoredRange(rule.Host), acl.HostRange{}
 		if seen[rule] || rule != active && a.Rules().Has(active) {
 			continue
 		}
@@ -343,7 +343,7 @@ func (s *AccessAdmin) bootstrapAuthorization(ctx context.Context, h *dispatch.Ho
 	}
 	before := s.backend.Table().Meta.Access()
 	_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
-	if errors.Is(err, metadata.ErrAccessChanged) {
+	if errors.Is(err, metadata.ErrUsersOrACLsChanged) {
 		audit.SetUnchanged(ctx, true)
 		return nil
 	}

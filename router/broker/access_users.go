@@ -192,7 +192,7 @@ func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 
 func toAPIAccessRule(r acl.Rule) *multiraftv1.AccessRule {
 	p := &multiraftv1.AccessRule{Principal: r.Principal, Operation: r.Operation.String(), Kind: r.Kind.String(), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny, Host: r.Host}
-	p.HostIsRange, p.NeverMatches = r.HostRange.IsSet(), metadata.WhyNeverMatches(r)
+	p.HostIsRange, p.NeverMatches = r.HostRange.IsSet(), metadata.WhyRuleNeverMatches(r)
 	p.Verbatim = p.GetNeverMatches() != ""
 	if r.Host == acl.AnyHost {
 		p.Host = ""

@@ -74,7 +74,7 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 		}
 		a.Msg.Transaction = &transaction.Writer{ID: id, AddsParticipant: true}
 	}
-	rules := s.validator.appendRules(item.GetTopicId())
+	rules := s.validator.topicAppendSettings(item.GetTopicId())
 	if item.GetKeepOffsets() {
 		if err := s.checkMayKeepOffsets(ctx, item); err != nil {
 			return err
@@ -87,17 +87,17 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 	if err != nil {
 		return err
 	}
-	if err := identifyWriter(a.Msg.Transaction, &batch); err != nil {
+	if err := setProducerFromBatch(a.Msg.Transaction, &batch); err != nil {
 		return err
 	}
 	stored, err := s.applyTopicRules(ctx, item, &batch, &rules)
 	if err != nil {
 		return err
 	}
-	if a.QuotaDelay, err = s.chargeQuota(ctx, len(batch.asSent), mode); err != nil {
+	if a.QuotaDelay, err = s.chargeQuota(ctx, len(batch.bytesAsSent), mode); err != nil {
 		return err
 	}
-	if batch.keepsOffsets {
+	if batch.keepsOriginalOffsets {
 		partition.MarkToKeepOffsets(stored, batch.baseOffsetAsSent)
 	} else if a.oldestUnacked {
 		partition.MarkAsOldestUnacked(stored)
@@ -178,7 +178,7 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 			if err := s.validator.encodeForForwarding(it); err != nil {
 				return nil, err
 			}
-			return forwardToNode[multiraftv1.AppendOnceResponse](ctx, s.routeFinder, o, n, connLossOutcomeUnknown, req)
+			return forwardToNode[multiraftv1.AppendOnceResponse](ctx, s.routeFinder, o, n, onConnLossOutcomeUnknown, req)
 		})
 }
 

@@ -31,7 +31,7 @@ func (s *Appender) applyTopicRules(ctx context.Context, it *multiraftv1.AppendIt
 			return nil, err
 		}
 	}
-	if b.keepsOffsets && (b.baseOffsetAsSent < 0 || b.baseOffsetAsSent > partition.BaseOffsetMax) {
+	if b.keepsOriginalOffsets && (b.baseOffsetAsSent < 0 || b.baseOffsetAsSent > partition.BaseOffsetMax) {
 		return nil, reason.Errorf(reason.InvalidBatch, "the batch has the base offset %d, but keep_offsets requires one from 0 to %d", b.baseOffsetAsSent, int64(partition.BaseOffsetMax))
 	}
 	stored, err := s.validator.convertToTopicCodec(b, rules, it.GetKeepTimestamps())
@@ -52,13 +52,13 @@ func (s *Appender) checkMayKeepOffsets(ctx context.Context, it *multiraftv1.Appe
 	if !s.backend.Version().Has(raftcore.FeatureCompaction) {
 		return errNeedsUpgrade(s.backend, "appending a batch at its own offsets", raftcore.FeatureCompaction)
 	}
-	return s.authorizeEveryBatch(ctx, acl.Alter, it.GetTopicId())
+	return s.authorizeRestoredBatch(ctx, acl.Alter, it.GetTopicId())
 }
 
-// authorizeEveryBatch checks that the caller may perform the administrative operation op on a
+// authorizeRestoredBatch checks that the caller may perform the administrative operation op on a
 // topic. A restore from backup needs this check for every batch, so a granted permission is not
 // written to the audit log.
-func (s *Appender) authorizeEveryBatch(ctx context.Context, op acl.Operation, topicID uint64) error {
+func (s *Appender) authorizeRestoredBatch(ctx context.Context, op acl.Operation, topicID uint64) error {
 	t, _ := s.backend.Table().Meta.Topic(topicID)
 	if s.cfg.AccessGate.Allows(ctx, op, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
 		return nil
@@ -90,16 +90,16 @@ func checkKeysPresent(batch []byte) error {
 // type of a batch.
 func (s *Appender) checkTimestamps(ctx context.Context, it *multiraftv1.AppendItem, b *validatedBatch, rules *settings.AppendRules) error {
 	switch {
-	case !b.info.LogAppendTime && !rules.AffectsTimestamps():
+	case !b.header.LogAppendTime && !rules.AffectsTimestamps():
 		return nil
 	case it.GetKeepTimestamps():
-		if b.info.LogAppendTime && !s.backend.Version().Has(raftcore.FeatureLogAppendTime) {
+		if b.header.LogAppendTime && !s.backend.Version().Has(raftcore.FeatureLogAppendTime) {
 			return errNeedsUpgrade(s.backend, "appending a batch of the timestamp type LogAppendTime", raftcore.FeatureLogAppendTime)
 		}
 		// Skipping the timestamp checks requires the alter-configs permission, because a caller
 		// with that permission could also turn the topic's timestamp settings off.
-		return s.authorizeEveryBatch(ctx, acl.AlterConfigs, it.GetTopicId())
-	case b.info.LogAppendTime:
+		return s.authorizeRestoredBatch(ctx, acl.AlterConfigs, it.GetTopicId())
+	case b.header.LogAppendTime:
 		r := reason.InvalidBatch
 		if rules.LogAppendTime {
 			r = reason.InvalidTimestamp
@@ -143,28 +143,28 @@ func checkTimestampRange(batch []byte, earliest, latest int64) error {
 //   - The original is uncompressed, so compression only made it larger.
 //   - The batch is being restored from a backup, so the topic accepted it earlier.
 func (s *batchValidator) convertToTopicCodec(b *validatedBatch, rules *settings.AppendRules, isRestored bool) (converted []byte, err error) {
-	if !rules.HasCodec || rules.Codec == b.codec {
-		return b.asSent, nil
+	if !rules.RequiresCodec || rules.Codec == b.codec {
+		return b.bytesAsSent, nil
 	}
 	converted = b.decompressed
-	if rules.Codec != recordbatch.Plain && fitsCompressedLimits(b.decompressed, rules) {
+	if rules.Codec != recordbatch.Plain && fitsCompressedBatchLimits(b.decompressed, rules) {
 		decompressSemaphore <- struct{}{}
-		converted, err = recordbatch.CompressAtLevel(b.decompressed, rules.Codec, rules.Level)
+		converted, err = recordbatch.CompressAtLevel(b.decompressed, rules.Codec, rules.CompressionLevel)
 		<-decompressSemaphore
 	}
 	switch {
 	case err != nil || len(converted) <= s.sizeLimits(rules).BatchBytesMax:
 		return converted, s.annotateSizeError(err, rules)
 	case b.codec == recordbatch.Plain || isRestored:
-		return b.asSent, nil
+		return b.bytesAsSent, nil
 	}
 	return nil, s.annotateSizeError(reason.Errorf(reason.BatchTooLarge, "the batch has %d bytes after conversion to the topic's compression.type", len(converted)), rules)
 }
 
-// fitsCompressedLimits reports whether a valid, uncompressed batch is within the size limits that
-// apply only to compressed batches. A batch that exceeds them must stay uncompressed. Otherwise a
-// later restore from backup would reject it.
-func fitsCompressedLimits(batch []byte, rules *settings.AppendRules) bool {
+// fitsCompressedBatchLimits reports whether a valid, uncompressed batch is within the size limits
+// that apply only to compressed batches. A batch that exceeds them must stay uncompressed.
+// Otherwise a later restore from backup would reject it.
+func fitsCompressedBatchLimits(batch []byte, rules *settings.AppendRules) bool {
 	if len(batch) <= min(rules.DecompressedRecordBytesMax, recordbatch.InflatedBytesMax) {
 		return true
 	}
@@ -197,7 +197,7 @@ func (l *Led) appendTimeAt(ctx context.Context, o raftcore.Offset) (millis int64
 		err = r.awaitReadable(o)
 	}
 	if err == nil {
-		err = r.withEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+		err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
 			millis, ok, err = partition.AppendTimeAtOffset(v, prefix, src, o)
 			return err
 		})

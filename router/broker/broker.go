@@ -122,7 +122,7 @@ func New(cfg Config) *Broker {
 		validator:   &batchValidator{cfg: &cfg, backend: cfg.Backend},
 	}
 	watch := lag.NewTracker(cfg.LagMeasurementInterval)
-	monitor := lag.NewMonitor(watch, cfg.Backend, lagMonitorCluster{d}, cfg.Tracer)
+	monitor := lag.NewMonitor(watch, cfg.Backend, lagClusterAdapter{d}, cfg.Tracer)
 	d.proposer = &proposer{cfg: &cfg, backend: cfg.Backend, callTracker: d.callTracker, admission: d.admission}
 	d.statusCollector = &statusCollector{cfg: &cfg, backend: cfg.Backend, routeFinder: d.routeFinder, proposer: d.proposer, lagTracker: watch}
 	b := &Broker{
@@ -159,12 +159,12 @@ func (b *Broker) Close() {
 
 // OpenResponseBufferShare opens an account with the node's response buffer. A call or a connection
 // uses the account to reserve memory for its responses. ctx identifies the client.
-func (b *Broker) OpenResponseBufferShare(ctx context.Context) *flow.BufferShare {
+func (b *Broker) OpenResponseBufferShare(ctx context.Context) *flow.BufferReservation {
 	return openBufferShare(ctx, b.ResponseBuffer)
 }
 
-func openBufferShare(ctx context.Context, o *flow.BufferLimiter) *flow.BufferShare {
-	return o.OpenShare(ctx, guard.ClientHost(ctx), OriginFromContext(ctx).ForwardedHops > 0)
+func openBufferShare(ctx context.Context, o *flow.BufferLimiter) *flow.BufferReservation {
+	return o.NewReservation(ctx, guard.ClientHost(ctx), OriginFromContext(ctx).ForwardedHops > 0)
 }
 
 // WithDefaultTimeout adds the default timeout to ctx if it has no deadline.

@@ -135,7 +135,7 @@ func (w *PartitionWatch) Stop() {
 // Share is one connection's account with the node's request buffer or response buffer. It tracks
 // the memory that the connection has reserved there. When the buffer is full, waiting client hosts
 // get space in round-robin order.
-type Share struct{ share *flow.BufferShare }
+type Share struct{ share *flow.BufferReservation }
 
 // Inflow opens a connection's account with the node's request buffer, through which the connection
 // reserves memory for incoming requests. ctx must identify the connection (see

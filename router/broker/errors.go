@@ -76,17 +76,17 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 		return reason.InvalidField(badMeta.Field, "%s", badMeta.Reason)
 	case errors.As(err, &limit):
 		return reason.InvalidField(limit.Resource, "the request would exceed the cluster-wide limit on %s, which is %d", limit.Resource, limit.Max)
-	case is(metadata.ErrUnknownTopic, metadata.ErrNotDeleted):
+	case is(metadata.ErrUnknownTopic, metadata.ErrUnknownDeletedTopic):
 		return reason.Errorf(reason.UnknownTopic, "%v", err)
 	case is(metadata.ErrTopicExists):
 		return reason.Errorf(reason.TopicExists, "%v", err)
 	case is(metadata.ErrNotEnoughNodes):
 		return reason.Errorf(reason.NotEnoughNodes, "%v", err)
-	case is(metadata.ErrStoreChanged):
+	case is(metadata.ErrDataDirChanged):
 		return reason.Errorf(reason.StoreChanged, "%v", err)
-	case is(metadata.ErrStaleStartNumber):
+	case is(metadata.ErrDataDirOutdated):
 		return reason.Errorf(reason.StaleNodeStart, "%v", err)
-	case is(metadata.ErrStoreCopied):
+	case is(metadata.ErrDataDirCopied):
 		return reason.Errorf(reason.StoreCopied, "%v", err)
 	case is(actors.ErrNoEligibleNewLeader, actors.ErrTransferTimeout, actors.ErrTransferInProgress):
 		return reason.Errorf(reason.NoSuccessor, "%v", err)
@@ -111,8 +111,8 @@ var metadataErrorReasons = []struct {
 	reason reason.Reason
 }{
 	{metadata.ErrUnknownNode, reason.UnknownNode}, {metadata.ErrNodeRemoved, reason.NodeRemoved}, {metadata.ErrNodeDraining, reason.NodeDraining},
-	{metadata.ErrNodeInUse, reason.NodeInUse}, {metadata.ErrMoveInProgress, reason.MoveInProgress}, {metadata.ErrRemovalPending, reason.RemovalPending},
-	{metadata.ErrUnknownRaftGroup, reason.UnknownGroup}, {metadata.ErrVotersUnknown, reason.NoLeader},
+	{metadata.ErrNodeInUse, reason.NodeInUse}, {metadata.ErrMoveInProgress, reason.MoveInProgress}, {metadata.ErrReplicaRemovalPending, reason.RemovalPending},
+	{metadata.ErrUnknownRaftGroup, reason.UnknownGroup}, {metadata.ErrMetadataVotersUnknown, reason.NoLeader},
 	{metadata.ErrBuildTooOld, reason.BuildTooOld}, {metadata.ErrUnknownUser, reason.UnknownUser},
 }
 

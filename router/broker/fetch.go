@@ -29,9 +29,9 @@ const replicaCatchUpTimeout = 5 * time.Second
 // through [readCursor.readChunk].
 type Reader struct {
 	*sharedDeps
-	lastWaitReadableID atomic.Uint64
-	RackCounters       RackCounters
-	tailCache          tailcache.Cache
+	lastReadWaiterID atomic.Uint64
+	RackCounters     RackCounters
+	tailCache        tailcache.Cache
 }
 
 // RackCounters counts the bytes that gRPC clients with a rack have read from this node's replicas.
@@ -47,7 +47,7 @@ func (c *RackCounters) Each(f func(name, label, value, help string, v uint64)) {
 // countRackBytes adds the size of batches to the same-rack or other-rack counter. If this node has
 // no rack, it counts nothing, which matches the counters for Kafka clients.
 func (r *readCursor) countRackBytes(batches [][]byte) {
-	if !r.usesRack() {
+	if !r.isRackAware() {
 		return
 	}
 	self, _ := r.reader.backend.Table().Meta.Node(r.reader.backend.Node()) // an unknown node is nil and has no rack
@@ -58,9 +58,9 @@ func (r *readCursor) countRackBytes(batches [][]byte) {
 	}
 }
 
-// electionTimeoutsWithoutLeaderMax limits how long a read waits while its partition has no leader.
+// leaderlessElectionTimeoutsMax limits how long a read waits while its partition has no leader.
 // The unit is election timeouts.
-const electionTimeoutsWithoutLeaderMax = 10
+const leaderlessElectionTimeoutsMax = 10
 
 // readCursor is the state of one client read from a local replica. It reads each chunk of batches
 // from a new store snapshot, and closes the snapshot before sending the chunk. A slow client
@@ -73,16 +73,16 @@ type readCursor struct {
 	topic     *metav1.Topic
 	partition uint32
 	// endOffset is -1 if the read keeps waiting for new records.
-	nextOffset, endOffset raftcore.Offset
-	chunkBytesMax         int
-	acceptsCompressed     bool   // the client can decompress, so batches are sent as stored
-	acceptsLogAppendTime  bool   // the client can read batches of the timestamp type LogAppendTime
-	acceptsGaps           bool   // the client accepts gaps: offsets without a record
-	committedOnly         bool   // stop at the last stable offset and omit aborted records
-	withMarkers           bool   // include transaction markers in the result
-	endMayMove            bool   // compaction may raise endOffset, so no key is missed
-	wantsAppendTimes      bool   // the client asked for each batch's log append time
-	memberID              string // consumer group member ID, or "" if there is none
+	nextOffset, endOffset      raftcore.Offset
+	chunkBytesMax              int
+	acceptsCompressed          bool   // the client can decompress, so batches are sent as stored
+	acceptsLogAppendTime       bool   // the client can read batches of the timestamp type LogAppendTime
+	acceptsGaps                bool   // the client accepts gaps: offsets without a record
+	committedOnly              bool   // stop at the last stable offset and omit aborted records
+	includesTransactionMarkers bool   // include transaction markers in the result
+	compactionMayExtendEnd     bool   // compaction may raise endOffset, so no key is missed
+	wantsAppendTimes           bool   // the client asked for each batch's log append time
+	memberID                   string // consumer group member ID, or "" if there is none
 	// clientRack is the rack of a gRPC client that accepts redirects, or "". The node sends no
 	// redirect before redirectNotBefore.
 	clientRack        string
@@ -115,8 +115,8 @@ func (r *readCursor) readChunk() (c Records, err error) {
 	if err != nil {
 		return Records{}, err
 	}
-	if r.endMayMove {
-		r.endOffset = partition.ExtendReadEnd(r.endOffset, c.Compaction)
+	if r.compactionMayExtendEnd {
+		r.endOffset = partition.ExtendReadEndOffset(r.endOffset, c.Compaction)
 	}
 	if err := r.trimToEndOffset(&c.Chunk); err != nil {
 		return Records{}, err
@@ -133,7 +133,7 @@ func (r *readCursor) readChunk() (c Records, err error) {
 
 func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 	version, cacheable := r.replica.Board.StoreVersion()
-	key := tailcache.Key{Group: r.replica.Group, Version: version, CommittedOnly: r.committedOnly, WithMarkers: r.withMarkers, WithAppendTimes: r.wantsAppendTimes}
+	key := tailcache.Key{Group: r.replica.Group, Version: version, CommittedOnly: r.committedOnly, WithMarkers: r.includesTransactionMarkers, WithAppendTimes: r.wantsAppendTimes}
 	if cacheable {
 		if chunk, ok := r.reader.tailCache.Get(key, r.nextOffset, bytesMax); ok {
 			return Records{Chunk: chunk}, nil
@@ -141,9 +141,9 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 	}
 	var c Records
 	err := r.withStoreView(func(v store.View, prefix []byte, generation uint64) (err error) {
-		source := partition.EntriesIn(c.Memory.View(v), r.replica.Group, generation)
+		source := partition.NewRaftEntrySource(c.Memory.View(v), r.replica.Group, generation)
 		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{
-			MaxBytes: bytesMax, BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes, CommittedOnly: r.committedOnly, WithMarkers: r.withMarkers,
+			MaxBytes: bytesMax, BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes, CommittedOnly: r.committedOnly, WithMarkers: r.includesTransactionMarkers,
 			Prefetch: func(first, last raftcore.Index) error {
 				return store.PrefetchEntries(v, r.replica.Group, generation, first, last, bytesMax)
 			},
@@ -192,11 +192,11 @@ func (r *readCursor) withStoreView(f func(v store.View, prefix []byte, generatio
 	return errors.Join(err, v.Close())
 }
 
-// withEntrySource calls f with a snapshot of the store and a function that reads Raft log entries
-// from that snapshot.
-func (r *readCursor) withEntrySource(f func(v store.View, prefix []byte, src partition.RaftEntrySource) error) error {
+// withRaftEntrySource calls f with a snapshot of the store and a function that reads Raft log
+// entries from that snapshot.
+func (r *readCursor) withRaftEntrySource(f func(v store.View, prefix []byte, src partition.RaftEntrySource) error) error {
 	return r.withStoreView(func(v store.View, prefix []byte, generation uint64) error {
-		return f(v, prefix, partition.EntriesIn(v, r.replica.Group, generation))
+		return f(v, prefix, partition.NewRaftEntrySource(v, r.replica.Group, generation))
 	})
 }
 
@@ -205,20 +205,20 @@ func (r *readCursor) withEntrySource(f func(v store.View, prefix []byte, src par
 func (r *readCursor) withDecompressionSlot(f func(v store.View, prefix []byte, src partition.RaftEntrySource) error) error {
 	decompressSemaphore <- struct{}{}
 	defer func() { <-decompressSemaphore }()
-	return r.withEntrySource(f)
+	return r.withRaftEntrySource(f)
 }
 
 func (r *readCursor) localLogBounds() (b logBounds, err error) {
 	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
 		s, err := partition.LoadSummary(v, prefix)
-		b.logStart, b.lastStable, b.highWatermark, b.cleanEnd = s.LogStart, s.LastStable, s.HighWatermark, s.CleanEnd
+		b.logStart, b.lastStable, b.highWatermark, b.compactedUpToOffset = s.LogStart, s.LastStable, s.HighWatermark, s.CleanEnd
 		return err
 	})
 	return b, err
 }
 
 func (r *readCursor) offsetForTimestamp(millis int64) (o raftcore.Offset, err error) {
-	err = r.withEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+	err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
 		o, err = partition.OffsetAtAppendTime(v, prefix, src, millis)
 		return err
 	})
@@ -236,7 +236,7 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 	if err := r.checkInSync(); err != nil {
 		return err
 	}
-	id, reply := r.reader.lastWaitReadableID.Add(1), make(chan error, 1)
+	id, reply := r.reader.lastReadWaiterID.Add(1), make(chan error, 1)
 	r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.WaitReadable{ID: id, Offset: o, Stable: stable, Reply: reply}})
 	began, lastLed := time.Now(), time.Now()
 	ticker := time.NewTicker(flow.StuckProposalCheckInterval)
@@ -271,7 +271,7 @@ func (r *readCursor) checkReplicaUsable(o raftcore.Offset, stable bool, st *acto
 		return reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", r.replica.Group, r.reader.backend.Node(), st.Failure)
 	case o < existingEnd && waited > replicaCatchUpTimeout:
 		return reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: its high watermark is %d and its last stable offset is %d, but the read needs offset %d", r.reader.backend.Node(), st.HighWatermark, st.LastStable, o)
-	case leaderlessFor > electionTimeoutsWithoutLeaderMax*r.reader.cfg.ElectionTimeout:
+	case leaderlessFor > leaderlessElectionTimeoutsMax*r.reader.cfg.ElectionTimeout:
 		return reason.Errorf(reason.NoLeader, "cannot read from the replica on node %d: the partition has no leader", r.reader.backend.Node())
 	}
 	return nil

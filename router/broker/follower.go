@@ -34,7 +34,7 @@ func (s ReplicaSelector) LocalRack() string {
 // timeout.
 func (s ReplicaSelector) FollowersInRack(l *Led, rack string) []*metav1.Node {
 	b := s.direct.deps.backend
-	return followersInRack(l.replica.Board.Load(), rack, func(id raftcore.NodeID) *metav1.Node { return stableNode(b, id) })
+	return followersInRack(l.replica.Board.Load(), rack, func(id raftcore.NodeID) *metav1.Node { return nodeIfStable(b, id) })
 }
 
 // followersInRack returns the nodes in a rack to which a Kafka or gRPC consumer may be redirected.
@@ -50,9 +50,9 @@ func followersInRack(st *actors.Status, rack string, lookUp func(raftcore.NodeID
 	return nodes
 }
 
-// stableNode returns a node's metadata. It returns nil if the node is unknown, or is another node
+// nodeIfStable returns a node's metadata. It returns nil if the node is unknown, or is another node
 // that is stopping or was recently unreachable.
-func stableNode(b Backend, id raftcore.NodeID) *metav1.Node {
+func nodeIfStable(b Backend, id raftcore.NodeID) *metav1.Node {
 	if n, ok := b.Table().Meta.Node(id); ok && (id == b.Node() || b.Liveness().IsStable(id)) {
 		return n
 	}

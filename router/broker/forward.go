@@ -26,8 +26,8 @@ type RemoteCaller interface {
 // These are the error reasons for a forwarded request whose connection fails before the response
 // arrives.
 const (
-	connLossOutcomeUnknown = reason.OutcomeUnknown // the request may have taken effect
-	connLossRetriable      = reason.NoLeader       // the request is safe to retry
+	onConnLossOutcomeUnknown = reason.OutcomeUnknown // the request may have taken effect
+	onConnLossRetriable      = reason.NoLeader       // the request is safe to retry
 )
 
 // forwardToNode sends req to node n and returns its response, which has the type T.
@@ -56,7 +56,7 @@ func routeAndAudit[T any](ctx context.Context, s *routeFinder, g raftcore.GroupI
 	ctx, call := s.startAuditedCall(ctx, req)
 	v, err := routeToLeaderWithRetry(ctx, s, g, func(ctx context.Context, h *dispatch.Hosted) (T, error) {
 		v, err := serveLocally(ctx, h)
-		call.Executed(v, err)
+		call.LogIfSucceeded(v, err)
 		return v, err
 	}, callRemote)
 	call.End(err)
@@ -104,7 +104,7 @@ func forwardStatusQueryToLeader[T any](ctx context.Context, s *routeFinder, req 
 	viewCtx, cancel := context.WithTimeout(ctx, leaderStatusTimeout(ctx))
 	defer cancel()
 	for _, n := range s.nextHopsToLeader(o, r.RemoteNode, routeErr == nil) {
-		resp, err := forwardToNode[T](viewCtx, s, o, n, connLossRetriable, req)
+		resp, err := forwardToNode[T](viewCtx, s, o, n, onConnLossRetriable, req)
 		if err == nil {
 			return resp, true, nil
 		}
@@ -125,6 +125,6 @@ func queryMetadataLeader[T any](ctx context.Context, s *routeFinder, req proto.M
 	}
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	v, err := forwardToNode[T](ctx, s, o, r.RemoteNode, connLossRetriable, req)
+	v, err := forwardToNode[T](ctx, s, o, r.RemoteNode, onConnLossRetriable, req)
 	return v, err == nil
 }

@@ -63,7 +63,7 @@ func (s *ConsumerGroups) ListConsumerGroups(ctx context.Context, req *multiraftv
 
 // listGroupsOfCoordinator lists the consumer groups of one coordinator.
 func (s *ConsumerGroups) listGroupsOfCoordinator(ctx context.Context, coordinatorIndex uint32, byTopic bool) (*multiraftv1.ListConsumerGroupsResponse, error) {
-	return runAtLeader(ctx, s.routeFinder, raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[coordinatorIndex].GetGroupId()), connLossRetriable, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &coordinatorIndex, ByTopic: byTopic},
+	return runAtLeader(ctx, s.routeFinder, raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[coordinatorIndex].GetGroupId()), onConnLossRetriable, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &coordinatorIndex, ByTopic: byTopic},
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ListConsumerGroupsResponse, error) {
 			all, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]coordinator.Description, error)) coordinator.Request {
 				return &coordinator.ListGroupsRequest{Reply: reply}
@@ -160,7 +160,7 @@ func (s *ConsumerGroups) runAtCoordinator(ctx context.Context, group string, req
 			return newRequest(func(err error) { reply(none{}, err) })
 		})
 	}, func(o RequestOrigin, n raftcore.NodeID) (none, error) {
-		return none{}, s.routeFinder.remoteCaller.Call(ctx, n, o, connLossOutcomeUnknown, req, resp)
+		return none{}, s.routeFinder.remoteCaller.Call(ctx, n, o, onConnLossOutcomeUnknown, req, resp)
 	})
 	return err
 }
@@ -188,14 +188,14 @@ func callCoordinator[T any](ctx context.Context, s *sharedDeps, h *dispatch.Host
 // unchanged.
 func mapCoordinatorError(err error) error {
 	switch {
-	case errors.Is(err, coordinator.ErrInvalidGroup):
+	case errors.Is(err, coordinator.ErrInvalidGroupID):
 		return reason.InvalidField("group", "%v", err)
 	case errors.Is(err, coordinator.ErrOffsetMetadataTooLarge):
 		return reason.InvalidField("metadata", "%v", err)
 	case errors.Is(err, coordinator.ErrUnknownGroup):
 		return reason.Errorf(reason.UnknownConsumerGroup, "%v", err)
-	case errors.Is(err, coordinator.ErrNotEmpty), errors.Is(err, coordinator.ErrUnknownMember):
-		return reason.Errorf(reason.ConsumerGroupInUse, "%v", coordinator.ErrNotEmpty)
+	case errors.Is(err, coordinator.ErrGroupNotEmpty), errors.Is(err, coordinator.ErrUnknownMember):
+		return reason.Errorf(reason.ConsumerGroupInUse, "%v", coordinator.ErrGroupNotEmpty)
 	case errors.Is(err, coordinator.ErrLimitReached):
 		return reason.Errorf(reason.Overloaded, "%v", err)
 	case errors.Is(err, coordinator.ErrWriteNotConfirmed):

@@ -38,7 +38,7 @@ func (s *ConsumerGroups) DescribeConsumerGroup(ctx context.Context, req *multira
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, connLossRetriable, req,
+	return runAtLeader(ctx, s.routeFinder, g, onConnLossRetriable, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 			return s.describeAsCoordinator(ctx, h, req.GetGroup())
 		})
@@ -159,11 +159,11 @@ func (s *ConsumerGroups) MeasureLag(_ context.Context, req *multiraftv1.MeasureL
 	return resp, toClientError(s.backend, err)
 }
 
-// lagMonitorCluster implements [lag.Cluster], through which the lag monitor reaches consumer group
+// lagClusterAdapter implements [lag.Cluster], through which the lag monitor reaches consumer group
 // coordinators and other nodes.
-type lagMonitorCluster struct{ *sharedDeps }
+type lagClusterAdapter struct{ *sharedDeps }
 
-func (s lagMonitorCluster) CoordinatedGroups(ctx context.Context, offsetsMax int) (groups []*multiraftv1.DescribeConsumerGroupResponse, skippedGroups int) {
+func (s lagClusterAdapter) CoordinatedGroups(ctx context.Context, offsetsMax int) (groups []*multiraftv1.DescribeConsumerGroupResponse, skippedGroups int) {
 	table := s.backend.Table()
 	for _, p := range table.Meta.Coordinators().GetPartitions() {
 		h, ok := table.Hosted(raftcore.GroupID(p.GetGroupId()))
@@ -186,7 +186,7 @@ func (s lagMonitorCluster) CoordinatedGroups(ctx context.Context, offsetsMax int
 	return groups, skippedGroups
 }
 
-func (s lagMonitorCluster) fetchGroupOffsets(ctx context.Context, h *dispatch.Hosted, offsetsMax int) (coordinator.GroupOffsetsResponse, error) {
+func (s lagClusterAdapter) fetchGroupOffsets(ctx context.Context, h *dispatch.Hosted, offsetsMax int) (coordinator.GroupOffsetsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
 	return callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.GroupOffsetsResponse, error)) coordinator.Request {
@@ -194,16 +194,16 @@ func (s lagMonitorCluster) fetchGroupOffsets(ctx context.Context, h *dispatch.Ho
 	})
 }
 
-func (lagMonitorCluster) RaftGroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error) {
+func (lagClusterAdapter) RaftGroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error) {
 	return raftGroupOf(t, topic, partition)
 }
 
-func (s lagMonitorCluster) ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
+func (s lagClusterAdapter) ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
 	return s.routeFinder.replicaNodes(t, g)
 }
 
-func (s lagMonitorCluster) MeasureLagOnNode(ctx context.Context, n raftcore.NodeID, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
-	return forwardToNode[multiraftv1.MeasureLagResponse](access.ContextWithoutCaller(ctx), s.routeFinder, OriginFromContext(ctx), n, connLossRetriable, req)
+func (s lagClusterAdapter) MeasureLagOnNode(ctx context.Context, n raftcore.NodeID, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
+	return forwardToNode[multiraftv1.MeasureLagResponse](access.ContextWithoutCaller(ctx), s.routeFinder, OriginFromContext(ctx), n, onConnLossRetriable, req)
 }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates.

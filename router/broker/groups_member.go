@@ -13,10 +13,10 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// unstableOffsetsPollMillis is the heartbeat interval of a consumer group member that cannot start
-// reading a newly assigned partition yet, because an open transaction may still change the
+// pendingOffsetsHeartbeatMillis is the heartbeat interval of a consumer group member that cannot
+// start reading a newly assigned partition yet, because an open transaction may still change the
 // partition's committed offset.
-const unstableOffsetsPollMillis = 200
+const pendingOffsetsHeartbeatMillis = 200
 
 // ConsumerHeartbeat processes a consumer group member's heartbeat and returns its partition
 // assignment.
@@ -37,7 +37,7 @@ func (s *ConsumerGroups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, connLossRetriable, req,
+	return runAtLeader(ctx, s.routeFinder, g, onConnLossRetriable, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 			return s.heartbeatAsCoordinator(ctx, h, req)
 		})
@@ -81,7 +81,7 @@ func (s *ConsumerGroups) heartbeatAsCoordinator(ctx context.Context, h *dispatch
 	if err != nil {
 		return nil, err
 	}
-	committed, unstable, err := s.stableOffsets(ctx, h, req.GetGroup(), req.GetMemberId(), subtractPartitions(assigned.Assignment, reads))
+	committed, unstable, err := s.fetchStableOffsets(ctx, h, req.GetGroup(), req.GetMemberId(), subtractPartitions(assigned.Assignment, reads))
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (s *ConsumerGroups) heartbeatAsCoordinator(ctx context.Context, h *dispatch
 	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.MemberEpoch, HeartbeatIntervalMs: uint32(assigned.HeartbeatIntervalMillis),
 		Reads: partitionsByTopic(s.backend.Table().Meta, subtractPartitions(assigned.Assignment, unstable)), Committed: committed, AwaitsStableOffsets: len(unstable) > 0}
 	if resp.GetAwaitsStableOffsets() {
-		resp.HeartbeatIntervalMs = min(resp.GetHeartbeatIntervalMs(), unstableOffsetsPollMillis)
+		resp.HeartbeatIntervalMs = min(resp.GetHeartbeatIntervalMs(), pendingOffsetsHeartbeatMillis)
 	}
 	return resp, nil
 }
@@ -136,10 +136,10 @@ func partitionsByTopic(meta *metadata.State, all []coordinator.Partition) (topic
 	return topics
 }
 
-// stableOffsets returns a consumer group's committed offsets for the given partitions. The second
-// result lists the partitions whose offsets an open transaction may still change. The caller must
-// not give those partitions to the member yet.
-func (s *ConsumerGroups) stableOffsets(ctx context.Context, h *dispatch.Hosted, group, memberID string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, []coordinator.Partition, error) {
+// fetchStableOffsets returns a consumer group's committed offsets for the given partitions. The
+// second result lists the partitions whose offsets an open transaction may still change. The caller
+// must not give those partitions to the member yet.
+func (s *ConsumerGroups) fetchStableOffsets(ctx context.Context, h *dispatch.Hosted, group, memberID string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, []coordinator.Partition, error) {
 	if len(partitions) == 0 {
 		return nil, nil, nil
 	}
@@ -147,7 +147,7 @@ func (s *ConsumerGroups) stableOffsets(ctx context.Context, h *dispatch.Hosted, 
 	var unstable []coordinator.Partition
 	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 		return &coordinator.OffsetFetchRequest{Group: group, Partitions: partitions, Reply: reply,
-			RequireStable: true, WithholdFrom: memberID, OnUnstable: func(p coordinator.Partition) { unstable = append(unstable, p) }}
+			RequireStable: true, WithholdFromMemberID: memberID, OnUnstableOffset: func(p coordinator.Partition) { unstable = append(unstable, p) }}
 	})
 	if err != nil {
 		return nil, nil, err

@@ -36,7 +36,7 @@ func (s *statusCollector) queryStatusWithRelay(ctx context.Context, nodes []raft
 	responses := s.queryNodesConcurrently(ctx, nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
 		return s.queryNodeStatus(ctx, n, req)
 	})
-	s.retryUnresponsiveViaRelay(ctx, responses, nodes, req)
+	s.retryStatusQueriesViaRelay(ctx, responses, nodes, req)
 	return responses
 }
 
@@ -69,7 +69,7 @@ func (s *statusCollector) queryNodeStatus(ctx context.Context, n raftcore.NodeID
 	if n == s.backend.Node() {
 		return s.nodeStatus(ctx, req), nil
 	}
-	return forwardToNode[multiraftv1.NodeStatusResponse](access.ContextWithoutCaller(ctx), s.routeFinder, OriginFromContext(ctx), n, connLossRetriable, req)
+	return forwardToNode[multiraftv1.NodeStatusResponse](access.ContextWithoutCaller(ctx), s.routeFinder, OriginFromContext(ctx), n, onConnLossRetriable, req)
 }
 
 // relayStatusQuery queries the status of node n for a third node that cannot reach n directly. It
@@ -81,10 +81,10 @@ func (s *statusCollector) relayStatusQuery(ctx context.Context, n raftcore.NodeI
 	return resp, toClientError(s.backend, err)
 }
 
-// retryUnresponsiveViaRelay repeats a status query for the nodes that did not respond, and adds the
-// results to responses. It sends each query through a node that did respond and can reach the
+// retryStatusQueriesViaRelay repeats a status query for the nodes that did not respond, and adds
+// the results to responses. It sends each query through a node that did respond and can reach the
 // missing node.
-func (s *statusCollector) retryUnresponsiveViaRelay(ctx context.Context, responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse, nodes []raftcore.NodeID, req *multiraftv1.NodeStatusRequest) {
+func (s *statusCollector) retryStatusQueriesViaRelay(ctx context.Context, responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse, nodes []raftcore.NodeID, req *multiraftv1.NodeStatusRequest) {
 	through := map[raftcore.NodeID]raftcore.NodeID{}
 	var unanswered []raftcore.NodeID
 	for _, n := range nodes {
@@ -130,7 +130,7 @@ func (s *statusCollector) collectClusterView(ctx context.Context) *health.Cluste
 	responses := s.queryNodesConcurrently(ctx, alive, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
 		return s.queryNodeStatus(ctx, n, everything)
 	})
-	s.retryUnresponsiveViaRelay(ctx, responses, all, everything)
+	s.retryStatusQueriesViaRelay(ctx, responses, all, everything)
 	in := health.ClusterViewInput{
 		LocalNode: self, Meta: t.Meta, ClusterVersion: version, Nodes: all, StatusByNode: responses, NowMillis: time.Now().UnixMilli(),
 		ReplicaNodes: func(g raftcore.GroupID) []raftcore.NodeID { return s.routeFinder.replicaNodes(t, g) },
@@ -146,7 +146,7 @@ func (s *statusCollector) collectClusterView(ctx context.Context) *health.Cluste
 	case <-time.After(leaderRecheckDelay):
 	}
 	responded := slices.DeleteFunc(slices.Clone(all), func(n raftcore.NodeID) bool { return responses[n] == nil })
-	in.UpdateReplicas(groups, s.queryRaftGroupStatus(ctx, responded, groups))
+	in.UpdateReplicaStatuses(groups, s.queryRaftGroupStatus(ctx, responded, groups))
 	return health.NewClusterView(in)
 }
 

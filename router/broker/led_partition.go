@@ -32,7 +32,7 @@ type Led struct {
 	// WithMarkers, they include the markers (see partition.ReadOptions).
 	Uncommitted, WithMarkers bool
 
-	linearizableBounds *logBounds // cached ReadIndex result; nil until first needed
+	cachedReadIndexBounds *logBounds // cached ReadIndex result; nil until first needed
 }
 
 // Led returns the handle for a partition that this node leads. It returns an error if this node is
@@ -152,7 +152,7 @@ func (l *Led) readLocal(ctx context.Context, from raftcore.Offset, bytesMax int)
 	if err != nil {
 		return Records{}, err
 	}
-	r.nextOffset, r.chunkBytesMax, r.committedOnly, r.withMarkers = from, bytesMax, !l.Uncommitted, l.WithMarkers
+	r.nextOffset, r.chunkBytesMax, r.committedOnly, r.includesTransactionMarkers = from, bytesMax, !l.Uncommitted, l.WithMarkers
 	return r.readChunk()
 }
 
@@ -160,7 +160,7 @@ func (l *Led) readLocal(ctx context.Context, from raftcore.Offset, bytesMax int)
 func (l *Led) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records, error) {
 	b, err := l.Offsets(ctx)
 	if err == nil {
-		b, err = l.checkOffset(ctx, from, b)
+		b, err = l.checkFetchOffset(ctx, from, b)
 	}
 	return Records{Chunk: partition.Chunk{Next: from, LastStable: b.LastStable, HighWatermark: b.HighWatermark, LogStart: b.LogStart}}, toClientError(l.reader.backend, err)
 }
@@ -228,7 +228,7 @@ func (l *Led) findDivergenceInStore(r *readCursor, term uint64, from raftcore.Of
 		b, err = l.Offsets(r.ctx)
 		d.EndOffset = b.HighWatermark
 	} else {
-		err = r.withEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+		err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
 			d.Term, d.EndOffset, err = partition.LeaderEpochEndOffset(v, prefix, src, term)
 			return err
 		})
@@ -239,15 +239,15 @@ func (l *Led) findDivergenceInStore(r *readCursor, term uint64, from raftcore.Of
 	return &d, nil
 }
 
-// checkOffset returns an error if a fetch offset is out of range. The local store can lag behind
-// acknowledged appends, so an offset beyond its end is checked again after a ReadIndex. checkOffset
-// also returns the latest known bounds.
-func (l *Led) checkOffset(ctx context.Context, offset raftcore.Offset, local Offsets) (Offsets, error) {
+// checkFetchOffset returns an error if a fetch offset is out of range. The local store can lag
+// behind acknowledged appends, so an offset beyond its end is checked again after a ReadIndex.
+// checkFetchOffset also returns the latest known bounds.
+func (l *Led) checkFetchOffset(ctx context.Context, offset raftcore.Offset, local Offsets) (Offsets, error) {
 	if err := partition.CheckFetchOffset(offset, local.LogStart, local.HighWatermark, partition.UnconfirmedHighWatermark); !errors.Is(err, partition.ErrOffsetUnconfirmed) {
 		return local, err
 	}
 	l.reader.proposer.confirmLeadership(ctx, l)
-	confirmed := l.linearizableBounds
+	confirmed := l.cachedReadIndexBounds
 	if confirmed.err != nil {
 		return local, confirmed.err
 	}

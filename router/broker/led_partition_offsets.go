@@ -37,8 +37,8 @@ func (l *Led) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.reader.proposer.confirmLeadership(ctx, l); l.linearizableBounds.err != nil {
-		return nil, l.linearizableBounds.err
+	if l.reader.proposer.confirmLeadership(ctx, l); l.cachedReadIndexBounds.err != nil {
+		return nil, l.cachedReadIndexBounds.err
 	}
 	return r, r.awaitReadable(actors.AllAppliedRecords)
 }
@@ -116,7 +116,7 @@ func (l *Led) buildNextTimeIndexBlock(ctx, indexCtx context.Context, r *readCurs
 	}
 	var sum partition.TimeIndexBackfill
 	var needed bool
-	err := r.withEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+	err := r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
 		sum, needed, err = partition.NextTimeIndexBackfill(v, prefix, src, func() bool { return indexCtx.Err() != nil })
 		return err
 	})
@@ -162,7 +162,7 @@ func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	audit.SetUnchanged(ctx, true) // deleteRecords overwrites this if it proposes a truncation
 	start, err := l.deleteRecords(ctx, before)
 	err = toClientError(l.reader.backend, err)
-	call.Executed(nil, err)
+	call.LogIfSucceeded(nil, err)
 	call.End(err)
 	return start, err
 }
@@ -189,7 +189,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	}
 	var t partition.Truncation
 	var found bool
-	err = r.withEntrySource(func(v store.View, prefix []byte, _ partition.RaftEntrySource) (err error) {
+	err = r.withRaftEntrySource(func(v store.View, prefix []byte, _ partition.RaftEntrySource) (err error) {
 		t, found, err = partition.NewTruncationToOffset(v, prefix, before)
 		return err
 	})
@@ -207,7 +207,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 func (l *Led) EpochEnd(ctx context.Context, term uint64) (last uint64, end raftcore.Offset, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err == nil {
-		err = r.withEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+		err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
 			last, end, err = partition.LeaderEpochEndOffset(v, prefix, src, term)
 			return err
 		})

@@ -33,7 +33,7 @@ func (s *NodeAdmin) RegisterNode(ctx context.Context, req *multiraftv1.RegisterN
 	if err := validateNodeRegistration(node, req.GetEarlierBootIds()); err != nil {
 		return nil, toClientError(s.backend, err)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RegisterNodeResponse, error) {
 			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node, EarlierBootIds: req.GetEarlierBootIds()}}})
 			return &multiraftv1.RegisterNodeResponse{}, err
@@ -91,7 +91,7 @@ func (s *NodeAdmin) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeReque
 	if err := metadata.ValidateNodeFields(nodeFromJoinRequest(req)); err != nil {
 		return nil, toClientError(s.backend, err)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.JoinNodeResponse, error) {
 			return s.handleJoinAsLeader(ctx, h, req)
 		})
@@ -150,7 +150,7 @@ func (s *NodeAdmin) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeReq
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DrainNodeResponse, error) {
 			return s.drainAsLeader(ctx, h, req)
 		})
@@ -217,7 +217,7 @@ func (s *NodeAdmin) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeR
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RemoveNodeResponse, error) {
 			if err := s.persistMetadataVoters(ctx, h); err != nil {
 				return nil, err
@@ -275,8 +275,8 @@ func (s *TopicAdmin) checkSettingsSupported(settings []*multiraftv1.TopicSetting
 // checkInitialLogOffsets validates the offsets at which the partitions of a new topic start. It
 // rejects custom start offsets unless every node's build supports them.
 func (s *TopicAdmin) checkInitialLogOffsets(req *multiraftv1.CreateTopicRequest) error {
-	if known, _ := s.backend.Table().Meta.KnownByAll(); len(req.GetFirstOffsets()) > 0 && !known.Has(raftcore.FeatureFirstOffsets) {
-		return errNeedsUpgrade(s.backend, featureNameFirstOffsets, raftcore.FeatureFirstOffsets)
+	if known, _ := s.backend.Table().Meta.KnownByAll(); len(req.GetFirstOffsets()) > 0 && !known.Has(raftcore.FeatureNonzeroFirstOffset) {
+		return errNeedsUpgrade(s.backend, featureNameFirstOffsets, raftcore.FeatureNonzeroFirstOffset)
 	}
 	return toClientError(s.backend, metadata.ValidateFirstOffsets(req.GetFirstOffsets(), req.GetPartitions()))
 }
@@ -289,7 +289,7 @@ func (s *NodeAdmin) FinalizeUpgrade(ctx context.Context, req *multiraftv1.Finali
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.FinalizeUpgradeResponse, error) {
 			v, err := s.finalizeUpgradeAsLeader(ctx, h)
 			return &multiraftv1.FinalizeUpgradeResponse{Version: uint32(v)}, err

@@ -43,7 +43,7 @@ func (s *PlacementAdmin) MovePartition(ctx context.Context, req *multiraftv1.Mov
 	case n > metadata.ReplicasMax:
 		return nil, reason.InvalidField("nodes", "the move request lists %d nodes, which exceeds the limit of %d", n, metadata.ReplicasMax)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.MovePartitionResponse, error) {
 			return s.moveAsLeader(ctx, h, req)
 		})
@@ -56,7 +56,7 @@ func (s *PlacementAdmin) moveAsLeader(ctx context.Context, h *dispatch.Hosted, r
 	}
 	id := req.GetTargetId()
 	if id == 0 {
-		if err := s.checkMove(g, req.GetNodes()); err != nil {
+		if err := s.checkMoveReplicaCount(g, req.GetNodes()); err != nil {
 			return nil, err
 		}
 		target := &metav1.SetTarget{GroupId: uint64(g), Voters: req.GetNodes(), Supersede: req.GetSupersede(), Ordered: true}
@@ -86,8 +86,9 @@ func (s *PlacementAdmin) moveAsLeader(ctx context.Context, h *dispatch.Hosted, r
 	return s.moveProgress(ctx, g, id), nil
 }
 
-// checkMove rejects a move that would leave fewer replicas than the topic's configs require.
-func (s *PlacementAdmin) checkMove(g raftcore.GroupID, nodes []uint64) error {
+// checkMoveReplicaCount rejects a move that would leave fewer replicas than the topic's configs
+// require.
+func (s *PlacementAdmin) checkMoveReplicaCount(g raftcore.GroupID, nodes []uint64) error {
 	t, _, ok := s.backend.Table().Meta.Partition(g)
 	if !ok || len(nodes) == 0 || len(t.GetConfig().GetSettings()) == 0 {
 		return nil
@@ -157,7 +158,7 @@ func (s *PlacementAdmin) moveProgress(ctx context.Context, g raftcore.GroupID, m
 	meta := s.backend.Table().Meta
 	group, _ := meta.Group(g)
 	resp.Done, resp.Pinned = !group.Moving, group.Pinned
-	if racks := metadata.NewRackLayout(meta.Nodes()); racks.Repairable(group.DesiredNodes()) {
+	if racks := metadata.NewRackLayout(meta.Nodes()); racks.CanRelieveCriticalRack(group.DesiredNodes()) {
 		resp.CriticalRack, _ = racks.CriticalRack(group.DesiredNodes())
 	}
 	for _, m := range group.Current {
@@ -206,7 +207,7 @@ func (s *PlacementAdmin) TransferLeader(ctx context.Context, req *multiraftv1.Tr
 	if err != nil {
 		return nil, toClientError(s.backend, err)
 	}
-	return runAtLeader(ctx, s.routeFinder, g, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, g, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
 			to, err := s.transferWhenEligible(ctx, h, raftcore.NodeID(req.GetNodeId()))
 			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, err
@@ -340,10 +341,10 @@ func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraf
 	return list
 }
 
-// changeRebalancing runs the change function on the metadata leader, if the cluster supports
+// runRebalancingChange runs the change function on the metadata leader, if the cluster supports
 // replica rebalancing. It first checks that every node's build supports rebalancing, so that the
 // request cannot reach a leader that lacks the RPC.
-func changeRebalancing[T any](ctx context.Context, s *PlacementAdmin, req proto.Message, change func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+func runRebalancingChange[T any](ctx context.Context, s *PlacementAdmin, req proto.Message, change func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -353,7 +354,7 @@ func changeRebalancing[T any](ctx context.Context, s *PlacementAdmin, req proto.
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureRebalancing) {
 		return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req, func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req, func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
 		if !s.backend.Version().Has(raftcore.FeatureRebalancing) {
 			return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
 		}
@@ -363,7 +364,7 @@ func changeRebalancing[T any](ctx context.Context, s *PlacementAdmin, req proto.
 
 // SetRebalancing turns automatic replica moves on or off.
 func (s *PlacementAdmin) SetRebalancing(ctx context.Context, req *multiraftv1.SetRebalancingRequest) (*multiraftv1.SetRebalancingResponse, error) {
-	return changeRebalancing(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
+	return runRebalancingChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
 		// A new cluster turns rebalancing on when it first records its cluster version. Record the
 		// version now, so that this step cannot later overwrite the client's setting.
 		if err := (&TopicAdmin{s.sharedDeps}).raiseClusterVersion(ctx, h); err != nil {
@@ -380,7 +381,7 @@ func (s *PlacementAdmin) SetRebalancing(ctx context.Context, req *multiraftv1.Se
 
 // UnpinPartitions allows automatic moves of one partition, or of all partitions of a topic.
 func (s *PlacementAdmin) UnpinPartitions(ctx context.Context, req *multiraftv1.UnpinPartitionsRequest) (*multiraftv1.UnpinPartitionsResponse, error) {
-	return changeRebalancing(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnpinPartitionsResponse, error) {
+	return runRebalancingChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnpinPartitionsResponse, error) {
 		g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
 		if err != nil {
 			return nil, err

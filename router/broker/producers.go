@@ -42,7 +42,7 @@ func (s *ProducerIDAllocator) InitProducer(ctx context.Context, req *multiraftv1
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossRetriable, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossRetriable, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.InitProducerResponse, error) {
 			id, err := s.nextProducerID(ctx, h)
 			return &multiraftv1.InitProducerResponse{ProducerId: id}, err
@@ -84,7 +84,7 @@ type TransactionalProducers struct {
 // InitTransactions registers a producer with a transactional ID, and fences the previous producer
 // with that ID.
 func (s *TransactionalProducers) InitTransactions(ctx context.Context, req *multiraftv1.InitTransactionsRequest) (*multiraftv1.InitTransactionsResponse, error) {
-	return runForProducer(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.InitTransactionsResponse, error) {
+	return runProducerRequest(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.InitTransactionsResponse, error) {
 		next, err := s.local.Init(ctx, transaction.InitRequest{ID: req.GetTransactionalId(), TimeoutMillis: req.GetTimeoutMs(), Producer: p})
 		if errors.Is(err, transaction.ErrInvalidTimeout) {
 			return nil, reason.InvalidField("timeout_ms", "%v", err)
@@ -96,7 +96,7 @@ func (s *TransactionalProducers) InitTransactions(ctx context.Context, req *mult
 // CommitTransactionOffsets adds a consumer group member's offsets to a transaction.
 func (s *TransactionalProducers) CommitTransactionOffsets(ctx context.Context, req *multiraftv1.CommitTransactionOffsetsRequest) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
 	commit := req.GetCommit()
-	return runForProducer(ctx, s, req, commit.GetGroup(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
+	return runProducerRequest(ctx, s, req, commit.GetGroup(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
 		if commit.GetMemberId() == "" || commit.GetMemberEpoch() <= 0 {
 			return nil, reason.InvalidField("member_id", "only a member of the consumer group can commit offsets in a transaction: set the member ID and its epoch")
 		}
@@ -120,20 +120,20 @@ func (s *TransactionalProducers) CommitTransactionOffsets(ctx context.Context, r
 // EndTransaction commits or aborts a transaction. It waits until all partitions and consumer group
 // coordinators in the transaction have stored the result.
 func (s *TransactionalProducers) EndTransaction(ctx context.Context, req *multiraftv1.EndTransactionRequest) (*multiraftv1.EndTransactionResponse, error) {
-	return runForProducer(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.EndTransactionResponse, error) {
+	return runProducerRequest(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.EndTransactionResponse, error) {
 		next, err := s.local.End(ctx, transaction.EndRequest{ID: req.GetTransactionalId(), Producer: p, Commit: req.GetCommit(), RaiseEpoch: true, AwaitParticipants: true})
-		if mayFollowDecision(err) {
+		if mayHaveEndedTransaction(err) {
 			return nil, reason.Errorf(reason.OutcomeUnknown, "the transaction may have ended, but not all its partitions have confirmed that; repeat the request: %v", err)
 		}
 		return &multiraftv1.EndTransactionResponse{Producer: producerToAPI(next), CoordinatorNodeId: uint64(s.backend.Node())}, err
 	})
 }
 
-// mayFollowDecision reports whether a request to end a transaction may have taken effect although
-// it failed with err. The coordinator first stores its decision to commit or abort, and then waits
-// for the transaction's partitions. An error during that wait, even a leader change, does not undo
-// the decision.
-func mayFollowDecision(err error) bool {
+// mayHaveEndedTransaction reports whether a request to end a transaction may have taken effect
+// although it failed with err. The coordinator first stores its decision to commit or abort, and
+// then waits for the transaction's partitions. An error during that wait, even a leader change,
+// does not undo the decision.
+func mayHaveEndedTransaction(err error) bool {
 	if rejection, ok := errors.AsType[transaction.Error](err); ok {
 		return rejection == transaction.ErrPreviousStillEnding
 	}
@@ -148,9 +148,9 @@ type producerRequest interface {
 	GetProducer() *multiraftv1.ProducerEpoch
 }
 
-// runForProducer validates req, and runs it on the coordinator of coordinatorKey, which is a
+// runProducerRequest validates req, and runs it on the coordinator of coordinatorKey, which is a
 // transactional ID or a consumer group.
-func runForProducer[T any](ctx context.Context, s *TransactionalProducers, req producerRequest, coordinatorKey string, serve func(context.Context, transaction.Producer) (*T, error)) (*T, error) {
+func runProducerRequest[T any](ctx context.Context, s *TransactionalProducers, req producerRequest, coordinatorKey string, serve func(context.Context, transaction.Producer) (*T, error)) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -168,7 +168,7 @@ func runForProducer[T any](ctx context.Context, s *TransactionalProducers, req p
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, connLossOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
+	return runAtLeader(ctx, s.routeFinder, g, onConnLossOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
 		// Reset the forwarding hop count. The coordinator may have to ask the metadata leader for a
 		// producer ID, and that call needs its own hops.
 		return serve(WithOrigin(ctx, RequestOrigin{}), producer)

@@ -98,7 +98,7 @@ func (s *proposer) proposeCommand(ctx context.Context, h *dispatch.Hosted, c *me
 // term of the leader that reported them. err is set if the lookup failed.
 type logBounds struct {
 	logStart, lastStable, highWatermark raftcore.Offset
-	cleanEnd                            raftcore.Offset // compaction is complete up to this offset
+	compactedUpToOffset                 raftcore.Offset // compaction is complete up to this offset
 	term                                uint64
 	err                                 error
 }
@@ -115,7 +115,7 @@ var _ actors.SummaryReply = logBoundsReply(nil)
 
 // ReadSummary implements actors.SummaryReply.
 func (a logBoundsReply) ReadSummary(s partition.Summary, term uint64) {
-	a.deliver(logBounds{logStart: s.LogStart, lastStable: s.LastStable, highWatermark: s.HighWatermark, cleanEnd: s.CleanEnd, term: term})
+	a.deliver(logBounds{logStart: s.LogStart, lastStable: s.LastStable, highWatermark: s.HighWatermark, compactedUpToOffset: s.CleanEnd, term: term})
 }
 
 func (a logBoundsReply) deliver(b logBounds) {
@@ -158,9 +158,10 @@ func (s *proposer) linearizableLogBounds(ctx context.Context, reloadSettings boo
 }
 
 // confirmLeadership runs a Raft ReadIndex on the partitions concurrently, and caches the resulting
-// offsets in each partition's linearizableBounds. It skips partitions that already have a result.
+// offsets in each partition's cachedReadIndexBounds. It skips partitions that already have a
+// result.
 func (s *proposer) confirmLeadership(ctx context.Context, partitions ...*Led) {
-	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool { return l == nil || l.linearizableBounds != nil })
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool { return l == nil || l.cachedReadIndexBounds != nil })
 	if len(partitions) == 0 {
 		return
 	}
@@ -175,11 +176,11 @@ func (s *proposer) confirmLeadership(ctx context.Context, partitions ...*Led) {
 	for i, l := range partitions {
 		select {
 		case b := <-replies[i]:
-			l.linearizableBounds = &b
+			l.cachedReadIndexBounds = &b
 		case <-ctx.Done():
-			l.linearizableBounds = &logBounds{err: reason.Errorf(reason.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.replica.Group)}
+			l.cachedReadIndexBounds = &logBounds{err: reason.Errorf(reason.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.replica.Group)}
 		case <-s.callTracker.DrainEndedCtx.Done():
-			l.linearizableBounds = &logBounds{err: flow.ErrStopping()}
+			l.cachedReadIndexBounds = &logBounds{err: flow.ErrStopping()}
 		}
 	}
 }

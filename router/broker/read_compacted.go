@@ -11,21 +11,21 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// awaitCleanEnd waits until the local replica has caught up with the leader's compaction, and
-// returns the replica's bounds. cleanEnd is the offset up to which the leader has compacted the
+// awaitCompactionCatchUp waits until the local replica has caught up with the leader's compaction,
+// and returns the replica's bounds. cleanEnd is the offset up to which the leader has compacted the
 // log.
 //
 // Without the wait, a lagging replica could serve a key's old value. It could then catch up to a
 // state in which compaction has removed that key's tombstone. The client would never learn that the
 // key was deleted.
-func (r *readCursor) awaitCleanEnd(cleanEnd raftcore.Offset) (local logBounds, err error) {
+func (r *readCursor) awaitCompactionCatchUp(cleanEnd raftcore.Offset) (local logBounds, err error) {
 	ctx, cancel := context.WithTimeout(r.ctx, replicaCatchUpTimeout)
 	defer cancel()
 	if !r.reader.callTracker.PollUntil(ctx, func() bool {
 		local, err = r.localLogBounds()
-		return err != nil || partition.IsCompactedEnoughToRead(local.cleanEnd, cleanEnd)
+		return err != nil || partition.IsCompactionCaughtUp(local.compactedUpToOffset, cleanEnd)
 	}) {
-		return local, reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: it is compacted up to offset %d, but the leader up to offset %d", r.reader.backend.Node(), local.cleanEnd, cleanEnd)
+		return local, reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: it is compacted up to offset %d, but the leader up to offset %d", r.reader.backend.Node(), local.compactedUpToOffset, cleanEnd)
 	}
 	return local, err
 }

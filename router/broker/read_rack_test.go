@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-func TestNearestReplica(t *testing.T) {
+func TestNearestReplicaNode(t *testing.T) {
 	t.Parallel()
 	nodes := map[raftcore.NodeID]*metav1.Node{ // node 6 is down
 		1: {NodeId: 1, Rack: "a"},
@@ -42,7 +42,7 @@ func TestNearestReplica(t *testing.T) {
 		{2, actors.Status{Leader: 6}, "a", 0},
 		{2, actors.Status{}, "a", 0},
 	} {
-		got := nearestReplica(tc.self, &tc.st, tc.rack, func(id raftcore.NodeID) *metav1.Node { return nodes[id] })
+		got := nearestReplicaNode(tc.self, &tc.st, tc.rack, func(id raftcore.NodeID) *metav1.Node { return nodes[id] })
 		if got.GetNodeId() != tc.want {
 			t.Errorf("node %d with leader %d, rack %q: node %d, want %d", tc.self, tc.st.Leader, tc.rack, got.GetNodeId(), tc.want)
 		}
@@ -58,7 +58,7 @@ func (b backendAtVersion) Version() raftcore.Version { return b.version }
 
 // A read fails instead of waiting for records on an out-of-sync replica, but only if the client
 // specifies its rack and the cluster version supports rack-aware reads.
-func TestReadWithRackNeedsReplicaInSync(t *testing.T) {
+func TestRackAwareReadNeedsInSyncReplica(t *testing.T) {
 	t.Parallel()
 	reader := newBroker(t, Config{}).Reader
 	backend := reader.backend
@@ -68,8 +68,8 @@ func TestReadWithRackNeedsReplicaInSync(t *testing.T) {
 		reader.backend = backendAtVersion{backend, v}
 		return &readCursor{reader: reader, replica: replica, clientRack: rack}
 	}
-	wantReason(t, cursor("a", raftcore.VersionKnown).awaitReadable(0), reason.NoLeader)
-	if err := cursor("", raftcore.VersionKnown).checkInSync(); err != nil {
+	wantReason(t, cursor("a", raftcore.LatestSupportedVersion).awaitReadable(0), reason.NoLeader)
+	if err := cursor("", raftcore.LatestSupportedVersion).checkInSync(); err != nil {
 		t.Errorf("without a rack: %v", err)
 	}
 	if r := cursor("a", raftcore.Version7); r.checkInSync() != nil || r.buildRedirect() != nil {

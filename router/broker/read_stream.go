@@ -136,17 +136,17 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		return nil, err
 	}
 	end := local
-	if needsLeaderLogBounds(req, r.readableEnd(local)) || r.topic.GetConfig().GetCompacting() || local.cleanEnd > 0 {
+	if needsLeaderLogBounds(req, r.readableEnd(local)) || r.topic.GetConfig().GetCompacting() || local.compactedUpToOffset > 0 {
 		if end, err = r.fetchLeaderLogBounds(); err != nil {
 			return nil, err
 		}
 	}
-	if !partition.IsCompactedEnoughToRead(local.cleanEnd, end.cleanEnd) {
-		if local, err = r.awaitCleanEnd(end.cleanEnd); err != nil {
+	if !partition.IsCompactionCaughtUp(local.compactedUpToOffset, end.compactedUpToOffset) {
+		if local, err = r.awaitCompactionCatchUp(end.compactedUpToOffset); err != nil {
 			return nil, err
 		}
 	}
-	r.endMayMove = r.acceptsGaps && !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
+	r.compactionMayExtendEnd = r.acceptsGaps && !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
 	r.highWatermarkAtStart, r.lastStableAtStart = max(local.highWatermark, end.highWatermark), max(local.lastStable, end.lastStable)
 	if r.nextOffset, err = r.resolveStartOffset(req, local, end); err != nil {
 		return nil, err
@@ -287,9 +287,9 @@ func (r *readCursor) streamChunks() error {
 	return r.sink.Flush()
 }
 
-// usesRack reports whether the client has specified its rack and the cluster version supports
+// isRackAware reports whether the client has specified its rack and the cluster version supports
 // rack-aware reads.
-func (r *readCursor) usesRack() bool {
+func (r *readCursor) isRackAware() bool {
 	return r.clientRack != "" && r.reader.backend.Version().Has(raftcore.FeatureFollowerFetch)
 }
 
@@ -297,11 +297,11 @@ func (r *readCursor) usesRack() bool {
 // continues the read. If another node relays the read and this node is the nearest, the client is
 // redirected to this node, which removes the extra hop.
 func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
-	if !r.usesRack() || time.Now().Before(r.redirectNotBefore) {
+	if !r.isRackAware() || time.Now().Before(r.redirectNotBefore) {
 		return nil
 	}
 	b := r.reader.backend
-	n := nearestReplica(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node { return stableNode(b, id) })
+	n := nearestReplicaNode(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node { return nodeIfStable(b, id) })
 	if n.GetClientAddr() == "" || raftcore.NodeID(n.GetNodeId()) == b.Node() && OriginFromContext(r.ctx).ForwardedHops == 0 {
 		return nil
 	}
@@ -309,14 +309,14 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 		Redirect: &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), Rack: n.GetRack()}}
 }
 
-// nearestReplica returns the node that should serve a client in the given rack. It prefers node
+// nearestReplicaNode returns the node that should serve a client in the given rack. It prefers node
 // self, then an in-sync follower in that rack, then the leader. The result is nil if it needs the
 // leader and none is usable. Only the leader knows which followers are in sync, so a follower never
 // selects another follower.
 //
 // st is the status of the replica on node self. liveNode returns nil for a node that must not
 // receive clients.
-func nearestReplica(self raftcore.NodeID, st *actors.Status, rack string, liveNode func(raftcore.NodeID) *metav1.Node) *metav1.Node {
+func nearestReplicaNode(self raftcore.NodeID, st *actors.Status, rack string, liveNode func(raftcore.NodeID) *metav1.Node) *metav1.Node {
 	if n := liveNode(self); n.GetRack() == rack {
 		return n
 	}
@@ -330,7 +330,7 @@ func nearestReplica(self raftcore.NodeID, st *actors.Status, rack string, liveNo
 // follower that is out of sync. The read must not wait for new records there, because the partition
 // would look idle. Records that the follower already has are committed, so it still serves them.
 func (r *readCursor) checkInSync() error {
-	if !r.usesRack() {
+	if !r.isRackAware() {
 		return nil
 	}
 	b, st := r.reader.backend, r.replica.Board.Load()
@@ -424,7 +424,7 @@ func (s *Reader) fetchLeaderLogBounds(ctx context.Context, g raftcore.GroupID, t
 			return all[0], nil
 		},
 		func(o RequestOrigin, n raftcore.NodeID) (logBounds, error) {
-			resp, err := forwardToNode[multiraftv1.DescribeResponse](ctx, s.routeFinder, o, n, connLossRetriable, &multiraftv1.DescribeRequest{
+			resp, err := forwardToNode[multiraftv1.DescribeResponse](ctx, s.routeFinder, o, n, onConnLossRetriable, &multiraftv1.DescribeRequest{
 				Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic.GetTopicId()}, Linearizable: true, Partitions: []uint32{partition}})
 			if err != nil {
 				return logBounds{}, err
@@ -433,7 +433,7 @@ func (s *Reader) fetchLeaderLogBounds(ctx context.Context, g raftcore.GroupID, t
 				return logBounds{}, reason.Errorf(reason.NoLeader, "unexpected response: the leader of Raft group %d returned offsets for %d partitions, but the request was for one partition", g, len(resp.GetPartitions()))
 			}
 			p := resp.GetPartitions()[0]
-			return logBounds{logStart: raftcore.Offset(p.GetLogStart()), lastStable: raftcore.Offset(p.CommittedEnd()), highWatermark: raftcore.Offset(p.GetHighWatermark()), cleanEnd: raftcore.Offset(p.GetCleanEnd()), term: p.GetTerm()}, nil
+			return logBounds{logStart: raftcore.Offset(p.GetLogStart()), lastStable: raftcore.Offset(p.CommittedEnd()), highWatermark: raftcore.Offset(p.GetHighWatermark()), compactedUpToOffset: raftcore.Offset(p.GetCleanEnd()), term: p.GetTerm()}, nil
 		})
 }
 

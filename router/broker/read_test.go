@@ -31,7 +31,7 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 	}{
 		"failed replica":       {9, actors.Status{Failure: "broken"}, 0, 0, reason.ReplicaFailed},
 		"lagging replica":      {4, actors.Status{Leader: 1}, replicaCatchUpTimeout + 1, 0, reason.NoLeader},
-		"partitioned replica":  {9, actors.Status{}, time.Hour, electionTimeoutsWithoutLeaderMax*testElectionTimeout + 1, reason.NoLeader},
+		"partitioned replica":  {9, actors.Status{}, time.Hour, leaderlessElectionTimeoutsMax*testElectionTimeout + 1, reason.NoLeader},
 		"no new records":       {9, actors.Status{Leader: 1}, time.Hour, 0, reason.Unspecified},
 		"election in progress": {9, actors.Status{}, time.Hour, testElectionTimeout, reason.Unspecified},
 		"catching up":          {4, actors.Status{Leader: 1}, replicaCatchUpTimeout, 0, reason.Unspecified},

@@ -37,7 +37,7 @@ func (s *TopicAdmin) CreateTopic(ctx context.Context, req *multiraftv1.CreateTop
 	if err := cmp.Or(s.checkSettingsSupported(req.GetSettings()), s.checkInitialLogOffsets(req)); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateTopicResponse, error) {
 			return s.createTopicAsLeader(ctx, h, req)
 		})
@@ -51,8 +51,8 @@ func (s *TopicAdmin) createTopicAsLeader(ctx context.Context, h *dispatch.Hosted
 	if err != nil {
 		return nil, err
 	}
-	if len(req.GetFirstOffsets()) > 0 && !s.backend.Version().Has(raftcore.FeatureFirstOffsets) {
-		return nil, errNeedsUpgrade(s.backend, featureNameFirstOffsets, raftcore.FeatureFirstOffsets)
+	if len(req.GetFirstOffsets()) > 0 && !s.backend.Version().Has(raftcore.FeatureNonzeroFirstOffset) {
+		return nil, errNeedsUpgrade(s.backend, featureNameFirstOffsets, raftcore.FeatureNonzeroFirstOffset)
 	}
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: req.GetName(), Partitions: req.GetPartitions(), Replicas: req.GetReplicas(), RequestId: req.GetRequestId(),
@@ -128,14 +128,14 @@ func (s *TopicAdmin) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool
 		leaderless[p.GetGroupId()] = p
 	}
 	return s.callTracker.PollUntil(ctx, func() bool {
-		s.removePartitionsWithLeader(ctx, leaderless)
+		s.pruneLeaderlessPartitions(ctx, leaderless)
 		here, _ := s.backend.Table().Meta.Topic(topic.GetTopicId())
 		return len(here.GetPartitions()) >= len(topic.GetPartitions()) && len(leaderless) == 0
 	})
 }
 
-// removePartitionsWithLeader deletes from the leaderless map the partitions that now have a leader.
-func (s *TopicAdmin) removePartitionsWithLeader(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
+// pruneLeaderlessPartitions deletes from the leaderless map the partitions that now have a leader.
+func (s *TopicAdmin) pruneLeaderlessPartitions(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
 	t := s.backend.Table()
 	unknown := map[uint64]*multiraftv1.PartitionInfo{}
 	for g, p := range leaderless {
@@ -194,7 +194,7 @@ func (s *TopicAdmin) AddPartitions(ctx context.Context, req *multiraftv1.AddPart
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) {
 		return nil, errNeedsUpgrade(s.backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AddPartitionsResponse, error) {
 			return s.addPartitionsAsLeader(ctx, h, req)
 		})

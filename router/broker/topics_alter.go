@@ -90,7 +90,7 @@ func (s *TopicAdmin) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopic
 	if err := cmp.Or(s.checkReplicationChangeSupported(req), s.checkSettingsSupported(req.GetSettings())); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterTopicResponse, error) {
 			return s.alterTopicAsLeader(ctx, h, req)
 		})
@@ -119,19 +119,19 @@ func (s *TopicAdmin) alterTopicAsLeader(ctx context.Context, h *dispatch.Hosted,
 	if !ok {
 		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AlterTopic", o.Value)
 	}
-	if affectsCleanup(change, topic.GetConfig(), s.backend.Version()) {
+	if affectsRetentionOrCompaction(change, topic.GetConfig(), s.backend.Version()) {
 		err = s.reloadSettingsOnLeaders(ctx, topic)
 	}
 	return &multiraftv1.AlterTopicResponse{TopicId: id, Retention: retentionToAPI(topic.GetConfig()), Replicas: topic.GetReplicas(),
 		Settings: toAPISettings(topic.GetConfig().GetSettings()), Compacting: topic.GetConfig().GetCompacting()}, err
 }
 
-// affectsCleanup reports whether a command may change which records retention or compaction
-// removes. after is the topic's config after the command.
-func affectsCleanup(c *metav1.AlterTopic, after *metav1.TopicConfig, v raftcore.Version) bool {
+// affectsRetentionOrCompaction reports whether a command may change which records retention or
+// compaction removes. after is the topic's config after the command.
+func affectsRetentionOrCompaction(c *metav1.AlterTopic, after *metav1.TopicConfig, v raftcore.Version) bool {
 	return c.RetentionMs != nil || c.RetentionBytes != nil || c.Compacting != nil || slices.ContainsFunc(c.GetSettings(), func(s *metav1.TopicSetting) bool {
 		name := s.GetName()
-		return name == metadata.CleanupPolicy && v.Has(raftcore.FeatureCompaction) || after.GetCompacting() && (name == compaction.DeleteRetentionMs || name == compaction.MinLagMs)
+		return name == metadata.CleanupPolicy && v.Has(raftcore.FeatureCompaction) || after.GetCompacting() && (name == compaction.SettingDeleteRetentionMs || name == compaction.SettingMinLagMs)
 	})
 }
 
@@ -183,7 +183,7 @@ func checkRetentionApplies(c *metav1.TopicConfig, millis, bytes int64) error {
 func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.Topic) error {
 	// Reset the forwarding hop count, because the requests to the leaders originate on this node.
 	own := WithOrigin(ctx, RequestOrigin{})
-	ctx, cancel := context.WithTimeout(own, reloadTimeout)
+	ctx, cancel := context.WithTimeout(own, settingsReloadTimeout)
 	defer cancel()
 	left, err := selectPartitions(topic, nil)
 	if err != nil {
@@ -199,11 +199,11 @@ func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.
 		topic.GetName(), formatPartitionList(left)))
 }
 
-// reloadTimeout limits how long AlterTopic waits for partition leaders to reload their settings. It
-// is long enough for one election at the default election timeout. It is a fixed time, so that a
-// busy leader can respond even if the election timeout is shorter. It is below a client's request
-// timeout, so that the client receives the error.
-const reloadTimeout = 3 * time.Second
+// settingsReloadTimeout limits how long AlterTopic waits for partition leaders to reload their
+// settings. It is long enough for one election at the default election timeout. It is a fixed time,
+// so that a busy leader can respond even if the election timeout is shorter. It is below a client's
+// request timeout, so that the client receives the error.
+const settingsReloadTimeout = 3 * time.Second
 
 // requestSettingsReload asks each partition leader once to reload the topic's settings, and returns
 // the partitions that did not confirm.

@@ -20,17 +20,17 @@ const featureNameAutoCreateBlocks = "blocking and unblocking topic auto-creation
 // checkAutoCreateBlocksSupported returns an error unless every node's build supports blocking topic
 // auto-creation. Without this check, a request could reach a metadata leader that lacks the RPC.
 func checkAutoCreateBlocksSupported(core Backend) error {
-	if known, _ := core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAutoCreateBlocks) {
-		return errNeedsUpgrade(core, featureNameAutoCreateBlocks, raftcore.FeatureAutoCreateBlocks)
+	if known, _ := core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAutoCreateBlocklist) {
+		return errNeedsUpgrade(core, featureNameAutoCreateBlocks, raftcore.FeatureAutoCreateBlocklist)
 	}
 	return nil
 }
 
-// proposeBlockChange proposes a command that blocks or unblocks the auto-creation of topic names.
-// It fails if the cluster version does not support such commands.
-func (s *TopicAdmin) proposeBlockChange(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) (raftcore.Outcome, error) {
-	if !s.backend.Version().Has(raftcore.FeatureAutoCreateBlocks) {
-		return raftcore.Outcome{}, errNeedsUpgrade(s.backend, featureNameAutoCreateBlocks, raftcore.FeatureAutoCreateBlocks)
+// proposeAutoCreateBlockChange proposes a command that blocks or unblocks the auto-creation of
+// topic names. It fails if the cluster version does not support such commands.
+func (s *TopicAdmin) proposeAutoCreateBlockChange(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) (raftcore.Outcome, error) {
+	if !s.backend.Version().Has(raftcore.FeatureAutoCreateBlocklist) {
+		return raftcore.Outcome{}, errNeedsUpgrade(s.backend, featureNameAutoCreateBlocks, raftcore.FeatureAutoCreateBlocklist)
 	}
 	return s.proposer.proposeCommand(ctx, h, c)
 }
@@ -56,9 +56,9 @@ func (s *TopicAdmin) BlockAutoCreate(ctx context.Context, req *multiraftv1.Block
 	if err := checkAutoCreateBlocksSupported(s.backend); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossRetriable, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossRetriable, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.BlockAutoCreateResponse, error) {
-			if _, err := s.proposeBlockChange(ctx, h, &metav1.Command{Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}}}); err != nil {
+			if _, err := s.proposeAutoCreateBlockChange(ctx, h, &metav1.Command{Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}}}); err != nil {
 				return nil, err
 			}
 			meta := awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
@@ -88,10 +88,10 @@ func (s *TopicAdmin) UnblockAutoCreate(ctx context.Context, req *multiraftv1.Unb
 	if err := checkAutoCreateBlocksSupported(s.backend); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnblockAutoCreateResponse, error) {
 			c := &metav1.UnblockAutoCreate{Name: req.GetName(), All: req.GetAll()}
-			o, err := s.proposeBlockChange(ctx, h, &metav1.Command{Command: &metav1.Command_UnblockAutoCreate{UnblockAutoCreate: c}})
+			o, err := s.proposeAutoCreateBlockChange(ctx, h, &metav1.Command{Command: &metav1.Command_UnblockAutoCreate{UnblockAutoCreate: c}})
 			if err != nil {
 				return nil, err
 			}

@@ -26,7 +26,7 @@ func (s *TopicAdmin) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTop
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteTopicResponse, error) {
 			return s.deleteTopicAsLeader(ctx, h, req)
 		})
@@ -42,7 +42,7 @@ func (s *TopicAdmin) deleteTopicAsLeader(ctx context.Context, h *dispatch.Hosted
 	c := &metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}}}
 	if _, kept := meta.DeletedTopic(id); kept && req.GetNow() {
 		c = &metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: id}}}
-	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() && s.backend.Version().Has(raftcore.FeatureUndelete) && meta.KeepDeletedMillis() > 0 {
+	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() && s.backend.Version().Has(raftcore.FeatureUndeleteTopic) && meta.KeepDeletedMillis() > 0 {
 		d := c.GetDeleteTopic()
 		d.Waits, d.TimeMs, d.RecordBytes = true, s.clusterTimeMillis(), s.topicSizeBytes(ctx, topic)
 		resp.KeptMs = meta.KeepDeletedMillis()
@@ -117,8 +117,8 @@ func (s *TopicAdmin) topicSizeBytes(ctx context.Context, t *metav1.Topic) (bytes
 // checkUndeleteSupported returns an error unless every node's build supports undeletion. Otherwise
 // the request could reach a metadata leader that lacks the RPC.
 func (s *TopicAdmin) checkUndeleteSupported() error {
-	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureUndelete) {
-		return errNeedsUpgrade(s.backend, featureNameUndelete, raftcore.FeatureUndelete)
+	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureUndeleteTopic) {
+		return errNeedsUpgrade(s.backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
 	}
 	return nil
 }
@@ -134,15 +134,15 @@ func (s *TopicAdmin) UndeleteTopic(ctx context.Context, req *multiraftv1.Undelet
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UndeleteTopicResponse, error) {
 			return s.undeleteAsLeader(ctx, h, req)
 		})
 }
 
 func (s *TopicAdmin) undeleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
-	if !s.backend.Version().Has(raftcore.FeatureUndelete) {
-		return nil, errNeedsUpgrade(s.backend, featureNameUndelete, raftcore.FeatureUndelete)
+	if !s.backend.Version().Has(raftcore.FeatureUndeleteTopic) {
+		return nil, errNeedsUpgrade(s.backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
 	}
 	table := s.backend.Table()
 	id, err := deletedTopicID(table, req)
@@ -161,7 +161,7 @@ func (s *TopicAdmin) undeleteAsLeader(ctx context.Context, h *dispatch.Hosted, r
 	switch {
 	case errors.Is(err, metadata.ErrTopicExists):
 		return nil, reason.Errorf(reason.TopicExists, "cannot undelete the topic because another topic named %s already exists; choose a different name: %s", cmp.Or(req.GetNewName(), old), quote.Command("mrctl topic undelete %s --as NEW", old))
-	case errors.Is(err, metadata.ErrNotDeleted):
+	case errors.Is(err, metadata.ErrUnknownDeletedTopic):
 		return nil, reason.Errorf(reason.UnknownTopic, "no deleted topic with id %d is available to undelete; list deleted topics with: mrctl topic list --deleted", id)
 	case err != nil:
 		return nil, err
@@ -212,7 +212,7 @@ func (s *TopicAdmin) ListDeletedTopics(ctx context.Context, req *multiraftv1.Lis
 	}
 	meta := s.backend.Table().Meta
 	resp := &multiraftv1.ListDeletedTopicsResponse{}
-	if s.backend.Version().Has(raftcore.FeatureUndelete) {
+	if s.backend.Version().Has(raftcore.FeatureUndeleteTopic) {
 		resp.KeepMs = meta.KeepDeletedMillis()
 	}
 	for _, d := range slices.SortedFunc(slices.Values(meta.Deleted()), compareByNameThenNewestDeletion) {
@@ -242,10 +242,10 @@ func (s *TopicAdmin) KeepDeletedTopics(ctx context.Context, req *multiraftv1.Kee
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {
-			if !s.backend.Version().Has(raftcore.FeatureUndelete) {
-				return nil, errNeedsUpgrade(s.backend, featureNameUndelete, raftcore.FeatureUndelete)
+			if !s.backend.Version().Has(raftcore.FeatureUndeleteTopic) {
+				return nil, errNeedsUpgrade(s.backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
 			}
 			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}}})
 			return &multiraftv1.KeepDeletedTopicsResponse{}, err

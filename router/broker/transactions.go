@@ -43,7 +43,7 @@ func (s *LocalTransactions) CoordinatorGroup(id string) (raftcore.GroupID, error
 
 // Init registers a producer with a transactional ID, and fences the previous producer with that ID.
 func (s *LocalTransactions) Init(ctx context.Context, r transaction.InitRequest) (transaction.Producer, error) {
-	return s.callWithSpareID(ctx, r.ID, r.Producer == transaction.NoProducer, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
+	return s.callWithSpareProducerID(ctx, r.ID, r.Producer == transaction.NoProducer, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
 		attempt := r
 		attempt.SpareProducerID, attempt.Reply = spare, reply
 		return &attempt
@@ -61,7 +61,7 @@ func (s *LocalTransactions) Add(ctx context.Context, r transaction.AddRequest) e
 
 // End commits or aborts a producer's transaction.
 func (s *LocalTransactions) End(ctx context.Context, r transaction.EndRequest) (transaction.Producer, error) {
-	return s.callWithSpareID(ctx, r.ID, false, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
+	return s.callWithSpareProducerID(ctx, r.ID, false, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
 		attempt := r
 		attempt.SpareProducerID, attempt.Reply = spare, reply
 		return &attempt
@@ -81,10 +81,10 @@ func (s *LocalTransactions) CommitOffsets(ctx context.Context, c *actors.Transac
 	})
 }
 
-// callWithSpareID sends a transaction coordinator a request that may need a new producer ID. If
-// isLikely is true, it allocates the ID in advance. Otherwise it first sends the request without an
-// ID, and allocates one only if the coordinator returns ErrNeedsProducerID.
-func (s *LocalTransactions) callWithSpareID(ctx context.Context, id string, isLikely bool, build func(spare *int64, reply func(transaction.Producer, error)) transaction.Request) (transaction.Producer, error) {
+// callWithSpareProducerID sends a transaction coordinator a request that may need a new producer
+// ID. If isLikely is true, it allocates the ID in advance. Otherwise it first sends the request
+// without an ID, and allocates one only if the coordinator returns ErrNeedsProducerID.
+func (s *LocalTransactions) callWithSpareProducerID(ctx context.Context, id string, isLikely bool, build func(spare *int64, reply func(transaction.Producer, error)) transaction.Request) (transaction.Producer, error) {
 	call := func(spare *int64) (transaction.Producer, error) {
 		p, err := callCoordinatorOf(ctx, s, id, func(reply func(transaction.Producer, error)) any {
 			return &actors.TransactionRequest{Request: build(spare, reply)}
@@ -162,20 +162,20 @@ func classifyTransactionError(err transaction.Error) *reason.Error {
 	return reason.Errorf(r, "%v", err)
 }
 
-// identifyWriter copies the producer ID and epoch from a batch's header into w. w is nil if the
-// append is not part of a transaction. It returns an error for a control batch, and if the batch's
-// transactional flag does not match whether w is set.
-func identifyWriter(w *transaction.Writer, b *validatedBatch) error {
+// setProducerFromBatch copies the producer ID and epoch from a batch's header into w. w is nil if
+// the append is not part of a transaction. It returns an error for a control batch, and if the
+// batch's transactional flag does not match whether w is set.
+func setProducerFromBatch(w *transaction.Writer, b *validatedBatch) error {
 	switch {
-	case b.info.Control:
+	case b.header.Control:
 		return reason.Errorf(reason.InvalidBatch, "the batch is a control batch, which only the server can write")
-	case b.info.Transactional && (w == nil || b.keepsOffsets):
+	case b.header.Transactional && (w == nil || b.keepsOriginalOffsets):
 		return reason.Errorf(reason.InvalidBatch, "the batch has the transactional flag, but the append is not part of a transaction")
 	case w == nil:
 		return nil
-	case !b.info.Transactional:
+	case !b.header.Transactional:
 		return reason.Errorf(reason.InvalidBatch, "the append is part of a transaction, but its batch does not have the transactional flag")
 	}
-	w.Producer = transaction.Producer{ID: b.info.ProducerID, Epoch: b.info.Epoch}
+	w.Producer = transaction.Producer{ID: b.header.ProducerID, Epoch: b.header.Epoch}
 	return nil
 }

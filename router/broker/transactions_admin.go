@@ -51,7 +51,7 @@ func (s *LocalTransactions) List(ctx context.Context, filter func(transaction.Su
 		case 0:
 			return nil, reason.Errorf(reason.NoLeader, "cannot list the transactions: the coordinator in Raft group %d has no leader", h.Group)
 		case s.backend.Node():
-			summaries, err := listCoordinator(ctx, s.sharedDeps, h.Group, filter)
+			summaries, err := listCoordinatorTransactions(ctx, s.sharedDeps, h.Group, filter)
 			if err != nil {
 				return nil, err
 			}
@@ -61,7 +61,7 @@ func (s *LocalTransactions) List(ctx context.Context, filter func(transaction.Su
 	return all, nil
 }
 
-func listCoordinator(ctx context.Context, d *sharedDeps, g raftcore.GroupID, filter func(transaction.Summary) bool) ([]transaction.Summary, error) {
+func listCoordinatorTransactions(ctx context.Context, d *sharedDeps, g raftcore.GroupID, filter func(transaction.Summary) bool) ([]transaction.Summary, error) {
 	return callReplica(ctx, d, g, func(reply func([]transaction.Summary, error)) any {
 		return &actors.TransactionRequest{Request: &transaction.ListRequest{Filter: filter, Reply: reply}}
 	})
@@ -111,7 +111,7 @@ func describeTransaction(ctx context.Context, d *sharedDeps, g raftcore.GroupID,
 	if err != nil || len(states) == 0 {
 		return nil, cmp.Or(err, error(transaction.ErrUnknownID))
 	}
-	unfinished, meta := transaction.Unfinished(states[0]), d.backend.Table().Meta
+	unfinished, meta := transaction.UnfinishedTransaction(states[0]), d.backend.Table().Meta
 	resp := &multiraftv1.DescribeTransactionResponse{Transaction: transactionSummaryToAPI(transaction.Summarize(states[0]), d.backend.Node()), Sequence: unfinished.GetNumber().GetSequence()}
 	byName := map[string]*multiraftv1.DescribeTransactionResponse_Topic{}
 	for _, participant := range unfinished.GetParticipants() {
@@ -209,8 +209,8 @@ func (s *TransactionAdmin) ListTransactions(ctx context.Context, req *multiraftv
 
 func (s *TransactionAdmin) listOneCoordinator(ctx context.Context, req *multiraftv1.ListTransactionsRequest) (*multiraftv1.ListTransactionsResponse, error) {
 	g, gate := raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[req.GetCoordinator()].GetGroupId()), s.cfg.AccessGate
-	return runAtLeader(ctx, s.routeFinder, g, connLossRetriable, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTransactionsResponse, error) {
-		all, err := listCoordinator(ctx, s.sharedDeps, g, func(t transaction.Summary) bool {
+	return runAtLeader(ctx, s.routeFinder, g, onConnLossRetriable, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTransactionsResponse, error) {
+		all, err := listCoordinatorTransactions(ctx, s.sharedDeps, g, func(t transaction.Summary) bool {
 			return (req.GetIncludeIdle() || t.StartMillis >= 0) && strings.HasPrefix(t.ID, req.GetPrefix())
 		})
 		resp := &multiraftv1.ListTransactionsResponse{}
@@ -237,7 +237,7 @@ func sortAndLimitTransactions(resp *multiraftv1.ListTransactionsResponse) {
 	}
 }
 
-func (s *TransactionAdmin) coordinatorOf(id string) (raftcore.GroupID, error) {
+func (s *TransactionAdmin) coordinatorRaftGroup(id string) (raftcore.GroupID, error) {
 	if !transaction.IsValidID(id) {
 		return 0, reason.InvalidField("transactional_id", "%v", transaction.ErrInvalidID)
 	}
@@ -251,11 +251,11 @@ func (s *TransactionAdmin) DescribeTransaction(ctx context.Context, req *multira
 		return nil, err
 	}
 	defer end()
-	g, err := s.coordinatorOf(req.GetTransactionalId())
+	g, err := s.coordinatorRaftGroup(req.GetTransactionalId())
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, connLossRetriable, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeTransactionResponse, error) {
+	return runAtLeader(ctx, s.routeFinder, g, onConnLossRetriable, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeTransactionResponse, error) {
 		return describeTransaction(ctx, s.sharedDeps, g, req.GetTransactionalId())
 	})
 }
@@ -267,11 +267,11 @@ func (s *TransactionAdmin) AbortTransaction(ctx context.Context, req *multiraftv
 		return nil, err
 	}
 	defer end()
-	g, err := s.coordinatorOf(req.GetTransactionalId())
+	g, err := s.coordinatorRaftGroup(req.GetTransactionalId())
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, connLossOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.AbortTransactionResponse, error) {
+	return runAtLeader(ctx, s.routeFinder, g, onConnLossOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.AbortTransactionResponse, error) {
 		_, err := callReplica(ctx, s.sharedDeps, g, func(reply func(struct{}, error)) any {
 			return &actors.TransactionRequest{Request: &transaction.AbortRequest{ID: req.GetTransactionalId(), Producer: transaction.NoProducer, Sequence: req.GetSequence(),
 				Reply: func(err error) { reply(struct{}{}, err) }}}

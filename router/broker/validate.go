@@ -23,12 +23,12 @@ type batchValidator struct {
 // validatedBatch is a record batch that has passed validation, so consumers will be able to parse
 // it.
 type validatedBatch struct {
-	asSent           []byte
-	codec            recordbatch.Codec // the codec of asSent
-	decompressed     []byte            // the uncompressed batch; equals asSent if it was sent uncompressed
-	info             recordbatch.Info  // the parsed header of the decompressed batch
-	keepsOffsets     bool              // store the batch at its own base offset, as a restore does
-	baseOffsetAsSent raftcore.Offset
+	bytesAsSent          []byte
+	codec                recordbatch.Codec // the codec of bytesAsSent
+	decompressed         []byte            // the uncompressed batch; equals bytesAsSent if it was sent uncompressed
+	header               recordbatch.Info  // the parsed header of the decompressed batch
+	keepsOriginalOffsets bool              // store the batch at its own base offset, as a restore does
+	baseOffsetAsSent     raftcore.Offset
 }
 
 // validateAppendItem returns the validated record batch of an append. If the item has a list of
@@ -36,27 +36,27 @@ type validatedBatch struct {
 func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *settings.AppendRules) (b validatedBatch, err error) {
 	switch c := it.GetContent().(type) {
 	case *multiraftv1.AppendItem_Batch:
-		if b.asSent = c.Batch; it.GetKeepOffsets() {
+		if b.bytesAsSent = c.Batch; it.GetKeepOffsets() {
 			// Work on a copy, so that the item keeps its original base offset in case it is
 			// forwarded.
-			b.asSent = slices.Clone(c.Batch)
+			b.bytesAsSent = slices.Clone(c.Batch)
 		}
 	case *multiraftv1.AppendItem_Records:
-		if b.asSent, err = encodeRecords(c.Records.GetRecords(), time.Now().UnixMilli()); err != nil {
+		if b.bytesAsSent, err = encodeRecords(c.Records.GetRecords(), time.Now().UnixMilli()); err != nil {
 			return b, s.annotateSizeError(err, rules)
 		}
 	default:
 		return b, reason.InvalidField("content", "the append request has no data: set the batch or records field")
 	}
-	b.keepsOffsets = it.GetKeepOffsets()
-	if info, err := recordbatch.ParseStoredHeader(b.asSent); err == nil {
+	b.keepsOriginalOffsets = it.GetKeepOffsets()
+	if info, err := recordbatch.ParseStoredHeader(b.bytesAsSent); err == nil {
 		b.codec, b.baseOffsetAsSent = recordbatch.Codec(info.Compression), raftcore.Offset(info.BaseOffset)
 		// Clear the base offset that the client sent. The partition uses that header field
 		// internally to mark a retried batch (see partition.MarkAsRetry).
-		recordbatch.SetBase(b.asSent, 0, 0)
+		recordbatch.SetBase(b.bytesAsSent, 0, 0)
 	}
 	if b.codec == recordbatch.Plain {
-		b.decompressed = b.asSent
+		b.decompressed = b.bytesAsSent
 		err = b.validateRecords(s.sizeLimits(rules))
 	} else {
 		err = s.decompressAndValidate(&b, rules)
@@ -64,8 +64,8 @@ func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *s
 	if err != nil {
 		return b, s.annotateSizeError(err, rules)
 	}
-	recordbatch.SetMaxTimestamp(b.asSent, b.info.MaxTimestamp)
-	recordbatch.SetMaxTimestamp(b.decompressed, b.info.MaxTimestamp)
+	recordbatch.SetMaxTimestamp(b.bytesAsSent, b.header.MaxTimestamp)
+	recordbatch.SetMaxTimestamp(b.decompressed, b.header.MaxTimestamp)
 	return b, nil
 }
 
@@ -85,7 +85,7 @@ func (s *batchValidator) encodeForForwarding(it *multiraftv1.AppendItem) error {
 	}
 	// Do not forward a batch that is invalid or too large, because it may not fit in a message.
 	// Return the error that the leader would have returned.
-	rules := s.appendRules(it.GetTopicId())
+	rules := s.topicAppendSettings(it.GetTopicId())
 	if err == nil {
 		_, err = recordbatch.Validate(batch, s.sizeLimits(&rules))
 	}
@@ -94,25 +94,25 @@ func (s *batchValidator) encodeForForwarding(it *multiraftv1.AppendItem) error {
 
 // validateRecords validates b.decompressed and sets b.info.
 func (b *validatedBatch) validateRecords(lim recordbatch.Limits) (err error) {
-	if h, headerErr := recordbatch.ParseStoredHeader(b.decompressed); b.keepsOffsets || headerErr == nil && h.Transactional && !h.HasGaps() {
-		b.info, err = recordbatch.ValidateStored(b.decompressed, lim)
+	if h, headerErr := recordbatch.ParseStoredHeader(b.decompressed); b.keepsOriginalOffsets || headerErr == nil && h.Transactional && !h.HasGaps() {
+		b.header, err = recordbatch.ValidateStored(b.decompressed, lim)
 	} else {
-		b.info, err = recordbatch.Validate(b.decompressed, lim)
+		b.header, err = recordbatch.Validate(b.decompressed, lim)
 	}
 	return err
 }
 
-// decompressAndValidate validates the compressed batch b.asSent, and sets b.decompressed and b.info.
-// Even if the batch is stored compressed, its header's record count must be verified. Offsets are
-// assigned from that count, and a wrong count would block every reader.
+// decompressAndValidate validates the compressed batch b.bytesAsSent, and sets b.decompressed and
+// b.info. Even if the batch is stored compressed, its header's record count must be verified.
+// Offsets are assigned from that count, and a wrong count would block every reader.
 func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *settings.AppendRules) (err error) {
 	if !s.clusterSupportsCompression() {
 		return reason.Errorf(reason.UpgradeIncomplete, "compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.backend.Version())
 	}
-	if len(b.asSent) > s.sizeLimits(rules).BatchBytesMax {
+	if len(b.bytesAsSent) > s.sizeLimits(rules).BatchBytesMax {
 		return recordbatch.ErrBatchTooLarge
 	}
-	if b.decompressed, err = decompressBatch(b.asSent, recordbatch.InflateStrict); err != nil {
+	if b.decompressed, err = decompressBatch(b.bytesAsSent, recordbatch.InflateStrict); err != nil {
 		return err
 	}
 	err = b.validateRecords(recordbatch.Limits{RecordBytesMax: min(s.cfg.RecordBytesMax, rules.DecompressedRecordBytesMax), BatchBytesMax: recordbatch.InflatedBytesMax})
@@ -130,8 +130,8 @@ func (s *batchValidator) clusterSupportsCompression() bool {
 	return s.backend.Version().Has(raftcore.FeatureCompression)
 }
 
-// appendRules returns the settings of a topic that affect an append.
-func (s *batchValidator) appendRules(topic uint64) settings.AppendRules {
+// topicAppendSettings returns the settings of a topic that affect an append.
+func (s *batchValidator) topicAppendSettings(topic uint64) settings.AppendRules {
 	// An unknown topic is nil and gets the default settings.
 	t, _ := s.backend.Table().Meta.Topic(topic)
 	return settings.AppendRulesOf(t.GetConfig())
@@ -146,7 +146,7 @@ func (s *batchValidator) sizeLimits(rules *settings.AppendRules) recordbatch.Lim
 // recordBytesMax returns the size of the largest record that the topic accepts, assuming that the
 // record has no headers and is alone in its batch.
 func (s *batchValidator) recordBytesMax(topic uint64) uint32 {
-	rules := s.appendRules(topic)
+	rules := s.topicAppendSettings(topic)
 	lim := s.sizeLimits(&rules)
 	alone := recordbatch.HeaderBytes + (&recordbatch.Record{}).EncodedBytesMax()
 	return uint32(max(1, min(lim.RecordBytesMax, lim.BatchBytesMax-alone)))

@@ -21,7 +21,7 @@ import (
 // allows for NTP error, and for the delay until a peer's clock reading arrives.
 const clockSkewMillisMax = 10_000
 
-func exceedsClockSkew(a, b int64) bool { return max(a, b)-min(a, b) > clockSkewMillisMax }
+func exceedsClockSkewLimit(a, b int64) bool { return max(a, b)-min(a, b) > clockSkewMillisMax }
 
 // peerClockReading is the latest reading of a peer's wall clock, stored as an offset from the local
 // monotonic clock.
@@ -54,7 +54,7 @@ func (c majorityClock) majorityAgreedTime(voters []raftcore.NodeID) actors.Time 
 	live, steady := c.publishedState.liveness.Load(), c.localClock.SteadyMillis()
 	// No clock offsets are published yet, or the local clock has jumped since they were. The time
 	// is unknown until the next tick updates the offsets.
-	if live == nil || exceedsClockSkew(own-steady, live.clockOffsets.localOffsetMillis) {
+	if live == nil || exceedsClockSkewLimit(own-steady, live.clockOffsets.localOffsetMillis) {
 		return actors.Time{}
 	}
 	readings := make([]int64, 0, len(voters))
@@ -66,7 +66,7 @@ func (c majorityClock) majorityAgreedTime(voters []raftcore.NodeID) actors.Time 
 		}
 	}
 	t := medianClockReading(readings, len(voters))
-	if !exceedsClockSkew(own, t.Millis) {
+	if !exceedsClockSkewLimit(own, t.Millis) {
 		t.Millis = own
 	}
 	return t
@@ -83,7 +83,7 @@ func medianClockReading(readings []int64, voters int) actors.Time {
 	slices.Sort(readings)
 	t := actors.Time{Millis: readings[len(readings)/2], Known: true, Final: len(readings) == voters}
 	for i, first := range readings[:len(readings)-quorum+1] {
-		t.Agreed = t.Agreed || !exceedsClockSkew(first, readings[i+quorum-1])
+		t.Agreed = t.Agreed || !exceedsClockSkewLimit(first, readings[i+quorum-1])
 	}
 	return t
 }
@@ -114,7 +114,7 @@ func (h *livenessTracker) recordPeerClock(n raftcore.NodeID, millis int64) {
 func (h *livenessTracker) currentClockOffsets() wallClockOffsets {
 	own := h.cfg.monotonicClock
 	c := wallClockOffsets{own.NowMillis() - own.SteadyMillis(), make(map[raftcore.NodeID]int64, len(h.peerClocks))}
-	if exceedsClockSkew(c.localOffsetMillis, h.localClockOffsetMillis) {
+	if exceedsClockSkewLimit(c.localOffsetMillis, h.localClockOffsetMillis) {
 		h.lastClockJumpTick = h.currentTick
 	}
 	h.localClockOffsetMillis = c.localOffsetMillis
@@ -143,7 +143,7 @@ func registeredNodeIDs(meta *metadata.State) (nodes []raftcore.NodeID) {
 func (h *livenessTracker) warnOnClockSkew() {
 	own := h.cfg.Replica.Clock.NowMillis()
 	t := majorityClock{h.cfg.monotonicClock, h.cfg.Replica.Node, h.cfg.Tables}.majorityAgreedTime(registeredNodeIDs(h.meta))
-	if !t.Known || t.Agreed && !exceedsClockSkew(own, t.Millis) {
+	if !t.Known || t.Agreed && !exceedsClockSkewLimit(own, t.Millis) {
 		h.ticksWithClockSkew = 0
 		return
 	}

@@ -87,7 +87,7 @@ func TestClockJumpIgnoredWhilePeersSilent(t *testing.T) {
 	r.advanceClocks(electionTicksDefault)
 	for range 3 {
 		r.advanceClocks(4 * electionTicksDefault) // long enough for the peers to count as dead
-		if got, want := r.majorityAgreedTime(1, 2, 3), todayMillis+70+r.monotonicMillis; !got.Agreed || exceedsClockSkew(got.Millis, want) {
+		if got, want := r.majorityAgreedTime(1, 2, 3), todayMillis+70+r.monotonicMillis; !got.Agreed || exceedsClockSkewLimit(got.Millis, want) {
 			t.Errorf("after %d ms without peer clocks: got %+v, want about %d", r.monotonicMillis, got, want)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 func (r *routerState) sendToCleaner(ctx actor.Context, job *actors.CompactionJob) {
 	if r.logCleaner == nil {
 		cfg := cleaner.Config{
-			Log: r.cfg.Replica.Log, HasSpace: r.hasSpaceForRecords, Limits: r.cfg.Cleaner, TicksPerMinute: cmp.Or(r.cfg.Replica.MinuteTicks, actors.TicksPerMinuteDefault),
+			Log: r.cfg.Replica.Log, HasDiskSpace: r.hasDiskSpaceForCompaction, Limits: r.cfg.Cleaner, TicksPerMinute: cmp.Or(r.cfg.Replica.MinuteTicks, actors.TicksPerMinuteDefault),
 			Counters: &r.cfg.Replica.Counters.Compaction, Logger: r.cfg.Replica.Logger,
 		}
 		r.logCleaner = ctx.SpawnPrefix(cleaner.Props(cfg, r.cfg.Props...), "cleaner")
@@ -24,9 +24,9 @@ func (r *routerState) sendToCleaner(ctx actor.Context, job *actors.CompactionJob
 	ctx.Send(r.logCleaner, job)
 }
 
-// hasSpaceForRecords reports whether this node and a majority of the voters are up and have free
-// disk space. It runs in the cleaner's goroutine, so it reads only published state.
-func (r *routerState) hasSpaceForRecords(voters []raftcore.NodeID) bool {
+// hasDiskSpaceForCompaction reports whether this node and a majority of the voters are up and have
+// free disk space. It runs in the cleaner's goroutine, so it reads only published state.
+func (r *routerState) hasDiskSpaceForCompaction(voters []raftcore.NodeID) bool {
 	unusable := slices.Clone(r.cfg.Tables.Load().Full)
 	for _, n := range voters {
 		// Count a voter that is down only if some disk is full. Otherwise no check is needed,

@@ -103,8 +103,8 @@ type Limits struct {
 
 func (l Limits) withDefaults() Limits {
 	return Limits{
-		StartingMax: cmp.Or(l.StartingMax, startingReplicasMax), WakesPerTick: cmp.Or(l.WakesPerTick, wakesPerTick),
-		ElectionsPerTick: cmp.Or(l.ElectionsPerTick, electionsPerTick), LedPerReportMax: cmp.Or(l.LedPerReportMax, ledGroupsPerReportMax),
+		StartingMax: cmp.Or(l.StartingMax, startupCampaignsMax), WakesPerTick: cmp.Or(l.WakesPerTick, replicaWakesPerTickMax),
+		ElectionsPerTick: cmp.Or(l.ElectionsPerTick, electionsPerTickMax), LedPerReportMax: cmp.Or(l.LedPerReportMax, leaderReplicasPerReportMax),
 		FailedPerReportMax: cmp.Or(l.FailedPerReportMax, failedReplicasPerReportMax), DeletedPerReportMax: cmp.Or(l.DeletedPerReportMax, deletedReplicasPerReportMax),
 		LeadsToldMax: cmp.Or(l.LeadsToldMax, newAnnouncementsMax),
 	}

@@ -77,7 +77,7 @@ func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c
 	case raftv1.Control_KIND_BEHIND:
 		h, ok := r.replicasByGroup[raftcore.GroupID(c.GetGroupId())]
 		if _, member := r.meta.Node(from); ok && member {
-			ctx.Send(h.PID, &actors.FollowerBehind{Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
+			ctx.Send(h.PID, &actors.FollowerLagNotice{Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
 		}
 	case raftv1.Control_KIND_WAKE:
 		r.wakeReplica(ctx, from, raftcore.GroupID(c.GetGroupId()))

@@ -39,12 +39,12 @@ func StartCore(cfg Config) *Core {
 	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
 		return slog.New(slog.DiscardHandler) // our actors log the relevant events themselves
 	}))
-	handleDeadLetters(system)
+	installDeadLetterHandler(system)
 	ended := make(chan struct{})
 	cfg.onActorsStopped = func() { close(ended) }
 	c := &Core{system: system, routerPID: system.Root.Spawn(RouterProps(cfg)), cfg: cfg, actorsStopped: ended}
 	if s, ok := cfg.Replica.Log.(store.CorruptionNotifier); ok {
-		s.OnDamage(func(d *store.CorruptionError) { system.Root.Send(c.routerPID, &corruptionDetectedMsg{d}) })
+		s.OnCorruption(func(d *store.CorruptionError) { system.Root.Send(c.routerPID, &corruptionDetectedMsg{d}) })
 	}
 	return c
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 )
 
-// handleDeadLetters makes requests to a stopped actor fail instead of hanging. It also sends
+// installDeadLetterHandler makes requests to a stopped actor fail instead of hanging. It also sends
 // Terminated to an actor that starts watching a stopped actor, as protoactor's default handlers do.
 // Those handlers are replaced because they start a goroutine and a timer, which would break
 // determinism.
-func handleDeadLetters(system *actor.ActorSystem) {
+func installDeadLetterHandler(system *actor.ActorSystem) {
 	system.EventStream = eventstream.NewEventStream()
 	system.EventStream.Subscribe(func(event any) {
 		letter, ok := event.(*actor.DeadLetterEvent)

@@ -66,9 +66,9 @@ func (t *Tables) Leader(g raftcore.GroupID) Leader {
 	return l
 }
 
-// leaderAnnouncement records the Raft term and the announcement round in which a replica's
+// sentLeaderAnnouncement records the Raft term and the announcement round in which a replica's
 // leadership was last announced to the other nodes.
-type leaderAnnouncement struct {
+type sentLeaderAnnouncement struct {
 	term              uint64
 	announcementRound int
 }
@@ -99,7 +99,7 @@ func (l *leaderAnnouncer) announceLeaderships() {
 		if len(news) == l.cfg.Limits.LeadsToldMax {
 			break
 		}
-		if now := (leaderAnnouncement{h.term, l.announcementRound}); h.lastLeaderAnnouncement != now && h.Group != raftcore.MetadataGroup {
+		if now := (sentLeaderAnnouncement{h.term, l.announcementRound}); h.lastLeaderAnnouncement != now && h.Group != raftcore.MetadataGroup {
 			h.lastLeaderAnnouncement = now
 			news = append(news, newLeaderAnnouncementMessage(h.Group, h.term))
 		}

@@ -111,8 +111,8 @@ type livenessTracker struct {
 	peerRestartCounts      map[raftcore.NodeID]uint64 // each node's restart count, from its latest frame
 	lastShutdownNoticeTick map[raftcore.NodeID]int    // when each node last announced that it is stopping
 	// recoveredAtTick holds the tick at which each node last restarted or resumed sending messages.
-	recoveredAtTick           map[raftcore.NodeID]int
-	peersWithoutMetadataQuery map[raftcore.NodeID]bool // nodes whose build is too old for metadata queries
+	recoveredAtTick          map[raftcore.NodeID]int
+	peerLacksMetadataQueries map[raftcore.NodeID]bool // nodes whose build is too old for metadata queries
 
 	peerClocks             map[raftcore.NodeID]peerClockReading
 	localClockOffsetMillis int64 // local wall clock minus monotonic clock at the last tick, in milliseconds
@@ -121,7 +121,7 @@ type livenessTracker struct {
 }
 
 func newLivenessTracker(r *routerState, p *replicaThrottler) livenessTracker {
-	return livenessTracker{routerState: r, replicaThrottler: p, lastSeenTick: map[raftcore.NodeID]int{}, peerRestartCounts: map[raftcore.NodeID]uint64{}, lastShutdownNoticeTick: map[raftcore.NodeID]int{}, recoveredAtTick: map[raftcore.NodeID]int{}, peersWithoutMetadataQuery: map[raftcore.NodeID]bool{}, peerClocks: map[raftcore.NodeID]peerClockReading{}}
+	return livenessTracker{routerState: r, replicaThrottler: p, lastSeenTick: map[raftcore.NodeID]int{}, peerRestartCounts: map[raftcore.NodeID]uint64{}, lastShutdownNoticeTick: map[raftcore.NodeID]int{}, recoveredAtTick: map[raftcore.NodeID]int{}, peerLacksMetadataQueries: map[raftcore.NodeID]bool{}, peerClocks: map[raftcore.NodeID]peerClockReading{}}
 }
 
 // recordPeerActivity records that a frame arrived from node n. It returns whether n has restarted
@@ -218,7 +218,7 @@ func (h *livenessTracker) sendHeartbeat(n raftcore.NodeID) {
 
 // handleHeartbeat records node n's clock reading, and whether n's build supports metadata queries.
 func (h *livenessTracker) handleHeartbeat(n raftcore.NodeID, c *raftv1.Control) {
-	h.peersWithoutMetadataQuery[n] = !c.GetAnswers()
+	h.peerLacksMetadataQueries[n] = !c.GetAnswers()
 	h.recordPeerClock(n, c.GetTimeMs())
 }
 

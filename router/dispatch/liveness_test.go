@@ -173,7 +173,7 @@ func TestStatusReportsCoverAllLeaderReplicas(t *testing.T) {
 		t.Fatalf("this node leads the metadata group, and sent reports away: %v", r.sentReports)
 	}
 	var many []raftcore.GroupID
-	for g := range raftcore.GroupID(ledGroupsPerReportMax + 10) {
+	for g := range raftcore.GroupID(leaderReplicasPerReportMax + 10) {
 		many = append(many, g+2)
 	}
 	r = newCoreFixture(t, many...)
@@ -182,7 +182,7 @@ func TestStatusReportsCoverAllLeaderReplicas(t *testing.T) {
 	seen := map[uint64]bool{}
 	for range 2 {
 		rep := core.statusReporter.buildNodeReport()
-		if len(rep.GetLed()) != ledGroupsPerReportMax || rep.GetLedCount() != uint32(len(many)+1) {
+		if len(rep.GetLed()) != leaderReplicasPerReportMax || rep.GetLedCount() != uint32(len(many)+1) {
 			t.Fatalf("%d of %d groups in one report", len(rep.GetLed()), rep.GetLedCount())
 		}
 		for _, g := range rep.GetLed() {

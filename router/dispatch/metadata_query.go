@@ -71,12 +71,12 @@ func (q *metadataFreshnessChecker) startQueryIfNeeded() bool {
 // refresh starts well before the last confirmation expires, so that a slow query does not let it
 // expire.
 func (q *metadataFreshnessChecker) refreshDue() bool {
-	return q.cfg.InformedMax > 0 && (q.cfg.Tables.metadataConfirmedAt.Load() == nil || q.cfg.monotonicClock.SteadyMillis()-q.queryStartedAtMillis >= q.cfg.InformedMax.Milliseconds()/refreshesPerValidityPeriod)
+	return q.cfg.InformedMax > 0 && (q.cfg.Tables.metadataConfirmedAt.Load() == nil || q.cfg.monotonicClock.SteadyMillis()-q.queryStartedAtMillis >= q.cfg.InformedMax.Milliseconds()/metadataRefreshesPerPeriod)
 }
 
-// refreshesPerValidityPeriod is how many times the node confirms its metadata with the metadata
+// metadataRefreshesPerPeriod is how many times the node confirms its metadata with the metadata
 // leader within Config.InformedMax, the period for which one confirmation is valid.
-const refreshesPerValidityPeriod = 4
+const metadataRefreshesPerPeriod = 4
 
 // tick starts or resends the query to the metadata leader. Once the response has arrived, it checks
 // whether this node has applied the leader's commit index.
@@ -93,7 +93,7 @@ func (q *metadataFreshnessChecker) tick(ctx actor.Context) {
 		return
 	}
 	switch {
-	case q.leaderCommitIndex > 0 && st.Applied >= q.leaderCommitIndex, q.liveness.peersWithoutMetadataQuery[st.Leader]:
+	case q.leaderCommitIndex > 0 && st.Applied >= q.leaderCommitIndex, q.liveness.peerLacksMetadataQueries[st.Leader]:
 		// The Router will have the new metadata before it receives this message. The metadata
 		// replica sends MetadataApplied first, and only then publishes the applied index that was
 		// checked above.
@@ -124,9 +124,9 @@ type metadataQueryReply struct {
 	queryID     uint64
 }
 
-// Confirmed implements actors.AppliedIndexReply. After an error it sends no response, so the
+// OnAppliedIndex implements actors.AppliedIndexReply. After an error it sends no response, so the
 // requesting node repeats its query, possibly to a new leader.
-func (c metadataQueryReply) Confirmed(applied raftcore.Index, err error) {
+func (c metadataQueryReply) OnAppliedIndex(applied raftcore.Index, err error) {
 	if err != nil {
 		return
 	}

@@ -15,20 +15,20 @@ import (
 // they are needed immediately. While the node is short of CPU time, the batches are further apart.
 
 // These constants limit how fast replicas are started and woken. Config.Limits can override
-// startingReplicasMax, wakesPerTick and electionsPerTick.
+// startupCampaignsMax, replicaWakesPerTickMax and electionsPerTickMax.
 const (
-	// startingReplicasMax limits how many leaderless replicas may campaign at the same time after a
+	// startupCampaignsMax limits how many leaderless replicas may campaign at the same time after a
 	// node starts. Each of them holds one "startup slot".
-	startingReplicasMax = 500
-	// leaderWaitElectionTimeouts is how long a replica waits for a leader to appear before it
+	startupCampaignsMax = 500
+	// electionTimeoutsBeforeCampaign is how long a replica waits for a leader to appear before it
 	// competes for a startup slot.
-	leaderWaitElectionTimeouts = 1
-	slotHoldElectionTimeouts   = 3 // how long a leaderless replica may hold a startup slot
-	busyLeaderElectionTimeouts = 1 // how long a leader that does not quiesce may hold a startup slot
-	// wakesPerTick limits how many quiesced replicas are woken per tick when a peer fails or comes
-	// back. It does not apply to replicas whose leader is on that peer.
-	wakesPerTick     = 100
-	electionsPerTick = 400 // elections that this node starts per tick after another node fails
+	electionTimeoutsBeforeCampaign = 1
+	electionTimeoutsPerStartupSlot = 3 // how long a leaderless replica may hold a startup slot
+	electionTimeoutsPerLeaderSlot  = 1 // how long a leader that does not quiesce may hold a startup slot
+	// replicaWakesPerTickMax limits how many quiesced replicas are woken per tick when a peer fails
+	// or comes back. It does not apply to replicas whose leader is on that peer.
+	replicaWakesPerTickMax = 100
+	electionsPerTickMax    = 400 // elections that this node starts per tick after another node fails
 )
 
 // startupQueue limits how many replicas campaign at the same time after a node starts. A leaderless
@@ -51,7 +51,7 @@ type startupQueue struct {
 type startingReplica struct {
 	*Hosted
 	// Tick when the replica last took a startup slot or lost one; initially 0.
-	queuedOrStartedAtTick int
+	slotChangedAtTick int
 }
 
 // replicaThrottler spreads work over several ticks to avoid CPU spikes. It starts replicas in
@@ -63,10 +63,10 @@ type replicaThrottler struct {
 	pendingPeerEvents []pendingPeerEvent
 }
 
-// mayAddLoad reports whether more replicas may be woken or start campaigning at this tick. An
-// overloaded node first finishes the work that it has begun. It is still allowed one tick per
-// election timeout, because the overload may come from clients and never end.
-func (p *replicaThrottler) mayAddLoad() bool {
+// mayActivateMoreReplicas reports whether more replicas may be woken or start campaigning at this
+// tick. An overloaded node first finishes the work that it has begun. It is still allowed one tick
+// per election timeout, because the overload may come from clients and never end.
+func (p *replicaThrottler) mayActivateMoreReplicas() bool {
 	return !p.cfg.Replica.Backlog.Overloaded() || p.liveness.currentTick%p.electionTicks() == 0
 }
 
@@ -88,8 +88,8 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 		switch {
 		case h.actorStopped || p.canReleaseStartupSlot(h.Hosted):
 		// A leader that stays busy instead of quiescing gives up its startup slot.
-		case h.hasLeaderOrFailed() && now-h.queuedOrStartedAtTick >= busyLeaderElectionTimeouts*p.electionTicks():
-		case now-h.queuedOrStartedAtTick < slotHoldElectionTimeouts*p.electionTicks():
+		case h.knowsLeaderOrHasFailed() && now-h.slotChangedAtTick >= electionTimeoutsPerLeaderSlot*p.electionTicks():
+		case now-h.slotChangedAtTick < electionTimeoutsPerStartupSlot*p.electionTicks():
 			s.campaigning = append(s.campaigning, h)
 		default:
 			ctx.Send(p.clockActor, &actors.UnsubscribeTicks{PID: h.PID})
@@ -97,7 +97,7 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 		}
 	}
 	slots := p.cfg.Limits.StartingMax
-	if !p.mayAddLoad() {
+	if !p.mayActivateMoreReplicas() {
 		slots = 0
 	}
 	for _, first := range []bool{true, false} {
@@ -105,9 +105,9 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 		for _, h := range waiting {
 			switch {
 			case h.actorStopped:
-			case h.hasLeaderOrFailed():
+			case h.knowsLeaderOrHasFailed():
 				p.startTickingReplica(ctx, h.Hosted)
-			case len(s.campaigning) < slots && (first && h.queuedOrStartedAtTick == 0 && h.isFirstVoter() || !first && now-h.queuedOrStartedAtTick >= leaderWaitElectionTimeouts*p.electionTicks()):
+			case len(s.campaigning) < slots && (first && h.slotChangedAtTick == 0 && h.isFirstVoter() || !first && now-h.slotChangedAtTick >= electionTimeoutsBeforeCampaign*p.electionTicks()):
 				p.startTickingReplica(ctx, h.Hosted)
 				if first {
 					ctx.Send(h.PID, &actors.StartCampaign{})
@@ -121,8 +121,8 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 	}
 }
 
-// hasLeaderOrFailed reports whether the replica knows a leader or has failed.
-func (h *Hosted) hasLeaderOrFailed() bool {
+// knowsLeaderOrHasFailed reports whether the replica knows a leader or has failed.
+func (h *Hosted) knowsLeaderOrHasFailed() bool {
 	st := h.Board.Load()
 	return st != nil && (st.Leader != 0 || st.Failure != "")
 }
@@ -132,7 +132,7 @@ func (h *Hosted) hasLeaderOrFailed() bool {
 // too.
 func (p *replicaThrottler) canReleaseStartupSlot(h *Hosted) bool {
 	st := h.Board.Load()
-	return h.hasLeaderOrFailed() && (st.Quiet || st.Role != raftcore.Leader || !p.cfg.Replica.GoesQuiet)
+	return h.knowsLeaderOrHasFailed() && (st.Quiet || st.Role != raftcore.Leader || !p.cfg.Replica.GoesQuiet)
 }
 
 // isFirstVoter reports whether the replica comes first in its Raft group's voter list.
@@ -192,7 +192,7 @@ func (p *replicaThrottler) queuePeerEvent(m pendingPeerEvent) {
 
 // sendQueuedPeerEvents delivers queued notices to at most Limits.WakesPerTick replicas.
 func (p *replicaThrottler) sendQueuedPeerEvents(ctx actor.Context) {
-	if !p.mayAddLoad() {
+	if !p.mayActivateMoreReplicas() {
 		return
 	}
 	for left := p.cfg.Limits.WakesPerTick; left > 0 && len(p.pendingPeerEvents) > 0; {

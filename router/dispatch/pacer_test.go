@@ -26,13 +26,13 @@ func (r *coreFixture) countLeadersAndCandidates() (leaders, candidates int) {
 
 func TestStartupLimitsConcurrentElections(t *testing.T) {
 	var groups []raftcore.GroupID
-	for g := range raftcore.GroupID(2*startingReplicasMax + 100) {
+	for g := range raftcore.GroupID(2*startupCampaignsMax + 100) {
 		groups = append(groups, g+2)
 	}
 	r := newCoreFixture(t, groups...)
 	r.spawnCore() // restart the node, with all its replicas already in the store
 	r.runUntilIdle()
-	for i, want := range []int{startingReplicasMax, 2 * startingReplicasMax, len(groups)} {
+	for i, want := range []int{startupCampaignsMax, 2 * startupCampaignsMax, len(groups)} {
 		r.core.Tick()
 		r.runUntilIdle()
 		if lead, _ := r.countLeadersAndCandidates(); lead > want {
@@ -50,7 +50,7 @@ func TestStartupLimitsConcurrentElections(t *testing.T) {
 
 func TestStartupLimitsActiveReplicas(t *testing.T) {
 	var groups []raftcore.GroupID
-	for g := range raftcore.GroupID(3 * startingReplicasMax) {
+	for g := range raftcore.GroupID(3 * startupCampaignsMax) {
 		groups = append(groups, g+2)
 	}
 	r := newCoreFixture(t, groups...)
@@ -73,8 +73,8 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 		most = max(most, awake)
 		r.core.Tick()
 	}
-	if led != len(groups) || most > startingReplicasMax || most == 0 {
-		t.Errorf("%d of %d lead; at most %d of them were awake at a time, for %d turns", led, len(groups), most, startingReplicasMax)
+	if led != len(groups) || most > startupCampaignsMax || most == 0 {
+		t.Errorf("%d of %d lead; at most %d of them were awake at a time, for %d turns", led, len(groups), most, startupCampaignsMax)
 	}
 }
 
@@ -82,26 +82,26 @@ func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 	r := newCoreFixture(t)
 	b := new(store.Batch)
 	// The other members of these Raft groups do not exist.
-	for g := range raftcore.GroupID(startingReplicasMax + 100) {
+	for g := range raftcore.GroupID(startupCampaignsMax + 100) {
 		store.PutBirth(b, store.Birth{Group: g + 2, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
 	}
 	must(t, r.kv.Commit(b, true))
 	r.spawnCore()
 	r.runUntilIdle()
-	for range slotHoldElectionTimeouts * electionTicksDefault {
+	for range electionTimeoutsPerStartupSlot * electionTicksDefault {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
-	if _, n := r.countLeadersAndCandidates(); n != startingReplicasMax {
+	if _, n := r.countLeadersAndCandidates(); n != startupCampaignsMax {
 		t.Errorf("%d campaign while no peer answers", n)
 	}
 	for range 5 {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
-	// The first startingReplicasMax replicas have given up their startup slots to the remaining
+	// The first startupCampaignsMax replicas have given up their startup slots to the remaining
 	// 100. They are still candidates, so the count now includes all replicas.
-	if _, n := r.countLeadersAndCandidates(); n != startingReplicasMax+100 {
+	if _, n := r.countLeadersAndCandidates(); n != startupCampaignsMax+100 {
 		t.Errorf("%d have campaigned after the first had their turn", n)
 	}
 }
@@ -113,15 +113,15 @@ func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 func TestQuorumlessGroupsDoNotBlockStartup(t *testing.T) {
 	r := newCoreFixture(t)
 	b := new(store.Batch)
-	for g := range raftcore.GroupID(startingReplicasMax + 1) {
+	for g := range raftcore.GroupID(startupCampaignsMax + 1) {
 		store.PutBirth(b, store.Birth{Group: g + 2, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 4, 3: 5}})
 	}
-	const second = startingReplicasMax + 100
+	const second = startupCampaignsMax + 100
 	store.PutBirth(b, store.Birth{Group: second, Replica: 2, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 4, 2: 1, 3: 2}})
 	must(t, r.kv.Commit(b, true))
 	r.spawnCore()
 	r.runUntilIdle()
-	for range 3 * slotHoldElectionTimeouts * electionTicksDefault {
+	for range 3 * electionTimeoutsPerStartupSlot * electionTicksDefault {
 		r.core.Tick()
 		r.runUntilIdle()
 		if r.publishedReplicaStatus(second).Role != raftcore.Follower {
@@ -135,17 +135,17 @@ func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	replica := w.routerActor.replicasByGroup[7].PID
 	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
-	const many = 2*wakesPerTick + 50
+	const many = 2*replicaWakesPerTickMax + 50
 	for g := range raftcore.GroupID(many) {
 		w.routerActor.registerReplica(&Hosted{Group: 100 + g, PID: actor.NewPID(replica.Address, replica.Id), Board: led.Board})
 	}
 	w.sendToRouter(newFrame(2, 1))
-	// The first wakesPerTick replicas are notified immediately. So is the replica of Raft group 7,
-	// because it has no known leader.
-	if n := len(w.sendToRouter(newFrame(2, 2))); n != 1+wakesPerTick {
+	// The first replicaWakesPerTickMax replicas are notified immediately. So is the replica of Raft
+	// group 7, because it has no known leader.
+	if n := len(w.sendToRouter(newFrame(2, 2))); n != 1+replicaWakesPerTickMax {
 		t.Fatalf("%d replicas notified immediately", n)
 	}
-	for i, want := range []int{wakesPerTick, 50, 0} {
+	for i, want := range []int{replicaWakesPerTickMax, 50, 0} {
 		if n := len(w.sendToRouter(&actors.ClockTick{})); n != want {
 			t.Errorf("tick %d: %d replicas notified, want %d", i, n, want)
 		}
@@ -155,7 +155,7 @@ func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 func TestNodeFailureNoticesCoalesce(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
-	const many = 5 * wakesPerTick
+	const many = 5 * replicaWakesPerTickMax
 	told := map[string]bool{}
 	for g := range raftcore.GroupID(many) {
 		pid := w.core.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
@@ -198,7 +198,7 @@ func TestOverloadedNodeWakesOneBatchPerElectionTimeout(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	replica := w.routerActor.replicasByGroup[7].PID
 	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
-	for g := range raftcore.GroupID(5 * wakesPerTick) {
+	for g := range raftcore.GroupID(5 * replicaWakesPerTickMax) {
 		w.routerActor.registerReplica(&Hosted{Group: 100 + g, PID: actor.NewPID(replica.Address, replica.Id), Board: led.Board})
 	}
 	w.sendToRouter(newFrame(2, 1))
@@ -209,7 +209,7 @@ func TestOverloadedNodeWakesOneBatchPerElectionTimeout(t *testing.T) {
 		w.sendToRouter(newFrame(2, 2)) // the peer stays alive
 		notified += len(w.sendToRouter(&actors.ClockTick{}))
 	}
-	if notified != wakesPerTick {
-		t.Errorf("%d replicas notified in one election timeout, want %d", notified, wakesPerTick)
+	if notified != replicaWakesPerTickMax {
+		t.Errorf("%d replicas notified in one election timeout, want %d", notified, replicaWakesPerTickMax)
 	}
 }

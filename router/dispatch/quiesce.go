@@ -70,11 +70,11 @@ func (h *livenessTracker) announceFailedReplicas() {
 		return
 	}
 	for _, failed := range h.summarizeReplicas().failedReplicas {
-		h.sendReplicaFailed(failed.Board.Load())
+		h.notifyPeersOfReplicaFailure(failed.Board.Load())
 	}
 }
 
-func (r *routerState) sendReplicaFailed(s *actors.Status) {
+func (r *routerState) notifyPeersOfReplicaFailure(s *actors.Status) {
 	for _, n := range s.Voters {
 		if n != r.cfg.Replica.Node {
 			r.cfg.Sender.SendControl(n, &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: uint64(s.Group), ReplicaId: uint64(s.Replica)})

@@ -18,13 +18,13 @@ type peerFailureFixture struct {
 	*coreFixture
 	routerActor           *Router
 	routerPID             *actor.PID
-	replicaStatus         *actors.Board
+	replicaStatusBoard    *actors.Board
 	messagesSentToReplica []any
 }
 
 func newPeerFailureFixture(t *testing.T) *peerFailureFixture {
 	t.Helper()
-	w := &peerFailureFixture{coreFixture: newCoreFixture(t), replicaStatus: &actors.Board{}}
+	w := &peerFailureFixture{coreFixture: newCoreFixture(t), replicaStatusBoard: &actors.Board{}}
 	w.addSecondNode(t)
 	opts := []actor.PropsOption{actor.WithDispatcher(w)}
 	root := w.core.system.Root
@@ -37,8 +37,8 @@ func newPeerFailureFixture(t *testing.T) *peerFailureFixture {
 	sink := root.Spawn(actor.PropsFromFunc(func(actor.Context) {}, opts...))
 	w.routerActor = newRouter(w.core.cfg)
 	w.routerActor.meta, w.routerActor.clockActor = w.core.Table().Meta, sink
-	w.replicaStatus.Changes = w.routerActor.replicaSummary.statusChanges
-	w.routerActor.registerReplica(&Hosted{Group: 7, PID: replica, Board: w.replicaStatus})
+	w.replicaStatusBoard.Changes = w.routerActor.replicaSummary.statusChanges
+	w.routerActor.registerReplica(&Hosted{Group: 7, PID: replica, Board: w.replicaStatusBoard})
 	w.routerActor.cfg.Tables = NewTables()
 	w.routerActor.publishRoutingTable()
 	w.routerPID = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {

@@ -149,7 +149,7 @@ func (b *replicaReconciler) reconcilePartition(ctx actor.Context, p *metav1.Part
 	}
 	w := &actors.WriteRequest{Batch: new(store.Batch), Sync: true, Requester: ctx.Self()}
 	if initial := slices.Index(g.Replicas, me); initial >= 0 {
-		store.PutBirth(w.Batch, store.Birth{Group: g.ID, Replica: me.ID, Members: g.Members(), Machine: InitialStateWriter(b.meta, g.ID)})
+		store.PutBirth(w.Batch, store.Birth{Group: g.ID, Replica: me.ID, Members: g.Members(), InitStateMachine: InitialStateWriter(b.meta, g.ID)})
 		w.CompletionMessage = &replicaCreatedMsg{group: g.ID, replica: me.ID, campaignImmediately: initial == 0 && !g.Moving}
 	} else {
 		store.PutJoiningReplica(w.Batch, g.ID, me.ID)
@@ -351,7 +351,7 @@ func (b *replicaReconciler) spawnReplica(ctx actor.Context, g raftcore.GroupID, 
 		}
 	}
 	if topic, _, ok := b.meta.Partition(g); ok {
-		cfg.Retention, cfg.Compaction = retentionOf(topic), compactionOf(topic)
+		cfg.Retention, cfg.Compaction = retentionPolicyOf(topic), compactionPolicyOf(topic)
 	}
 	h := &Hosted{Group: g, Replica: id, Board: cfg.Board, tickCounter: cfg.Ticks}
 	h.PID = ctx.SpawnPrefix(actors.ReplicaProps(cfg, props...), fmt.Sprintf("g%d", g))

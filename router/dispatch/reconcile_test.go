@@ -111,7 +111,7 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
-	if st := r.publishedReplicaStatus(g); st.Role != raftcore.Leader || !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{target.Voters[0].ID}) || st.Waits != raftcore.WaitLearner {
+	if st := r.publishedReplicaStatus(g); st.Role != raftcore.Leader || !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{target.Voters[0].ID}) || st.Waits != raftcore.WaitForLearnerCatchUp {
 		t.Fatalf("the group is not on its way to %+v: %+v", target, st)
 	}
 	if _, ok := r.core.Table().Hosted(g); !ok || len(r.core.Table().Deleted) != 0 {

@@ -15,7 +15,7 @@ import (
 // Controller. Config.Limits can override the three size limits.
 const (
 	reportsPerElectionTimeout   = 5
-	ledGroupsPerReportMax       = 1000 // limit on the listed Raft groups that this node leads
+	leaderReplicasPerReportMax  = 1000 // limit on the listed Raft groups that this node leads
 	failedReplicasPerReportMax  = 1000
 	deletedReplicasPerReportMax = 1000
 	failureReasonBytesMax       = 256

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-func retentionOf(t *metav1.Topic) partition.Retention {
+func retentionPolicyOf(t *metav1.Topic) partition.Retention {
 	if !metadata.CleanupPolicyOf(t.GetConfig()).Delete {
 		// As in Kafka, retention limits are stored but ignored unless the cleanup policy includes
 		// "delete".
@@ -24,7 +24,7 @@ func retentionOf(t *metav1.Topic) partition.Retention {
 	return r
 }
 
-func compactionOf(t *metav1.Topic) compaction.Policy {
+func compactionPolicyOf(t *metav1.Topic) compaction.Policy {
 	p := compaction.PolicyOf(t.GetConfig())
 	if p.Enabled {
 		p.UndeletedMillis = t.GetUndeletedMs()
@@ -32,8 +32,8 @@ func compactionOf(t *metav1.Topic) compaction.Policy {
 	return p
 }
 
-func policiesOf(t *metav1.Topic) actors.SetRetention {
-	return actors.SetRetention{Retention: retentionOf(t), Compaction: compactionOf(t)}
+func cleanupPoliciesOf(t *metav1.Topic) actors.SetRetention {
+	return actors.SetRetention{Retention: retentionPolicyOf(t), Compaction: compactionPolicyOf(t)}
 }
 
 // sendRetentionChanges sends a topic's retention and compaction policies to its local replicas, if
@@ -42,10 +42,10 @@ func policiesOf(t *metav1.Topic) actors.SetRetention {
 func (b *replicaReconciler) sendRetentionChanges(ctx actor.Context, previous *metadata.State) {
 	for _, t := range b.meta.Topics() {
 		was, _ := previous.Topic(t.GetTopicId())
-		if was == t || policiesOf(was) == policiesOf(t) {
+		if was == t || cleanupPoliciesOf(was) == cleanupPoliciesOf(t) {
 			continue
 		}
-		policies := policiesOf(t)
+		policies := cleanupPoliciesOf(t)
 		for _, p := range t.GetPartitions() {
 			if h, ok := b.replicasByGroup[raftcore.GroupID(p.GetGroupId())]; ok {
 				ctx.Send(h.PID, &policies)

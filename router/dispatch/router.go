@@ -36,7 +36,7 @@ type Router struct {
 func newRouter(cfg Config) *Router {
 	r := &Router{inboundByGroup: map[raftcore.GroupID]*actors.InboundMessages{}}
 	r.routerState = routerState{
-		cfg: cfg, meta: metadata.EmptyState(), replicasByGroup: map[raftcore.GroupID]*Hosted{}, replicasByPID: map[string]*Hosted{}, diskFullTicksByPeer: map[raftcore.NodeID]int{}, unconfirmedDeletions: r.reconciler.unconfirmedDeletions,
+		cfg: cfg, meta: metadata.EmptyState(), replicasByGroup: map[raftcore.GroupID]*Hosted{}, replicasByPID: map[string]*Hosted{}, diskFullExpiryTicksByPeer: map[raftcore.NodeID]int{}, unconfirmedDeletions: r.reconciler.unconfirmedDeletions,
 		replicaSummary: replicaSummary{statusChanges: &actors.Changes{}, needsRebuild: true},
 	}
 	r.liveness = newLivenessTracker(&r.routerState, &r.replicaThrottler)
@@ -79,7 +79,7 @@ func (r *Router) Receive(ctx actor.Context) {
 		r.tick(ctx, m)
 	case *controller.LeaderTransferRequest:
 		r.forwardTransferRequest(ctx, m)
-	case *controller.RaiseVersionRequest:
+	case *controller.UpgradeClusterVersionRequest:
 		r.raiseClusterVersion(ctx, m)
 	case *AppendsDropped:
 		r.handleDroppedAppends(ctx, m)
@@ -204,7 +204,7 @@ func (r *Router) handleChildPanic(child *actor.PID, reason any) {
 		r.cfg.Replica.Logger.Error("replica failed", "group", h.Group, "reason", reason)
 	}
 	if s := h.Board.Load(); s != nil {
-		r.sendReplicaFailed(s)
+		r.notifyPeersOfReplicaFailure(s)
 	}
 	h.Board.Fail(h.Group, h.Replica, r.cfg.Replica.Node, fmt.Sprint(reason))
 }

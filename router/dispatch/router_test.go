@@ -380,7 +380,7 @@ func TestPeerErrorNoticesLeaveReplicaRunning(t *testing.T) {
 	}
 }
 
-func TestFrameDoneCalledOnce(t *testing.T) {
+func TestFrameCallbackRunsOnce(t *testing.T) {
 	r := newCoreFixture(t, 2, 3)
 	r.panicOnClockRead = true
 	r.propose(2, []byte("x")) // makes the replica of Raft group 2 fail

@@ -25,20 +25,20 @@ func (r *routerState) refreshDiskFullStatus() {
 			}
 		}
 	}
-	before := len(r.diskFullTicksByPeer)
-	maps.DeleteFunc(r.diskFullTicksByPeer, func(n raftcore.NodeID, ticks int) bool {
-		r.diskFullTicksByPeer[n] = ticks - 1
+	before := len(r.diskFullExpiryTicksByPeer)
+	maps.DeleteFunc(r.diskFullExpiryTicksByPeer, func(n raftcore.NodeID, ticks int) bool {
+		r.diskFullExpiryTicksByPeer[n] = ticks - 1
 		return ticks <= 1
 	})
-	if len(r.diskFullTicksByPeer) != before {
+	if len(r.diskFullExpiryTicksByPeer) != before {
 		r.publishRoutingTable()
 	}
 }
 
 // markPeerDiskFull records that a peer's disk is full.
 func (r *routerState) markPeerDiskFull(n raftcore.NodeID) {
-	_, known := r.diskFullTicksByPeer[n]
-	if r.diskFullTicksByPeer[n] = r.diskFullExpiryTicks(); !known {
+	_, known := r.diskFullExpiryTicksByPeer[n]
+	if r.diskFullExpiryTicksByPeer[n] = r.diskFullExpiryTicks(); !known {
 		r.publishRoutingTable()
 	}
 }
@@ -57,10 +57,10 @@ func (c *Core) RoomFor(h *Hosted) error {
 	}
 	switch {
 	case !quorumHasSpace(full, voters):
-		return diskFullError("the disks of nodes %v are nearly full. Appends are rejected until a majority of the partition's replicas (on nodes %v) has free disk space", full, voters)
+		return newDiskFullError("the disks of nodes %v are nearly full. Appends are rejected until a majority of the partition's replicas (on nodes %v) has free disk space", full, voters)
 	case level != actors.SpaceEnough:
 		c.Dispatch(Routed{h.Group, &actors.TransferLeadership{AvoidNodes: full}})
-		return diskFullError("the disk of node %d is nearly full (%v); transferring partition leadership to a node with free space", c.Node(), level)
+		return newDiskFullError("the disk of node %d is nearly full (%v); transferring partition leadership to a node with free space", c.Node(), level)
 	default:
 		return nil
 	}
@@ -72,7 +72,7 @@ type DiskFullError struct{ message string }
 
 func (e *DiskFullError) Error() string { return e.message }
 
-func diskFullError(format string, args ...any) error {
+func newDiskFullError(format string, args ...any) error {
 	return &DiskFullError{fmt.Sprintf(format, args...)}
 }
 

@@ -26,11 +26,11 @@ type routerState struct {
 	replicasByGroup map[raftcore.GroupID]*Hosted
 	groupIDs        []raftcore.GroupID // the keys of replicasByGroup, ascending
 	replicasByPID   map[string]*Hosted
-	// diskFullTicksByPeer maps each peer that has reported a full disk to the number of ticks until
-	// that report expires.
-	diskFullTicksByPeer  map[raftcore.NodeID]int
-	unconfirmedDeletions func() []metadata.Removal
-	replicaSummary       replicaSummary
+	// diskFullExpiryTicksByPeer maps each peer that has reported a full disk to the number of ticks
+	// until that report expires.
+	diskFullExpiryTicksByPeer map[raftcore.NodeID]int
+	unconfirmedDeletions      func() []metadata.Removal
+	replicaSummary            replicaSummary
 
 	publishedReplicas localReplicaSet // the replicas in the latest published Table
 	// replicaSetChanged is set if replicasByGroup has changed since the Table was published.
@@ -72,7 +72,7 @@ func (r *routerState) publishRoutingTable() {
 		r.replicaSetChanged = false
 		r.publishedReplicas = localReplicaSet{maps.Clone(r.replicasByGroup), slices.Clone(r.groupIDs), r.publishedReplicas.generation + 1}
 	}
-	r.cfg.Tables.routingTable.Store(&Table{localReplicaSet: r.publishedReplicas, Full: slices.Sorted(maps.Keys(r.diskFullTicksByPeer)), Meta: r.meta, Deleted: r.unconfirmedDeletions()})
+	r.cfg.Tables.routingTable.Store(&Table{localReplicaSet: r.publishedReplicas, Full: slices.Sorted(maps.Keys(r.diskFullExpiryTicksByPeer)), Meta: r.meta, Deleted: r.unconfirmedDeletions()})
 }
 
 // isTopicPermanentlyDeleted reports whether, according to the local metadata, the topic existed and

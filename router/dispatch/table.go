@@ -38,7 +38,7 @@ type Hosted struct {
 	repairStatus             actors.RepairStatus // the last repair status sent to the replica
 	replacementReplicaID     raftcore.ReplicaID  // the replica to start once this one has stopped; 0 if none
 	peersWithFailedReplica   []raftcore.NodeID   // nodes that have reported a failed replica of this Raft group
-	lastLeaderAnnouncement   leaderAnnouncement
+	lastLeaderAnnouncement   sentLeaderAnnouncement
 }
 
 // ServesFollowerReads reports whether the replica is a follower that is in sync, and may therefore

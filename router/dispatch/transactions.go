@@ -58,7 +58,7 @@ func (c transactionCluster) deliver(from raftcore.NodeID, e *raftv1.Envelope) {
 	}
 	m := new(coordinatorv1.TransactionMessage)
 	if err := proto.Unmarshal(e.GetContext(), m); err != nil {
-		c.cfg.Replica.Core.Refuse(raftcore.ReasonContext)
+		c.cfg.Replica.Core.Refuse(raftcore.ReasonInvalidContext)
 		return
 	}
 	c.root.Send(h.PID, &actors.TransactionMessage{From: transaction.Address{Node: from, Group: raftcore.GroupID(m.GetFromGroup())}, Message: m})

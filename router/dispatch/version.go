@@ -12,7 +12,7 @@ import (
 // Raise requests that this node's store be upgraded to cluster version v. The other nodes follow
 // once the metadata records the version. It never blocks.
 func (c *Core) Raise(v raftcore.Version) {
-	c.system.Root.Send(c.routerPID, &controller.RaiseVersionRequest{Version: v})
+	c.system.Root.Send(c.routerPID, &controller.UpgradeClusterVersionRequest{Version: v})
 }
 
 // raiseClusterVersion raises the cluster version of the local store. It runs on the metadata
@@ -21,7 +21,7 @@ func (c *Core) Raise(v raftcore.Version) {
 // The caller has checked that all nodes support the version. However, a node may have restarted
 // with an older build since that check. raiseClusterVersion therefore does nothing while a
 // restarted node has not registered again.
-func (r *Router) raiseClusterVersion(ctx actor.Context, m *controller.RaiseVersionRequest) {
+func (r *Router) raiseClusterVersion(ctx actor.Context, m *controller.UpgradeClusterVersionRequest) {
 	if m.Version <= r.cfg.Replica.Gate.Version() {
 		return
 	}

@@ -17,10 +17,10 @@ type securityHandler struct {
 	authorizer *authorizer
 }
 
-// securityResult returns the error code and message for the response to an ACL, credential or quota
-// request. If err is nil, the message is empty instead of null, as in Kafka's responses to these
-// requests.
-func securityResult(err error) (int16, *string) {
+// securityCodeAndMessage returns the error code and message for the response to an ACL, credential
+// or quota request. If err is nil, the message is empty instead of null, as in Kafka's responses to
+// these requests.
+func securityCodeAndMessage(err error) (int16, *string) {
 	if err == nil {
 		return 0, new(string)
 	}
@@ -38,7 +38,7 @@ func (h *securityHandler) describeACLs(ctx context.Context, req *kmsg.DescribeAC
 	if err == nil {
 		all, err = h.broker.Rules(ctx)
 	}
-	resp.ErrorCode, resp.ErrorMessage = securityResult(err)
+	resp.ErrorCode, resp.ErrorMessage = securityCodeAndMessage(err)
 	resp.Resources = groupACLsByResourcePattern(f.selectMatching(all))
 	return resp
 }
@@ -71,7 +71,7 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	for i, wanted := range req.Creations {
 		rule, err := aclFromCreateRequest(wanted, h.broker.Table().Meta.Version())
 		if errs[i] = err; err == nil {
-			rules, isNewType[i] = append(rules, rule), needsVersion8(rule)
+			rules, isNewType[i] = append(rules, rule), needsClusterVersion8(rule)
 		}
 	}
 	err := denied
@@ -83,7 +83,7 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	// that the remaining ones are still created.
 	newTypeErr := err
 	if err != nil && reason.FromError(err) == reason.UpgradeIncomplete && slices.Contains(isNewType, true) {
-		if rules = slices.DeleteFunc(rules, needsVersion8); len(rules) > 0 {
+		if rules = slices.DeleteFunc(rules, needsClusterVersion8); len(rules) > 0 {
 			err = h.broker.ChangeRules(ctx, rules, nil)
 		}
 	}
@@ -94,15 +94,17 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 			own = err
 		}
 		result := kmsg.NewCreateACLsResponseResult()
-		result.ErrorCode, result.ErrorMessage = securityResult(own)
+		result.ErrorCode, result.ErrorMessage = securityCodeAndMessage(own)
 		resp.Results = append(resp.Results, result)
 	}
 	return resp
 }
 
-// needsVersion8 reports whether an ACL requires cluster version 8, because it has a host range or
-// applies to a transactional ID.
-func needsVersion8(r acl.Rule) bool { return r.HostRange.IsSet() || r.Kind == acl.TransactionalID }
+// needsClusterVersion8 reports whether an ACL requires cluster version 8, because it has a host
+// range or applies to a transactional ID.
+func needsClusterVersion8(r acl.Rule) bool {
+	return r.HostRange.IsSet() || r.Kind == acl.TransactionalID
+}
 
 // deleteACLs deletes all matching ACLs in one change, and returns the matches of each filter.
 func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg.Response {

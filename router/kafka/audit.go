@@ -21,8 +21,9 @@ import (
 )
 
 // auditedAPIs maps each administrative request type to the function that writes its audit log
-// lines: one for each item of the request (such as a topic or an ACL), with the item's result. The
-// broker package logs the items that it executes itself, so audit.Request does not log those again.
+// lines: one for each item of the request (such as a topic or an ACL), with the item's
+// result. The broker package logs the items that it executes itself, so audit.Request does not log
+// those again.
 var auditedAPIs = map[kmsg.Key]func(*requestAudit, kmsg.Request, kmsg.Response){
 	kmsg.CreateTopics:              itemLogger((*requestAudit).createTopics),
 	kmsg.DeleteTopics:              itemLogger((*requestAudit).deleteTopics),
@@ -62,9 +63,9 @@ func withAuditLog(l *listener, apis apiTable) apiTable {
 				return buildResponse
 			}
 			return func(ctx context.Context) kmsg.Response {
-				a := &requestAudit{metadataLookup: l.groupHandler.metadataLookup, meta: l.broker.Table().Meta, unconfirmedGroups: map[string]bool{}}
+				a := &requestAudit{metadataLookup: l.groupHandler.metadataLookup, meta: l.broker.Table().Meta, groupsWithUnknownOutcome: map[string]bool{}}
 				if deletion, ok := req.(*kmsg.OffsetDeleteRequest); ok {
-					a.readOffsetsBefore(ctx, &l.groupHandler, deletion.Group)
+					a.readOffsetsBeforeDelete(ctx, &l.groupHandler, deletion.Group)
 				}
 				ctx, a.request = audit.StartBatchRequest(context.WithValue(ctx, requestAuditContextKey{}, a), l.server.AccessGate)
 				resp := buildResponse(ctx)
@@ -82,7 +83,7 @@ func (h *topicHandler) autoCreateAndAudit(ctx context.Context, name string) (*me
 	ctx, request := audit.StartBatchRequest(ctx, h.authorizer.accessGate)
 	t, err := h.autoCreate(ctx, name)
 	code, message := codeAndMessage(err)
-	request.LogItem(newAuditItem(audit.New(audit.AutoCreateTopic, audit.Topic(name)), code, message, topicResource(name)))
+	request.LogItem(newAuditItem(audit.NewAction(audit.AutoCreateTopic, audit.TopicTarget(name)), code, message, topicResource(name)))
 	request.End()
 	return t, err
 }
@@ -93,15 +94,15 @@ type requestAudit struct {
 	metadataLookup *metadataLookup
 	meta           *metadata.State // as of the start of the request
 	request        *audit.Request
-	// unconfirmedGroups holds the consumer groups whose coordinator may have made a change without
-	// confirming it. The error codes of the response do not show this.
-	unconfirmedGroups map[string]bool
-	// offsetsBefore holds the partitions that had a committed offset before an OffsetDelete request.
-	// It is nil if they are unknown.
-	offsetsBefore map[coordinator.Partition]bool
-	// aborts holds the audit log items for the transactions that a WriteTxnMarkers request aborts.
-	// They cannot be built from the response, which has no transactional IDs.
-	aborts []audit.Item
+	// groupsWithUnknownOutcome holds the consumer groups whose coordinator may have made a change
+	// without confirming it. The error codes of the response do not show this.
+	groupsWithUnknownOutcome map[string]bool
+	// hadOffsetBeforeDelete holds the partitions that had a committed offset before an OffsetDelete
+	// request. It is nil if they are unknown.
+	hadOffsetBeforeDelete map[coordinator.Partition]bool
+	// abortItems holds the audit log items for the transactions that a WriteTxnMarkers request
+	// aborts. They cannot be built from the response, which has no transactional IDs.
+	abortItems []audit.Item
 }
 
 type requestAuditContextKey struct{}
@@ -114,12 +115,12 @@ func auditCoordinatorError(ctx context.Context, group string, err error) error {
 	}
 	a, isAudited := ctx.Value(requestAuditContextKey{}).(*requestAudit)
 	if isAudited && (errors.Is(err, errNoCoordinatorResponse) || errors.Is(err, coordinator.ErrWriteNotConfirmed) || broker.ClassifyError(err, a.meta).Reason == reason.OutcomeUnknown) {
-		a.unconfirmedGroups[group] = true
+		a.groupsWithUnknownOutcome[group] = true
 	}
 	return err
 }
 
-func (a *requestAudit) readOffsetsBefore(ctx context.Context, h *groupHandler, group string) {
+func (a *requestAudit) readOffsetsBeforeDelete(ctx context.Context, h *groupHandler, group string) {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	offsets, err := callCoordinator(ctx, h, group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
@@ -129,9 +130,9 @@ func (a *requestAudit) readOffsetsBefore(ctx context.Context, h *groupHandler, g
 		// Without the earlier offsets, a successful deletion is logged as done, never as unchanged.
 		return
 	}
-	a.offsetsBefore = map[coordinator.Partition]bool{}
+	a.hadOffsetBeforeDelete = map[coordinator.Partition]bool{}
 	for _, o := range offsets {
-		a.offsetsBefore[coordinator.Partition{TopicID: o.GetTopicId(), PartitionIndex: o.GetPartition()}] = true
+		a.hadOffsetBeforeDelete[coordinator.Partition{TopicID: o.GetTopicId(), PartitionIndex: o.GetPartition()}] = true
 	}
 }
 
@@ -162,7 +163,7 @@ func (a *requestAudit) logGroupItem(action audit.Action, group string, r itemRes
 	item := newAuditItem(action, r.code, nil, append([]acl.Resource{{Kind: acl.Group, Name: group}}, resources...)...)
 	if r.code == 0 && !r.unchanged {
 		item.Decision = access.Done
-	} else if a.unconfirmedGroups[group] && (r.code == kerr.NotCoordinator.Code || r.code == kerr.CoordinatorNotAvailable.Code) {
+	} else if a.groupsWithUnknownOutcome[group] && (r.code == kerr.NotCoordinator.Code || r.code == kerr.CoordinatorNotAvailable.Code) {
 		item.Decision = access.Unknown
 	}
 	a.request.LogItem(item)
@@ -173,7 +174,7 @@ func topicResource(name string) acl.Resource { return acl.Resource{Kind: acl.Top
 func (a *requestAudit) createTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) {
 	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	for i, got := range resp.Topics {
-		action := audit.New(audit.CreateTopic, audit.Topic(got.Topic)).WithFlag("validate_only", req.ValidateOnly).
+		action := audit.NewAction(audit.CreateTopic, audit.TopicTarget(got.Topic)).WithFlag("validate_only", req.ValidateOnly).
 			With("partitions", wanted[i].NumPartitions).With("replicas", wanted[i].ReplicationFactor)
 		for _, c := range wanted[i].Configs {
 			action = action.WithSetting(c.Name, c.Value)
@@ -185,9 +186,9 @@ func (a *requestAudit) createTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.Cr
 func (a *requestAudit) deleteTopics(_ *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopicsResponse) {
 	for _, got := range resp.Topics {
 		if got.Topic != nil {
-			a.log(audit.New(audit.DeleteTopic, audit.Topic(*got.Topic)), got.ErrorCode, got.ErrorMessage, topicResource(*got.Topic))
+			a.log(audit.NewAction(audit.DeleteTopic, audit.TopicTarget(*got.Topic)), got.ErrorCode, got.ErrorMessage, topicResource(*got.Topic))
 		} else {
-			a.log(audit.New(audit.DeleteTopic, audit.TopicByID(a.meta, a.metadataLookup.topicIDFromUUID(got.TopicID))), got.ErrorCode, got.ErrorMessage)
+			a.log(audit.NewAction(audit.DeleteTopic, audit.TopicTargetByID(a.meta, a.metadataLookup.topicIDFromUUID(got.TopicID))), got.ErrorCode, got.ErrorMessage)
 		}
 	}
 }
@@ -195,7 +196,7 @@ func (a *requestAudit) deleteTopics(_ *kmsg.DeleteTopicsRequest, resp *kmsg.Dele
 func (a *requestAudit) createPartitions(req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) {
 	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	for i, got := range resp.Topics {
-		action := audit.New(audit.AddPartitions, audit.Topic(got.Topic)).WithFlag("validate_only", req.ValidateOnly).With("partitions", wanted[i].Count)
+		action := audit.NewAction(audit.AddPartitions, audit.TopicTarget(got.Topic)).WithFlag("validate_only", req.ValidateOnly).With("partitions", wanted[i].Count)
 		a.log(action, got.ErrorCode, got.ErrorMessage, topicResource(got.Topic))
 	}
 }
@@ -213,7 +214,7 @@ func (a *requestAudit) deleteRecords(req *kmsg.DeleteRecordsRequest, resp *kmsg.
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			action := audit.New(audit.DeleteRecords, audit.Partition(audit.Topic(t.Topic), p.Partition)).With("before", offsets[topicPartition{t.Topic, p.Partition}])
+			action := audit.NewAction(audit.DeleteRecords, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)).With("before", offsets[topicPartition{t.Topic, p.Partition}])
 			a.log(action, p.ErrorCode, nil, topicResource(t.Topic))
 		}
 	}
@@ -221,9 +222,9 @@ func (a *requestAudit) deleteRecords(req *kmsg.DeleteRecordsRequest, resp *kmsg.
 
 func configAction(kind kmsg.ConfigResourceType, name string, validateOnly bool) audit.Action {
 	if kind == kmsg.ConfigResourceTypeTopic {
-		return audit.New(audit.AlterTopic, audit.Topic(name)).WithFlag("validate_only", validateOnly)
+		return audit.NewAction(audit.AlterTopic, audit.TopicTarget(name)).WithFlag("validate_only", validateOnly)
 	}
-	return audit.New(audit.AlterConfigs, audit.Cluster).WithFlag("validate_only", validateOnly).With("type", kind).With("name", name)
+	return audit.NewAction(audit.AlterConfigs, audit.ClusterTarget).WithFlag("validate_only", validateOnly).With("type", kind).With("name", name)
 }
 
 func (a *requestAudit) alterConfigs(req *kmsg.AlterConfigsRequest, resp *kmsg.AlterConfigsResponse) {
@@ -252,22 +253,22 @@ func (a *requestAudit) incrementalAlterConfigs(req *kmsg.IncrementalAlterConfigs
 func (a *requestAudit) electLeaders(_ *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			a.log(audit.New(audit.TransferLeader, audit.Partition(audit.Topic(t.Topic), p.Partition)), p.ErrorCode, p.ErrorMessage)
+			a.log(audit.NewAction(audit.TransferLeader, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)), p.ErrorCode, p.ErrorMessage)
 		}
 	}
 	// If a request for all partitions was rejected or needed no election, its response lists no
 	// partitions. Log one line for the whole cluster in that case.
 	if !slices.ContainsFunc(resp.Topics, func(t kmsg.ElectLeadersResponseTopic) bool { return len(t.Partitions) > 0 }) {
-		a.log(audit.New(audit.TransferLeader, audit.Cluster), resp.ErrorCode, nil)
+		a.log(audit.NewAction(audit.TransferLeader, audit.ClusterTarget), resp.ErrorCode, nil)
 	}
 }
 
 func (a *requestAudit) alterReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse) {
 	for i, t := range req.Topics {
 		for j, p := range t.Partitions {
-			action := audit.New(audit.CancelMove, audit.Partition(audit.Topic(t.Topic), p.Partition))
+			action := audit.NewAction(audit.CancelMove, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition))
 			if p.Replicas != nil {
-				action = audit.New(audit.MovePartition, action.Target).With("nodes", audit.List(p.Replicas))
+				action = audit.NewAction(audit.MovePartition, action.Target).With("nodes", audit.JoinWithCommas(p.Replicas))
 			}
 			got := resp.Topics[i].Partitions[j]
 			a.log(action, got.ErrorCode, got.ErrorMessage)
@@ -278,8 +279,8 @@ func (a *requestAudit) alterReassignments(req *kmsg.AlterPartitionAssignmentsReq
 // partitionResults groups the partitions of one topic by their result, so that the audit log gets
 // one line for each distinct result instead of one for each partition.
 type partitionResults struct {
-	order   []itemResult
-	entries map[itemResult][]string
+	resultsInOrder     []itemResult
+	partitionsByResult map[itemResult][]string
 }
 
 type itemResult struct {
@@ -288,29 +289,29 @@ type itemResult struct {
 }
 
 func (p *partitionResults) add(result itemResult, entry string) {
-	if p.entries == nil {
-		p.entries = map[itemResult][]string{}
+	if p.partitionsByResult == nil {
+		p.partitionsByResult = map[itemResult][]string{}
 	}
-	if !slices.Contains(p.order, result) {
-		p.order = append(p.order, result)
+	if !slices.Contains(p.resultsInOrder, result) {
+		p.resultsInOrder = append(p.resultsInOrder, result)
 	}
-	p.entries[result] = append(p.entries[result], entry)
+	p.partitionsByResult[result] = append(p.partitionsByResult[result], entry)
 }
 
 func (a *requestAudit) offsetCommit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse) {
 	for i, t := range req.Topics {
-		name, topic := t.Topic, audit.Topic(t.Topic)
-		if req.Version >= offsetTopicIDVersion {
+		name, topic := t.Topic, audit.TopicTarget(t.Topic)
+		if req.Version >= offsetTopicIDMinVersion {
 			id := a.metadataLookup.topicIDFromUUID(t.TopicID)
 			known, _ := a.meta.Known(id)
-			name, topic = known.GetName(), audit.TopicByID(a.meta, id)
+			name, topic = known.GetName(), audit.TopicTargetByID(a.meta, id)
 		}
 		var results partitionResults
 		for j, p := range t.Partitions {
 			results.add(itemResult{code: resp.Topics[i].Partitions[j].ErrorCode}, fmt.Sprint(p.Partition, ":", p.Offset))
 		}
-		for _, r := range results.order {
-			action := audit.New(audit.ResetOffsets, audit.Group(req.Group)).WithTopic(topic).With("offsets", audit.List(results.entries[r]))
+		for _, r := range results.resultsInOrder {
+			action := audit.NewAction(audit.ResetOffsets, audit.ConsumerGroupTarget(req.Group)).WithTopic(topic).With("offsets", audit.JoinWithCommas(results.partitionsByResult[r]))
 			a.logGroupItem(action, req.Group, r, topicResource(name))
 		}
 	}
@@ -325,11 +326,11 @@ func (a *requestAudit) offsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg.Of
 				r.code = resp.Topics[i].Partitions[j].ErrorCode
 			}
 			key, exists := a.metadataLookup.coordinatorPartitionKey(t.Topic, p.Partition)
-			r.unchanged = r.code == 0 && exists && a.offsetsBefore != nil && !a.offsetsBefore[key]
+			r.unchanged = r.code == 0 && exists && a.hadOffsetBeforeDelete != nil && !a.hadOffsetBeforeDelete[key]
 			results.add(r, fmt.Sprint(p.Partition))
 		}
-		for _, r := range results.order {
-			action := audit.New(audit.DeleteOffsets, audit.Group(req.Group)).With("topic", t.Topic).With("partitions", audit.List(results.entries[r]))
+		for _, r := range results.resultsInOrder {
+			action := audit.NewAction(audit.DeleteOffsets, audit.ConsumerGroupTarget(req.Group)).With("topic", t.Topic).With("partitions", audit.JoinWithCommas(results.partitionsByResult[r]))
 			a.logGroupItem(action, req.Group, r, topicResource(t.Topic))
 		}
 	}
@@ -337,21 +338,21 @@ func (a *requestAudit) offsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg.Of
 
 func (a *requestAudit) deleteGroups(_ *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) {
 	for _, got := range resp.Groups {
-		a.logGroupItem(audit.New(audit.DeleteGroup, audit.Group(got.Group)), got.Group, itemResult{code: got.ErrorCode})
+		a.logGroupItem(audit.NewAction(audit.DeleteGroup, audit.ConsumerGroupTarget(got.Group)), got.Group, itemResult{code: got.ErrorCode})
 	}
 }
 
-// auditAbort records, for the audit log, the result of aborting a transaction on one partition of a
-// WriteTxnMarkers request.
-func auditAbort(ctx context.Context, action audit.Action, err error) {
+// auditTransactionAbort records, for the audit log, the result of aborting a transaction on one
+// partition of a WriteTxnMarkers request.
+func auditTransactionAbort(ctx context.Context, action audit.Action, err error) {
 	if a, isAudited := ctx.Value(requestAuditContextKey{}).(*requestAudit); isAudited {
 		code, message := codeAndMessage(err)
-		a.aborts = append(a.aborts, newAuditItem(action, code, message))
+		a.abortItems = append(a.abortItems, newAuditItem(action, code, message))
 	}
 }
 
 func (a *requestAudit) writeTxnMarkers(*kmsg.WriteTxnMarkersRequest, *kmsg.WriteTxnMarkersResponse) {
-	for _, item := range a.aborts {
+	for _, item := range a.abortItems {
 		a.request.LogItem(item)
 	}
 }
@@ -361,25 +362,25 @@ func (a *requestAudit) createACLs(req *kmsg.CreateACLsRequest, resp *kmsg.Create
 		if got.ErrorCode != 0 { // successful creations were already logged by the broker package
 			// Ignore a validation error, because the response already has it.
 			rule, _ := aclFromCreateRequest(req.Creations[i], a.meta.Version())
-			a.log(audit.New(audit.AddACL, audit.ACL(rule)), got.ErrorCode, got.ErrorMessage)
+			a.log(audit.NewAction(audit.AddACL, audit.ACLTarget(rule)), got.ErrorCode, got.ErrorMessage)
 		}
 	}
 }
 
-// deleteACLs logs the filters that failed or matched no ACL. The broker package has already logged
-// each deleted ACL.
+// deleteACLs logs the filters that failed or matched no ACL. The broker package has already
+// logged each deleted ACL.
 func (a *requestAudit) deleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
 	for i, f := range req.Filters {
 		got := resp.Results[i]
 		if len(got.MatchingACLs) > 0 {
 			continue
 		}
-		action := audit.New(audit.RemoveACL, "acl-filter").With("permission", f.PermissionType).With("principal", valueOr(f.Principal, "(any)")).
+		action := audit.NewAction(audit.RemoveACL, "acl-filter").With("permission", f.PermissionType).With("principal", valueOr(f.Principal, "(any)")).
 			With("operation", f.Operation).With("type", f.ResourceType).With("name", valueOr(f.ResourceName, "(any)")).
 			With("pattern", f.ResourcePatternType).With("host", valueOr(f.Host, "(any)"))
 		// Derive the outcome from the filter's error code. The broker call's result is recorded
-		// under each matched ACL, and cannot be looked up because an error response omits those
-		// ACLs.
+		// under each matched ACL, and cannot be looked up because an error response omits
+		// those ACLs.
 		item := newAuditItem(action, got.ErrorCode, got.ErrorMessage)
 		if got.ErrorCode == kerr.RequestTimedOut.Code {
 			item.Decision = access.Unknown
@@ -398,12 +399,12 @@ func valueOr(text *string, ifNil string) string {
 func (a *requestAudit) alterClientQuotas(req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
 	wanted, _ := deduplicate(req.Entries, quotaEntityKey)
 	for i, got := range resp.Entries {
-		action := audit.New(audit.SetQuota, audit.Cluster).WithFlag("validate_only", req.ValidateOnly)
+		action := audit.NewAction(audit.SetQuota, audit.ClusterTarget).WithFlag("validate_only", req.ValidateOnly)
 		for _, e := range got.Entity[:min(len(got.Entity), quotaDetailsMax)] {
 			if e.Type != userEntity {
 				action = action.With(e.Type, valueOr(e.Name, "(default)"))
 			} else if e.Name != nil {
-				action.Target = audit.User(*e.Name)
+				action.Target = audit.UserTarget(*e.Name)
 			}
 		}
 		for _, op := range wanted[i].Ops[:min(len(wanted[i].Ops), quotaDetailsMax)] {
@@ -423,6 +424,6 @@ const quotaDetailsMax = 8
 
 func (a *requestAudit) alterCredentials(_ *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
 	for _, got := range resp.Results {
-		a.log(audit.New(audit.SetPassword, audit.User(got.User)), got.ErrorCode, got.ErrorMessage)
+		a.log(audit.NewAction(audit.SetPassword, audit.UserTarget(got.User)), got.ErrorCode, got.ErrorMessage)
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// notAdministrative lists, by protocol, the requests whose outcome is not written to the audit log.
+// nonAdminRequests lists, by protocol, the requests whose outcome is not written to the audit log.
 // Every other request needs a case in auditCases.
-var notAdministrative = map[string]string{
+var nonAdminRequests = map[string]string{
 	"gRPC": `InitProducer Append AppendOnce Read Describe ListDeletedTopics ListAutoCreateBlocks ListTopics ClusterStatus
 		InitTransactions CommitTransactionOffsets EndTransaction
 		ClusterHealth DescribeGroup NodeStatus CanStop GetTrace ListConsumerGroups DescribeConsumerGroup ConsumerHeartbeat
@@ -34,8 +34,8 @@ var notAdministrative = map[string]string{
 // without authorization. The lines are separated by " | ". Each has the decision, the operation,
 // the target and the details, as in "done add-partitions topic:k partitions=2".
 type auditCase struct {
-	// request is a gRPC request, a Kafka request, a kafkaRequestTo (a Kafka request for a specific
-	// node) or a form (a form submission in the web console).
+	// request is a gRPC request, a Kafka request, a kafkaRequestToNode (a Kafka request for a
+	// specific node) or a form (a form submission in the web console).
 	request any
 	want    string
 }
@@ -123,7 +123,7 @@ func grpcAccessCases(c *auditedCluster) []auditCase {
 func abortTransactionCases(leader raftcore.NodeID) []auditCase {
 	return []auditCase{
 		{&v1.AbortTransactionRequest{TransactionalId: "none"}, "failed abort-transaction transactional-id:none"},
-		{kafkaRequestTo{leader, abortMarkerRequest("t", 7, 0, 0, 9)},
+		{kafkaRequestToNode{leader, abortMarkerRequest("t", 7, 0, 0, 9)},
 			"unchanged abort-transaction topic:t/0 producer_id=7 | failed abort-transaction topic:t/9 producer_id=7"},
 	}
 }
@@ -139,7 +139,7 @@ func grpcGroupCases(id uint64) []auditCase {
 
 // grpcNodeCases returns the requests that add and then remove a node. That node is never started.
 func grpcNodeCases(addr string) []auditCase {
-	const version = uint32(raftcore.VersionKnown)
+	const version = uint32(raftcore.LatestSupportedVersion)
 	addrs := fmt.Sprintf("client_addr=%s peer_addr=%[1]s", addr)
 	return []auditCase{
 		{&v1.FinalizeUpgradeRequest{}, fmt.Sprint("unchanged finalize-upgrade cluster version=", version)},
@@ -159,19 +159,19 @@ func consoleCases(c *auditedCluster, id uint64, leader raftcore.NodeID) []auditC
 	rule, err := proto.Marshal(&v1.AccessRule{Principal: "User:web", Operation: "read", Kind: "topic", Name: "t", Host: "10.0.0.0/8", HostIsRange: true})
 	must(c.t, err)
 	return []auditCase{
-		{form{"/edit-setting", topic + "&setting=segment.ms&value=1000"}, "done alter-topic topic:edited segment.ms=1000"},
-		{form{"/add-partitions", topic + "&partitions=2"}, "done add-partitions topic:edited partitions=2"},
-		{form{"/delete-topic", topic}, "done delete-topic topic:edited"},
-		{form{"/undelete-topic", topic}, "done undelete-topic topic:edited"},
-		{form{"/create-user", "name=web"}, "done create-user user:web"},
-		{form{"/set-password", "name=web&password=" + auditSecret + "&password_again=" + auditSecret}, "done set-password user:web SCRAM-SHA-256=set SCRAM-SHA-512=set"},
-		{form{"/add-acl", "principal=User:web&permission=allow&operation=read&kind=topic&resource=t&pattern=literal&host=10.0.0.0/8"}, "done add-acl acl:allow User:web read topic:t from 10.0.0.0/8"},
-		{form{"/remove-acl", "confirm=User:web&acl=" + base64.RawURLEncoding.EncodeToString(rule)}, "done remove-acl acl:allow User:web read topic:t from 10.0.0.0/8"},
-		{form{"/delete-user", "name=web&confirm=web"}, "done delete-user user:web"},
-		{form{"/create", "name=web&partitions=1&replicas=1"}, "done create-topic topic:web partitions=1 replicas=1"},
-		{form{"/reset", fmt.Sprint("group=web&to=0:1&topic_id=", id)}, "done reset-offsets group:web topic=t offsets=0:1"},
-		{form{"/delete-group", "name=web&confirm=web"}, "done delete-group group:web"},
-		{form{"/lead", fmt.Sprint("topic=t&partition=0&node=", leader)}, fmt.Sprint("unchanged transfer-leader topic:t/0 node=", leader)},
+		{consoleForm{"/edit-setting", topic + "&setting=segment.ms&value=1000"}, "done alter-topic topic:edited segment.ms=1000"},
+		{consoleForm{"/add-partitions", topic + "&partitions=2"}, "done add-partitions topic:edited partitions=2"},
+		{consoleForm{"/delete-topic", topic}, "done delete-topic topic:edited"},
+		{consoleForm{"/undelete-topic", topic}, "done undelete-topic topic:edited"},
+		{consoleForm{"/create-user", "name=web"}, "done create-user user:web"},
+		{consoleForm{"/set-password", "name=web&password=" + auditSecret + "&password_again=" + auditSecret}, "done set-password user:web SCRAM-SHA-256=set SCRAM-SHA-512=set"},
+		{consoleForm{"/add-acl", "principal=User:web&permission=allow&operation=read&kind=topic&resource=t&pattern=literal&host=10.0.0.0/8"}, "done add-acl acl:allow User:web read topic:t from 10.0.0.0/8"},
+		{consoleForm{"/remove-acl", "confirm=User:web&acl=" + base64.RawURLEncoding.EncodeToString(rule)}, "done remove-acl acl:allow User:web read topic:t from 10.0.0.0/8"},
+		{consoleForm{"/delete-user", "name=web&confirm=web"}, "done delete-user user:web"},
+		{consoleForm{"/create", "name=web&partitions=1&replicas=1"}, "done create-topic topic:web partitions=1 replicas=1"},
+		{consoleForm{"/reset", fmt.Sprint("group=web&to=0:1&topic_id=", id)}, "done reset-offsets group:web topic=t offsets=0:1"},
+		{consoleForm{"/delete-group", "name=web&confirm=web"}, "done delete-group group:web"},
+		{consoleForm{"/lead", fmt.Sprint("topic=t&partition=0&node=", leader)}, fmt.Sprint("unchanged transfer-leader topic:t/0 node=", leader)},
 	}
 }
 
@@ -184,7 +184,7 @@ func kafkaTopicCases(leader raftcore.NodeID) []auditCase {
 		}
 		return all
 	}
-	truncate := kafkaRequestTo{leader, &kmsg.DeleteRecordsRequest{TimeoutMillis: timeout, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}, {Partition: 9}}}}}}
+	truncate := kafkaRequestToNode{leader, &kmsg.DeleteRecordsRequest{TimeoutMillis: timeout, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}, {Partition: 9}}}}}}
 	return []auditCase{
 		{&kmsg.CreateTopicsRequest{TimeoutMillis: timeout, Topics: topics("k-new t")},
 			"done create-topic topic:k-new partitions=1 replicas=1 retention_ms=604800000 | failed create-topic topic:t partitions=1 replicas=1"},
@@ -214,12 +214,12 @@ func kafkaTopicCases(leader raftcore.NodeID) []auditCase {
 }
 
 func kafkaGroupCases(coordinator raftcore.NodeID) []auditCase {
-	commit := func(member string, generation int32) kafkaRequestTo {
-		return kafkaRequestTo{coordinator, offsetRequestByName{&kmsg.OffsetCommitRequest{Group: "g", MemberID: member, Generation: generation, Topics: []kmsg.OffsetCommitRequestTopic{
+	commit := func(member string, generation int32) kafkaRequestToNode {
+		return kafkaRequestToNode{coordinator, offsetRequestByName{&kmsg.OffsetCommitRequest{Group: "g", MemberID: member, Generation: generation, Topics: []kmsg.OffsetCommitRequestTopic{
 			{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}}}, {Topic: "none", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}, {Partition: 1}}}}}}}
 	}
 	const reset = "done reset-offsets group:g topic=t offsets=0:1 | failed reset-offsets group:g topic=none offsets=0:0,1:0"
-	deleteOffset := kafkaRequestTo{coordinator, &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}}
+	deleteOffset := kafkaRequestToNode{coordinator, &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}}
 	return []auditCase{
 		{commit("", -1), reset},
 		// Generation -1 makes this an offset reset despite the member ID.
@@ -227,7 +227,7 @@ func kafkaGroupCases(coordinator raftcore.NodeID) []auditCase {
 		{commit("member", 1), ""},
 		{deleteOffset, "done delete-offsets group:g topic=t partitions=0"},
 		{deleteOffset, "unchanged delete-offsets group:g topic=t partitions=0"},
-		{kafkaRequestTo{coordinator, &kmsg.DeleteGroupsRequest{Groups: []string{"g", "none"}}}, "done delete-group group:g | failed delete-group group:none"},
+		{kafkaRequestToNode{coordinator, &kmsg.DeleteGroupsRequest{Groups: []string{"g", "none"}}}, "done delete-group group:g | failed delete-group group:none"},
 	}
 }
 

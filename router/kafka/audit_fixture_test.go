@@ -36,10 +36,10 @@ const auditUser = "ada"
 // auditedCluster is a cluster whose nodes have audit logs.
 type auditedCluster struct {
 	*authCluster
-	dir   string
-	entry raftcore.NodeID // node that receives the requests; not the metadata leader, if possible
-	conn  *grpc.ClientConn
-	kafka *kgo.Client
+	dir           string
+	receivingNode raftcore.NodeID // node that receives the requests; not the metadata leader, if possible
+	conn          *grpc.ClientConn
+	kafka         *kgo.Client
 }
 
 func withAuditLogIn(dir string) func(*node.Config) {
@@ -48,18 +48,18 @@ func withAuditLogIn(dir string) func(*node.Config) {
 
 // newAuditedCluster creates auditUser, without ACLs, and connects as that user.
 func newAuditedCluster(g *authCluster, dir string) *auditedCluster {
-	c := &auditedCluster{authCluster: g, dir: dir, entry: 1}
+	c := &auditedCluster{authCluster: g, dir: dir, receivingNode: 1}
 	var status *multiraftv1.ClusterStatusResponse
 	testkit.Eventually(c.t, "the cluster supports all features", func() (err error) {
-		if status, err = c.adminClient.ClusterStatus(c.ctx, &multiraftv1.ClusterStatusRequest{}); err == nil && status.GetVersion() != uint32(raftcore.VersionKnown) {
+		if status, err = c.adminClient.ClusterStatus(c.ctx, &multiraftv1.ClusterStatusRequest{}); err == nil && status.GetVersion() != uint32(raftcore.LatestSupportedVersion) {
 			err = fmt.Errorf("its version is %d", status.GetVersion())
 		}
 		return err
 	})
-	c.entry = raftcore.NodeID(status.GetMetadataLeader()%uint64(len(c.Nodes)) + 1)
+	c.receivingNode = raftcore.NodeID(status.GetMetadataLeader()%uint64(len(c.Nodes)) + 1)
 	c.createUser(auditUser)
 	var err error
-	c.conn, err = grpc.NewClient(c.Nodes[c.entry].ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	c.conn, err = grpc.NewClient(c.Nodes[c.receivingNode].ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(c.t, err)
 	c.t.Cleanup(func() { must(c.t, c.conn.Close()) })
 	c.kafka = c.kafkaClient(saslLoginAs(auditUser))
@@ -103,8 +103,9 @@ func (c *auditedCluster) addGroup(name string, topic uint64) raftcore.NodeID {
 	return raftcore.NodeID(group.GetCoordinator())
 }
 
-// rpcs returns the methods of the public gRPC services, by the name of their request message.
-func rpcs() map[protoreflect.FullName]protoreflect.MethodDescriptor {
+// grpcMethodsByRequestName returns the methods of the public gRPC services, by the name of their
+// request message.
+func grpcMethodsByRequestName() map[protoreflect.FullName]protoreflect.MethodDescriptor {
 	all := map[protoreflect.FullName]protoreflect.MethodDescriptor{}
 	protoregistry.GlobalFiles.RangeFilesByPackage("multiraft.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Services().Len() {
@@ -117,11 +118,11 @@ func rpcs() map[protoreflect.FullName]protoreflect.MethodDescriptor {
 	return all
 }
 
-// form is a request that submits a form of the web console.
-type form struct{ path, encodedValues string }
+// consoleForm is a request that submits a form of the web console.
+type consoleForm struct{ path, encodedValues string }
 
-// kafkaRequestTo is a Kafka request that must go to a certain node.
-type kafkaRequestTo struct {
+// kafkaRequestToNode is a Kafka request that must go to a certain node.
+type kafkaRequestToNode struct {
 	node raftcore.NodeID
 	kmsg.Request
 }
@@ -131,11 +132,11 @@ type kafkaRequestTo struct {
 func requestName(req any) string {
 	switch r := req.(type) {
 	case proto.Message:
-		return "gRPC " + string(rpcs()[proto.MessageName(r)].Name())
+		return "gRPC " + string(grpcMethodsByRequestName()[proto.MessageName(r)].Name())
 	case kmsg.Request:
 		return "Kafka " + kmsg.NameForKey(r.Key())
 	}
-	return "POST " + req.(form).path
+	return "POST " + req.(consoleForm).path
 }
 
 // send sends a request as auditUser. It returns the error of a gRPC call or of a Kafka connection.
@@ -143,22 +144,22 @@ func (c *auditedCluster) send(ctx context.Context, req any) (err error) {
 	login := "Basic " + base64.StdEncoding.EncodeToString([]byte(auditUser+":"+auditUser))
 	switch r := req.(type) {
 	case proto.Message:
-		m := rpcs()[proto.MessageName(r)]
+		m := grpcMethodsByRequestName()[proto.MessageName(r)]
 		ctx = metadata.NewOutgoingContext(ctx, metadata.Pairs("authorization", login))
 		// The response is ignored, so an empty message type can decode it for any method.
 		err = c.conn.Invoke(ctx, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()), r, new(multiraftv1.DeleteConsumerGroupResponse))
-	case kafkaRequestTo:
+	case kafkaRequestToNode:
 		_, err = c.kafka.Broker(int(r.node)).Request(ctx, r.Request)
 	case kmsg.Request:
-		_, err = c.kafka.Broker(int(c.entry)).Request(ctx, r)
-	case form:
+		_, err = c.kafka.Broker(int(c.receivingNode)).Request(ctx, r)
+	case consoleForm:
 		c.post(r, "Authorization", login)
 	}
 	return err
 }
 
-func (c *auditedCluster) post(f form, header, value string) {
-	u := url.URL{Scheme: "http", Host: c.Nodes[c.entry].HTTPAddr(), Path: f.path}
+func (c *auditedCluster) post(f consoleForm, header, value string) {
+	u := url.URL{Scheme: "http", Host: c.Nodes[c.receivingNode].HTTPAddr(), Path: f.path}
 	req, err := http.NewRequestWithContext(c.ctx, http.MethodPost, u.String(), strings.NewReader(f.encodedValues))
 	must(c.t, err)
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
@@ -176,9 +177,9 @@ func (l auditLine) String() string {
 	return strings.TrimSpace(strings.Join([]string{l.Decision, l.Operation, l.Target, l.Details}, " "))
 }
 
-// lines returns the audit log lines about a principal from all nodes. It skips a line that is only
-// partly written.
-func (c *auditedCluster) lines(principal string) (all []auditLine) {
+// auditLines returns the audit log lines about a principal from all nodes. It skips a line that is
+// only partly written.
+func (c *auditedCluster) auditLines(principal string) (all []auditLine) {
 	for _, id := range c.IDs() {
 		text, err := os.ReadFile(filepath.Join(c.dir, fmt.Sprint(id)))
 		must(c.t, err)

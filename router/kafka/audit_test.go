@@ -22,14 +22,14 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// changingRoutePattern matches the http.ServeMux patterns in Go source code that have a modifying
+// mutatingRoutePattern matches the http.ServeMux patterns in Go source code that have a modifying
 // HTTP method, such as POST.
-var changingRoutePattern = regexp.MustCompile(`"((?:POST|PUT|PATCH|DELETE) /[^" ]*)"`)
+var mutatingRoutePattern = regexp.MustCompile(`"((?:POST|PUT|PATCH|DELETE) /[^" ]*)"`)
 
 // allRequestNames returns every gRPC method, every Kafka API, and every HTTP route that can change
 // something. It reads the routes from the source code, because a ServeMux cannot list them.
 func allRequestNames(t *testing.T) (names []string) {
-	for _, m := range rpcs() { // order does not matter
+	for _, m := range grpcMethodsByRequestName() { // order does not matter
 		names = append(names, "gRPC "+string(m.Name()))
 	}
 	for key := range kafka.RequiredOps() { // order does not matter
@@ -41,7 +41,7 @@ func allRequestNames(t *testing.T) (names []string) {
 		for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
 			source, err := os.ReadFile(file)
 			must(t, err)
-			for _, match := range changingRoutePattern.FindAllSubmatch(source, -1) {
+			for _, match := range mutatingRoutePattern.FindAllSubmatch(source, -1) {
 				names = append(names, string(match[1]))
 			}
 		}
@@ -59,12 +59,12 @@ func checkAllRequestsAreClassified(t *testing.T, cases []auditCase) {
 	}
 	slices.Sort(classified)
 	classified = slices.Compact(classified)
-	for protocol, names := range notAdministrative { // order does not matter
+	for protocol, names := range nonAdminRequests { // order does not matter
 		for name := range strings.FieldsSeq(names) {
 			classified = append(classified, protocol+" "+name)
 		}
 	}
-	missing, extra := difference(allRequestNames(t), classified)
+	missing, extra := diffIgnoringOrder(allRequestNames(t), classified)
 	for _, name := range missing {
 		t.Errorf("%s needs a case in auditCases, or an entry in notAdministrative", name)
 	}
@@ -73,9 +73,9 @@ func checkAllRequestsAreClassified(t *testing.T, cases []auditCase) {
 	}
 }
 
-// difference returns the strings that got lacks and the strings that got has in excess, compared
-// with want. It ignores order but counts duplicates.
-func difference(want, got []string) (missing, extra []string) {
+// diffIgnoringOrder returns the strings that got lacks and the strings that got has in excess,
+// compared with want. It ignores order but counts duplicates.
+func diffIgnoringOrder(want, got []string) (missing, extra []string) {
 	extra = slices.Clone(got)
 	for _, w := range want {
 		if i := slices.Index(extra, w); i >= 0 {
@@ -106,7 +106,7 @@ func (c *auditedCluster) sendAll(cases []auditCase) (want []string) {
 func (c *auditedCluster) checkOutcomeLines(want []string, format func(auditLine) string) {
 	c.Stop(c.IDs()...)
 	var got []string
-	for _, l := range c.lines("User:" + auditUser) {
+	for _, l := range c.auditLines("User:" + auditUser) {
 		if l.Operation == "" {
 			continue
 		}
@@ -115,7 +115,7 @@ func (c *auditedCluster) checkOutcomeLines(want []string, format func(auditLine)
 			c.t.Errorf("the line lacks the address or the error: %#v", l)
 		}
 	}
-	missing, extra := difference(want, got)
+	missing, extra := diffIgnoringOrder(want, got)
 	for _, line := range missing {
 		c.t.Errorf("missing line: %q", line)
 	}
@@ -139,9 +139,9 @@ func TestAuditLogHasEveryAdminRequest(t *testing.T) {
 	c := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir)), insecure.NewCredentials()), dir)
 	cases := auditCases(c)
 	checkAllRequestsAreClassified(t, cases)
-	c.post(form{"/create", "name=remote"}, "X-Forwarded-For", "192.0.2.1")
+	c.post(consoleForm{"/create", "name=remote"}, "X-Forwarded-For", "192.0.2.1")
 	c.checkOutcomeLines(c.sendAll(cases), auditLine.String)
-	if !slices.ContainsFunc(c.lines("User:ANONYMOUS"), func(l auditLine) bool { return l.String() == "refused submit-form /create" }) {
+	if !slices.ContainsFunc(c.auditLines("User:ANONYMOUS"), func(l auditLine) bool { return l.String() == "refused submit-form /create" }) {
 		t.Error("the form from another host has no line")
 	}
 }
@@ -169,7 +169,7 @@ func TestAuditLogHasEveryRefusal(t *testing.T) {
 func TestAuditLogHasRefusedFormForHiddenTopic(t *testing.T) {
 	t.Parallel()
 	c := startAuditedAuthCluster(t)
-	want := c.sendAll([]auditCase{{form{"/delete-topic", "name=t&confirm=t&topic_id=1"}, "refused submit-form /delete-topic"}})
+	want := c.sendAll([]auditCase{{consoleForm{"/delete-topic", "name=t&confirm=t&topic_id=1"}, "refused submit-form /delete-topic"}})
 	c.checkOutcomeLines(want, auditLine.String)
 }
 
@@ -226,6 +226,6 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 // decision, such as "allowed".
 func (c *auditedCluster) awaitLines(decision string, count int) {
 	testkit.Eventually(c.t, fmt.Sprintf("%d lines have the decision %s", count, decision), func() bool {
-		return len(slices.DeleteFunc(c.lines("User:"+auditUser), func(l auditLine) bool { return l.Decision != decision })) >= count
+		return len(slices.DeleteFunc(c.auditLines("User:"+auditUser), func(l auditLine) bool { return l.Decision != decision })) >= count
 	})
 }

@@ -141,7 +141,7 @@ func TestOAuthWithoutKeysDisconnects(t *testing.T) {
 	c := startCluster(t, 1, i.configureNode, func(cfg *node.Config) { cfg.OAuth.Keys = provider.URL })
 	w := c.dialGroupConn(t)
 	must(t, kerr.ErrorForCode(groupRoundTrip[*kmsg.SASLHandshakeResponse](w, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "OAUTHBEARER"}).ErrorCode))
-	w.start(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("n,,\x01auth=Bearer " + i.signToken("ada", time.Now().Add(time.Hour)) + "\x01\x01")})
+	w.startRequest(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("n,,\x01auth=Bearer " + i.signToken("ada", time.Now().Add(time.Hour)) + "\x01\x01")})
 	if _, err := w.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("reading the response: %v, want EOF", err)
 	}

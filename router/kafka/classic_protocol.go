@@ -25,7 +25,7 @@ func (h *groupHandler) joinGroup(_ context.Context, c *conn, r kmsg.Request) bui
 	return func(ctx context.Context) kmsg.Response {
 		req := r.(*kmsg.JoinGroupRequest)
 		join := newJoinRequest(req, client, guard.ClientHost(ctx))
-		ctx, cancel := context.WithTimeout(ctx, rebalanceTimeoutMargin+time.Duration(min(coordinator.RebalanceMillisMax, max(join.SessionTimeoutMillis, join.RebalanceTimeoutMillis)))*time.Millisecond)
+		ctx, cancel := context.WithTimeout(ctx, rebalanceTimeoutMargin+time.Duration(min(coordinator.RebalanceTimeoutMillisMax, max(join.SessionTimeoutMillis, join.RebalanceTimeoutMillis)))*time.Millisecond)
 		defer cancel()
 		joined, err := checkAndCallCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
 			join.Reply = reply
@@ -75,10 +75,10 @@ func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.JoinResponse, err er
 
 func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kmsg.Response {
 	// SyncGroup waits until the consumer group's leader sends the assignment or is removed.
-	ctx, cancel := context.WithTimeout(ctx, rebalanceTimeoutMargin+coordinator.RebalanceMillisMax*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, rebalanceTimeoutMargin+coordinator.RebalanceTimeoutMillisMax*time.Millisecond)
 	defer cancel()
 	resp := kmsg.NewPtrSyncGroupResponse()
-	err := h.checkGroup(ctx, req, req.Group)
+	err := h.authorizeAndValidateGroup(ctx, req, req.Group)
 	if err == nil && req.Version >= 5 && (req.ProtocolType == nil || req.Protocol == nil) {
 		err = coordinator.ErrInconsistentProtocol // both fields are required from version 5 on
 	}
@@ -100,7 +100,7 @@ func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest
 
 func (h *groupHandler) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) kmsg.Response {
 	resp := kmsg.NewPtrHeartbeatResponse()
-	err := h.checkGroup(ctx, req, req.Group)
+	err := h.authorizeAndValidateGroup(ctx, req, req.Group)
 	if err == nil {
 		err = callCoordinatorForError(ctx, h, req.Group, func(reply func(error)) coordinator.Request {
 			return &coordinator.HeartbeatRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID), Reply: reply}

@@ -33,7 +33,7 @@ func (h *securityHandler) describeClientQuotas(ctx context.Context, req *kmsg.De
 	if err == nil {
 		all, err = h.broker.Users(ctx)
 	}
-	if resp.ErrorCode, resp.ErrorMessage = securityResult(err); err != nil {
+	if resp.ErrorCode, resp.ErrorMessage = securityCodeAndMessage(err); err != nil {
 		return resp
 	}
 	// Entries must not be nil, because the Java client fails on a null array.

@@ -29,9 +29,9 @@ func TestCompactedTopics(t *testing.T) {
 	// every ten election timeouts.
 	c := startCluster(t, 1, func(cfg *node.Config) { cfg.ElectionTimeout = 100 * time.Millisecond })
 	t.Run("RequireKeys", func(t *testing.T) { testCompactedRequiresKeys(t, c) })
-	t.Run("OptIn", func(t *testing.T) { testCompactionOptIn(t, c) })
+	t.Run("OptIn", func(t *testing.T) { testCompactionNeedsOptIn(t, c) })
 	t.Run("IgnoredRetention", func(t *testing.T) { testIgnoredRetention(t, c) })
-	t.Run("Gaps", func(t *testing.T) { testRequestsInGaps(t, c) })
+	t.Run("Gaps", func(t *testing.T) { testRequestsInCompactionGaps(t, c) })
 }
 
 // batchWithKeys encodes a batch with one record per key. The key "-" stands for no key, and the
@@ -52,7 +52,7 @@ func batchWithKeys(t testing.TB, codec recordbatch.Codec, firstMillis int64, key
 	return b
 }
 
-func (s settingsTopic) mustAlter(changes string) {
+func (s configTestTopic) mustAlter(changes string) {
 	s.t.Helper()
 	if code, text := s.alterConfigs(s.kafkaClient(), kmsg.ConfigResourceTypeTopic, s.name, changes, false); code != 0 {
 		s.t.Fatalf("%s: %s", changes, text)
@@ -61,12 +61,12 @@ func (s settingsTopic) mustAlter(changes string) {
 
 func testCompactedRequiresKeys(t *testing.T, c *cluster) {
 	const firstVersionWithErrorRecords = 8
-	s := c.newSettingsTopic(t, "keyed", "cleanup.policy=compact")
+	s := c.newConfigTestTopic(t, "keyed", "cleanup.policy=compact")
 	for codec := recordbatch.Plain; codec <= recordbatch.Zstd; codec++ {
 		for version := int16(3); version <= 13; version++ {
 			req := produceRequestFor(s.name, batchWithKeys(t, codec, 0, "a", "-", "", "-"))
 			if version == 13 {
-				req.Topics[0].TopicID = (&fetchedTopic{cluster: s.cluster, name: s.name}).metadata().TopicID
+				req.Topics[0].TopicID = (&fetchTestTopic{cluster: s.cluster, name: s.name}).metadata().TopicID
 			}
 			p := requestAtVersion[*kmsg.ProduceResponse](s.cluster, version, req).Topics[0].Partitions[0]
 			var indexes []int32
@@ -85,8 +85,8 @@ func testCompactedRequiresKeys(t *testing.T, c *cluster) {
 
 // A topic that got the compact policy in a release without compaction is not compacted, and accepts
 // records without keys. That lasts until its cleanup policy changes.
-func testCompactionOptIn(t *testing.T, c *cluster) {
-	s := c.newSettingsTopic(t, "old", "cleanup.policy=compact")
+func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
+	s := c.newConfigTestTopic(t, "old", "cleanup.policy=compact")
 	conn, err := grpc.NewClient(c.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(t, err)
 	defer conn.Close()
@@ -118,7 +118,7 @@ func testIgnoredRetention(t *testing.T, c *cluster) {
 	if _, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), topic); !errors.Is(err, client.InvalidArgument) {
 		t.Errorf("creating a compacted topic with a retention: %v", err)
 	}
-	s := c.newSettingsTopic(t, topic.Name, "")
+	s := c.newConfigTestTopic(t, topic.Name, "")
 	_, _, err := c.goClient.AlterTopic(c.ctx, s.name, client.RetentionChange{Age: &hour})
 	must(t, err)
 	for range 2 { // the second request changes nothing
@@ -131,10 +131,10 @@ func testIgnoredRetention(t *testing.T, c *cluster) {
 	dir := filepath.Join(t.TempDir(), "backup")
 	_, err = backup.Backup(c.ctx, c.goClient, backup.Options{Dir: dir, Topics: []string{s.name}})
 	must(t, err)
-	restored := settingsTopic{s.cluster, "ignoring-restored"}
+	restored := configTestTopic{s.cluster, "ignoring-restored"}
 	_, err = backup.Restore(c.ctx, c.goClient, backup.RestoreOptions{Dir: dir, As: restored.name})
 	must(t, err)
-	for _, s := range []settingsTopic{s, restored} {
+	for _, s := range []configTestTopic{s, restored} {
 		if r := s.topicSummary(s.name).GetRetention(); r.GetRetentionMs() != 0 || r.GetRetentionBytes() != 0 {
 			t.Errorf("%s reports the ignored limits %v", s.name, r)
 		}
@@ -146,7 +146,7 @@ func testIgnoredRetention(t *testing.T, c *cluster) {
 }
 
 // fetchOffsets returns the offsets of the fetched records, such as "[0 2] [7]" for two batches.
-func (f *fetchedTopic) fetchOffsets(p kmsg.FetchRequestTopicPartition) string {
+func (f *fetchTestTopic) fetchOffsets(p kmsg.FetchRequestTopicPartition) string {
 	f.t.Helper()
 	got := f.fetchFrom(1, f.request(p)).Topics[0].Partitions[0]
 	if got.ErrorCode != 0 || got.DivergingEpoch.Epoch != -1 {
@@ -165,9 +165,9 @@ func (f *fetchedTopic) fetchOffsets(p kmsg.FetchRequestTopicPartition) string {
 	return strings.Join(batches, " ")
 }
 
-func testRequestsInGaps(t *testing.T, c *cluster) {
-	f := c.createFetchedTopic(t, "gaps", 1)
-	s := settingsTopic{f.cluster, f.name}
+func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
+	f := c.createFetchTestTopic(t, "gaps", 1)
+	s := configTestTopic{f.cluster, f.name}
 	// Each record's timestamp is its offset.
 	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 0, "a", "x", "b", "x"))
 	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 4, "x", "x"))
@@ -186,11 +186,11 @@ func testRequestsInGaps(t *testing.T, c *cluster) {
 	}
 	// MinBytes cannot be reached within the 1-byte partition limit. The Fetch must still respond
 	// immediately, because the limit leaves records unread.
-	limited := waiting(f.request(fetchAt(0, 4)))
+	limited := withLongWait(f.request(fetchAt(0, 4)))
 	limited.MinBytes, limited.Topics[0].Partitions[0].PartitionMaxBytes = 1<<20, 1
-	f.expect(limited, "0:[0,9)+")
+	f.fetchAndCheck(limited, "0:[0,9)+")
 	session := f.openSession("0:[0,9)++", fetchAt(0, 3))
-	f.expect(session.next(fetchAt(0, 9)), "")
+	f.fetchAndCheck(session.next(fetchAt(0, 9)), "")
 
 	for _, x := range []struct{ millis, want int64 }{{-2, 0}, {-1, 9}, {-3, 8}, {1, 2}, {3, 7}, {6, 7}} {
 		if got := s.listOffset(8, s.name, x.millis); got.ErrorCode != 0 || got.Offset != x.want {
@@ -203,6 +203,6 @@ func testRequestsInGaps(t *testing.T, c *cluster) {
 	if got := s.deleteRecords(2, s.name, 5); got.ErrorCode != 0 || got.LowWatermark != 5 {
 		t.Errorf("DeleteRecords in a gap returns %+v", got)
 	}
-	f.expect(f.request(fetchAt(0, 4)), "0:OFFSET_OUT_OF_RANGE")
-	f.expect(f.request(fetchAt(0, 5)), "0:[5,9)++")
+	f.fetchAndCheck(f.request(fetchAt(0, 4)), "0:OFFSET_OUT_OF_RANGE")
+	f.fetchAndCheck(f.request(fetchAt(0, 5)), "0:[5,9)++")
 }

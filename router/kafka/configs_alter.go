@@ -39,9 +39,9 @@ func newSetting(name, value string) *metav1.TopicSetting {
 	return &metav1.TopicSetting{Name: name, Value: &value}
 }
 
-// invalidRecords returns the per-record errors for a Produce response, if err rejects a batch
+// invalidRecordErrors returns the per-record errors for a Produce response, if err rejects a batch
 // because of out-of-range timestamps or missing keys. It returns nil for any other error.
-func invalidRecords(err error) (records []kmsg.ProduceResponseTopicPartitionErrorRecord) {
+func invalidRecordErrors(err error) (records []kmsg.ProduceResponseTopicPartitionErrorRecord) {
 	if e, ok := errors.AsType[*reason.Error](err); ok {
 		message := "the timestamp is out of range"
 		if e.Reason == reason.InvalidBatch {
@@ -60,16 +60,16 @@ type configOp = kmsg.IncrementalAlterConfigsRequestResourceConfig
 // configUpdate describes the requested config changes of one resource.
 type configUpdate struct {
 	configResource
-	ops           []configOp
-	resetsOmitted bool // if true, configs that are missing from ops are reset to their defaults
-	validateOnly  bool
+	ops                 []configOp
+	resetOmittedConfigs bool // if true, configs that are missing from ops are reset to their defaults
+	validateOnly        bool
 }
 
 // alterConfigs sets the configs in the request and resets all others to their defaults.
 func (h *configHandler) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) kmsg.Response {
 	updates := make([]configUpdate, len(req.Resources))
 	for i, r := range req.Resources {
-		updates[i] = configUpdate{configResource: configResource{r.ResourceType, r.ResourceName}, resetsOmitted: true, validateOnly: req.ValidateOnly}
+		updates[i] = configUpdate{configResource: configResource{r.ResourceType, r.ResourceName}, resetOmittedConfigs: true, validateOnly: req.ValidateOnly}
 		for _, c := range r.Configs {
 			updates[i].ops = append(updates[i].ops, configOp{Name: c.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: c.Value})
 		}
@@ -213,7 +213,7 @@ func (u *configUpdate) settingChanges(t settings.TopicProperties) (changes []*me
 		}
 		changes = append(changes, change)
 	}
-	if !u.resetsOmitted {
+	if !u.resetOmittedConfigs {
 		return changes, nil
 	}
 	// Reset every setting that the request omits. Include those that already appear to be unset,

@@ -25,16 +25,16 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// settingsTopic is a test topic with configurable settings. It has one partition, on a one-node
+// configTestTopic is a test topic with configurable settings. It has one partition, on a one-node
 // cluster.
-type settingsTopic struct {
+type configTestTopic struct {
 	*cluster
 	name string
 }
 
-// newSettingsTopic creates a topic with settings such as "compression.type=lz4 retention.ms=5". The
-// returned topic reports test failures to t, which may be a subtest, instead of to c.t.
-func (c *cluster) newSettingsTopic(t *testing.T, name, settings string) settingsTopic {
+// newConfigTestTopic creates a topic with settings such as "compression.type=lz4 retention.ms=5".
+// The returned topic reports test failures to t, which may be a subtest, instead of to c.t.
+func (c *cluster) newConfigTestTopic(t *testing.T, name, settings string) configTestTopic {
 	t.Helper()
 	topic := client.NewTopic{Name: name, Partitions: 1, Replicas: 1, Settings: map[string]string{}}
 	for _, s := range strings.Fields(settings) {
@@ -45,7 +45,7 @@ func (c *cluster) newSettingsTopic(t *testing.T, name, settings string) settings
 	must(t, err)
 	forSubtest := *c
 	forSubtest.t = t
-	return settingsTopic{&forSubtest, name}
+	return configTestTopic{&forSubtest, name}
 }
 
 // batchWithTimestamps encodes a batch with one record of 1,000 bytes per timestamp.
@@ -62,14 +62,14 @@ func batchWithTimestamps(t testing.TB, p recordbatch.Producer, codec recordbatch
 	return b
 }
 
-func (s settingsTopic) produce(batch []byte) kmsg.ProduceResponseTopicPartition {
+func (s configTestTopic) produce(batch []byte) kmsg.ProduceResponseTopicPartition {
 	s.t.Helper()
 	req := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: int32(testkit.Timeout.Milliseconds()),
 		Topics: []kmsg.ProduceRequestTopic{{Topic: s.name, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}
 	return requestAtVersion[*kmsg.ProduceResponse](s.cluster, 11, req).Topics[0].Partitions[0]
 }
 
-func (s settingsTopic) mustProduce(batch []byte) kmsg.ProduceResponseTopicPartition {
+func (s configTestTopic) mustProduce(batch []byte) kmsg.ProduceResponseTopicPartition {
 	s.t.Helper()
 	p := s.produce(batch)
 	must(s.t, kerr.ErrorForCode(p.ErrorCode))
@@ -78,7 +78,7 @@ func (s settingsTopic) mustProduce(batch []byte) kmsg.ProduceResponseTopicPartit
 
 // consume reads the first n records with a Kafka client, and returns a string for each in the form
 // "TIMESTAMP TIMESTAMP_TYPE CODEC".
-func (s settingsTopic) consume(n int) (all []string) {
+func (s configTestTopic) consume(n int) (all []string) {
 	s.t.Helper()
 	cl := s.kafkaClient(kgo.ConsumeTopics(s.name))
 	for len(all) < n {
@@ -103,7 +103,7 @@ func TestTopicSettingsApplyToRecords(t *testing.T) {
 }
 
 func testLogAppendTime(t *testing.T, c *cluster) {
-	s := c.newSettingsTopic(t, "stamped", "message.timestamp.type=LogAppendTime message.timestamp.before.max.ms=0")
+	s := c.newConfigTestTopic(t, "stamped", "message.timestamp.type=LogAppendTime message.timestamp.before.max.ms=0")
 	batch := batchWithTimestamps(t, recordbatch.Producer{ID: 5}, recordbatch.Gzip, 1, 2)
 	began := time.Now().UnixMilli()
 	at := s.mustProduce(batch).LogAppendTime
@@ -140,7 +140,7 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 }
 
 func testTimestampBounds(t *testing.T, c *cluster) {
-	s := c.newSettingsTopic(t, "bounded", "message.timestamp.after.max.ms=3600000 message.timestamp.difference.max.ms=86400000")
+	s := c.newConfigTestTopic(t, "bounded", "message.timestamp.after.max.ms=3600000 message.timestamp.difference.max.ms=86400000")
 	now, hour := time.Now().UnixMilli(), time.Hour.Milliseconds()
 	got := s.produce(batchWithTimestamps(t, recordbatch.None, recordbatch.LZ4, now, now+2*hour, now, now-25*hour))
 	if got.ErrorCode != kerr.InvalidTimestamp.Code || len(got.ErrorRecords) != 2 || got.ErrorRecords[0].RelativeOffset != 1 || got.ErrorRecords[1].RelativeOffset != 3 {
@@ -162,7 +162,7 @@ func testTimestampBounds(t *testing.T, c *cluster) {
 
 func testCompressionType(t *testing.T, c *cluster) {
 	for _, codec := range []string{"uncompressed", "gzip", "snappy", "lz4", "zstd"} {
-		s := c.newSettingsTopic(t, codec, "compression.gzip.level=9 compression.lz4.level=17 compression.type="+codec)
+		s := c.newConfigTestTopic(t, codec, "compression.gzip.level=9 compression.lz4.level=17 compression.type="+codec)
 		var want []string
 		for sent := recordbatch.Plain; sent <= recordbatch.Zstd; sent++ {
 			batch := batchWithTimestamps(t, recordbatch.Producer{ID: 5, Sequence: int32(sent)}, sent, int64(sent))
@@ -193,12 +193,12 @@ func testSizeSettings(t *testing.T, c *cluster) {
 		{"max.message.bytes=500 compression.type=uncompressed", compressed, kerr.MessageTooLarge, "compression.type"},
 		{"max.decompressed.message.bytes=500", compressed, kerr.InvalidRecord, "max.decompressed.message.bytes"},
 	} {
-		got := c.newSettingsTopic(t, fmt.Sprint("sized", i), x.settings).produce(x.batch)
+		got := c.newConfigTestTopic(t, fmt.Sprint("sized", i), x.settings).produce(x.batch)
 		if got.ErrorCode != x.want.Code || !strings.Contains(*got.ErrorMessage, x.text) {
 			t.Errorf("%s: %+v, want %v", x.settings, got, x.want)
 		}
 	}
-	s := c.newSettingsTopic(t, "left-plain", "max.decompressed.message.bytes=500 compression.type=zstd")
+	s := c.newConfigTestTopic(t, "left-plain", "max.decompressed.message.bytes=500 compression.type=zstd")
 	s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, 1))
 	if got := s.consume(1)[0]; got != "1 0 none" {
 		t.Errorf("a record that is too large for a compressed batch was stored as %q", got)
@@ -210,7 +210,7 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 		"switched": "message.timestamp.type=LogAppendTime",
 		"narrowed": "message.timestamp.before.max.ms=60000 max.message.bytes=3000",
 	} {
-		s := c.newSettingsTopic(t, name, "")
+		s := c.newConfigTestTopic(t, name, "")
 		for i := range int64(4) {
 			s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, i))
 		}
@@ -226,7 +226,7 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 			t.Errorf("%s: the backup has format version %d", name, result.Manifest.Version)
 		}
 		for _, noSettings := range []bool{false, true} {
-			restored := settingsTopic{s.cluster, fmt.Sprint(name, "-", noSettings)}
+			restored := configTestTopic{s.cluster, fmt.Sprint(name, "-", noSettings)}
 			for range 2 { // the second restore only compares the records
 				_, err = backup.Restore(c.ctx, c.goClient, backup.RestoreOptions{Dir: dir, As: restored.name, NoSettings: noSettings})
 				must(t, err)
@@ -246,7 +246,7 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 // A compressed LogAppendTime batch can be restored after its topic has returned to CreateTime, even
 // if its uncompressed size exceeds max.message.bytes.
 func testRestoreKeepsCompression(t *testing.T, c *cluster) {
-	s := c.newSettingsTopic(t, "returned", "message.timestamp.type=LogAppendTime max.message.bytes=1000")
+	s := c.newConfigTestTopic(t, "returned", "message.timestamp.type=LogAppendTime max.message.bytes=1000")
 	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: make([]byte, 10_000), TimestampMillis: 1}})
 	must(t, err)
 	compressed, err := recordbatch.Compress(plain, recordbatch.Zstd)

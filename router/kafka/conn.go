@@ -36,17 +36,17 @@ const (
 	// decodedSizeFactor is the memory reserved for a decoded request, as a multiple of its encoded
 	// size. It does not apply to Produce requests, which consist mostly of records.
 	decodedSizeFactor = 32
-	// waitingItemBytes is the memory reserved for each array element of a request that waits for
-	// records or for other members, such as each partition of a Fetch. It covers the decoded
-	// element and the handler's state for it.
-	waitingItemBytes     = 256
-	pendingRequestsMax   = 64               // requests per connection that are queued for a response
-	idleTimeout          = 10 * time.Minute // maximum time between two requests; Kafka's default
-	responderIdleTimeout = time.Second      // idle time after which the response goroutine exits
-	// Receiving a request may take at most uploadTimeout, plus one second for every
-	// uploadBytesPerSecond bytes of the request.
-	uploadTimeout        = 10 * time.Second
-	uploadBytesPerSecond = 1 << 20
+	// waitingRequestElementBytes is the memory reserved for each array element of a request that
+	// waits for records or for other members, such as each partition of a Fetch. It covers the
+	// decoded element and the handler's state for it.
+	waitingRequestElementBytes = 256
+	pendingRequestsMax         = 64               // requests per connection that are queued for a response
+	idleTimeout                = 10 * time.Minute // maximum time between two requests; Kafka's default
+	responderIdleTimeout       = time.Second      // idle time after which the response goroutine exits
+	// Receiving a request may take at most requestReadBaseTimeout, plus one second for every
+	// requestBytesPerSecondMin bytes of the request.
+	requestReadBaseTimeout   = 10 * time.Second
+	requestBytesPerSecondMin = 1 << 20
 )
 
 // conn is one client connection. One goroutine reads the requests, and a second one, the responder,
@@ -63,8 +63,8 @@ type conn struct {
 	clientID                      string // client ID of the most recently decoded request
 	stuckClientObserver           *stuckclient.Conn
 	clientLibrary                 clientLibrary
-	resends                       resendTracker
-	redirects                     redirect.Guard // used only by the goroutine that writes responses
+	resendTracker                 resendTracker
+	redirectGuard                 redirect.Guard // used only by the goroutine that writes responses
 	// produceThrottledUntil is the time until which no request is read, because the user has
 	// exceeded the produce quota. It is zero if the connection is not throttled.
 	produceThrottledUntil time.Time
@@ -98,7 +98,7 @@ func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 	_, encrypted := c.(*tls.Conn)
 	k := &conn{Conn: c, id: l.server.lastConnID.Add(1), remoteAddr: c.RemoteAddr().String(), listener: l, authSession: authSession{server: l.server, usesTLS: encrypted, caller: callerFromConn(c)}}
 	k.reader = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(peeked), c), readBufferBytes)
-	k.pendingRequestsChanged.L, k.redirects.Budget = &k.mu, &l.server.redirects
+	k.pendingRequestsChanged.L, k.redirectGuard.Budget = &k.mu, &l.server.redirectBudget
 	return k
 }
 
@@ -107,7 +107,7 @@ func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
 	c.requestBuffer, c.responseBuffer = c.listener.broker.Inflow(ctx), c.listener.broker.Outflow(ctx)
 	defer c.requestBuffer.Close()
 	defer c.responseBuffer.Close()
-	defer c.redirects.Close()
+	defer c.redirectGuard.Close()
 	defer c.listener.server.logins.remove(&c.authSession)
 	c.authSession.callerCtx, c.authSession.closeConn = access.ContextWithCaller(ctx, c.authSession.caller), cancel
 	c.stuckClientObserver = c.listener.stuckClientWatcher.Watch(guard.ClientHost(ctx), c)
@@ -216,7 +216,7 @@ type rawRequest struct {
 // readRequest reads the next request. It first waits until the client is within its quota and the
 // node's request buffer has space for the request.
 func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
-	if c.authSession.sasl.noKafkaHeader {
+	if c.authSession.sasl.omitsKafkaHeader {
 		return c.readSASLMessage(ctx)
 	}
 	var prefix [requestPrefixBytes]byte
@@ -250,7 +250,7 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 		return r, err
 	}
 	r.body = make([]byte, size)
-	_, err = c.readWithTimeout(r.body, uploadTimeout+time.Duration(size/uploadBytesPerSecond)*time.Second)
+	_, err = c.readWithTimeout(r.body, requestReadBaseTimeout+time.Duration(size/requestBytesPerSecondMin)*time.Second)
 	return r, err
 }
 
@@ -269,14 +269,14 @@ func detectNonKafkaProtocol(prefix [requestPrefixBytes]byte) error {
 
 // readSizeAndAPIKey waits for the next request and reads its first bytes into b. After
 // responderIdleTimeout without data, it lets the goroutine that writes responses exit. After a
-// further stuckclient.SilenceMax without data, it checks whether the client may be silent because
-// it cannot reach the advertised addresses.
+// further stuckclient.SilenceDurationMax without data, it checks whether the client may be silent
+// because it cannot reach the advertised addresses.
 func (c *conn) readSizeAndAPIKey(b []byte) error {
 	n, err := c.readWithTimeout(b, responderIdleTimeout)
 	b = b[n:]
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		c.markIdle()
-		n, err = c.readWithTimeout(b, stuckclient.SilenceMax)
+		n, err = c.readWithTimeout(b, stuckclient.SilenceDurationMax)
 		b = b[n:]
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -372,7 +372,7 @@ func retainedBytes(req kmsg.Request, encodedBytes int) (retained int, waits bool
 	}
 	// Count the encoded size twice. The encoded request stays in memory because decoded byte slices
 	// point into it, and decoded strings and integer arrays are additional copies.
-	return 2*encodedBytes + items*waitingItemBytes, true
+	return 2*encodedBytes + items*waitingRequestElementBytes, true
 }
 
 // reserveResponseBytes reserves memory for a response in the node's response buffer, and waits for

@@ -30,17 +30,17 @@ const (
 	// JoinGroup and SyncGroup, which wait for other members.
 	coordinatorTimeout = 30 * time.Second
 
-	// repeatsMax limits how often one request that reads consumer group state may name the same
-	// consumer group, or the same partition of a consumer group. The response repeats the state for
-	// each mention, so a small request could otherwise cause a response of gigabytes.
-	repeatsMax = 8
+	// repeatedMentionsMax limits how often one request that reads consumer group state may name the
+	// same consumer group, or the same partition of a consumer group. The response repeats the
+	// state for each mention, so a small request could otherwise cause a response of gigabytes.
+	repeatedMentionsMax = 8
 )
 
 // coordinatorErrorCodes maps group coordinator errors to Kafka errors.
 var coordinatorErrorCodes = map[error]*kerr.Error{
-	coordinator.ErrInvalidGroup:           kerr.InvalidGroupID,
+	coordinator.ErrInvalidGroupID:         kerr.InvalidGroupID,
 	coordinator.ErrUnknownGroup:           kerr.GroupIDNotFound,
-	coordinator.ErrNotEmpty:               kerr.NonEmptyGroup,
+	coordinator.ErrGroupNotEmpty:          kerr.NonEmptyGroup,
 	coordinator.ErrUnknownMember:          kerr.UnknownMemberID,
 	coordinator.ErrMemberIDRequired:       kerr.MemberIDRequired,
 	coordinator.ErrFencedInstance:         kerr.FencedInstanceID,
@@ -53,12 +53,12 @@ var coordinatorErrorCodes = map[error]*kerr.Error{
 	coordinator.ErrInvalidPattern:         kerr.InvalidRegularExpression,
 	coordinator.ErrCannotConvertGroup:     kerr.GroupIDNotFound,
 	coordinator.ErrInconsistentProtocol:   kerr.InconsistentGroupProtocol,
-	coordinator.ErrSessionTimeout:         kerr.InvalidSessionTimeout,
+	coordinator.ErrInvalidSessionTimeout:  kerr.InvalidSessionTimeout,
 	coordinator.ErrLimitReached:           kerr.GroupMaxSizeReached,
 	coordinator.ErrOffsetMetadataTooLarge: kerr.OffsetMetadataTooLarge,
 	coordinator.ErrWriteNotConfirmed:      kerr.CoordinatorNotAvailable,
-	errUnknownOffsetTopicID:               kerr.UnknownTopicID,
-	errMetadataBehindOffsets:              kerr.CoordinatorLoadInProgress,
+	errUnknownTopicID:                     kerr.UnknownTopicID,
+	errOffsetsForUnknownTopic:             kerr.CoordinatorLoadInProgress,
 	errTooManyRepeats:                     kerr.InvalidRequest,
 	errGroupReadsUnauthorizedTopics:       kerr.TopicAuthorizationFailed,
 }
@@ -92,38 +92,39 @@ func isTemporaryDenial(err error) bool {
 }
 
 var (
-	errNoCoordinatorResponse = errors.New("the group coordinator did not respond")
-	errUnknownOffsetTopicID  = errors.New("no topic has this ID")
-	errMetadataBehindOffsets = errors.New("the consumer group has offsets for a topic that is not in this node's metadata yet")
-	errTooManyRepeats        = fmt.Errorf("the request names the same consumer group or partition more than %d times", repeatsMax)
+	errNoCoordinatorResponse  = errors.New("the group coordinator did not respond")
+	errUnknownTopicID         = errors.New("no topic has this ID")
+	errOffsetsForUnknownTopic = errors.New("the consumer group has offsets for a topic that is not in this node's metadata yet")
+	errTooManyRepeats         = fmt.Errorf("the request names the same consumer group or partition more than %d times", repeatedMentionsMax)
 )
 
 // repeatCounter counts how often a request has named each consumer group or partition.
 type repeatCounter[K comparable] map[K]int
 
-// add counts one mention of key, and returns errTooManyRepeats if it exceeds repeatsMax.
+// add counts one mention of key, and returns errTooManyRepeats if it exceeds repeatedMentionsMax.
 func (c repeatCounter[K]) add(key K) error {
-	if c[key]++; c[key] > repeatsMax {
+	if c[key]++; c[key] > repeatedMentionsMax {
 		return errTooManyRepeats
 	}
 	return nil
 }
 
-// checkGroup authorizes req on the consumer group, and rejects an empty group ID. Like Kafka, it
-// lets DescribeGroups, DeleteGroups and OffsetFetch treat the empty ID as an unknown group.
-func (h *groupHandler) checkGroup(ctx context.Context, req kmsg.Request, group string) error {
+// authorizeAndValidateGroup authorizes req on the consumer group, and rejects an empty group ID.
+// Like Kafka, it lets DescribeGroups, DeleteGroups and OffsetFetch treat the empty ID as an unknown
+// group.
+func (h *groupHandler) authorizeAndValidateGroup(ctx context.Context, req kmsg.Request, group string) error {
 	if err := h.authorizer.authorizeGroup(ctx, req, group); err != nil {
 		return err
 	}
 	if key := kmsg.Key(req.Key()); group == "" && key != kmsg.DescribeGroups && key != kmsg.DeleteGroups && key != kmsg.OffsetFetch {
-		return coordinator.ErrInvalidGroup
+		return coordinator.ErrInvalidGroupID
 	}
 	return nil
 }
 
-// checkAndCallCoordinator calls checkGroup, and then callCoordinator.
+// checkAndCallCoordinator calls authorizeAndValidateGroup, and then callCoordinator.
 func checkAndCallCoordinator[T any](ctx context.Context, h *groupHandler, req kmsg.Request, group string, build func(reply func(T, error)) coordinator.Request) (T, error) {
-	if err := h.checkGroup(ctx, req, group); err != nil {
+	if err := h.authorizeAndValidateGroup(ctx, req, group); err != nil {
 		var none T
 		return none, err
 	}
@@ -131,7 +132,7 @@ func checkAndCallCoordinator[T any](ctx context.Context, h *groupHandler, req km
 }
 
 // callCoordinator sends a request to the coordinator of a consumer group and waits for the reply.
-// build creates the request. The caller must have called checkGroup.
+// build creates the request. The caller must have called authorizeAndValidateGroup.
 func callCoordinator[T any](ctx context.Context, h *groupHandler, group string, build func(reply func(T, error)) coordinator.Request) (T, error) {
 	var none T
 	type result struct {

@@ -24,7 +24,7 @@ func (h *securityHandler) describeCredentials(ctx context.Context, req *kmsg.Des
 	if err == nil {
 		all, err = h.broker.Users(ctx)
 	}
-	if resp.ErrorCode, resp.ErrorMessage = securityResult(err); err != nil {
+	if resp.ErrorCode, resp.ErrorMessage = securityCodeAndMessage(err); err != nil {
 		// Kafka repeats the error for each requested user, without the user's name.
 		resp.Results = slices.Repeat([]kmsg.DescribeUserSCRAMCredentialsResponseResult{{ErrorCode: resp.ErrorCode, ErrorMessage: resp.ErrorMessage}}, len(req.Users))
 		return resp
@@ -88,9 +88,9 @@ func newCredentialsResult(name string, u *multiraftv1.UserSummary) kmsg.Describe
 func (h *securityHandler) alterCredentials(ctx context.Context, c *conn, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
 	resp, denied := kmsg.NewPtrAlterUserSCRAMCredentialsResponse(), h.authorizer.authorizeCluster(ctx, req)
 	if logins := &c.listener.server.logins; denied == nil {
-		logins.keepOpen(&c.authSession, coordinatorTimeout)
+		logins.postponeRevalidation(&c.authSession, coordinatorTimeout)
 		// Keep the connection open long enough to send the response.
-		defer logins.keepOpen(&c.authSession, loginCheckInterval)
+		defer logins.postponeRevalidation(&c.authSession, loginCheckInterval)
 	}
 	var order []string
 	changes := map[string]*credentialChange{}
@@ -129,13 +129,13 @@ type credentialChange struct {
 }
 
 func (k *credentialChange) remove(user string, mechanism int8) {
-	if m, ok := k.validateTarget(user, mechanism); ok {
+	if m, ok := k.validateUserAndMechanism(user, mechanism); ok {
 		k.scramKeys = append(k.scramKeys, &multiraftv1.PasswordKeys{Mechanism: string(m)})
 	}
 }
 
 func (k *credentialChange) upsert(u kmsg.AlterUserSCRAMCredentialsRequestUpsertion) {
-	switch m, ok := k.validateTarget(u.Name, u.Mechanism); {
+	switch m, ok := k.validateUserAndMechanism(u.Name, u.Mechanism); {
 	case !ok:
 	case len(u.SaltedPassword) != m.KeyBytes():
 		k.recordError(kerr.UnacceptableCredential, "a salted password for SASL mechanism %s must have %d bytes, but has %d", m, m.KeyBytes(), len(u.SaltedPassword))
@@ -147,9 +147,9 @@ func (k *credentialChange) upsert(u kmsg.AlterUserSCRAMCredentialsRequestUpserti
 	}
 }
 
-// validateTarget checks the user name and SCRAM mechanism of one credential change. It returns
-// false if this change or an earlier change for the same user is invalid.
-func (k *credentialChange) validateTarget(user string, mechanism int8) (scram.Mechanism, bool) {
+// validateUserAndMechanism checks the user name and SCRAM mechanism of one credential change. It
+// returns false if this change or an earlier change for the same user is invalid.
+func (k *credentialChange) validateUserAndMechanism(user string, mechanism int8) (scram.Mechanism, bool) {
 	m, known := scramMechanisms[mechanism]
 	switch {
 	case user == "":

@@ -32,10 +32,10 @@ func decodeRequest(req kmsg.Request, b []byte) (clientID string, err error) {
 	return clientID, req.ReadFrom(r.remaining)
 }
 
-// produceSpareElementsMax limits how many topics and partitions without a record batch one Produce
+// produceEmptyEntriesMax limits how many topics and partitions without a record batch one Produce
 // request may contain. Up to this limit, each of them gets an error code. Beyond it, the node
 // closes the connection.
-const produceSpareElementsMax = 64
+const produceEmptyEntriesMax = 64
 
 // produceElementBytesMin is the size of the smallest element of a Produce request: a topic with an
 // empty name and no partitions, in a flexible version.
@@ -52,7 +52,7 @@ func validateProduceLengths(p *kmsg.ProduceRequest, b []byte) error {
 		r.skip(r.readLength(2)) // skip the transactional ID
 	}
 	r.skip(2 + 4) // skip acks and the timeout
-	r.elementsLeft = produceSpareElementsMax + 2*(len(b)/recordbatch.HeaderBytes)
+	r.elementsLeft = produceEmptyEntriesMax + 2*(len(b)/recordbatch.HeaderBytes)
 	for range r.readArrayLength() {
 		if p.Version >= produceTopicIDMinVersion {
 			r.skip(len(kmsg.ProduceRequestTopic{}.TopicID))
@@ -163,8 +163,8 @@ func (r *wireReader) skipTags() {
 	}
 }
 
-// mergedPartition identifies a partition in the result of mergeRepeatedPartitions.
-type mergedPartition struct {
+// mergedPartitionKey identifies a partition in the result of mergeRepeatedPartitions.
+type mergedPartitionKey struct {
 	topicIndex int
 	number     int32
 }
@@ -174,9 +174,9 @@ type mergedPartition struct {
 // and drops topics without partitions. The result overwrites the topics slice.
 //
 // The fields function returns a topic's name or ID, and a pointer to its partition list.
-func mergeRepeatedPartitions[T, P any, K comparable](topics []T, fields func(*T) (K, *[]P), number func(P) int32) (merged []T, repeated map[mergedPartition]bool) {
+func mergeRepeatedPartitions[T, P any, K comparable](topics []T, fields func(*T) (K, *[]P), number func(P) int32) (merged []T, repeated map[mergedPartitionKey]bool) {
 	merged = topics[:0]
-	topicIndexes, partitionIndexes := map[K]int{}, map[mergedPartition]int{}
+	topicIndexes, partitionIndexes := map[K]int{}, map[mergedPartitionKey]int{}
 	for n := range topics {
 		key, list := fields(&topics[n])
 		partitions := *list
@@ -190,14 +190,14 @@ func mergeRepeatedPartitions[T, P any, K comparable](topics []T, fields func(*T)
 		}
 		_, kept := fields(&merged[topicIndex])
 		for _, p := range partitions {
-			at := mergedPartition{topicIndex, number(p)}
+			at := mergedPartitionKey{topicIndex, number(p)}
 			i, seen := partitionIndexes[at]
 			if !seen {
 				partitionIndexes[at], *kept = len(*kept), append(*kept, p)
 				continue
 			}
 			if repeated == nil {
-				repeated = map[mergedPartition]bool{}
+				repeated = map[mergedPartitionKey]bool{}
 			}
 			(*kept)[i], repeated[at] = p, true
 		}

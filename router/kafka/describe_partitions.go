@@ -48,7 +48,7 @@ func (h *metadataHandler) describeTopicPartitions(ctx context.Context, c *conn, 
 			if len(req.Topics) > 0 {
 				// Report the error only for a topic that the request names. A listing of all topics
 				// omits a topic that was just deleted.
-				resp.Topics = append(resp.Topics, topicPartitionsError(h.describeMissingTopic(ctx, kmsg.MetadataRequestTopic{Topic: &name}, err, true)))
+				resp.Topics = append(resp.Topics, toDescribePartitionsError(h.describeMissingTopic(ctx, kmsg.MetadataRequestTopic{Topic: &name}, err, true)))
 			}
 			continue
 		}
@@ -98,7 +98,7 @@ func (h *metadataHandler) selectTopicNames(ctx context.Context, req *kmsg.Descri
 	slices.Sort(requested)
 	for _, name := range slices.Compact(requested) {
 		if err := h.authorizer.authorizeTopic(ctx, req, name); err != nil {
-			denied = append(denied, topicPartitionsError(h.describeMissingTopic(ctx, kmsg.MetadataRequestTopic{Topic: &name}, err, false)))
+			denied = append(denied, toDescribePartitionsError(h.describeMissingTopic(ctx, kmsg.MetadataRequestTopic{Topic: &name}, err, false)))
 		} else {
 			names = append(names, name)
 		}
@@ -106,8 +106,9 @@ func (h *metadataHandler) selectTopicNames(ctx context.Context, req *kmsg.Descri
 	return names, denied
 }
 
-// topicPartitionsError converts a Metadata error entry to a DescribeTopicPartitions error entry.
-func topicPartitionsError(t kmsg.MetadataResponseTopic) kmsg.DescribeTopicPartitionsResponseTopic {
+// toDescribePartitionsError converts a Metadata error entry to a DescribeTopicPartitions error
+// entry.
+func toDescribePartitionsError(t kmsg.MetadataResponseTopic) kmsg.DescribeTopicPartitionsResponseTopic {
 	return kmsg.DescribeTopicPartitionsResponseTopic{Topic: t.Topic, ErrorCode: t.ErrorCode, IsInternal: t.IsInternal, AuthorizedOperations: t.AuthorizedOperations}
 }
 

@@ -55,9 +55,9 @@ func TestThePageOnKafkaListsSupportedAPIs(t *testing.T) {
 	checkDocTable(t, "../../docs/kafka.md", "| Request | Versions |\n|---|---|\n", want.String())
 }
 
-// withoutOptionalID returns the ACL operations that a request type always requires. It omits the
+// mandatoryACLOps returns the ACL operations that a request type always requires. It omits the
 // operation on the transactional ID if the request can be sent without such an ID.
-func withoutOptionalID(o apiSpec) requiredACLOps {
+func mandatoryACLOps(o apiSpec) requiredACLOps {
 	if o.key == kmsg.Produce || o.key == kmsg.FindCoordinator || o.key == kmsg.InitProducerID {
 		o.requiredACLs.transactionalID = 0
 	}
@@ -85,7 +85,7 @@ func formatRequiredOps(n requiredACLOps) string {
 func TestThePageOnPermissionsListsKafkaACLs(t *testing.T) {
 	var want strings.Builder
 	for _, o := range supportedAPIs(new(listener)) {
-		needs := formatRequiredOps(withoutOptionalID(o))
+		needs := formatRequiredOps(mandatoryACLOps(o))
 		if o.requiredACLs == noACLRequired {
 			needs = "none"
 		}

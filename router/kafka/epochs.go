@@ -15,12 +15,12 @@ var (
 	errClientEpochNewer = &codedError{kerr.UnknownLeaderEpoch.Code, "the request's leader epoch is newer than this node's"}
 )
 
-// findPartitionInEpoch returns a handle for a partition that this node leads. It returns an error
-// if clientEpoch is not the partition's current leader epoch.
+// findLeaderAndCheckEpoch returns a handle for a partition that this node leads. It returns an
+// error if clientEpoch is not the partition's current leader epoch.
 //
 // A clientEpoch of -1 or 0 skips the check. No multiraftd leader has epoch (Raft term) 0, so a
 // client that sends 0 has left the field unset. Kafka accepts 0 for a new topic.
-func (h *recordHandler) findPartitionInEpoch(topic string, partition, clientEpoch int32) (*broker.Led, error) {
+func (h *recordHandler) findLeaderAndCheckEpoch(topic string, partition, clientEpoch int32) (*broker.Led, error) {
 	led, err := h.broker.Led(topic, partition)
 	switch {
 	case err != nil || clientEpoch == -1 || clientEpoch == 0:
@@ -42,7 +42,7 @@ func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.Offs
 				found.add(nil, denied)
 				continue
 			}
-			found.add(h.findPartitionInEpoch(t.Topic, p.Partition, p.CurrentLeaderEpoch))
+			found.add(h.findLeaderAndCheckEpoch(t.Topic, p.Partition, p.CurrentLeaderEpoch))
 		}
 	}
 	h.broker.Confirm(ctx, found.partitions...)

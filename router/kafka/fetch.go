@@ -30,10 +30,10 @@ const (
 	// fetchElectionWaitMax is how long a Fetch waits for a leader election before it reports an
 	// error. It covers a leadership transfer, so that the response can name the new leader.
 	fetchElectionWaitMax = 100 * time.Millisecond
-	// fetchStoreWait is how long a Fetch may wait for acknowledged records to be written to the
-	// key-value store, even if the request's maximum wait is shorter. That normally takes a single
-	// write. A follower also waits this long for the records before the fetch offset.
-	fetchStoreWait = time.Second
+	// fetchStoreWriteTimeout is how long a Fetch may wait for acknowledged records to be written to
+	// the key-value store, even if the request's maximum wait is shorter. That normally takes a
+	// single write. A follower also waits this long for the records before the fetch offset.
+	fetchStoreWriteTimeout = time.Second
 	// discardedBytesMax limits the bytes that a Fetch reads and then discards because they do not
 	// fit in the response. That happens because the size of a batch is known only after reading it.
 	// At the limit, the Fetch reads no more partitions.
@@ -48,9 +48,9 @@ const (
 // These are the first Fetch versions that support KAFKA_STORAGE_ERROR, topic IDs and leader hints
 // (KIP-951).
 const (
-	fetchVersionStorageError = 6
-	fetchVersionTopicIDs     = 13
-	fetchVersionLeaderHints  = 16
+	fetchStorageErrorMinVersion = 6
+	fetchTopicIDMinVersion      = 13
+	fetchLeaderHintMinVersion   = 16
 )
 
 // activeFetch is a Fetch request in progress. It reads in rounds. Each round reads only the
@@ -63,7 +63,7 @@ type activeFetch struct {
 	req                *kmsg.FetchRequest
 	fetcher            broker.Fetcher
 	session            *fetchsession.Session
-	location           consumerLocation
+	consumerLocation   consumerLocation
 	bytesMin, bytesMax int
 	startedAt          time.Time
 	deadline           time.Time
@@ -76,16 +76,16 @@ type activeFetch struct {
 	heldBytes      int // bytes of records that are currently in memory
 	discardedBytes int // the size of the batches that were read but did not fit
 
-	// unread holds the partitions that the Fetch has not read even once. It is emptied by
+	// unreadPartitions holds the partitions that the Fetch has not read even once. It is emptied by
 	// awaitAcknowledgedRecords, so that the Fetch waits for acknowledged records at most once.
-	unread []*fetchsession.Partition
+	unreadPartitions []*fetchsession.Partition
 
-	// lastTopic caches the latest topic lookup, so that it is not repeated for each partition. It
-	// is cleared before each round of reading the partitions.
-	lastTopic  topicLookup
-	quotaDebt  time.Duration // how long the user will stay over its fetch quota
-	hasWaited  bool
-	respondNow bool
+	// lastTopicLookup caches the latest topic lookup, so that it is not repeated for each
+	// partition. It is cleared before each round of reading the partitions.
+	lastTopicLookup   topicLookup
+	quotaThrottleTime time.Duration // how long the user will stay over its fetch quota
+	hasWaited         bool
+	respondNow        bool
 }
 
 // fetchResult is the latest result of reading one partition.
@@ -101,8 +101,8 @@ type fetchResult struct {
 	// rejected means that the partition does not exist or the ACLs deny access to it. As in Kafka,
 	// the Fetch still waits for records on its other partitions. An immediate response would make
 	// the client retry in a tight loop.
-	rejected bool
-	electing bool // the partition is electing a leader, which may resolve the error
+	rejected           bool
+	electionInProgress bool // the partition is electing a leader, which may resolve the error
 }
 
 func (r *fetchResult) setBounds(logStart, lastStable, highWatermark raftcore.Offset) {
@@ -129,27 +129,27 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 	f.bytesMax = f.broker.Quotas().AtOnce(ctx, access.Reads, min(max(0, int(f.req.MaxBytes)), fetchBytesMax))
 	f.bytesMin = min(int(f.req.MinBytes), int(f.req.MaxBytes), max(1, f.bytesMax), fetchReservationBytes)
 	f.fetcher.Host, f.fetcher.Conn = guard.ClientHost(ctx), f.conn.remoteAddr
-	f.location = f.locateConsumer()
+	f.consumerLocation = f.locateConsumer()
 
 	caller, _ := access.CallerFromContext(ctx) // every Kafka connection has a caller
 	sessions := f.conn.listener.server.fetchSessions
 	var err error
 	f.session, err = sessions.Acquire(fetchsession.Request{
 		Owner: fetchsession.Owner{Principal: caller.Principal(), Host: f.fetcher.Host},
-		ID:    f.req.SessionID, Epoch: f.req.SessionEpoch, UsesTopicIDs: f.req.Version >= fetchVersionTopicIDs,
+		ID:    f.req.SessionID, Epoch: f.req.SessionEpoch, UsesTopicIDs: f.req.Version >= fetchTopicIDMinVersion,
 	}, f.startedAt, f.updateSession)
 	if err != nil {
 		return sessionErrorResponse(err)
 	}
 	defer func() { sessions.Release(f.session, time.Now()) }()
 
-	for f.readPendingPartitions(ctx); !f.isComplete(); f.readPendingPartitions(ctx) {
+	for f.readPendingPartitions(ctx); !f.isReadyToRespond(); f.readPendingPartitions(ctx) {
 		f.releaseRecords()
 		f.awaitRecords(ctx)
 	}
 	f.rereadReleasedRecords(ctx)
 	f.shrinkResponseMemoryReservation(f.heldBytes)
-	f.conn.listener.server.Counters.countFetchedBytes(f.location, f.heldBytes)
+	f.conn.listener.server.Counters.countFetchedBytes(f.consumerLocation, f.heldBytes)
 	return f.responseFromResults(ctx)
 }
 
@@ -169,19 +169,19 @@ func (f *activeFetch) updateSession(s *fetchsession.Session) {
 	}
 }
 
-// isComplete reports whether to respond with the current results.
-func (f *activeFetch) isComplete() bool {
+// isReadyToRespond reports whether to respond with the current results.
+func (f *activeFetch) isReadyToRespond() bool {
 	now := time.Now()
 	if f.electingCount == 0 {
 		f.electionDeadline = time.Time{}
 	} else if f.electionDeadline.IsZero() {
 		f.electionDeadline = now.Add(fetchElectionWaitMax)
 	}
-	return f.respondNow || f.quotaDebt > 0 || f.foundBytes >= f.bytesMin || f.rejectedCount == f.session.Len() || !now.Before(f.wakeTime())
+	return f.respondNow || f.quotaThrottleTime > 0 || f.foundBytes >= f.bytesMin || f.rejectedCount == f.session.Len() || !now.Before(f.responseDeadline())
 }
 
-// wakeTime returns the time at which to respond even if no replica changes.
-func (f *activeFetch) wakeTime() time.Time {
+// responseDeadline returns the time at which to respond even if no replica changes.
+func (f *activeFetch) responseDeadline() time.Time {
 	if !f.electionDeadline.IsZero() && f.electionDeadline.Before(f.deadline) {
 		return f.electionDeadline
 	}
@@ -192,9 +192,9 @@ func (f *activeFetch) wakeTime() time.Time {
 func (f *activeFetch) awaitRecords(ctx context.Context) {
 	f.hasWaited = true
 	if f.foundBytes > 0 {
-		sleep(ctx, min(rereadInterval, time.Until(f.wakeTime())))
+		sleep(ctx, min(rereadInterval, time.Until(f.responseDeadline())))
 	}
-	timeout := time.NewTimer(time.Until(f.wakeTime()))
+	timeout := time.NewTimer(time.Until(f.responseDeadline()))
 	defer timeout.Stop()
 	select {
 	case <-f.session.Changed():
@@ -251,15 +251,15 @@ func (f *activeFetch) responseBytesMax() int {
 // readPendingPartitions reads each partition that the fetch session marks as pending, such as one
 // that has changed, and updates its result.
 func (f *activeFetch) readPendingPartitions(ctx context.Context) {
-	f.lastTopic, f.quotaDebt = topicLookup{}, f.broker.Quotas().Owed(ctx, access.Reads)
+	f.lastTopicLookup, f.quotaThrottleTime = topicLookup{}, f.broker.Quotas().Owed(ctx, access.Reads)
 	f.session.SetAccessState(f.authorizer.accessGate.State())
 	pending := f.session.TakePending()
 	if f.results == nil {
-		f.results, f.unread = make([]fetchResult, 0, len(pending)), pending
+		f.results, f.unreadPartitions = make([]fetchResult, 0, len(pending)), pending
 	}
 	for _, p := range pending {
-		if f.updateResult(ctx, p); len(f.unread) > 0 {
-			f.unread = f.unread[1:]
+		if f.updateResult(ctx, p); len(f.unreadPartitions) > 0 {
+			f.unreadPartitions = f.unreadPartitions[1:]
 		}
 	}
 }
@@ -269,9 +269,9 @@ func (f *activeFetch) readPendingPartitions(ctx context.Context) {
 // acknowledges a record before its write to the key-value store has completed. The waits are
 // concurrent, so that many busy partitions take no longer than one.
 func (f *activeFetch) awaitAcknowledgedRecords(ctx context.Context) {
-	deadline := f.startedAt.Add(max(fetchStoreWait, f.deadline.Sub(f.startedAt)))
+	deadline := f.startedAt.Add(max(fetchStoreWriteTimeout, f.deadline.Sub(f.startedAt)))
 	var waits sync.WaitGroup
-	for _, p := range f.unread {
+	for _, p := range f.unreadPartitions {
 		// Ignore lookup errors here. readPartition repeats both lookups and reports their errors.
 		if topic, err := f.findTopic(ctx, p.Topic); err == nil {
 			if led, err := f.broker.LedByID(topic.GetTopicId(), p.Index); err == nil && led.HasWriteInFlight() {
@@ -280,7 +280,7 @@ func (f *activeFetch) awaitAcknowledgedRecords(ctx context.Context) {
 		}
 	}
 	waits.Wait()
-	f.unread = nil
+	f.unreadPartitions = nil
 }
 
 // updateResult reads a partition, and adds or replaces its result.
@@ -297,7 +297,7 @@ func (f *activeFetch) updateResult(ctx context.Context, p *fetchsession.Partitio
 		// An error normally causes an immediate response, with two exceptions: an election may
 		// resolve the error, or the partition is rejected (unknown or denied by ACLs) before the
 		// Fetch has started to wait.
-		f.respondNow = f.respondNow || !r.electing && (!r.rejected || f.hasWaited)
+		f.respondNow = f.respondNow || !r.electionInProgress && (!r.rejected || f.hasWaited)
 	}
 	f.addToTotals(r, 1)
 }
@@ -309,7 +309,7 @@ func (f *activeFetch) addToTotals(r *fetchResult, sign int) {
 	if r.rejected {
 		f.rejectedCount += sign
 	}
-	if r.electing {
+	if r.electionInProgress {
 		f.electingCount += sign
 	}
 }
@@ -327,16 +327,16 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 		return err
 	}
 	replica := f.broker.WatchPartition(&p.Watch, p, topic, p.Index)
-	r.metadata, r.electing = topic.GetPartitions()[p.Index], replica.Electing
+	r.metadata, r.electionInProgress = topic.GetPartitions()[p.Index], replica.Electing
 	if err := checkFetchLeader(replica, p.CurrentLeaderEpoch, f.req.Version); err != nil {
-		if f.location == sameRack && replica.Led == nil {
+		if f.consumerLocation == sameRack && replica.Led == nil {
 			return f.readFromFollower(ctx, r, err)
 		}
 		return err
 	}
 	replica.Led.Uncommitted, replica.Led.WithMarkers = f.req.IsolationLevel != isolationReadCommitted, true
 	replica.Led.FetchedInSession(f.fetcher, f.session.Activity(), &p.Watch, raftcore.Offset(p.Offset))
-	if len(f.unread) > 0 && replica.Led.HasWriteInFlight() {
+	if len(f.unreadPartitions) > 0 && replica.Led.HasWriteInFlight() {
 		f.awaitAcknowledgedRecords(ctx)
 	}
 	if isLeaderEpochSet(p.LastFetchedEpoch) {
@@ -344,7 +344,7 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 			return err
 		}
 	}
-	if f.location == otherRack {
+	if f.consumerLocation == otherRack {
 		if redirected, err := f.redirectToFollower(ctx, replica.Led, r); redirected || err != nil {
 			return err
 		}
@@ -354,14 +354,14 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 
 // findTopic looks up a topic of the fetch session, and checks that the caller may read it.
 func (f *activeFetch) findTopic(ctx context.Context, t *fetchsession.Topic) (*metav1.Topic, error) {
-	if last := &f.lastTopic; last.key != t {
-		if last.key = t; f.req.Version >= fetchVersionTopicIDs {
+	if last := &f.lastTopicLookup; last.key != t {
+		if last.key = t; f.req.Version >= fetchTopicIDMinVersion {
 			last.topic, last.err = f.findTopicByID(ctx, t)
 		} else {
 			last.topic, last.err = f.authorizer.findTopic(ctx, f.req, &t.Name, t.ID)
 		}
 	}
-	return f.lastTopic.topic, f.lastTopic.err
+	return f.lastTopicLookup.topic, f.lastTopicLookup.err
 }
 
 // findTopicByID looks up a topic by its ID, and checks that the caller may read it. If the topic
@@ -397,7 +397,7 @@ func isLeaderEpochSet(epoch int32) bool { return epoch != -1 && epoch != 0 }
 func checkFetchLeader(replica broker.WatchedReplica, clientEpoch int32, version int16) error {
 	checkEpoch := isLeaderEpochSet(clientEpoch) && replica.Term != 0
 	switch epoch := leaderEpoch(replica.Term); {
-	case replica.Failed && version >= fetchVersionStorageError:
+	case replica.Failed && version >= fetchStorageErrorMinVersion:
 		return kerr.KafkaStorageError
 	case checkEpoch && clientEpoch < epoch:
 		return kerr.FencedLeaderEpoch
@@ -445,7 +445,7 @@ type partitionReader interface {
 func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, r *fetchResult) error {
 	from, spaceLeft := raftcore.Offset(r.partition.Offset), f.responseBytesMax()-f.heldBytes
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
-	if full := f.quotaDebt > 0 || f.heldBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax); full || !replica.MayHaveRecords(from) {
+	if full := f.quotaThrottleTime > 0 || f.heldBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax); full || !replica.MayHaveRecords(from) {
 		bounds, err := replica.ReadBoundsOnly(ctx, from)
 		r.setBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
 		f.respondNow = f.respondNow || full && from < replica.ReadableEnd(bounds.LastStable, bounds.HighWatermark)

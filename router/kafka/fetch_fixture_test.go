@@ -33,17 +33,17 @@ func fetchByTopicName() kgo.Opt {
 	return kgo.MaxVersions(v)
 }
 
-// fetchedTopic is a topic for tests that send their own Fetch requests.
-type fetchedTopic struct {
+// fetchTestTopic is a topic for tests that send their own Fetch requests.
+type fetchTestTopic struct {
 	*cluster
 	name string
 	id   [16]byte
 }
 
-// createFetchedTopic creates a topic, and returns once all its partitions serve fetches.
-func (c *cluster) createFetchedTopic(t *testing.T, name string, partitions int) *fetchedTopic {
+// createFetchTestTopic creates a topic, and returns once all its partitions serve fetches.
+func (c *cluster) createFetchTestTopic(t *testing.T, name string, partitions int) *fetchTestTopic {
 	t.Helper()
-	topic := &fetchedTopic{cluster: &cluster{Cluster: c.Cluster, t: t, ctx: c.ctx, goClient: c.goClient}, name: name}
+	topic := &fetchTestTopic{cluster: &cluster{Cluster: c.Cluster, t: t, ctx: c.ctx, goClient: c.goClient}, name: name}
 	topic.createTopic(name, partitions)
 	testkit.Eventually(t, "all partitions serve fetches", func() bool {
 		described := topic.metadata()
@@ -58,14 +58,14 @@ func (c *cluster) createFetchedTopic(t *testing.T, name string, partitions int) 
 	return topic
 }
 
-func (f *fetchedTopic) metadata() kmsg.MetadataResponseTopic {
+func (f *fetchTestTopic) metadata() kmsg.MetadataResponseTopic {
 	f.t.Helper()
 	req := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &f.name}}}
 	return f.startRequest(1, req)().(*kmsg.MetadataResponse).Topics[0]
 }
 
 // appendBatch appends a batch with one record of the given size.
-func (f *fetchedTopic) appendBatch(partition, valueBytes int) {
+func (f *fetchTestTopic) appendBatch(partition, valueBytes int) {
 	f.t.Helper()
 	_, err := f.goClient.AppendOnce(f.ctx, f.name, partition, client.Record{Value: make([]byte, valueBytes)})
 	must(f.t, err)
@@ -79,7 +79,7 @@ func fetchAt(partition int32, offset int64) kmsg.FetchRequestTopicPartition {
 
 // request returns a Fetch request in the latest version. The request uses no fetch session and does
 // not wait for records.
-func (f *fetchedTopic) request(partitions ...kmsg.FetchRequestTopicPartition) *kmsg.FetchRequest {
+func (f *fetchTestTopic) request(partitions ...kmsg.FetchRequestTopicPartition) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MinBytes, req.Topics = 18, 1, []kmsg.FetchRequestTopic{{Topic: f.name, TopicID: f.id, Partitions: partitions}}
 	return req
@@ -87,7 +87,7 @@ func (f *fetchedTopic) request(partitions ...kmsg.FetchRequestTopicPartition) *k
 
 // startRequest sends a request to a node on a new connection. The returned function waits for the
 // response and closes the connection.
-func (f *fetchedTopic) startRequest(node int32, req kmsg.Request) func() kmsg.Response {
+func (f *fetchTestTopic) startRequest(node int32, req kmsg.Request) func() kmsg.Response {
 	f.t.Helper()
 	conn := f.dial(f.Nodes[raftcore.NodeID(node)].KafkaAddrs()[0])
 	must(f.t, conn.SetDeadline(time.Now().Add(responseTimeout)))
@@ -104,18 +104,19 @@ func (f *fetchedTopic) startRequest(node int32, req kmsg.Request) func() kmsg.Re
 	}
 }
 
-func (f *fetchedTopic) fetchFrom(node int32, req *kmsg.FetchRequest) *kmsg.FetchResponse {
+func (f *fetchTestTopic) fetchFrom(node int32, req *kmsg.FetchRequest) *kmsg.FetchResponse {
 	f.t.Helper()
 	return f.startRequest(node, req)().(*kmsg.FetchResponse)
 }
 
-// expect sends a Fetch to node 1 and compares the response with want, in describeFetch's format.
-func (f *fetchedTopic) expect(req *kmsg.FetchRequest, want string) *kmsg.FetchResponse {
+// fetchAndCheck sends a Fetch to node 1 and compares the response with want, in describeFetch's
+// format.
+func (f *fetchTestTopic) fetchAndCheck(req *kmsg.FetchRequest, want string) *kmsg.FetchResponse {
 	f.t.Helper()
-	return f.check(f.fetchFrom(1, req), want)
+	return f.checkFetchResponse(f.fetchFrom(1, req), want)
 }
 
-func (f *fetchedTopic) check(resp kmsg.Response, want string) *kmsg.FetchResponse {
+func (f *fetchTestTopic) checkFetchResponse(resp kmsg.Response, want string) *kmsg.FetchResponse {
 	f.t.Helper()
 	if got := describeFetch(resp.(*kmsg.FetchResponse)); got != want {
 		f.t.Errorf("got %q, want %q", got, want)
@@ -124,7 +125,7 @@ func (f *fetchedTopic) check(resp kmsg.Response, want string) *kmsg.FetchRespons
 }
 
 // awaitWaitingReaders waits until the given number of fetches watch a partition on a node.
-func (f *fetchedTopic) awaitWaitingReaders(node int32, partition int, readers uint32) {
+func (f *fetchTestTopic) awaitWaitingReaders(node int32, partition int, readers uint32) {
 	f.t.Helper()
 	topic, err := f.goClient.Describe(f.ctx, f.name, false)
 	must(f.t, err)
@@ -169,20 +170,20 @@ func describeFetch(resp *kmsg.FetchResponse) string {
 // fetchSession is the client side of a fetch session. It supplies the session ID and epoch of each
 // request.
 type fetchSession struct {
-	*fetchedTopic
+	*fetchTestTopic
 	sessionID, epoch int32
 }
 
 // openSession creates a fetch session on node 1, and checks its first response.
-func (f *fetchedTopic) openSession(want string, partitions ...kmsg.FetchRequestTopicPartition) *fetchSession {
+func (f *fetchTestTopic) openSession(want string, partitions ...kmsg.FetchRequestTopicPartition) *fetchSession {
 	f.t.Helper()
 	req := f.request(partitions...)
 	req.SessionEpoch = 0
-	resp := f.expect(req, want)
+	resp := f.fetchAndCheck(req, want)
 	if resp.SessionID == 0 {
 		f.t.Fatal("the node created no session")
 	}
-	return &fetchSession{fetchedTopic: f, sessionID: resp.SessionID}
+	return &fetchSession{fetchTestTopic: f, sessionID: resp.SessionID}
 }
 
 // next returns the session's next request.
@@ -193,8 +194,9 @@ func (s *fetchSession) next(partitions ...kmsg.FetchRequestTopicPartition) *kmsg
 	return req
 }
 
-// waiting sets the request's maximum wait to longFetchWait, so that the Fetch waits for records.
-func waiting(req *kmsg.FetchRequest) *kmsg.FetchRequest {
+// withLongWait sets the request's maximum wait to longFetchWait, so that the Fetch waits for
+// records.
+func withLongWait(req *kmsg.FetchRequest) *kmsg.FetchRequest {
 	req.MaxWaitMillis = int32(longFetchWait.Milliseconds())
 	return req
 }

@@ -59,7 +59,7 @@ func (f *activeFetch) redirectToFollower(ctx context.Context, led *broker.Led, r
 	}
 	bounds, err := led.ReadBoundsOnly(ctx, raftcore.Offset(r.partition.Offset))
 	group := r.metadata.GetGroupId()
-	if err != nil || !f.conn.redirects.AllowToFollower(group, r.partition.Offset, time.Now()) {
+	if err != nil || !f.conn.redirectGuard.AllowRedirectToFollower(group, r.partition.Offset, time.Now()) {
 		return false, err
 	}
 	r.setBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
@@ -81,7 +81,7 @@ func (f *activeFetch) readFromFollower(ctx context.Context, r *fetchResult, lead
 		return leaderErr
 	}
 	follower.FetchedInSession(f.fetcher, f.session.Activity(), &p.Watch, from)
-	follower.AwaitOffset(ctx, from, f.startedAt.Add(fetchStoreWait))
+	follower.AwaitOffset(ctx, from, f.startedAt.Add(fetchStoreWriteTimeout))
 	var err error
 	if isLeaderEpochSet(p.LastFetchedEpoch) {
 		err = follower.CheckLastRecord(ctx, uint64(p.LastFetchedEpoch), from)
@@ -103,9 +103,9 @@ func (f *activeFetch) redirectToLeader(r *fetchResult) {
 	if r.metadata == nil || r.errorCode != kerr.NotLeaderForPartition.Code && r.errorCode != kerr.KafkaStorageError.Code {
 		return
 	}
-	leader := f.replicaSelector.OtherLeader(r.metadata, f.location == sameRack)
+	leader := f.replicaSelector.OtherLeader(r.metadata, f.consumerLocation == sameRack)
 	node, _ := f.broker.Table().Meta.Node(leader) // an unknown node is nil and has no address
-	if b, ok := f.metadataLookup.brokerForNode(node); ok && f.conn.redirects.AllowToLeader(r.metadata.GetGroupId(), time.Now()) {
+	if b, ok := f.metadataLookup.brokerForNode(node); ok && f.conn.redirectGuard.AllowRedirectToLeader(r.metadata.GetGroupId(), time.Now()) {
 		r.preferredReplica = b.NodeID
 	}
 }

@@ -23,7 +23,7 @@ func startClusterWithRacks(t *testing.T) *cluster {
 }
 
 // requestFromRack returns a Fetch of partition 0 from a consumer in the rack of the given node.
-func (f *fetchedTopic) requestFromRack(node int32, offset int64) *kmsg.FetchRequest {
+func (f *fetchTestTopic) requestFromRack(node int32, offset int64) *kmsg.FetchRequest {
 	req := f.request(fetchAt(0, offset))
 	req.Rack = rackOf(node)
 	return req
@@ -41,7 +41,7 @@ func describeRackFetch(resp kmsg.Response) string {
 // awaitResponses calls observe until it returns want. In want, the words LEADER and FOLLOWER are
 // replaced by the IDs of the partition's leader and of a follower. Retries are needed because any
 // node may refuse a fetch around an election.
-func (f *fetchedTopic) awaitResponses(t *testing.T, want string, observe func(leader, follower int32) string) {
+func (f *fetchTestTopic) awaitResponses(t *testing.T, want string, observe func(leader, follower int32) string) {
 	t.Helper()
 	testkit.Eventually(t, "the responses are "+want, func() error {
 		leader := f.metadata().Partitions[0].Leader
@@ -57,7 +57,7 @@ func (f *fetchedTopic) awaitResponses(t *testing.T, want string, observe func(le
 }
 
 // fetchInOneSession sends req twice on one connection, the second time as an incremental request.
-func (f *fetchedTopic) fetchInOneSession(node int32, req *kmsg.FetchRequest) string {
+func (f *fetchTestTopic) fetchInOneSession(node int32, req *kmsg.FetchRequest) string {
 	conn := f.dial(f.Nodes[raftcore.NodeID(node)].KafkaAddrs()[0])
 	var all []string
 	for epoch := range int32(2) {
@@ -73,7 +73,7 @@ func (f *fetchedTopic) fetchInOneSession(node int32, req *kmsg.FetchRequest) str
 func TestFetchFromFollower(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithRacks(t)
-	f := c.createFetchedTopic(t, "t", 1)
+	f := c.createFetchTestTopic(t, "t", 1)
 	must(t, c.kafkaClient().ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
 	const records, refused = "0:[0,1)+", "0:NOT_LEADER_FOR_PARTITION"
 	fetch := func(node, rack int32, offset int64) string {
@@ -122,7 +122,7 @@ func TestFetchFromFollowerReadCommitted(t *testing.T) {
 	testkit.SkipUnlessLong(t, "starts a cluster and its coordinators")
 	t.Parallel()
 	c := startClusterWithRacks(t)
-	f := c.createFetchedTopic(t, "t", 1)
+	f := c.createFetchTestTopic(t, "t", 1)
 	producer := c.kafkaClient(kgo.TransactionalID("p"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	for _, value := range []string{"aborted", "committed", "open"} {
 		must(t, producer.BeginTransaction())
@@ -150,7 +150,7 @@ func TestFetchFromFollowerInCompactionGap(t *testing.T) {
 	for _, key := range []string{"a", "x", "x", "x", "b"} {
 		must(t, producer.ProduceSync(c.ctx, kgo.KeyStringRecord(key, key)).FirstErr())
 	}
-	f := &fetchedTopic{cluster: c, name: "t"}
+	f := &fetchTestTopic{cluster: c, name: "t"}
 	f.id = f.metadata().TopicID
 	f.awaitResponses(t, "5/5 3:x 4:b", func(_, follower int32) string {
 		resp := f.fetchFrom(follower, f.requestFromRack(follower, 1))
@@ -169,29 +169,29 @@ func TestFetchFromFollowerWakes(t *testing.T) {
 	c := startClusterWithRacks(t)
 	for _, tc := range []struct {
 		name  string
-		event func(f *fetchedTopic, leader, follower uint64) error
+		event func(f *fetchTestTopic, leader, follower uint64) error
 		want  string
 	}{
-		{"append", func(f *fetchedTopic, _, _ uint64) error { f.appendBatch(0, 1); return nil }, "0:[0,1)+"},
-		{"move", func(f *fetchedTopic, leader, follower uint64) error {
+		{"append", func(f *fetchTestTopic, _, _ uint64) error { f.appendBatch(0, 1); return nil }, "0:[0,1)+"},
+		{"move", func(f *fetchTestTopic, leader, follower uint64) error {
 			_, err := c.goClient.MovePartition(c.ctx, f.name, 0, []uint64{leader, 6 - leader - follower})
 			return err
 		}, "0:NOT_LEADER_FOR_PARTITION"},
-		{"election", func(f *fetchedTopic, _, follower uint64) error {
+		{"election", func(f *fetchTestTopic, _, follower uint64) error {
 			_, err := c.goClient.TransferLeader(c.ctx, f.name, 0, follower)
 			return err
 		}, "0:FENCED_LEADER_EPOCH"},
-		{"deletion", func(f *fetchedTopic, _, _ uint64) error {
+		{"deletion", func(f *fetchTestTopic, _, _ uint64) error {
 			_, err := c.goClient.DeleteTopic(c.ctx, f.name)
 			return err
 		}, "0:"}, // the error depends on whether the metadata or the replica changes first
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			f := c.createFetchedTopic(t, tc.name, 1)
+			f := c.createFetchTestTopic(t, tc.name, 1)
 			f.awaitResponses(t, "0:[0,0)", func(_, r int32) string { return describeRackFetch(f.fetchFrom(r, f.requestFromRack(r, 0))) })
 			p := f.metadata().Partitions[0]
 			follower := p.Leader%3 + 1
-			req := waiting(f.requestFromRack(follower, 0))
+			req := withLongWait(f.requestFromRack(follower, 0))
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = p.LeaderEpoch
 			response := f.startRequest(follower, req)
 			f.awaitWaitingReaders(follower, 0, 1)

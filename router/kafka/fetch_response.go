@@ -38,7 +38,7 @@ func fetchErrorCode(err error, version int16) int16 {
 	case kerr.OffsetOutOfRange.Code, kerr.UnknownTopicOrPartition.Code, kerr.TopicAuthorizationFailed.Code, kerr.UnknownServerError.Code:
 		return code
 	case kerr.KafkaStorageError.Code:
-		if version >= fetchVersionStorageError {
+		if version >= fetchStorageErrorMinVersion {
 			return code
 		}
 	}
@@ -79,7 +79,7 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 	firstOfTopic := 0
 	for i := range f.results {
 		r := &f.results[i]
-		if f.location != rackIgnored {
+		if f.consumerLocation != rackIgnored {
 			f.redirectToLeader(r)
 		}
 		outcome := fetchsession.Outcome{LogStart: r.logStart, LastStable: r.lastStable, HighWatermark: r.highWatermark, HasRecords: r.records != nil, Failed: r.errorCode != 0 || r.divergence != nil || r.preferredReplica != 0}
@@ -112,7 +112,7 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 		// for a successful read_committed fetch. Otherwise it sends null.
 		p.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
 	case r.errorCode == kerr.NotLeaderForPartition.Code, r.errorCode == kerr.FencedLeaderEpoch.Code:
-		if f.req.Version >= fetchVersionLeaderHints && r.metadata != nil {
+		if f.req.Version >= fetchLeaderHintMinVersion && r.metadata != nil {
 			f.addLeaderHint(r.metadata, &p, resp)
 		}
 	}
@@ -181,7 +181,7 @@ func (f *fetchResponse) encodeInto(m *outgoing.Message) {
 	for i := range f.Topics {
 		t := &f.Topics[i]
 		switch {
-		case f.Version >= fetchVersionTopicIDs:
+		case f.Version >= fetchTopicIDMinVersion:
 			m.CopiedBytes = append(m.CopiedBytes, t.TopicID[:]...)
 		case flexible:
 			m.CopiedBytes = appendCompactString(m.CopiedBytes, t.Topic)

@@ -39,7 +39,7 @@ func TestFetchOnOneNode(t *testing.T) {
 	for _, test := range []struct {
 		name       string
 		partitions int
-		run        func(*fetchedTopic)
+		run        func(*fetchTestTopic)
 	}{
 		{"Versions", 1, testFetchVersions},
 		{"InvalidPartitions", 2, testFetchInvalidPartitions},
@@ -49,9 +49,9 @@ func TestFetchOnOneNode(t *testing.T) {
 		{"Session", 3, testFetchSession},
 		{"SessionRotates", 3, testFetchSessionRotates},
 		{"SessionWakes", 2, testFetchSessionWakes},
-		{"IdlePartitions", 40, func(f *fetchedTopic) { testFetchIdlePartitions(f, 40, kv) }},
+		{"IdlePartitions", 40, func(f *fetchTestTopic) { testFetchIdlePartitions(f, 40, kv) }},
 	} {
-		t.Run(test.name, func(t *testing.T) { test.run(c.createFetchedTopic(t, test.name, test.partitions)) })
+		t.Run(test.name, func(t *testing.T) { test.run(c.createFetchTestTopic(t, test.name, test.partitions)) })
 	}
 }
 
@@ -65,7 +65,7 @@ func TestFetchResponseGrowsIntoSpareBuffer(t *testing.T) {
 		{1 << 30, "0:[0,1)+ 1:[0,1)+ 2:[0,1) 3:[0,1) 4:[0,1) 5:[0,1)"},
 	} {
 		c := startCluster(t, 1, func(cfg *node.Config) { cfg.KV, cfg.MemoryBytes = store.NewMem(), test.memoryBytes })
-		f := c.createFetchedTopic(t, "large", 6)
+		f := c.createFetchTestTopic(t, "large", 6)
 		var positions []kmsg.FetchRequestTopicPartition
 		for partition := range 6 {
 			f.appendBatch(partition, 3<<20)
@@ -73,13 +73,13 @@ func TestFetchResponseGrowsIntoSpareBuffer(t *testing.T) {
 		}
 		req := f.request(positions...)
 		req.MaxBytes = 50 << 20
-		f.expect(req, test.want)
+		f.fetchAndCheck(req, test.want)
 	}
 }
 
 // Every Fetch version returns a record that has just been acknowledged, even if the request's
 // maximum wait is 0.
-func testFetchVersions(f *fetchedTopic) {
+func testFetchVersions(f *fetchTestTopic) {
 	for version := int16(4); version <= 18; version++ {
 		offset := int64(version - 4)
 		req := f.request(fetchAt(0, offset))
@@ -89,32 +89,32 @@ func testFetchVersions(f *fetchedTopic) {
 			want = "0:[-1,1)+"
 		}
 		f.appendBatch(0, 1)
-		topic := f.expect(req, want).Topics[0]
+		topic := f.fetchAndCheck(req, want).Topics[0]
 		if (topic.TopicID == f.id) != (version >= 13) || (topic.Topic == f.name) != (version < 13) || (topic.Partitions[0].AbortedTransactions != nil) != (req.IsolationLevel == 1) {
 			f.t.Errorf("version %d: %+v", version, topic)
 		}
 	}
 }
 
-func testFetchInvalidPartitions(f *fetchedTopic) {
+func testFetchInvalidPartitions(f *fetchTestTopic) {
 	f.appendBatch(0, 1)
 	// If a partition is named twice, its last entry wins. Unknown partitions come last in the
 	// response.
-	f.expect(f.request(fetchAt(-1, 0), fetchAt(0, 9), fetchAt(2, 0), fetchAt(1, -1), fetchAt(0, 0)),
+	f.fetchAndCheck(f.request(fetchAt(-1, 0), fetchAt(0, 9), fetchAt(2, 0), fetchAt(1, -1), fetchAt(0, 0)),
 		"0:[0,1)+ 1:OFFSET_OUT_OF_RANGE -1:UNKNOWN_TOPIC_OR_PARTITION 2:UNKNOWN_TOPIC_OR_PARTITION")
 	req := f.request(fetchAt(0, 0))
 	req.Topics[0].TopicID = [16]byte{}
-	f.expect(req, "0:UNKNOWN_TOPIC_ID")
-	f.expect(f.request(), "")
+	f.fetchAndCheck(req, "0:UNKNOWN_TOPIC_ID")
+	f.fetchAndCheck(f.request(), "")
 
 	// A request that includes an unknown partition still waits for records on its valid partition.
-	response := f.startRequest(1, waiting(f.request(fetchAt(2, 0), fetchAt(1, 0))))
+	response := f.startRequest(1, withLongWait(f.request(fetchAt(2, 0), fetchAt(1, 0))))
 	f.awaitWaitingReaders(1, 1, 1)
 	f.appendBatch(1, 1)
-	f.check(response(), "1:[0,1)+ 2:UNKNOWN_TOPIC_OR_PARTITION")
+	f.checkFetchResponse(response(), "1:[0,1)+ 2:UNKNOWN_TOPIC_OR_PARTITION")
 }
 
-func testFetchByteLimits(f *fetchedTopic) {
+func testFetchByteLimits(f *fetchTestTopic) {
 	for partition, bytes := range []int{1000, 1000, 10} {
 		f.appendBatch(partition, bytes)
 		f.appendBatch(partition, bytes)
@@ -133,82 +133,82 @@ func testFetchByteLimits(f *fetchedTopic) {
 		for i := range req.Topics[0].Partitions {
 			req.Topics[0].Partitions[i].PartitionMaxBytes = c.partitionBytes
 		}
-		f.expect(req, c.want)
+		f.fetchAndCheck(req, c.want)
 	}
 	f.appendBatch(0, 2<<20)
 	f.appendBatch(1, 2<<20)
-	f.expect(f.request(fetchAt(0, 2), fetchAt(1, 2)), "0:[0,3)+ 1:[0,3)+")
+	f.fetchAndCheck(f.request(fetchAt(0, 2), fetchAt(1, 2)), "0:[0,3)+ 1:[0,3)+")
 }
 
-func testFetchMinBytes(f *fetchedTopic) {
-	req := waiting(f.request(fetchAt(0, 0)))
+func testFetchMinBytes(f *fetchTestTopic) {
+	req := withLongWait(f.request(fetchAt(0, 0)))
 	req.MinBytes = 0
-	f.expect(req, "0:[0,0)")
+	f.fetchAndCheck(req, "0:[0,0)")
 
-	req = waiting(f.request(fetchAt(0, 0), fetchAt(1, 0)))
+	req = withLongWait(f.request(fetchAt(0, 0), fetchAt(1, 0)))
 	req.MinBytes = 2500
 	response := f.startRequest(1, req)
 	for _, partition := range []int{0, 0, 1} {
 		f.awaitWaitingReaders(1, partition, 1)
 		f.appendBatch(partition, 1000)
 	}
-	f.check(response(), "0:[0,2)++ 1:[0,1)+")
+	f.checkFetchResponse(response(), "0:[0,2)++ 1:[0,1)+")
 
 	// The Fetch must not wait for MinBytes here. Only two batches fit in the partition's limit of
 	// 2500 bytes, so they can never reach a minimum of 2500 bytes.
 	f.appendBatch(0, 1000)
-	req = waiting(f.request(fetchAt(0, 0)))
+	req = withLongWait(f.request(fetchAt(0, 0)))
 	req.MinBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = 2500, 2500
-	f.expect(req, "0:[0,3)++")
+	f.fetchAndCheck(req, "0:[0,3)++")
 }
 
-func testFetchRecreatedTopic(f *fetchedTopic) {
-	response := f.startRequest(1, waiting(f.request(fetchAt(0, 0))))
+func testFetchRecreatedTopic(f *fetchTestTopic) {
+	response := f.startRequest(1, withLongWait(f.request(fetchAt(0, 0))))
 	f.awaitWaitingReaders(1, 0, 1)
 	s := f.openSession("0:[0,0)", fetchAt(0, 0))
 	_, err := f.goClient.DeleteTopic(f.ctx, f.name)
 	must(f.t, err)
-	f.check(response(), "0:UNKNOWN_TOPIC_OR_PARTITION")
-	f.expect(waiting(s.next()), "0:UNKNOWN_TOPIC_OR_PARTITION")
+	f.checkFetchResponse(response(), "0:UNKNOWN_TOPIC_OR_PARTITION")
+	f.fetchAndCheck(withLongWait(s.next()), "0:UNKNOWN_TOPIC_OR_PARTITION")
 
-	namesake := f.createFetchedTopic(f.t.(*testing.T), f.name, 1)
+	namesake := f.createFetchTestTopic(f.t.(*testing.T), f.name, 1)
 	namesake.appendBatch(0, 1)
-	if f.expect(s.next(), "0:INCONSISTENT_TOPIC_ID").Topics[0].Partitions[0].AbortedTransactions != nil {
+	if f.fetchAndCheck(s.next(), "0:INCONSISTENT_TOPIC_ID").Topics[0].Partitions[0].AbortedTransactions != nil {
 		f.t.Error("the list of aborted transactions is not null")
 	}
-	f.expect(f.request(fetchAt(0, 0)), "0:UNKNOWN_TOPIC_ID")
+	f.fetchAndCheck(f.request(fetchAt(0, 0)), "0:UNKNOWN_TOPIC_ID")
 	req := s.next()
 	req.Topics, req.ForgottenTopics = namesake.request(fetchAt(0, 0)).Topics, []kmsg.FetchRequestForgottenTopic{{TopicID: f.id, Partitions: []int32{0}}}
-	f.expect(req, "0:[0,1)+")
+	f.fetchAndCheck(req, "0:[0,1)+")
 }
 
-func testFetchSession(f *fetchedTopic) {
+func testFetchSession(f *fetchTestTopic) {
 	s := f.openSession("0:[0,0) 1:[0,0)", fetchAt(0, 0), fetchAt(1, 0))
-	f.expect(s.next(), "")
+	f.fetchAndCheck(s.next(), "")
 	f.appendBatch(1, 1)
-	f.expect(s.next(), "1:[0,1)+")
-	f.expect(s.next(), "1:[0,1)+") // the client has not advanced its offset
-	f.expect(s.next(fetchAt(1, 1), fetchAt(2, 0)), "2:[0,0)")
-	f.expect(s.next(fetchAt(2, 5)), "2:OFFSET_OUT_OF_RANGE")
-	f.expect(s.next(), "2:OFFSET_OUT_OF_RANGE")
-	f.expect(s.next(fetchAt(2, 0)), "2:[0,0)")
+	f.fetchAndCheck(s.next(), "1:[0,1)+")
+	f.fetchAndCheck(s.next(), "1:[0,1)+") // the client has not advanced its offset
+	f.fetchAndCheck(s.next(fetchAt(1, 1), fetchAt(2, 0)), "2:[0,0)")
+	f.fetchAndCheck(s.next(fetchAt(2, 5)), "2:OFFSET_OUT_OF_RANGE")
+	f.fetchAndCheck(s.next(), "2:OFFSET_OUT_OF_RANGE")
+	f.fetchAndCheck(s.next(fetchAt(2, 0)), "2:[0,0)")
 
 	req := s.next()
 	req.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{TopicID: f.id, Partitions: []int32{0}}}
-	f.expect(req, "")
+	f.fetchAndCheck(req, "")
 	f.awaitWaitingReaders(1, 0, 0)
-	f.expect(req, "INVALID_FETCH_SESSION_EPOCH")
+	f.fetchAndCheck(req, "INVALID_FETCH_SESSION_EPOCH")
 	req = s.next()
 	req.Version = 12
-	f.expect(req, "FETCH_SESSION_TOPIC_ID_ERROR")
+	f.fetchAndCheck(req, "FETCH_SESSION_TOPIC_ID_ERROR")
 	req.SessionEpoch, req.Topics = -1, nil
-	f.expect(req, "")
+	f.fetchAndCheck(req, "")
 	f.awaitWaitingReaders(1, 1, 0)
-	f.expect(s.next(), "FETCH_SESSION_ID_NOT_FOUND")
+	f.fetchAndCheck(s.next(), "FETCH_SESSION_ID_NOT_FOUND")
 }
 
 // If a response has space for only one batch, the partitions take turns.
-func testFetchSessionRotates(f *fetchedTopic) {
+func testFetchSessionRotates(f *fetchTestTopic) {
 	s := f.openSession("0:[0,0) 1:[0,0) 2:[0,0)", fetchAt(0, 0), fetchAt(1, 0), fetchAt(2, 0))
 	for partition := range 3 {
 		f.appendBatch(partition, 1)
@@ -216,46 +216,46 @@ func testFetchSessionRotates(f *fetchedTopic) {
 	for _, want := range []string{"0:[0,1)+ 1:[0,1) 2:[0,1)", "1:[0,1)+", "2:[0,1)+", "0:[0,1)+"} {
 		req := s.next()
 		req.MaxBytes = 1
-		f.expect(req, want)
+		f.fetchAndCheck(req, want)
 	}
 }
 
-func testFetchSessionWakes(f *fetchedTopic) {
+func testFetchSessionWakes(f *fetchTestTopic) {
 	f.appendBatch(0, 1)
 	s := f.openSession("0:[0,1)", fetchAt(0, 1))
 	// The request adds partition 1, so that the test can observe when the request has started.
-	response := f.startRequest(1, waiting(s.next(fetchAt(1, 0))))
+	response := f.startRequest(1, withLongWait(s.next(fetchAt(1, 0))))
 	f.awaitWaitingReaders(1, 1, 1)
 	f.appendBatch(0, 1)
-	f.check(response(), "0:[0,2)+ 1:[0,0)")
-	f.expect(s.next(fetchAt(0, 2)), "")
+	f.checkFetchResponse(response(), "0:[0,2)+ 1:[0,0)")
+	f.fetchAndCheck(s.next(fetchAt(0, 2)), "")
 	f.deleteRecords(2, f.name, 2)
-	f.expect(s.next(), "0:[2,2)")
+	f.fetchAndCheck(s.next(), "0:[2,2)")
 
 	// Deleting records from the start of the log wakes a Fetch that is waiting for more bytes.
 	f.appendBatch(0, 1)
-	req := waiting(f.request(fetchAt(0, 2)))
+	req := withLongWait(f.request(fetchAt(0, 2)))
 	req.MinBytes = 1000
 	response = f.startRequest(1, req)
 	f.awaitWaitingReaders(1, 0, 1)
 	f.deleteRecords(2, f.name, 3)
-	f.check(response(), "0:OFFSET_OUT_OF_RANGE")
+	f.checkFetchResponse(response(), "0:OFFSET_OUT_OF_RANGE")
 }
 
 // A Fetch must not open a view of the key-value store for a partition without new records, with or
 // without a fetch session. The node's background work opens a few views too, so the test only
 // requires fewer views than partitions.
-func testFetchIdlePartitions(f *fetchedTopic, partitions int, kv *viewCountingKV) {
+func testFetchIdlePartitions(f *fetchTestTopic, partitions int, kv *viewCountingKV) {
 	req := f.request()
 	for p := range int32(partitions) {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, fetchAt(p, 0))
 	}
 	before := kv.views.Load()
 	req.SessionEpoch = 0
-	s := &fetchSession{fetchedTopic: f, sessionID: f.fetchFrom(1, req).SessionID}
+	s := &fetchSession{fetchTestTopic: f, sessionID: f.fetchFrom(1, req).SessionID}
 	for offset := range int64(3) {
 		f.appendBatch(7, 1)
-		f.expect(waiting(s.next(fetchAt(7, offset))), fmt.Sprintf("7:[0,%d)+", offset+1))
+		f.fetchAndCheck(withLongWait(s.next(fetchAt(7, offset))), fmt.Sprintf("7:[0,%d)+", offset+1))
 	}
 	if views := kv.views.Load() - before; views >= int64(partitions) {
 		f.t.Errorf("4 requests for %d partitions opened %d views", partitions, views)
@@ -264,7 +264,7 @@ func testFetchIdlePartitions(f *fetchedTopic, partitions int, kv *viewCountingKV
 
 func TestFetchAfterLeaderChange(t *testing.T) {
 	t.Parallel()
-	f := startCluster(t, 3).createFetchedTopic(t, "t", 1)
+	f := startCluster(t, 3).createFetchTestTopic(t, "t", 1)
 	cl := f.kafkaClient()
 	f.appendBatch(0, 1)
 	before := f.metadata().Partitions[0]
@@ -274,12 +274,12 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 		p.CurrentLeaderEpoch, p.LastFetchedEpoch = current, lastFetched
 		return f.request(p)
 	}
-	response := f.startRequest(before.Leader, waiting(atEpochs(1, before.LeaderEpoch, -1)))
+	response := f.startRequest(before.Leader, withLongWait(atEpochs(1, before.LeaderEpoch, -1)))
 	f.awaitWaitingReaders(before.Leader, 0, 1)
 	leader := before.Leader%3 + 1
 	_, err := f.goClient.TransferLeader(f.ctx, "t", 0, uint64(leader))
 	must(t, err)
-	f.check(response(), "0:FENCED_LEADER_EPOCH")
+	f.checkFetchResponse(response(), "0:FENCED_LEADER_EPOCH")
 	f.awaitLeader(cl, leader)
 	old, epoch := before.LeaderEpoch, f.metadata().Partitions[0].LeaderEpoch
 
@@ -287,7 +287,7 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 		node, epoch int32
 		want        string
 	}{{before.Leader, epoch, "0:NOT_LEADER_FOR_PARTITION"}, {before.Leader, old, "0:FENCED_LEADER_EPOCH"}, {leader, old, "0:FENCED_LEADER_EPOCH"}} {
-		resp := f.check(f.fetchFrom(c.node, atEpochs(1, c.epoch, -1)), c.want)
+		resp := f.checkFetchResponse(f.fetchFrom(c.node, atEpochs(1, c.epoch, -1)), c.want)
 		hint := resp.Topics[0].Partitions[0].CurrentLeader
 		if hint.LeaderID != leader || hint.LeaderEpoch != epoch || len(resp.Brokers) != 1 || resp.Brokers[0].NodeID != leader ||
 			net.JoinHostPort(resp.Brokers[0].Host, strconv.Itoa(int(resp.Brokers[0].Port))) != f.Nodes[raftcore.NodeID(leader)].KafkaAddrs()[0] {
@@ -295,7 +295,7 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 		}
 	}
 	// The new leader epoch has no records yet.
-	f.check(f.fetchFrom(leader, atEpochs(1, epoch, epoch)), "0:[0,1)")
+	f.checkFetchResponse(f.fetchFrom(leader, atEpochs(1, epoch, epoch)), "0:[0,1)")
 	f.appendBatch(0, 1)
 	for _, c := range []struct {
 		req  *kmsg.FetchRequest
@@ -308,7 +308,7 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 		{atEpochs(3, epoch, epoch), fmt.Sprintf("0:[0,2) epoch %d ends at 2", epoch)},
 		{atEpochs(1, epoch, epoch+1), "0:OFFSET_OUT_OF_RANGE"},
 	} {
-		f.check(f.fetchFrom(leader, c.req), c.want)
+		f.checkFetchResponse(f.fetchFrom(leader, c.req), c.want)
 	}
 }
 
@@ -322,7 +322,7 @@ func TestFetchSessionAuthorization(t *testing.T) {
 	g.createUser("ada", adaReads...)
 	g.createUser("bob", allowRule("bob", acl.Read, acl.Topic, "t"))
 	ada, bob := g.kafkaClient(saslLoginAs("ada")), g.kafkaClient(saslLoginAs("bob"))
-	f := &fetchedTopic{cluster: g.cluster, name: "t"}
+	f := &fetchTestTopic{cluster: g.cluster, name: "t"}
 	f.id = doRequest[*kmsg.MetadataResponse](g.cluster, ada, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &f.name}}}).Topics[0].TopicID
 	send := func(cl *kgo.Client, req *kmsg.FetchRequest) *kmsg.FetchResponse {
 		return sendRequestToNode[*kmsg.FetchResponse](g.cluster, cl, 1, req)
@@ -330,24 +330,25 @@ func TestFetchSessionAuthorization(t *testing.T) {
 	req := f.request(fetchAt(0, 0))
 	testkit.Eventually(t, "the partition has a leader", func() bool { return describeFetch(send(ada, req)) == "0:[0,0)" })
 	req.SessionEpoch = 0
-	s := &fetchSession{fetchedTopic: f, sessionID: send(ada, req).SessionID}
+	s := &fetchSession{fetchTestTopic: f, sessionID: send(ada, req).SessionID}
 	req = s.next()
-	f.check(send(bob, req), "FETCH_SESSION_ID_NOT_FOUND")
-	f.check(send(ada, req), "")
+	f.checkFetchResponse(send(bob, req), "FETCH_SESSION_ID_NOT_FOUND")
+	f.checkFetchResponse(send(ada, req), "")
 	g.changeACLs(nil, adaReads)
 	testkit.Eventually(t, "the session is denied", func() bool { return describeFetch(send(ada, s.next())) == "0:TOPIC_AUTHORIZATION_FAILED" })
 	g.changeACLs(adaReads, nil)
 	testkit.Eventually(t, "the session is allowed again", func() bool { return describeFetch(send(ada, s.next())) == "0:[0,0)" })
 }
 
-// holdingKV is a store that holds back the writes to keys with one prefix until released is closed.
-type holdingKV struct {
+// writeBlockingKV is a store that holds back the writes to keys with one prefix until released is
+// closed.
+type writeBlockingKV struct {
 	store.KV
 	prefix   atomic.Pointer[[]byte]
 	released chan struct{}
 }
 
-func (k *holdingKV) Commit(b *store.Batch, sync bool) error {
+func (k *writeBlockingKV) Commit(b *store.Batch, sync bool) error {
 	if prefix := k.prefix.Load(); prefix != nil && slices.ContainsFunc(b.Ops(), func(op store.Op) bool { return bytes.HasPrefix(op.Key, *prefix) }) {
 		<-k.released
 	}
@@ -358,22 +359,22 @@ func (k *holdingKV) Commit(b *store.Batch, sync bool) error {
 // key-value store, the Fetch waits for it, even if older records already satisfy MinBytes.
 func TestFetchAwaitsAcknowledgedRecords(t *testing.T) {
 	t.Parallel()
-	kv := &holdingKV{KV: store.NewMem(), released: make(chan struct{})}
-	f := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv }).createFetchedTopic(t, "t", 1)
+	kv := &writeBlockingKV{KV: store.NewMem(), released: make(chan struct{})}
+	f := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv }).createFetchTestTopic(t, "t", 1)
 	release := sync.OnceFunc(func() { close(kv.released) })
 	defer release()
 	f.appendBatch(0, 1)
-	f.expect(f.request(fetchAt(0, 0)), "0:[0,1)+")
+	f.fetchAndCheck(f.request(fetchAt(0, 0)), "0:[0,1)+")
 	topic, err := f.goClient.Describe(f.ctx, f.name, false)
 	must(t, err)
 	const firstKeyGeneration = 1
 	kv.prefix.Store(new(store.StateMachineKeyPrefix(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()), firstKeyGeneration)))
 
 	f.appendBatch(0, 1)
-	response := f.startRequest(1, waiting(f.request(fetchAt(0, 0))))
+	response := f.startRequest(1, withLongWait(f.request(fetchAt(0, 0))))
 	// The Fetch counts as two waiting readers: it watches the partition for changes, and it waits
 	// for the blocked store write.
 	f.awaitWaitingReaders(1, 0, 2)
 	release()
-	f.check(response(), "0:[0,2)++")
+	f.checkFetchResponse(response(), "0:[0,2)++")
 }

@@ -13,8 +13,9 @@ import (
 // because kmsg allocates as many array elements as a request declares, up to one per byte.
 const allocPerInputByteMax = 256
 
-// FuzzUnpack checks that decoding never panics and allocates in proportion to the request's size.
-func FuzzUnpack(f *testing.F) {
+// FuzzDecodeRequest checks that decoding never panics and allocates in proportion to the request's
+// size.
+func FuzzDecodeRequest(f *testing.F) {
 	format := kmsg.NewRequestFormatter(kmsg.FormatterClientID("fuzz"))
 	for _, o := range supportedAPIs(new(listener)) {
 		req := kmsg.RequestForKey(o.key.Int16())

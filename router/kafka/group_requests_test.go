@@ -34,13 +34,13 @@ func (c *cluster) dialGroupConn(t testing.TB, groups ...string) groupConn {
 	w.t = t
 	for _, group := range groups {
 		testkit.Eventually(t, "the coordinator is elected", func() bool {
-			return w.describe(5, group)[0].ErrorCode != kerr.NotCoordinator.Code
+			return w.describeGroups(5, group)[0].ErrorCode != kerr.NotCoordinator.Code
 		})
 	}
 	return w
 }
 
-func (w groupConn) start(req kmsg.Request) {
+func (w groupConn) startRequest(req kmsg.Request) {
 	w.t.Helper()
 	w.send(kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1))
 }
@@ -57,11 +57,11 @@ func finishGroupRequest[T kmsg.Response](w groupConn, req kmsg.Request) T {
 
 func groupRoundTrip[T kmsg.Response](w groupConn, req kmsg.Request) T {
 	w.t.Helper()
-	w.start(req)
+	w.startRequest(req)
 	return finishGroupRequest[T](w, req)
 }
 
-func (w groupConn) describe(version int16, groups ...string) []kmsg.DescribeGroupsResponseGroup {
+func (w groupConn) describeGroups(version int16, groups ...string) []kmsg.DescribeGroupsResponseGroup {
 	return groupRoundTrip[*kmsg.DescribeGroupsResponse](w, &kmsg.DescribeGroupsRequest{Version: version, Groups: groups}).Groups
 }
 
@@ -75,8 +75,8 @@ func (w groupConn) topicID(name string) (id [16]byte) {
 	return id
 }
 
-// commit sends req and returns the errors of all partitions.
-func (w groupConn) commit(req kmsg.OffsetCommitRequest, topics ...kmsg.OffsetCommitRequestTopic) (errs []error) {
+// commitOffsets sends req and returns the errors of all partitions.
+func (w groupConn) commitOffsets(req kmsg.OffsetCommitRequest, topics ...kmsg.OffsetCommitRequestTopic) (errs []error) {
 	req.Topics = topics
 	for _, t := range groupRoundTrip[*kmsg.OffsetCommitResponse](w, &req).Topics {
 		for _, p := range t.Partitions {
@@ -95,7 +95,7 @@ func offsetsToCommit(name string, id [16]byte, partitions ...int32) kmsg.OffsetC
 	return t
 }
 
-func (w groupConn) fetch(version int16, group string, topics ...kmsg.OffsetFetchRequestGroupTopic) kmsg.OffsetFetchResponseGroup {
+func (w groupConn) fetchOffsets(version int16, group string, topics ...kmsg.OffsetFetchRequestGroupTopic) kmsg.OffsetFetchResponseGroup {
 	req := &kmsg.OffsetFetchRequest{Version: version, Groups: []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1, Topics: topics}}}
 	return groupRoundTrip[*kmsg.OffsetFetchResponse](w, req).Groups[0]
 }
@@ -112,7 +112,7 @@ func formatOffsets(g kmsg.OffsetFetchResponseGroup) string {
 }
 
 func joinGroupRequest(version int16, group, member string, metadata []byte) *kmsg.JoinGroupRequest {
-	return &kmsg.JoinGroupRequest{Version: version, Group: group, MemberID: member, SessionTimeoutMillis: coordinator.SessionMillisMax, RebalanceTimeoutMillis: coordinator.SessionMillisMax,
+	return &kmsg.JoinGroupRequest{Version: version, Group: group, MemberID: member, SessionTimeoutMillis: coordinator.SessionTimeoutMillisMax, RebalanceTimeoutMillis: coordinator.SessionTimeoutMillisMax,
 		ProtocolType: "connect", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: metadata}}}
 }
 
@@ -156,19 +156,19 @@ func testOffsetTopicIDs(t *testing.T, c *cluster, w groupConn, name string) {
 	partitions := func(id [16]byte) kmsg.OffsetFetchRequestGroupTopic {
 		return kmsg.OffsetFetchRequestGroupTopic{TopicID: id, Partitions: []int32{0, 1}}
 	}
-	wantErrors(t, "commit", w.commit(byID, offsetsToCommit("", old, 0, 2), offsetsToCommit("", [16]byte{}, 0)), nil, kerr.UnknownTopicOrPartition, kerr.UnknownTopicID)
-	if all := w.fetch(10, name); formatOffsets(all) != "0=7/0" || all.Topics[0].TopicID != old {
+	wantErrors(t, "commit", w.commitOffsets(byID, offsetsToCommit("", old, 0, 2), offsetsToCommit("", [16]byte{}, 0)), nil, kerr.UnknownTopicOrPartition, kerr.UnknownTopicID)
+	if all := w.fetchOffsets(10, name); formatOffsets(all) != "0=7/0" || all.Topics[0].TopicID != old {
 		t.Errorf("all offsets: %+v", all)
 	}
 	_, err := c.goClient.DeleteTopic(c.ctx, name)
 	must(t, err)
-	if got := formatOffsets(w.fetch(10, name, partitions(old))); got != "0=7/0 1=-1/0" {
+	if got := formatOffsets(w.fetchOffsets(10, name, partitions(old))); got != "0=7/0 1=-1/0" {
 		t.Errorf("offsets of a topic that can be undeleted: %s", got)
 	}
 	c.createTopic(name, 2)
 	testkit.Eventually(t, "the node knows the new topic", func() bool { return w.topicID(name) != old })
-	wantErrors(t, "commit with the old ID", w.commit(byID, offsetsToCommit("", old, 1)), kerr.UnknownTopicID)
-	if got := formatOffsets(w.fetch(10, name, partitions(old), partitions(w.topicID(name)))); got != "0=-1/0 1=-1/0 0=-1/100 1=-1/100" {
+	wantErrors(t, "commit with the old ID", w.commitOffsets(byID, offsetsToCommit("", old, 1)), kerr.UnknownTopicID)
+	if got := formatOffsets(w.fetchOffsets(10, name, partitions(old), partitions(w.topicID(name)))); got != "0=-1/0 1=-1/0 0=-1/100 1=-1/100" {
 		t.Errorf("offsets of the new and the old topic: %s", got)
 	}
 }
@@ -176,11 +176,11 @@ func testOffsetTopicIDs(t *testing.T, c *cluster, w groupConn, name string) {
 func testPartialCommit(t *testing.T, _ *cluster, w groupConn, name string) {
 	topic := offsetsToCommit(name, w.topicID(name), 0, 1)
 	topic.Partitions[0].Metadata = kmsg.StringPtr(strings.Repeat("x", coordinator.OffsetMetadataBytesMax+1))
-	wantErrors(t, "commit", w.commit(kmsg.OffsetCommitRequest{Version: 8, Group: name, Generation: -1}, topic), kerr.OffsetMetadataTooLarge, nil)
-	if got := formatOffsets(w.fetch(8, name)); got != "1=7/0" {
+	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 8, Group: name, Generation: -1}, topic), kerr.OffsetMetadataTooLarge, nil)
+	if got := formatOffsets(w.fetchOffsets(8, name)); got != "1=7/0" {
 		t.Errorf("stored offsets: %s", got)
 	}
-	wantErrors(t, "commit by a member of the empty group", w.commit(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.UnknownMemberID, kerr.UnknownMemberID)
+	wantErrors(t, "commit by a member of the empty group", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.UnknownMemberID, kerr.UnknownMemberID)
 }
 
 // A KIP-848 member commits offsets for its own partition and for another member's partition in one
@@ -190,19 +190,19 @@ func testCommitOfForeignPartition(t *testing.T, c *cluster, w groupConn, name st
 	own, foreign := offsetsToCommit(name, w.topicID(name), 1), offsetsToCommit(name+"2", w.topicID(name+"2"), 0)
 	groupRoundTrip[kmsg.Response](w, patternJoinRequest(name, "other", name+"2"))
 	epoch := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, patternJoinRequest(name, "me", name)).MemberEpoch
-	wantErrors(t, "commit", w.commit(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: epoch, MemberID: "me"}, foreign, own), kerr.StaleMemberEpoch, nil)
-	if got := formatOffsets(w.fetch(9, name)); got != "1=7/0" {
+	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: epoch, MemberID: "me"}, foreign, own), kerr.StaleMemberEpoch, nil)
+	if got := formatOffsets(w.fetchOffsets(9, name)); got != "1=7/0" {
 		t.Errorf("stored offsets: %s", got)
 	}
-	wantErrorCode(t, "DescribeGroups 6", w.describe(6, name)[0].ErrorCode, nil)
+	wantErrorCode(t, "DescribeGroups 6", w.describeGroups(6, name)[0].ErrorCode, nil)
 }
 
 func testUnknownGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 	topic := offsetsToCommit(name, w.topicID(name), 0)
-	wantErrors(t, "OffsetCommit 8", w.commit(kmsg.OffsetCommitRequest{Version: 8, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.IllegalGeneration)
-	wantErrors(t, "OffsetCommit 9", w.commit(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.IllegalGeneration)
+	wantErrors(t, "OffsetCommit 8", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 8, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.IllegalGeneration)
+	wantErrors(t, "OffsetCommit 9", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.IllegalGeneration)
 	for version, want := range map[int16]int16{5: 0, 6: kerr.GroupIDNotFound.Code} { // order does not matter
-		if g := w.describe(version, name)[0]; g.State != "Dead" || g.ErrorCode != want {
+		if g := w.describeGroups(version, name)[0]; g.State != "Dead" || g.ErrorCode != want {
 			t.Errorf("DescribeGroups %d: %+v", version, g)
 		}
 	}
@@ -231,12 +231,12 @@ func testEmptyGroupID(t *testing.T, _ *cluster, w groupConn, _ string) {
 	wantErrorCode(t, "OffsetDelete", groupRoundTrip[*kmsg.OffsetDeleteResponse](w, &kmsg.OffsetDeleteRequest{}).ErrorCode, kerr.InvalidGroupID)
 	wantErrorCode(t, "ConsumerGroupDescribe", groupRoundTrip[*kmsg.ConsumerGroupDescribeResponse](w, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{""}}).Groups[0].ErrorCode, kerr.InvalidGroupID)
 	wantErrorCode(t, "DeleteGroups", groupRoundTrip[*kmsg.DeleteGroupsResponse](w, &kmsg.DeleteGroupsRequest{Groups: []string{""}}).Groups[0].ErrorCode, kerr.GroupIDNotFound)
-	wantErrorCode(t, "OffsetFetch", w.fetch(8, "").ErrorCode, nil)
+	wantErrorCode(t, "OffsetFetch", w.fetchOffsets(8, "").ErrorCode, nil)
 }
 
 func testRebalancingGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 	joined := groupRoundTrip[*kmsg.JoinGroupResponse](w, joinGroupRequest(3, name, "", []byte("metadata")))
-	if g := w.describe(6, name)[0]; g.State != "CompletingRebalance" || g.Protocol != "" || len(g.Members) != 1 || len(g.Members[0].ProtocolMetadata) > 0 {
+	if g := w.describeGroups(6, name)[0]; g.State != "CompletingRebalance" || g.Protocol != "" || len(g.Members) != 1 || len(g.Members[0].ProtocolMetadata) > 0 {
 		t.Errorf("DescribeGroups: %+v", g)
 	}
 	listed := groupRoundTrip[*kmsg.ListGroupsResponse](w, &kmsg.ListGroupsRequest{Version: 5, StatesFilter: []string{" completingREBALANCE "}}).Groups
@@ -257,7 +257,7 @@ func testStaticMemberRejoin(t *testing.T, _ *cluster, w groupConn, name string) 
 	groupRoundTrip[kmsg.Response](w, &kmsg.SyncGroupRequest{Group: name, Generation: joined.Generation, MemberID: joined.MemberID,
 		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: []byte("assignment")}}})
 	groupRoundTrip[kmsg.Response](w, joinGroupRequest(4, name, joined.MemberID, nil))
-	g := w.describe(6, name)[0]
+	g := w.describeGroups(6, name)[0]
 	if g.State != "CompletingRebalance" || len(g.Members) != 1 || g.Members[0].InstanceID == nil || string(g.Members[0].MemberAssignment) != "assignment" {
 		t.Errorf("DescribeGroups: %+v", g)
 	}
@@ -290,11 +290,11 @@ func testConsumerGroupDescribe(t *testing.T, _ *cluster, w groupConn, name strin
 
 func testRepeatedNames(t *testing.T, _ *cluster, w groupConn, name string) {
 	w.topicID(name)
-	described := w.describe(5, slices.Repeat([]string{name}, 9)...)
+	described := w.describeGroups(5, slices.Repeat([]string{name}, 9)...)
 	wantErrorCode(t, "8th mention of a group", described[7].ErrorCode, nil)
 	wantErrorCode(t, "9th mention of a group", described[8].ErrorCode, kerr.InvalidRequest)
-	wantErrorCode(t, "8 mentions of a partition", w.fetch(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 8)}).ErrorCode, nil)
-	if g := w.fetch(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 9)}); g.ErrorCode != kerr.InvalidRequest.Code || len(g.Topics) > 0 {
+	wantErrorCode(t, "8 mentions of a partition", w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 8)}).ErrorCode, nil)
+	if g := w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 9)}); g.ErrorCode != kerr.InvalidRequest.Code || len(g.Topics) > 0 {
 		t.Errorf("9 mentions of a partition: %+v", g)
 	}
 }
@@ -304,7 +304,7 @@ func testRepeatedNames(t *testing.T, _ *cluster, w groupConn, name string) {
 func testOffsetDeleteWithPattern(t *testing.T, c *cluster, w groupConn, name string) {
 	other := name + "2"
 	c.createTopic(other, 2)
-	wantErrors(t, "commit", w.commit(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: -1}, offsetsToCommit(name, w.topicID(name), 1), offsetsToCommit(other, w.topicID(other), 0)), nil, nil)
+	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: -1}, offsetsToCommit(name, w.topicID(name), 1), offsetsToCommit(other, w.topicID(other), 0)), nil, nil)
 	groupRoundTrip[kmsg.Response](w, patternJoinRequest(name, "me", name))
 	partitions := []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 0}, {Partition: 2}}
 	var errs []error
@@ -314,7 +314,7 @@ func testOffsetDeleteWithPattern(t *testing.T, c *cluster, w groupConn, name str
 		}
 	}
 	wantErrors(t, "OffsetDelete", errs, kerr.GroupSubscribedToTopic, kerr.UnknownTopicOrPartition, nil, kerr.UnknownTopicOrPartition)
-	if got := formatOffsets(w.fetch(9, name)); got != "1=7/0" {
+	if got := formatOffsets(w.fetchOffsets(9, name)); got != "1=7/0" {
 		t.Errorf("remaining offsets: %s", got)
 	}
 }
@@ -332,7 +332,7 @@ func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string
 		joins[i] = joinGroupRequest(4, name, groupRoundTrip[*kmsg.JoinGroupResponse](conns[i], joinGroupRequest(4, name, "", nil)).MemberID, large)
 	}
 	for i, w := range conns {
-		w.start(joins[i])
+		w.startRequest(joins[i])
 	}
 	leader := 0
 	for i, w := range conns {
@@ -342,10 +342,10 @@ func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string
 		if joined.LeaderID == joined.MemberID {
 			leader = i
 		} else {
-			w.start(syncs[i])
+			w.startRequest(syncs[i])
 		}
 	}
-	conns[leader].start(syncs[leader])
+	conns[leader].startRequest(syncs[leader])
 	for i, w := range conns {
 		wantErrorCode(t, "SyncGroup", finishGroupRequest[*kmsg.SyncGroupResponse](w, syncs[i]).ErrorCode, nil)
 	}
@@ -384,7 +384,7 @@ func TestPatternSubscriptionObeysACLs(t *testing.T) {
 	g.changeACLs(slices.Concat(allow(acl.Group, "g"), allow(acl.Topic, "open")), nil)
 	w := g.dialGroupConn(t)
 	open := w.topicID("open")
-	testkit.Eventually(t, "the coordinator is elected", func() bool { return w.describe(5, "g")[0].ErrorCode == 0 })
+	testkit.Eventually(t, "the coordinator is elected", func() bool { return w.describeGroups(5, "g")[0].ErrorCode == 0 })
 	req := patternJoinRequest("g", "me", ".*")
 	assignedTopics := func() (ids [][16]byte) {
 		resp := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, req)
@@ -404,9 +404,9 @@ func TestPatternSubscriptionObeysACLs(t *testing.T) {
 		t.Errorf("assigned topics after the ACL change: %x, want only %x", got, secret)
 	}
 	byID := kmsg.OffsetCommitRequest{Version: 10, Group: "g", Generation: req.MemberEpoch, MemberID: "me"}
-	wantErrors(t, "commit", w.commit(byID, offsetsToCommit("", open, 0), offsetsToCommit("", secret, 0)), kerr.TopicAuthorizationFailed, nil)
+	wantErrors(t, "commit", w.commitOffsets(byID, offsetsToCommit("", open, 0), offsetsToCommit("", secret, 0)), kerr.TopicAuthorizationFailed, nil)
 	byID.Group = "forbidden"
-	wantErrors(t, "commit to another group", w.commit(byID, offsetsToCommit("", [16]byte{}, 0)), kerr.GroupAuthorizationFailed)
+	wantErrors(t, "commit to another group", w.commitOffsets(byID, offsetsToCommit("", [16]byte{}, 0)), kerr.GroupAuthorizationFailed)
 }
 
 func TestSecurityRequestsMatchKafka(t *testing.T) {

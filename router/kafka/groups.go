@@ -158,7 +158,7 @@ func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsR
 			continue
 		}
 		seen[group] = true
-		err := h.checkGroup(ctx, req, group)
+		err := h.authorizeAndValidateGroup(ctx, req, group)
 		if err == nil {
 			err = callCoordinatorForError(ctx, h, group, func(reply func(error)) coordinator.Request {
 				return &coordinator.DeleteGroupRequest{Group: group, Reply: reply}
@@ -192,7 +192,7 @@ func (h *groupHandler) deleteOffsets(ctx context.Context, req *kmsg.OffsetDelete
 	case d.State == coordinator.Dead:
 		return nil, coordinator.ErrUnknownGroup
 	case d.State != coordinator.Empty && d.ProtocolType != groupTypeConsumer:
-		return nil, coordinator.ErrNotEmpty
+		return nil, coordinator.ErrGroupNotEmpty
 	}
 	subscribed := subscriptionMatcher(d)
 	var partitions []coordinator.Partition

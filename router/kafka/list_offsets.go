@@ -75,12 +75,12 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 			switch {
 			case denied != nil:
 				found.add(nil, denied)
-			case repeated[mergedPartition{i, p.Partition}]:
+			case repeated[mergedPartitionKey{i, p.Partition}]:
 				found.add(nil, errRepeatedPartition)
 			case p.Timestamp < 0 && (!defined || req.Version < minVersion):
 				found.add(nil, errUnsupportedTimestamp)
 			default:
-				found.add(h.findPartitionInEpoch(t.Topic, p.Partition, p.CurrentLeaderEpoch))
+				found.add(h.findLeaderAndCheckEpoch(t.Topic, p.Partition, p.CurrentLeaderEpoch))
 			}
 		}
 	}

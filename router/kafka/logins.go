@@ -68,9 +68,9 @@ func (l *loginRegistry) remove(c *authSession) {
 	delete(l.bySession, c)
 }
 
-// keepOpen exempts the connection of c from login revalidation for the duration d, so that a
-// password change does not close it during that time.
-func (l *loginRegistry) keepOpen(c *authSession, d time.Duration) {
+// postponeRevalidation exempts the connection of c from login revalidation for the duration d, so
+// that a password change does not close it during that time.
+func (l *loginRegistry) postponeRevalidation(c *authSession, d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if entry, ok := l.bySession[c]; ok {

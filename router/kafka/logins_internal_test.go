@@ -12,7 +12,7 @@ func TestOwnPasswordChangeClosesConnectionLater(t *testing.T) {
 	t.Parallel()
 	session, users := new(authSession), metadata.EmptyState().Access()
 	logins := loginRegistry{bySession: map[*authSession]activeLogin{session: {userAtLogin: &metav1.User{Name: "ada"}}}}
-	logins.keepOpen(session, time.Hour)
+	logins.postponeRevalidation(session, time.Hour)
 	if during, after := logins.expiredSessions(users, time.Now()), logins.expiredSessions(users, time.Now().Add(2*time.Hour)); len(during) != 0 || len(after) != 1 {
 		t.Errorf("got the expired sessions %v during the change and %v after it", during, after)
 	}

@@ -61,21 +61,21 @@ func TestMetadataHasLeaderDuringTransfer(t *testing.T) {
 	}
 }
 
-// stuckClientWarnings is a log destination that counts the warnings about clients that fetch
+// stuckClientWarningCounter is a log destination that counts the warnings about clients that fetch
 // metadata but never reach an advertised address.
-type stuckClientWarnings struct{ atomic.Int32 }
+type stuckClientWarningCounter struct{ atomic.Int32 }
 
-func (w *stuckClientWarnings) Write(line []byte) (int, error) {
+func (w *stuckClientWarningCounter) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte("never connected to an advertised address")) {
 		w.Add(1)
 	}
 	return len(line), nil
 }
 
-func TestMetadataRetriesLogWarning(t *testing.T) {
+func TestStuckClientWarningIsLogged(t *testing.T) {
 	testkit.SkipUnlessLong(t, "the warning follows 10 s of retries")
 	t.Parallel()
-	var warnings stuckClientWarnings
+	var warnings stuckClientWarningCounter
 	c := startCluster(t, 1, func(cfg *node.Config) {
 		cfg.AdvertiseKafka, cfg.Logger = []string{"unreachable.invalid:9092"}, slog.New(slog.NewTextHandler(&warnings, nil))
 	})

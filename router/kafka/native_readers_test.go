@@ -51,8 +51,8 @@ func TestNativeReadsOfTransactions(t *testing.T) {
 			p := &transactionalTopic{c, name, c.kafkaClient(kgo.TransactionalID(name), kgo.DefaultProduceTopic(name), kgo.ProducerLinger(0))}
 			// Every subtest starts with transaction markers at offsets 2 (commit) and 4 (abort).
 			p.appendPlain("plain")
-			p.transact(kgo.TryCommit, committedValue)
-			p.transact(kgo.TryAbort, "aborted")
+			p.runTransaction(kgo.TryCommit, committedValue)
+			p.runTransaction(kgo.TryAbort, "aborted")
 			test(p)
 		})
 	}
@@ -68,17 +68,17 @@ func (p *transactionalTopic) appendPlain(value string) {
 	must(p.t, err)
 }
 
-// begin opens a transaction and writes one batch for each value.
-func (p *transactionalTopic) begin(values ...string) {
+// beginTransaction opens a transaction and writes one batch for each value.
+func (p *transactionalTopic) beginTransaction(values ...string) {
 	must(p.t, p.producer.BeginTransaction())
 	for _, v := range values {
 		must(p.t, p.producer.ProduceSync(p.ctx, kgo.StringRecord(v)).FirstErr())
 	}
 }
 
-// end commits or aborts the open transaction, and waits until the transaction marker is in the
-// partition.
-func (p *transactionalTopic) end(result kgo.TransactionEndTry) {
+// endTransaction commits or aborts the open transaction, and waits until the transaction marker is
+// in the partition.
+func (p *transactionalTopic) endTransaction(result kgo.TransactionEndTry) {
 	must(p.t, p.producer.EndTransaction(p.ctx, result))
 	testkit.Eventually(p.t, "the transaction has ended in the partition", func() bool {
 		info := p.describe().GetPartitions()[0]
@@ -86,9 +86,9 @@ func (p *transactionalTopic) end(result kgo.TransactionEndTry) {
 	})
 }
 
-func (p *transactionalTopic) transact(result kgo.TransactionEndTry, values ...string) {
-	p.begin(values...)
-	p.end(result)
+func (p *transactionalTopic) runTransaction(result kgo.TransactionEndTry, values ...string) {
+	p.beginTransaction(values...)
+	p.endTransaction(result)
 }
 
 func (p *transactionalTopic) describe() *multiraftv1.DescribeResponse {
@@ -114,7 +114,7 @@ func (p *transactionalTopic) wantRead(topic string, cfg client.ReadConfig, wantE
 }
 
 func testCommittedReader(p *transactionalTopic) {
-	p.begin("open")
+	p.beginTransaction("open")
 	p.appendPlain("blocked")
 	p.wantRead(p.name, client.ReadConfig{}, 5, initialRecords...)
 	p.wantRead(p.name, client.ReadConfig{To: client.Offset(7), ResponseBytes: 1}, 5, initialRecords...)
@@ -165,7 +165,7 @@ func (p *transactionalTopic) receiveBatches(stream readStream, end int64) (offse
 }
 
 func testCommittedReadOnReplicas(p *transactionalTopic) {
-	p.begin("open")
+	p.beginTransaction("open")
 	var tails []readStream
 	for _, id := range p.IDs() {
 		addr := p.Configs[id].ClientAddr
@@ -182,7 +182,7 @@ func testCommittedReadOnReplicas(p *transactionalTopic) {
 		stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}, TakesGaps: true, Follow: true})
 		tails = append(tails, stream)
 	}
-	p.end(kgo.TryCommit)
+	p.endTransaction(kgo.TryCommit)
 	for _, stream := range tails {
 		if got, err := p.receiveBatches(stream, 7); !slices.Equal(got, []int64{5}) || err != nil {
 			p.t.Errorf("after the commit: got the batches %v, %v", got, err)
@@ -204,7 +204,7 @@ func (p *transactionalTopic) httpGet(path string) string {
 }
 
 func testCommittedHTTP(p *transactionalTopic) {
-	p.begin("open")
+	p.beginTransaction("open")
 	for query, want := range map[string]string{ // the order does not matter
 		"": "01", "from=-4": "1", "from=end": "", "uncommitted=true": "0135", "uncommitted=1&from=-1": "5",
 	} {
@@ -219,7 +219,7 @@ func testCommittedHTTP(p *transactionalTopic) {
 }
 
 func testCommittedConsole(p *transactionalTopic) {
-	p.begin("in-flight")
+	p.beginTransaction("in-flight")
 	var page string
 	testkit.Eventually(p.t, "the live tail has reached the open transaction", func() bool {
 		page = p.httpGet("/tail?name=" + p.name)
@@ -228,13 +228,13 @@ func testCommittedConsole(p *transactionalTopic) {
 	if !strings.Contains(page, "committedcommitted") || strings.Contains(page, "aborted") || strings.Contains(page, "in-flight") {
 		p.t.Errorf("the live tail shows the wrong records: %s", page)
 	}
-	p.end(kgo.TryCommit)
+	p.endTransaction(kgo.TryCommit)
 	next := html.UnescapeString(regexp.MustCompile(`data-next="([^"]+)"`).FindStringSubmatch(page)[1])
 	testkit.Eventually(p.t, "the next poll shows the committed record", func() bool { return strings.Contains(p.httpGet(next), "in-flight") })
 }
 
-// position returns the position of the consumer group that is named after the topic.
-func (p *transactionalTopic) position() *multiraftv1.ConsumerPosition {
+// consumerPosition returns the position of the consumer group that is named after the topic.
+func (p *transactionalTopic) consumerPosition() *multiraftv1.ConsumerPosition {
 	group, err := p.goClient.DescribeConsumerGroup(p.ctx, p.name)
 	if must(p.t, err); len(group.GetPositions()) == 0 {
 		return nil
@@ -273,20 +273,20 @@ func (p *transactionalTopic) consume(cfg client.ConsumerConfig, lastValue string
 
 func testConsumerReachesEnd(p *transactionalTopic) {
 	wait := p.consume(client.ConsumerConfig{}, "last")
-	testkit.Eventually(p.t, "the consumer has committed the offset after the last marker", func() bool { return p.position().GetCommitted() == 5 })
+	testkit.Eventually(p.t, "the consumer has committed the offset after the last marker", func() bool { return p.consumerPosition().GetCommitted() == 5 })
 	p.appendPlain("last")
 	if got := wait(); !slices.Equal(got, []int64{0, 1, 5}) {
 		p.t.Errorf("got the offsets %v", got)
 	}
-	p.begin("open")
-	if got := p.consume(client.ConsumerConfig{ToEnd: true}, "none")(); !slices.Equal(got, []int64{5}) || p.position().GetCommitted() != 6 {
-		p.t.Errorf("up to an open transaction: got the offsets %v and the position %v", got, p.position())
+	p.beginTransaction("open")
+	if got := p.consume(client.ConsumerConfig{ToEnd: true}, "none")(); !slices.Equal(got, []int64{5}) || p.consumerPosition().GetCommitted() != 6 {
+		p.t.Errorf("up to an open transaction: got the offsets %v and the position %v", got, p.consumerPosition())
 	}
 }
 
 func testConsumerAwaitsStableOffsets(p *transactionalTopic) {
 	p.commitOffset(0)
-	p.begin("output")
+	p.beginTransaction("output")
 	id, epoch, err := p.producer.ProducerID(p.ctx)
 	must(p.t, err)
 	resp, err := (&kmsg.TxnOffsetCommitRequest{TransactionalID: p.name, Group: p.name, ProducerID: id, ProducerEpoch: epoch, Generation: -1,
@@ -295,10 +295,10 @@ func testConsumerAwaitsStableOffsets(p *transactionalTopic) {
 		p.t.Fatalf("TxnOffsetCommit: %+v", resp)
 	}
 	wait := p.consume(client.ConsumerConfig{ToEnd: true}, "none")
-	if at := p.position(); at.Committed == nil || at.GetCommitted() != 0 {
+	if at := p.consumerPosition(); at.Committed == nil || at.GetCommitted() != 0 {
 		p.t.Errorf("during the transaction, the position is %v", at)
 	}
-	p.end(kgo.TryCommit)
+	p.endTransaction(kgo.TryCommit)
 	if got := wait(); !slices.Equal(got, []int64{1}) {
 		p.t.Errorf("got the offsets %v, want only the record at the transaction's offset", got)
 	}
@@ -311,16 +311,16 @@ func testLagOfTransactions(p *transactionalTopic) {
 		// Retry, because the leader can report new offsets shortly before its key-value store has
 		// them.
 		testkit.Eventually(p.t, fmt.Sprintf("the lag from offset %d is %d, up to offset %d", committed, lag, end), func() bool {
-			at := p.position()
+			at := p.consumerPosition()
 			return at.GetLag() == lag && at.GetEnd() == end && (lag > 0 || at.LagMs != nil && at.GetLagMs() == 0)
 		})
 	}
 	wantLag(1, 4, 5)
 	wantLag(2, 0, 5)
-	p.begin("open", "open")
+	p.beginTransaction("open", "open")
 	wantLag(2, 0, 5)
 	wantLag(6, 1, 7)
-	p.end(kgo.TryCommit)
+	p.endTransaction(kgo.TryCommit)
 	wantLag(2, 3, 8)
 	wantLag(7, 0, 8)
 }
@@ -364,9 +364,9 @@ func testBackupOfTransactions(p *transactionalTopic) {
 	runs := p.backupOptions()
 	p.commitOffset(5)
 	p.backUp(runs)
-	p.transact(kgo.TryAbort, "aborted")
+	p.runTransaction(kgo.TryAbort, "aborted")
 	p.backUp(runs) // this run backs up only the offsets of the aborted transaction, no records
-	p.transact(kgo.TryCommit, "second")
+	p.runTransaction(kgo.TryCommit, "second")
 	p.commitOffset(9)
 	p.backUp(runs)
 	for name, o := range runs { // the order does not matter
@@ -374,7 +374,7 @@ func testBackupOfTransactions(p *transactionalTopic) {
 		p.wantRead(p.restore(name, o), client.ReadConfig{Uncommitted: true}, 8, append(slices.Clone(initialRecords), "7:second")...)
 		var at *multiraftv1.ConsumerPosition
 		testkit.Eventually(p.t, "the coordinator's node has reached the new partition's leader", func() bool {
-			at = p.position()
+			at = p.consumerPosition()
 			return at != nil && at.End != nil
 		})
 		if at.GetCommitted() != 8 || at.GetEnd() != 8 {
@@ -384,7 +384,7 @@ func testBackupOfTransactions(p *transactionalTopic) {
 }
 
 func testBackupAwaitsTransaction(p *transactionalTopic) {
-	p.begin("open")
+	p.beginTransaction("open")
 	o := p.backupOptions()["incremental"]
 	o.Timeout = 2 * time.Second
 	if _, err := backup.Backup(p.ctx, p.goClient, o); !errors.Is(err, backup.ErrOpenTransaction) || !strings.Contains(err.Error(), p.name+"/0") {
@@ -397,7 +397,7 @@ func testBackupAwaitsTransaction(p *transactionalTopic) {
 		done <- err
 	}()
 	testkit.Eventually(p.t, "the backup waits for the partition", func() bool { return strings.Contains(o.Progress.State().Phase, p.name+"/0") })
-	p.end(kgo.TryCommit)
+	p.endTransaction(kgo.TryCommit)
 	must(p.t, <-done)
 	p.wantRead(p.restore("copy", o), client.ReadConfig{From: client.Offset(2)}, 6, "5:open")
 }
@@ -412,7 +412,7 @@ func testBackupAfterMarkerExpired(p *transactionalTopic) {
 	if must(p.t, err); resp.Topics[0].Partitions[0].LowWatermark != 5 {
 		p.t.Fatalf("DeleteRecords: %+v", resp)
 	}
-	p.transact(kgo.TryCommit, "second")
+	p.runTransaction(kgo.TryCommit, "second")
 	p.backUp(runs)
 	p.wantRead(p.restore("incremental", runs["incremental"]), client.ReadConfig{}, 6, append(slices.Clone(initialRecords), "5:second")...)
 	p.wantRead(p.restore("points", runs["points"]), client.ReadConfig{}, 6, "5:second")

@@ -16,20 +16,20 @@ import (
 
 // These request versions change the format of OffsetCommit and OffsetFetch.
 const (
-	offsetFetchGroupErrorVersion = 2 // OffsetFetch has an error code per consumer group
-	offsetFetchBatchVersion      = 8 // OffsetFetch can name several consumer groups
+	groupErrorCodeMinVersion  = 2 // OffsetFetch has an error code per consumer group
+	multiGroupFetchMinVersion = 8 // OffsetFetch can name several consumer groups
 	// OffsetCommit and OffsetFetch identify topics by ID, not by name.
-	offsetTopicIDVersion = 10
+	offsetTopicIDMinVersion = 10
 )
 
-// findOffsetTopic returns the topic that an OffsetCommit or OffsetFetch request names, and checks
-// the caller's permission on it. If no topic has the given name, the result is nil and that is not
-// an error.
+// findTopicForOffsets returns the topic that an OffsetCommit or OffsetFetch request names, and
+// checks the caller's permission on it. If no topic has the given name, the result is nil and that
+// is not an error.
 //
 // A lookup by ID or by name also finds a deleted topic, as long as it can be undeleted and its name
 // has not been reused.
-func (h *groupHandler) findOffsetTopic(ctx context.Context, req kmsg.Request, meta *metadata.State, name string, uuid [16]byte) (*metav1.Topic, error) {
-	if req.GetVersion() < offsetTopicIDVersion {
+func (h *groupHandler) findTopicForOffsets(ctx context.Context, req kmsg.Request, meta *metadata.State, name string, uuid [16]byte) (*metav1.Topic, error) {
+	if req.GetVersion() < offsetTopicIDMinVersion {
 		return findLiveOrDeletedTopic(meta, name), h.authorizer.authorizeTopic(ctx, req, name)
 	}
 	id := h.metadataLookup.topicIDFromUUID(uuid)
@@ -39,7 +39,7 @@ func (h *groupHandler) findOffsetTopic(ctx context.Context, req kmsg.Request, me
 		ok = topic.GetTopicId() == id
 	}
 	if !ok {
-		return nil, errUnknownOffsetTopicID
+		return nil, errUnknownTopicID
 	}
 	return topic, h.authorizer.authorizeTopic(ctx, req, topic.GetName())
 }
@@ -49,13 +49,13 @@ func (h *groupHandler) findOffsetTopic(ctx context.Context, req kmsg.Request, me
 func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	commit := &coordinator.OffsetCommitRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID)}
 	resp, meta := kmsg.NewPtrOffsetCommitResponse(), h.broker.Table().Meta
-	groupErr := h.checkGroup(ctx, req, req.Group)
+	groupErr := h.authorizeAndValidateGroup(ctx, req, req.Group)
 	var codes []*int16 // the response's error code for each element of commit.Offsets
 	for _, t := range req.Topics {
 		var found *metav1.Topic
 		err := groupErr
 		if err == nil {
-			found, err = h.findOffsetTopic(ctx, req, meta, t.Topic, t.TopicID)
+			found, err = h.findTopicForOffsets(ctx, req, meta, t.Topic, t.TopicID)
 		}
 		topic := kmsg.NewOffsetCommitResponseTopic()
 		topic.Topic, topic.TopicID, topic.Partitions = t.Topic, t.TopicID, make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
@@ -102,7 +102,7 @@ func (h *groupHandler) commitOffsets(ctx context.Context, commit *coordinator.Of
 // It is converted to the format for several consumer groups, and its response is converted back.
 func (h *groupHandler) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetFetchResponse()
-	if req.Version >= offsetFetchBatchVersion {
+	if req.Version >= multiGroupFetchMinVersion {
 		mentions := repeatCounter[string]{}
 		for _, g := range req.Groups {
 			if err := mentions.add(g.Group); err != nil {
@@ -140,7 +140,7 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetc
 	defer cancel()
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group = req.Group
-	err := h.checkGroup(ctx, parent, req.Group)
+	err := h.authorizeAndValidateGroup(ctx, parent, req.Group)
 	if err == nil && req.Topics == nil {
 		resp.Topics, err = h.fetchAllOffsets(ctx, req, parent.RequireStable)
 	} else if err == nil {
@@ -162,7 +162,7 @@ func offsetFetchGroupError(parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetch
 		// response.
 		resp.ErrorCode = kerr.NotCoordinator.Code
 	}
-	if parent.Version < offsetFetchGroupErrorVersion {
+	if parent.Version < groupErrorCodeMinVersion {
 		for _, t := range req.Topics {
 			resp.Topics = append(resp.Topics, newOffsetFetchTopic(t, resp.ErrorCode))
 		}
@@ -195,7 +195,7 @@ func (h *groupHandler) fetchRequestedOffsets(ctx context.Context, parent *kmsg.O
 	// all partitions.
 	keys := []coordinator.Partition{}
 	for _, t := range req.Topics {
-		found, err := h.findOffsetTopic(ctx, parent, meta, t.Topic, t.TopicID)
+		found, err := h.findTopicForOffsets(ctx, parent, meta, t.Topic, t.TopicID)
 		if isTemporaryDenial(err) {
 			return nil, err
 		}
@@ -257,9 +257,9 @@ func (h *groupHandler) fetchAllOffsets(ctx context.Context, req kmsg.OffsetFetch
 // readCommittedOffsets returns a consumer group's offsets for the given partitions, or all its
 // offsets if partitions is nil.
 //
-// It returns errMetadataBehindOffsets if a requested partition has no offset and the consumer group
-// has an offset for a topic that meta does not contain yet. That unknown topic may be the requested
-// one. Reporting "no offset" for it would make the consumer reset its position.
+// It returns errOffsetsForUnknownTopic if a requested partition has no offset and the consumer
+// group has an offset for a topic that meta does not contain yet. That unknown topic may be the
+// requested one. Reporting "no offset" for it would make the consumer reset its position.
 func (h *groupHandler) readCommittedOffsets(ctx context.Context, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, partitions []coordinator.Partition, requireStable bool) ([]fetchedOffset, error) {
 	read := func(partitions []coordinator.Partition) ([]fetchedOffset, error) {
 		return callCoordinator(ctx, h, req.Group, func(reply func([]fetchedOffset, error)) coordinator.Request {
@@ -276,7 +276,7 @@ func (h *groupHandler) readCommittedOffsets(ctx context.Context, meta *metadata.
 		all, err = read(nil)
 	}
 	if err == nil && hasTopicNewerThanMetadata(meta, all) {
-		err = errMetadataBehindOffsets
+		err = errOffsetsForUnknownTopic
 	}
 	return offsets, err
 }
@@ -294,7 +294,7 @@ func newOffsetFetchRequest(req kmsg.OffsetFetchRequestGroup, partitions []coordi
 	var all []fetchedOffset
 	return &coordinator.OffsetFetchRequest{
 		Group: req.Group, MemberID: stringOrEmpty(req.MemberID), MemberEpoch: req.MemberEpoch, Partitions: partitions, RequireStable: requireStable,
-		OnUnstable: func(p coordinator.Partition) {
+		OnUnstableOffset: func(p coordinator.Partition) {
 			all = append(all, fetchedOffset{&coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.PartitionIndex}, true})
 		},
 		Reply: func(offsets []*coordinatorv1.Committed, err error) {

@@ -40,11 +40,11 @@ func recordRequestTimeout(millis int32) time.Duration {
 }
 
 const (
-	produceHintMinVersion    = 10   // first version of Produce that has leader hints
-	produceTopicIDMinVersion = 13   // first version of Produce that identifies topics by ID
-	acksAll                  = -1   // the value of acks that waits for replication
-	batchFormatVersion       = 2    // the magic byte of a record batch
-	transactionalBatchFlag   = 0x10 // a bit in the attributes of a record batch
+	produceLeaderHintMinVersion = 10   // first version of Produce that has leader hints
+	produceTopicIDMinVersion    = 13   // first version of Produce that identifies topics by ID
+	acksAll                     = -1   // the value of acks that waits for replication
+	batchFormatVersion          = 2    // the magic byte of a record batch
+	transactionalBatchFlag      = 0x10 // a bit in the attributes of a record batch
 )
 
 var (
@@ -79,27 +79,27 @@ type pendingProduceTopic struct {
 
 // pendingProduceBatch is one record batch of a Produce request that is being appended.
 type pendingProduceBatch struct {
-	partition      int32
-	led            *broker.Led // nil unless this node leads the partition
-	inFlightAppend *broker.Appending
-	err            error // set if the append could not start, or has failed
-	wellFramed     bool  // the partition's data is exactly one batch of the current format
-	transactional  bool
-	requestVersion int16
+	partition       int32
+	ledPartition    *broker.Led // nil unless this node leads the partition
+	inFlightAppend  *broker.Appending
+	err             error // set if the append could not start, or has failed
+	isSingleV2Batch bool  // the partition's data is exactly one batch of the current format
+	transactional   bool
+	requestVersion  int16
 
 	library clientLibrary
-	// resends is set only for a batch from an idempotent librdkafka producer. resendKey and
+	// resendTracker is set only for a batch from an idempotent librdkafka producer. resendKey and
 	// producer identify the batch in calls to the resendTracker.
-	resends   *resendTracker
-	resendKey resendKey
-	producer  recordbatch.Producer
+	resendTracker *resendTracker
+	resendKey     resendKey
+	producer      recordbatch.Producer
 }
 
 // produce starts the appends of a request in order. The returned function waits for all of them and
 // builds the response.
 func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) buildResponseFunc {
 	req := r.(*kmsg.ProduceRequest)
-	acks, timeout, sendsHints := req.Acks, produceTimeout(req), req.Version >= produceHintMinVersion
+	acks, timeout, sendsHints := req.Acks, produceTimeout(req), req.Version >= produceLeaderHintMinVersion
 	hintDeadline := time.Now().Add(leaderWaitMax)
 	admitCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -153,13 +153,13 @@ func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.Pro
 			b.partition, b.err, b.requestVersion = p.Partition, err, req.Version
 			opts := broker.AppendOptions{OldestUnacked: h.inspectBatch(c, b, pending.key, p.Records)}
 			if b.transactional = req.TransactionID != nil && isTransactionalBatch(p); b.transactional {
-				opts.Transaction = &transaction.Writer{ID: *req.TransactionID, AddsParticipant: req.Version >= produceTransactionV2Version}
+				opts.Transaction = &transaction.Writer{ID: *req.TransactionID, AddsParticipant: req.Version >= produceMinVersionForTxnV2}
 			}
 			if b.err == nil {
-				b.led, b.err = h.broker.LedByID(pending.topic.GetTopicId(), p.Partition)
+				b.ledPartition, b.err = h.broker.LedByID(pending.topic.GetTopicId(), p.Partition)
 			}
 			if b.err == nil {
-				b.inFlightAppend, b.err = b.led.AppendWithOptions(ctx, p.Records, opts)
+				b.inFlightAppend, b.err = b.ledPartition.AppendWithOptions(ctx, p.Records, opts)
 			}
 		}
 	}
@@ -208,14 +208,14 @@ func (h *recordHandler) findProduceTopic(ctx context.Context, req *kmsg.ProduceR
 // its producer's oldest unacknowledged batch (see resendTracker).
 func (h *recordHandler) inspectBatch(c *conn, b *pendingProduceBatch, topic produceTopicKey, batch []byte) (oldestUnacked bool) {
 	var header kmsg.RecordBatch
-	b.wellFramed = header.ReadFrom(batch) == nil && header.Magic == batchFormatVersion && len(batch) == recordbatch.HeaderBytes+len(header.Records)
+	b.isSingleV2Batch = header.ReadFrom(batch) == nil && header.Magic == batchFormatVersion && len(batch) == recordbatch.HeaderBytes+len(header.Records)
 	b.library = c.clientLibrary
-	if b.library != librdkafkaLibrary || !b.wellFramed || header.ProducerID < 0 || !h.broker.Table().Meta.Version().Has(raftcore.FeatureResumeProducer) {
+	if b.library != librdkafkaLibrary || !b.isSingleV2Batch || header.ProducerID < 0 || !h.broker.Table().Meta.Version().Has(raftcore.FeatureResumeProducer) {
 		return false
 	}
-	b.resends, b.resendKey = &c.resends, newResendKey(topic, b.partition)
+	b.resendTracker, b.resendKey = &c.resendTracker, newResendKey(topic, b.partition)
 	b.producer = recordbatch.Producer{ID: header.ProducerID, Epoch: header.ProducerEpoch, Sequence: header.FirstSequence}
-	return b.resends.batchReceived(b.resendKey, b.producer)
+	return b.resendTracker.recordArrival(b.resendKey, b.producer)
 }
 
 // awaitResult waits for the append to complete and returns the partition's response entry.
@@ -230,8 +230,8 @@ func (b *pendingProduceBatch) awaitResult(ctx context.Context, messages *message
 			p.LogAppendTime = b.inFlightAppend.LogAppendTime(ctx, receipt)
 		}
 	}
-	if b.resends != nil {
-		b.resends.batchCompleted(b.resendKey, b.producer, b.err == nil)
+	if b.resendTracker != nil {
+		b.resendTracker.recordResult(b.resendKey, b.producer, b.err == nil)
 	}
 	if b.err != nil {
 		p.BaseOffset = -1
@@ -241,12 +241,12 @@ func (b *pendingProduceBatch) awaitResult(ctx context.Context, messages *message
 		p.ErrorCode = b.unknownProducerCode()
 	}
 	if b.transactional && slices.Contains(transactionCoordinatorErrors, p.ErrorCode) {
-		if p.ErrorCode == kerr.InvalidTxnState.Code && b.requestVersion >= produceAbortableVersion {
+		if p.ErrorCode == kerr.InvalidTxnState.Code && b.requestVersion >= produceAbortableErrMinVersion {
 			p.ErrorCode = kerr.TransactionAbortable.Code
 		}
-	} else if b.led != nil && b.wellFramed && !slices.Contains(errorsWithoutLogStart, p.ErrorCode) {
-		p.LogStartOffset = int64(b.led.LogStart())
-		p.ErrorRecords = invalidRecords(b.err)
+	} else if b.ledPartition != nil && b.isSingleV2Batch && !slices.Contains(errorsWithoutLogStart, p.ErrorCode) {
+		p.LogStartOffset = int64(b.ledPartition.LogStart())
+		p.ErrorRecords = invalidRecordErrors(b.err)
 	}
 	return p
 }
@@ -267,7 +267,7 @@ var errorsWithoutLogStart = []int16{
 // expired.
 func (b *pendingProduceBatch) unknownProducerCode() int16 {
 	switch {
-	case b.resends != nil:
+	case b.resendTracker != nil:
 		// After NOT_LEADER_FOR_PARTITION, librdkafka resends its batches without counting the
 		// attempt against their retry limit.
 		return kerr.NotLeaderForPartition.Code

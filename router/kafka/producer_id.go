@@ -109,8 +109,8 @@ const resendTrackerPartitionsMax = 1024
 // responses use the tracker concurrently.
 type resendTracker struct {
 	mu sync.Mutex
-	// failing has an entry for each partition whose most recent batch failed.
-	failing map[resendKey]resendState
+	// failingPartitions has an entry for each partition whose most recent batch failed.
+	failingPartitions map[resendKey]resendState
 }
 
 // resendKey identifies a partition in a resendTracker. It is a hash of the topic and the partition
@@ -130,52 +130,52 @@ func newResendKey(topic produceTopicKey, partition int32) resendKey {
 // producer has sent to one partition. A resend of an earlier batch starts a new series.
 type resendState struct {
 	// Producer ID, epoch and base sequence of the series' first batch.
-	first        recordbatch.Producer
+	firstBatch   recordbatch.Producer
 	lastSequence int32 // base sequence of the most recent batch
 }
 
 func (s resendState) hasSameProducer(batch recordbatch.Producer) bool {
-	return s.first.ID == batch.ID && s.first.Epoch == batch.Epoch
+	return s.firstBatch.ID == batch.ID && s.firstBatch.Epoch == batch.Epoch
 }
 
-// batchReceived records the arrival of a batch. It must be called for each batch, in request order.
+// recordArrival records the arrival of a batch. It must be called for each batch, in request order.
 // It reports whether the batch is known to be its producer's oldest unacknowledged batch.
-func (t *resendTracker) batchReceived(key resendKey, batch recordbatch.Producer) (oldest bool) {
+func (t *resendTracker) recordArrival(key resendKey, batch recordbatch.Producer) (oldest bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s, ok := t.failing[key]
+	s, ok := t.failingPartitions[key]
 	if !ok || !s.hasSameProducer(batch) {
 		return false
 	}
-	oldest = batch == s.first
+	oldest = batch == s.firstBatch
 	// Sequence numbers wrap around, so a distance of more than half their range means "earlier".
 	if ahead := (batch.Sequence - s.lastSequence) & math.MaxInt32; ahead == 0 || ahead > math.MaxInt32/2 {
-		s.first = batch
+		s.firstBatch = batch
 	}
 	s.lastSequence = batch.Sequence
-	t.failing[key] = s
+	t.failingPartitions[key] = s
 	return oldest
 }
 
-// batchCompleted records whether a batch was stored. It must be called for each batch, in request
+// recordResult records whether a batch was stored. It must be called for each batch, in request
 // order, before the response is sent.
-func (t *resendTracker) batchCompleted(key resendKey, batch recordbatch.Producer, stored bool) {
+func (t *resendTracker) recordResult(key resendKey, batch recordbatch.Producer, stored bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s, ok := t.failing[key]
+	s, ok := t.failingPartitions[key]
 	switch {
 	case stored:
-		delete(t.failing, key)
+		delete(t.failingPartitions, key)
 		return
 	case ok && s.hasSameProducer(batch):
 		return
-	case t.failing == nil:
-		t.failing = map[resendKey]resendState{}
-	case !ok && len(t.failing) >= resendTrackerPartitionsMax:
-		for evicted := range t.failing { // order does not matter: any entry may be evicted
-			delete(t.failing, evicted)
+	case t.failingPartitions == nil:
+		t.failingPartitions = map[resendKey]resendState{}
+	case !ok && len(t.failingPartitions) >= resendTrackerPartitionsMax:
+		for evicted := range t.failingPartitions { // order does not matter: any entry may be evicted
+			delete(t.failingPartitions, evicted)
 			break
 		}
 	}
-	t.failing[key] = resendState{first: batch, lastSequence: batch.Sequence}
+	t.failingPartitions[key] = resendState{firstBatch: batch, lastSequence: batch.Sequence}
 }

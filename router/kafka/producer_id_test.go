@@ -29,10 +29,10 @@ func TestResendTrackerFindsOldestBatch(t *testing.T) {
 		var tracker resendTracker
 		for i, s := range steps {
 			batch := recordbatch.Producer{ID: 1, Epoch: s.epoch, Sequence: s.sequence}
-			if got := tracker.batchReceived(1, batch); got != s.oldest {
+			if got := tracker.recordArrival(1, batch); got != s.oldest {
 				t.Errorf("%s, step %d: oldest is %v, want %v", name, i, got, s.oldest)
 			}
-			tracker.batchCompleted(1, batch, s.stored)
+			tracker.recordResult(1, batch, s.stored)
 		}
 	}
 }
@@ -43,15 +43,15 @@ func TestResendTrackerIsBounded(t *testing.T) {
 	batch := recordbatch.Producer{ID: 1, Sequence: 5}
 	for partition := range int32(2 * resendTrackerPartitionsMax) {
 		key := newResendKey(produceTopicKey{name: "t"}, partition)
-		if tracker.batchReceived(key, batch) {
+		if tracker.recordArrival(key, batch) {
 			t.Fatalf("partition %d: the first attempt counts as a resend", partition)
 		}
-		if tracker.batchCompleted(key, batch, false); !tracker.batchReceived(key, batch) {
+		if tracker.recordResult(key, batch, false); !tracker.recordArrival(key, batch) {
 			t.Fatalf("partition %d: the resend is not detected", partition)
 		}
 	}
-	if len(tracker.failing) != resendTrackerPartitionsMax {
-		t.Errorf("the tracker holds %d partitions, want %d", len(tracker.failing), resendTrackerPartitionsMax)
+	if len(tracker.failingPartitions) != resendTrackerPartitionsMax {
+		t.Errorf("the tracker holds %d partitions, want %d", len(tracker.failingPartitions), resendTrackerPartitionsMax)
 	}
 }
 

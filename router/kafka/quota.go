@@ -85,7 +85,7 @@ func (c *conn) awaitProduceAndFetchQuotas(ctx context.Context) error {
 // response's throttle time in milliseconds. If the user was already over the quota, the response
 // has no records and nothing is charged.
 func (f *activeFetch) chargeQuota(ctx context.Context) int32 {
-	wait := f.quotaDebt
+	wait := f.quotaThrottleTime
 	if f.heldBytes > 0 {
 		wait = f.broker.Quotas().Count(ctx, access.Reads, f.heldBytes)
 	}

@@ -23,10 +23,10 @@ import (
 
 // Connection limits. The request limits are in conn.go.
 const (
-	connectionsPerSecond  = 100 // sustained rate of new connections per host
-	failedLoginsMax       = 128 // burst of failed logins per host
-	failedLoginsPerSecond = 4   // sustained rate of failed logins per host
-	handshakeTimeout      = 5 * time.Second
+	hostConnectionsPerSecond = 100 // sustained rate of new connections per host
+	failedLoginBurstMax      = 128 // burst of failed logins per host
+	failedLoginsPerSecond    = 4   // sustained rate of failed logins per host
+	handshakeTimeout         = 5 * time.Second
 	// writeTimeout is how long a write may make no progress. A consumer reads only when it polls,
 	// and Kafka allows five minutes between polls by default.
 	writeTimeout              = 5 * time.Minute
@@ -64,9 +64,9 @@ type Server struct {
 	cancel     context.CancelFunc
 	goroutines sync.WaitGroup
 
-	fetchSessions *fetchsession.Cache
-	redirects     redirect.Budget
-	lastConnID    atomic.Uint64 // number of connections accepted on all listeners
+	fetchSessions  *fetchsession.Cache
+	redirectBudget redirect.Budget
+	lastConnID     atomic.Uint64 // number of connections accepted on all listeners
 
 	mu                      sync.Mutex // guards lastDisconnectWarningAt and prevents new goroutines after Close
 	lastDisconnectWarningAt time.Time
@@ -93,8 +93,8 @@ func NewServer(cfg Config) *Server {
 func (s *Server) Serve(lis net.Listener, addrIndex int) error {
 	l := newListener(s, addrIndex)
 	guarded := guard.Listen(lis, guard.Config{
-		Limits: guard.Limits{ConnectionsMax: s.ConnectionsMax, ConnectionsPerHostMax: s.ConnectionsMax, ConnectsPerSecond: connectionsPerSecond,
-			ProtocolViolationBurst: failedLoginsMax, ProtocolViolationsPerSecond: failedLoginsPerSecond, WriteTimeout: writeTimeout},
+		Limits: guard.Limits{ConnectionsMax: s.ConnectionsMax, ConnectionsPerHostMax: s.ConnectionsMax, ConnectsPerSecond: hostConnectionsPerSecond,
+			ProtocolViolationBurst: failedLoginBurstMax, ProtocolViolationsPerSecond: failedLoginsPerSecond, WriteTimeout: writeTimeout},
 		Overflow: guard.OverflowConfig{RejectErr: errors.New("too many Kafka connections, in total or from one client host; the limit is set by --client-connections-max")},
 		NonHTTP2: true, Counters: s.LoadSheddingCounters, Logger: s.Logger,
 	})

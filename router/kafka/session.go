@@ -53,7 +53,7 @@ var errNoSASLHandshake = errors.New("the client must send SaslHandshake before S
 // saslState is the progress of a connection's SASL exchange.
 type saslState struct {
 	mechanism          string // chosen in the handshake; empty before it
-	noKafkaHeader      bool   // messages have no Kafka header, as after SaslHandshake version 0
+	omitsKafkaHeader   bool   // messages have no Kafka header, as after SaslHandshake version 0
 	scramExchange      *scram.Exchange
 	user               *metav1.User // user record at the start of SCRAM; nil for an unknown user
 	unverifiedUserName string       // user name sent by the client, not yet verified
@@ -117,7 +117,7 @@ func (s *authSession) handleSASLHandshake(r kmsg.Request) buildResponseFunc {
 	case !slices.Contains(resp.SupportedMechanisms, req.Mechanism):
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 	default:
-		s.sasl = saslState{mechanism: req.Mechanism, noKafkaHeader: req.Version == 0}
+		s.sasl = saslState{mechanism: req.Mechanism, omitsKafkaHeader: req.Version == 0}
 	}
 	return func(context.Context) kmsg.Response { return resp }
 }

@@ -34,9 +34,9 @@ type topicHandler struct {
 const (
 	adminTimeoutMax   = 30 * time.Second
 	autoCreateTimeout = 5 * time.Second
-	// zeroTimeoutWaitMax is how long the node works on an admin request whose own timeout is 0 or
-	// less.
-	zeroTimeoutWaitMax = 5 * time.Second
+	// zeroTimeoutWorkTimeMax is how long the node works on an admin request whose own timeout is 0
+	// or less.
+	zeroTimeoutWorkTimeMax = 5 * time.Second
 )
 
 var (
@@ -53,7 +53,7 @@ var (
 func changeTopics(ctx context.Context, timeoutMillis int32, errs []error, change func(ctx context.Context, i int) error) {
 	var onSuccess error
 	if timeoutMillis <= 0 {
-		timeoutMillis, onSuccess = int32(zeroTimeoutWaitMax.Milliseconds()), errZeroTimeout
+		timeoutMillis, onSuccess = int32(zeroTimeoutWorkTimeMax.Milliseconds()), errZeroTimeout
 	}
 	ctx, cancel := withRequestTimeout(ctx, timeoutMillis)
 	defer cancel()
@@ -91,8 +91,8 @@ func (h *topicHandler) defaultTopicSpec(name string) broker.TopicSpec {
 	return broker.TopicSpec{Name: name, Partitions: topicdefaults.PartitionCount, ReplicationFactor: h.metadataLookup.defaultReplicationFactor(), Retention: defaultTopicConfig}
 }
 
-// newTopic is one topic of a CreateTopics request.
-type newTopic struct {
+// requestedTopic is one topic of a CreateTopics request.
+type requestedTopic struct {
 	spec       broker.TopicSpec
 	properties settings.TopicProperties // used to report the topic's effective settings
 	id         [16]byte
@@ -100,7 +100,7 @@ type newTopic struct {
 
 func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) kmsg.Response {
 	wanted, repeated := deduplicate(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
-	topics, errs := make([]newTopic, len(wanted)), make([]error, len(wanted))
+	topics, errs := make([]requestedTopic, len(wanted)), make([]error, len(wanted))
 	for i, t := range wanted {
 		topics[i].spec.Name = t.Topic
 		if repeated[t.Topic] {
@@ -115,7 +115,7 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 			topics[i].id = h.metadataLookup.topicUUID(id)
 			return mapCreateTopicError(err)
 		})
-		h.blockAutoCreateOfRejected(ctx, topics, errs)
+		h.blockRejectedTopicNames(ctx, topics, errs)
 	}
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	for i, t := range topics {
@@ -127,7 +127,7 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 	return resp
 }
 
-func (h *topicHandler) describeNewTopic(ctx context.Context, t newTopic, err error) kmsg.CreateTopicsResponseTopic {
+func (h *topicHandler) describeNewTopic(ctx context.Context, t requestedTopic, err error) kmsg.CreateTopicsResponseTopic {
 	got := kmsg.NewCreateTopicsResponseTopic()
 	got.Topic, got.Configs = t.spec.Name, []kmsg.CreateTopicsResponseTopicConfig{}
 	if got.ErrorCode, got.ErrorMessage = codeAndMessage(err); err != nil {
@@ -144,9 +144,9 @@ func (h *topicHandler) describeNewTopic(ctx context.Context, t newTopic, err err
 
 // validateNewTopic checks one topic of a CreateTopics request and fills in the defaults. It checks
 // in Kafka's order: the name, the settings, the replication factor and the partition count.
-func (h *topicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t newTopic, err error) {
+func (h *topicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t requestedTopic, err error) {
 	t.spec = h.defaultTopicSpec(want.Topic)
-	if err := h.validateNewName(want.Topic); err != nil {
+	if err := h.validateNewTopicName(want.Topic); err != nil {
 		return t, err
 	}
 	if want.NumPartitions != -1 {
@@ -167,8 +167,8 @@ func (h *topicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t n
 	return t, cmp.Or(err, placementErr)
 }
 
-// validateNewName returns an error unless a Kafka client may create a topic with this name.
-func (h *topicHandler) validateNewName(name string) error {
+// validateNewTopicName returns an error unless a Kafka client may create a topic with this name.
+func (h *topicHandler) validateNewTopicName(name string) error {
 	meta := h.broker.Table().Meta
 	if err := metadata.ValidateTopicName(name); err != nil {
 		return &codedError{kerr.InvalidTopicException.Code, invalidFieldReason(err)}
@@ -251,13 +251,13 @@ func mapCreateTopicError(err error) error {
 	return mapAdminError(err)
 }
 
-// blockAutoCreateOfRejected prevents the auto-creation of each topic whose explicit creation failed
+// blockRejectedTopicNames prevents the auto-creation of each topic whose explicit creation failed
 // with INVALID_CONFIG. It stores a block (a ban on auto-creating the name) in the cluster metadata.
 //
 // A client must not receive INVALID_CONFIG for a name that can still be auto-created. If the blocks
 // cannot be stored, a retriable error therefore replaces each INVALID_CONFIG in errs. The exception
 // is a cluster version that does not support blocks: errs then stays unchanged.
-func (h *topicHandler) blockAutoCreateOfRejected(ctx context.Context, topics []newTopic, errs []error) {
+func (h *topicHandler) blockRejectedTopicNames(ctx context.Context, topics []requestedTopic, errs []error) {
 	var blocks []*metav1.AutoCreateBlock
 	for i, err := range errs {
 		if hasErrorCode(err, kerr.InvalidConfig) {
@@ -308,7 +308,7 @@ func (h *topicHandler) autoCreate(ctx context.Context, name string) (*metav1.Top
 	code := kerr.UnknownTopicOrPartition.Code
 	// The metadata state machine also refuses to auto-create a blocked name. Checking here saves a
 	// Raft proposal per Metadata request.
-	if h.validateNewName(name) == nil && !h.broker.Table().Meta.AutoCreateBlocks().Blocks(name) {
+	if h.validateNewTopicName(name) == nil && !h.broker.Table().Meta.AutoCreateBlocks().Blocks(name) {
 		ctx, cancel := context.WithTimeout(ctx, autoCreateTimeout)
 		defer cancel()
 		spec := h.defaultTopicSpec(name)

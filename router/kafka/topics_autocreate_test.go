@@ -26,15 +26,15 @@ func autoCreateRequest(name string) *kmsg.MetadataRequest {
 	return &kmsg.MetadataRequest{Version: 12, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
 }
 
-// autoCreateOn asks a node to auto-create a topic, and returns the topic's error code.
-func (c *cluster) autoCreateOn(id raftcore.NodeID, name string) int16 {
+// autoCreateTopicOnNode asks a node to auto-create a topic, and returns the topic's error code.
+func (c *cluster) autoCreateTopicOnNode(id raftcore.NodeID, name string) int16 {
 	c.t.Helper()
 	return exchangeWithNode[*kmsg.MetadataResponse](c, id, autoCreateRequest(name)).Topics[0].ErrorCode
 }
 
 func (c *cluster) wantAutoCreateResult(id raftcore.NodeID, name string, want *kerr.Error) {
 	c.t.Helper()
-	if got := kerr.TypedErrorForCode(c.autoCreateOn(id, name)); got != want {
+	if got := kerr.TypedErrorForCode(c.autoCreateTopicOnNode(id, name)); got != want {
 		c.t.Errorf("auto-creation of %s on node %d: %v, want %v", name, id, got, want)
 	}
 }
@@ -173,7 +173,7 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 	c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("t1", 1, 1)), nil)
 	_, err = c.goClient.UnblockAutoCreate(c.ctx, client.Unblock{Name: "t2"})
 	must(t, err)
-	testkit.Eventually(t, "the unblocked topic is auto-created", func() bool { return c.autoCreateOn(2, "t2") == 0 })
+	testkit.Eventually(t, "the unblocked topic is auto-created", func() bool { return c.autoCreateTopicOnNode(2, "t2") == 0 })
 	c.wantAutoCreateResult(3, "t3", kerr.UnknownTopicOrPartition)
 
 	// Without a quorum, the node cannot record that auto-creation of the topic is blocked. The

@@ -26,16 +26,16 @@ type transactionHandler struct {
 // From these API versions on, each request belongs to version 2 of the transaction protocol
 // (KIP-890).
 const (
-	produceTransactionV2Version      = 12
-	endTxnTransactionV2Version       = 5
-	offsetCommitTransactionV2Version = 5
+	produceMinVersionForTxnV2      = 12
+	endTxnMinVersionForTxnV2       = 5
+	offsetCommitMinVersionForTxnV2 = 5
 )
 
 // From these request versions on, a transactional write outside an open transaction fails with
 // TRANSACTION_ABORTABLE instead of INVALID_TXN_STATE.
 const (
-	produceAbortableVersion      = 11
-	offsetCommitAbortableVersion = 4
+	produceAbortableErrMinVersion = 11
+	commitAbortableErrMinVersion  = 4
 )
 
 // producerFencedMinVersions holds the first version of each request that can return PRODUCER_FENCED
@@ -80,7 +80,7 @@ func (c *conn) transactionConnection() transaction.Connection {
 func (h *transactionHandler) initProducerID(ctx context.Context, c *conn, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp, p := kmsg.NewPtrInitProducerIDResponse(), transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	switch err := h.checkID(ctx, req, *req.TransactionalID); {
+	switch err := h.checkTransactionalID(ctx, req, *req.TransactionalID); {
 	case err != nil:
 		resp.ErrorCode = transactionErrorCode(req, err)
 	case (p.ID == -1) != (p.Epoch == -1):
@@ -97,7 +97,7 @@ func (h *transactionHandler) initProducerID(ctx context.Context, c *conn, req *k
 
 // addPartitions serves AddPartitionsToTxn. If one partition is unknown or denied, none is added.
 func (h *transactionHandler) addPartitions(ctx context.Context, c *conn, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
-	resp, denied := kmsg.NewPtrAddPartitionsToTxnResponse(), h.checkID(ctx, req, req.TransactionalID)
+	resp, denied := kmsg.NewPtrAddPartitionsToTxnResponse(), h.checkTransactionalID(ctx, req, req.TransactionalID)
 	add := transaction.AddRequest{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Connection: c.transactionConnection()}
 	var codes []*int16 // the error code fields in resp, one for each added partition
 	allFound := true
@@ -139,9 +139,9 @@ func (h *transactionHandler) findTopic(ctx context.Context, req kmsg.Request, na
 	return topic, transactionErrorCode(req, denied)
 }
 
-// checkID authorizes req on a transactional ID, and rejects an invalid ID. Every node rejects an
-// invalid ID itself, because such an ID has no coordinator to send the client to.
-func (h *transactionHandler) checkID(ctx context.Context, req kmsg.Request, id string) error {
+// checkTransactionalID authorizes req on a transactional ID, and rejects an invalid ID. Every node
+// rejects an invalid ID itself, because such an ID has no coordinator to send the client to.
+func (h *transactionHandler) checkTransactionalID(ctx context.Context, req kmsg.Request, id string) error {
 	err := h.authorizer.authorizeTransactionalID(ctx, req, id)
 	if err == nil && !transaction.IsValidID(id) {
 		return transaction.ErrInvalidID
@@ -149,9 +149,9 @@ func (h *transactionHandler) checkID(ctx context.Context, req kmsg.Request, id s
 	return err
 }
 
-// checkIDAndGroup calls checkID, and authorizes req on a consumer group.
-func (h *transactionHandler) checkIDAndGroup(ctx context.Context, req kmsg.Request, id, group string) error {
-	if err := h.checkID(ctx, req, id); err != nil {
+// checkTxnIDAndConsumerGroup calls checkTransactionalID, and authorizes req on a consumer group.
+func (h *transactionHandler) checkTxnIDAndConsumerGroup(ctx context.Context, req kmsg.Request, id, group string) error {
+	if err := h.checkTransactionalID(ctx, req, id); err != nil {
 		return err
 	}
 	return h.authorizer.authorizeGroup(ctx, req, group)
@@ -161,7 +161,7 @@ func (h *transactionHandler) checkIDAndGroup(ctx context.Context, req kmsg.Reque
 func (h *transactionHandler) addOffsets(ctx context.Context, c *conn, req *kmsg.AddOffsetsToTxnRequest) kmsg.Response {
 	resp, transactions := kmsg.NewPtrAddOffsetsToTxnResponse(), h.broker.Transactions()
 	g, err := transactions.CoordinatorGroup(req.Group)
-	if err = cmp.Or(h.checkIDAndGroup(ctx, req, req.TransactionalID, req.Group), err); err == nil {
+	if err = cmp.Or(h.checkTxnIDAndConsumerGroup(ctx, req, req.TransactionalID, req.Group), err); err == nil {
 		err = transactions.Add(ctx, transaction.AddRequest{
 			ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Participants: []raftcore.GroupID{g}, Connection: c.transactionConnection(),
 		})
@@ -172,10 +172,10 @@ func (h *transactionHandler) addOffsets(ctx context.Context, c *conn, req *kmsg.
 
 func (h *transactionHandler) endTxn(ctx context.Context, c *conn, req *kmsg.EndTxnRequest) kmsg.Response {
 	end := transaction.EndRequest{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Commit: req.Commit}
-	if end.RaiseEpoch = req.Version >= endTxnTransactionV2Version; !end.RaiseEpoch {
+	if end.RaiseEpoch = req.Version >= endTxnMinVersionForTxnV2; !end.RaiseEpoch {
 		end.Connection = c.transactionConnection()
 	}
-	next, err := transaction.NoProducer, h.checkID(ctx, req, req.TransactionalID)
+	next, err := transaction.NoProducer, h.checkTransactionalID(ctx, req, req.TransactionalID)
 	if err == nil {
 		next, err = h.broker.Transactions().End(ctx, end)
 	}
@@ -190,10 +190,10 @@ func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *km
 		Writer:  transaction.Writer{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}},
 		Request: &coordinator.OffsetCommitRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID)},
 	}
-	if commit.Writer.AddsParticipant = req.Version >= offsetCommitTransactionV2Version; !commit.Writer.AddsParticipant {
+	if commit.Writer.AddsParticipant = req.Version >= offsetCommitMinVersionForTxnV2; !commit.Writer.AddsParticipant {
 		commit.Connection = c.transactionConnection()
 	}
-	resp, denied := kmsg.NewPtrTxnOffsetCommitResponse(), h.checkIDAndGroup(ctx, req, req.TransactionalID, req.Group)
+	resp, denied := kmsg.NewPtrTxnOffsetCommitResponse(), h.checkTxnIDAndConsumerGroup(ctx, req, req.TransactionalID, req.Group)
 	var codes []*int16 // the error code fields in resp, one for each offset to commit
 	for _, t := range req.Topics {
 		found, code := h.findTopic(ctx, req, t.Topic, denied)
@@ -220,7 +220,7 @@ func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *km
 			// Producers do not handle STALE_MEMBER_EPOCH, so return the classic protocol's
 			// equivalent.
 			*code = kerr.IllegalGeneration.Code
-		case *code == kerr.InvalidTxnState.Code && req.Version >= offsetCommitAbortableVersion:
+		case *code == kerr.InvalidTxnState.Code && req.Version >= commitAbortableErrMinVersion:
 			*code = kerr.TransactionAbortable.Code
 		}
 	}

@@ -160,18 +160,18 @@ func (h *transactionHandler) describeTransactions(ctx context.Context, req *kmsg
 }
 
 var (
-	errCommitMarker = &codedError{kerr.InvalidRequest.Code, "cannot write a commit marker: only a transaction's producer can commit it"}
-	errMarkerEpoch  = &codedError{kerr.InvalidProducerEpoch.Code, "cannot abort the transaction: it has another producer epoch"}
+	errCommitMarker        = &codedError{kerr.InvalidRequest.Code, "cannot write a commit marker: only a transaction's producer can commit it"}
+	errMarkerEpochMismatch = &codedError{kerr.InvalidProducerEpoch.Code, "cannot abort the transaction: it has another producer epoch"}
 )
 
 // markerWriter serves one WriteTxnMarkers request. Even if the request has duplicates, it reads the
 // transaction state of each partition only once, and aborts each transaction only once.
 type markerWriter struct {
-	partitionCount int // number of partitions that abort has been called for
-	handler        *transactionHandler
-	denied         error
-	byPartition    map[markerPartition]*transaction.ParticipantState
-	results        map[abortedTransaction]error
+	partitionCount      int // number of partitions that abort has been called for
+	handler             *transactionHandler
+	authorizationErr    error
+	txnStateByPartition map[markerPartition]*transaction.ParticipantState
+	abortResults        map[transactionToAbort]error
 }
 
 type markerPartition struct {
@@ -179,7 +179,7 @@ type markerPartition struct {
 	number int32
 }
 
-type abortedTransaction struct {
+type transactionToAbort struct {
 	id       string
 	sequence uint64
 }
@@ -190,7 +190,7 @@ type abortedTransaction struct {
 func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	w := markerWriter{handler: h, denied: h.authorizer.authorizeCluster(ctx, req), byPartition: map[markerPartition]*transaction.ParticipantState{}, results: map[abortedTransaction]error{}}
+	w := markerWriter{handler: h, authorizationErr: h.authorizer.authorizeCluster(ctx, req), txnStateByPartition: map[markerPartition]*transaction.ParticipantState{}, abortResults: map[transactionToAbort]error{}}
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for _, m := range req.Markers {
 		marker := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID}
@@ -217,30 +217,30 @@ func (w *markerWriter) abort(ctx context.Context, m kmsg.WriteTxnMarkersRequestM
 	}
 	t, err := w.findTransaction(ctx, m, p)
 	if t.id == "" {
-		auditAbort(ctx, audit.New(audit.AbortTransaction, audit.Partition(audit.Topic(p.topic), p.number)).With("producer_id", m.ProducerID), err)
+		auditTransactionAbort(ctx, audit.NewAction(audit.AbortTransaction, audit.PartitionTarget(audit.TopicTarget(p.topic), p.number)).With("producer_id", m.ProducerID), err)
 		return err
 	}
-	if _, isRepeated := w.results[t]; !isRepeated {
+	if _, isRepeated := w.abortResults[t]; !isRepeated {
 		err := w.handler.broker.Transactions().Abort(ctx, t.id, t.sequence)
 		if r := reason.FromError(err); err != nil && (r == reason.Unspecified || r == reason.OutcomeUnknown) {
 			err = &codedError{kerr.RequestTimedOut.Code, err.Error()}
 		}
-		w.results[t] = err
-		auditAbort(ctx, audit.New(audit.AbortTransaction, audit.TransactionalID(t.id)), err)
+		w.abortResults[t] = err
+		auditTransactionAbort(ctx, audit.NewAction(audit.AbortTransaction, audit.TransactionalIDTarget(t.id)), err)
 	}
-	return w.results[t]
+	return w.abortResults[t]
 }
 
 // findTransaction returns the transaction that the producer in marker m has open in partition p, or
 // the zero value if there is none. The result includes the transaction's sequence number, so that
 // the abort cannot affect a later transaction with the same producer epoch.
-func (w *markerWriter) findTransaction(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) (none abortedTransaction, err error) {
+func (w *markerWriter) findTransaction(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) (none transactionToAbort, err error) {
 	switch {
-	case w.denied != nil:
-		return none, w.denied
+	case w.authorizationErr != nil:
+		return none, w.authorizationErr
 	case m.Committed:
 		return none, errCommitMarker
-	case w.byPartition[p] == nil:
+	case w.txnStateByPartition[p] == nil:
 		led, err := w.handler.broker.Led(p.topic, p.number)
 		if err != nil {
 			return none, err
@@ -249,11 +249,11 @@ func (w *markerWriter) findTransaction(ctx context.Context, m kmsg.WriteTxnMarke
 		if err != nil {
 			return none, err
 		}
-		w.byPartition[p] = open
+		w.txnStateByPartition[p] = open
 	}
-	begin := w.byPartition[p].Open(m.ProducerID).GetCommand()
+	begin := w.txnStateByPartition[p].Open(m.ProducerID).GetCommand()
 	if begin != nil && begin.GetProducer().GetEpoch() != int32(m.ProducerEpoch) {
-		return none, errMarkerEpoch
+		return none, errMarkerEpochMismatch
 	}
-	return abortedTransaction{begin.GetId(), begin.GetNumber().GetSequence()}, nil
+	return transactionToAbort{begin.GetId(), begin.GetNumber().GetSequence()}, nil
 }

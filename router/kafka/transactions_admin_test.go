@@ -120,16 +120,16 @@ func TestTransactionAdmin(t *testing.T) {
 	if got := c.readUntilValue("t", 1, kgo.ReadCommitted(), "last"); strings.Contains(fmt.Sprint(got), "aborted") {
 		t.Errorf("partition 1, which no request named, has %q", got)
 	}
-	audited.awaitAbortLines("transactional-id:"+id, "transactional-id:second")
+	audited.awaitAbortAuditLines("transactional-id:"+id, "transactional-id:second")
 	c.awaitClusterMetric("transactions_ended_total", 3)
 }
 
-// awaitAbortLines waits until the audit log has exactly one line about a successful transaction
-// abort for each of the given audit targets. The targets must be sorted.
-func (c *auditedCluster) awaitAbortLines(targets ...string) {
+// awaitAbortAuditLines waits until the audit log has exactly one line about a successful
+// transaction abort for each of the given audit targets. The targets must be sorted.
+func (c *auditedCluster) awaitAbortAuditLines(targets ...string) {
 	testkit.Eventually(c.t, "each abort has one audit line", func() error {
 		var done []string
-		for _, l := range c.lines("User:ANONYMOUS") {
+		for _, l := range c.auditLines("User:ANONYMOUS") {
 			if l.Decision == "done" && l.Operation == "abort-transaction" {
 				done = append(done, l.Target)
 			}
@@ -200,7 +200,7 @@ func checkOpenTransactionIsDescribed(c *cluster, admin *kgo.Client, id string, p
 func checkOpenTransactionIsMonitored(c *cluster, id string) {
 	c.awaitClusterMetric("transactional_ids", 2)
 	c.awaitClusterMetric("transactions_open", 1)
-	testkit.Eventually(c.t, "the transaction has an age", func() bool { return c.clusterMetric("transaction_oldest_open_seconds") > 0 })
+	testkit.Eventually(c.t, "the transaction has an age", func() bool { return c.sumMetricOverNodes("transaction_oldest_open_seconds") > 0 })
 	want := `last stable 0, transaction <span class="name">` + strings.NewReplacer("<", "&lt;", ">", "&gt;").Replace(id)
 	testkit.Eventually(c.t, "the console names the transaction", func() bool {
 		resp, err := http.Get("http://" + c.Nodes[1].HTTPAddr() + "/topic?name=t")
@@ -211,8 +211,8 @@ func checkOpenTransactionIsMonitored(c *cluster, id string) {
 	})
 }
 
-// clusterMetric returns the sum of a metric over all nodes.
-func (c *cluster) clusterMetric(name string) (sum float64) {
+// sumMetricOverNodes returns the sum of a metric over all nodes.
+func (c *cluster) sumMetricOverNodes(name string) (sum float64) {
 	for _, node := range c.IDs() {
 		sum += c.metricSums(node)[name]
 	}
@@ -221,7 +221,7 @@ func (c *cluster) clusterMetric(name string) (sum float64) {
 
 func (c *cluster) awaitClusterMetric(name string, want float64) {
 	c.t.Helper()
-	testkit.Eventually(c.t, fmt.Sprint(name, " is ", want), func() bool { return c.clusterMetric(name) == want })
+	testkit.Eventually(c.t, fmt.Sprint(name, " is ", want), func() bool { return c.sumMetricOverNodes(name) == want })
 }
 
 // FindCoordinator, InitProducerId and Produce need a permission on a transactional ID only if they

@@ -64,14 +64,14 @@ func TestTransactionsWithFranzGo(t *testing.T) {
 					t.Errorf("read_uncommitted: got %q, want %q", got, want)
 				}
 			}
-			checkOffsetsCommitWithTransaction(c, name, versions)
+			checkTransactionalOffsetCommit(c, name, versions)
 		})
 	}
 }
 
-// checkOffsetsCommitWithTransaction consumes the four committed records of a topic in a
+// checkTransactionalOffsetCommit consumes the four committed records of a topic in a
 // transaction. It checks that committing the transaction also commits the consumer's offsets.
-func checkOffsetsCommitWithTransaction(c *cluster, topic string, versions []kgo.Opt) {
+func checkTransactionalOffsetCommit(c *cluster, topic string, versions []kgo.Opt) {
 	s, err := kgo.NewGroupTransactSession(append(slices.Clone(versions), kgo.SeedBrokers(c.Configs[1].KafkaAddrs...), kgo.TransactionalID(topic+"-copy"),
 		kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
 	must(c.t, err)

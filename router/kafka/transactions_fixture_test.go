@@ -18,20 +18,20 @@ import (
 // txnProducer sends the requests of a transactional producer on one connection. The name of its
 // topic is also its transactional ID and the name of its consumer group.
 type txnProducer struct {
-	*fetchedTopic
-	conn         *rawConn
-	usesV2       bool // uses version 2 of the transaction protocol (KIP-890)
-	producerID   int64
-	epoch        int16
-	nextSequence [2]int32
+	*fetchTestTopic
+	conn           *rawConn
+	usesProtocolV2 bool // uses version 2 of the transaction protocol (KIP-890)
+	producerID     int64
+	epoch          int16
+	nextSequence   [2]int32
 }
 
 // startTxnProducer initializes a transactional producer on the given node, which must be the
 // producer's transaction coordinator.
-func (f *fetchedTopic) startTxnProducer(node int32, usesV2 bool) *txnProducer {
+func (f *fetchTestTopic) startTxnProducer(node int32, usesV2 bool) *txnProducer {
 	f.t.Helper()
-	p := (&txnProducer{fetchedTopic: f, usesV2: usesV2, producerID: -1, epoch: -1}).connectedTo(node)
-	p.want(p.initRequest(), nil)
+	p := (&txnProducer{fetchTestTopic: f, usesProtocolV2: usesV2, producerID: -1, epoch: -1}).connectedTo(node)
+	p.sendAndWantErrors(p.initRequest(), nil)
 	return p
 }
 
@@ -43,10 +43,10 @@ func (p *txnProducer) connectedTo(node int32) *txnProducer {
 	return &other
 }
 
-// version returns the API version that p uses for a request. firstOfV2 is the first API version of
-// that request that belongs to version 2 of the transaction protocol.
-func (p *txnProducer) version(firstOfV2 int16) int16 {
-	if p.usesV2 {
+// requestVersion returns the API version that p uses for a request. firstOfV2 is the first API
+// version of that request that belongs to version 2 of the transaction protocol.
+func (p *txnProducer) requestVersion(firstOfV2 int16) int16 {
+	if p.usesProtocolV2 {
 		return firstOfV2
 	}
 	return firstOfV2 - 1
@@ -69,17 +69,17 @@ func (p *txnProducer) produceRequest(partition int32, value string) *kmsg.Produc
 	batch := encodeProducerBatch(p.t, recordbatch.Producer{ID: p.producerID, Epoch: p.epoch, Sequence: p.nextSequence[partition]}, value)
 	recordbatch.SetTransactional(batch, true)
 	req := produceRequestFor(p.name, batch)
-	req.Version, req.TransactionID, req.Topics[0].Partitions[0].Partition = p.version(12), &p.name, partition
+	req.Version, req.TransactionID, req.Topics[0].Partitions[0].Partition = p.requestVersion(12), &p.name, partition
 	return req
 }
 
 func (p *txnProducer) commitOffsetRequest(offset int64) *kmsg.TxnOffsetCommitRequest {
-	return &kmsg.TxnOffsetCommitRequest{Version: p.version(5), TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch, Group: p.name, Generation: -1,
+	return &kmsg.TxnOffsetCommitRequest{Version: p.requestVersion(5), TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch, Group: p.name, Generation: -1,
 		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: p.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}}}
 }
 
 func (p *txnProducer) endRequest(commit bool) *kmsg.EndTxnRequest {
-	return &kmsg.EndTxnRequest{Version: p.version(5), TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch, Commit: commit}
+	return &kmsg.EndTxnRequest{Version: p.requestVersion(5), TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch, Commit: commit}
 }
 
 // send returns the response to a request. If the response has a new producer epoch, p adopts it.
@@ -99,10 +99,10 @@ func (p *txnProducer) send(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// want sends a request and compares the error codes in the response with want. It checks one code
-// per partition, or the top-level code if the response has no partitions. Like a client, it repeats
-// the request after CONCURRENT_TRANSACTIONS.
-func (p *txnProducer) want(req kmsg.Request, want ...error) {
+// sendAndWantErrors sends a request and compares the error codes in the response with want. It
+// checks one code per partition, or the top-level code if the response has no partitions. Like a
+// client, it repeats the request after CONCURRENT_TRANSACTIONS.
+func (p *txnProducer) sendAndWantErrors(req kmsg.Request, want ...error) {
 	p.t.Helper()
 	var got []error
 	testkit.Eventually(p.t, "the previous transaction has ended", func() bool {
@@ -129,25 +129,25 @@ func responseErrors(v reflect.Value) (all []error) {
 // write adds a record to the transaction.
 func (p *txnProducer) write(partition int32, value string) {
 	p.t.Helper()
-	if !p.usesV2 {
-		p.want(p.addPartitionsRequest(partition), nil)
+	if !p.usesProtocolV2 {
+		p.sendAndWantErrors(p.addPartitionsRequest(partition), nil)
 	}
-	p.want(p.produceRequest(partition, value), nil)
+	p.sendAndWantErrors(p.produceRequest(partition, value), nil)
 	p.nextSequence[partition]++
 }
 
 // commitOffset adds an offset for partition 0 to the transaction.
 func (p *txnProducer) commitOffset(offset int64) {
 	p.t.Helper()
-	if !p.usesV2 {
-		p.want(p.addOffsetsRequest(), nil)
+	if !p.usesProtocolV2 {
+		p.sendAndWantErrors(p.addOffsetsRequest(), nil)
 	}
-	p.want(p.commitOffsetRequest(offset), nil)
+	p.sendAndWantErrors(p.commitOffsetRequest(offset), nil)
 }
 
 func (p *txnProducer) end(commit bool) {
 	p.t.Helper()
-	p.want(p.endRequest(commit), nil)
+	p.sendAndWantErrors(p.endRequest(commit), nil)
 }
 
 // fetchOffset returns the consumer group's committed offset in partition 0 as text. It returns
@@ -175,7 +175,7 @@ func (p *txnProducer) awaitStableOffset(want string) {
 }
 
 // listOffsetAt returns the result of ListOffsets for partition 0 on node 1.
-func (f *fetchedTopic) listOffsetAt(isolationLevel int8, timestamp int64) int64 {
+func (f *fetchTestTopic) listOffsetAt(isolationLevel int8, timestamp int64) int64 {
 	f.t.Helper()
 	req := &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1, IsolationLevel: isolationLevel, Topics: []kmsg.ListOffsetsRequestTopic{
 		{Topic: f.name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: timestamp}}}}}
@@ -184,7 +184,7 @@ func (f *fetchedTopic) listOffsetAt(isolationLevel int8, timestamp int64) int64 
 	return got.Offset
 }
 
-func (f *fetchedTopic) awaitLastStable(offset int64) {
+func (f *fetchTestTopic) awaitLastStableOffset(offset int64) {
 	f.t.Helper()
 	testkit.Eventually(f.t, fmt.Sprint("the last stable offset is ", offset), func() bool { return f.listOffsetAt(1, -1) == offset })
 }
@@ -222,7 +222,7 @@ func describeBatches(t testing.TB, resp kmsg.Response) string {
 }
 
 // wantBatches sends a Fetch to node 1 and compares the response in the format of describeBatches.
-func (f *fetchedTopic) wantBatches(req *kmsg.FetchRequest, want string) {
+func (f *fetchTestTopic) wantBatches(req *kmsg.FetchRequest, want string) {
 	f.t.Helper()
 	wantText(f.t, describeBatches(f.t, f.fetchFrom(1, req)), want)
 }

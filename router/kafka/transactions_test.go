@@ -30,7 +30,7 @@ func TestTransactionRequests(t *testing.T) {
 	} {
 		for protocol := 1; protocol <= 2; protocol++ {
 			name := fmt.Sprint(name, "V", protocol)
-			t.Run(name, func(t *testing.T) { test(c.createFetchedTopic(t, name, 2).startTxnProducer(1, protocol == 2)) })
+			t.Run(name, func(t *testing.T) { test(c.createFetchTestTopic(t, name, 2).startTxnProducer(1, protocol == 2)) })
 		}
 	}
 }
@@ -40,7 +40,7 @@ func testTxnInit(p *txnProducer) {
 	// Flink treats epoch 0 as the sign of a previously unused transactional ID.
 	wantText(p.t, fmt.Sprint(p.epoch), "0")
 	for range 2 {
-		if p.want(retry, nil); p.producerID != first || p.epoch != 1 {
+		if p.sendAndWantErrors(retry, nil); p.producerID != first || p.epoch != 1 {
 			p.t.Errorf("got producer %d in epoch %d, want %d in epoch 1", p.producerID, p.epoch, first)
 		}
 	}
@@ -60,70 +60,70 @@ func testTxnInit(p *txnProducer) {
 	} {
 		req := p.initRequest()
 		x.change(req)
-		p.want(req, x.want)
+		p.sendAndWantErrors(req, x.want)
 	}
 }
 
 func testTxnAddPartitions(p *txnProducer) {
-	p.want(p.addPartitionsRequest(0, 2, -1), kerr.OperationNotAttempted, kerr.UnknownTopicOrPartition, kerr.UnknownTopicOrPartition)
+	p.sendAndWantErrors(p.addPartitionsRequest(0, 2, -1), kerr.OperationNotAttempted, kerr.UnknownTopicOrPartition, kerr.UnknownTopicOrPartition)
 	// The failed request has not opened a transaction.
-	p.want(p.endRequest(true), kerr.InvalidTxnState)
+	p.sendAndWantErrors(p.endRequest(true), kerr.InvalidTxnState)
 	unknown := p.addPartitionsRequest(0)
 	unknown.TransactionalID = "unknown"
-	p.want(unknown, kerr.InvalidProducerIDMapping)
-	p.want(p.addPartitionsRequest(0, 1, 0), nil, nil, nil)
+	p.sendAndWantErrors(unknown, kerr.InvalidProducerIDMapping)
+	p.sendAndWantErrors(p.addPartitionsRequest(0, 1, 0), nil, nil, nil)
 	p.write(1, "a")
 	p.end(true)
-	p.want(p.initRequest(), nil) // returns once the transaction has ended in both partitions
+	p.sendAndWantErrors(p.initRequest(), nil) // returns once the transaction has ended in both partitions
 	// Partition 0 was added to the transaction but has no records, so it gets no commit marker.
 	p.wantBatches(readCommitted(p.request(fetchAt(0, 0), fetchAt(1, 0))), "0/0 2/2 0:a 1:COMMIT")
 }
 
 func testTxnProduce(p *txnProducer) {
-	if !p.usesV2 {
+	if !p.usesProtocolV2 {
 		notAdded := p.produceRequest(0, "not added")
-		p.want(notAdded, kerr.TransactionAbortable)
+		p.sendAndWantErrors(notAdded, kerr.TransactionAbortable)
 		notAdded.Version = 10
-		p.want(notAdded, kerr.InvalidTxnState)
+		p.sendAndWantErrors(notAdded, kerr.InvalidTxnState)
 	}
 	retry := p.produceRequest(0, "a")
 	p.write(0, "a")
-	p.want(retry, nil)
+	p.sendAndWantErrors(retry, nil)
 	otherID := p.produceRequest(0, "another transactional ID")
 	otherID.TransactionID = new("unknown")
-	p.want(otherID, kerr.InvalidProducerIDMapping)
+	p.sendAndWantErrors(otherID, kerr.InvalidProducerIDMapping)
 	otherID.TransactionID = new("")
-	p.want(otherID, kerr.InvalidRequest)
-	p.want(produceRequestFor(p.name, encodeProducerBatch(p.t, recordbatch.Producer{ID: p.producerID, Sequence: 1}, "not transactional")), kerr.InvalidTxnState)
+	p.sendAndWantErrors(otherID, kerr.InvalidRequest)
+	p.sendAndWantErrors(produceRequestFor(p.name, encodeProducerBatch(p.t, recordbatch.Producer{ID: p.producerID, Sequence: 1}, "not transactional")), kerr.InvalidTxnState)
 	marker := p.produceRequest(0, "")
 	marker.Topics[0].Partitions[0].Records = recordbatch.NewMarker(p.producerID, p.epoch, true, 0)
-	p.want(marker, kerr.InvalidRecord)
+	p.sendAndWantErrors(marker, kerr.InvalidRecord)
 	late := p.produceRequest(0, "after the end")
 	p.end(true)
-	p.awaitLastStable(2)
-	if p.usesV2 {
-		p.want(late, kerr.InvalidProducerEpoch)
+	p.awaitLastStableOffset(2)
+	if p.usesProtocolV2 {
+		p.sendAndWantErrors(late, kerr.InvalidProducerEpoch)
 	} else {
-		p.want(late, kerr.TransactionAbortable)
+		p.sendAndWantErrors(late, kerr.TransactionAbortable)
 	}
 	p.wantBatches(p.request(fetchAt(0, 0)), "2/2 0:a 1:COMMIT")
 }
 
 func testTxnEnd(p *txnProducer) {
-	p.want(p.endRequest(true), kerr.InvalidTxnState)
+	p.sendAndWantErrors(p.endRequest(true), kerr.InvalidTxnState)
 	for _, commit := range []bool{true, false} {
 		p.write(0, "a")
 		wantEpoch, same, opposite := p.epoch, p.endRequest(commit), p.endRequest(!commit)
-		if p.usesV2 {
+		if p.usesProtocolV2 {
 			wantEpoch++
 		}
-		p.want(same, nil)
-		p.want(same, nil)
-		p.want(opposite, kerr.InvalidTxnState)
+		p.sendAndWantErrors(same, nil)
+		p.sendAndWantErrors(same, nil)
+		p.sendAndWantErrors(opposite, kerr.InvalidTxnState)
 		// A recovering Flink job commits with EndTxn version 3, which belongs to transaction
 		// protocol version 1.
 		same.Version = 3
-		p.want(same, nil)
+		p.sendAndWantErrors(same, nil)
 		wantText(p.t, fmt.Sprint(p.epoch), fmt.Sprint(wantEpoch))
 	}
 }
@@ -131,18 +131,18 @@ func testTxnEnd(p *txnProducer) {
 func testTxnFencing(p *txnProducer) {
 	p.write(0, "fenced")
 	p.commitOffset(1)
-	p.startTxnProducer(1, p.usesV2)
+	p.startTxnProducer(1, p.usesProtocolV2)
 	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "2/2 1:ABORT")
 	wantText(p.t, p.fetchOffset(true), "none")
 	p = p.connectedTo(1)
-	p.want(p.produceRequest(0, "a"), kerr.InvalidProducerEpoch)
-	p.want(p.commitOffsetRequest(2), kerr.InvalidProducerEpoch)
+	p.sendAndWantErrors(p.produceRequest(0, "a"), kerr.InvalidProducerEpoch)
+	p.sendAndWantErrors(p.commitOffsetRequest(2), kerr.InvalidProducerEpoch)
 	for req, since := range map[kmsg.Request]int16{p.initRequest(): 4, p.addPartitionsRequest(0): 2, p.addOffsetsRequest(): 2, p.endRequest(true): 2} { // order does not matter
-		p.want(req, kerr.ProducerFenced)
+		p.sendAndWantErrors(req, kerr.ProducerFenced)
 		req.SetVersion(since)
-		p.want(req, kerr.ProducerFenced)
+		p.sendAndWantErrors(req, kerr.ProducerFenced)
 		req.SetVersion(since - 1)
-		p.want(req, kerr.InvalidProducerEpoch)
+		p.sendAndWantErrors(req, kerr.InvalidProducerEpoch)
 	}
 }
 
@@ -162,19 +162,19 @@ func testTxnOffsets(p *txnProducer) {
 }
 
 func testTxnOffsetErrors(p *txnProducer) {
-	if !p.usesV2 {
+	if !p.usesProtocolV2 {
 		notAdded := p.commitOffsetRequest(1)
-		p.want(notAdded, kerr.TransactionAbortable)
+		p.sendAndWantErrors(notAdded, kerr.TransactionAbortable)
 		notAdded.Version = 3
-		p.want(notAdded, kerr.InvalidTxnState)
-		p.want(p.addOffsetsRequest(), nil)
+		p.sendAndWantErrors(notAdded, kerr.InvalidTxnState)
+		p.sendAndWantErrors(p.addOffsetsRequest(), nil)
 	}
 	stranger := p.commitOffsetRequest(2)
 	stranger.MemberID, stranger.Generation = "stranger", 1
-	p.want(stranger, kerr.IllegalGeneration)
+	p.sendAndWantErrors(stranger, kerr.IllegalGeneration)
 	mixed := p.commitOffsetRequest(3)
 	mixed.Topics[0].Partitions = append([]kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 2}, {Partition: 1, Metadata: new(strings.Repeat("m", 4097))}}, mixed.Topics[0].Partitions...)
-	p.want(mixed, kerr.UnknownTopicOrPartition, kerr.OffsetMetadataTooLarge, nil)
+	p.sendAndWantErrors(mixed, kerr.UnknownTopicOrPartition, kerr.OffsetMetadataTooLarge, nil)
 	p.end(true)
 	p.awaitStableOffset("3")
 }
@@ -189,24 +189,24 @@ func testTxnDelayedRequests(abandoned *txnProducer) {
 	p.end(true) // on the newest connection, EndTxn succeeds on the first attempt
 	p.write(0, "second")
 	p.commitOffset(2)
-	if p.usesV2 {
-		abandoned.want(delayedOffset, kerr.InvalidProducerEpoch)
+	if p.usesProtocolV2 {
+		abandoned.sendAndWantErrors(delayedOffset, kerr.InvalidProducerEpoch)
 		// The delayed EndTxn has the epoch of the first transaction, so it succeeds as a retry and
 		// does not end the second one.
-		abandoned.want(delayedEnd, nil)
+		abandoned.sendAndWantErrors(delayedEnd, nil)
 	} else {
-		abandoned.want(delayedOffset, kerr.CoordinatorLoadInProgress)
-		abandoned.want(delayedEnd, kerr.CoordinatorLoadInProgress)
+		abandoned.sendAndWantErrors(delayedOffset, kerr.CoordinatorLoadInProgress)
+		abandoned.sendAndWantErrors(delayedEnd, kerr.CoordinatorLoadInProgress)
 	}
 	p.end(false)
-	p.awaitLastStable(4)
+	p.awaitLastStableOffset(4)
 	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "4/4 0:first 1:COMMIT 3:ABORT")
-	if !p.usesV2 {
+	if !p.usesProtocolV2 {
 		// In protocol version 1, a request on an older connection is rejected once. A client that
 		// really uses that connection succeeds when it repeats the request.
 		third := p.connectedTo(1)
 		third.write(0, "third")
-		p.want(p.endRequest(true), kerr.CoordinatorLoadInProgress)
+		p.sendAndWantErrors(p.endRequest(true), kerr.CoordinatorLoadInProgress)
 		p.end(true)
 	}
 }
@@ -217,14 +217,14 @@ func testTxnReads(p *txnProducer) {
 	p.write(0, "b")
 	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("plain"), TimestampMillis: farFutureMillis}})
 	must(p.t, err)
-	p.want(produceRequestFor(p.name, plain), nil)
+	p.sendAndWantErrors(produceRequestFor(p.name, plain), nil)
 	p.wantBatches(p.request(fetchAt(0, 0)), "2/4 0:a 1:COMMIT 2:b 3:plain")
 	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "2/4 0:a 1:COMMIT")
 	p.wantBatches(readCommitted(p.request(fetchAt(0, 3))), "2/4")
 	wantText(p.t, fmt.Sprint(p.listOffsetAt(0, -1), p.listOffsetAt(1, -1)), "4 2")
 	wantText(p.t, fmt.Sprint(p.listOffsetAt(0, farFutureMillis), p.listOffsetAt(1, farFutureMillis)), "3 -1")
 	p.end(false)
-	p.awaitLastStable(5)
+	p.awaitLastStableOffset(5)
 	p.wantBatches(p.request(fetchAt(0, 2)), "5/5 2:b 3:plain 4:ABORT")
 	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "5/5 0:a 1:COMMIT 3:plain 4:ABORT")
 	wantText(p.t, fmt.Sprint(p.listOffsetAt(1, farFutureMillis)), "3")
@@ -239,11 +239,11 @@ func testTxnFetchOnlyAborted(p *txnProducer) {
 	p.write(0, "a")
 	p.write(0, "b")
 	p.end(false)
-	p.awaitLastStable(3)
+	p.awaitLastStableOffset(3)
 	for offset, want := range []string{"3/3 0:COMMIT", "3/3 1:COMMIT", "3/3 2:ABORT"} {
 		position := fetchAt(0, int64(offset))
 		position.PartitionMaxBytes = 1
-		p.wantBatches(waiting(readCommitted(p.request(position))), want)
+		p.wantBatches(withLongWait(readCommitted(p.request(position))), want)
 	}
 }
 
@@ -251,7 +251,7 @@ func testTxnFetchOnlyAborted(p *txnProducer) {
 // records from an open transaction.
 func testTxnLongPoll(p *txnProducer) {
 	p.write(0, "a")
-	response := p.startRequest(1, waiting(readCommitted(p.request(fetchAt(0, 0)))))
+	response := p.startRequest(1, withLongWait(readCommitted(p.request(fetchAt(0, 0)))))
 	p.awaitWaitingReaders(1, 0, 1)
 	p.write(0, "b")
 	p.end(true)
@@ -263,7 +263,7 @@ func testTxnFetchSession(p *txnProducer) {
 	p.write(0, "a")
 	p.wantBatches(readCommitted(s.next()), "0/1")
 	p.wantBatches(readCommitted(s.next()), "")
-	response := p.startRequest(1, waiting(readCommitted(s.next())))
+	response := p.startRequest(1, withLongWait(readCommitted(s.next())))
 	p.end(true)
 	wantText(p.t, describeBatches(p.t, response()), "2/2 0:a 1:COMMIT")
 	p.wantBatches(readCommitted(s.next(fetchAt(0, 2))), "")
@@ -272,10 +272,10 @@ func testTxnFetchSession(p *txnProducer) {
 // A transaction stays open when its coordinator stops. In version 1 of the transaction protocol,
 // the new coordinator rejects the first EndTxn, because it does not know the producer's connection.
 // The repeated request succeeds.
-func TestTransactionSurvivesCoordinator(t *testing.T) {
+func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, withStableLeaders)
-	f := c.createFetchedTopic(t, "t", 1)
+	f := c.createFetchTestTopic(t, "t", 1)
 	c.awaitCoordinators()
 	c.awaitVoters(2+16, 3)
 	awaitCoordinator := func(stopped int32) (node int32) {
@@ -284,36 +284,36 @@ func TestTransactionSurvivesCoordinator(t *testing.T) {
 			if node = found.NodeID; found.ErrorCode != 0 || node == stopped {
 				return false
 			}
-			return (&txnProducer{fetchedTopic: f}).connectedTo(node).fetchOffset(false) == "none"
+			return (&txnProducer{fetchTestTopic: f}).connectedTo(node).fetchOffset(false) == "none"
 		})
 		return node
 	}
 	first := awaitCoordinator(0)
 	p := f.startTxnProducer(first, false)
 	p.commitOffset(7)
-	p.connectedTo(first%3+1).want(p.endRequest(true), kerr.NotCoordinator)
+	p.connectedTo(first%3+1).sendAndWantErrors(p.endRequest(true), kerr.NotCoordinator)
 	invalid := p.endRequest(true)
 	invalid.TransactionalID = ""
 	for node := range int32(3) {
-		p.connectedTo(node+1).want(invalid, kerr.InvalidRequest)
+		p.connectedTo(node+1).sendAndWantErrors(invalid, kerr.InvalidRequest)
 	}
 	c.Stop(raftcore.NodeID(first))
 
 	p = p.connectedTo(awaitCoordinator(first))
 	wantText(t, p.fetchOffset(true), "UNSTABLE_OFFSET_COMMIT")
-	p.want(p.endRequest(true), kerr.CoordinatorLoadInProgress)
+	p.sendAndWantErrors(p.endRequest(true), kerr.CoordinatorLoadInProgress)
 	p.end(true)
 	p.awaitStableOffset("7")
 }
 
 // Permissions on the topic and the consumer group are not enough for a transactional request.
-func TestTransactionsRequireACLOnID(t *testing.T) {
+func TestTransactionsNeedTransactionalIDACL(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
 	g.createUser("ada")
 	g.createTopicAsAdmin("t")
 	g.changeACLs([]*multiraftv1.AccessRule{allowRule("ada", acl.All, acl.Topic, "t"), allowRule("ada", acl.All, acl.Group, "t")}, nil)
-	ada, p := g.kafkaClient(saslLoginAs("ada")), &txnProducer{fetchedTopic: &fetchedTopic{cluster: g.cluster, name: "t"}}
+	ada, p := g.kafkaClient(saslLoginAs("ada")), &txnProducer{fetchTestTopic: &fetchTestTopic{cluster: g.cluster, name: "t"}}
 	for _, req := range []kmsg.Request{p.initRequest(), p.addPartitionsRequest(0), p.addOffsetsRequest(), p.produceRequest(0, "a"), p.commitOffsetRequest(1), p.endRequest(true)} {
 		resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req)
 		if got := responseErrors(reflect.ValueOf(resp).Elem()); len(got) != 1 || got[0] != kerr.TransactionalIDAuthorizationFailed {

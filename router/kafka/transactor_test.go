@@ -57,9 +57,9 @@ func (f *transactorFixture) write(tx *client.Tx, value string) error {
 	return nil
 }
 
-// run runs a transaction that writes value to both partitions. If the callback is not nil, it is
-// called inside the transaction, after the write.
-func (f *transactorFixture) run(t *client.Transactor, value string, then func(*client.Tx) error) error {
+// runTransaction runs a transaction that writes value to both partitions. If the callback is not
+// nil, it is called inside the transaction, after the write.
+func (f *transactorFixture) runTransaction(t *client.Transactor, value string, then func(*client.Tx) error) error {
 	return t.Do(f.ctx, func(tx *client.Tx) error {
 		if err := f.write(tx, value); err != nil || then == nil {
 			return err
@@ -83,7 +83,7 @@ func (f *transactorFixture) wantResult(err, want error) {
 // partitions, it first uses t to commit one more record, which the result omits.
 func (f *transactorFixture) committedValues(t *client.Transactor) (byPartition [2][]string) {
 	f.t.Helper()
-	must(f.t, f.run(t, "last", nil))
+	must(f.t, f.runTransaction(t, "last", nil))
 	for partition := range byPartition {
 		records := f.readUntilValue(f.name, int32(partition), kgo.ReadCommitted(), "last")
 		for _, r := range records[:len(records)-1] {
@@ -121,7 +121,7 @@ func (f *transactorFixture) appendInput(values ...string) {
 	}
 }
 
-func (f *transactorFixture) wantNext(k *client.Consumer, want string) {
+func (f *transactorFixture) wantNextValue(k *client.Consumer, want string) {
 	f.t.Helper()
 	if r, err := k.Next(f.ctx); err != nil || string(r.Value) != want {
 		f.t.Fatalf("the consumer returned %q and %v, want %q", r.Value, err, want)
@@ -176,12 +176,12 @@ func testTransactorAborts(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{Producer: client.ProducerConfig{Compression: client.Zstd}})
 	must(f.t, t.Do(f.ctx, func(*client.Tx) error { return nil }))
 	var ended *client.Tx
-	must(f.t, f.run(t, "first", func(tx *client.Tx) error { ended = tx; return nil }))
+	must(f.t, f.runTransaction(t, "first", func(tx *client.Tx) error { ended = tx; return nil }))
 	if err := f.write(ended, "late"); !errors.Is(err, client.ErrClosed) {
 		f.t.Errorf("an append after the transaction returned %v", err)
 	}
-	f.wantResult(f.run(t, "error", func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
-	f.wantResult(f.run(t, "ignored error", func(tx *client.Tx) error {
+	f.wantResult(f.runTransaction(t, "error", func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
+	f.wantResult(f.runTransaction(t, "ignored error", func(tx *client.Tx) error {
 		_, _ = tx.Append(f.ctx, f.name, 7, client.Record{}) // the partition does not exist
 		return nil
 	}), client.ErrAborted)
@@ -193,7 +193,7 @@ func testTransactorAborts(f *transactorFixture) {
 				f.t.Errorf("recovered %v", r)
 			}
 		}()
-		must(f.t, f.run(t, "panic", func(*client.Tx) error { panic(errRejectedByTest) }))
+		must(f.t, f.runTransaction(t, "panic", func(*client.Tx) error { panic(errRejectedByTest) }))
 	}()
 	f.wantCommitted(t, "first")
 }
@@ -201,14 +201,14 @@ func testTransactorAborts(f *transactorFixture) {
 func testTransactorFencing(f *transactorFixture) {
 	old := f.newTransactor(f.goClient, client.TransactorConfig{})
 	var successor *client.Transactor
-	f.wantResult(f.run(old, "zombie", func(*client.Tx) error {
+	f.wantResult(f.runTransaction(old, "zombie", func(*client.Tx) error {
 		successor = f.newTransactor(f.goClient, client.TransactorConfig{})
 		return nil
 	}), client.ProducerFenced)
-	f.wantResult(f.run(old, "zombie", nil), client.ProducerFenced)
+	f.wantResult(f.runTransaction(old, "zombie", nil), client.ProducerFenced)
 	// A third producer fences successor before it writes.
 	f.newTransactor(f.goClient, client.TransactorConfig{})
-	f.wantResult(f.run(successor, "zombie", nil), client.ProducerFenced)
+	f.wantResult(f.runTransaction(successor, "zombie", nil), client.ProducerFenced)
 	f.wantCommitted(f.newTransactor(f.goClient, client.TransactorConfig{}))
 }
 
@@ -259,7 +259,7 @@ func (f *transactorFixture) awaitTopicReplaced(deletedID uint64) {
 
 func testTransactorRecreatedTopic(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{})
-	err := f.run(t, "old topic", func(tx *client.Tx) error {
+	err := f.runTransaction(t, "old topic", func(tx *client.Tx) error {
 		deletedID, err := f.goClient.DeleteTopicNow(f.ctx, f.name)
 		must(f.t, err)
 		f.createTopic(f.name, 2)
@@ -307,13 +307,13 @@ func testTransactorTwoCallers(f *transactorFixture) {
 func testTransactorRewindsConsumer(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{})
 	k := f.newInputConsumer(t, client.ConsumerConfig{ToEnd: true}, "a", "b", "c")
-	f.wantNext(k, "a")
-	must(f.t, f.run(t, "a", nil))
+	f.wantNextValue(k, "a")
+	must(f.t, f.runTransaction(t, "a", nil))
 	f.wantCommittedOffset(1)
 	readRest := func(result error) error {
-		return f.run(t, "bc", func(*client.Tx) error {
-			f.wantNext(k, "b")
-			f.wantNext(k, "c")
+		return f.runTransaction(t, "bc", func(*client.Tx) error {
+			f.wantNextValue(k, "b")
+			f.wantNextValue(k, "c")
 			if _, err := k.Next(f.ctx); !errors.Is(err, io.EOF) {
 				f.t.Fatalf("got %v, want io.EOF", err)
 			}
@@ -347,7 +347,7 @@ func testTransactorRewindsWithoutOffset(f *transactorFixture) {
 		return err
 	})
 	f.wantResult(t.Do(f.ctx, func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
-	f.wantNext(k, string(first.Value))
+	f.wantNextValue(k, string(first.Value))
 }
 
 func testTransactorOutcomeUnknown(f *transactorFixture) {
@@ -363,21 +363,21 @@ func testTransactorOutcomeUnknown(f *transactorFixture) {
 	t := f.newTransactor(c, client.TransactorConfig{})
 	k := f.newInputConsumer(t, client.ConsumerConfig{}, "a", "b", "c")
 
-	f.wantNext(k, "a")
+	f.wantNextValue(k, "a")
 	beforeLosingResponse = func() {}
-	must(f.t, f.run(t, "a", nil)) // the first response is lost, and the retry succeeds
+	must(f.t, f.runTransaction(t, "a", nil)) // the first response is lost, and the retry succeeds
 
-	f.wantNext(k, "b")
+	f.wantNextValue(k, "b")
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
 	beforeLosingResponse = cancel
 	f.wantResult(t.Do(ctx, func(tx *client.Tx) error { return f.write(tx, "b") }), client.OutcomeUnknown)
 
-	f.wantNext(k, "c")
+	f.wantNextValue(k, "c")
 	var successor *client.Transactor
 	beforeLosingResponse = func() { successor = f.newTransactor(f.goClient, client.TransactorConfig{}) }
-	f.wantResult(f.run(t, "c", nil), client.OutcomeUnknown) // the retry is fenced, but the first attempt has committed
-	f.wantResult(f.run(t, "zombie", nil), client.ProducerFenced)
+	f.wantResult(f.runTransaction(t, "c", nil), client.OutcomeUnknown) // the retry is fenced, but the first attempt has committed
+	f.wantResult(f.runTransaction(t, "zombie", nil), client.ProducerFenced)
 	f.wantCommitted(successor, "a", "b", "c")
 }
 
@@ -386,7 +386,7 @@ func testTransactorOutcomeUnknown(f *transactorFixture) {
 func testTransactorChecksMembership(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{})
 	k := f.newInputConsumer(t, client.ConsumerConfig{}, "a")
-	f.wantNext(k, "a")
+	f.wantNextValue(k, "a")
 	g, err := f.goClient.DescribeConsumerGroup(f.ctx, f.name)
 	must(f.t, err)
 	conn, err := grpc.NewClient(f.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -394,12 +394,12 @@ func testTransactorChecksMembership(f *transactorFixture) {
 	defer func() { must(f.t, conn.Close()) }()
 	_, err = v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, &v1.ConsumerHeartbeatRequest{Group: f.name, MemberId: g.GetMembers()[0].GetMemberId(), MemberEpoch: -1})
 	must(f.t, err)
-	err = f.run(t, "removed", nil)
+	err = f.runTransaction(t, "removed", nil)
 	if f.wantResult(err, client.ErrAborted); !errors.Is(err, client.ConsumerReplaced) {
 		f.t.Errorf("the cause is %v", err)
 	}
-	f.wantNext(k, "a")
-	must(f.t, f.run(t, "a", nil))
+	f.wantNextValue(k, "a")
+	must(f.t, f.runTransaction(t, "a", nil))
 	f.wantCommitted(t, "a")
 }
 
@@ -435,23 +435,23 @@ func testTransactorDelaysRebalance(f *transactorFixture) {
 	}
 	appendToBoth("a")
 	first := join(observed)
-	f.wantNext(first, "a")
-	f.wantNext(first, "a")
+	f.wantNextValue(first, "a")
+	f.wantNextValue(first, "a")
 	second := join(t)
 	<-revoked.Done()
-	must(f.t, f.run(observed, "a", nil))
+	must(f.t, f.runTransaction(observed, "a", nil))
 	appendToBoth("b")
-	f.wantNext(first, "b")
-	f.wantNext(second, "b")
+	f.wantNextValue(first, "b")
+	f.wantNextValue(second, "b")
 }
 
 // A transaction survives a new partition leader, and the loss of its coordinator's node.
 func testTransactorFailover(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{})
 	k := f.newInputConsumer(t, client.ConsumerConfig{}, "a")
-	f.wantNext(k, "a")
+	f.wantNextValue(k, "a")
 	var coordinator raftcore.NodeID
-	must(f.t, f.run(t, "before", func(tx *client.Tx) error {
+	must(f.t, f.runTransaction(t, "before", func(tx *client.Tx) error {
 		// The consumer group and the transactional ID have the same name, so they have the same
 		// coordinator.
 		groups, err := f.goClient.ListConsumerGroups(f.ctx)

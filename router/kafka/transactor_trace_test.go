@@ -24,9 +24,9 @@ func (sampleAllTracer) Start(name string, parent trace.Context) *trace.Span {
 	return trace.New(name, at, parent.SpanID, time.Now(), nil)
 }
 
-// linkedAppends is a pseudo span name in the map passed to wantSpans. It counts the links from a
+// linkedAppendsKey is a pseudo span name in the map passed to wantSpans. It counts the links from a
 // transaction's spans to appends in other traces.
-const linkedAppends = "linked appends"
+const linkedAppendsKey = "linked appends"
 
 // wantSpans waits until the nodes have at least the given numbers of spans in a trace.
 func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
@@ -38,7 +38,7 @@ func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
 		for _, n := range nodes {
 			for _, s := range n.GetSpans() {
 				if got[s.GetName()]++; s.GetName() == trace.SpanTransactionWrite {
-					got[linkedAppends] += len(s.GetLinks())
+					got[linkedAppendsKey] += len(s.GetLinks())
 				}
 			}
 		}
@@ -53,9 +53,9 @@ func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
 
 func testTransactorTrace(f *transactorFixture) {
 	t := f.newTransactor(f.Client(client.Config{Tracer: sampleAllTracer{}}), client.TransactorConfig{})
-	f.wantNext(f.newInputConsumer(t, client.ConsumerConfig{}, "a"), "a")
+	f.wantNextValue(f.newInputConsumer(t, client.ConsumerConfig{}, "a"), "a")
 	var traceID string
-	must(f.t, f.run(t, "a", func(tx *client.Tx) error { traceID = tx.TraceID(); return nil }))
+	must(f.t, f.runTransaction(t, "a", func(tx *client.Tx) error { traceID = tx.TraceID(); return nil }))
 	f.wantSpans(traceID, map[string]int{trace.SpanTransactionCoordinate: 1, trace.SpanTransactionAdd: 3, trace.SpanTransactionBegin: 3, trace.SpanAppend: 2,
 		trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 3, trace.SpanCommit: 12, "multiraft.v1.TransactionService/EndTransaction": 1})
 }
@@ -73,6 +73,6 @@ func testKafkaTransactionTrace(f *transactorFixture) {
 		must(f.t, producer.ProduceSync(f.ctx, &kgo.Record{Topic: f.name, Partition: 1, Headers: other}).FirstErr())
 		must(f.t, producer.EndTransaction(f.ctx, kgo.TryAbort))
 		f.wantSpans(parent.ID(), map[string]int{trace.SpanTransactionCoordinate: 1, trace.SpanTransactionAdd: 1, trace.SpanTransactionBegin: 2, trace.SpanAppend: 1,
-			trace.SpanTransactionWrite: 2, linkedAppends: 1, trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 2})
+			trace.SpanTransactionWrite: 2, linkedAppendsKey: 1, trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 2})
 	}
 }

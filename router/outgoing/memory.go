@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	reservedBytesMax = 8 << 20
+	preallocatedBytesMax = 8 << 20
 	// Expect adds extra space for the headers of stored batches: the expected size divided by
 	// headerOverheadDivisor, plus headerOverheadBytes.
 	headerOverheadDivisor = 64
 	headerOverheadBytes   = 1 << 10
-	// ReleaseIfMostlyUnused keeps the buffers if their capacity is at most borrowedPerUsedByteMax
+	// ReleaseIfMostlyUnused keeps the buffers if their capacity is at most capacityToUsedRatioMax
 	// times the used bytes, plus unusedBytesAllowance. The space that the pool wastes by rounding
 	// up to a size class stays within that limit.
-	borrowedPerUsedByteMax = 4
+	capacityToUsedRatioMax = 4
 	unusedBytesAllowance   = 8 << 10
 )
 
@@ -41,7 +41,7 @@ func (m *Memory) Expect(bytes int) {
 	if bytes <= 0 {
 		return
 	}
-	bytes = min(bytes, reservedBytesMax)
+	bytes = min(bytes, preallocatedBytesMax)
 	if bytes += bytes/headerOverheadDivisor + headerOverheadBytes; bytes <= len(m.lastBufferRemainder) {
 		return
 	}
@@ -76,7 +76,7 @@ func (m *Memory) ReleaseIfMostlyUnused(values [][]byte) {
 	for _, v := range values {
 		usedBytes += len(v)
 	}
-	if borrowedBytes <= borrowedPerUsedByteMax*usedBytes+unusedBytesAllowance {
+	if borrowedBytes <= capacityToUsedRatioMax*usedBytes+unusedBytesAllowance {
 		return
 	}
 	for i, v := range values {

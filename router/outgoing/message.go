@@ -10,9 +10,9 @@ const (
 	// copiedPartBytesMax is the largest slice that AppendBytes copies into a message. Up to this
 	// size, a copy costs no more than passing one more buffer to the socket.
 	copiedPartBytesMax = 4 << 10
-	// refCountedBytesMin is the minimum size of a message's buffer. gRPC does not reference-count
-	// very small buffers, so it would never release them.
-	refCountedBytesMin = 2 << 10
+	// messageBufferBytesMin is the minimum size of a message's buffer. gRPC does not
+	// reference-count very small buffers, so it would never release them.
+	messageBufferBytesMin = 2 << 10
 	// partHeaderBytes estimates the size of the protocol header before each slice that is passed to
 	// AppendBytes.
 	partHeaderBytes = 16
@@ -40,7 +40,7 @@ type uncopiedSlice struct {
 // slices that the caller will pass to AppendBytes. The capacity covers one header per part, and a
 // copy of each small part.
 func NewMessage(parts [][]byte) *Message {
-	copiedBytes := refCountedBytesMin
+	copiedBytes := messageBufferBytesMin
 	for _, p := range parts {
 		if copiedBytes += partHeaderBytes; len(p) <= copiedPartBytesMax {
 			copiedBytes += len(p)
@@ -116,7 +116,7 @@ func (m *Message) Release() {
 // because gRPC reads the buffers in order and the message's last bytes are always in CopiedBytes.
 func (m *Message) GRPCBuffers(onWritten func()) mem.BufferSlice {
 	*m.copiedBytesBuffer = m.CopiedBytes
-	own := mem.NewBuffer(m.copiedBytesBuffer, callbackOnPutPool(onWritten))
+	own := mem.NewBuffer(m.copiedBytesBuffer, notifyingBufferPool(onWritten))
 	defer own.Free()
 	all := make(mem.BufferSlice, 0, 2*len(m.uncopiedSlices)+1)
 	m.forEachSegment(func(part []byte, from, to int) {
@@ -129,15 +129,15 @@ func (m *Message) GRPCBuffers(onWritten func()) mem.BufferSlice {
 	return all
 }
 
-// callbackOnPutPool is a mem.BufferPool that calls its function when gRPC returns a message's
+// notifyingBufferPool is a mem.BufferPool that calls its function when gRPC returns a message's
 // buffer.
-type callbackOnPutPool func()
+type notifyingBufferPool func()
 
 // Get implements mem.BufferPool.
-func (callbackOnPutPool) Get(length int) *[]byte { return bufferPool.Get(length) }
+func (notifyingBufferPool) Get(length int) *[]byte { return bufferPool.Get(length) }
 
 // Put implements mem.BufferPool.
-func (onWritten callbackOnPutPool) Put(b *[]byte) {
+func (onWritten notifyingBufferPool) Put(b *[]byte) {
 	bufferPool.Put(b)
 	onWritten()
 }

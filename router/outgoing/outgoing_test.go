@@ -111,10 +111,10 @@ func readLikeGRPC(t *testing.T, s mem.BufferSlice, want []byte, rnd *rand.Rand) 
 	_ = r.Close() // Close never fails.
 }
 
-func TestExpectCapsBogusSizes(t *testing.T) {
+func TestPreallocateCapsBogusSizes(t *testing.T) {
 	for _, bytes := range []int{math.MinInt, 0, math.MaxInt} {
 		var m Memory
-		if m.Expect(bytes); len(m.lastBufferRemainder) > 2*reservedBytesMax {
+		if m.Expect(bytes); len(m.lastBufferRemainder) > 2*preallocatedBytesMax {
 			t.Errorf("%d bytes are expected, and there is room for %d", bytes, len(m.lastBufferRemainder))
 		}
 		m.Release()

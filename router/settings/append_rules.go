@@ -13,25 +13,25 @@ type AppendRules struct {
 	// max.decompressed.message.bytes. Each is math.MaxInt if it is not set.
 	BatchBytesMax, DecompressedRecordBytesMax int
 
-	// HasCodec reports whether batches must be stored with Codec. Otherwise they keep the codec of
-	// the producer.
-	HasCodec bool
-	Codec    recordbatch.Codec
-	Level    int // Kafka's compression level for Codec; 0 selects the default
+	// RequiresCodec reports whether batches must be stored with Codec. Otherwise they keep the
+	// codec of the producer.
+	RequiresCodec    bool
+	Codec            recordbatch.Codec
+	CompressionLevel int // Kafka's compression level for Codec; 0 selects the default
 
 	RequiresKeys bool // records must have keys, because the topic is compacted
 
 	// LogAppendTime reports whether the leader replaces the timestamps of records.
 	LogAppendTime bool
-	// BeforeMillisMax and AfterMillisMax limit how far a record's timestamp may be from the
-	// leader's clock. Each is math.MaxInt64 if there is no limit.
-	BeforeMillisMax, AfterMillisMax int64
+	// TimestampPastMillisMax and TimestampFutureMillisMax limit how far a record's timestamp may be
+	// from the leader's clock. Each is math.MaxInt64 if there is no limit.
+	TimestampPastMillisMax, TimestampFutureMillisMax int64
 }
 
 // AppendRulesOf returns the settings in topic config c that affect an append. c may be nil.
 // AppendRulesOf runs for every append, so it reads the settings in one pass and does not allocate.
 func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
-	r := AppendRules{BatchBytesMax: math.MaxInt, DecompressedRecordBytesMax: math.MaxInt, BeforeMillisMax: math.MaxInt64, AfterMillisMax: math.MaxInt64, RequiresKeys: c.GetCompacting()}
+	r := AppendRules{BatchBytesMax: math.MaxInt, DecompressedRecordBytesMax: math.MaxInt, TimestampPastMillisMax: math.MaxInt64, TimestampFutureMillisMax: math.MaxInt64, RequiresKeys: c.GetCompacting()}
 	var levels [recordbatch.Zstd + 1]int
 	differenceMillisMax := int64(math.MaxInt64)
 	for _, s := range c.GetSettings() {
@@ -41,7 +41,7 @@ func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
 		case MaxDecompressedMessageBytes:
 			r.DecompressedRecordBytesMax = int(parseIntOrMinInt64(v))
 		case compressionType:
-			r.Codec, r.HasCodec = codecsByCompressionType[v]
+			r.Codec, r.RequiresCodec = codecsByCompressionType[v]
 		case gzipLevel:
 			levels[recordbatch.Gzip] = int(parseIntOrMinInt64(v))
 		case lz4Level:
@@ -51,19 +51,19 @@ func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
 		case timestampType:
 			r.LogAppendTime = v == logAppendTimeValue
 		case timestampBeforeMaxMs:
-			r.BeforeMillisMax = parseIntOrMinInt64(v)
+			r.TimestampPastMillisMax = parseIntOrMinInt64(v)
 		case timestampAfterMaxMs:
-			r.AfterMillisMax = parseIntOrMinInt64(v)
+			r.TimestampFutureMillisMax = parseIntOrMinInt64(v)
 		case timestampDifferenceMaxMs:
 			differenceMillisMax = parseIntOrMinInt64(v)
 		}
 	}
-	r.Level = levels[r.Codec]
-	if r.BeforeMillisMax == math.MaxInt64 {
-		r.BeforeMillisMax = differenceMillisMax
+	r.CompressionLevel = levels[r.Codec]
+	if r.TimestampPastMillisMax == math.MaxInt64 {
+		r.TimestampPastMillisMax = differenceMillisMax
 	}
-	if r.AfterMillisMax == math.MaxInt64 {
-		r.AfterMillisMax = differenceMillisMax
+	if r.TimestampFutureMillisMax == math.MaxInt64 {
+		r.TimestampFutureMillisMax = differenceMillisMax
 	}
 	return r
 }
@@ -74,15 +74,15 @@ var codecsByCompressionType = map[string]recordbatch.Codec{
 
 // AffectsTimestamps reports whether the topic replaces or limits the timestamps of records.
 func (r *AppendRules) AffectsTimestamps() bool {
-	return r.LogAppendTime || r.BeforeMillisMax != math.MaxInt64 || r.AfterMillisMax != math.MaxInt64
+	return r.LogAppendTime || r.TimestampPastMillisMax != math.MaxInt64 || r.TimestampFutureMillisMax != math.MaxInt64
 }
 
 // TimestampRange returns the earliest and the latest record timestamp that the topic accepts at
 // the time nowMillis, which must not be negative.
 func (r *AppendRules) TimestampRange(nowMillis int64) (earliest, latest int64) {
 	earliest = math.MinInt64
-	if r.BeforeMillisMax != math.MaxInt64 {
-		earliest = nowMillis - r.BeforeMillisMax
+	if r.TimestampPastMillisMax != math.MaxInt64 {
+		earliest = nowMillis - r.TimestampPastMillisMax
 	}
-	return earliest, nowMillis + min(r.AfterMillisMax, math.MaxInt64-nowMillis)
+	return earliest, nowMillis + min(r.TimestampFutureMillisMax, math.MaxInt64-nowMillis)
 }

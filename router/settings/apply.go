@@ -45,7 +45,7 @@ func (s *Setting) EffectiveValue(t TopicProperties) (value string, set bool) {
 	// check those fields too.
 	switch value = s.defaultValue(t); s.Name {
 	case RetentionMs:
-		if ms := t.Config.GetRetentionMs(); ms != defaultRetentionField(t.Config) {
+		if ms := t.Config.GetRetentionMs(); ms != defaultConfigRetentionMs(t.Config) {
 			value = formatRetentionLimit(ms)
 		}
 	case RetentionBytes:
@@ -84,7 +84,7 @@ func ApplyChanges(t TopicProperties, changes []*metav1.TopicSetting) (*metav1.To
 		return nil, nil, err
 	}
 	applyRetentionChanges(t.Config, next, changes)
-	if policy, _ := metadata.LookupSetting(next, metadata.CleanupPolicy); policy == metadata.CompactedPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
+	if policy, _ := metadata.LookupSetting(next, metadata.CleanupPolicy); policy == metadata.CompactPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
 		return nil, nil, newInvalidSettingError(metadata.CleanupPolicy, "cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
 	return next, changes, nil
@@ -93,9 +93,9 @@ func ApplyChanges(t TopicProperties, changes []*metav1.TopicSetting) (*metav1.To
 // checkCompactionLags rejects a minimum compaction lag above the maximum. As in Kafka, it does so
 // whatever the cleanup policy is.
 func checkCompactionLags(c *metav1.TopicConfig) error {
-	minLag, _ := metadata.LookupSetting(c, compaction.MinLagMs)
-	if maxLag, set := metadata.LookupSetting(c, compaction.MaxLagMs); set && parseIntOrMinInt64(minLag) > parseIntOrMinInt64(maxLag) {
-		return newInvalidSettingError(compaction.MinLagMs, "cannot be %s while %s is %s: the minimum lag must not exceed the maximum lag", minLag, compaction.MaxLagMs, maxLag)
+	minLag, _ := metadata.LookupSetting(c, compaction.SettingMinLagMs)
+	if maxLag, set := metadata.LookupSetting(c, compaction.SettingMaxLagMs); set && parseIntOrMinInt64(minLag) > parseIntOrMinInt64(maxLag) {
+		return newInvalidSettingError(compaction.SettingMinLagMs, "cannot be %s while %s is %s: the minimum lag must not exceed the maximum lag", minLag, compaction.SettingMaxLagMs, maxLag)
 	}
 	return nil
 }
@@ -148,14 +148,14 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	valueType := s.Type
 	// Earlier releases accepted 64-bit values for the segment settings that Kafka defines as
 	// 32-bit. Backups can contain such values, so keep accepting them.
-	if valueType == Int && (s.Description == noSegmentsText || name == compaction.SegmentBytes) {
+	if valueType == Int && (s.Description == noSegmentsText || name == compaction.SettingSegmentBytes) {
 		valueType = Long
 	}
 	value, err := valueType.normalize(text)
 	// Kafka removes duplicate items only from cleanup.policy. An invalid value such as "," would
 	// become the valid empty list that way, so it is left unchanged.
 	if name == metadata.CleanupPolicy {
-		value = cmp.Or(withoutRepeats(value), value)
+		value = cmp.Or(deduplicateList(value), value)
 	}
 	switch {
 	case err != nil || value == s.defaultValue(t):
@@ -182,25 +182,25 @@ func applyRetentionChanges(before, next *metav1.TopicConfig, changes []*metav1.T
 	// compaction, reports unlimited retention. Changing its policy to compact,delete must not add a
 	// time limit.
 	staysUnlimited := awaitsCompactionOptIn(before) && metadata.CleanupPolicyOf(next).Compact
-	if !hadRetentionMs && !staysUnlimited && before.GetRetentionMs() == defaultRetentionField(before) {
-		next.RetentionMs = defaultRetentionField(next)
+	if !hadRetentionMs && !staysUnlimited && before.GetRetentionMs() == defaultConfigRetentionMs(before) {
+		next.RetentionMs = defaultConfigRetentionMs(next)
 	}
 	for _, c := range changes {
 		switch {
 		case c.GetName() == RetentionMs && c.Value == nil:
-			next.RetentionMs = defaultRetentionField(next)
+			next.RetentionMs = defaultConfigRetentionMs(next)
 		case c.GetName() == RetentionMs:
-			next.RetentionMs = metadata.RetentionLimit(c.GetValue())
+			next.RetentionMs = metadata.ParseRetentionLimit(c.GetValue())
 		case c.GetName() == RetentionBytes:
-			next.RetentionBytes = metadata.RetentionLimit(c.GetValue())
+			next.RetentionBytes = metadata.ParseRetentionLimit(c.GetValue())
 		}
 	}
 }
 
-// defaultRetentionField returns the value of TopicConfig.RetentionMs for a topic that does not set
-// retention.ms. If the topic's cleanup policy does not include delete, the value is 0, which the
-// gRPC API reports as unlimited.
-func defaultRetentionField(c *metav1.TopicConfig) int64 {
+// defaultConfigRetentionMs returns the value of TopicConfig.RetentionMs for a topic that does not
+// set retention.ms. If the topic's cleanup policy does not include delete, the value is 0, which
+// the gRPC API reports as unlimited.
+func defaultConfigRetentionMs(c *metav1.TopicConfig) int64 {
 	if !metadata.CleanupPolicyOf(c).Delete {
 		return 0
 	}

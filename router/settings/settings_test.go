@@ -164,7 +164,7 @@ func TestAppendRulesOfDoesNotAllocate(t *testing.T) {
 	if n := testing.AllocsPerRun(10, func() { rules = AppendRulesOf(config) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
-	if earliest, latest := rules.TimestampRange(100); !rules.HasCodec || rules.Level != 1 || earliest != 70 || latest != math.MaxInt64 {
+	if earliest, latest := rules.TimestampRange(100); !rules.RequiresCodec || rules.CompressionLevel != 1 || earliest != 70 || latest != math.MaxInt64 {
 		t.Errorf("%+v accepts timestamps from %d to %d", rules, earliest, latest)
 	}
 }
@@ -183,7 +183,7 @@ func FuzzApplyChanges(f *testing.F) {
 		if again, _, err := ApplyChanges(newTopic(), changes); err != nil || !proto.Equal(again, config) {
 			t.Errorf("%v became %v, %v", config, again, err)
 		}
-		if r := AppendRulesOf(config); min(r.BatchBytesMax, r.DecompressedRecordBytesMax) < 0 || min(r.BeforeMillisMax, r.AfterMillisMax) < 0 {
+		if r := AppendRulesOf(config); min(r.BatchBytesMax, r.DecompressedRecordBytesMax) < 0 || min(r.TimestampPastMillisMax, r.TimestampFutureMillisMax) < 0 {
 			t.Errorf("%v has the rules %+v", config, r)
 		}
 	})
@@ -276,7 +276,7 @@ func TestCompactRejectsRetentionAtVersion7(t *testing.T) {
 	}
 }
 
-func TestRetentionAfterLeavingCompact(t *testing.T) {
+func TestRetentionAfterCleanupPolicyChange(t *testing.T) {
 	const week = "604800000"
 	retentionMs, _ := FindByName(RetentionMs)
 	for _, x := range []struct {

@@ -83,9 +83,9 @@ func normalizeDouble(v string) (string, error) {
 	return digits + "E" + strconv.FormatInt(parseIntOrMinInt64(exponent), 10), nil
 }
 
-// withoutRepeats removes duplicates from a comma-separated list. It keeps the first occurrence of
+// deduplicateList removes duplicates from a comma-separated list. It keeps the first occurrence of
 // each item.
-func withoutRepeats(list string) string {
+func deduplicateList(list string) string {
 	var distinct []string
 	for _, item := range SplitList(list) {
 		if !slices.Contains(distinct, item) {
@@ -127,8 +127,8 @@ func checkRange(minimum, maximum int64) valueCheck {
 
 func checkCleanupPolicy(_ TopicProperties, v string) error {
 	for _, item := range SplitList(v) {
-		if item != metadata.CompactedPolicy && item != metadata.DeletePolicy {
-			return fmt.Errorf("each item must be %s or %s", metadata.CompactedPolicy, metadata.DeletePolicy)
+		if item != metadata.CompactPolicy && item != metadata.DeletePolicy {
+			return fmt.Errorf("each item must be %s or %s", metadata.CompactPolicy, metadata.DeletePolicy)
 		}
 	}
 	return nil

@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	reloadInterval = 10 * time.Minute // time between periodic reloads of the keys
-	// retryInterval is the delay after a failed key reload, and the minimum time between reloads.
-	retryInterval = 10 * time.Second
-	clockLeeway   = 30 * time.Second // how far the issuer's clock may be ahead
+	keyReloadInterval = 10 * time.Minute // time between periodic reloads of the keys
+	// keyReloadRetryInterval is the delay after a failed key reload, and the minimum time between
+	// reloads.
+	keyReloadRetryInterval = 10 * time.Second
+	clockLeeway            = 30 * time.Second // how far the issuer's clock may be ahead
 )
 
 // allowedAlgorithms lists the accepted signature algorithms, all asymmetric. With a symmetric one,
@@ -43,7 +44,7 @@ func New(ctx context.Context, cfg Config) (*Checker, error) {
 }
 
 func (c *Checker) reloadKeys(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, keySetFetchTimeout)
 	defer cancel()
 	keys, err := c.cfg.loadKeys(ctx)
 	if err == nil {
@@ -55,9 +56,9 @@ func (c *Checker) reloadKeys(ctx context.Context) error {
 // RunKeyReloadLoop reloads the keys periodically until ctx is done.
 func (c *Checker) RunKeyReloadLoop(ctx context.Context) {
 	for {
-		next := reloadInterval
+		next := keyReloadInterval
 		if err := c.reloadKeys(ctx); err != nil && ctx.Err() == nil {
-			next = retryInterval
+			next = keyReloadRetryInterval
 			c.cfg.Logger.Warn("cannot load the OAuth signing keys; any previously loaded keys remain in use", "from", c.cfg.Keys, "err", err)
 		}
 		if !c.waitUntilReloadDue(ctx, next) {
@@ -67,10 +68,10 @@ func (c *Checker) RunKeyReloadLoop(ctx context.Context) {
 }
 
 // waitUntilReloadDue blocks until the keys should be reloaded: after the duration next, or when a
-// token names an unknown key. It always waits at least retryInterval, so that clients cannot force
-// frequent reloads. It returns false if ctx is done.
+// token names an unknown key. It always waits at least keyReloadRetryInterval, so that clients
+// cannot force frequent reloads. It returns false if ctx is done.
 func (c *Checker) waitUntilReloadDue(ctx context.Context, next time.Duration) bool {
-	soonest, latest := time.NewTimer(retryInterval), time.NewTimer(next)
+	soonest, latest := time.NewTimer(keyReloadRetryInterval), time.NewTimer(next)
 	defer soonest.Stop()
 	defer latest.Stop()
 	select {
@@ -152,7 +153,7 @@ func (c *Checker) verifySignature(t *jwt.JSONWebToken, claims any) error {
 	case c.reloadRequests <- struct{}{}:
 	default: // a reload is already requested
 	}
-	return invalidTokenError("the token's signing key ID %.80q is unknown; the node will reload the issuer's signing keys within %v", id, retryInterval)
+	return invalidTokenError("the token's signing key ID %.80q is unknown; the node will reload the issuer's signing keys within %v", id, keyReloadRetryInterval)
 }
 
 // validateClaims checks a token's validity period, issuer and audience.

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	keySetBytesMax = 1 << 20
-	keysPerSetMax  = 1024             // keys per key set
-	fetchTimeout   = 10 * time.Second // limits the HTTP request for a key set, including its body
+	keySetBytesMax     = 1 << 20
+	keysPerSetMax      = 1024             // keys per key set
+	keySetFetchTimeout = 10 * time.Second // limits the HTTP request for a key set, including its body
 )
 
 // parseKeySet returns the public signing keys of a JSON Web Key Set. It skips keys of unknown

@@ -216,7 +216,7 @@ func TestParseOAuthBearerMessage(t *testing.T) {
 	}
 }
 
-func FuzzCarried(f *testing.F) {
+func FuzzParseOAuthBearer(f *testing.F) {
 	f.Add([]byte("n,,\x01auth=Bearer a.b.c\x01\x01"))
 	f.Add([]byte("n,a=ada=2C,\x01host=h\x01auth=Bearer a.b.c\x01\x01"))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -228,8 +228,8 @@ func FuzzCarried(f *testing.F) {
 	})
 }
 
-// FuzzReadKeys checks that any input yields either an error or a bounded number of public keys.
-func FuzzReadKeys(f *testing.F) {
+// FuzzParseKeySet checks that any input yields either an error or a bounded number of public keys.
+func FuzzParseKeySet(f *testing.F) {
 	f.Add(marshalKeySet(f, publicJWK(newKey(f), "one")))
 	f.Add([]byte(`{"keys": [{"kty": "oct", "k": "AAAA"}, {"kty": "RSA", "n": "AQAB", "e": "AQAB"}, {"kty": "OKP", "crv": "Ed25519", "x": "AA"}]}`))
 	f.Fuzz(func(t *testing.T, b []byte) {

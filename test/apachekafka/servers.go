@@ -31,16 +31,17 @@ func ToolCommand(ctx context.Context, lib, class string, args ...string) *exec.C
 	return exec.CommandContext(ctx, "java", slices.Concat(options, commonJVMOptions, []string{"org.apache.kafka.tools." + class}, args)...)
 }
 
-// Servers describes a Kafka cluster. Lib, Dir, Data, Brokers and Controllers are required.
+// Servers describes a Kafka cluster. Lib, Dir, DataDir, BrokerAddrs and ControllerAddrs are
+// required.
 type Servers struct {
-	Lib         string   // directory of the JAR files
-	Dir         string   // existing directory for the servers' settings and logs
-	Data        string   // existing directory for the servers' data; may equal Dir
-	Brokers     []string // broker listener address of each server
-	Controllers []string // controller listener address of each server
-	Settings    []string // additional properties, as name=value
-	SASLBrokers []string // address of each server's second broker listener, SASL_PLAINTEXT
-	JVMOptions  []string // replaces the options of Kafka's start scripts
+	JARDir          string   // directory of the JAR files
+	Dir             string   // existing directory for the servers' settings and logs
+	DataDir         string   // existing directory for the servers' data; may equal Dir
+	BrokerAddrs     []string // broker listener address of each server
+	ControllerAddrs []string // controller listener address of each server
+	Settings        []string // additional properties, as name=value
+	SASLBrokerAddrs []string // address of each server's second broker listener, SASL_PLAINTEXT
+	JVMOptions      []string // replaces the options of Kafka's start scripts
 
 	// TLS changes the broker listeners to SSL and SASL_SSL, and so also encrypts replication.
 	// Settings must then name the key store and the trust store.
@@ -51,8 +52,8 @@ type Servers struct {
 // StorageTool.
 func (s *Servers) Format(ctx context.Context) error {
 	var wg sync.WaitGroup
-	errs := make([]error, len(s.Brokers))
-	for i := range s.Brokers {
+	errs := make([]error, len(s.BrokerAddrs))
+	for i := range s.BrokerAddrs {
 		wg.Go(func() { errs[i] = s.formatServer(ctx, i) })
 	}
 	wg.Wait()
@@ -80,7 +81,7 @@ func (s *Servers) javaArgs(class string, args ...string) []string {
 	if options == nil {
 		options = defaultJVMOptions
 	}
-	return slices.Concat([]string{"-cp", filepath.Join(s.Lib, "*")}, options, []string{class}, args)
+	return slices.Concat([]string{"-cp", filepath.Join(s.JARDir, "*")}, options, []string{class}, args)
 }
 
 func (s *Servers) propertiesFilePath(i int) string {
@@ -88,26 +89,26 @@ func (s *Servers) propertiesFilePath(i int) string {
 }
 
 func (s *Servers) propertiesFileContent(i int) string {
-	voters := make([]string, len(s.Controllers))
-	for j, addr := range s.Controllers {
+	voters := make([]string, len(s.ControllerAddrs))
+	for j, addr := range s.ControllerAddrs {
 		voters[j] = fmt.Sprintf("%d@%s", j+1, addr)
 	}
 	protocol, settings := "PLAINTEXT", s.Settings
 	if s.TLS {
 		protocol, settings = "SSL", slices.Concat([]string{"security.inter.broker.protocol=SSL"}, settings)
 	}
-	brokerListeners := protocol + "://" + s.Brokers[i]
-	if s.SASLBrokers != nil {
-		brokerListeners += ",SASL_" + protocol + "://" + s.SASLBrokers[i]
+	brokerListeners := protocol + "://" + s.BrokerAddrs[i]
+	if s.SASLBrokerAddrs != nil {
+		brokerListeners += ",SASL_" + protocol + "://" + s.SASLBrokerAddrs[i]
 	}
 	return strings.Join(append([]string{
 		"process.roles=broker,controller",
 		fmt.Sprintf("node.id=%d", i+1),
 		"controller.quorum.voters=" + strings.Join(voters, ","),
-		fmt.Sprintf("listeners=%s,CONTROLLER://%s", brokerListeners, s.Controllers[i]),
+		fmt.Sprintf("listeners=%s,CONTROLLER://%s", brokerListeners, s.ControllerAddrs[i]),
 		"advertised.listeners=" + brokerListeners,
 		"controller.listener.names=CONTROLLER",
 		fmt.Sprintf("listener.security.protocol.map=CONTROLLER:PLAINTEXT,%[1]s:%[1]s,SASL_%[1]s:SASL_%[1]s", protocol),
-		"log.dirs=" + filepath.Join(s.Data, fmt.Sprintf("kafka%d", i+1)),
+		"log.dirs=" + filepath.Join(s.DataDir, fmt.Sprintf("kafka%d", i+1)),
 	}, settings...), "\n") + "\n"
 }

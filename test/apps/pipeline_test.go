@@ -149,7 +149,7 @@ func (p *pipeline) killCoordinator(t *testing.T, record *kgo.Record) {
 func (p *pipeline) restartBroker(t *testing.T) {
 	t.Helper()
 	testkit.Must(t, p.cluster.Start(p.killedNode))
-	testkit.Must(t, p.cluster.Healthy(testkit.Context(t)))
+	testkit.Must(t, p.cluster.WaitHealthy(testkit.Context(t)))
 }
 
 // checkProgress adds input, and waits until the committed output equals the whole input.
@@ -206,9 +206,9 @@ func (p *pipeline) checkCommitted(t *testing.T, record *kgo.Record, want bool) {
 
 // readOutput reads the output topic with the given function. It retries after errors, because a
 // partition may be changing its leader.
-func (p *pipeline) readOutput(t *testing.T, read func(context.Context, string) (harness.Contents, error)) []*kgo.Record {
+func (p *pipeline) readOutput(t *testing.T, read func(context.Context, string) (harness.TopicContents, error)) []*kgo.Record {
 	t.Helper()
-	var output harness.Contents
+	var output harness.TopicContents
 	testkit.Eventually(t, "the output is readable", func() (err error) {
 		output, err = read(t.Context(), outputTopic)
 		return err

@@ -26,10 +26,10 @@ const (
 	windowsStore = "windows"
 	deleteEvent  = "delete"
 
-	partitionCount = 3
-	keyCount       = 300
-	windowCount    = 3
-	updatesMax     = 20 // most updates that one key gets in each window, before the kill
+	partitionCount   = 3
+	keyCount         = 300
+	windowCount      = 3
+	updatesPerKeyMax = 20 // most updates that one key gets in each window, before the kill
 )
 
 // streamsProperties is a format string for the Kafka Streams configuration. Its arguments are the
@@ -72,8 +72,8 @@ func TestStreamsRestoresState(t *testing.T) {
 
 	// Keys get different numbers of updates, so the records that survive compaction have offset
 	// gaps between them.
-	for update := range updatesMax {
-		s.addEvents(t, func(key int) bool { return key%updatesMax >= update })
+	for update := range updatesPerKeyMax {
+		s.addEvents(t, func(key int) bool { return key%updatesPerKeyMax >= update })
 	}
 	s.deleteKeys(t, func(key int) bool { return key%7 == 0 })
 	// Add one more event to each partition, so that no partition ends with a tombstone. Compaction
@@ -102,7 +102,7 @@ func TestStreamsRestoresState(t *testing.T) {
 	s.waitUntilCompacted(t)
 
 	testkit.Must(t, cluster.Start(leader))
-	testkit.Must(t, cluster.Healthy(testkit.Context(t)))
+	testkit.Must(t, cluster.WaitHealthy(testkit.Context(t)))
 }
 
 // streamsTest runs the Kafka Streams application in streams/Main.java, and tracks the state that
@@ -112,9 +112,9 @@ type streamsTest struct {
 	dir, stateDir string
 	application   *harness.JVM
 
-	firstWindow time.Time
-	eventCount  int
-	inputEnds   [partitionCount]int64
+	firstWindowStart time.Time
+	eventCount       int
+	inputEndOffsets  [partitionCount]int64
 	// wantIDs holds the expected event IDs, by state store name and then by record key in that
 	// store's output topic.
 	wantIDs map[string]map[string][]string
@@ -122,8 +122,8 @@ type streamsTest struct {
 
 func newStreamsTest(client *harness.Client, dir, stateDir string) *streamsTest {
 	return &streamsTest{client: client, dir: dir, stateDir: stateDir,
-		firstWindow: time.Now().Truncate(time.Minute).Add(-windowCount * time.Minute),
-		wantIDs:     map[string]map[string][]string{totalsStore: {}, windowsStore: {}}}
+		firstWindowStart: time.Now().Truncate(time.Minute).Add(-windowCount * time.Minute),
+		wantIDs:          map[string]map[string][]string{totalsStore: {}, windowsStore: {}}}
 }
 
 func (s *streamsTest) startApplication(t *testing.T) {
@@ -175,14 +175,14 @@ func (s *streamsTest) deleteKeys(t *testing.T, selected func(key int) bool) {
 // newEvent returns an event whose timestamp is the start of a window.
 func (s *streamsTest) newEvent(key, window int, value string) *kgo.Record {
 	return &kgo.Record{Topic: eventsTopic, Partition: int32(key % partitionCount), Key: fmt.Appendf(nil, "key%d", key),
-		Value: []byte(value), Timestamp: s.firstWindow.Add(time.Duration(window) * time.Minute)}
+		Value: []byte(value), Timestamp: s.firstWindowStart.Add(time.Duration(window) * time.Minute)}
 }
 
 func (s *streamsTest) produce(t *testing.T, events []*kgo.Record) {
 	t.Helper()
 	testkit.Must(t, s.client.ProduceSync(testkit.Context(t), events...).FirstErr())
 	for _, event := range events {
-		s.inputEnds[event.Partition] = event.Offset + 1
+		s.inputEndOffsets[event.Partition] = event.Offset + 1
 	}
 }
 
@@ -190,7 +190,7 @@ func (s *streamsTest) produce(t *testing.T, events []*kgo.Record) {
 // after the resulting changelog and output records are acknowledged.
 func (s *streamsTest) waitUntilProcessed(t *testing.T) {
 	t.Helper()
-	for partition, end := range s.inputEnds {
+	for partition, end := range s.inputEndOffsets {
 		s.application.WaitUntil(t, "all events are processed", func() error {
 			return s.client.CheckCommittedOffset(t.Context(), applicationID, eventsTopic, int32(partition), end)
 		})
@@ -219,10 +219,10 @@ func (s *streamsTest) waitUntilCompacted(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if len(got.Records) != len(want) || got.Removed == 0 {
-				return fmt.Errorf("%d records are left and %d are removed, want %d left", len(got.Records), got.Removed, len(want))
+			if len(got.Records) != len(want) || got.MissingOffsetCount == 0 {
+				return fmt.Errorf("%d records are left and %d are removed, want %d left", len(got.Records), got.MissingOffsetCount, len(want))
 			}
-			t.Logf("%s: %d records are left and %d are removed", changelogOf(store), len(got.Records), got.Removed)
+			t.Logf("%s: %d records are left and %d are removed", changelogOf(store), len(got.Records), got.MissingOffsetCount)
 			return nil
 		})
 	}
@@ -232,7 +232,7 @@ func (s *streamsTest) waitUntilCompacted(t *testing.T) {
 // by reading the input again.
 func (s *streamsTest) deleteProcessedEvents(t *testing.T) {
 	t.Helper()
-	for partition, end := range s.inputEnds {
+	for partition, end := range s.inputEndOffsets {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: eventsTopic,
 			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: int32(partition), Offset: end}}}}

@@ -26,7 +26,7 @@ type options struct {
 	rounds                         int
 	configs                        comparedConfigs
 	keepClustersWarm, measureReads bool
-	measureAfterLoadFor            time.Duration
+	postLoadMeasureTime            time.Duration
 	basePort                       int
 }
 
@@ -42,7 +42,7 @@ func main() {
 	flag.Var(&o.configs, "arm", "name=[VARIABLE=value ...] directory [flag ...]: environment, binaries and flags of multiraftd start to compare; the first is the baseline; may be repeated")
 	flag.BoolVar(&o.keepClustersWarm, "warm", false, "compare clusters that all run from the first round to the last, after a load that does not count")
 	flag.BoolVar(&o.measureReads, "read", false, "compare how fast that first load is read; -warm is implied")
-	flag.DurationVar(&o.measureAfterLoadFor, "settle", 2*time.Second, "how long after each load what the nodes do is still counted for it")
+	flag.DurationVar(&o.postLoadMeasureTime, "settle", 2*time.Second, "how long after each load what the nodes do is still counted for it")
 	flag.IntVar(&o.basePort, "ports", 0, "first of the loopback ports for the clusters that are compared, ten for each arm; 0 = free ones")
 	flag.Parse()
 	o.recordSizes, o.mrbenchArgs = strings.Split(*sizes, ","), flag.Args()
@@ -99,14 +99,14 @@ func runBenchmark(ctx context.Context, o options) (err error) {
 func benchmarkRecordSize(ctx context.Context, c *localcluster.Cluster, o options, size string) error {
 	waiting, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
-	if err := c.Healthy(waiting); err != nil {
+	if err := c.WaitHealthy(waiting); err != nil {
 		return err
 	}
 	before, err := c.Metrics(ctx, 1, 2, 3)
 	if err != nil {
 		return err
 	}
-	args := append([]string{"append", "--addr", c.JoinedClientAddrs(), "--verify"}, o.mrbenchAppendArgs(0, "bench-"+size, size)...)
+	args := append([]string{"append", "--addr", c.ClientAddrsFlagValue(), "--verify"}, o.mrbenchAppendArgs(0, "bench-"+size, size)...)
 	fmt.Printf("== %s B, %d partitions: mrbench %s\n", size, o.partitions.forConfig(0), strings.Join(args, " "))
 	cmd := c.Command(ctx, "mrbench", args...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr

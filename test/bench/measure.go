@@ -79,11 +79,11 @@ func (o options) measureReadLoad(ctx context.Context, c *localcluster.Cluster, t
 // combined results and the nodes' resource use. Each topic is named topicPrefix followed by a
 // number.
 func (o options) runMrbenchPerTopic(ctx context.Context, c *localcluster.Cluster, topicPrefix string, args func(topic string) []string) (trial.Results, error) {
-	return trial.MeasureResourceUse(ctx, c, nodeIDs, o.measureAfterLoadFor, func() (trial.Results, error) {
+	return trial.MeasureResourceUse(ctx, c, nodeIDs, o.postLoadMeasureTime, func() (trial.Results, error) {
 		each, errs := make([]trial.Results, o.topicCount), make([]error, o.topicCount)
 		var wg sync.WaitGroup
 		for i := range each {
-			args := append(args(fmt.Sprint(topicPrefix, i)), "--addr", c.JoinedClientAddrs(), "-o", "json")
+			args := append(args(fmt.Sprint(topicPrefix, i)), "--addr", c.ClientAddrsFlagValue(), "-o", "json")
 			wg.Go(func() {
 				each[i], errs[i] = trial.RunLoadGenerator(exec.CommandContext(ctx, filepath.Join(o.binDir, "mrbench"), args...))
 			})

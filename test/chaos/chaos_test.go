@@ -50,7 +50,7 @@ func TestSelectScenariosRejectsUnknown(t *testing.T) {
 }
 
 func TestOptionsRejectInvalidValues(t *testing.T) {
-	good := options{partitions: 1, rollingRestartsPerSignal: 1, nodeKillRounds: 1, faults: 1, raftGroupCount: 1, growPartitions: 1, idleMeasurementDuration: 1, floodDuration: 1, floodKinds: floodKinds}
+	good := options{partitions: 1, rollingRestartsPerSignal: 1, nodeKillRounds: 1, faultCount: 1, raftGroupCount: 1, growPartitions: 1, idleMeasurementDuration: 1, floodDuration: 1, floodKinds: floodKinds}
 	if err := good.validate(); err != nil {
 		t.Fatal(err)
 	}
@@ -130,12 +130,12 @@ func TestMedianOfEvenCount(t *testing.T) {
 	}
 }
 
-func TestIsEvenAllowsTenPercent(t *testing.T) {
+func TestIsBalancedAllowsTenPercent(t *testing.T) {
 	for _, c := range []struct {
 		counts []int
 		want   bool
 	}{{[]int{90, 100, 110}, true}, {[]int{89, 105, 106}, false}, {[]int{94, 95, 111}, false}, {[]int{2, 3, 3}, true}, {[]int{2, 3, 4}, false}, {[]int{0, 0}, false}} {
-		if got := isEven(c.counts); got != c.want {
+		if got := isBalanced(c.counts); got != c.want {
 			t.Errorf("isEven(%v) = %t", c.counts, got)
 		}
 	}

@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	clientsTopic       = "ordered"
-	clientsPartitions  = 6
-	clientsProducers   = 3
-	clientsConsumers   = 2
-	recordPaddingBytes = 200
-	// clientsQuota is the produce quota, in bytes per second on each node. The producers try to
-	// send several times as much.
-	clientsQuota = "100kB"
-	// sequenceRestartRecords is how many records producer 0 writes to each partition before it
-	// restarts its sequence numbers from 0. The number is large enough that the broker no longer
+	clientsTopic           = "ordered"
+	clientsTopicPartitions = 6
+	clientsProducerCount   = 3
+	clientsConsumerCount   = 2
+	recordPaddingBytes     = 200
+	// clientsProduceQuota is the produce quota, in bytes per second on each node. The producers try
+	// to send several times as much.
+	clientsProduceQuota = "100kB"
+	// recordsBeforeSequenceRestart is how many records producer 0 writes to each partition before
+	// it restarts its sequence numbers from 0. The number is large enough that the broker no longer
 	// remembers the original first batch, and so cannot mistake the new one for a duplicate.
-	sequenceRestartRecords = 50
+	recordsBeforeSequenceRestart = 50
 )
 
 // runKafkaClientsScenario runs unmodified franz-go clients through leader transfers, node kills and
@@ -39,7 +39,7 @@ func runKafkaClientsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	if _, err := c.runMrctl(ctx, "topic", "create", clientsTopic, "--partitions", fmt.Sprint(clientsPartitions), "--replicas", "3"); err != nil {
+	if _, err := c.runMrctl(ctx, "topic", "create", clientsTopic, "--partitions", fmt.Sprint(clientsTopicPartitions), "--replicas", "3"); err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -47,10 +47,10 @@ func runKafkaClientsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	var producing, consuming sync.WaitGroup
 	defer consuming.Wait()
 	defer cancel(nil)
-	for id := range clientsProducers {
+	for id := range clientsProducerCount {
 		producing.Go(func() { cancelOnError(cancel, t.produce(ctx, id)) })
 	}
-	for id := range clientsConsumers {
+	for id := range clientsConsumerCount {
 		consuming.Go(func() { cancelOnError(cancel, t.consume(ctx, id)) })
 	}
 	for round := 0; round < st.nodeKillRounds && ctx.Err() == nil; round++ {
@@ -63,7 +63,7 @@ func runKafkaClientsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	}
 	return fmt.Sprintf("%d records of %d idempotent producers, each read by %d consumers that may not reset: 0 lost, duplicated, reordered or skipped; "+
 		"%d leader transfers, %d kills, %d rounds under a quota, %d sequence restarts",
-		t.ackedRecords.Load(), clientsProducers, clientsConsumers, st.nodeKillRounds*clientsPartitions, st.nodeKillRounds, (st.nodeKillRounds+1)/2, t.producerSequenceResets.Load()), nil
+		t.ackedRecords.Load(), clientsProducerCount, clientsConsumerCount, st.nodeKillRounds*clientsTopicPartitions, st.nodeKillRounds, (st.nodeKillRounds+1)/2, t.producerSequenceResets.Load()), nil
 }
 
 func cancelOnError(cancel context.CancelCauseFunc, err error) {
@@ -75,10 +75,10 @@ func cancelOnError(cancel context.CancelCauseFunc, err error) {
 // transferLeadersAndKillNode transfers every partition's leadership and then kills and restarts a
 // node. In even-numbered rounds it also limits the producers with a quota.
 func (c *cluster) transferLeadersAndKillNode(ctx context.Context, round int) error {
-	if _, err := c.runMrctl(ctx, "user", "quota", "--all", "--append", []string{clientsQuota, "1GB"}[round%2]); err != nil {
+	if _, err := c.runMrctl(ctx, "user", "quota", "--all", "--append", []string{clientsProduceQuota, "1GB"}[round%2]); err != nil {
 		return err
 	}
-	for p := range clientsPartitions {
+	for p := range clientsTopicPartitions {
 		leader, _, err := c.Leader(ctx, clientsTopic, p)
 		if err != nil {
 			return err
@@ -105,7 +105,7 @@ type kafkaWorkload struct {
 	brokerAddrs                          []string
 	stopProducing                        atomic.Bool
 	ackedRecords, producerSequenceResets atomic.Int64
-	consumedRecords                      [clientsConsumers]atomic.Int64
+	consumedRecords                      [clientsConsumerCount]atomic.Int64
 }
 
 func (t *kafkaWorkload) allConsumed() (bool, error) {
@@ -126,7 +126,7 @@ func (t *kafkaWorkload) produce(ctx context.Context, id int) error {
 	defer cl.Close()
 	first := kgo.AbortingFirstErrPromise(cl)
 	for n := 0; !t.stopProducing.Load() && sleepWithContext(ctx, 5*time.Millisecond) == nil; n++ {
-		for p := range int32(clientsPartitions) {
+		for p := range int32(clientsTopicPartitions) {
 			done := first.Promise()
 			cl.Produce(ctx, &kgo.Record{Partition: p, Value: fmt.Appendf(nil, "%d %d %s", id, n, strings.Repeat("x", recordPaddingBytes))}, func(r *kgo.Record, err error) {
 				if err == nil {
@@ -135,7 +135,7 @@ func (t *kafkaWorkload) produce(ctx context.Context, id int) error {
 				done(r, err)
 			})
 		}
-		if id == 0 && cl.Flush(ctx) == nil && n%sequenceRestartRecords == sequenceRestartRecords-1 {
+		if id == 0 && cl.Flush(ctx) == nil && n%recordsBeforeSequenceRestart == recordsBeforeSequenceRestart-1 {
 			cl.PurgeTopicsFromClient(clientsTopic)
 			t.producerSequenceResets.Add(1)
 		}
@@ -152,8 +152,8 @@ func (t *kafkaWorkload) consume(ctx context.Context, id int) error {
 		return err
 	}
 	defer cl.Close()
-	var offsets [clientsPartitions]int64
-	var numbers [clientsPartitions][clientsProducers]int
+	var offsets [clientsTopicPartitions]int64
+	var numbers [clientsTopicPartitions][clientsProducerCount]int
 	for {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {

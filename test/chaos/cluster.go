@@ -64,7 +64,7 @@ func (c *cluster) start(ctx context.Context) error {
 func (c *cluster) waitHealthy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
-	return c.Healthy(ctx)
+	return c.WaitHealthy(ctx)
 }
 
 // close kills the nodes. It stores its own error in *err, unless *err already holds an error.

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	consumersTopic   = "shared"
-	consumersCount   = 6
-	consumersRate    = 2000            // records per second, over all partitions
-	nodeDowntime     = 2 * time.Second // how long a killed node stays down
-	memberKillRounds = 3               // one consumer is killed every this many rounds
+	consumersTopic            = "shared"
+	groupMemberCount          = 6
+	consumersTopicProduceRate = 2000            // records per second, over all partitions
+	nodeDowntime              = 2 * time.Second // how long a killed node stays down
+	roundsPerMemberKill       = 3               // one consumer is killed every this many rounds
 )
 
 // runConsumerGroupScenario has a consumer group read a topic that is being written, while the
@@ -48,7 +48,7 @@ func withConsumerGroup(ctx context.Context, st *scenarioEnv, body func(*cluster,
 	}
 	g := &consumerGroup{brokerAddrs: strings.Join(addrs, ","), checker: newConsumerReadChecker(st.partitions * 2), members: map[int]*exec.Cmd{}, groupProtocol: classicProtocol}
 	defer g.killAll()
-	for range consumersCount {
+	for range groupMemberCount {
 		if err := g.addMember(); err != nil {
 			return "", err
 		}
@@ -139,7 +139,7 @@ func (g *consumerGroup) killCoordinatorRepeatedly(ctx context.Context, c *cluste
 	})
 	r := g.checker
 	return fmt.Sprintf("%d members of a group read %d partitions while the node that coordinates it was killed %d times, and %d members: of %d records 0 lost, 0 out of order, 0 read again that were committed, %d read again that were not; longest stop of all %v, of one partition %v",
-		consumersCount, len(r.partitions), st.nodeKillRounds, g.membersStarted-consumersCount, total, r.recordsRead-total, r.longestGapBetweenReads.Round(time.Millisecond), r.longestPartitionReadGap.Round(time.Millisecond)), err
+		groupMemberCount, len(r.partitions), st.nodeKillRounds, g.membersStarted-groupMemberCount, total, r.recordsRead-total, r.longestGapBetweenReads.Round(time.Millisecond), r.longestPartitionReadGap.Round(time.Millisecond)), err
 }
 
 // produceDuring produces records while body runs, and then waits until the consumer group has read
@@ -177,7 +177,7 @@ func (g *consumerGroup) produceDuring(ctx context.Context, st *scenarioEnv, body
 }
 
 // killCoordinator kills and restarts the consumer group's coordinator node. Once every
-// memberKillRounds rounds, it also kills the oldest member and starts a new one.
+// roundsPerMemberKill rounds, it also kills the oldest member and starts a new one.
 func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo.Client, round int) error {
 	if err := sleepWithContext(ctx, nodeDowntime); err != nil {
 		return err
@@ -190,7 +190,7 @@ func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo
 	if _, err := c.Kill(id); err != nil {
 		return err
 	}
-	if round%memberKillRounds == 0 {
+	if round%roundsPerMemberKill == 0 {
 		if err := errors.Join(g.killOldestMember(), g.addMember()); err != nil {
 			return err
 		}
@@ -211,7 +211,7 @@ func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo
 func coordinatorNode(ctx context.Context, cl *kgo.Client) (id int, err error) {
 	err = waitUntil(ctx, "the group has a coordinator", func() (bool, error) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorKey, req.CoordinatorKeys = memberGroup, []string{memberGroup}
+		req.CoordinatorKey, req.CoordinatorKeys = consumerGroupName, []string{consumerGroupName}
 		resp, err := cl.Request(ctx, req)
 		if err != nil {
 			return false, err
@@ -240,7 +240,7 @@ func (w *offsetAsValueProducer) run(ctx context.Context) {
 	tick := time.NewTicker(time.Second / 100)
 	defer tick.Stop()
 	for p := 0; ; {
-		for range consumersRate / 100 {
+		for range consumersTopicProduceRate / 100 {
 			p = (p + 1) % len(w.producedByPartition)
 			w.cl.Produce(context.Background(), &kgo.Record{Partition: int32(p), Value: fmt.Append(nil, w.producedByPartition[p])}, w.onProduced)
 			w.producedByPartition[p]++

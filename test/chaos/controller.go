@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	controllerPartitions   = 6
-	controllerRate         = 3000 // records of 1 KiB per second
-	controllerReplaceAfter = 6 * time.Second
+	controllerTopicPartitions = 6
+	controllerLoadRate        = 3000 // records of 1 KiB per second
+	controllerReplaceAfter    = 6 * time.Second
 	// controllerWarmup is how long the load runs before partitions are moved, so that they have
 	// data to copy.
 	controllerWarmup = 3 * time.Second
@@ -65,7 +65,7 @@ func (st *scenarioEnv) withControllerKiller(ctx context.Context, subdir string, 
 
 // runAllControllerOperations runs every kind of controller operation, under load.
 func (r *controllerKiller) runAllControllerOperations(ctx context.Context) error {
-	l, err := r.startLoad(ctx, r.topic, controllerPartitions, "--size", "1024", "--rate", fmt.Sprint(controllerRate), "--window", "65536")
+	l, err := r.startLoad(ctx, r.topic, controllerTopicPartitions, "--size", "1024", "--rate", fmt.Sprint(controllerLoadRate), "--window", "65536")
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ const (
 	// diskFaultPartitions is kept small, because every partition must be repaired with its own
 	// mrctl command after the disk has lost fsynced data.
 	diskFaultPartitions = 6
-	exitStorage         = 4 // multiraftd's exit code after a failed fsync
+	exitStorageFailure  = 4 // multiraftd's exit code after a failed fsync
 )
 
 // faultyDisk controls a FUSE disk, served by bin/powercut, that injects faults on command.
@@ -163,8 +163,8 @@ func (p *faultyDiskCluster) cutPowerAndRestart(ctx context.Context, diskCommand 
 	return time.Since(began), err
 }
 
-// injectFailingFsync makes every fsync fail. The node must exit with exitStorage, and must recover
-// once the disk works again.
+// injectFailingFsync makes every fsync fail. The node must exit with exitStorageFailure, and must
+// recover once the disk works again.
 func (p *faultyDiskCluster) injectFailingFsync(ctx context.Context) (string, error) {
 	if err := errors.Join(sleepWithContext(ctx, diskFaultInterval), p.disk.sendCommand("fail")); err != nil {
 		return "", fmt.Errorf("failing: %w", err)
@@ -172,7 +172,7 @@ func (p *faultyDiskCluster) injectFailingFsync(ctx context.Context) (string, err
 	began := time.Now()
 	code, err := p.Wait(ctx, 3)
 	ended := time.Since(began)
-	if err != nil || code != exitStorage {
+	if err != nil || code != exitStorageFailure {
 		return "", fmt.Errorf("failing: the node ended with %d, %w:\n%s", code, err, p.LogTail(3))
 	}
 	if err := errors.Join(p.disk.sendCommand("cut"), p.Start(3), p.waitHealthy(ctx)); err != nil {

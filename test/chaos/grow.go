@@ -10,10 +10,10 @@ import (
 
 const (
 	growPartitionsDefault   = 300
-	growRate                = 500 // records per second
+	growLoadRate            = 500 // records per second
 	growRecordsPerPartition = 256 // written before the load starts
 	growWarmup              = 3 * time.Second
-	growBaseline            = 15 * time.Second // how long latency is measured before the joins
+	growBaselineDuration    = 15 * time.Second // how long latency is measured before the joins
 	growPollInterval        = 2 * time.Second
 	// growQuietPeriod is how long no replica or leader may move before the cluster counts as
 	// settled. The controller plans its rebalancing several times in this period.
@@ -27,13 +27,14 @@ const (
 // according to the nodes' metrics.
 type placementCounts struct {
 	replicas, leaders []int // counts by node; leaders also counts the metadata Raft group's leader
-	// created counts all replicas that the nodes have ever created, including those removed since.
-	created   int
-	transfers int // number of leadership transfers
+	// replicasCreated counts all replicas that the nodes have ever created, including those removed
+	// since.
+	replicasCreated int
+	leaderTransfers int // number of leadership transfers
 }
 
-// growth records how a cluster changed after three nodes had joined it.
-type growth struct {
+// clusterGrowth records how a cluster changed after three nodes had joined it.
+type clusterGrowth struct {
 	before, after                        placementCounts
 	joinedAt, lastMoveAt, lastTransferAt time.Time
 	healthChecks, failedHealthChecks     int
@@ -61,8 +62,8 @@ func runGrowScenario(ctx context.Context, st *scenarioEnv) (result string, err e
 	if err := p.fill(ctx, growRecordsPerPartition); err != nil {
 		return "", err
 	}
-	var g growth
-	if err := p.sendDuring(ctx, growRate, func() error { return g.run(ctx, c) }); err != nil {
+	var g clusterGrowth
+	if err := p.sendDuring(ctx, growLoadRate, func() error { return g.run(ctx, c) }); err != nil {
 		return "", err
 	}
 	if err := errors.Join(p.verify(ctx), c.waitHealthy(ctx)); err != nil {
@@ -71,16 +72,16 @@ func runGrowScenario(ctx context.Context, st *scenarioEnv) (result string, err e
 	settledAt := g.lastChangeAt()
 	return fmt.Sprintf("3 -> 6 nodes (racks: %t), %d partitions, %d records/s of %d B: %d replicas moved (%d necessary) in %s, leaders even after %s (%d transfers), no move in the next %s; "+
 		"replicas per node %v, leaders %v; produce latency before: %s; during: %s; after: %s; %d of %d health checks failed; %d records verified, 0 missing, duplicated, changed or reordered",
-		st.growWithRacks, st.growPartitions, growRate, pacedRecordBytes, g.moved(), g.necessaryMoves(), formatSeconds(g.lastMoveAt.Sub(g.joinedAt)), formatSeconds(settledAt.Sub(g.joinedAt)),
-		g.after.transfers-g.before.transfers, formatSeconds(growQuietPeriod), g.after.replicas, g.after.leaders,
-		p.formatLatency(g.joinedAt.Add(-growBaseline), g.joinedAt), p.formatLatency(g.joinedAt, settledAt), p.formatLatency(settledAt, time.Now()),
-		g.failedHealthChecks, g.healthChecks, p.sent), nil
+		st.growWithRacks, st.growPartitions, growLoadRate, pacedRecordBytes, g.movedReplicaCount(), g.necessaryMoveCount(), formatSeconds(g.lastMoveAt.Sub(g.joinedAt)), formatSeconds(settledAt.Sub(g.joinedAt)),
+		g.after.leaderTransfers-g.before.leaderTransfers, formatSeconds(growQuietPeriod), g.after.replicas, g.after.leaders,
+		p.formatLatency(g.joinedAt.Add(-growBaselineDuration), g.joinedAt), p.formatLatency(g.joinedAt, settledAt), p.formatLatency(settledAt, time.Now()),
+		g.failedHealthChecks, g.healthChecks, p.sentRecords), nil
 }
 
 // run waits while the load runs on three nodes, joins three more nodes, and waits until replicas
 // and leaders have stopped moving.
-func (g *growth) run(ctx context.Context, c *cluster) (err error) {
-	if err := sleepWithContext(ctx, growWarmup+growBaseline); err != nil {
+func (g *clusterGrowth) run(ctx context.Context, c *cluster) (err error) {
+	if err := sleepWithContext(ctx, growWarmup+growBaselineDuration); err != nil {
 		return err
 	}
 	if g.before, err = c.countPlacement(ctx, 3); err != nil {
@@ -90,19 +91,19 @@ func (g *growth) run(ctx context.Context, c *cluster) (err error) {
 	if err := c.joinThreeNodes(ctx); err != nil {
 		return err
 	}
-	for len(g.after.replicas) < 6 || !isEven(g.after.replicas) || !isEven(g.after.leaders) || time.Since(g.lastChangeAt()) < growQuietPeriod {
+	for len(g.after.replicas) < 6 || !isBalanced(g.after.replicas) || !isBalanced(g.after.leaders) || time.Since(g.lastChangeAt()) < growQuietPeriod {
 		if err := g.poll(ctx, c); err != nil {
 			return fmt.Errorf("waiting for even counts (replicas %v, leaders %v): %w", g.after.replicas, g.after.leaders, err)
 		}
-		if 100*g.moved() > (100+growTolerancePercent)*g.necessaryMoves() {
-			return fmt.Errorf("%d replicas were moved, but only %d moves are necessary; replicas per node: %v", g.moved(), g.necessaryMoves(), g.after.replicas)
+		if 100*g.movedReplicaCount() > (100+growTolerancePercent)*g.necessaryMoveCount() {
+			return fmt.Errorf("%d replicas were moved, but only %d moves are necessary; replicas per node: %v", g.movedReplicaCount(), g.necessaryMoveCount(), g.after.replicas)
 		}
 	}
 	return nil
 }
 
 // poll waits for growPollInterval, and then records the placement and the cluster's health.
-func (g *growth) poll(ctx context.Context, c *cluster) error {
+func (g *clusterGrowth) poll(ctx context.Context, c *cluster) error {
 	if err := sleepWithContext(ctx, growPollInterval); err != nil {
 		return err
 	}
@@ -110,15 +111,15 @@ func (g *growth) poll(ctx context.Context, c *cluster) error {
 	if err != nil {
 		return errors.Join(err, c.UnexpectedExitError())
 	}
-	if now.created != g.after.created || !slices.Equal(now.replicas, g.after.replicas) {
+	if now.replicasCreated != g.after.replicasCreated || !slices.Equal(now.replicas, g.after.replicas) {
 		g.lastMoveAt = time.Now()
 	}
-	if now.transfers != g.after.transfers {
+	if now.leaderTransfers != g.after.leaderTransfers {
 		g.lastTransferAt = time.Now()
 	}
 	g.after = now
 	if g.healthChecks++; g.healthChecks%5 == 0 {
-		logProgress("%d replicas moved; replicas %v, leaders %v", g.moved(), now.replicas, now.leaders)
+		logProgress("%d replicas moved; replicas %v, leaders %v", g.movedReplicaCount(), now.replicas, now.leaders)
 	}
 	h, err := c.queryHealth(ctx)
 	if err == nil && !h.Healthy {
@@ -128,15 +129,17 @@ func (g *growth) poll(ctx context.Context, c *cluster) error {
 	return err
 }
 
-func (g *growth) lastChangeAt() time.Time {
+func (g *clusterGrowth) lastChangeAt() time.Time {
 	return slices.MaxFunc([]time.Time{g.lastMoveAt, g.lastTransferAt}, time.Time.Compare)
 }
 
-func (g *growth) moved() int { return g.after.created - g.before.created }
+func (g *clusterGrowth) movedReplicaCount() int {
+	return g.after.replicasCreated - g.before.replicasCreated
+}
 
-// necessaryMoves returns the minimum number of replica moves that balances the cluster. The cluster
-// doubles from three nodes to six, so half of the replicas must move.
-func (g *growth) necessaryMoves() int { return sumOf(g.before.replicas) / 2 }
+// necessaryMoveCount returns the minimum number of replica moves that balances the cluster. The
+// cluster doubles from three nodes to six, so half of the replicas must move.
+func (g *clusterGrowth) necessaryMoveCount() int { return sumOf(g.before.replicas) / 2 }
 
 // countPlacement counts replicas and leaders from the metrics of nodes 1 to n. None of those nodes
 // may have restarted, because a restart resets the metrics' counters.
@@ -148,15 +151,15 @@ func (c *cluster) countPlacement(ctx context.Context, n int) (p placementCounts,
 		}
 		replicas := int(m["multiraft_replicas"]) - 1 // exclude the node's metadata Raft group replica
 		p.replicas, p.leaders = append(p.replicas, replicas), append(p.leaders, int(m["multiraft_replicas_leading"]))
-		p.created += replicas + int(m["multiraft_router_replicas_deleted_total"])
-		p.transfers += int(m["multiraft_replica_transfers_total"])
+		p.replicasCreated += replicas + int(m["multiraft_router_replicas_deleted_total"])
+		p.leaderTransfers += int(m["multiraft_replica_transfers_total"])
 	}
 	return p, nil
 }
 
-// isEven reports whether every count is within growTolerancePercent of the average, or differs from
-// it by less than one.
-func isEven(counts []int) bool {
+// isBalanced reports whether every count is within growTolerancePercent of the average, or differs
+// from it by less than one.
+func isBalanced(counts []int) bool {
 	total, n := sumOf(counts), len(counts)
 	return total > 0 && !slices.ContainsFunc(counts, func(count int) bool {
 		deviation := max(count*n-total, total-count*n) // n times the distance from the average

@@ -100,7 +100,7 @@ func (c *cluster) runSuggestedCommand(ctx context.Context, binDir, line string, 
 	line = strings.NewReplacer(replacements...).Replace(line)
 	logProgress("typed: %s", line)
 	cmd := exec.CommandContext(ctx, "sh", "-ec", line)
-	cmd.Env = append(os.Environ(), "PATH="+binDir+":"+os.Getenv("PATH"), "MULTIRAFT_ADDR="+c.JoinedClientAddrs())
+	cmd.Env = append(os.Environ(), "PATH="+binDir+":"+os.Getenv("PATH"), "MULTIRAFT_ADDR="+c.ClientAddrsFlagValue())
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("typed in as printed, %q ended with %w: %s", line, err, out)
 	}

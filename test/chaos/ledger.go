@@ -42,19 +42,19 @@ type ledger struct {
 	mu        sync.Mutex
 	transfers []*transfer // indexed by transfer ID
 	// Transfers whose commit was requested, by partition and record offset.
-	byOffset [bankPartitions]map[int64]*transfer
-	readers  []*ledgerReader
+	transfersByOffset [bankPartitions]map[int64]*transfer
+	readers           []*ledgerReader
 }
 
 // ledgerReader is the state of one reader that started at offset 0 of every partition.
 type ledgerReader struct {
-	ledger    *ledger
-	positions [bankPartitions]int64 // the next offset of each partition
-	sum       int64                 // sum of all account balances, which start at zero
-	// unread has an entry for each transfer that the reader has partly read. The value is the
-	// number of postings (records) still to be read.
-	unread    map[*transfer]int
-	sumChecks int
+	ledger      *ledger
+	nextOffsets [bankPartitions]int64 // the next offset of each partition
+	balanceSum  int64                 // sum of all account balances, which start at zero
+	// unreadPostingCounts has an entry for each transfer that the reader has partly read. The value
+	// is the number of postings (records) still to be read.
+	unreadPostingCounts map[*transfer]int
+	sumCheckCount       int
 }
 
 func formatPosting(t *transfer, p posting) []byte {
@@ -76,15 +76,15 @@ func (l *ledger) requestCommit(t *transfer, postings []posting) error {
 	defer l.mu.Unlock()
 	t.postings, t.state = postings, transferCommitting
 	for _, p := range postings {
-		if l.byOffset[p.partition] == nil {
-			l.byOffset[p.partition] = map[int64]*transfer{}
+		if l.transfersByOffset[p.partition] == nil {
+			l.transfersByOffset[p.partition] = map[int64]*transfer{}
 		}
-		if other := l.byOffset[p.partition][p.offset]; other != nil {
+		if other := l.transfersByOffset[p.partition][p.offset]; other != nil {
 			return fmt.Errorf("lost: transfers %d and %d were both acknowledged at offset %d of partition %d", other.id, t.id, p.offset, p.partition)
 		}
-		l.byOffset[p.partition][p.offset] = t
+		l.transfersByOffset[p.partition][p.offset] = t
 		for _, r := range l.readers {
-			if r.positions[p.partition] > p.offset {
+			if r.nextOffsets[p.partition] > p.offset {
 				t.state, t.evidence = transferAborted, "a reader skipped it before its commit was requested"
 			}
 		}
@@ -126,7 +126,7 @@ func (l *ledger) count(state transferState) (n int) {
 func (l *ledger) newReader() *ledgerReader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := &ledgerReader{ledger: l, unread: map[*transfer]int{}}
+	r := &ledgerReader{ledger: l, unreadPostingCounts: map[*transfer]int{}}
 	l.readers = append(l.readers, r)
 	return r
 }
@@ -136,7 +136,7 @@ func (l *ledger) newReader() *ledgerReader {
 func (r *ledgerReader) read(partition int32, offset int64, value []byte) error {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
-	position, byOffset := &r.positions[partition], r.ledger.byOffset[partition]
+	position, byOffset := &r.nextOffsets[partition], r.ledger.transfersByOffset[partition]
 	if offset < *position {
 		return fmt.Errorf("duplicated: offset %d of partition %d was returned after offset %d", offset, partition, *position-1)
 	}
@@ -162,38 +162,38 @@ func (r *ledgerReader) apply(t *transfer, got posting) error {
 	if t.postings == nil {
 		return fmt.Errorf("uncommitted: %+v of transfer %d is visible, but its commit was not requested", got, t.id)
 	}
-	if r.ledger.byOffset[got.partition][got.offset] != t {
+	if r.ledger.transfersByOffset[got.partition][got.offset] != t {
 		return fmt.Errorf("duplicated: %+v of transfer %d is not among its acknowledged postings %+v", got, t.id, t.postings)
 	}
 	if err := t.observe(transferCommitted, fmt.Sprintf("a reader saw offset %d of partition %d", got.offset, got.partition)); err != nil {
 		return fmt.Errorf("aborted or torn: %w", err)
 	}
-	r.sum += got.amount
-	if r.unread[t] == 0 {
-		r.unread[t] = len(t.postings)
+	r.balanceSum += got.amount
+	if r.unreadPostingCounts[t] == 0 {
+		r.unreadPostingCounts[t] = len(t.postings)
 	}
-	if r.unread[t]--; r.unread[t] == 0 {
-		delete(r.unread, t)
+	if r.unreadPostingCounts[t]--; r.unreadPostingCounts[t] == 0 {
+		delete(r.unreadPostingCounts, t)
 	}
 	return nil
 }
 
-// checkSum checks that the account balances and the money in transit add up to zero. Partitions are
-// read independently, so a reader may have read only some postings (records) of a transfer. An
-// unread posting counts as in transit until the reader passes its offset.
-func (r *ledgerReader) checkSum() error {
+// checkBalancesSumToZero checks that the account balances and the money in transit add up to zero.
+// Partitions are read independently, so a reader may have read only some postings (records) of a
+// transfer. An unread posting counts as in transit until the reader passes its offset.
+func (r *ledgerReader) checkBalancesSumToZero() error {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
 	var inTransit int64
-	for t := range r.unread { // The order does not matter for a sum.
+	for t := range r.unreadPostingCounts { // The order does not matter for a sum.
 		for _, p := range t.postings {
-			if p.offset >= r.positions[p.partition] {
+			if p.offset >= r.nextOffsets[p.partition] {
 				inTransit += p.amount
 			}
 		}
 	}
-	if r.sumChecks++; r.sum+inTransit != 0 {
-		return fmt.Errorf("wrong sum: the balances add up to %d, and %d is in transit, at offsets %v", r.sum, inTransit, r.positions)
+	if r.sumCheckCount++; r.balanceSum+inTransit != 0 {
+		return fmt.Errorf("wrong sum: the balances add up to %d, and %d is in transit, at offsets %v", r.balanceSum, inTransit, r.nextOffsets)
 	}
 	return nil
 }
@@ -203,7 +203,7 @@ func (r *ledgerReader) hasReached(ends [bankPartitions]int64) bool {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
 	for p, end := range ends {
-		if r.positions[p] < end {
+		if r.nextOffsets[p] < end {
 			return false
 		}
 	}
@@ -218,8 +218,8 @@ func (l *ledger) checkComplete() error {
 	for _, t := range l.transfers {
 		for _, p := range t.postings {
 			for _, r := range l.readers {
-				if p.offset >= r.positions[p.partition] {
-					return fmt.Errorf("lost: %+v of transfer %d was acknowledged, but its partition ends at offset %d", p, t.id, r.positions[p.partition])
+				if p.offset >= r.nextOffsets[p.partition] {
+					return fmt.Errorf("lost: %+v of transfer %d was acknowledged, but its partition ends at offset %d", p, t.id, r.nextOffsets[p.partition])
 				}
 			}
 		}

@@ -34,7 +34,7 @@ func runLedgerScript(script string) error {
 		if err := steps[step](); err != nil {
 			return err
 		}
-		if err := reader.checkSum(); err != nil {
+		if err := reader.checkBalancesSumToZero(); err != nil {
 			return err
 		}
 	}
@@ -83,13 +83,13 @@ func TestLedgerDetectsViolations(t *testing.T) {
 	}
 }
 
-func TestCheckNoneOpenDetectsHanging(t *testing.T) {
+func TestHangingTransactionIsDetected(t *testing.T) {
 	t.Parallel()
 	ends := [bankPartitions]int64{4, 9}
-	if err := checkNoneOpen(ends, ends); err != nil {
+	if err := checkNoOpenTransactions(ends, ends); err != nil {
 		t.Error(err)
 	}
-	if checkNoneOpen([bankPartitions]int64{4, 7}, ends) == nil {
+	if checkNoOpenTransactions([bankPartitions]int64{4, 7}, ends) == nil {
 		t.Error("a last stable offset below the high watermark was accepted")
 	}
 }

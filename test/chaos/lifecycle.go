@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	peakMeasureTime  = 5 * time.Second
-	replaceAfter     = 10 * time.Second
-	concurrentMoves  = 4
-	operationTimeout = "120s" // mrctl's --timeout: how long it waits without progress
+	peakRateMeasureTime = 5 * time.Second
+	replaceAfter        = 10 * time.Second
+	concurrentMoves     = 4
+	operationTimeout    = "120s" // mrctl's --timeout: how long it waits without progress
 )
 
 // runResizeScenario grows a cluster from three nodes to five, removes two of the original nodes,
@@ -27,7 +27,7 @@ func runResizeScenario(ctx context.Context, st *scenarioEnv) (result string, err
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	peak, err := c.measurePeakRate(ctx, st.partitions, peakMeasureTime)
+	peak, err := c.measurePeakRate(ctx, st.partitions, peakRateMeasureTime)
 	if err != nil {
 		return "", err
 	}
@@ -185,7 +185,7 @@ func (c *clusterResizer) killAndReplace(ctx context.Context, partitions int) (st
 	if err := c.joinNode(ctx, 6, 4); err != nil {
 		return "", err
 	}
-	l, err := c.startLoad(ctx, "after", partitions, "--size", "16", "--rate", fmt.Sprint(rollingRate), "--window", fmt.Sprint(rollingWindow))
+	l, err := c.startLoad(ctx, "after", partitions, "--size", "16", "--rate", fmt.Sprint(rollingRecordsPerSecond), "--window", fmt.Sprint(rollingInFlightWindow))
 	if err != nil {
 		return "", err
 	}

@@ -50,7 +50,7 @@ func (s appendStall) duration() time.Duration {
 // startLoad creates a topic and appends to it until stopAndVerify is called. It returns once every
 // partition has records.
 func (c *cluster) startLoad(ctx context.Context, topic string, partitions int, args ...string) (*loadGenerator, error) {
-	all := append([]string{"append", "--addr", c.JoinedClientAddrs(), "--topic", topic, "--create", "--partitions", fmt.Sprint(partitions), "--replicas", "3",
+	all := append([]string{"append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic, "--create", "--partitions", fmt.Sprint(partitions), "--replicas", "3",
 		"--until-eof", "--verify", "-o", "json"}, args...)
 	l := &loadGenerator{exited: make(chan struct{})}
 	cmd := c.Command(ctx, "mrbench", all...)
@@ -131,7 +131,7 @@ func parseBenchReport(out []byte) (*mrbenchReport, error) {
 
 // measurePeakRate returns the cluster's maximum rate of 16 B records per second, measured over d.
 func (c *cluster) measurePeakRate(ctx context.Context, partitions int, d time.Duration) (float64, error) {
-	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.JoinedClientAddrs(), "--topic", "peak", "--create", "--partitions", fmt.Sprint(partitions),
+	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", "peak", "--create", "--partitions", fmt.Sprint(partitions),
 		"--replicas", "3", "--size", "16", "--duration", d.String(), "-o", "json").Output()
 	if err != nil {
 		return 0, fmt.Errorf("mrbench: %w", err)

@@ -18,7 +18,7 @@ import (
 // is scaled up if -faults or -grow-partitions exceeds its default.
 const scenarioTimeMax = 6 * time.Minute
 
-const faultsDefault = 200
+const faultCountDefault = 200
 
 // scenario is a fault test on its own cluster. Its run function returns a one-line result.
 type scenario struct {
@@ -59,7 +59,7 @@ type options struct {
 	partitions               int
 	rollingRestartsPerSignal int           // how many rolling restarts to run with each of SIGTERM and SIGKILL
 	nodeKillRounds           int           // number of kill rounds in the Kafka client scenarios
-	faults                   int           // number of kills and pauses in the transactions scenario
+	faultCount               int           // number of kills and pauses in the transactions scenario
 	raftGroupCount           int           // number of Raft groups in the groups and recover scenarios
 	growPartitions           int           // number of partitions in the grow scenario
 	growWithRacks            bool          // whether the nodes of the grow scenario have racks
@@ -83,7 +83,7 @@ func main() {
 	flag.IntVar(&o.partitions, "partitions", 24, "partitions of the topics under load")
 	flag.IntVar(&o.rollingRestartsPerSignal, "pairs", 3, "rolling restarts with each signal")
 	flag.IntVar(&o.nodeKillRounds, "rounds", 10, "how often the node is killed that coordinates a consumer group")
-	flag.IntVar(&o.faults, "faults", faultsDefault, "number of kills and pauses in the transactions scenario")
+	flag.IntVar(&o.faultCount, "faults", faultCountDefault, "number of kills and pauses in the transactions scenario")
 	flag.IntVar(&o.raftGroupCount, "groups", 1000, "how many groups, where many are made")
 	flag.IntVar(&o.growPartitions, "grow-partitions", growPartitionsDefault, "number of partitions in the grow scenario")
 	flag.BoolVar(&o.growWithRacks, "grow-racks", true, "put the nodes of the grow scenario in three racks")
@@ -113,7 +113,7 @@ func main() {
 }
 
 func (o *options) validate() error {
-	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.faults < 1 || o.raftGroupCount < 1 || o.growPartitions < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 {
+	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.faultCount < 1 || o.raftGroupCount < 1 || o.growPartitions < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 {
 		return errors.New("numbers and times must be above 0")
 	}
 	for _, kind := range o.floodKinds {
@@ -176,7 +176,7 @@ func runScenario(ctx context.Context, o options, s scenario, dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return fmt.Errorf("creating a temporary directory: %w", err)
 	}
-	scale := max(1, float64(o.faults)/faultsDefault, float64(o.growPartitions)/growPartitionsDefault)
+	scale := max(1, float64(o.faultCount)/faultCountDefault, float64(o.growPartitions)/growPartitionsDefault)
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(scale*float64(scenarioTimeMax)))
 	defer cancel()
 	began := time.Now()

@@ -26,7 +26,7 @@ import (
 // group.
 const (
 	groupMemberEnv          = "MULTIRAFT_CHAOS_READER" // its value is "ADDRESSES TOPIC PROTOCOL"
-	memberGroup             = "readers"
+	consumerGroupName       = "readers"
 	memberSessionTimeout    = 6 * time.Second
 	memberHeartbeatInterval = 500 * time.Millisecond
 	pollRecordsMax          = 500 // records between two commits
@@ -49,7 +49,7 @@ func runConsumerProcess(spec string) error {
 		return errors.Join(err, out.Flush())
 	}
 	printErr := make(chan error, 1)
-	opts := []kgo.Opt{kgo.SeedBrokers(strings.Split(addrs, ",")...), kgo.ConsumeTopics(topic), kgo.ConsumerGroup(memberGroup),
+	opts := []kgo.Opt{kgo.SeedBrokers(strings.Split(addrs, ",")...), kgo.ConsumeTopics(topic), kgo.ConsumerGroup(consumerGroupName),
 		kgo.SessionTimeout(memberSessionTimeout), kgo.HeartbeatInterval(memberHeartbeatInterval), kgo.RebalanceTimeout(2 * memberSessionTimeout), kgo.FetchMaxWait(memberHeartbeatInterval),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, to map[string][]int32) {

@@ -21,11 +21,11 @@ const (
 // n goes to partition n modulo the number of partitions. Latency counts from the time at which a
 // record was due, so a stall also counts against the records that it delays.
 type pacedProducer struct {
-	client     *kgo.Client
-	topic      string
-	partitions int
-	sent       int
-	padding    []byte
+	client      *kgo.Client
+	topic       string
+	partitions  int
+	sentRecords int
+	padding     []byte
 
 	mu       sync.Mutex
 	samples  []latencySample
@@ -55,7 +55,7 @@ func (p *pacedProducer) value(n int) []byte {
 }
 
 func (p *pacedProducer) send(ctx context.Context, dueAt time.Time) {
-	p.client.Produce(ctx, &kgo.Record{Partition: int32(p.sent % p.partitions), Value: p.value(p.sent)}, func(_ *kgo.Record, err error) {
+	p.client.Produce(ctx, &kgo.Record{Partition: int32(p.sentRecords % p.partitions), Value: p.value(p.sentRecords)}, func(_ *kgo.Record, err error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.samples = append(p.samples, latencySample{dueAt, time.Since(dueAt)})
@@ -63,7 +63,7 @@ func (p *pacedProducer) send(ctx context.Context, dueAt time.Time) {
 			p.firstErr = err
 		}
 	})
-	p.sent++
+	p.sentRecords++
 }
 
 // fill sends the given number of records to each partition, as fast as possible.
@@ -113,10 +113,10 @@ func (p *pacedProducer) verify(ctx context.Context) error {
 	}
 	p.client.AddConsumeTopics(p.topic)
 	nextOffsets := make([]int, p.partitions)
-	for read := 0; read < p.sent; {
+	for read := 0; read < p.sentRecords; {
 		fetches := p.client.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("read %d of %d acknowledged records: %w", read, p.sent, err)
+			return fmt.Errorf("read %d of %d acknowledged records: %w", read, p.sentRecords, err)
 		}
 		for r := range fetches.RecordsAll() {
 			offset := nextOffsets[r.Partition]

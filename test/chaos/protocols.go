@@ -21,14 +21,14 @@ func runProtocolSwitchScenario(ctx context.Context, st *scenarioEnv) (result str
 			if err := g.switchProtocol(ctx, cl, consumerProtocol); err != nil {
 				return err
 			}
-			if err := g.killCoordinator(ctx, c, cl, memberKillRounds); err != nil {
+			if err := g.killCoordinator(ctx, c, cl, roundsPerMemberKill); err != nil {
 				return err
 			}
 			return g.switchProtocol(ctx, cl, classicProtocol)
 		})
 		r := g.checker
 		return fmt.Sprintf("%d members of a group that read %d partitions were replaced by members of the consumer protocol, one by one, and these by members of the classic one: of %d records 0 lost, 0 out of order, 0 read again that were committed, %d read again that were not; longest stop of all %v, of one partition %v",
-			consumersCount, len(r.partitions), total, r.recordsRead-total, r.longestGapBetweenReads.Round(time.Millisecond), r.longestPartitionReadGap.Round(time.Millisecond)), err
+			groupMemberCount, len(r.partitions), total, r.recordsRead-total, r.longestGapBetweenReads.Round(time.Millisecond), r.longestPartitionReadGap.Round(time.Millisecond)), err
 	})
 }
 
@@ -37,7 +37,7 @@ func runProtocolSwitchScenario(ctx context.Context, st *scenarioEnv) (result str
 // ListGroups reports the new group type.
 func (g *consumerGroup) switchProtocol(ctx context.Context, cl *kgo.Client, protocol string) error {
 	g.groupProtocol = protocol
-	for range consumersCount {
+	for range groupMemberCount {
 		if err := g.stopOldestMember(); err != nil {
 			return err
 		}

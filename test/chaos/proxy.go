@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// cutBytesMin is the minimum number of bytes that the proxy forwards before it cuts a
-	// connection. For comparison, a snapshot chunk is 256 KiB.
-	cutBytesMin     = 64 << 10
-	copyBufferBytes = 32 << 10
-	// flipGapBytes is the distance between two bit flips in a stream. It exceeds the data that can
-	// be in flight, so the node detects each flip before the next one is injected.
-	flipGapBytes = 8 << 20
+	// bytesBeforeDisconnectMin is the minimum number of bytes that the proxy forwards before it
+	// cuts a connection. For comparison, a snapshot chunk is 256 KiB.
+	bytesBeforeDisconnectMin = 64 << 10
+	copyBufferBytes          = 32 << 10
+	// bytesBetweenBitFlips is the distance between two bit flips in a stream. It exceeds the data
+	// that can be in flight, so the node detects each flip before the next one is injected.
+	bytesBetweenBitFlips = 8 << 20
 )
 
 // faultProxy is a TCP proxy between a node and its peers. It injects faults into connections that
@@ -161,7 +161,7 @@ func (p *faultProxy) copyToNode(in io.Reader, out io.Writer) {
 func (p *faultProxy) pickBytesUntilDisconnect() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return cutBytesMin + rand.IntN(max(p.bytesBeforeDisconnectMax-cutBytesMin, 1))
+	return bytesBeforeDisconnectMin + rand.IntN(max(p.bytesBeforeDisconnectMax-bytesBeforeDisconnectMin, 1))
 }
 
 // injectFault applies the next scheduled fault to a chunk of snapshot data. While connection cuts
@@ -183,7 +183,7 @@ func (p *faultProxy) injectFault(data []byte, bytesUntilCut int) (cut bool) {
 		data[at+rand.IntN(len(p.payloadMarker))] ^= 1 << rand.IntN(8)
 		p.bitFlipsLeft--
 		p.bitFlipsInjected++
-		p.bytesUntilBitFlip = flipGapBytes
+		p.bytesUntilBitFlip = bytesBetweenBitFlips
 	}
 	return false
 }

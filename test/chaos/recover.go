@@ -23,7 +23,7 @@ const (
 	// disks. The survivors miss the writes of that period.
 	survivorLagTime           = 3 * time.Second
 	rereplicatedPartitionsMin = 100 // partitions that must become fully replicated again
-	exitRefused               = 3   // multiraftd's exit code when it refuses a data directory
+	exitDataDirRefused        = 3   // multiraftd's exit code when it refuses a data directory
 )
 
 // newRecoveryScenario returns a disaster recovery scenario. A majority of the nodes lose their
@@ -265,8 +265,8 @@ func (d *diskLossCluster) runRecoverCommand(ctx context.Context, id int, line st
 }
 
 // recoveryReportRow is one partition's row in the report of `multiraftd recover`. The report
-// guarantees that all records before the offset guaranteedSurvivingEnd survive.
-type recoveryReportRow struct{ guaranteedSurvivingEnd, endOffset int64 }
+// guarantees that all records before the offset guaranteedEndOffset survive.
+type recoveryReportRow struct{ guaranteedEndOffset, endOffset int64 }
 
 var reportRowPattern = regexp.MustCompile(`topic ` + recoverTopic + ` partition (\d+) .*? (\d+) +(\d+) +(?:-|all|\d+ to \d+)\s*$`)
 
@@ -279,7 +279,7 @@ func parseRecoveryReport(out string) (map[int]recoveryReportRow, error) {
 		}
 		var p int
 		var c recoveryReportRow
-		if _, err := fmt.Sscan(strings.Join(m[1:], " "), &p, &c.guaranteedSurvivingEnd, &c.endOffset); err != nil {
+		if _, err := fmt.Sscan(strings.Join(m[1:], " "), &p, &c.guaranteedEndOffset, &c.endOffset); err != nil {
 			return nil, err
 		}
 		reported[p] = c
@@ -302,8 +302,8 @@ func (d *diskLossCluster) checkLostRecords(ctx context.Context) (string, error) 
 		acked := d.load.endOffsets[p].Load()
 		reported, cut := d.reportRows[p]
 		switch {
-		case cut && kept < min(reported.guaranteedSurvivingEnd, acked):
-			return "", fmt.Errorf("partition %d: the report guaranteed all records below offset %d, but the log ends at %d", p, reported.guaranteedSurvivingEnd, kept)
+		case cut && kept < min(reported.guaranteedEndOffset, acked):
+			return "", fmt.Errorf("partition %d: the report guaranteed all records below offset %d, but the log ends at %d", p, reported.guaranteedEndOffset, kept)
 		case !cut && kept < acked:
 			return "", fmt.Errorf("partition %d was left alone, and has lost records from offset %d to %d", p, kept, acked)
 		case kept < acked:
@@ -327,7 +327,7 @@ func (d *diskLossCluster) checkLostNodesRejected(ctx context.Context) (string, e
 		if err != nil {
 			return "", err
 		}
-		if log := d.LogTail(id); code != exitRefused || !strings.Contains(log, "must not be started again") {
+		if log := d.LogTail(id); code != exitDataDirRefused || !strings.Contains(log, "must not be started again") {
 			return "", fmt.Errorf("node %d came back on its old disk and ended with %d:\n%s", id, code, log)
 		}
 	}
@@ -337,7 +337,7 @@ func (d *diskLossCluster) checkLostNodesRejected(ctx context.Context) (string, e
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("the %d old disks, started again together, ended with exit %d after %s, and all %d partitions are as they were", len(d.lostNodes), exitRefused, formatSeconds(took), len(keptEnds)), nil
+	return fmt.Sprintf("the %d old disks, started again together, ended with exit %d after %s, and all %d partitions are as they were", len(d.lostNodes), exitDataDirRefused, formatSeconds(took), len(keptEnds)), nil
 }
 
 // replaceLostNodes joins new nodes, and waits until some of the recovered partitions have three

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	recoverRate           = 5000 // records per second, over all partitions
+	recoverLoadRate       = 5000 // records per second, over all partitions
 	recoverConsumerGroup  = "ledger"
 	recoverCommitInterval = 500 * time.Millisecond
 	recoveryMarker        = "after" // value of the records written after the recovery
@@ -82,7 +82,7 @@ func (l *recoveryWorkload) produce(ctx context.Context) {
 	defer tick.Stop()
 	written := make([]int64, len(l.endOffsets))
 	for p := 0; ; {
-		for range recoverRate / 100 {
+		for range recoverLoadRate / 100 {
 			p = (p + 1) % len(written)
 			l.producer.Produce(ctx, &kgo.Record{Partition: int32(p), Value: fmt.Append(nil, written[p])}, l.onProduced)
 			written[p]++

@@ -14,10 +14,10 @@ import (
 const (
 	remedyElectionTimeout = time.Second
 	rollbackTriesMax      = 5
-	// bulkLines is the number of records that testFullDisk writes to the topic "bulk". They must
-	// take more space than the write-ahead log files that a node keeps for reuse. Otherwise
+	// bulkTopicRecords is the number of records that testFullDisk writes to the topic "bulk". They
+	// must take more space than the write-ahead log files that a node keeps for reuse. Otherwise
 	// deleting the records would free no disk space.
-	bulkLines = 400 << 20 / lineBytes
+	bulkTopicRecords = 400 << 20 / lineBytes
 )
 
 // suggestedFixCluster is a cluster for testing the fixes that `mrctl cluster health` suggests. Node
@@ -194,7 +194,7 @@ func (w *suggestedFixCluster) testFullDisk(ctx context.Context) error {
 		return err
 	}
 	// Write records that the suggested fix can delete to free disk space.
-	if err := w.appendNumberedLines(ctx, "bulk", 0, bulkLines); err != nil {
+	if err := w.appendNumberedLines(ctx, "bulk", 0, bulkTopicRecords); err != nil {
 		return err
 	}
 	if file, err = w.disk.fill(left); err != nil {

@@ -121,11 +121,11 @@ func (a *replicaProgress) allMembersCaughtUp() bool {
 	return true
 }
 
-const metadataGroup = 1
+const metadataRaftGroupID = 1
 
 // termAndCommit holds the Raft term of the only partition of the topic "log", and the commit index
 // of the metadata Raft group.
-type termAndCommit struct{ term, commit uint64 }
+type termAndCommit struct{ logTopicTerm, metadataCommitIndex uint64 }
 
 func (w *suggestedFixCluster) readTermAndCommit(ctx context.Context) (r termAndCommit, err error) {
 	parts, err := w.describeTopic(ctx, "log")
@@ -133,12 +133,12 @@ func (w *suggestedFixCluster) readTermAndCommit(ctx context.Context) (r termAndC
 		return r, err
 	}
 	var meta struct{ Replicas []struct{ Commit uint64 } }
-	if err := w.runMrctlJSON(ctx, &meta, "group", "describe", fmt.Sprint(metadataGroup)); err != nil {
+	if err := w.runMrctlJSON(ctx, &meta, "group", "describe", fmt.Sprint(metadataRaftGroupID)); err != nil {
 		return r, err
 	}
-	r.term = parts[0].Term
+	r.logTopicTerm = parts[0].Term
 	for _, replica := range meta.Replicas {
-		r.commit = max(r.commit, replica.Commit)
+		r.metadataCommitIndex = max(r.metadataCommitIndex, replica.Commit)
 	}
 	return r, nil
 }
@@ -187,7 +187,7 @@ func (w *suggestedFixCluster) testNodeRolledBack(ctx context.Context) error {
 	if _, err := w.runMrctl(ctx, "topic", "create", "since", "--partitions", "1", "--replicas", "3"); err != nil {
 		return err
 	}
-	if err := errors.Join(w.waitHealthy(ctx), w.waitRaftLogReplicated(ctx, metadataGroup), w.waitCaughtUp(ctx, "log")); err != nil {
+	if err := errors.Join(w.waitHealthy(ctx), w.waitRaftLogReplicated(ctx, metadataRaftGroupID), w.waitCaughtUp(ctx, "log")); err != nil {
 		return err
 	}
 	if _, err := w.Kill(n); err != nil {

@@ -11,8 +11,8 @@ import (
 // These constants set the load during a rolling restart. The rate is low enough that the producer's
 // in-flight window never fills, so one stalled partition does not delay the others.
 const (
-	rollingRate   = 20000
-	rollingWindow = 1 << 20
+	rollingRecordsPerSecond = 20000
+	rollingInFlightWindow   = 1 << 20
 	// restartGap is the pause before each node shutdown and before each startup. It keeps these
 	// events apart, so that each stall in appends has one clear cause.
 	restartGap = time.Second
@@ -50,12 +50,12 @@ func runRollingRestartScenario(ctx context.Context, st *scenarioEnv) (result str
 		term, kill = append(term, t), append(kill, k)
 	}
 	return fmt.Sprintf("3 nodes restarted one after the other, %d partitions, %d records/s; longest stop of a partition: SIGTERM %s; SIGKILL %s",
-		st.partitions, rollingRate, formatStalls(term), formatStalls(kill)), nil
+		st.partitions, rollingRecordsPerSecond, formatStalls(term), formatStalls(kill)), nil
 }
 
 // runRollingRestart restarts every node once under load. It calls stopNode to stop each node.
 func (c *cluster) runRollingRestart(ctx context.Context, topic string, partitions int, stopNode func(context.Context, int) error) (w longestStallByPhase, err error) {
-	l, err := c.startLoad(ctx, topic, partitions, "--size", "16", "--rate", fmt.Sprint(rollingRate), "--window", fmt.Sprint(rollingWindow))
+	l, err := c.startLoad(ctx, topic, partitions, "--size", "16", "--rate", fmt.Sprint(rollingRecordsPerSecond), "--window", fmt.Sprint(rollingInFlightWindow))
 	if err != nil {
 		return w, err
 	}

@@ -18,21 +18,21 @@ import (
 )
 
 const (
-	bankTopic     = "accounts"
-	bankProducers = 6
-	bankReaders   = 2
+	bankTopic         = "accounts"
+	bankProducerCount = 6
+	bankReaderCount   = 2
 
 	// bankElectionTimeout is short, so that even a brief pause of a node causes an election, and
 	// recovery from each fault takes less time.
 	bankElectionTimeout = 300 * time.Millisecond
 	pauseDurationMax    = 4 * bankElectionTimeout
-	// killAllInterval means that one fault in this many kills all nodes.
-	killAllInterval = 20
+	// faultsPerKillAll means that one fault in this many kills all nodes.
+	faultsPerKillAll = 20
 	// commitsBetweenFaults is how many commits must succeed after a fault before the next one.
 	commitsBetweenFaults = 20
-	// bankStallMax limits the wait for transfers to commit after a fault, and the wait for the last
-	// transactions to end.
-	bankStallMax = time.Minute
+	// bankProgressTimeout limits the wait for transfers to commit after a fault, and the wait for
+	// the last transactions to end.
+	bankProgressTimeout = time.Minute
 )
 
 // bank is the workload of the transactions scenario. Its producers transfer money between accounts
@@ -42,7 +42,7 @@ type bank struct {
 	ledger        ledger
 	stopProducing atomic.Bool
 
-	commits, zombies, interruptedCommits, abandoned atomic.Int64
+	commits, fencedZombies, interruptedCommits, abandonedTransactions atomic.Int64
 }
 
 // runTransactionsScenario moves money between accounts in transactions while nodes are killed and
@@ -69,14 +69,14 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 		r := b.ledger.newReader()
 		reading.Go(func() { cancelOnError(cancel, b.read(ctx, r)) })
 	}
-	for range bankReaders {
+	for range bankReaderCount {
 		startReader()
 	}
-	for i := range bankProducers {
-		p := &transferProducer{bank: b, transactionalID: fmt.Sprint("bank-", i), protocol: 1 + i%2}
+	for i := range bankProducerCount {
+		p := &transferProducer{bank: b, transactionalID: fmt.Sprint("bank-", i), txnProtocolVersion: 1 + i%2}
 		producing.Go(func() { cancelOnError(cancel, p.run(ctx)) })
 	}
-	pauses, err := b.injectFaults(ctx, c, st.faults)
+	pauses, err := b.injectFaults(ctx, c, st.faultCount)
 	cancelOnError(cancel, err)
 	b.stopProducing.Store(true)
 	producing.Wait()
@@ -89,11 +89,11 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	reading.Wait()
 	sumChecks := 0
 	for _, r := range b.ledger.readers {
-		sumChecks += r.sumChecks
+		sumChecks += r.sumCheckCount
 	}
 	return fmt.Sprintf("%d kills and %d pauses; %d transfers committed and %d aborted, with %d fenced zombies, %d interrupted commits and %d abandoned producers: "+
 		"the sum held at all %d reads; 0 lost, duplicated, torn or hanging, and 0 aborted ones visible",
-		st.faults-pauses, pauses, b.ledger.count(transferCommitted), b.ledger.count(transferAborted), b.zombies.Load(), b.interruptedCommits.Load(), b.abandoned.Load(), sumChecks), nil
+		st.faultCount-pauses, pauses, b.ledger.count(transferCommitted), b.ledger.count(transferAborted), b.fencedZombies.Load(), b.interruptedCommits.Load(), b.abandonedTransactions.Load(), sumChecks), nil
 }
 
 // connect returns a client that retries quickly, because faults follow each other within a second.
@@ -109,7 +109,7 @@ func (b *bank) injectFaults(ctx context.Context, c *cluster, faults int) (pauses
 			return 0, err
 		}
 		switch node := 1 + rand.IntN(3); {
-		case fault%killAllInterval == 0:
+		case fault%faultsPerKillAll == 0:
 			logProgress("fault %d: killing all nodes after %d commits", fault, b.commits.Load())
 			err = errors.Join(c.KillAll(), c.StartAll())
 		case rand.IntN(2) == 0:
@@ -141,7 +141,7 @@ func (c *cluster) pause(ctx context.Context, node int, d time.Duration) error {
 
 // waitForCommits waits until all nodes have started and further transfers have committed.
 func (b *bank) waitForCommits(ctx context.Context, c *cluster) error {
-	ctx, cancel := context.WithTimeout(ctx, bankStallMax)
+	ctx, cancel := context.WithTimeout(ctx, bankProgressTimeout)
 	defer cancel()
 	for _, addr := range b.brokerAddrs {
 		if err := waitUntil(ctx, "a node listens on "+addr, func() (bool, error) { return acceptsConnections(ctx, addr), c.UnexpectedExitError() }); err != nil {
@@ -182,7 +182,7 @@ func (b *bank) read(ctx context.Context, r *ledgerReader) error {
 				return err
 			}
 		}
-		if err := r.checkSum(); err != nil {
+		if err := r.checkBalancesSumToZero(); err != nil {
 			return err
 		}
 	}
@@ -190,7 +190,7 @@ func (b *bank) read(ctx context.Context, r *ledgerReader) error {
 
 // checkFinalState waits until all transactions have ended and the readers have read everything.
 func (b *bank) checkFinalState(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, bankStallMax)
+	ctx, cancel := context.WithTimeout(ctx, bankProgressTimeout)
 	defer cancel()
 	cl, err := b.connect()
 	if err != nil {
@@ -205,7 +205,7 @@ func (b *bank) checkFinalState(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return false, ctx.Err()
 		}
-		ends, lastErr = high, cmp.Or(stableErr, highErr, checkNoneOpen(stable, high))
+		ends, lastErr = high, cmp.Or(stableErr, highErr, checkNoOpenTransactions(stable, high))
 		return lastErr == nil, nil
 	}); err != nil {
 		return errors.Join(lastErr, err)
@@ -218,7 +218,7 @@ func (b *bank) checkFinalState(ctx context.Context) error {
 	return b.ledger.checkComplete()
 }
 
-func checkNoneOpen(lastStable, highWatermarks [bankPartitions]int64) error {
+func checkNoOpenTransactions(lastStable, highWatermarks [bankPartitions]int64) error {
 	if lastStable != highWatermarks {
 		return fmt.Errorf("hanging: the last stable offsets are %v, and the high watermarks are %v", lastStable, highWatermarks)
 	}

@@ -19,18 +19,18 @@ const (
 	// producer is fenced, the test therefore either did that on purpose or has found a bug.
 	regularTransactionTimeout   = 10 * time.Minute
 	abandonedTransactionTimeout = 2 * time.Second
-	// abandonedPartitions is the number of partitions in which producers leave transactions open
-	// until they time out. Such a transaction blocks read_committed consumers for a long time,
+	// abandonedTxnPartitionCount is the number of partitions in which producers leave transactions
+	// open until they time out. Such a transaction blocks read_committed consumers for a long time,
 	// because each new coordinator extends its timeout.
-	abandonedPartitions = 2
+	abandonedTxnPartitionCount = 2
 )
 
 // transferProducer runs transfers under one transactional ID, with one client at a time.
 type transferProducer struct {
 	*bank
-	transactionalID string
-	protocol        int // version 1 or 2 of the transaction protocol
-	client          *kgo.Client
+	transactionalID    string
+	txnProtocolVersion int // version 1 or 2 of the transaction protocol
+	client             *kgo.Client
 }
 
 // run makes money transfers, each in a transaction, until stopProducing is set or ctx is done.
@@ -70,7 +70,7 @@ func classifyClientError(operation string, err error) error {
 func (p *transferProducer) newClient(ctx context.Context, transactionalID string, timeout time.Duration) (*kgo.Client, error) {
 	opts := []kgo.Opt{kgo.TransactionalID(transactionalID), kgo.TransactionTimeout(timeout), kgo.DefaultProduceTopic(bankTopic),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0)}
-	if p.protocol == 1 {
+	if p.txnProtocolVersion == 1 {
 		// Kafka 3.7 predates transaction protocol version 2.
 		opts = append(opts, kgo.MaxVersions(kversion.V3_7_0()))
 	}
@@ -110,9 +110,9 @@ func (p *transferProducer) runRandomTransfer(ctx context.Context) error {
 	}
 	t, choice := p.ledger.newTransfer(), rand.IntN(100)
 	if choice == 0 {
-		return p.abandon(ctx, t)
+		return p.abandonTransaction(ctx, t)
 	}
-	postings, err := writePostings(ctx, p.client, t, bankPartitions)
+	postings, err := writeTransferRecords(ctx, p.client, t, bankPartitions)
 	switch {
 	case err != nil:
 		return err
@@ -129,9 +129,9 @@ func (p *transferProducer) runRandomTransfer(ctx context.Context) error {
 	return p.commit(ctx, t, postings)
 }
 
-// writePostings begins a transaction, and moves money between accounts on two to four of the first
-// n partitions. It returns once all records are acknowledged.
-func writePostings(ctx context.Context, cl *kgo.Client, t *transfer, n int) ([]posting, error) {
+// writeTransferRecords begins a transaction, and moves money between accounts on two to four of the
+// first n partitions. It returns once all records are acknowledged.
+func writeTransferRecords(ctx context.Context, cl *kgo.Client, t *transfer, n int) ([]posting, error) {
 	if err := cl.BeginTransaction(); err != nil {
 		return nil, classifyClientError("beginning a transaction", err)
 	}
@@ -172,8 +172,8 @@ func (p *transferProducer) commit(ctx context.Context, t *transfer, postings []p
 		return err
 	}
 	_, epoch, err := p.client.ProducerID(ctx)
-	if err == nil && (epoch != epochBefore) != (p.protocol == 2) {
-		return fmt.Errorf("a commit in protocol version %d led from epoch %d to %d", p.protocol, epochBefore, epoch)
+	if err == nil && (epoch != epochBefore) != (p.txnProtocolVersion == 2) {
+		return fmt.Errorf("a commit in protocol version %d led from epoch %d to %d", p.txnProtocolVersion, epochBefore, epoch)
 	}
 	return classifyClientError("reading the epoch", err)
 }
@@ -211,23 +211,23 @@ func (p *transferProducer) commitAsZombie(ctx context.Context, t *transfer, post
 	if err := zombie.EndTransaction(ctx, kgo.TryCommit); !errors.Is(err, kerr.ProducerFenced) && !errors.Is(err, kerr.InvalidProducerIDMapping) {
 		return fmt.Errorf("a fenced producer's commit of transfer %d with %+v returned %v", t.id, postings, err)
 	}
-	p.zombies.Add(1)
+	p.fencedZombies.Add(1)
 	return nil
 }
 
-// abandon writes a transfer under a transactional ID that is never used again, so that only the
-// timeout can end the transaction.
-func (p *transferProducer) abandon(ctx context.Context, t *transfer) error {
+// abandonTransaction writes a transfer under a transactional ID that is never used again, so that
+// only the timeout can end the transaction.
+func (p *transferProducer) abandonTransaction(ctx context.Context, t *transfer) error {
 	cl, err := p.newClient(ctx, fmt.Sprint("abandoned-", t.id), abandonedTransactionTimeout)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	if _, err := writePostings(ctx, cl, t, abandonedPartitions); err != nil {
+	if _, err := writeTransferRecords(ctx, cl, t, abandonedTxnPartitionCount); err != nil {
 		// The error is expected if a fault has delayed the writes beyond the short transaction
 		// timeout.
 		return temporaryError{err}
 	}
-	p.abandoned.Add(1)
+	p.abandonedTransactions.Add(1)
 	return p.ledger.recordResult(t, transferAborted, "its producer abandoned it")
 }

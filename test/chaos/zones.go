@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	zonesRate         = 2000 // records per second
-	zonesReplaceAfter = 10 * time.Second
-	rebalanceAfter    = 5 * time.Second
+	zonesRecordsPerSecond = 2000 // records per second
+	zonesReplaceAfter     = 10 * time.Second
+	rebalanceAfter        = 5 * time.Second
 	// writeStallMax is the longest time for which the loss of a rack may stop a partition's writes.
 	writeStallMax = 3 * time.Second
 	// rackDowntime exceeds writeStallMax, so writes must resume without the lost rack.
@@ -89,7 +89,7 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	if err := errors.Join(c.waitForCoordinators(ctx), c.waitHealthy(ctx)); err != nil {
 		return "", err
 	}
-	l, err := c.startLoad(ctx, "zones", st.partitions, "--size", "16", "--rate", fmt.Sprint(zonesRate), "--window", fmt.Sprint(rollingWindow))
+	l, err := c.startLoad(ctx, "zones", st.partitions, "--size", "16", "--rate", fmt.Sprint(zonesRecordsPerSecond), "--window", fmt.Sprint(rollingInFlightWindow))
 	if err != nil {
 		return "", err
 	}
@@ -108,7 +108,7 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	}
 	worst := r.Stops.Partitions[0]
 	result = fmt.Sprintf("6 nodes in 3 racks, %d Raft groups, %d records/s: %s; %d records verified, 0 missing, duplicated, changed or reordered; longest stall of a partition %.0f ms",
-		c.groupCount, zonesRate, formatStepsWithStall(steps, worst), r.Verify.Acknowledged, worst.Millis)
+		c.groupCount, zonesRecordsPerSecond, formatStepsWithStall(steps, worst), r.Verify.Acknowledged, worst.Millis)
 	if worst.duration() > writeStallMax {
 		return "", fmt.Errorf("writes to partition %d stalled for more than %v at %s: %s", worst.Partition, writeStallMax, worst.At.Format(time.TimeOnly), result)
 	}
@@ -145,7 +145,7 @@ func (c *zonedCluster) waitForCoordinators(ctx context.Context) error {
 // runRackFailures kills and restarts the racks in several steps. The first step leaves rack c down.
 // Every other step ends with a healthy cluster that can survive the loss of any one rack.
 func (c *zonedCluster) runRackFailures(ctx context.Context) (steps []timedStep, err error) {
-	if err := c.waitSpreadAndHealthy(ctx); err != nil {
+	if err := c.waitRackTolerantAndHealthy(ctx); err != nil {
 		return nil, err
 	}
 	for _, s := range []struct {
@@ -203,13 +203,13 @@ func (c *zonedCluster) restartRack(ctx context.Context, rack string) error {
 	if err := errors.Join(c.Start(nodes[0]), c.Start(nodes[1])); err != nil {
 		return err
 	}
-	return c.waitSpreadAndHealthy(ctx)
+	return c.waitRackTolerantAndHealthy(ctx)
 }
 
-// waitSpreadAndHealthy waits until every Raft group would keep a majority after the loss of any one
-// rack, and the cluster is healthy. It checks the placement itself instead of relying on the health
-// report.
-func (c *zonedCluster) waitSpreadAndHealthy(ctx context.Context) error {
+// waitRackTolerantAndHealthy waits until every Raft group would keep a majority after the loss of
+// any one rack, and the cluster is healthy. It checks the placement itself instead of relying on
+// the health report.
+func (c *zonedCluster) waitRackTolerantAndHealthy(ctx context.Context) error {
 	err := c.waitForVoters(ctx, 1, "can lose any rack", func(votersByRack map[string]int, voters int) bool {
 		return !slices.ContainsFunc(rackNames, func(rack string) bool { return 2*votersByRack[rack] >= voters })
 	})

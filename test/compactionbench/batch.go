@@ -17,8 +17,8 @@ const (
 
 // Positions in the header of a record batch.
 const (
-	batchLengthAt    = 8
-	batchCRCAt       = 17
+	batchLengthStart = 8
+	batchCRCStart    = 17
 	batchCRCEnd      = 21 // the CRC covers the bytes from here on
 	batchHeaderBytes = 61
 )
@@ -28,8 +28,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // batchEncoder encodes record batches in one buffer. The records are encoded once, and each batch
 // overwrites only their keys and versions, so that the load takes little CPU from the servers.
 type batchEncoder struct {
-	buf  []byte
-	ends []int // where each record ends in buf
+	buf        []byte
+	recordEnds []int // where each record ends in buf
 }
 
 func newBatchEncoder(recordsMax int) *batchEncoder {
@@ -42,7 +42,7 @@ func newBatchEncoder(recordsMax int) *batchEncoder {
 		// Subtract the one byte that encodes the Length field itself, which is still 0.
 		r.Length = int32(len(r.AppendTo(nil)) - 1)
 		e.buf = r.AppendTo(e.buf)
-		e.ends = append(e.ends, len(e.buf))
+		e.recordEnds = append(e.recordEnds, len(e.buf))
 	}
 	return e
 }
@@ -50,7 +50,7 @@ func newBatchEncoder(recordsMax int) *batchEncoder {
 // set overwrites the key and version of record i.
 func (e *batchEncoder) set(i int, key, version uint64) {
 	// A record ends with its key, the value's length (2 bytes), the value and the header count (1).
-	record := e.buf[e.ends[i]-recordBytes-3:]
+	record := e.buf[e.recordEnds[i]-recordBytes-3:]
 	binary.BigEndian.PutUint64(record, key)
 	binary.BigEndian.PutUint64(record[keyBytes+2:], version)
 }
@@ -59,9 +59,9 @@ func (e *batchEncoder) set(i int, key, version uint64) {
 func (e *batchEncoder) encode(header kmsg.RecordBatch) []byte {
 	header.Magic, header.PartitionLeaderEpoch, header.LastOffsetDelta = 2, -1, header.NumRecords-1
 	header.AppendTo(e.buf[:0])
-	batch := e.buf[:e.ends[header.LastOffsetDelta]]
-	binary.BigEndian.PutUint32(batch[batchLengthAt:], uint32(len(batch)-batchLengthAt-4))
-	binary.BigEndian.PutUint32(batch[batchCRCAt:], crc32.Checksum(batch[batchCRCEnd:], castagnoli))
+	batch := e.buf[:e.recordEnds[header.LastOffsetDelta]]
+	binary.BigEndian.PutUint32(batch[batchLengthStart:], uint32(len(batch)-batchLengthStart-4))
+	binary.BigEndian.PutUint32(batch[batchCRCStart:], crc32.Checksum(batch[batchCRCEnd:], castagnoli))
 	return batch
 }
 
@@ -69,15 +69,15 @@ func (e *batchEncoder) encode(header kmsg.RecordBatch) []byte {
 // memory. The updates field is the number of times that each key occurs in one cycle of
 // keys*updates numbers.
 type keyOrder struct {
-	keys, updates uint64
-	counter       uint64
+	keyCount, updatesPerKey uint64
+	counter                 uint64
 }
 
 // next returns the next key number. It maps a counter through a permutation of the numbers below a
 // power of two, and skips results that are not below keys*updates. The remaining results, modulo
 // keys, are the key numbers.
 func (o *keyOrder) next() uint64 {
-	length := o.keys * o.updates
+	length := o.keyCount * o.updatesPerKey
 	width := uint(bits.Len64(length))
 	mask := uint64(1)<<width - 1
 	for {
@@ -89,7 +89,7 @@ func (o *keyOrder) next() uint64 {
 			x ^= x >> (width/2 + 1)
 		}
 		if x < length {
-			return x % o.keys
+			return x % o.keyCount
 		}
 	}
 }

@@ -21,7 +21,7 @@ type cluster struct {
 // withCluster starts the servers of a system, calls measure, kills the servers and deletes their
 // data. serverFlags apply only to multiraftd.
 func withCluster(ctx context.Context, o *options, system string, serverFlags []string, measure func(context.Context, *options, *cluster) error) error {
-	servers, err := kafkabench.Start(ctx, kafkabench.Config{Name: system, BinDir: o.binDir, ApacheKafka: system == apacheKafka, KafkaSettings: kafkaSettings, Flags: serverFlags})
+	servers, err := kafkabench.Start(ctx, kafkabench.Config{Name: system, BinDir: o.binDir, UseApacheKafka: system == apacheKafka, KafkaSettings: kafkaSettings, Flags: serverFlags})
 	if err != nil {
 		return err
 	}

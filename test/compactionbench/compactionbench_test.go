@@ -16,20 +16,20 @@ import (
 // Each cycle of keyOrder returns every key equally often, and two cycles use different orders.
 func TestKeyOrderCycles(t *testing.T) {
 	t.Parallel()
-	for _, o := range []keyOrder{{keys: 1, updates: 1}, {keys: 256, updates: 4}, {keys: 1001, updates: 3}} {
+	for _, o := range []keyOrder{{keyCount: 1, updatesPerKey: 1}, {keyCount: 256, updatesPerKey: 4}, {keyCount: 1001, updatesPerKey: 3}} {
 		var cycles [2][]uint64
 		for i := range cycles {
-			counts := make([]uint64, o.keys)
-			for range o.keys * o.updates {
+			counts := make([]uint64, o.keyCount)
+			for range o.keyCount * o.updatesPerKey {
 				key := o.next()
 				counts[key]++
 				cycles[i] = append(cycles[i], key)
 			}
-			if slices.Min(counts) != o.updates {
+			if slices.Min(counts) != o.updatesPerKey {
 				t.Errorf("%+v: a key occurs only %d times", o, slices.Min(counts))
 			}
 		}
-		if o.keys > 1 && slices.Equal(cycles[0], cycles[1]) {
+		if o.keyCount > 1 && slices.Equal(cycles[0], cycles[1]) {
 			t.Errorf("%+v: two cycles have the same order", o)
 		}
 	}
@@ -88,7 +88,7 @@ func TestReportGoals(t *testing.T) {
 		multiraftd: systemResults{
 			load:             &loadResults{liveBytes: 100 * mib, peakDiskBytes: 429 * mib, settledDiskBytes: 428 * mib, cpuPerGB: 14, cleanerThreadCPUPerGB: math.NaN()},
 			baselineCPUPerGB: 10,
-			rounds:           roundResults{p99Millis: samplesByArm{{10, 10}, {9, 13}}, otherRecordsPerSecond: samplesByArm{{100, 200}, {90, 180}}},
+			rounds:           roundResults{p99Millis: samplesByArm{{10, 10}, {9, 13}}, otherTopicRecordsPerSecond: samplesByArm{{100, 200}, {90, 180}}},
 		},
 		kafka: systemResults{load: &loadResults{cleanerThreadCPUPerGB: 10}},
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// baselineShare is the size of the baseline load, which runs without compaction, as a fraction of
-// the load that runs with compaction.
-const baselineShare = 0.1
+// baselineLoadFraction is the size of the baseline load, which runs without compaction, as a
+// fraction of the load that runs with compaction.
+const baselineLoadFraction = 0.1
 
 // kafkaSettlePeriod is how long Kafka must be idle before its disk use counts as final. It is
 // shorter than multiraftd's period (the -settle flag), because Kafka frees disk space as part of
@@ -22,7 +22,7 @@ const kafkaSettlePeriod = 3 * time.Second
 
 // loadResults holds the measurements of one load on a compacted topic.
 type loadResults struct {
-	produced
+	produceResult
 	liveBytes float64
 	// These disk sizes are those of the largest replica. The peak also covers the compaction after
 	// the load has ended. The median covers only the load.
@@ -31,10 +31,10 @@ type loadResults struct {
 	// time after the load until the servers are idle.
 	cpuPerGB, cleanerThreadCPUPerGB float64
 	// time from the end of the load until the topic is fully compacted.
-	untilClean        time.Duration
-	peakResidentBytes float64
-	readableRecords   int
-	metrics           map[string]float64
+	timeUntilCompacted time.Duration
+	peakResidentBytes  float64
+	readableRecords    int
+	metrics            map[string]float64
 }
 
 // measureLoad runs the load on a new compacted topic, waits until the topic is fully compacted, and
@@ -44,7 +44,7 @@ func measureLoad(ctx context.Context, o *options, c *cluster, name string, keys,
 		profiled := make(chan error, 1)
 		go func() { profiled <- profileLeader(ctx, o, t) }()
 		r := &loadResults{liveBytes: float64(keys) * recordBytes}
-		if err := r.loadAndClean(ctx, o, t, updates); err != nil {
+		if err := r.produceAndAwaitCompaction(ctx, o, t, updates); err != nil {
 			return err
 		}
 		if r.readableRecords, err = t.verify(ctx); err != nil {
@@ -75,15 +75,15 @@ func profileLeader(ctx context.Context, o *options, t *topic) error {
 	return t.cluster.SaveCPUProfile(ctx, leader, o.profileSeconds, filepath.Join(o.profileDir, t.name+".prof"))
 }
 
-func (r *loadResults) loadAndClean(ctx context.Context, o *options, t *topic, updates int) error {
+func (r *loadResults) produceAndAwaitCompaction(ctx context.Context, o *options, t *topic, updates int) error {
 	c := t.cluster
 	before, err := c.readUsage()
 	if err != nil {
 		return err
 	}
-	c.Logf("writing %d keys %d times", t.keys, updates)
+	c.Logf("writing %d keys %d times", t.keyCount, updates)
 	c.disk.take()
-	if r.produced, err = t.produce(ctx, workload{batchRecords: batchRecordsMax, rate: o.loadRate, recordsPerKey: float64(updates)}); err != nil {
+	if r.produceResult, err = t.produce(ctx, workload{batchRecords: batchRecordsMax, rate: o.loadRate, recordsPerKey: float64(updates)}); err != nil {
 		return err
 	}
 	loadEnd, samples := time.Now(), c.disk.take()
@@ -92,15 +92,15 @@ func (r *loadResults) loadAndClean(ctx context.Context, o *options, t *topic, up
 
 	ctx, cancel := context.WithTimeout(ctx, o.cleanTimeout)
 	defer cancel()
-	if err := t.requestFullCleaning(ctx); err != nil {
+	if err := t.requestFullCompaction(ctx); err != nil {
 		return fmt.Errorf("requesting full cleaning: %w", err)
 	}
-	if err := t.awaitClean(ctx); err != nil {
+	if err := t.awaitFullyCompacted(ctx); err != nil {
 		return explainTimeout(ctx, err)
 	}
-	r.untilClean = time.Since(loadEnd)
-	c.Logf("clean after %.1f s; waiting until disk use settles", r.untilClean.Seconds())
-	settle := o.settle
+	r.timeUntilCompacted = time.Since(loadEnd)
+	c.Logf("clean after %.1f s; waiting until disk use settles", r.timeUntilCompacted.Seconds())
+	settle := o.settlePeriod
 	if c.Name == apacheKafka {
 		settle = kafkaSettlePeriod
 	}
@@ -123,11 +123,11 @@ func explainTimeout(ctx context.Context, err error) error {
 }
 
 // measureBaseline returns the servers' CPU seconds per GB produced to a topic without compaction.
-// It runs only the fraction baselineShare of the load.
+// It runs only the fraction baselineLoadFraction of the load.
 func measureBaseline(ctx context.Context, o *options, c *cluster) (cpuPerGB float64, err error) {
 	c.Logf("writing to a topic without compaction")
-	err = c.withTopic(ctx, "baseline", o.partitions, o.keys, o.updates, nil, func(t *topic) error {
-		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, workload{batchRecords: batchRecordsMax, rate: o.loadRate, recordsPerKey: baselineShare * float64(o.updates)})
+	err = c.withTopic(ctx, "baseline", o.partitions, o.keyCount, o.updatesPerKey, nil, func(t *topic) error {
+		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, workload{batchRecords: batchRecordsMax, rate: o.loadRate, recordsPerKey: baselineLoadFraction * float64(o.updatesPerKey)})
 		if err == nil {
 			cpuPerGB = cpuSeconds / p.gigabytes()
 		}
@@ -137,7 +137,7 @@ func measureBaseline(ctx context.Context, o *options, c *cluster) (cpuPerGB floa
 }
 
 // produceMeasuringCPU runs a workload, and also returns the CPU time that the servers used.
-func (t *topic) produceMeasuringCPU(ctx context.Context, w workload) (p produced, cpuSeconds float64, err error) {
+func (t *topic) produceMeasuringCPU(ctx context.Context, w workload) (p produceResult, cpuSeconds float64, err error) {
 	before, err := trial.ReadResourceUsage(t.cluster.PIDs)
 	if err != nil {
 		return p, 0, err

@@ -31,18 +31,18 @@ type options struct {
 	binDir, profileDir          string
 	systems, parts, serverFlags []string
 
-	keys, updates, partitions, loadRate int
-	settle, cleanTimeout                time.Duration
-	profileSeconds                      int
-	diskGBMax                           float64
+	keyCount, updatesPerKey, partitions, loadRate int
+	settlePeriod, cleanTimeout                    time.Duration
+	profileSeconds                                int
+	diskGBMax                                     float64
 
 	rounds, roundRate int
 	roundDuration     time.Duration
 
-	memoryKeys, memoryUpdates, memoryMiB int
+	memoryPartKeyCount, memoryPartUpdatesPerKey, memoryMiB int
 }
 
-func (o *options) has(part string) bool { return slices.Contains(o.parts, part) }
+func (o *options) runsPart(part string) bool { return slices.Contains(o.parts, part) }
 
 func parseFlags(args []string) (*options, error) {
 	o := new(options)
@@ -51,11 +51,11 @@ func parseFlags(args []string) (*options, error) {
 	parts := f.String("parts", "load,latency,throughput", "measurements to run: load, latency, throughput, memory")
 	serverFlags := f.String("server-flags", "", "additional flags for multiraftd start, separated by spaces")
 	f.StringVar(&o.binDir, "bin", "bin", "directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server")
-	f.IntVar(&o.keys, "keys", 1_000_000, "number of keys")
-	f.IntVar(&o.updates, "updates", 100, "records per key")
+	f.IntVar(&o.keyCount, "keys", 1_000_000, "number of keys")
+	f.IntVar(&o.updatesPerKey, "updates", 100, "records per key")
 	f.IntVar(&o.partitions, "partitions", 1, "partitions per topic")
 	f.IntVar(&o.loadRate, "rate", 1_000_000, "maximum records per second in the parts load and memory; 0 for no limit")
-	f.DurationVar(&o.settle, "settle", 22*time.Second, "how long multiraftd's disk use must be constant to count as settled; its store collects garbage every 20 s")
+	f.DurationVar(&o.settlePeriod, "settle", 22*time.Second, "how long multiraftd's disk use must be constant to count as settled; its store collects garbage every 20 s")
 	f.DurationVar(&o.cleanTimeout, "clean-timeout", 10*time.Minute, "how long to wait for cleaning to finish")
 	f.StringVar(&o.profileDir, "profile", "", "directory for CPU profiles of multiraftd's leader: load.prof and memory.prof")
 	f.IntVar(&o.profileSeconds, "profile-seconds", 30, "length of a CPU profile, which starts with the load")
@@ -63,8 +63,8 @@ func parseFlags(args []string) (*options, error) {
 	f.IntVar(&o.rounds, "rounds", 4, "rounds of the parts latency and throughput")
 	f.IntVar(&o.roundRate, "round-rate", 200_000, "records per second in a round")
 	f.DurationVar(&o.roundDuration, "round-duration", 4*time.Second, "length of each measurement in a round")
-	f.IntVar(&o.memoryKeys, "memory-keys", 10_000_000, "number of keys in the part memory")
-	f.IntVar(&o.memoryUpdates, "memory-updates", 3, "records per key in the part memory")
+	f.IntVar(&o.memoryPartKeyCount, "memory-keys", 10_000_000, "number of keys in the part memory")
+	f.IntVar(&o.memoryPartUpdatesPerKey, "memory-updates", 3, "records per key in the part memory")
 	f.IntVar(&o.memoryMiB, "memory-mib", 512, "value of --memory in the part memory, in MiB")
 	if err := f.Parse(args); err != nil {
 		return nil, err
@@ -73,9 +73,9 @@ func parseFlags(args []string) (*options, error) {
 	switch {
 	case f.NArg() > 0:
 		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
-	case min(o.updates, o.memoryUpdates, o.partitions, o.rounds, o.roundRate, o.profileSeconds) < 1 || o.roundDuration <= 0 || o.loadRate < 0:
+	case min(o.updatesPerKey, o.memoryPartUpdatesPerKey, o.partitions, o.rounds, o.roundRate, o.profileSeconds) < 1 || o.roundDuration <= 0 || o.loadRate < 0:
 		return nil, errors.New("counts, rates and durations must be positive; only -rate may be 0")
-	case min(o.keys, o.memoryKeys) < producerCount(o.partitions):
+	case min(o.keyCount, o.memoryPartKeyCount) < producerCount(o.partitions):
 		return nil, fmt.Errorf("-keys and -memory-keys must be at least %d, the number of producers", producerCount(o.partitions))
 	}
 	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, apacheKafka),
@@ -107,14 +107,14 @@ func run(ctx context.Context, o *options, r *report) error {
 		if system == apacheKafka {
 			results = &r.kafka
 		}
-		if o.has(partLoad) || o.has(partLatency) || o.has(partThroughput) {
+		if o.runsPart(partLoad) || o.runsPart(partLatency) || o.runsPart(partThroughput) {
 			errs = append(errs, withCluster(ctx, o, system, o.serverFlags, results.measure))
 		}
 	}
-	if o.has(partMemory) {
+	if o.runsPart(partMemory) {
 		flags := append([]string{"--memory", fmt.Sprintf("%dMiB", o.memoryMiB)}, o.serverFlags...)
 		errs = append(errs, withCluster(ctx, o, multiraftd, flags, func(ctx context.Context, o *options, c *cluster) (err error) {
-			r.memory, err = measureLoad(ctx, o, c, partMemory, o.memoryKeys, o.memoryUpdates)
+			r.memory, err = measureLoad(ctx, o, c, partMemory, o.memoryPartKeyCount, o.memoryPartUpdatesPerKey)
 			return err
 		}))
 	}
@@ -124,15 +124,15 @@ func run(ctx context.Context, o *options, r *report) error {
 // measure runs the measurements that -parts selects. The "load" part runs first, because it
 // measures the disk use of the whole data directory, which must not hold other topics' data.
 func (r *systemResults) measure(ctx context.Context, o *options, c *cluster) (err error) {
-	if o.has(partLoad) {
-		if r.load, err = measureLoad(ctx, o, c, partLoad, o.keys, o.updates); err != nil {
+	if o.runsPart(partLoad) {
+		if r.load, err = measureLoad(ctx, o, c, partLoad, o.keyCount, o.updatesPerKey); err != nil {
 			return err
 		}
 		if r.baselineCPUPerGB, err = measureBaseline(ctx, o, c); err != nil {
 			return err
 		}
 	}
-	if o.has(partLatency) || o.has(partThroughput) {
+	if o.runsPart(partLatency) || o.runsPart(partThroughput) {
 		return r.measureRounds(ctx, o, c)
 	}
 	return nil

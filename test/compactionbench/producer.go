@@ -19,9 +19,9 @@ import (
 const (
 	producersMin    = 4
 	batchRecordsMax = 4000 // about 430 KiB
-	// markerKey is the key of marker records, which the benchmark writes only to wake a quiesced
-	// partition or to make Kafka start a new segment. Readers ignore these records.
-	markerKey = math.MaxUint64
+	// dummyRecordKey is the key of marker records, which the benchmark writes only to wake a
+	// quiesced partition or to make Kafka start a new segment. Readers ignore these records.
+	dummyRecordKey = math.MaxUint64
 )
 
 // producerCount returns the number of producers for a topic. It is the smallest multiple of the
@@ -33,14 +33,14 @@ func producerCount(partitions int) int {
 // producer is an idempotent producer for one partition, with one request in flight. Producer i of
 // n owns the keys i, i+n, i+2n and so on, so it alone determines their last values.
 type producer struct {
-	topic        *topic
-	client       *kgo.Client
-	index, count uint64 // this producer's index, and the number of the topic's producers
-	partition    int32
-	leader       int
-	header       kmsg.RecordBatch // holds the producer ID, epoch and next sequence number
-	encoder      *batchEncoder
-	order        keyOrder
+	topic                *topic
+	client               *kgo.Client
+	index, producerCount uint64 // this producer's index, and the number of the topic's producers
+	partition            int32
+	leader               int
+	header               kmsg.RecordBatch // holds the producer ID, epoch and next sequence number
+	encoder              *batchEncoder
+	order                keyOrder
 	// Counts the records written, except dummy records; each value starts with this number.
 	version uint64
 	// lastVersions holds the latest version written for each of this producer's keys, or 0 if the
@@ -50,9 +50,9 @@ type producer struct {
 
 func newProducer(t *topic, client *kgo.Client, index, updates int) *producer {
 	count := producerCount(t.partitions)
-	keys := (t.keys - index + count - 1) / count
-	return &producer{topic: t, client: client, index: uint64(index), count: uint64(count), partition: int32(index % t.partitions),
-		encoder: newBatchEncoder(batchRecordsMax), order: keyOrder{keys: uint64(keys), updates: uint64(updates)}, lastVersions: make([]uint64, keys)}
+	keys := (t.keyCount - index + count - 1) / count
+	return &producer{topic: t, client: client, index: uint64(index), producerCount: uint64(count), partition: int32(index % t.partitions),
+		encoder: newBatchEncoder(batchRecordsMax), order: keyOrder{keyCount: uint64(keys), updatesPerKey: uint64(updates)}, lastVersions: make([]uint64, keys)}
 }
 
 // start obtains a producer ID, and waits until the partition accepts a record.
@@ -71,11 +71,11 @@ func (p *producer) start(ctx context.Context) error {
 	if p.leader, err = p.topic.leader(ctx, p.partition); err != nil {
 		return err
 	}
-	return p.sendMarker(ctx, time.Now())
+	return p.sendDummyRecord(ctx, time.Now())
 }
 
-func (p *producer) sendMarker(ctx context.Context, timestamp time.Time) error {
-	p.encoder.set(0, markerKey, 0)
+func (p *producer) sendDummyRecord(ctx context.Context, timestamp time.Time) error {
+	p.encoder.set(0, dummyRecordKey, 0)
 	return p.send(ctx, 1, timestamp)
 }
 
@@ -85,7 +85,7 @@ func (p *producer) sendUpdates(ctx context.Context, n int) error {
 		k := p.order.next()
 		p.version++
 		p.lastVersions[k] = p.version
-		p.encoder.set(i, k*p.count+p.index, p.version)
+		p.encoder.set(i, k*p.producerCount+p.index, p.version)
 	}
 	return p.send(ctx, n, time.Now())
 }
@@ -126,8 +126,8 @@ type workload struct {
 	duration      time.Duration
 }
 
-// produced is the result of a workload.
-type produced struct {
+// produceResult is the result of a workload.
+type produceResult struct {
 	records int
 	elapsed time.Duration
 	// latencies holds, in ascending order, the time from each batch's scheduled send to its
@@ -135,19 +135,19 @@ type produced struct {
 	latencies []time.Duration
 }
 
-func (p produced) recordsPerSecond() float64 { return float64(p.records) / p.elapsed.Seconds() }
+func (p produceResult) recordsPerSecond() float64 { return float64(p.records) / p.elapsed.Seconds() }
 
-func (p produced) gigabytes() float64 { return float64(p.records) * recordBytes / 1e9 }
+func (p produceResult) gigabytes() float64 { return float64(p.records) * recordBytes / 1e9 }
 
-func (p produced) p99Millis() float64 {
+func (p produceResult) p99Millis() float64 {
 	return p.latencies[(len(p.latencies)*99+99)/100-1].Seconds() * 1000
 }
 
 // produce runs a workload on all producers.
-func (t *topic) produce(ctx context.Context, w workload) (total produced, err error) {
+func (t *topic) produce(ctx context.Context, w workload) (total produceResult, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	results := make([]produced, len(t.producers))
+	results := make([]produceResult, len(t.producers))
 	start := time.Now()
 	var wg sync.WaitGroup
 	for i, p := range t.producers {
@@ -172,12 +172,12 @@ func (t *topic) produce(ctx context.Context, w workload) (total produced, err er
 // run writes this producer's part of a workload. If the workload has a rate, the producers send in
 // rotation on a fixed schedule. Latency is measured from the scheduled send time, so a slow
 // response also adds to the latency of the batches that it delays.
-func (p *producer) run(ctx context.Context, w workload, start time.Time, result *produced) error {
+func (p *producer) run(ctx context.Context, w workload, start time.Time, result *produceResult) error {
 	records := math.MaxInt
 	if w.duration == 0 {
-		records = int(math.Ceil(w.recordsPerKey * float64(p.order.keys)))
+		records = int(math.Ceil(w.recordsPerKey * float64(p.order.keyCount)))
 	}
-	for turn := p.index; result.records < records; turn += p.count {
+	for turn := p.index; result.records < records; turn += p.producerCount {
 		due := time.Since(start)
 		if w.rate > 0 {
 			due = time.Duration(float64(turn) * float64(w.batchRecords) / float64(w.rate) * float64(time.Second))

@@ -12,7 +12,7 @@ const mib = 1 << 20
 
 // The goals for multiraftd.
 const (
-	diskFactorMax      = 3 // disk use may be this multiple of the live data, plus diskSlackBytes
+	diskToLiveRatioMax = 3 // disk use may be this multiple of the live data, plus diskSlackBytes
 	diskSlackBytes     = 128 * mib
 	cpuRatioMax        = 0.5 // multiraftd's CPU time for compaction divided by Kafka's
 	p99RatioMax        = 1.2
@@ -44,7 +44,7 @@ var loadRows = []struct {
 	{"Peak disk / live data", func(l *loadResults) float64 { return l.peakDiskBytes / l.liveBytes }},
 	{"Median disk / live data", func(l *loadResults) float64 { return l.medianDiskBytes / l.liveBytes }},
 	{"Settled disk / live data", func(l *loadResults) float64 { return l.settledDiskBytes / l.liveBytes }},
-	{"Time from the end of the load until clean, s", func(l *loadResults) float64 { return l.untilClean.Seconds() }},
+	{"Time from the end of the load until clean, s", func(l *loadResults) float64 { return l.timeUntilCompacted.Seconds() }},
 	{"Readable records per key at the end", func(l *loadResults) float64 { return float64(l.readableRecords) * recordBytes / l.liveBytes }},
 	{"Peak resident memory per server, MiB", func(l *loadResults) float64 { return l.peakResidentBytes / mib }},
 	{"Compaction passes", func(l *loadResults) float64 { return l.counter("passes") }},
@@ -84,7 +84,7 @@ func (r *systemResults) cpuPerGB() (baseline, cleaning float64) {
 // formatRatio returns the ratio of the samples with compaction to the samples without, with its
 // confidence interval if there is one.
 func (s samplesByArm) formatRatio() string {
-	return kafkabench.FormatRatio(s[whileCleaning], s[withoutCleaning])
+	return kafkabench.FormatRatio(s[duringCompaction], s[withoutCompaction])
 }
 
 func (r *report) markdown(o *options) string {
@@ -101,19 +101,19 @@ func (r *report) markdown(o *options) string {
 	addComparison("CPU without compaction, s per GB", ourBaseline, kafkaBaseline)
 	addComparison("CPU for cleaning (the difference), s per GB", ourCleaning, kafkaCleaning)
 	addArms := func(name, unit string, ours, kafka samplesByArm) {
-		addComparison(name+" without cleaning, "+unit, trial.Median(ours[withoutCleaning]), trial.Median(kafka[withoutCleaning]))
-		addComparison(name+" while cleaning, "+unit, trial.Median(ours[whileCleaning]), trial.Median(kafka[whileCleaning]))
+		addComparison(name+" without cleaning, "+unit, trial.Median(ours[withoutCompaction]), trial.Median(kafka[withoutCompaction]))
+		addComparison(name+" while cleaning, "+unit, trial.Median(ours[duringCompaction]), trial.Median(kafka[duringCompaction]))
 		comparison.Add(name+", while cleaning / without", ours.formatRatio(), kafka.formatRatio(), "")
 	}
 	ours, kafka := r.multiraftd.rounds, r.kafka.rounds
 	addArms("Produce p99", "ms", ours.p99Millis, kafka.p99Millis)
 	addArms("CPU at the fixed rate", "cores", ours.cores, kafka.cores)
-	addArms("Other topic", "records/s", ours.otherRecordsPerSecond, kafka.otherRecordsPerSecond)
+	addArms("Other topic", "records/s", ours.otherTopicRecordsPerSecond, kafka.otherTopicRecordsPerSecond)
 
 	const loadFormat = "Keys: %d. Records per key: %d. Partitions: %d."
 	goals := r.goals(o)
-	return comparison.Markdown(fmt.Sprintf(loadFormat, o.keys, o.updates, o.partitions), "Measurement", "multiraftd", "Kafka", "multiraftd / Kafka") +
-		memory.Markdown(fmt.Sprintf(loadFormat+" `--memory %dMiB`.", o.memoryKeys, o.memoryUpdates, o.partitions, o.memoryMiB), "Measurement", "multiraftd") +
+	return comparison.Markdown(fmt.Sprintf(loadFormat, o.keyCount, o.updatesPerKey, o.partitions), "Measurement", "multiraftd", "Kafka", "multiraftd / Kafka") +
+		memory.Markdown(fmt.Sprintf(loadFormat+" `--memory %dMiB`.", o.memoryPartKeyCount, o.memoryPartUpdatesPerKey, o.partitions, o.memoryMiB), "Measurement", "multiraftd") +
 		goals.Markdown("Goals for multiraftd:", "Goal", "Limit", "Measured", "Met")
 }
 
@@ -125,7 +125,7 @@ func (r *report) goals(o *options) (t kafkabench.Table) {
 		}
 	}
 	if l := r.multiraftd.load; l != nil {
-		limit := (diskFactorMax*l.liveBytes + diskSlackBytes) / mib
+		limit := (diskToLiveRatioMax*l.liveBytes + diskSlackBytes) / mib
 		atMost("Disk per replica, peak, MiB", limit, l.peakDiskBytes/mib)
 		atMost("Disk per replica, median during the load, MiB", limit, l.medianDiskBytes/mib)
 		atMost("Disk per replica, settled, MiB", limit, l.settledDiskBytes/mib)
@@ -134,10 +134,10 @@ func (r *report) goals(o *options) (t kafkabench.Table) {
 		_, cleaning := r.multiraftd.cpuPerGB()
 		atMost("CPU for cleaning / CPU of Kafka's cleaner threads", cpuRatioMax, cleaning/l.cleanerThreadCPUPerGB)
 	}
-	p99, other := r.multiraftd.rounds.p99Millis, r.multiraftd.rounds.otherRecordsPerSecond
-	t.AddRatioGoal("Produce p99, while cleaning / without", fmt.Sprint("at most ", p99RatioMax), p99[whileCleaning], p99[withoutCleaning],
+	p99, other := r.multiraftd.rounds.p99Millis, r.multiraftd.rounds.otherTopicRecordsPerSecond
+	t.AddRatioGoal("Produce p99, while cleaning / without", fmt.Sprint("at most ", p99RatioMax), p99[duringCompaction], p99[withoutCompaction],
 		func(ratio float64) bool { return ratio <= p99RatioMax })
-	t.AddRatioGoal("Other topic, while cleaning / without", fmt.Sprint("at least ", throughputRatioMin), other[whileCleaning], other[withoutCleaning],
+	t.AddRatioGoal("Other topic, while cleaning / without", fmt.Sprint("at least ", throughputRatioMin), other[duringCompaction], other[withoutCompaction],
 		func(ratio float64) bool { return ratio >= throughputRatioMin })
 	if r.memory != nil {
 		atMost("Peak resident memory with a memory limit, MiB", float64(o.memoryMiB), r.memory.peakResidentBytes/mib)

@@ -11,9 +11,9 @@ import (
 
 const (
 	roundBatchRecords = 1000
-	// otherBatchRecords is the batch size for the second topic, whose throughput the rounds
+	// throughputBatchRecords is the batch size for the second topic, whose throughput the rounds
 	// measure. It gives batches of 16 KiB, the default of the Java producer.
-	otherBatchRecords = 150
+	throughputBatchRecords = 150
 	// idlePeriod is how long a cluster must show no compaction activity to count as idle.
 	// multiraftd can take up to one second to notice that a partition needs compaction.
 	idlePeriod = 1500 * time.Millisecond
@@ -22,38 +22,38 @@ const (
 // An arm is one of the two conditions that each round measures: producing without compaction, and
 // producing while compaction runs.
 const (
-	withoutCleaning = iota
-	whileCleaning
+	withoutCompaction = iota
+	duringCompaction
 	armCount
 )
 
-// samplesByArm holds one value per round for each of the two conditions, withoutCleaning and
-// whileCleaning.
+// samplesByArm holds one value per round for each of the two conditions, withoutCompaction and
+// duringCompaction.
 type samplesByArm [armCount][]float64
 
 // roundResults holds the measurements of the benchmark's "latency" and "throughput" parts.
 type roundResults struct {
 	// P99 produce latency and CPU cores used, under the fixed-rate load.
-	p99Millis, cores      samplesByArm
-	otherRecordsPerSecond samplesByArm
+	p99Millis, cores           samplesByArm
+	otherTopicRecordsPerSecond samplesByArm
 }
 
 // roundRunner measures how compaction affects producers. In each round, it writes the same load
 // once to a compacted topic and once to a topic without compaction.
 type roundRunner struct {
-	options *options
-	topics  [armCount]*topic
-	other   *topic
-	results roundResults
+	options    *options
+	topics     [armCount]*topic
+	otherTopic *topic
+	results    roundResults
 }
 
 func (r *systemResults) measureRounds(ctx context.Context, o *options, c *cluster) error {
 	// A very low dirty ratio makes the system compact the topic as often as it can.
 	alwaysDue := []string{compactPolicy, "min.cleanable.dirty.ratio=0.01"}
-	return c.withTopic(ctx, "plain", o.partitions, o.keys, 1, nil, func(plain *topic) error {
-		return c.withTopic(ctx, "compacted", o.partitions, o.keys, 1, alwaysDue, func(compacted *topic) error {
-			return c.withTopic(ctx, "other", o.partitions, o.keys, 1, nil, func(other *topic) error {
-				runner := roundRunner{options: o, topics: [armCount]*topic{withoutCleaning: plain, whileCleaning: compacted}, other: other}
+	return c.withTopic(ctx, "plain", o.partitions, o.keyCount, 1, nil, func(plain *topic) error {
+		return c.withTopic(ctx, "compacted", o.partitions, o.keyCount, 1, alwaysDue, func(compacted *topic) error {
+			return c.withTopic(ctx, "other", o.partitions, o.keyCount, 1, nil, func(other *topic) error {
+				runner := roundRunner{options: o, topics: [armCount]*topic{withoutCompaction: plain, duringCompaction: compacted}, otherTopic: other}
 				if err := runner.run(ctx); err != nil {
 					return err
 				}
@@ -65,23 +65,23 @@ func (r *systemResults) measureRounds(ctx context.Context, o *options, c *cluste
 }
 
 func (r *roundRunner) run(ctx context.Context) error {
-	compacted, c := r.topics[whileCleaning], r.other.cluster
+	compacted, c := r.topics[duringCompaction], r.otherTopic.cluster
 	c.Logf("writing every key once, and warming up")
 	if _, err := compacted.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerKey: 1}); err != nil {
 		return err
 	}
-	if _, err := r.other.produce(ctx, workload{batchRecords: otherBatchRecords, duration: r.options.roundDuration}); err != nil {
+	if _, err := r.otherTopic.produce(ctx, workload{batchRecords: throughputBatchRecords, duration: r.options.roundDuration}); err != nil {
 		return err
 	}
-	previousArm := whileCleaning
+	previousArm := duringCompaction
 	err := trial.RunInRotatingOrder(r.options.rounds, armCount, func(round, arm int) error {
-		if arm == withoutCleaning && previousArm == whileCleaning {
+		if arm == withoutCompaction && previousArm == duringCompaction {
 			ctx, cancel := context.WithTimeout(ctx, r.options.cleanTimeout)
 			defer cancel()
 			// Keep writing dummy records while waiting, so that the partitions do not quiesce. A
 			// quiesced leader could postpone a pending compaction until the next measurement, which
 			// must run without compaction.
-			keepAwake := func() error { return compacted.sendMarkers(ctx, time.Now()) }
+			keepAwake := func() error { return compacted.sendDummyRecords(ctx, time.Now()) }
 			if _, err := c.awaitIdle(ctx, idlePeriod, keepAwake); err != nil {
 				return explainTimeout(ctx, err)
 			}
@@ -100,11 +100,11 @@ func (r *roundRunner) measureArm(ctx context.Context, round, arm int) error {
 	o, t := r.options, r.topics[arm]
 	// Write one segment's worth of records first. On the compacted topic, this triggers a
 	// compaction, which then starts together with the measurement.
-	if _, err := t.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerKey: float64(segmentBytes) / recordBytes / float64(t.keys)}); err != nil {
+	if _, err := t.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerKey: float64(segmentBytes) / recordBytes / float64(t.keyCount)}); err != nil {
 		return err
 	}
 	steady := workload{batchRecords: roundBatchRecords, rate: o.roundRate, duration: o.roundDuration}
-	if o.has(partLatency) {
+	if o.runsPart(partLatency) {
 		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, steady)
 		if err != nil {
 			return err
@@ -113,16 +113,16 @@ func (r *roundRunner) measureArm(ctx context.Context, round, arm int) error {
 		r.results.cores[arm] = append(r.results.cores[arm], cpuSeconds/p.elapsed.Seconds())
 		t.cluster.Logf("round %d, topic %s: p99 %.1f ms at %.0f records/s", round+1, t.name, p.p99Millis(), p.recordsPerSecond())
 	}
-	if o.has(partThroughput) {
+	if o.runsPart(partThroughput) {
 		var wg sync.WaitGroup
 		var steadyErr error
 		wg.Go(func() { _, steadyErr = t.produce(ctx, steady) })
-		p, err := r.other.produce(ctx, workload{batchRecords: otherBatchRecords, duration: o.roundDuration})
+		p, err := r.otherTopic.produce(ctx, workload{batchRecords: throughputBatchRecords, duration: o.roundDuration})
 		wg.Wait()
 		if err := errors.Join(err, steadyErr); err != nil {
 			return err
 		}
-		r.results.otherRecordsPerSecond[arm] = append(r.results.otherRecordsPerSecond[arm], p.recordsPerSecond())
+		r.results.otherTopicRecordsPerSecond[arm] = append(r.results.otherTopicRecordsPerSecond[arm], p.recordsPerSecond())
 		t.cluster.Logf("round %d, topic %s: %.0f records/s on the other topic", round+1, t.name, p.recordsPerSecond())
 	}
 	return nil

@@ -28,7 +28,7 @@ type topic struct {
 	name       string
 	id         [16]byte
 	partitions int
-	keys       int
+	keyCount   int
 	admin      *kgo.Client
 	producers  []*producer
 }
@@ -37,7 +37,7 @@ type topic struct {
 // has accepted a record. The keys argument is the number of distinct keys. The updates argument is
 // how often the topic's producers write each key in one cycle over all keys.
 func (c *cluster) withTopic(ctx context.Context, name string, partitions, keys, updates int, settings []string, f func(*topic) error) (err error) {
-	t := &topic{cluster: c, name: name, partitions: partitions, keys: keys}
+	t := &topic{cluster: c, name: name, partitions: partitions, keyCount: keys}
 	if t.admin, err = c.Connect(); err != nil {
 		return err
 	}
@@ -79,24 +79,24 @@ func (t *topic) leader(ctx context.Context, partition int32) (id int, err error)
 	return id, err
 }
 
-// sendMarkers writes one dummy record, which readers ignore, to each partition.
-func (t *topic) sendMarkers(ctx context.Context, timestamp time.Time) error {
+// sendDummyRecords writes one dummy record, which readers ignore, to each partition.
+func (t *topic) sendDummyRecords(ctx context.Context, timestamp time.Time) error {
 	for _, p := range t.producers[:t.partitions] {
-		if err := p.sendMarker(ctx, timestamp); err != nil {
+		if err := p.sendDummyRecord(ctx, timestamp); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// requestFullCleaning makes Kafka or multiraftd compact all records that the topic has now.
+// requestFullCompaction makes Kafka or multiraftd compact all records that the topic has now.
 //
 // Kafka never compacts the active segment. The function therefore first writes records with a
 // timestamp more than segment.ms in the future, which makes Kafka close that segment. It then sets
 // a short max.compaction.lag.ms. This overrides the dirty ratio in both systems, and shrinks the
 // range of newest records that multiraftd leaves uncompacted.
-func (t *topic) requestFullCleaning(ctx context.Context) error {
-	if err := t.sendMarkers(ctx, time.Now().Add(segmentAge+time.Minute)); err != nil {
+func (t *topic) requestFullCompaction(ctx context.Context) error {
+	if err := t.sendDummyRecords(ctx, time.Now().Add(segmentAge+time.Minute)); err != nil {
 		return err
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()

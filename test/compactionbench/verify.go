@@ -20,7 +20,7 @@ func (t *topic) lastVersion(key uint64) uint64 {
 }
 
 // scan reads a partition from the given offset, and calls visit for each record except the
-// benchmark's dummy records (markerKey). If visit returns false, scan stops and returns that
+// benchmark's dummy records (dummyRecordKey). If visit returns false, scan stops and returns that
 // record's offset. Otherwise it returns atEnd as true.
 func (t *topic) scan(ctx context.Context, partition int32, offset int64, visit func(key, version uint64) bool) (stoppedAt int64, atEnd bool, err error) {
 	leader, err := t.leader(ctx, partition)
@@ -37,8 +37,8 @@ func (t *topic) scan(ctx context.Context, partition int32, offset int64, visit f
 				return 0, false, fmt.Errorf("the record at offset %d of partition %d has the wrong size", r.Offset, partition)
 			}
 			switch key := binary.BigEndian.Uint64(r.Key); {
-			case key == markerKey:
-			case key >= uint64(t.keys):
+			case key == dummyRecordKey:
+			case key >= uint64(t.keyCount):
 				return 0, false, fmt.Errorf("the record at offset %d of partition %d has a key that was never written", r.Offset, partition)
 			case !visit(key, binary.BigEndian.Uint64(r.Value)):
 				return r.Offset, false, nil
@@ -82,10 +82,10 @@ func (t *topic) fetch(ctx context.Context, leader *int, partition int32, offset 
 	return fetched, next, err
 }
 
-// awaitClean polls until compaction has removed every record that has a later record with the same
-// key. A poll stops at the first such record, and the next poll resumes there, so the servers send
-// each remaining record only once.
-func (t *topic) awaitClean(ctx context.Context) error {
+// awaitFullyCompacted polls until compaction has removed every record that has a later record with
+// the same key. A poll stops at the first such record, and the next poll resumes there, so the
+// servers send each remaining record only once.
+func (t *topic) awaitFullyCompacted(ctx context.Context) error {
 	isLive := func(key, version uint64) bool { return version == t.lastVersion(key) }
 	for partition := range int32(t.partitions) {
 		for offset := int64(0); ; {
@@ -108,7 +108,7 @@ func (t *topic) awaitClean(ctx context.Context) error {
 // verify reads the whole topic, checks that every key has its last value, and returns the number
 // of records.
 func (t *topic) verify(ctx context.Context) (records int, err error) {
-	versions := make([]uint64, t.keys)
+	versions := make([]uint64, t.keyCount)
 	for partition := range int32(t.partitions) {
 		_, _, err := t.scan(ctx, partition, 0, func(key, version uint64) bool {
 			versions[key] = version

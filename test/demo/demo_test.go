@@ -78,7 +78,7 @@ func TestReadConsecutiveChecksOffsets(t *testing.T) {
 	}
 }
 
-func TestSameMultisetDetectsDifferences(t *testing.T) {
+func TestCheckSameElementsFindsDifferences(t *testing.T) {
 	lines := func(s string) [][]byte { return bytes.Split([]byte(s), []byte(" ")) }
 	if err := checkSameElements(lines("a b b c"), lines("b c a b")); err != nil {
 		t.Error(err)

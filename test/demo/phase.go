@@ -75,7 +75,7 @@ func (p *failoverRun) createTopic(ctx context.Context) error {
 func (p *failoverRun) waitHealthy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
-	return p.cluster.Healthy(ctx)
+	return p.cluster.WaitHealthy(ctx)
 }
 
 // appendWhileKillingLeaders appends the input while leaders are killed, and returns how long

@@ -60,7 +60,7 @@ func newFixtureWithNodeFlags(t *testing.T, joiners int, nodeFlags map[int][]stri
 	if err := r.cluster.StartAll(); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.cluster.Healthy(ctx); err != nil {
+	if err := r.cluster.WaitHealthy(ctx); err != nil {
 		t.Fatal(err)
 	}
 	return r
@@ -323,7 +323,7 @@ func TestAppendTraceCoversThreeNodes(t *testing.T) {
 func TestAppendTraceIsCompleteUnderLoad(t *testing.T) {
 	r := newFixture(t)
 	r.runMrctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
-	load := r.cluster.Command(r.ctx, "mrbench", "append", "--addr", r.cluster.JoinedClientAddrs(), "--topic", "orders", "--partitions", "1", "--replicas", "3",
+	load := r.cluster.Command(r.ctx, "mrbench", "append", "--addr", r.cluster.ClientAddrsFlagValue(), "--topic", "orders", "--partitions", "1", "--replicas", "3",
 		"--rate", "1000", "--duration", "8s", "--size", "100", "--clients", "4", "--mode", "unary")
 	var output bytes.Buffer
 	load.Stdout, load.Stderr = &output, &output

@@ -14,9 +14,9 @@ import (
 
 var (
 	//go:embed read_offsets.py
-	pythonReader []byte
+	pythonReaderSource []byte
 	//go:embed ReadOffsets.java
-	javaReader []byte
+	javaReaderSource []byte
 )
 
 const (
@@ -25,11 +25,11 @@ const (
 	replacedKey = "replaced"
 )
 
-// compactedBatches describes the batches that are written with each codec. Each character is a
+// compactedBatchLayouts describes the batches that are written with each codec. Each character is a
 // record. Compaction keeps "k", and removes "x" and "X". Clients start to read at the offset of
 // each "X". The start offsets are thus inside a batch, after a batch's last kept record, in a batch
 // that is removed completely, and before a batch's first kept record.
-var compactedBatches = []string{"kXxkX", "xXx", "xXkk"}
+var compactedBatchLayouts = []string{"kXxkX", "xXx", "xXkk"}
 
 // compactedLog describes the only partition of compactedTopic.
 type compactedLog struct {
@@ -41,7 +41,7 @@ type compactedLog struct {
 func newCompactedLog() *compactedLog {
 	l := &compactedLog{startOffsets: []int{0}}
 	for _, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
-		for _, batch := range compactedBatches {
+		for _, batch := range compactedBatchLayouts {
 			l.addBatch(codec, batch)
 		}
 	}
@@ -78,7 +78,7 @@ type compactionSuite struct{}
 
 func (compactionSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
 	l, goClients := newCompactedLog(), filepath.Join(r.binDir, "kafka", "goclients")
-	if err := errors.Join(os.WriteFile(filepath.Join(r.dir, "read_offsets.py"), pythonReader, 0o644), os.WriteFile(filepath.Join(r.dir, "ReadOffsets.java"), javaReader, 0o644)); err != nil {
+	if err := errors.Join(os.WriteFile(filepath.Join(r.dir, "read_offsets.py"), pythonReaderSource, 0o644), os.WriteFile(filepath.Join(r.dir, "ReadOffsets.java"), javaReaderSource, 0o644)); err != nil {
 		return nil, err
 	}
 	if _, err := r.runProgram(ctx, l.producerInput, goClients, "create", seedBrokers(), compactedTopic); err != nil {

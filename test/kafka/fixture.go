@@ -90,7 +90,7 @@ func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*f
 	if err := r.cluster.StartAll(); err != nil {
 		return nil, errors.Join(err, r.close())
 	}
-	if err = r.cluster.Healthy(ctx); err == nil && s.requireAuth {
+	if err = r.cluster.WaitHealthy(ctx); err == nil && s.requireAuth {
 		err = r.createTestSuiteUser(ctx)
 	}
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 )
 
 //go:embed FollowInRack.java
-var javaRackReader []byte
+var javaRackReaderSource []byte
 
 // Nodes 1 and 2 are in racks a and b. The consumers share rack c with nodes 3 and 4.
 const (
@@ -25,10 +25,10 @@ const (
 	joiningNode  = 4
 
 	sameRackPercentMin = 99
-	// faultRecords is how many new records the consumers must receive during a fault. A follower
+	// recordsPerFault is how many new records the consumers must receive during a fault. A follower
 	// that has lost its leader may keep serving consumers for four election timeouts, and producing
 	// this many records takes longer.
-	faultRecords = 500
+	recordsPerFault = 500
 )
 
 func addRacks(cfg *localcluster.Config) {
@@ -62,18 +62,18 @@ type nearestReplicaSuite struct{}
 type rackClient struct {
 	name    string
 	command []string
-	// needsFollower is set for librdkafka 2.0, which does not return to the leader when its connection
-	// to the follower fails. It is left out of the checks with such a fault.
-	needsFollower bool
-	process       *consumerProcess // set while the faults are injected
+	// lacksLeaderFallback is set for librdkafka 2.0, which does not return to the leader when its
+	// connection to the follower fails. It is left out of the checks with such a fault.
+	lacksLeaderFallback bool
+	process             *consumerProcess // set while the faults are injected
 }
 
 // nearestReplicaRun is the state that the checks of nearestReplicaSuite share.
 type nearestReplicaRun struct {
 	*fixture
-	producer *consumerProcess // prints the acknowledged records, in the same format as a rackClient
-	clients  []*rackClient
-	figures  strings.Builder
+	producer          *consumerProcess // prints the acknowledged records, in the same format as a rackClient
+	clients           []*rackClient
+	measurementReport strings.Builder
 }
 
 func (nearestReplicaSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
@@ -83,10 +83,10 @@ func (nearestReplicaSuite) runTests(ctx context.Context, r *fixture, suite strin
 	n := &nearestReplicaRun{fixture: r, clients: []*rackClient{
 		{name: "Java", command: []string{"java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", "java", "*"), "FollowInRack.java", seedBrokers(), nearestTopic, consumerRack}},
 		{name: "librdkafka", command: []string{filepath.Join(r.binDir, "kafka", "librdkafka-follow"), seedBrokers(), nearestTopic, consumerRack}},
-		{name: "kcat", needsFollower: true, command: []string{"kcat", "-b", seedBrokers(), "-t", nearestTopic, "-p", "0", "-C", "-o", "0", "-u", "-q", "-X", "client.rack=" + consumerRack, "-X", "auto.offset.reset=error", "-f", `%o %k\n`}},
+		{name: "kcat", lacksLeaderFallback: true, command: []string{"kcat", "-b", seedBrokers(), "-t", nearestTopic, "-p", "0", "-C", "-o", "0", "-u", "-q", "-X", "client.rack=" + consumerRack, "-X", "auto.offset.reset=error", "-f", `%o %k\n`}},
 		{name: "franz-go", command: []string{goClients, "follow", seedBrokers(), nearestTopic, consumerRack}},
 	}}
-	err := errors.Join(os.WriteFile(filepath.Join(r.dir, "FollowInRack.java"), javaRackReader, 0o644), r.createTopic(ctx, nearestTopic), n.moveTo(ctx, "1,2,3"), r.cluster.Start(joiningNode))
+	err := errors.Join(os.WriteFile(filepath.Join(r.dir, "FollowInRack.java"), javaRackReaderSource, 0o644), r.createTopic(ctx, nearestTopic), n.moveTo(ctx, "1,2,3"), r.cluster.Start(joiningNode))
 	if err == nil {
 		n.producer, err = r.startConsumerProcess(ctx, "producer", goClients, "count", seedBrokers(), nearestTopic)
 	}
@@ -98,7 +98,7 @@ func (nearestReplicaSuite) runTests(ctx context.Context, r *fixture, suite strin
 		checks = append(checks, clientCheck{name: "FetchesFromOwnRack/" + c.name, run: func(ctx context.Context, _ *fixture) error { return n.checkOwnRack(ctx, c) }})
 	}
 	outcomes, err := append(checks, n.faultChecks(ctx)...).runTests(ctx, r, suite)
-	return outcomes, errors.Join(err, os.WriteFile(filepath.Join(r.dir, "figures.txt"), []byte(n.figures.String()), 0o644))
+	return outcomes, errors.Join(err, os.WriteFile(filepath.Join(r.dir, "figures.txt"), []byte(n.measurementReport.String()), 0o644))
 }
 
 // faultChecks returns one check for each fault. The checks share consumers that run until suiteCtx
@@ -108,7 +108,7 @@ func (n *nearestReplicaRun) faultChecks(suiteCtx context.Context) (checks client
 	type step = func(context.Context) error
 	add := func(name string, followerResponds bool, inject, heal step) {
 		checks = append(checks, clientCheck{name: "SkipsAndRepeatsNothing/" + name, run: func(ctx context.Context, _ *fixture) error {
-			n.clients = slices.DeleteFunc(n.clients, func(c *rackClient) bool { return c.needsFollower && !followerResponds })
+			n.clients = slices.DeleteFunc(n.clients, func(c *rackClient) bool { return c.lacksLeaderFallback && !followerResponds })
 			if err := errors.Join(n.startClients(suiteCtx), n.awaitAllInOwnRack(ctx)); err != nil {
 				return err
 			}
@@ -159,8 +159,8 @@ func (n *nearestReplicaRun) fetchedBytes(ctx context.Context, nodes ...int) (flo
 }
 
 // checkOwnRack checks that a consumer fetches at least sameRackPercentMin percent of its bytes from
-// its own rack. The consumer runs alone until it has read the existing records and faultRecords new
-// ones.
+// its own rack. The consumer runs alone until it has read the existing records and recordsPerFault
+// new ones.
 func (n *nearestReplicaRun) checkOwnRack(ctx context.Context, c *rackClient) error {
 	sameBefore, errSame := n.fetchedBytes(ctx, followerNode)
 	otherBefore, errOther := n.fetchedBytes(ctx, 1, 2)
@@ -168,14 +168,14 @@ func (n *nearestReplicaRun) checkOwnRack(ctx context.Context, c *rackClient) err
 	if err := errors.Join(errSame, errOther, err); err != nil {
 		return err
 	}
-	if _, err := awaitRecords(ctx, n.producer.lineCount()+faultRecords, p); err != nil {
+	if _, err := awaitRecords(ctx, n.producer.lineCount()+recordsPerFault, p); err != nil {
 		return err
 	}
 	same, errSame := n.fetchedBytes(ctx, followerNode)
 	other, errOther := n.fetchedBytes(ctx, 1, 2)
 	same, other = same-sameBefore, other-otherBefore
 	percent := 100 * same / (same + other)
-	fmt.Fprintf(&n.figures, "%s: %.2f%% of %.0f bytes from its own rack\n", c.name, percent, same+other)
+	fmt.Fprintf(&n.measurementReport, "%s: %.2f%% of %.0f bytes from its own rack\n", c.name, percent, same+other)
 	if same == 0 || percent < sameRackPercentMin {
 		err = fmt.Errorf("fetched %.0f bytes from its own rack and %.0f from other racks", same, other)
 	}
@@ -196,14 +196,14 @@ func (n *nearestReplicaRun) checkDuringFault(ctx context.Context, name string, i
 	// Inject the fault concurrently, so that the consumers' pauses are also measured while a
 	// replica move is in progress.
 	go func() { injected <- inject(ctx) }()
-	pauses, errRead := awaitRecords(ctx, n.producer.lineCount()+faultRecords, n.processes()...)
+	pauses, errRead := awaitRecords(ctx, n.producer.lineCount()+recordsPerFault, n.processes()...)
 	err = errors.Join(err, errRead, <-injected)
 	after, errMetrics := n.fetchedBytes(ctx, 1, 2)
-	fmt.Fprintf(&n.figures, "%s: %.0f bytes from other racks; longest pause:", name, after-before)
+	fmt.Fprintf(&n.measurementReport, "%s: %.0f bytes from other racks; longest pause:", name, after-before)
 	for i, c := range n.clients {
-		fmt.Fprintf(&n.figures, " %s %.2f s", c.name, pauses[i].Seconds())
+		fmt.Fprintf(&n.measurementReport, " %s %.2f s", c.name, pauses[i].Seconds())
 	}
-	fmt.Fprintln(&n.figures)
+	fmt.Fprintln(&n.measurementReport)
 	// A fault should make the consumers fetch from the leader in another rack. Two faults are
 	// exempt. With FollowerMadeLeader, the new leader is in the consumers' own rack. With
 	// FollowerMoved, the leader may redirect them to the new replica immediately.

@@ -14,9 +14,9 @@ type proxy struct {
 	goroutines sync.WaitGroup
 
 	mu sync.Mutex
-	// open is canceled when the proxy is blocked, which ends the forwarded connections.
-	open  context.Context
-	abort context.CancelFunc
+	// unblockedCtx is canceled when the proxy is blocked, which ends the forwarded connections.
+	unblockedCtx     context.Context
+	closeConnections context.CancelFunc
 }
 
 func startProxy(target string) (*proxy, error) {
@@ -41,13 +41,13 @@ func (p *proxy) addr() string { return p.listener.Addr().String() }
 func (p *proxy) block() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.abort()
+	p.closeConnections()
 }
 
 func (p *proxy) unblock() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.open, p.abort = context.WithCancel(context.Background())
+	p.unblockedCtx, p.closeConnections = context.WithCancel(context.Background())
 }
 
 // forward copies both directions until one ends. It ignores errors, because each only means that
@@ -55,7 +55,7 @@ func (p *proxy) unblock() {
 func (p *proxy) forward(in net.Conn) {
 	defer in.Close()
 	p.mu.Lock()
-	ctx, cancel := context.WithCancel(p.open)
+	ctx, cancel := context.WithCancel(p.unblockedCtx)
 	p.mu.Unlock()
 	defer cancel()
 	out, err := new(net.Dialer).DialContext(ctx, "tcp", p.target)

@@ -16,7 +16,7 @@ import (
 )
 
 //go:embed Transactions.java
-var javaTransactions []byte
+var javaTransactionsSource []byte
 
 // The Java and sarama test programs run the transactions below. Each transaction writes one record
 // to each of two partitions. The first column is the record's value, and the second is how the
@@ -46,10 +46,10 @@ type transactionalClient struct {
 	// cluster restart.
 	recordsBeforeRestart    int
 	wantOutput, wantRecords string
-	// repeatPatterns are regular expressions that the client's log must match. They show that the
+	// retryLogPatterns are regular expressions that the client's log must match. They show that the
 	// client had to retry requests after the cluster restart, as version 1 of the transaction
 	// protocol requires.
-	repeatPatterns []string
+	retryLogPatterns []string
 
 	stdin          io.WriteCloser
 	stdout, stderr bytes.Buffer
@@ -60,7 +60,7 @@ type transactionalClient struct {
 func transactionalClients(r *fixture) []*transactionalClient {
 	program := func(name string, command []string, repeatPatterns ...string) *transactionalClient {
 		return &transactionalClient{name: name, command: slices.Concat(command, []string{seedBrokers(), name}), recordsBeforeRestart: 6,
-			wantOutput: transactionOutput, wantRecords: committedValues + committedValues, repeatPatterns: repeatPatterns}
+			wantOutput: transactionOutput, wantRecords: committedValues + committedValues, retryLogPatterns: repeatPatterns}
 	}
 	java := func(jars string) []string {
 		return []string{"java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", jars, "*"),
@@ -72,7 +72,7 @@ func transactionalClients(r *fixture) []*transactionalClient {
 		program("java-4.4", java("java")),
 		program("sarama", []string{filepath.Join(r.binDir, "kafka", "goclients"), "transact"}, `endtxn.*still loading`, `txn-offset-commit.*still loading`),
 		// Without -E, kcat exits once it has lost its connection to each node.
-		{name: "librdkafka", input: lines, recordsBeforeRestart: 1, wantRecords: lines, repeatPatterns: []string{`EndTxn.*COORDINATOR_LOAD_IN_PROGRESS`},
+		{name: "librdkafka", input: lines, recordsBeforeRestart: 1, wantRecords: lines, retryLogPatterns: []string{`EndTxn.*COORDINATOR_LOAD_IN_PROGRESS`},
 			command: []string{"kcat", "-b", seedBrokers(), "-P", "-E", "-t", "librdkafka", "-p", "0", "-m", "60", "-d", "eos", "-X", "transactional.id=librdkafka", "-X", "transaction.timeout.ms=300000"}},
 	}
 }
@@ -83,7 +83,7 @@ func transactionalClients(r *fixture) []*transactionalClient {
 type transactionSuite struct{}
 
 func (transactionSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
-	if err := os.WriteFile(filepath.Join(r.dir, "Transactions.java"), javaTransactions, 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(r.dir, "Transactions.java"), javaTransactionsSource, 0o644); err != nil {
 		return nil, err
 	}
 	clients := transactionalClients(r)
@@ -100,7 +100,7 @@ func (transactionSuite) runTests(ctx context.Context, r *fixture, suite string) 
 			return errors.Join(c.finish(ctx, r), waitErr)
 		}})
 	}
-	if err := r.restartNodesInTurn(ctx); err != nil {
+	if err := r.restartNodesOneByOne(ctx); err != nil {
 		return nil, err
 	}
 	return checks.runTests(ctx, r, suite)
@@ -144,7 +144,7 @@ func (c *transactionalClient) finish(ctx context.Context, r *fixture) error {
 	if got := c.stdout.String(); got != c.wantOutput {
 		return fmt.Errorf("got the output %q, want %q", got, c.wantOutput)
 	}
-	for _, pattern := range c.repeatPatterns {
+	for _, pattern := range c.retryLogPatterns {
 		if !regexp.MustCompile(pattern).Match(c.stderr.Bytes()) {
 			return fmt.Errorf("the client did not have to repeat a request: %s.log does not match %s", c.name, pattern)
 		}
@@ -167,15 +167,15 @@ func (c *transactionalClient) checkRecords(ctx context.Context, r *fixture) erro
 	return checkSameLines(got, c.wantRecords)
 }
 
-// restartNodesInTurn restarts each node, so that every Raft group starts a new term.
-func (r *fixture) restartNodesInTurn(ctx context.Context) error {
+// restartNodesOneByOne restarts each node, so that every Raft group starts a new term.
+func (r *fixture) restartNodesOneByOne(ctx context.Context) error {
 	for id := 1; id <= nodeCount; id++ {
 		_, err := r.cluster.Stop(id) // the exit code does not matter to the clients
 		if err == nil {
 			err = r.cluster.Start(id)
 		}
 		if err == nil {
-			err = r.cluster.Healthy(ctx)
+			err = r.cluster.WaitHealthy(ctx)
 		}
 		if err != nil {
 			return fmt.Errorf("restarting node %d: %w", id, err)

@@ -26,8 +26,8 @@ type Config struct {
 	Name   string // name of the system in log and error messages
 	BinDir string // directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server
 
-	ApacheKafka   bool
-	KafkaSettings []string // broker settings, each as name=value
+	UseApacheKafka bool
+	KafkaSettings  []string // broker settings, each as name=value
 
 	Binary string   // replaces the multiraftd in BinDir
 	Flags  []string // additional flags for `multiraftd start`
@@ -80,11 +80,11 @@ func (c *Cluster) start(ctx context.Context, config Config, firstPort int) error
 			return err
 		}
 		c.SASLBrokers = c.Brokers
-		if config.ApacheKafka { // Kafka needs a separate listener for SASL.
+		if config.UseApacheKafka { // Kafka needs a separate listener for SASL.
 			c.SASLBrokers = loopbackAddrs(firstPort + 2*ServerCount)
 		}
 	}
-	if config.ApacheKafka {
+	if config.UseApacheKafka {
 		return c.startKafka(ctx, config, loopbackAddrs(firstPort+ServerCount))
 	}
 	return c.startMultiraftd(ctx, config)
@@ -123,15 +123,15 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 func (c *Cluster) WaitHealthy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
 	defer cancel()
-	return c.Nodes.Healthy(ctx)
+	return c.Nodes.WaitHealthy(ctx)
 }
 
 // KafkaJARDir returns the directory of Apache Kafka's JAR files.
 func KafkaJARDir(binDir string) string { return filepath.Join(binDir, "kafka", "server") }
 
 func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []string) error {
-	servers := apachekafka.Servers{Lib: KafkaJARDir(config.BinDir), Dir: c.dir, Data: c.dir,
-		Brokers: c.Brokers, Controllers: controllers, SASLBrokers: c.SASLBrokers, TLS: config.TLS, Settings: config.KafkaSettings}
+	servers := apachekafka.Servers{JARDir: KafkaJARDir(config.BinDir), Dir: c.dir, DataDir: c.dir,
+		BrokerAddrs: c.Brokers, ControllerAddrs: controllers, SASLBrokerAddrs: c.SASLBrokers, TLS: config.TLS, Settings: config.KafkaSettings}
 	if config.TLS {
 		tlsSettings, err := c.writeKafkaKeyStore()
 		if err != nil {

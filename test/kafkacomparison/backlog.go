@@ -26,12 +26,12 @@ func prepareColdBacklog(ctx context.Context, r *runner) ([]step, error) {
 	if err != nil {
 		return nil, err
 	}
-	producers := kibLoad(live)
+	producers := oneKiBRecordLoad(live)
 	producers.rate = backlogProduceRate
 	measure := func(ctx context.Context, c *cluster, _ scale) (metrics, error) {
 		return drainColdBacklog(ctx, c, backlog, producers)
 	}
-	return []step{{clusters: clusters, measure: measure}}, fill(ctx, clusters, backlog, r.scale.count(backlogRecords))
+	return []step{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, backlog, r.scale.count(backlogRecords))
 }
 
 // drainColdBacklog reads a whole topic from the disk, while the producers write to another topic.

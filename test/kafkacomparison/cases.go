@@ -68,8 +68,8 @@ var allCases = []benchmarkCase{
 	}},
 	{"e2e", prepareLatencyTool, []row{
 		{label: "e2e-latency: average", unit: "ms", metric: latencyMean},
-		{label: "e2e-latency: p50", unit: "whole ms", metric: latencyP50, truncated: true, goal: 1},
-		{label: "e2e-latency: p99", unit: "whole ms", metric: latencyP99, truncated: true, goal: 0.5},
+		{label: "e2e-latency: p50", unit: "whole ms", metric: latencyP50, roundedDown: true, goal: 1},
+		{label: "e2e-latency: p99", unit: "whole ms", metric: latencyP99, roundedDown: true, goal: 0.5},
 	}},
 	{"tail", prepareTail, []row{
 		{label: "100 tailing consumers: server CPU", unit: "µs per record", metric: serverCPUPerRecord, goal: 1.0 / 3},

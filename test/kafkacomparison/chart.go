@@ -66,23 +66,23 @@ func (r *results) bars() (bars []bar) {
 }
 
 // logAxis is a logarithmic chart axis that runs from 2^first to 2^last.
-type logAxis struct{ first, last float64 }
+type logAxis struct{ minExponent, maxExponent float64 }
 
 // newLogAxis returns an axis that covers the ratios and goals of all bars. It also covers each
 // confidence interval, but only from half to twice its ratio.
 func newLogAxis(bars []bar) logAxis {
 	a := logAxis{-1, 1}
 	for _, b := range bars {
-		a.first = min(a.first, math.Floor(math.Log2(max(b.low, b.ratio/2))))
-		a.last = max(a.last, math.Ceil(math.Log2(max(min(b.high, b.ratio*2), b.goal))))
+		a.minExponent = min(a.minExponent, math.Floor(math.Log2(max(b.low, b.ratio/2))))
+		a.maxExponent = max(a.maxExponent, math.Ceil(math.Log2(max(min(b.high, b.ratio*2), b.goal))))
 	}
-	return logAxis{max(a.first, -axisDoublingsMax), min(a.last, axisDoublingsMax)}
+	return logAxis{max(a.minExponent, -axisDoublingsMax), min(a.maxExponent, axisDoublingsMax)}
 }
 
 // x returns the horizontal position of a ratio in the chart. A ratio outside the axis gets the
 // position of the nearest end.
 func (a logAxis) x(ratio float64) float64 {
-	fraction := (math.Log2(ratio) - a.first) / (a.last - a.first)
+	fraction := (math.Log2(ratio) - a.minExponent) / (a.maxExponent - a.minExponent)
 	return plotLeft + min(max(fraction, 0), 1)*(plotRight-plotLeft)
 }
 
@@ -124,7 +124,7 @@ func (r *results) chart() string {
 	w.element(`<text x="%d" y="32" font-size="17" font-weight="bold" fill="%s">%s</text>`, chartMargin, colorText, title)
 	w.text(chartMargin, 53, "start", colorMuted, "multiraftd fsyncs every record on a majority of the replicas. Kafka has its default setting, and does not fsync.")
 	w.drawLegend(80)
-	for exponent := axis.first; exponent <= axis.last; exponent++ {
+	for exponent := axis.minExponent; exponent <= axis.maxExponent; exponent++ {
 		x, label := axis.x(math.Exp2(exponent)), fmt.Sprint(math.Exp2(exponent))
 		if exponent < 0 {
 			label = fmt.Sprint("1/", math.Exp2(-exponent))

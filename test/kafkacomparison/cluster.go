@@ -39,12 +39,12 @@ type cluster struct {
 // sharedClusters returns the long-lived cluster of each system, with the given topics. It starts
 // the clusters on the first call.
 func (r *runner) sharedClusters(ctx context.Context, topics ...topic) ([]*cluster, error) {
-	if r.shared == nil {
-		if _, err := r.startClusters(ctx, &r.shared, kafkabench.Config{KafkaSettings: sharedKafkaSettings}); err != nil {
+	if r.longLivedClusters == nil {
+		if _, err := r.startClusters(ctx, &r.longLivedClusters, kafkabench.Config{KafkaSettings: sharedKafkaSettings}); err != nil {
 			return nil, err
 		}
 	}
-	return r.shared, forEach(r.shared, func(c *cluster) error { return c.createTopics(ctx, topics...) })
+	return r.longLivedClusters, forEach(r.longLivedClusters, func(c *cluster) error { return c.createTopics(ctx, topics...) })
 }
 
 // startClusters starts and warms up a cluster of each system. It appends the clusters to owner even
@@ -55,7 +55,7 @@ func (r *runner) startClusters(ctx context.Context, owner *[]*cluster, config ka
 		if !slices.Contains(r.systems, system) {
 			continue
 		}
-		config.Name, config.ApacheKafka = system, system == kafka
+		config.Name, config.UseApacheKafka = system, system == kafka
 		c := new(cluster)
 		if c.Cluster, err = kafkabench.Start(ctx, config); err != nil {
 			return nil, err
@@ -92,7 +92,7 @@ func (c *cluster) warmUp(ctx context.Context, duration time.Duration) error {
 	}
 	c.Logf("warming up for %v", duration)
 	for _, buffered := range []int{1, 512} {
-		l := load{topics: []topic{warm}, producers: 4, recordBytes: 100, bufferedRecords: buffered, noLinger: true}
+		l := load{topics: []topic{warm}, producers: 4, recordBytes: 100, bufferedRecordsMax: buffered, noLinger: true}
 		start, err := c.listOffsets(ctx, latestOffset, warm)
 		if err != nil {
 			return err

@@ -28,9 +28,9 @@ const (
 
 	keyBytes = 8
 
-	// primedPartitionsMax limits how many partitions of each topic a producer writes to as a
+	// warmupPartitionsMax limits how many partitions of each topic a producer writes to as a
 	// warm-up before a measurement.
-	primedPartitionsMax = 12
+	warmupPartitionsMax = 12
 )
 
 // randomBytes is the source of all keys and values. It cannot be compressed.
@@ -51,17 +51,17 @@ func randomSlice(length int) []byte {
 // load describes a workload of franz-go producers. They are configured like the Java producer:
 // idempotent, with acks=all, no compression, and the Java producer's batch size and linger time.
 type load struct {
-	topics          []topic
-	producers       int
-	recordBytes     int
-	bufferedRecords int // limit per producer
+	topics             []topic
+	producers          int
+	recordBytes        int
+	bufferedRecordsMax int // limit per producer
 
 	// With randomKeys, the key's hash selects the partition. Otherwise a producer sends one batch's
 	// worth of records to a partition, and then takes the next partition in turn.
 	randomKeys bool
 	noLinger   bool
 	rate       float64 // records/s of all producers together; 0 means as fast as possible
-	records    int     // limit for all producers together; 0 means no limit
+	recordsMax int     // limit for all producers together; 0 means no limit
 }
 
 // loadResult describes a finished load.
@@ -148,7 +148,7 @@ func (r *loadRun) close() {
 // metadata and its producer ID before the measurement. connect returns the number of these records.
 func (r *loadRun) connect(ctx context.Context, c *cluster) (records int, err error) {
 	opts := []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(batchBytesMax), kgo.ProducerLinger(linger),
-		kgo.MaxBufferedRecords(r.bufferedRecords), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MaxBufferedRecords(r.bufferedRecordsMax), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProduceRequestTimeout(kafkabench.RequestTimeoutMillis * time.Millisecond)}
 	if r.randomKeys {
 		opts = append(opts, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
@@ -163,7 +163,7 @@ func (r *loadRun) connect(ctx context.Context, c *cluster) (records int, err err
 		}
 		r.clients = append(r.clients, client)
 	}
-	primed := slices.DeleteFunc(slices.Clone(r.partitions), func(p topicPartition) bool { return p.partition >= primedPartitionsMax })
+	primed := slices.DeleteFunc(slices.Clone(r.partitions), func(p topicPartition) bool { return p.partition >= warmupPartitionsMax })
 	return r.producers * len(primed), inParallel(ctx, r.producers, func(ctx context.Context, i int) error {
 		var batch []*kgo.Record
 		for _, p := range primed {
@@ -220,7 +220,7 @@ func (r *loadRun) runProducer(ctx context.Context, index int) error {
 			promise = func(_ *kgo.Record, err error) { r.recordResult(due, err) }
 			time.Sleep(due - time.Since(r.start))
 		}
-		if int64(due) > r.stopAfter.Load() || r.records > 0 && number >= r.records {
+		if int64(due) > r.stopAfter.Load() || r.recordsMax > 0 && number >= r.recordsMax {
 			break
 		}
 		if sent%recordsPerBatch == 0 {
@@ -249,16 +249,16 @@ func (r *loadRun) recordResult(due time.Duration, err error) {
 	}
 }
 
-// kibLoad returns the load that most benchmark cases use: four producers of 1 KiB records. Together
-// they buffer about as much as one Java producer does by default.
-func kibLoad(t topic) load {
-	return load{topics: []topic{t}, producers: 4, recordBytes: kib, bufferedRecords: 8192}
+// oneKiBRecordLoad returns the load that most benchmark cases use: four producers of 1 KiB records.
+// Together they buffer about as much as one Java producer does by default.
+func oneKiBRecordLoad(t topic) load {
+	return load{topics: []topic{t}, producers: 4, recordBytes: kib, bufferedRecordsMax: 8192}
 }
 
-// fill writes at least the given number of 1 KiB records to a topic on every cluster.
-func fill(ctx context.Context, clusters []*cluster, t topic, records int) error {
-	l := kibLoad(t)
-	l.records = records
+// fillTopic writes at least the given number of 1 KiB records to a topic on every cluster.
+func fillTopic(ctx context.Context, clusters []*cluster, t topic, records int) error {
+	l := oneKiBRecordLoad(t)
+	l.recordsMax = records
 	return forEach(clusters, func(c *cluster) error {
 		c.Logf("writing %d records to topic %s", records, t.name)
 		_, err := l.runWhile(ctx, c, nil)

@@ -14,8 +14,8 @@ const (
 	loadDuration      = 5 * time.Second
 	fixedRateDuration = 4 * time.Second
 
-	peakRounds   = 3
-	peakDuration = 3 * time.Second
+	peakThroughputRounds = 3
+	peakDuration         = 3 * time.Second
 
 	// retentionDuration is long enough for both Kafka and multiraftd to check their retention
 	// limits at least once.
@@ -27,9 +27,9 @@ const (
 
 	stepFewPartitions  = "50"
 	stepManyPartitions = "5000"
-	// partitionsTopics is the number of topics that share those partitions. One topic is not
-	// enough, because a multiraftd topic has at most 1,000 partitions.
-	partitionsTopics = 5
+	// partitionsCaseTopicCount is the number of topics that share those partitions. One topic is
+	// not enough, because a multiraftd topic has at most 1,000 partitions.
+	partitionsCaseTopicCount = 5
 )
 
 // percentsOfPeak lists the fixed rates at which produce latency is measured, as percentages of the
@@ -39,7 +39,7 @@ var percentsOfPeak = []int{10, 50, 80}
 func prepareRandomKeys(ctx context.Context, r *runner) ([]step, error) {
 	t := topic{name: "keys", partitions: defaultPartitions}
 	clusters, err := r.sharedClusters(ctx, t)
-	l := load{topics: []topic{t}, producers: 50, recordBytes: kib, bufferedRecords: 640, randomKeys: true}
+	l := load{topics: []topic{t}, producers: 50, recordBytes: kib, bufferedRecordsMax: 640, randomKeys: true}
 	return []step{{clusters: clusters, measure: l.measureFor(loadDuration)}}, err
 }
 
@@ -63,13 +63,13 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []step, err error)
 	if err != nil {
 		return nil, err
 	}
-	l, peak, source := kibLoad(t), r.peakRate, "set with -peak"
+	l, peak, source := oneKiBRecordLoad(t), r.peakRate, "set with -peak"
 	if peak == 0 {
 		if peak, source, err = r.measureLowestPeak(ctx, clusters, l); err != nil {
 			return nil, err
 		}
 	}
-	r.current.Note = fmt.Sprintf("Both systems get the same fixed rates, which are percentages of %.0f records/s (%s).", peak, source)
+	r.currentResult.Note = fmt.Sprintf("Both systems get the same fixed rates, which are percentages of %.0f records/s (%s).", peak, source)
 	for _, percent := range percentsOfPeak {
 		l.rate = peak * float64(percent) / 100
 		steps = append(steps, step{name: fixedRateStepName(percent), clusters: clusters, measure: l.measureFor(fixedRateDuration)})
@@ -82,7 +82,7 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []step, err error)
 func (r *runner) measureLowestPeak(ctx context.Context, clusters []*cluster, l load) (lowest float64, source string, err error) {
 	runs := pairStepsWithClusters([]step{{name: "peak", clusters: clusters, measure: l.measureFor(peakDuration)}})
 	peaks := make([][]float64, len(runs))
-	err = trial.RunInRotatingOrder(peakRounds, len(runs), func(round, i int) error {
+	err = trial.RunInRotatingOrder(peakThroughputRounds, len(runs), func(round, i int) error {
 		m, err := r.measure(ctx, runs[i], fmt.Sprint("round ", round+1), r.scale)
 		peaks[i] = append(peaks[i], m[recordsPerSecond])
 		return err
@@ -108,7 +108,7 @@ func prepareRetention(ctx context.Context, r *runner) ([]step, error) {
 	measure := func(ctx context.Context, c *cluster, s scale) (metrics, error) {
 		return measureAtRetentionLimit(ctx, c, t, s.duration(retentionDuration))
 	}
-	return []step{{clusters: clusters, measure: measure}}, fill(ctx, clusters, t, 2*segmentBytes*t.partitions/kib)
+	return []step{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, t, 2*segmentBytes*t.partitions/kib)
 }
 
 // measureAtRetentionLimit produces for the duration, and then until the log start offset of every
@@ -119,23 +119,23 @@ func measureAtRetentionLimit(ctx context.Context, c *cluster, t topic, duration 
 		return nil, err
 	}
 	var after offsets
-	result, err := kibLoad(t).runWhile(ctx, c, func() (err error) {
+	result, err := oneKiBRecordLoad(t).runWhile(ctx, c, func() (err error) {
 		for wait, end := duration, time.Now().Add(duration+3*retentionDuration); time.Now().Before(end); wait = retentionPollInterval {
 			if err := kafkabench.Sleep(ctx, wait); err != nil {
 				return err
 			}
-			if after, err = c.listOffsets(ctx, earliestOffset, t); err != nil || countUnchanged(before, after) == 0 {
+			if after, err = c.listOffsets(ctx, earliestOffset, t); err != nil || countUnchangedOffsets(before, after) == 0 {
 				return err
 			}
 		}
-		return fmt.Errorf("retention deleted no records in %d of %d partitions", countUnchanged(before, after), t.partitions)
+		return fmt.Errorf("retention deleted no records in %d of %d partitions", countUnchangedOffsets(before, after), t.partitions)
 	})
 	m := result.metrics()
 	m[deletedRecords] = float64(after.sum() - before.sum())
 	return m, err
 }
 
-func countUnchanged(before, after offsets) (partitions int) {
+func countUnchangedOffsets(before, after offsets) (partitions int) {
 	for p, offset := range before { // The order does not affect a count.
 		if after[p] == offset {
 			partitions++
@@ -148,19 +148,19 @@ func countUnchanged(before, after offsets) (partitions int) {
 // partitions get separate clusters, because even when idle they would slow down the measurement
 // with 50 partitions.
 func prepareManyPartitions(ctx context.Context, r *runner) ([]step, error) {
-	few, many := partitionsLoad(10), partitionsLoad(1000)
+	few, many := partitionsCaseLoad(10), partitionsCaseLoad(1000)
 	small, err := r.sharedClusters(ctx, few.topics...)
 	if err != nil {
 		return nil, err
 	}
-	large, err := r.startClusters(ctx, &r.private, kafkabench.Config{})
+	large, err := r.startClusters(ctx, &r.caseClusters, kafkabench.Config{})
 	if err != nil {
 		return nil, err
 	}
 	// Write one batch to every partition before the measurement, because the first write to a
 	// partition costs more than later ones.
 	firstWrites := many
-	firstWrites.records = partitionsTopics * 1000 * batchBytesMax / many.recordBytes
+	firstWrites.recordsMax = partitionsCaseTopicCount * 1000 * batchBytesMax / many.recordBytes
 	err = forEach(large, func(c *cluster) error {
 		c.Logf("creating 5,000 partitions")
 		if err := c.createTopics(ctx, many.topics...); err != nil {
@@ -173,9 +173,9 @@ func prepareManyPartitions(ctx context.Context, r *runner) ([]step, error) {
 	return []step{{stepFewPartitions, small, few.measureFor(loadDuration)}, {stepManyPartitions, large, many.measureFor(loadDuration)}}, err
 }
 
-func partitionsLoad(partitionsPerTopic int) load {
-	l := load{producers: 4, recordBytes: 100, bufferedRecords: 16_384}
-	for i := range partitionsTopics {
+func partitionsCaseLoad(partitionsPerTopic int) load {
+	l := load{producers: 4, recordBytes: 100, bufferedRecordsMax: 16_384}
+	for i := range partitionsCaseTopicCount {
 		l.topics = append(l.topics, topic{name: fmt.Sprint("partitions-", i), partitions: partitionsPerTopic})
 	}
 	return l

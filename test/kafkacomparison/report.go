@@ -18,9 +18,9 @@ type row struct {
 
 	// If baseMetric is set, the row shows each system's metric divided by its own baseMetric.
 	baseMetric string
-	// truncated is true if the measured values were rounded down to integers. The ratio then adds
+	// roundedDown is true if the measured values were rounded down to integers. The ratio then adds
 	// 0.5 to each value, which corrects the bias and avoids a division by 0.
-	truncated bool
+	roundedDown bool
 	// goal is the ratio that multiraftd should reach, or 0 if the row has no goal. The ratio is
 	// multiraftd's value divided by Kafka's value. If baseMetric is set, the divisor is
 	// multiraftd's own baseMetric value instead.
@@ -86,7 +86,7 @@ func (r measuredRow) comparedValues(system string) []float64 {
 		if r.baseMetric != "" {
 			values[i] /= r.result.Samples[system][r.baseMetric][i]
 		}
-		if r.truncated {
+		if r.roundedDown {
 			values[i] += 0.5
 		}
 	}
@@ -106,7 +106,7 @@ func (r measuredRow) formatValue(system string) string {
 		return r.relativeToBase(system).String()
 	}
 	median := trial.Median(r.result.Samples[system][r.metric])
-	if r.truncated && !math.IsNaN(median) {
+	if r.roundedDown && !math.IsNaN(median) {
 		return fmt.Sprint(median)
 	}
 	return groupThousands(kafkabench.FormatNumber(median))
@@ -191,7 +191,7 @@ func (r measuredRow) notes() (notes []string) {
 	}
 	rounds := max(len(r.result.Samples[multiraftd][r.metric]), len(r.result.Samples[kafka][r.metric]))
 	add("Rounds: %d. Scale: %g.", rounds, r.result.Scale)
-	if r.truncated {
+	if r.roundedDown {
 		add("e2e-latency rounds its percentiles down to whole milliseconds, so their ratios add 0.5 ms to both values.")
 	}
 	if r.result.Note != "" {

@@ -32,9 +32,9 @@ const (
 // runner runs cases one after another, and owns their clusters.
 type runner struct {
 	*options
-	shared  []*cluster // one per system; these stay running, and so warm, from case to case
-	private []*cluster // clusters that only the current benchmark case uses; closed when it ends
-	current *caseResult
+	longLivedClusters []*cluster // one per system; these stay running, and so warm, from case to case
+	caseClusters      []*cluster // clusters that only the current benchmark case uses; closed when it ends
+	currentResult     *caseResult
 }
 
 // runCases runs the selected cases, and rewrites the results file after each.
@@ -49,20 +49,20 @@ func runCases(ctx context.Context, o *options) (all results, err error) {
 			continue
 		}
 		start := time.Now()
-		r.current = &caseResult{Name: c.name, Started: start.UTC().Truncate(time.Second), Scale: float64(o.scale)}
+		r.currentResult = &caseResult{Name: c.name, Started: start.UTC().Truncate(time.Second), Scale: float64(o.scale)}
 		caseErr := withDiskLimit(ctx, func(ctx context.Context) error { return r.runCase(ctx, c) })
-		if caseErr = errors.Join(caseErr, closeClusters(&r.private)); caseErr != nil {
+		if caseErr = errors.Join(caseErr, closeClusters(&r.caseClusters)); caseErr != nil {
 			// The next case gets new clusters, because the failure may have left these unusable.
-			caseErr = errors.Join(caseErr, closeClusters(&r.shared))
-			r.current.Error = caseErr.Error()
+			caseErr = errors.Join(caseErr, closeClusters(&r.longLivedClusters))
+			r.currentResult.Error = caseErr.Error()
 			log.Printf("case %s FAILED: %v", c.name, caseErr)
 			err = errors.Join(err, fmt.Errorf("case %s failed: %w", c.name, caseErr))
 		}
 		log.Printf("case %s took %.0f s", c.name, time.Since(start).Seconds())
-		all.add(*r.current)
+		all.add(*r.currentResult)
 		err = errors.Join(err, all.write(o.resultsFile))
 	}
-	return all, errors.Join(err, context.Cause(ctx), closeClusters(&r.shared))
+	return all, errors.Join(err, context.Cause(ctx), closeClusters(&r.longLivedClusters))
 }
 
 func (r *runner) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -72,7 +72,7 @@ func (r *runner) withTimeout(ctx context.Context) (context.Context, context.Canc
 func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
 	prepareCtx, cancel := r.withTimeout(ctx)
 	defer cancel()
-	if err := deleteTopics(prepareCtx, r.shared); err != nil {
+	if err := deleteTopics(prepareCtx, r.longLivedClusters); err != nil {
 		return fmt.Errorf("deleting the previous case's topics: %w", err)
 	}
 	steps, err := c.prepare(prepareCtx, r)
@@ -91,7 +91,7 @@ func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
 			if err != nil {
 				return err
 			}
-			r.current.record(run.cluster.Name, run.step.name, m)
+			r.currentResult.record(run.cluster.Name, run.step.name, m)
 		}
 		// Reverse the order in each round, so that a drift in the machine's speed affects both
 		// systems alike.
@@ -127,7 +127,7 @@ func pairStepsWithClusters(steps []step) (runs []*stepRun) {
 func (r *runner) measure(ctx context.Context, run *stepRun, round string, s scale) (metrics, error) {
 	ctx, cancel := r.withTimeout(ctx)
 	defer cancel()
-	if err := r.settle(ctx); err != nil {
+	if err := r.awaitIdleServers(ctx); err != nil {
 		return nil, err
 	}
 	var m metrics
@@ -148,16 +148,16 @@ func (r *runner) measure(ctx context.Context, run *stepRun, round string, s scal
 
 func (r *runner) runName(run *stepRun) string {
 	if run.step.name == "" {
-		return r.current.Name
+		return r.currentResult.Name
 	}
-	return r.current.Name + "-" + run.step.name
+	return r.currentResult.Name + "-" + run.step.name
 }
 
-// settle flushes dirty pages and waits until the servers are idle, so that leftover work from the
-// previous measurement does not slow down the next. It stops waiting after idleWaitMax, because a
-// cluster with thousands of partitions may never be idle. The metric otherClustersCPU shows the
-// remaining load.
-func (r *runner) settle(ctx context.Context) error {
+// awaitIdleServers flushes dirty pages and waits until the servers are idle, so that leftover work
+// from the previous measurement does not slow down the next. It stops waiting after idleWaitMax,
+// because a cluster with thousands of partitions may never be idle. The metric otherClustersCPU
+// shows the remaining load.
+func (r *runner) awaitIdleServers(ctx context.Context) error {
 	syscall.Sync()
 	for range idleWaitMax / idleInterval {
 		used, err := measureCPU(r.pidsExcept(nil), func() error { return kafkabench.Sleep(ctx, idleInterval) })
@@ -169,7 +169,7 @@ func (r *runner) settle(ctx context.Context) error {
 }
 
 func (r *runner) pidsExcept(excluded *cluster) (pids []int) {
-	for _, c := range slices.Concat(r.shared, r.private) {
+	for _, c := range slices.Concat(r.longLivedClusters, r.caseClusters) {
 		if c != excluded {
 			pids = append(pids, c.PIDs...)
 		}

@@ -123,7 +123,7 @@ func prepareConsumerTool(ctx context.Context, r *runner) ([]step, error) {
 		}
 		return run.parse(parseConsumerOutput, end.sum())
 	}
-	return []step{{clusters: clusters, measure: measure}}, fill(ctx, clusters, t, r.scale.count(consumerToolRecords))
+	return []step{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, t, r.scale.count(consumerToolRecords))
 }
 
 // prepareLatencyTool prepares the case that runs Kafka's e2e-latency tool. The case does not check
@@ -144,7 +144,7 @@ func prepareLatencyTool(ctx context.Context, r *runner) ([]step, error) {
 }
 
 func prepareTLS(ctx context.Context, r *runner) ([]step, error) {
-	clusters, err := r.startClusters(ctx, &r.private, kafkabench.Config{TLS: true})
+	clusters, err := r.startClusters(ctx, &r.caseClusters, kafkabench.Config{TLS: true})
 	if err != nil {
 		return nil, err
 	}

@@ -21,22 +21,23 @@ func compileSummary(pattern string) *regexp.Regexp {
 }
 
 var (
-	// producerSummary matches the final line of producer-perf-test. Its progress lines start the
-	// same way, but have no percentiles.
-	producerSummary = compileSummary(`# records sent, # records/sec .*, # ms 50th, .*, # ms 99th, .*`)
+	// producerSummaryPattern matches the final line of producer-perf-test. Its progress lines start
+	// the same way, but have no percentiles.
+	producerSummaryPattern = compileSummary(`# records sent, # records/sec .*, # ms 50th, .*, # ms 99th, .*`)
 
 	// The header is part of the pattern, so that a change of the columns is noticed.
-	consumerSummary = compileSummary(`start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, ` +
+	consumerSummaryPattern = compileSummary(`start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, ` +
 		`rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec\n(?:WARNING: .*\n)?(?:[^,\n]+, ){4}#, (?:[^,\n]+, ){3}#, [^,\n]+`)
 
-	latencySummary = compileSummary(`Avg latency: # ms\nPercentiles: 50th = #, 99th = #, 99\.9th = \d+`)
+	latencySummaryPattern = compileSummary(`Avg latency: # ms\nPercentiles: 50th = #, 99th = #, 99\.9th = \d+`)
 
-	// loggedError matches a log message of level ERROR, or the start of an uncaught or printed
-	// exception. producer-perf-test prints the exception of a failed record and exits with code 0.
-	loggedError = regexp.MustCompile(`(?m)^(?:\[.*\] ERROR |Exception in thread |org\.apache\.kafka\.common\.errors\.).*$`)
+	// loggedErrorPattern matches a log message of level ERROR, or the start of an uncaught or
+	// printed exception. producer-perf-test prints the exception of a failed record and exits with
+	// code 0.
+	loggedErrorPattern = regexp.MustCompile(`(?m)^(?:\[.*\] ERROR |Exception in thread |org\.apache\.kafka\.common\.errors\.).*$`)
 )
 
-func findLoggedError(stderr string) string { return loggedError.FindString(stderr) }
+func findLoggedError(stderr string) string { return loggedErrorPattern.FindString(stderr) }
 
 // findNumbers returns the numbers in the first match of a summary.
 func findNumbers(summary *regexp.Regexp, output string) (numbers []float64, err error) {
@@ -56,7 +57,7 @@ func findNumbers(summary *regexp.Regexp, output string) (numbers []float64, err 
 
 // parseProducerOutput parses the output of producer-perf-test, which must have sent all records.
 func parseProducerOutput(output string, records int) (metrics, error) {
-	n, err := findNumbers(producerSummary, output)
+	n, err := findNumbers(producerSummaryPattern, output)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +69,7 @@ func parseProducerOutput(output string, records int) (metrics, error) {
 
 // parseConsumerOutput parses the output of consumer-perf-test, which must have read all records.
 func parseConsumerOutput(output string, records int) (metrics, error) {
-	n, err := findNumbers(consumerSummary, output)
+	n, err := findNumbers(consumerSummaryPattern, output)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +82,7 @@ func parseConsumerOutput(output string, records int) (metrics, error) {
 // parseLatencyOutput parses the output of e2e-latency, which prints no record count. The tool
 // rounds its percentiles down to whole milliseconds, so they can be 0.
 func parseLatencyOutput(output string, _ int) (metrics, error) {
-	n, err := findNumbers(latencySummary, output)
+	n, err := findNumbers(latencySummaryPattern, output)
 	if err != nil {
 		return nil, err
 	}

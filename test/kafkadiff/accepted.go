@@ -18,8 +18,9 @@ import (
 //go:embed accepted.yaml
 var acceptedFile []byte
 
-// acceptedList holds the deliberate differences from Kafka. accepted.yaml describes the format.
-type acceptedList []acceptedEntry
+// acceptedDifferences holds the deliberate differences from Kafka. accepted.yaml describes the
+// format.
+type acceptedDifferences []acceptedEntry
 
 // acceptedEntry is one deliberate difference from Kafka. Its cases list the response fields in
 // which the difference appears.
@@ -43,8 +44,8 @@ type acceptedCase struct {
 	matched bool
 }
 
-func parseAccepted(text []byte) (acceptedList, error) {
-	var list acceptedList
+func parseAccepted(text []byte) (acceptedDifferences, error) {
+	var list acceptedDifferences
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	decoder.KnownFields(true)
 	if err := decoder.Decode(&list); err != nil {
@@ -137,7 +138,7 @@ func parseVersions(text string) (versionRange, error) {
 
 // accept reports whether any case in accepted.yaml matches the difference. It sets the matched
 // field of every case that does.
-func (list acceptedList) accept(d *difference) (accepted bool) {
+func (list acceptedDifferences) accept(d *difference) (accepted bool) {
 	e := d.step.exchange
 	for _, entry := range list {
 		for _, c := range entry.Cases {
@@ -162,7 +163,7 @@ func (c *acceptedCase) matchesRequest(d *difference) bool {
 
 // unmatched returns the accepted.yaml cases that matched no difference in this run. It leaves out
 // the cases that are marked Intermittent.
-func (list acceptedList) unmatched() (cases []*acceptedCase) {
+func (list acceptedDifferences) unmatched() (cases []*acceptedCase) {
 	for _, entry := range list {
 		for _, c := range entry.Cases {
 			if !c.matched && !c.Intermittent {

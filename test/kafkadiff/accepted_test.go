@@ -58,11 +58,11 @@ func TestThePageOnKafkaListsDifferences(t *testing.T) {
 // returns none, for a partition whose batch contains "value1".
 const testCase = `{request: Produce, versions: 3-9, field: "Topics[a|b].Partitions[*].ErrorCode", kafka: NONE, multiraftd: INVALID_*, when: value1}`
 
-func parseTestCase(text string) (acceptedList, error) {
+func parseTestCase(text string) (acceptedDifferences, error) {
 	return parseAccepted([]byte("- reason: A reason.\n  cases:\n    - " + text))
 }
 
-func TestAcceptedCaseIsNarrow(t *testing.T) {
+func TestAcceptedCaseMatchesOnlyItsDifference(t *testing.T) {
 	t.Parallel()
 	const first, second = "Topics[a].Partitions[0].ErrorCode: NONE, INVALID_RECORD", "Topics[a].Partitions[1].ErrorCode: NONE, INVALID_RECORD"
 	for _, c := range []struct{ old, new, want string }{
@@ -104,7 +104,7 @@ func TestAcceptedRejectsInvalidCases(t *testing.T) {
 // reportText builds recordings in which every script of the plan sends one Produce request of
 // version 9, compares them, and returns the report. The responses differ only in the script
 // random/7.
-func reportText(t *testing.T, p plan, offered apiVersions, accepted acceptedList) (text string, passed bool) {
+func reportText(t *testing.T, p plan, offered apiVersions, accepted acceptedDifferences) (text string, passed bool) {
 	t.Helper()
 	kafka, multiraftd := &recording{Offered: offered}, &recording{Offered: offered}
 	for _, spec := range p.scripts(offered) {
@@ -144,12 +144,12 @@ func TestReportResult(t *testing.T) {
 		want      []string // parts of the report; nil if the run passes
 	}{
 		{"no difference", plan{}, onlyCompared, false, nil},
-		{"accepted difference", plan{short: true, seed: 7, sequences: 1}, onlyCompared, true, nil},
-		{"difference", plan{seed: 7, sequences: 1}, onlyCompared, false, []string{"SEED=7 ARGS='-run random/7'", "1 Produce v9 to leader",
+		{"accepted difference", plan{short: true, seed: 7, randomScriptCount: 1}, onlyCompared, true, nil},
+		{"difference", plan{seed: 7, randomScriptCount: 1}, onlyCompared, false, []string{"SEED=7 ARGS='-run random/7'", "1 Produce v9 to leader",
 			"DIFFERENT Topics[a].Partitions[1].ErrorCode: kafka NONE, multiraftd INVALID_RECORD", "\nProduce Topics[*].Partitions[*].ErrorCode\n"}},
 		{"version never compared", plan{short: true}, apiVersions{kmsg.Produce: {8, 9}}, false, []string{"offers Produce in versions [8]"}},
 		{"request without a generator", plan{short: true}, apiVersions{kmsg.Produce: {9, 9}, kmsg.EndTxn: {0, 1}}, false, []string{"offers EndTxn in versions [0 1]"}},
-		{"unmatched case in a partial run", plan{seed: 8, sequences: 1}, onlyCompared, true, nil},
+		{"unmatched case in a partial run", plan{seed: 8, randomScriptCount: 1}, onlyCompared, true, nil},
 	} {
 		list, err := parseTestCase(testCase)
 		if err != nil {
@@ -172,7 +172,7 @@ func TestReportListsUnmatchedCases(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		text, _ := reportText(t, plan{seed: defaultSeed, sequences: fullSequenceCount}, apiVersions{kmsg.Produce: {9, 9}}, list)
+		text, _ := reportText(t, plan{seed: defaultSeed, randomScriptCount: fullRandomScriptCount}, apiVersions{kmsg.Produce: {9, 9}}, list)
 		if strings.Contains(text, "no script shows: Produce 3-9") != want {
 			t.Errorf("%s: the case should be reported as unmatched: %v\n%s", extra, want, text)
 		}

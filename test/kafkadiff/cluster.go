@@ -21,14 +21,14 @@ const (
 	preconditionTimeout = 45 * time.Second
 	adminTimeoutMillis  = 15000
 
-	// sharedPrefix is the prefix of topic, consumer group and user names that belong to no script.
-	// It looks like a script's prefix, so that every script filters these names out of its
+	// sharedNamePrefix is the prefix of topic, consumer group and user names that belong to no
+	// script. It looks like a script's prefix, so that every script filters these names out of its
 	// responses, as it does those of other scripts.
-	sharedPrefix  = "kd00000000-"
-	markerTopic   = sharedPrefix + "marker"
-	markerSetting = "retention.ms"
-	loginUser     = sharedPrefix + "login"
-	loginPassword = "secret"
+	sharedNamePrefix = "kd00000000-"
+	markerTopic      = sharedNamePrefix + "marker"
+	markerSetting    = "retention.ms"
+	loginUser        = sharedNamePrefix + "login"
+	loginPassword    = "secret"
 
 	// groupCandidateCount is how many consumer group names are tried, so that each broker is the
 	// coordinator for at least one of them.
@@ -40,13 +40,14 @@ var allBrokers = []int32{1, 2, 3}
 // cluster is a running Kafka or multiraftd cluster that scripts share.
 type cluster struct {
 	*servers
-	id        string
-	supported apiVersions
+	id                string
+	supportedVersions apiVersions
 	// downBroker is the broker that has been killed, or 0. Only a script that runs alone sets it.
 	downBroker int32
 
-	// markerMu is held while advanceMarker writes a marker and waits for it. A marker is a dummy
-	// change to a topic setting, which shows how far each broker has applied the metadata log.
+	// markerMu is held while writeMetadataMarker writes a marker and waits for it. A marker is a
+	// dummy change to a topic setting, which shows how far each broker has applied the metadata
+	// log.
 	markerMu sync.Mutex
 	// markersStarted counts the markers (dummy metadata changes, see awaitMetadata) whose write has
 	// begun. Markers are numbered from 1.
@@ -79,7 +80,7 @@ func (c *cluster) prepare(ctx context.Context) error {
 		condition string
 		check     func(*client) error
 	}{
-		{"every broker lists all brokers", c.readIdentity},
+		{"every broker lists all brokers", c.readIDAndVersions},
 		{"the marker topic exists", createMarkerTopic},
 		{"the login user exists", createLoginUser},
 		{"all group coordinators are loaded", checkCoordinators},
@@ -100,9 +101,9 @@ func (c *cluster) prepare(ctx context.Context) error {
 	return c.awaitMetadata(cl)
 }
 
-// readIdentity reads the cluster ID and the supported request versions into c. It fails unless
+// readIDAndVersions reads the cluster ID and the supported request versions into c. It fails unless
 // every broker lists all brokers.
-func (c *cluster) readIdentity(cl *client) error {
+func (c *cluster) readIDAndVersions(cl *client) error {
 	for _, broker := range allBrokers {
 		resp, err := call[*kmsg.MetadataResponse](cl, broker, &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{}})
 		if err != nil {
@@ -117,9 +118,9 @@ func (c *cluster) readIdentity(cl *client) error {
 	if err != nil {
 		return err
 	}
-	c.supported = apiVersions{}
+	c.supportedVersions = apiVersions{}
 	for _, api := range resp.ApiKeys {
-		c.supported[kmsg.Key(api.ApiKey)] = versionRange{api.MinVersion, api.MaxVersion}
+		c.supportedVersions[kmsg.Key(api.ApiKey)] = versionRange{api.MinVersion, api.MaxVersion}
 	}
 	return kerr.ErrorForCode(resp.ErrorCode)
 }
@@ -140,8 +141,9 @@ func createTopics(cl *client, topics ...kmsg.CreateTopicsRequestTopic) error {
 	return firstError(resp)
 }
 
-// callOK sends a request that is not compared, and fails if the response contains any error code.
-func callOK(cl *client, broker int32, req kmsg.Request) error {
+// callExpectingSuccess sends a request that is not compared, and fails if the response contains any
+// error code.
+func callExpectingSuccess(cl *client, broker int32, req kmsg.Request) error {
 	resp, err := call[kmsg.Response](cl, broker, req)
 	if err != nil {
 		return err
@@ -156,7 +158,7 @@ func createLoginUser(cl *client) error {
 		if err != nil {
 			return err
 		}
-		if err := callOK(cl, 1, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{upsertion}}); err != nil {
+		if err := callExpectingSuccess(cl, 1, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{upsertion}}); err != nil {
 			return err
 		}
 	}
@@ -187,7 +189,7 @@ func checkCoordinators(cl *client) error {
 	live := cl.cluster.liveBrokers()
 	var agreed map[int32][]string
 	for _, broker := range live {
-		names, err := findGroupNames(cl, broker, sharedPrefix)
+		names, err := findGroupNames(cl, broker, sharedNamePrefix)
 		if err != nil {
 			return err
 		}
@@ -202,7 +204,7 @@ func checkCoordinators(cl *client) error {
 		for _, name := range names[broker] {
 			req.Groups = append(req.Groups, kmsg.OffsetFetchRequestGroup{Group: name})
 		}
-		if err := callOK(cl, broker, req); err != nil {
+		if err := callExpectingSuccess(cl, broker, req); err != nil {
 			return err
 		}
 	}
@@ -211,7 +213,7 @@ func checkCoordinators(cl *client) error {
 
 func checkProducerIDs(cl *client) (err error) {
 	for _, broker := range allBrokers {
-		err = errors.Join(err, callOK(cl, broker, &kmsg.InitProducerIDRequest{}))
+		err = errors.Join(err, callExpectingSuccess(cl, broker, &kmsg.InitProducerIDRequest{}))
 	}
 	return err
 }
@@ -220,7 +222,7 @@ func checkProducerIDs(cl *client) (err error) {
 // yet. The lookup makes Kafka create its internal transaction topic, which would otherwise appear
 // in the middle of a script.
 func checkTransactionCoordinator(cl *client) error {
-	resp, err := call[*kmsg.FindCoordinatorResponse](cl, 1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: sharedPrefix})
+	resp, err := call[*kmsg.FindCoordinatorResponse](cl, 1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: sharedNamePrefix})
 	if err == nil && resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {
 		return kerr.CoordinatorNotAvailable
 	}
@@ -237,17 +239,17 @@ func checkTransactionCoordinator(cl *client) error {
 func (c *cluster) awaitMetadata(cl *client) error {
 	needed := c.markersStarted.Load() + 2
 	for {
-		done, err := c.advanceMarker(cl, needed)
+		done, err := c.writeMetadataMarker(cl, needed)
 		if done || err != nil {
 			return err
 		}
 	}
 }
 
-// advanceMarker writes the next marker (a numbered dummy change to a topic setting), and waits
-// until every live broker has applied it. It reports whether the brokers have reached the marker
-// number needed, and writes nothing if they already had.
-func (c *cluster) advanceMarker(cl *client, needed int64) (done bool, err error) {
+// writeMetadataMarker writes the next marker (a numbered dummy change to a topic setting), and
+// waits until every live broker has applied it. It reports whether the brokers have reached the
+// marker number needed, and writes nothing if they already had.
+func (c *cluster) writeMetadataMarker(cl *client, needed int64) (done bool, err error) {
 	c.markerMu.Lock()
 	defer c.markerMu.Unlock()
 	if c.markersApplied >= needed {
@@ -255,11 +257,11 @@ func (c *cluster) advanceMarker(cl *client, needed int64) (done bool, err error)
 	}
 	number := c.markersStarted.Add(1)
 	value := strconv.FormatInt(time.Hour.Milliseconds()+number, 10)
-	if err := callOK(cl, c.liveBrokers()[0], setConfigRequest(markerTopic, markerSetting, value)); err != nil {
+	if err := callExpectingSuccess(cl, c.liveBrokers()[0], setConfigRequest(markerTopic, markerSetting, value)); err != nil {
 		return false, fmt.Errorf("writing a metadata marker: %w", err)
 	}
 	for _, broker := range c.liveBrokers() {
-		err := poll(cl.ctx, preconditionTimeout, "every broker has applied the metadata marker", func() error { return checkMarker(cl, broker, value) })
+		err := poll(cl.ctx, preconditionTimeout, "every broker has applied the metadata marker", func() error { return checkMetadataMarker(cl, broker, value) })
 		if err != nil {
 			return false, err
 		}
@@ -268,7 +270,7 @@ func (c *cluster) advanceMarker(cl *client, needed int64) (done bool, err error)
 	return number >= needed, nil
 }
 
-func checkMarker(cl *client, broker int32, want string) error {
+func checkMetadataMarker(cl *client, broker int32, want string) error {
 	resp, err := call[*kmsg.DescribeConfigsResponse](cl, broker, describeConfigsRequest(1, markerTopic, markerSetting))
 	if err != nil {
 		return err

@@ -73,16 +73,16 @@ func selectItems(n *node, keys []string) *node {
 
 // comparison is the result of comparing the two transcripts of a script.
 type comparison struct {
-	script   string
-	steps    []*step  // the steps that were compared
-	skipped  int      // how many of the script's later steps were not compared
-	problems []string // why the script or its comparison could not finish
+	script       string
+	steps        []*step  // the steps that were compared
+	skippedSteps int      // how many of the script's later steps were not compared
+	problems     []string // why the script or its comparison could not finish
 }
 
 // compareTranscripts compares the two clusters' responses to a script. It stops once one cluster
 // has accepted a change that the other rejected, because all later differences could be
 // consequences of that.
-func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedList) (*comparison, error) {
+func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferences) (*comparison, error) {
 	c := &comparison{script: kafka.Script}
 	var requests, responses [2][]*node
 	for side, t := range []*transcript{kafka, multiraftd} {
@@ -108,12 +108,12 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedList) (*
 		s.compareNodes("", nil, s.responses[0], s.responses[1])
 		for _, d := range s.differences {
 			d.accepted = accepted.accept(d)
-			diverged = diverged || !kafka.Independent && d.changesState()
+			diverged = diverged || !kafka.Independent && d.showsStateDivergence()
 		}
 		c.steps = append(c.steps, s)
 	}
-	c.skipped = max(len(kafka.Exchanges), len(multiraftd.Exchanges)) - len(c.steps)
-	if c.skipped > 0 && !diverged {
+	c.skippedSteps = max(len(kafka.Exchanges), len(multiraftd.Exchanges)) - len(c.steps)
+	if c.skippedSteps > 0 && !diverged {
 		c.addDivergence(fmt.Sprintf("the script sent %d requests to kafka and %d to multiraftd", len(kafka.Exchanges), len(multiraftd.Exchanges)))
 	}
 	return c, nil
@@ -241,15 +241,16 @@ func pairChildren(a, b *node) (pairs [][2]*node) {
 	return pairs
 }
 
-// stateChanges lists the requests, other than metadataChanges, that change a cluster's state.
-var stateChanges = []kmsg.Key{kmsg.Produce, kmsg.DeleteRecords, kmsg.OffsetCommit, kmsg.OffsetDelete, kmsg.DeleteGroups,
+// stateChangingRequests lists the requests, other than metadataChangingRequests, that change a
+// cluster's state.
+var stateChangingRequests = []kmsg.Key{kmsg.Produce, kmsg.DeleteRecords, kmsg.OffsetCommit, kmsg.OffsetDelete, kmsg.DeleteGroups,
 	kmsg.JoinGroup, kmsg.SyncGroup, kmsg.LeaveGroup, kmsg.ConsumerGroupHeartbeat, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.TxnOffsetCommit, kmsg.EndTxn}
 
-// changesState reports whether the difference suggests that one cluster applied the request and the
-// other did not, so that their states have diverged.
-func (d *difference) changesState() bool {
+// showsStateDivergence reports whether the difference suggests that one cluster applied the request
+// and the other did not, so that their states have diverged.
+func (d *difference) showsStateDivergence() bool {
 	key := d.step.exchange.Key
-	if !slices.Contains(stateChanges, key) && !slices.Contains(metadataChanges, key) {
+	if !slices.Contains(stateChangingRequests, key) && !slices.Contains(metadataChangingRequests, key) {
 		return false
 	}
 	if flag := d.step.request.child("ValidateOnly"); flag != nil && flag.value == "true" {

@@ -78,7 +78,7 @@ func (c testCluster) produce(errorCodes ...int16) *exchange {
 	return c.exchange(req, resp)
 }
 
-func mustCompare(t *testing.T, kafka, multiraftd *transcript, accepted acceptedList) *comparison {
+func mustCompare(t *testing.T, kafka, multiraftd *transcript, accepted acceptedDifferences) *comparison {
 	t.Helper()
 	c, err := compareTranscripts(kafka, multiraftd, accepted)
 	if err != nil {
@@ -151,20 +151,20 @@ func TestCompareRecords(t *testing.T) {
 	}
 }
 
-// leafFields adds the settable number, string and boolean fields of the message v to leaves. To
-// reach nested fields, it gives every list of structs one item, and every pointer a value.
-func leafFields(v reflect.Value, name string, leaves map[string]reflect.Value) {
+// collectLeafFields adds the settable number, string and boolean fields of the message v to leaves.
+// To reach nested fields, it gives every list of structs one item, and every pointer a value.
+func collectLeafFields(v reflect.Value, name string, leaves map[string]reflect.Value) {
 	switch {
 	case v.Kind() == reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		leafFields(v.Elem(), name, leaves)
+		collectLeafFields(v.Elem(), name, leaves)
 	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		leafFields(v.Index(0), name, leaves)
+		collectLeafFields(v.Index(0), name, leaves)
 	case v.Kind() == reflect.Struct:
 		for field, value := range v.Fields() {
 			if !slices.Contains([]string{"Version", "UnknownTags", "ErrorMessage", "Documentation"}, field.Name) {
-				leafFields(value, name+"."+field.Name, leaves)
+				collectLeafFields(value, name+"."+field.Name, leaves)
 			}
 		}
 	case v.CanInt() || v.Kind() == reflect.String || v.Kind() == reflect.Bool:
@@ -180,7 +180,7 @@ func TestCompareFindsChangeInEveryField(t *testing.T) {
 	for key := range generators { // The order of the checks does not matter.
 		req, resp, leaves := key.Request(), key.Response(), map[string]reflect.Value{}
 		req.SetVersion(req.MaxVersion())
-		leafFields(reflect.ValueOf(resp).Elem(), key.Name(), leaves)
+		collectLeafFields(reflect.ValueOf(resp).Elem(), key.Name(), leaves)
 		original := testKafka.exchange(req, resp)
 		original.DownBroker = 3
 		for name, leaf := range leaves {

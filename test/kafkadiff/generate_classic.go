@@ -19,7 +19,7 @@ const (
 	sessionTimeoutMillisMin = 6000
 	sessionTimeoutMillisMax = 1_800_000
 
-	staticMemberVersion = 5 // first JoinGroup version with static membership
+	joinStaticMemberVersion = 5 // first JoinGroup version with static membership
 
 	statePreparing  = "PreparingRebalance"
 	stateCompleting = "CompletingRebalance"
@@ -37,14 +37,15 @@ type classicGroup struct {
 }
 
 type classicMember struct {
-	// join is the member's last successful JoinGroup request, with the member ID from the response.
-	join kmsg.JoinGroupRequest
+	// lastJoinRequest is the member's last successful JoinGroup request, with the member ID from
+	// the response.
+	lastJoinRequest kmsg.JoinGroupRequest
 }
 
-func (g *classicGroup) name() string { return g.s.groups.name(classicLabel) }
+func (g *classicGroup) name() string { return g.s.groups.name(classicGroupLabel) }
 
-func (g *classicGroup) identityOf(m *classicMember) identity {
-	return identity{g.name(), m.join.MemberID, m.join.InstanceID, g.generation}
+func (g *classicGroup) identityOf(m *classicMember) memberIdentity {
+	return memberIdentity{g.name(), m.lastJoinRequest.MemberID, m.lastJoinRequest.InstanceID, g.generation}
 }
 
 // protocols returns one JoinGroup protocol per name. Each subscribes to the script's topic "a".
@@ -56,8 +57,8 @@ func (g *classicGroup) protocols(userData string, names ...string) (all []kmsg.J
 	return all
 }
 
-// firstJoin returns the request with which a new member joins.
-func (g *classicGroup) firstJoin(version int16) kmsg.JoinGroupRequest {
+// firstJoinRequest returns the request with which a new member joins.
+func (g *classicGroup) firstJoinRequest(version int16) kmsg.JoinGroupRequest {
 	return kmsg.JoinGroupRequest{Version: version, Group: g.name(), SessionTimeoutMillis: memberTimeoutMillis,
 		RebalanceTimeoutMillis: memberTimeoutMillis, ProtocolType: "consumer", Protocols: g.protocols("", "range", "roundrobin")}
 }
@@ -65,7 +66,7 @@ func (g *classicGroup) firstJoin(version int16) kmsg.JoinGroupRequest {
 // ensureMember returns a member. If the consumer group has none, a member joins.
 func (g *classicGroup) ensureMember() *classicMember {
 	if len(g.members) == 0 {
-		g.join(new(classicMember), g.firstJoin(latest(g.s, kmsg.JoinGroup)))
+		g.join(new(classicMember), g.firstJoinRequest(latestVersion(g.s, kmsg.JoinGroup)))
 	}
 	if len(g.members) == 0 {
 		g.s.must(errors.New("a new member could not join an empty consumer group"))
@@ -76,7 +77,7 @@ func (g *classicGroup) ensureMember() *classicMember {
 // describe returns the coordinator's view of the consumer group. The request is not recorded for
 // the comparison.
 func (g *classicGroup) describe() kmsg.DescribeGroupsResponseGroup {
-	resp, err := call[*kmsg.DescribeGroupsResponse](g.s.client, g.s.home, &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{g.name()}})
+	resp, err := call[*kmsg.DescribeGroupsResponse](g.s.client, g.s.homeBroker, &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{g.name()}})
 	g.s.must(err)
 	g.s.must(firstError(resp))
 	if len(resp.Groups) != 1 {
@@ -89,7 +90,7 @@ func (g *classicGroup) describe() kmsg.DescribeGroupsResponseGroup {
 // group's other member rejoin, so that the rebalance can finish.
 func (g *classicGroup) join(m *classicMember, req kmsg.JoinGroupRequest) {
 	others := slices.DeleteFunc(slices.Clone(g.members), func(other *classicMember) bool { return other == m })
-	pending := g.s.start(g.s.toCoordinator(), &req)
+	pending := g.s.sendAsync(g.s.toCoordinator(), &req)
 	if len(others) > 0 {
 		g.s.await("JoinGroup has returned or has started a rebalance", func() error {
 			if state := g.describe().State; !pending.finished() && state != statePreparing {
@@ -107,7 +108,7 @@ func (g *classicGroup) join(m *classicMember, req kmsg.JoinGroupRequest) {
 		req.MemberID = resp.MemberID
 		g.join(m, req)
 	} else if ok {
-		g.noteJoin(m, req, resp)
+		g.applyJoinResponse(m, req, resp)
 	}
 }
 
@@ -125,18 +126,18 @@ func (g *classicGroup) rejoin(m *classicMember) {
 	default:
 		s.send(s.toCoordinator(), &kmsg.DescribeGroupsRequest{Version: pickVersion(s, kmsg.DescribeGroups), Groups: []string{id.group}})
 	}
-	if resp, ok := s.send(s.toCoordinator(), &m.join).(*kmsg.JoinGroupResponse); ok {
-		g.noteJoin(m, m.join, resp)
+	if resp, ok := s.send(s.toCoordinator(), &m.lastJoinRequest).(*kmsg.JoinGroupResponse); ok {
+		g.applyJoinResponse(m, m.lastJoinRequest, resp)
 	}
 }
 
-func (g *classicGroup) noteJoin(m *classicMember, req kmsg.JoinGroupRequest, resp *kmsg.JoinGroupResponse) {
+func (g *classicGroup) applyJoinResponse(m *classicMember, req kmsg.JoinGroupRequest, resp *kmsg.JoinGroupResponse) {
 	if resp.ErrorCode != 0 {
 		return
 	}
 	g.s.alias(resp.MemberID, "member")
-	m.join, g.generation, g.protocol = req, resp.Generation, resp.Protocol
-	m.join.MemberID = resp.MemberID
+	m.lastJoinRequest, g.generation, g.protocol = req, resp.Generation, resp.Protocol
+	m.lastJoinRequest.MemberID = resp.MemberID
 	if resp.LeaderID == resp.MemberID {
 		g.leader = m
 	}
@@ -144,35 +145,35 @@ func (g *classicGroup) noteJoin(m *classicMember, req kmsg.JoinGroupRequest, res
 		g.members = append(g.members, m)
 	}
 	// Wait until the coordinator has stored the consumer group, which Kafka does in the background.
-	g.s.groups.awaitWrites()
+	g.s.groups.awaitCoordinatorWrites()
 }
 
 func generateJoinGroup(s *script, version int16) {
 	g := &s.groups.classic
-	m, req := new(classicMember), g.firstJoin(version)
+	m, req := new(classicMember), g.firstJoinRequest(version)
 	if len(g.members) == membersMax || len(g.members) > 0 && pick(s, true, false) {
 		m = pick(s, g.members...)
-		req = m.join
+		req = m.lastJoinRequest
 		req.Version = version
-		if req.InstanceID != nil && version >= staticMemberVersion && chance(s, 50) {
+		if req.InstanceID != nil && version >= joinStaticMemberVersion && chance(s, 50) {
 			s.note("restart of a static member")
 			req.MemberID = ""
 		}
 		if chance(s, 40) {
 			req.Protocols = g.protocols(pick(s, "", "changed"), "range", "roundrobin")
 		}
-	} else if version >= staticMemberVersion && chance(s, 40) {
+	} else if version >= joinStaticMemberVersion && chance(s, 40) {
 		req.InstanceID = new(s.uniqueName("instance"))
 	}
-	req.Reason = mostly(s, nil, new("a reason"))
+	req.Reason = pickUsually(s, nil, new("a reason"))
 	if chance(s, 30) {
-		spoilJoin(s, &req)
+		makeJoinUnusual(s, &req)
 	}
 	g.join(m, req)
 }
 
-// spoilJoin changes one field of a JoinGroup request to an unusual or invalid value.
-func spoilJoin(s *script, req *kmsg.JoinGroupRequest) {
+// makeJoinUnusual changes one field of a JoinGroup request to an unusual or invalid value.
+func makeJoinUnusual(s *script, req *kmsg.JoinGroupRequest) {
 	switch s.rand.IntN(7) {
 	case 0:
 		req.SessionTimeoutMillis = pick[int32](s, sessionTimeoutMillisMin-1, sessionTimeoutMillisMax, sessionTimeoutMillisMax+1, 0, -1)
@@ -183,25 +184,25 @@ func spoilJoin(s *script, req *kmsg.JoinGroupRequest) {
 	case 3:
 		req.Protocols = s.groups.classic.protocols("", pick(s, []string{}, []string{"roundrobin"}, []string{"sticky"})...)
 	case 4:
-		req.Group = s.groups.name(farLabel)
+		req.Group = s.groups.name(farBrokerGroupLabel)
 	case 5:
 		req.Group = ""
 	case 6:
-		req.Group, req.MemberID = s.groups.name(missingLabel), s.name("stranger")
+		req.Group, req.MemberID = s.groups.name(missingGroupLabel), s.name("stranger")
 	}
 }
 
 // syncRequest returns a SyncGroup request without assignments.
-func (g *classicGroup) syncRequest(version int16, id identity) *kmsg.SyncGroupRequest {
+func (g *classicGroup) syncRequest(version int16, id memberIdentity) *kmsg.SyncGroupRequest {
 	return &kmsg.SyncGroupRequest{Version: version, Group: id.group, Generation: id.generation, MemberID: id.memberID, InstanceID: id.instanceID,
-		ProtocolType: &g.leader.join.ProtocolType, Protocol: g.protocol}
+		ProtocolType: &g.leader.lastJoinRequest.ProtocolType, Protocol: g.protocol}
 }
 
 // assignments returns SyncGroup assignments that give each member one partition of the topic "a".
 func (g *classicGroup) assignments() (all []kmsg.SyncGroupRequestGroupAssignment) {
 	for i, m := range g.members {
 		assigned := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: g.s.name("a"), Partitions: []int32{int32(i)}}}}
-		all = append(all, kmsg.SyncGroupRequestGroupAssignment{MemberID: m.join.MemberID, MemberAssignment: assigned.AppendTo(nil)})
+		all = append(all, kmsg.SyncGroupRequestGroupAssignment{MemberID: m.lastJoinRequest.MemberID, MemberAssignment: assigned.AppendTo(nil)})
 	}
 	return all
 }
@@ -222,20 +223,20 @@ func generateSyncGroup(s *script, version int16) {
 		generateJoinGroup(s, pickVersion(s, kmsg.JoinGroup))
 	}
 	waitsForLeader := m != g.leader && g.describe().State == stateCompleting
-	req := g.syncRequest(version, spoilSometimes(s, g.identityOf(m)))
-	req.ProtocolType, req.Protocol = mostly(s, req.ProtocolType, nil, new("other")), mostly(s, req.Protocol, nil, new("other"))
+	req := g.syncRequest(version, maybeInvalidateIdentity(s, g.identityOf(m)))
+	req.ProtocolType, req.Protocol = pickUsually(s, req.ProtocolType, nil, new("other")), pickUsually(s, req.Protocol, nil, new("other"))
 	if m == g.leader || chance(s, 10) {
 		all := g.assignments()
-		req.GroupAssignment = mostly(s, all, nil, all[:1], append(all, kmsg.SyncGroupRequestGroupAssignment{MemberID: s.name("stranger"), MemberAssignment: []byte("x")}))
+		req.GroupAssignment = pickUsually(s, all, nil, all[:1], append(all, kmsg.SyncGroupRequestGroupAssignment{MemberID: s.name("stranger"), MemberAssignment: []byte("x")}))
 	}
-	pending := s.start(s.toCoordinator(), req)
+	pending := s.sendAsync(s.toCoordinator(), req)
 	if waitsForLeader {
 		g.syncLeader(pickVersion(s, kmsg.SyncGroup))
 	}
 	pending.wait()
 }
 
-func heartbeatRequest(version int16, id identity) *kmsg.HeartbeatRequest {
+func heartbeatRequest(version int16, id memberIdentity) *kmsg.HeartbeatRequest {
 	return &kmsg.HeartbeatRequest{Version: version, Group: id.group, Generation: id.generation, MemberID: id.memberID, InstanceID: id.instanceID}
 }
 
@@ -246,29 +247,31 @@ func generateHeartbeat(s *script, version int16) {
 		s.send(s.toCoordinator(), heartbeatRequest(version, pickIdentity(s)))
 		return
 	}
-	s.send(s.toCoordinator(), heartbeatRequest(version, spoilSometimes(s, id)))
+	s.send(s.toCoordinator(), heartbeatRequest(version, maybeInvalidateIdentity(s, id)))
 }
 
 func generateLeaveGroup(s *script, version int16) {
 	g := &s.groups.classic
-	id := spoilSometimes(s, g.identityOf(g.ensureMember()))
+	id := maybeInvalidateIdentity(s, g.identityOf(g.ensureMember()))
 	req := &kmsg.LeaveGroupRequest{Version: version, Group: id.group, MemberID: id.memberID,
-		Members: []kmsg.LeaveGroupRequestMember{{MemberID: id.memberID, InstanceID: id.instanceID, Reason: mostly(s, nil, new("a reason"))}}}
+		Members: []kmsg.LeaveGroupRequestMember{{MemberID: id.memberID, InstanceID: id.instanceID, Reason: pickUsually(s, nil, new("a reason"))}}}
 	if chance(s, 30) {
-		other := pick(s, g.members...).join
+		other := pick(s, g.members...).lastJoinRequest
 		req.Members = append(req.Members, pick(s, kmsg.LeaveGroupRequestMember{MemberID: other.MemberID, InstanceID: other.InstanceID}, kmsg.LeaveGroupRequestMember{MemberID: s.name("stranger")}))
 	}
-	req.Members = mostly(s, req.Members, nil)
+	req.Members = pickUsually(s, req.Members, nil)
 	s.send(s.toCoordinator(), req)
-	g.noteDepartures()
+	g.dropDepartedMembers()
 }
 
-// noteDepartures removes from g.members the members that the coordinator no longer lists. If a
+// dropDepartedMembers removes from g.members the members that the coordinator no longer lists. If a
 // rebalance has started, it makes the remaining member rejoin.
-func (g *classicGroup) noteDepartures() {
+func (g *classicGroup) dropDepartedMembers() {
 	described := g.describe()
 	g.members = slices.DeleteFunc(g.members, func(m *classicMember) bool {
-		return !slices.ContainsFunc(described.Members, func(listed kmsg.DescribeGroupsResponseGroupMember) bool { return listed.MemberID == m.join.MemberID })
+		return !slices.ContainsFunc(described.Members, func(listed kmsg.DescribeGroupsResponseGroupMember) bool {
+			return listed.MemberID == m.lastJoinRequest.MemberID
+		})
 	})
 	if len(g.members) > 0 && described.State == statePreparing {
 		g.rejoin(g.members[0])
@@ -280,7 +283,7 @@ func (g *classicGroup) noteDepartures() {
 func (g *classicGroup) removeMembers() {
 	for _, m := range g.members {
 		// The error code does not matter: a member that is already gone needs no removal.
-		_, err := call[kmsg.Response](g.s.client, g.s.home, &kmsg.LeaveGroupRequest{Group: g.name(), MemberID: m.join.MemberID})
+		_, err := call[kmsg.Response](g.s.client, g.s.homeBroker, &kmsg.LeaveGroupRequest{Group: g.name(), MemberID: m.lastJoinRequest.MemberID})
 		g.s.must(err)
 	}
 }

@@ -13,16 +13,16 @@ const (
 
 func generateAPIVersions(s *script, version int16) {
 	to := s.withNewConn(s.toAnyBroker(), s.cluster.addrs)
-	req := &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: mostly(s, "kafkadiff", "", "bad name"), ClientSoftwareVersion: mostly(s, "1.0", "", "-1"), NodeID: -1}
+	req := &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: pickUsually(s, "kafkadiff", "", "bad name"), ClientSoftwareVersion: pickUsually(s, "1.0", "", "-1"), NodeID: -1}
 	if chance(s, 50) {
-		req.ClusterID, req.NodeID = mostly(s, &s.cluster.id, nil, new("another cluster")), mostly(s, to.broker, -1, nextBroker(to.broker))
+		req.ClusterID, req.NodeID = pickUsually(s, &s.cluster.id, nil, new("another cluster")), pickUsually(s, to.broker, -1, nextBroker(to.broker))
 	}
 	s.send(to, req)
 }
 
 func generateDescribeCluster(s *script, version int16) {
 	s.send(s.toAnyBroker(), &kmsg.DescribeClusterRequest{Version: version, IncludeClusterAuthorizedOperations: chance(s, 50),
-		EndpointType: mostly[int8](s, endpointTypeBroker, 0, 2, 3), IncludeFencedBrokers: chance(s, 50)})
+		EndpointType: pickUsually[int8](s, endpointTypeBroker, 0, 2, 3), IncludeFencedBrokers: chance(s, 50)})
 }
 
 func describeQuorumRequest(version int16, topic string, partitions ...int32) *kmsg.DescribeQuorumRequest {
@@ -34,8 +34,8 @@ func describeQuorumRequest(version int16, topic string, partitions ...int32) *km
 }
 
 func generateDescribeQuorum(s *script, version int16) {
-	req := describeQuorumRequest(version, mostly(s, quorumTopic, s.name("missing")), mostly(s, []int32{0}, []int32{1}, []int32{0, 0}, nil)...)
-	req.Topics = mostly(s, req.Topics, nil, slices.Repeat(req.Topics, 2))
+	req := describeQuorumRequest(version, pickUsually(s, quorumTopic, s.name("missing")), pickUsually(s, []int32{0}, []int32{1}, []int32{0, 0}, nil)...)
+	req.Topics = pickUsually(s, req.Topics, nil, slices.Repeat(req.Topics, 2))
 	s.send(s.toAnyBroker(), req)
 }
 
@@ -44,7 +44,7 @@ func generateDescribeLogDirs(s *script, version int16) {
 	req := &kmsg.DescribeLogDirsRequest{Version: version}
 	if !chance(s, 20) { // A null list selects all topics.
 		req.Topics = []kmsg.DescribeLogDirsRequestTopic{}
-		for _, targets := range pickTargets(s, false) {
+		for _, targets := range pickPartitions(s, false) {
 			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: targets[0].name, Partitions: partitionNumbers(targets)})
 		}
 	}
@@ -54,8 +54,8 @@ func generateDescribeLogDirs(s *script, version int16) {
 func generateElectLeaders(s *script, version int16) {
 	ensureDataTopics(s)
 	// The list is never null, which would select the partitions of other scripts too.
-	req := &kmsg.ElectLeadersRequest{Version: version, ElectionType: mostly[int8](s, 0, 1), TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.ElectLeadersRequestTopic{}}
-	for _, targets := range pickTargets(s, false) {
+	req := &kmsg.ElectLeadersRequest{Version: version, ElectionType: pickUsually[int8](s, 0, 1), TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.ElectLeadersRequestTopic{}}
+	for _, targets := range pickPartitions(s, false) {
 		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: targets[0].name, Partitions: partitionNumbers(targets)})
 	}
 	s.send(s.toAnyBroker(), req)
@@ -72,15 +72,15 @@ func reassignment(topic string, number int32, replicas []int32) kmsg.AlterPartit
 func generateAlterReassignments(s *script, version int16) {
 	ensureDataTopics(s)
 	req := &kmsg.AlterPartitionAssignmentsRequest{Version: version, TimeoutMillis: adminTimeoutMillis, AllowReplicationFactorChange: version == 0 || !chance(s, 50)}
-	byTopic := pickTargets(s, false)
+	byTopic := pickPartitions(s, false)
 	for _, targets := range byTopic {
 		topic := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
-			replicas := mostly(s, pickReplicas(s), nil)
-			if t.isLedBy(s.far) {
-				replicas = replicasLedBy(s.far)
+			replicas := pickUsually(s, pickReplicas(s), nil)
+			if t.isLedBy(s.farBroker) {
+				replicas = replicasLedBy(s.farBroker)
 			} else if !req.AllowReplicationFactorChange && chance(s, 30) {
-				replicas = []int32{s.home, s.far}
+				replicas = []int32{s.homeBroker, s.farBroker}
 			}
 			topic.Partitions = append(topic.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: t.number, Replicas: replicas})
 		}
@@ -91,7 +91,7 @@ func generateAlterReassignments(s *script, version int16) {
 		if t := targets[0].topic; t != nil {
 			s.topics.awaitReassignments(t.name, partitionNumbers(targets)...)
 			s.awaitMetadata()
-			s.send(s.toAnyBroker(), metadataRequest(latest(s, kmsg.Metadata), t.name))
+			s.send(s.toAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
 		}
 	}
 }
@@ -104,7 +104,7 @@ func generateListReassignments(s *script, version int16) {
 	ensureDataTopics(s)
 	req := &kmsg.ListPartitionReassignmentsRequest{Version: version, TimeoutMillis: adminTimeoutMillis}
 	if !chance(s, 20) { // A null list selects all topics.
-		for _, targets := range pickTargets(s, false) {
+		for _, targets := range pickPartitions(s, false) {
 			req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{Topic: targets[0].name, Partitions: partitionNumbers(targets)})
 		}
 	}

@@ -12,11 +12,11 @@ const maxInt64Text = "9223372036854775807"
 // topicSetting lists test values for one topic setting.
 type topicSetting struct {
 	name string
-	// valid holds values that both clusters should store.
-	valid []string
-	// others holds boundary values, invalid values, and values that request a guarantee which
-	// multiraftd cannot give.
-	others []string
+	// validValues holds values that both clusters should store.
+	validValues []string
+	// edgeCaseValues holds boundary values, invalid values, and values that request a guarantee
+	// which multiraftd cannot give.
+	edgeCaseValues []string
 }
 
 var topicSettings = []topicSetting{
@@ -59,9 +59,9 @@ var topicSettings = []topicSetting{
 // dataTopicSettings lists the settings that random requests may apply to topics that hold records.
 // None of these values makes a cluster delete records or reject a small batch.
 var dataTopicSettings = []topicSetting{
-	{name: "max.message.bytes", valid: []string{"200", "500"}},
-	{name: "compression.type", valid: []string{"producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"}},
-	{name: "message.timestamp.type", valid: []string{"CreateTime", "LogAppendTime"}},
+	{name: "max.message.bytes", validValues: []string{"200", "500"}},
+	{name: "compression.type", validValues: []string{"producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"}},
+	{name: "message.timestamp.type", validValues: []string{"CreateTime", "LogAppendTime"}},
 }
 
 // settingValue is a setting in a request. The value may be null.
@@ -71,16 +71,16 @@ type settingValue struct {
 }
 
 // pickSettings returns random topic settings. It uses boundary and invalid values
-// (topicSetting.others) only if validateOnly is set. Otherwise one cluster might store a value that
-// the other rejects, and the clusters would diverge.
+// (topicSetting.edgeCaseValues) only if validateOnly is set. Otherwise one cluster might store a
+// value that the other rejects, and the clusters would diverge.
 func pickSettings(s *script, validateOnly bool) []settingValue {
-	return distinctListOf(s, func() settingValue {
+	return randomDistinctList(s, func() settingValue {
 		setting := pick(s, topicSettings[:len(topicSettings)-1]...)
-		chosen := settingValue{setting.name, new(pick(s, setting.valid...))}
+		chosen := settingValue{setting.name, new(pick(s, setting.validValues...))}
 		if validateOnly && chance(s, 30) {
-			chosen.value = new(pick(s, setting.others...))
+			chosen.value = new(pick(s, setting.edgeCaseValues...))
 		}
-		return mostly(s, chosen, settingValue{"no.such.setting", new("1")}, settingValue{"retention.ms", new("soon")}, settingValue{"retention.ms", nil}, settingValue{"retention.ms", new("7200000")})
+		return pickUsually(s, chosen, settingValue{"no.such.setting", new("1")}, settingValue{"retention.ms", new("soon")}, settingValue{"retention.ms", nil}, settingValue{"retention.ms", new("7200000")})
 	}, func(v settingValue) string { return v.name })
 }
 
@@ -114,13 +114,13 @@ func ensureConfigTopic(s *script) string {
 // topics unless anyKind is set.
 func pickResources(s *script, anyKind bool) []configResource {
 	existing := ensureConfigTopic(s)
-	return distinctListOf(s, func() configResource {
+	return randomDistinctList(s, func() configResource {
 		if anyKind && chance(s, 25) {
-			return pick(s, configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.home)}, configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.far)},
+			return pick(s, configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.homeBroker)}, configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.farBroker)},
 				configResource{kmsg.ConfigResourceTypeBroker, ""}, configResource{kmsg.ConfigResourceTypeBroker, "x"},
 				configResource{kmsg.ConfigResourceTypeGroupConfig, s.name("group")}, configResource{kmsg.ConfigResourceTypeClientMetrics, s.name("metrics")})
 		}
-		return configResource{kmsg.ConfigResourceTypeTopic, mostly(s, existing, s.name("missing"), s.name("bad name"), "")}
+		return configResource{kmsg.ConfigResourceTypeTopic, pickUsually(s, existing, s.name("missing"), s.name("bad name"), "")}
 	}, func(r configResource) configResource { return r })
 }
 
@@ -131,7 +131,7 @@ func generateDescribeConfigs(s *script, version int16) {
 	for _, r := range pickResources(s, version > 0) {
 		resource := kmsg.DescribeConfigsRequestResource{ResourceType: r.kind, ResourceName: r.name}
 		if chance(s, 70) {
-			resource.ConfigNames = listOf(s, func() string {
+			resource.ConfigNames = randomList(s, func() string {
 				if r.kind == kmsg.ConfigResourceTypeBroker {
 					return pick(s, "node.id", "num.partitions", "default.replication.factor", "message.max.bytes", "auto.create.topics.enable", "no.such.setting")
 				}
@@ -140,7 +140,7 @@ func generateDescribeConfigs(s *script, version int16) {
 		}
 		req.Resources = append(req.Resources, resource)
 	}
-	s.send(route{broker: s.home, role: "any broker"}, req)
+	s.send(route{broker: s.homeBroker, role: "any broker"}, req)
 }
 
 // pickSettingsFor returns settings that suit the kind of resource.
@@ -165,21 +165,21 @@ func generateAlterConfigs(s *script, version int16) {
 		}
 		req.Resources = append(req.Resources, resource)
 	}
-	s.send(route{broker: s.home, role: "any broker"}, req)
-	s.send(s.toAnyBroker(), describeConfigsRequest(latest(s, kmsg.DescribeConfigs), s.name("c")))
+	s.send(route{broker: s.homeBroker, role: "any broker"}, req)
+	s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), s.name("c")))
 }
 
 // keepOneSegment stops Kafka from starting a new segment when a topic's timestamps jump from
 // baseTimestamp to the current time. A second segment would make the clusters' responses differ,
 // because Kafka ends a fetch at the end of a segment.
 func keepOneSegment(s *script, topic string) {
-	s.must(callOK(s.client, s.home, setConfigRequest(topic, "segment.ms", maxInt64Text)))
+	s.must(callExpectingSuccess(s.client, s.homeBroker, setConfigRequest(topic, "segment.ms", maxInt64Text)))
 }
 
 func generateIncrementalAlterConfigs(s *script, version int16) {
 	if name := s.name(pick(s, "a", "b")); s.topics.live[name] != nil && chance(s, 60) {
 		setting := pick(s, dataTopicSettings...)
-		req := setConfigRequest(name, setting.name, pick(s, setting.valid...))
+		req := setConfigRequest(name, setting.name, pick(s, setting.validValues...))
 		if setting.name == "message.timestamp.type" {
 			keepOneSegment(s, name)
 		}
@@ -193,14 +193,14 @@ func generateIncrementalAlterConfigs(s *script, version int16) {
 		for _, c := range pickSettingsFor(s, r, req.ValidateOnly) {
 			op := pick(s, kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete)
 			if req.ValidateOnly {
-				op = mostly(s, op, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract)
+				op = pickUsually(s, op, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract)
 			}
 			resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.name, Op: op, Value: c.value})
 		}
 		req.Resources = append(req.Resources, resource)
 	}
-	s.send(route{broker: s.home, role: "any broker"}, req)
-	s.send(s.toAnyBroker(), describeConfigsRequest(latest(s, kmsg.DescribeConfigs), s.name("c")))
+	s.send(route{broker: s.homeBroker, role: "any broker"}, req)
+	s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), s.name("c")))
 }
 
 func generateListConfigResources(s *script, version int16) {
@@ -210,5 +210,5 @@ func generateListConfigResources(s *script, version int16) {
 		kinds = slices.Concat(kinds, []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics,
 			kmsg.ConfigResourceTypeGroupConfig, kmsg.ConfigResourceTypeUnknown})
 	}
-	s.send(s.toAnyBroker(), &kmsg.ListConfigResourcesRequest{Version: version, ResourceTypes: listOf(s, func() int8 { return int8(pick(s, kinds...)) })})
+	s.send(s.toAnyBroker(), &kmsg.ListConfigResourcesRequest{Version: version, ResourceTypes: randomList(s, func() int8 { return int8(pick(s, kinds...)) })})
 }

@@ -25,17 +25,17 @@ type consumerMember struct {
 	id         string
 	instanceID *string
 	epoch      int32
-	// second is true for the one member that may subscribe to topic "b". No member subscribes to
-	// both "a" and "b". As a result, a member's number of partitions does not depend on the
-	// assignor.
-	second   bool
-	assigned []kmsg.ConsumerGroupHeartbeatRequestTopic
+	// maySubscribeToB is true for the one member that may subscribe to topic "b". No member
+	// subscribes to both "a" and "b". As a result, a member's number of partitions does not depend
+	// on the assignor.
+	maySubscribeToB bool
+	assigned        []kmsg.ConsumerGroupHeartbeatRequestTopic
 }
 
 // heartbeatRequest returns a ConsumerGroupHeartbeat request that changes neither the member's
 // subscription nor its assignment.
 func (g *consumerGroup) heartbeatRequest(version int16, m *consumerMember) *kmsg.ConsumerGroupHeartbeatRequest {
-	return &kmsg.ConsumerGroupHeartbeatRequest{Version: version, Group: g.s.groups.name(consumerLabel), MemberID: m.id, MemberEpoch: m.epoch, RebalanceTimeoutMillis: -1}
+	return &kmsg.ConsumerGroupHeartbeatRequest{Version: version, Group: g.s.groups.name(kip848GroupLabel), MemberID: m.id, MemberEpoch: m.epoch, RebalanceTimeoutMillis: -1}
 }
 
 // joinRequest returns the heartbeat with which a member joins and subscribes to the topic "a".
@@ -50,14 +50,14 @@ func (g *consumerGroup) joinRequest(version int16, m *consumerMember) *kmsg.Cons
 }
 
 func (g *consumerGroup) newMember() *consumerMember {
-	return &consumerMember{second: slices.ContainsFunc(g.members, func(m *consumerMember) bool { return !m.second })}
+	return &consumerMember{maySubscribeToB: slices.ContainsFunc(g.members, func(m *consumerMember) bool { return !m.maySubscribeToB })}
 }
 
 // ensureMember returns a member. If the consumer group has none, a member joins.
 func (g *consumerGroup) ensureMember() *consumerMember {
 	if len(g.members) == 0 {
 		m := g.newMember()
-		g.heartbeat(m, g.joinRequest(latest(g.s, kmsg.ConsumerGroupHeartbeat), m))
+		g.heartbeat(m, g.joinRequest(latestVersion(g.s, kmsg.ConsumerGroupHeartbeat), m))
 	}
 	if len(g.members) == 0 {
 		g.s.must(errors.New("a new member could not join an empty consumer group"))
@@ -68,11 +68,11 @@ func (g *consumerGroup) ensureMember() *consumerMember {
 // heartbeat sends a member's request, and updates the member from the response.
 func (g *consumerGroup) heartbeat(m *consumerMember, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	if resp, ok := g.s.send(g.s.toCoordinator(), req).(*kmsg.ConsumerGroupHeartbeatResponse); ok {
-		g.noteResponse(m, req, resp)
+		g.applyHeartbeatResponse(m, req, resp)
 	}
 }
 
-func (g *consumerGroup) noteResponse(m *consumerMember, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) {
+func (g *consumerGroup) applyHeartbeatResponse(m *consumerMember, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) {
 	if resp.ErrorCode != 0 {
 		return
 	}
@@ -100,8 +100,8 @@ func (g *consumerGroup) noteResponse(m *consumerMember, req *kmsg.ConsumerGroupH
 	}
 }
 
-// acknowledge sends a heartbeat in which the member reports that it owns its assignment.
-func (g *consumerGroup) acknowledge(version int16, m *consumerMember) {
+// acknowledgeAssignment sends a heartbeat in which the member reports that it owns its assignment.
+func (g *consumerGroup) acknowledgeAssignment(version int16, m *consumerMember) {
 	req := g.heartbeatRequest(version, m)
 	req.Topics = m.assigned
 	g.heartbeat(m, req)
@@ -109,10 +109,10 @@ func (g *consumerGroup) acknowledge(version int16, m *consumerMember) {
 
 func (g *consumerGroup) pickSubscription(m *consumerMember) []string {
 	s := g.s
-	if m.second && chance(s, 30) {
+	if m.maySubscribeToB && chance(s, 30) {
 		return []string{s.name("b")}
 	}
-	return mostly(s, []string{s.name("a")}, []string{}, []string{s.name("a"), s.name("missing")}, []string{s.name("a"), s.name("a")})
+	return pickUsually(s, []string{s.name("a")}, []string{}, []string{s.name("a"), s.name("missing")}, []string{s.name("a"), s.name("a")})
 }
 
 func generateConsumerGroupHeartbeat(s *script, version int16) {
@@ -145,7 +145,7 @@ func generateConsumerGroupHeartbeat(s *script, version int16) {
 	case chance(s, 15):
 		req.SubscribedTopicNames = g.pickSubscription(m)
 	case chance(s, 20):
-		spoilHeartbeat(s, m, req)
+		makeHeartbeatInvalid(s, m, req)
 	case !chance(s, 25):
 		req.Topics = m.assigned
 	}
@@ -155,8 +155,8 @@ func generateConsumerGroupHeartbeat(s *script, version int16) {
 func (g *consumerGroup) generateJoin(version int16, m *consumerMember) {
 	s := g.s
 	req := g.joinRequest(version, m)
-	req.SubscribedTopicNames, req.RackID = g.pickSubscription(m), mostly(s, nil, new("rack1"), new(""))
-	req.ServerAssignor = mostly(s, nil, new("uniform"), new("range"), new("unknown"))
+	req.SubscribedTopicNames, req.RackID = g.pickSubscription(m), pickUsually(s, nil, new("rack1"), new(""))
+	req.ServerAssignor = pickUsually(s, nil, new("uniform"), new("range"), new("unknown"))
 	if chance(s, 25) {
 		switch s.rand.IntN(8) {
 		case 0:
@@ -166,7 +166,7 @@ func (g *consumerGroup) generateJoin(version int16, m *consumerMember) {
 		case 2:
 			req.Topics = pick(s, nil, []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: unknownTopicID, Partitions: []int32{0}}})
 		case 3:
-			req.Group = pick(s, "", s.groups.name(farLabel))
+			req.Group = pick(s, "", s.groups.name(farBrokerGroupLabel))
 		case 4:
 			req.MemberID = ""
 		case 5:
@@ -183,8 +183,8 @@ func (g *consumerGroup) generateJoin(version int16, m *consumerMember) {
 	g.heartbeat(m, req)
 }
 
-// spoilHeartbeat changes a member's heartbeat so that the coordinator should reject it.
-func spoilHeartbeat(s *script, m *consumerMember, req *kmsg.ConsumerGroupHeartbeatRequest) {
+// makeHeartbeatInvalid changes a member's heartbeat so that the coordinator should reject it.
+func makeHeartbeatInvalid(s *script, m *consumerMember, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	change := pick(s, "future epoch", "epoch -3", "unknown member", "empty member ID", "unknown instance", "unknown group", "static leave without instance")
 	s.note(change)
 	switch change {
@@ -199,7 +199,7 @@ func spoilHeartbeat(s *script, m *consumerMember, req *kmsg.ConsumerGroupHeartbe
 	case "unknown instance":
 		req.InstanceID = new("stranger")
 	case "unknown group":
-		req.Group = s.groups.name(missingLabel)
+		req.Group = s.groups.name(missingGroupLabel)
 	case "static leave without instance":
 		req.MemberEpoch = staticLeaveEpoch
 	}
@@ -207,7 +207,7 @@ func spoilHeartbeat(s *script, m *consumerMember, req *kmsg.ConsumerGroupHeartbe
 
 func generateConsumerGroupDescribe(s *script, version int16) {
 	ensureGroups(s)
-	names := namesOf(s, func() string { return pick(s, s.groups.name(consumerLabel), s.groups.pickName()) })
+	names := randomNames(s, func() string { return pick(s, s.groups.name(kip848GroupLabel), s.groups.pickName()) })
 	s.send(s.toCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: version, Groups: names, IncludeAuthorizedOperations: chance(s, 50)})
 }
 
@@ -218,7 +218,7 @@ func (g *consumerGroup) removeMembers() {
 		req := g.heartbeatRequest(0, m)
 		req.MemberEpoch = leaveEpoch
 		// The error code does not matter: a member that is already gone needs no removal.
-		_, err := call[kmsg.Response](g.s.client, g.s.home, req)
+		_, err := call[kmsg.Response](g.s.client, g.s.homeBroker, req)
 		g.s.must(err)
 	}
 }

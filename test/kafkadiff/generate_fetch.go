@@ -25,7 +25,7 @@ const (
 	maxTimestampOffset = -3
 )
 
-// fetchSession is the script's fetch session (KIP-227) on the broker script.home.
+// fetchSession is the script's fetch session (KIP-227) on the broker script.homeBroker.
 type fetchSession struct {
 	id      int32 // 0 if there is none
 	epoch   int32 // the SessionEpoch of the next request
@@ -60,21 +60,21 @@ func fetchRequest(version int16, t *topic, offset int64, numbers ...int32) *kmsg
 
 // fetchAll fetches all records of a partition from its leader.
 func fetchAll(s *script, t *topic, number int32) {
-	s.send(toLeaderOf(t, number), fetchRequest(latest(s, kmsg.Fetch), t, t.partitions[number].start, number))
+	s.send(toLeaderOf(t, number), fetchRequest(latestVersion(s, kmsg.Fetch), t, t.partitions[number].start, number))
 }
 
 func generateFetch(s *script, version int16) {
 	ensureRecords(s)
 	inSession := s.session.id != 0 && chance(s, 60)
 	if inSession {
-		version = mostly(s, s.session.version, max(version, fetchSessionVersion))
+		version = pickUsually(s, s.session.version, max(version, fetchSessionVersion))
 	}
-	to, byTopic, req := pickLeaderRoute(s), pickTargets(s, version >= fetchByIDVersion), newFetchRequest(version)
+	to, byTopic, req := pickLeaderRoute(s), pickPartitions(s, version >= fetchByIDVersion), newFetchRequest(version)
 	// A Kafka follower serves consumers, but its high watermark lags by an unknown amount, so the
 	// records that it returns are unpredictable. readsFollower detects such a request. It gets no
 	// size limit, so that those records cannot change what other partitions return, and it must not
 	// affect later requests either.
-	readsFollower := version >= fetchFromFollowerVersion && slices.ContainsFunc(slices.Concat(byTopic...), func(t target) bool {
+	readsFollower := version >= fetchFromFollowerVersion && slices.ContainsFunc(slices.Concat(byTopic...), func(t partitionRef) bool {
 		return t.state() != nil && !t.isLedBy(to.broker)
 	})
 	limited := !readsFollower && !s.topics.rewritesBatches && chance(s, 40)
@@ -84,7 +84,7 @@ func generateFetch(s *script, version int16) {
 		}
 		return pick[int32](s, largeFetchBytes, math.MaxInt32, 0, 1, 100, 150, 200, 300)
 	}
-	req.MaxBytes, req.IsolationLevel, req.Rack = pickLimit(), pick[int8](s, 0, 1), mostly(s, "", "rack1")
+	req.MaxBytes, req.IsolationLevel, req.Rack = pickLimit(), pick[int8](s, 0, 1), pickUsually(s, "", "rack1")
 	req.MaxWaitMillis, req.MinBytes = pick[int32](s, 0, 10, -1), pick[int32](s, 0, 1, 1, largeFetchBytes, -1)
 	for _, targets := range byTopic {
 		topic := kmsg.FetchRequestTopic{Topic: targets[0].name, TopicID: targets[0].id}
@@ -92,7 +92,7 @@ func generateFetch(s *script, version int16) {
 			p := newFetchPartition(t.number, pickOffset(s, t))
 			p.PartitionMaxBytes, p.CurrentLeaderEpoch = pickLimit(), pickCurrentEpoch(s, t)
 			if state := t.state(); t.isLedBy(to.broker) {
-				p.LastFetchedEpoch = mostly(s, -1, state.Epoch, state.Epoch, state.olderEpoch(), state.Epoch+1)
+				p.LastFetchedEpoch = pickUsually(s, -1, state.Epoch, state.Epoch, state.olderEpoch(), state.Epoch+1)
 			} else if state != nil {
 				p.FetchOffset = state.start
 			}
@@ -100,7 +100,7 @@ func generateFetch(s *script, version int16) {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	if version < fetchSessionVersion || readsFollower || to.broker != s.home {
+	if version < fetchSessionVersion || readsFollower || to.broker != s.homeBroker {
 		s.send(to, req)
 		return
 	}
@@ -114,13 +114,13 @@ func generateFetch(s *script, version int16) {
 
 // continueSession makes the request an incremental fetch in the script's session.
 func continueSession(s *script, req *kmsg.FetchRequest) {
-	req.SessionID = mostly(s, s.session.id, unknownSessionID)
-	req.SessionEpoch = mostly(s, s.session.epoch, s.session.epoch+1, noSessionEpoch)
+	req.SessionID = pickUsually(s, s.session.id, unknownSessionID)
+	req.SessionEpoch = pickUsually(s, s.session.epoch, s.session.epoch+1, noSessionEpoch)
 	if chance(s, 40) {
 		req.Topics = nil
 	}
 	if chance(s, 30) {
-		for _, targets := range pickTargets(s, req.Version >= fetchByIDVersion) {
+		for _, targets := range pickPartitions(s, req.Version >= fetchByIDVersion) {
 			req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: targets[0].name, TopicID: targets[0].id, Partitions: partitionNumbers(targets)})
 		}
 	}
@@ -147,7 +147,7 @@ func listOffsetsRequest(version int16, t *topic, number int32, timestamp int64) 
 func generateListOffsets(s *script, version int16) {
 	ensureRecords(s)
 	req := &kmsg.ListOffsetsRequest{Version: version, ReplicaID: -1, IsolationLevel: pick[int8](s, 0, 1), TimeoutMillis: adminTimeoutMillis}
-	for _, targets := range pickTargets(s, false) {
+	for _, targets := range pickPartitions(s, false) {
 		topic := kmsg.ListOffsetsRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
 			// The values from -4 to -6 select offsets in tiered storage.
@@ -170,12 +170,12 @@ func generateListOffsets(s *script, version int16) {
 func generateOffsetForLeaderEpoch(s *script, version int16) {
 	ensureRecords(s)
 	req := &kmsg.OffsetForLeaderEpochRequest{Version: version, ReplicaID: -1}
-	for _, targets := range pickTargets(s, false) {
+	for _, targets := range pickPartitions(s, false) {
 		topic := kmsg.OffsetForLeaderEpochRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
 			p := kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: t.number, CurrentLeaderEpoch: pickCurrentEpoch(s, t)}
 			if state := t.state(); state != nil {
-				p.LeaderEpoch = pick(s, state.Epoch, mostly(s, state.olderEpoch(), state.Epoch+1, -1))
+				p.LeaderEpoch = pick(s, state.Epoch, pickUsually(s, state.olderEpoch(), state.Epoch+1, -1))
 			}
 			topic.Partitions = append(topic.Partitions, p)
 		}

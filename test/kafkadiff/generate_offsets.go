@@ -17,15 +17,15 @@ const (
 )
 
 func generateFindCoordinator(s *script, version int16) {
-	keys := namesOf(s, s.groups.pickName)
+	keys := randomNames(s, s.groups.pickName)
 	// Version 0 has no CoordinatorType field. The type for share groups (KIP-932) is an invalid
 	// choice here, because it requires another key format than these consumer group names.
 	s.send(s.toAnyBroker(), &kmsg.FindCoordinatorRequest{Version: version, CoordinatorKey: s.groups.pickName(), CoordinatorKeys: keys,
-		CoordinatorType: mostly[int8](s, coordinatorTypeGroup, coordinatorTypeShare, 3)})
+		CoordinatorType: pickUsually[int8](s, coordinatorTypeGroup, coordinatorTypeShare, 3)})
 }
 
-// identity holds the fields by which a request identifies a member of a consumer group.
-type identity struct {
+// memberIdentity holds the fields by which a request identifies a member of a consumer group.
+type memberIdentity struct {
 	group      string
 	memberID   string
 	instanceID *string
@@ -34,26 +34,26 @@ type identity struct {
 
 // pickIdentity returns the identity of a member of one of the script's consumer groups, or of a
 // consumer that commits offsets without being a member. It sometimes makes the identity wrong.
-func pickIdentity(s *script) identity {
-	var members []identity
+func pickIdentity(s *script) memberIdentity {
+	var members []memberIdentity
 	for _, m := range s.groups.classic.members {
 		members = append(members, s.groups.classic.identityOf(m))
 	}
 	for _, m := range s.groups.consumer.members {
-		members = append(members, identity{s.groups.name(consumerLabel), m.id, m.instanceID, m.epoch})
+		members = append(members, memberIdentity{s.groups.name(kip848GroupLabel), m.id, m.instanceID, m.epoch})
 	}
 	if len(members) > 0 && chance(s, 70) {
-		return spoilSometimes(s, pick(s, members...))
+		return maybeInvalidateIdentity(s, pick(s, members...))
 	}
-	id := identity{group: s.groups.name(mostly(s, simpleLabel, classicLabel, consumerLabel, farLabel)), generation: -1}
+	id := memberIdentity{group: s.groups.name(pickUsually(s, memberlessGroupLabel, classicGroupLabel, kip848GroupLabel, farBrokerGroupLabel)), generation: -1}
 	if chance(s, 5) {
 		id.memberID, id.generation = pick(s, "", s.name("stranger")), pick[int32](s, -1, 0, 1)
 	}
 	return id
 }
 
-// spoilSometimes returns a member's identity, sometimes with one wrong field.
-func spoilSometimes(s *script, id identity) identity {
+// maybeInvalidateIdentity returns a member's identity, sometimes with one wrong field.
+func maybeInvalidateIdentity(s *script, id memberIdentity) memberIdentity {
 	if !chance(s, 30) {
 		return id
 	}
@@ -73,14 +73,14 @@ func spoilSometimes(s *script, id identity) identity {
 	case "unknown instance":
 		id.instanceID = new("stranger")
 	case "unknown group":
-		id.group = s.groups.name(missingLabel)
+		id.group = s.groups.name(missingGroupLabel)
 	case "non-coordinator":
-		id.group = s.groups.name(farLabel)
+		id.group = s.groups.name(farBrokerGroupLabel)
 	}
 	return id
 }
 
-func commitRequest(version int16, id identity, t *topic, offset int64, numbers ...int32) *kmsg.OffsetCommitRequest {
+func commitRequest(version int16, id memberIdentity, t *topic, offset int64, numbers ...int32) *kmsg.OffsetCommitRequest {
 	req := &kmsg.OffsetCommitRequest{Version: version, Group: id.group, Generation: id.generation, MemberID: id.memberID, InstanceID: id.instanceID, RetentionTimeMillis: -1}
 	if t != nil {
 		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: t.name, TopicID: t.id}}
@@ -94,23 +94,23 @@ func commitRequest(version int16, id identity, t *topic, offset int64, numbers .
 func generateOffsetCommit(s *script, version int16) {
 	ensureDataTopics(s)
 	id := pickIdentity(s)
-	if id.group == s.groups.name(missingLabel) && id.generation < 0 {
+	if id.group == s.groups.name(missingGroupLabel) && id.generation < 0 {
 		id.generation = 1 // A commit without a generation would create the consumer group.
 	}
 	req := commitRequest(version, id, nil, 0)
-	req.RetentionTimeMillis = mostly[int64](s, -1, 86400000)
-	for _, targets := range pickTargets(s, version >= offsetsByIDVersion) {
+	req.RetentionTimeMillis = pickUsually[int64](s, -1, 86400000)
+	for _, targets := range pickPartitions(s, version >= offsetsByIDVersion) {
 		topic := kmsg.OffsetCommitRequestTopic{Topic: targets[0].name, TopicID: targets[0].id}
 		for _, t := range targets {
 			topic.Partitions = append(topic.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: t.number,
-				Offset: mostly(s, s.rand.Int64N(100), 0, -1, -2, math.MaxInt64), LeaderEpoch: mostly(s, pick[int32](s, -1, 5), 0, -2, math.MaxInt32),
-				Metadata: mostly(s, pick(s, nil, new(""), new("metadata")), new(strings.Repeat("m", offsetMetadataBytesMax)), new(strings.Repeat("m", offsetMetadataBytesMax+1)))})
+				Offset: pickUsually(s, s.rand.Int64N(100), 0, -1, -2, math.MaxInt64), LeaderEpoch: pickUsually(s, pick[int32](s, -1, 5), 0, -2, math.MaxInt32),
+				Metadata: pickUsually(s, pick(s, nil, new(""), new("metadata")), new(strings.Repeat("m", offsetMetadataBytesMax)), new(strings.Repeat("m", offsetMetadataBytesMax+1)))})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
 	s.send(s.toCoordinator(), req)
 	if chance(s, 50) {
-		s.send(s.toCoordinator(), fetchOffsetsRequest(latest(s, kmsg.OffsetFetch), id.group))
+		s.send(s.toCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), id.group))
 	}
 }
 
@@ -118,9 +118,9 @@ func generateOffsetCommit(s *script, version int16) {
 // It does so only if the script has not used that consumer group yet.
 func ensureOffsets(s *script) {
 	ensureDataTopics(s)
-	if _, used := s.groups.nameByLabel[simpleLabel]; !used {
-		id := identity{group: s.groups.name(simpleLabel), generation: -1}
-		s.send(s.toCoordinator(), commitRequest(latest(s, kmsg.OffsetCommit), id, s.topics.live[s.name("a")], 7, 0, 1))
+	if _, used := s.groups.nameByLabel[memberlessGroupLabel]; !used {
+		id := memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
+		s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, s.topics.live[s.name("a")], 7, 0, 1))
 	}
 }
 
@@ -133,13 +133,13 @@ func generateOffsetFetch(s *script, version int16) {
 	ensureOffsets(s)
 	pickGroup := func() kmsg.OffsetFetchRequestGroup {
 		id := pickIdentity(s)
-		group := kmsg.OffsetFetchRequestGroup{Group: mostly(s, id.group, s.groups.name(missingLabel)), MemberEpoch: -1}
+		group := kmsg.OffsetFetchRequestGroup{Group: pickUsually(s, id.group, s.groups.name(missingGroupLabel)), MemberEpoch: -1}
 		if chance(s, 50) {
 			group.MemberID, group.MemberEpoch = &id.memberID, id.generation
 		}
 		if version < 2 || !chance(s, 40) { // From version 2, a null list selects all topics.
 			group.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
-			for _, targets := range pickTargets(s, version >= offsetsByIDVersion) {
+			for _, targets := range pickPartitions(s, version >= offsetsByIDVersion) {
 				group.Topics = append(group.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: targets[0].name, TopicID: targets[0].id, Partitions: partitionNumbers(targets)})
 			}
 		}
@@ -147,7 +147,7 @@ func generateOffsetFetch(s *script, version int16) {
 	}
 	req := &kmsg.OffsetFetchRequest{Version: version, RequireStable: chance(s, 50)}
 	if version >= 8 {
-		req.Groups = distinctListOf(s, pickGroup, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group })
+		req.Groups = randomDistinctList(s, pickGroup, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group })
 	} else {
 		group := pickGroup()
 		if req.Group = group.Group; group.Topics != nil {
@@ -162,8 +162,8 @@ func generateOffsetFetch(s *script, version int16) {
 
 func generateOffsetDelete(s *script, version int16) {
 	ensureOffsets(s)
-	req := &kmsg.OffsetDeleteRequest{Version: version, Group: pick(s, s.groups.name(simpleLabel), s.groups.pickName())}
-	for _, targets := range pickTargets(s, false) {
+	req := &kmsg.OffsetDeleteRequest{Version: version, Group: pick(s, s.groups.name(memberlessGroupLabel), s.groups.pickName())}
+	for _, targets := range pickPartitions(s, false) {
 		topic := kmsg.OffsetDeleteRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
 			topic.Partitions = append(topic.Partitions, kmsg.OffsetDeleteRequestTopicPartition{Partition: t.number})
@@ -171,7 +171,7 @@ func generateOffsetDelete(s *script, version int16) {
 		req.Topics = append(req.Topics, topic)
 	}
 	s.send(s.toCoordinator(), req)
-	s.send(s.toCoordinator(), fetchOffsetsRequest(latest(s, kmsg.OffsetFetch), req.Group))
+	s.send(s.toCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), req.Group))
 }
 
 // ensureGroups creates a classic consumer group, a KIP-848 consumer group, and one that has only
@@ -186,29 +186,29 @@ func ensureGroups(s *script) {
 
 func generateDescribeGroups(s *script, version int16) {
 	ensureGroups(s)
-	s.send(s.toCoordinator(), &kmsg.DescribeGroupsRequest{Version: version, Groups: namesOf(s, s.groups.pickName), IncludeAuthorizedOperations: chance(s, 50)})
+	s.send(s.toCoordinator(), &kmsg.DescribeGroupsRequest{Version: version, Groups: randomNames(s, s.groups.pickName), IncludeAuthorizedOperations: chance(s, 50)})
 }
 
 func generateListGroups(s *script, version int16) {
 	ensureGroups(s)
 	req := &kmsg.ListGroupsRequest{Version: version}
 	if chance(s, 40) {
-		req.StatesFilter = listOf(s, func() string {
+		req.StatesFilter = randomList(s, func() string {
 			return pick(s, "Empty", "Stable", "stable", " STABLE ", "CompletingRebalance", "Reconciling", "Dead", "nonsense")
 		})
 	}
 	if chance(s, 40) {
-		req.TypesFilter = listOf(s, func() string { return pick(s, "classic", "consumer", "Consumer", "share", "nonsense") })
+		req.TypesFilter = randomList(s, func() string { return pick(s, "classic", "consumer", "Consumer", "share", "nonsense") })
 	}
-	s.send(mostly(s, s.toCoordinator(), route{broker: s.far, role: "non-coordinator"}), req)
+	s.send(pickUsually(s, s.toCoordinator(), route{broker: s.farBroker, role: "non-coordinator"}), req)
 }
 
 func generateDeleteGroups(s *script, version int16) {
 	ensureGroups(s)
-	s.send(s.toCoordinator(), &kmsg.DeleteGroupsRequest{Version: version, Groups: namesOf(s, s.groups.pickName)})
-	simple := identity{group: s.groups.name(simpleLabel), generation: -1}
-	s.send(s.toCoordinator(), fetchOffsetsRequest(latest(s, kmsg.OffsetFetch), simple.group))
+	s.send(s.toCoordinator(), &kmsg.DeleteGroupsRequest{Version: version, Groups: randomNames(s, s.groups.pickName)})
+	simple := memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
+	s.send(s.toCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), simple.group))
 	if a := s.topics.live[s.name("a")]; a != nil && pick(s, true, false) {
-		s.send(s.toCoordinator(), commitRequest(latest(s, kmsg.OffsetCommit), simple, a, 3, 3))
+		s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), simple, a, 3, 3))
 	}
 }

@@ -29,7 +29,7 @@ type producer struct {
 }
 
 func newProducer(s *script) *producer {
-	resp, err := call[*kmsg.InitProducerIDResponse](s.client, s.home, &kmsg.InitProducerIDRequest{})
+	resp, err := call[*kmsg.InitProducerIDResponse](s.client, s.homeBroker, &kmsg.InitProducerIDRequest{})
 	s.must(err)
 	s.must(firstError(resp))
 	return &producer{id: resp.ProducerID, epoch: resp.ProducerEpoch, nextSequence: map[*partition]int32{}, lastBatch: map[*partition]*batch{}}
@@ -47,12 +47,13 @@ func toLeaderOf(t *topic, number int32) route {
 
 // produce sends one batch to the leader of a partition, and waits until it is replicated.
 func produce(s *script, t *topic, number int32, b *batch) {
-	resp := s.send(toLeaderOf(t, number), produceRequest(latest(s, kmsg.Produce), t, number, b.encode()))
-	noteAppend(resp, target{topicRef{t.name, t.id, t}, number}, b)
+	resp := s.send(toLeaderOf(t, number), produceRequest(latestVersion(s, kmsg.Produce), t, number, b.encode()))
+	applyProduceResponse(resp, partitionRef{topicRef{t.name, t.id, t}, number}, b)
 }
 
-// noteAppend updates the partition's end offset, and reports whether the batch was accepted.
-func noteAppend(resp kmsg.Response, t target, b *batch) bool {
+// applyProduceResponse updates the partition's end offset, and reports whether the batch was
+// accepted.
+func applyProduceResponse(resp kmsg.Response, t partitionRef, b *batch) bool {
 	produced, ok := resp.(*kmsg.ProduceResponse)
 	if !ok || t.state() == nil {
 		return false
@@ -71,13 +72,13 @@ func noteAppend(resp kmsg.Response, t target, b *batch) bool {
 func generateProduce(s *script, version int16) {
 	ensureDataTopics(s)
 	to := pickLeaderRoute(s)
-	req := &kmsg.ProduceRequest{Version: version, Acks: mostly[int16](s, acksAll, 1, 1, 0, 2), TimeoutMillis: adminTimeoutMillis}
+	req := &kmsg.ProduceRequest{Version: version, Acks: pickUsually[int16](s, acksAll, 1, 1, 0, 2), TimeoutMillis: adminTimeoutMillis}
 	if req.Acks == 1 {
 		// Even a tiny timeout is safe with acks=1, because Kafka applies the timeout only to
 		// acks=all.
 		req.TimeoutMillis = pick[int32](s, 0, 1, adminTimeoutMillis)
 	}
-	byTopic := pickTargets(s, version >= produceByIDVersion)
+	byTopic := pickPartitions(s, version >= produceByIDVersion)
 	var batches []*batch
 	for _, targets := range byTopic {
 		topic := kmsg.ProduceRequestTopic{Topic: targets[0].name, TopicID: targets[0].id}
@@ -99,7 +100,7 @@ func generateProduce(s *script, version int16) {
 	}
 	resp := s.send(to, req)
 	for i, t := range slices.Concat(byTopic...) {
-		if b := batches[i]; noteAppend(resp, t, b) && s.producer != nil && b.ProducerID == s.producer.id {
+		if b := batches[i]; applyProduceResponse(resp, t, b) && s.producer != nil && b.ProducerID == s.producer.id {
 			s.producer.nextSequence[t.state()], s.producer.lastBatch[t.state()] = b.FirstSequence+b.NumRecords, b
 		}
 		// Consumers see records that were produced with acks=0 or 1 only after replication. Wait
@@ -121,11 +122,11 @@ func pickBatch(s *script, version int16) *batch {
 	for i := range b.records {
 		r := &b.records[i]
 		r.Key = pick(s, r.Key, nil, []byte{})
-		r.Value = mostly(s, r.Value, nil, []byte{}, slices.Repeat([]byte("long"), 100))
-		r.Headers = mostly(s, nil, []kmsg.Header{{Key: "h", Value: []byte("1")}, {Key: "h"}}, []kmsg.Header{{Value: []byte{}}})
+		r.Value = pickUsually(s, r.Value, nil, []byte{}, slices.Repeat([]byte("long"), 100))
+		r.Headers = pickUsually(s, nil, []kmsg.Header{{Key: "h", Value: []byte("1")}, {Key: "h"}}, []kmsg.Header{{Value: []byte{}}})
 	}
 	codec := pick(s, kgo.CodecNone, pick(s, allCodecs...))
-	if codec == kgo.CodecZstd && version < produceZstdVersion && s.plain {
+	if codec == kgo.CodecZstd && version < produceZstdVersion && s.usualValuesOnly {
 		codec = kgo.CodecNone
 	}
 	return b.withCodec(codec)
@@ -162,13 +163,13 @@ func makeIdempotent(s *script, p *partition, b *batch) *batch {
 }
 
 func generateInitProducerID(s *script, version int16) {
-	req := &kmsg.InitProducerIDRequest{Version: version, TransactionalID: mostly(s, nil, new("")),
+	req := &kmsg.InitProducerIDRequest{Version: version, TransactionalID: pickUsually(s, nil, new("")),
 		TransactionTimeoutMillis: pick[int32](s, 60000, math.MaxInt32, 0, -1), ProducerID: -1, ProducerEpoch: -1}
 	if chance(s, 40) {
 		if s.producer == nil {
 			s.producer = newProducer(s)
 		}
-		req.ProducerID, req.ProducerEpoch = mostly(s, s.producer.id, unknownProducerID, -1), mostly[int16](s, 0, -1, math.MaxInt16)
+		req.ProducerID, req.ProducerEpoch = pickUsually(s, s.producer.id, unknownProducerID, -1), pickUsually[int16](s, 0, -1, math.MaxInt16)
 	}
 	s.send(s.toAnyBroker(), req)
 }
@@ -176,11 +177,11 @@ func generateInitProducerID(s *script, version int16) {
 func generateDeleteRecords(s *script, version int16) {
 	ensureRecords(s)
 	req := &kmsg.DeleteRecordsRequest{Version: version, TimeoutMillis: adminTimeoutMillis}
-	for _, targets := range pickTargets(s, false) {
+	for _, targets := range pickPartitions(s, false) {
 		topic := kmsg.DeleteRecordsRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
 			// The offset -1 means the high watermark.
-			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsRequestTopicPartition{Partition: t.number, Offset: mostly(s, pickOffset(s, t), -1, 0)})
+			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsRequestTopicPartition{Partition: t.number, Offset: pickUsually(s, pickOffset(s, t), -1, 0)})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
@@ -199,7 +200,7 @@ func deleteRecords(s *script, to route, req *kmsg.DeleteRecordsRequest) {
 	}
 	for _, topic := range resp.Topics {
 		for _, p := range topic.Partitions {
-			if state := (target{topicRef{topic: s.topics.live[topic.Topic]}, p.Partition}).state(); state != nil && p.ErrorCode == 0 {
+			if state := (partitionRef{topicRef{topic: s.topics.live[topic.Topic]}, p.Partition}).state(); state != nil && p.ErrorCode == 0 {
 				if p.LowWatermark < 0 {
 					s.must(fmt.Errorf("DeleteRecords returned the low watermark %d without an error", p.LowWatermark))
 				}

@@ -32,7 +32,7 @@ func (m scramMechanism) upsertion(user, password string) (kmsg.AlterUserSCRAMCre
 
 func generateSASLHandshake(s *script, version int16) {
 	to := s.withNewConn(s.toAnyBroker(), s.cluster.saslAddrs)
-	req := &kmsg.SASLHandshakeRequest{Version: version, Mechanism: mostly(s, pick(s, mechanismPlain, scramMechanisms[0].name, scramMechanisms[1].name), "GSSAPI", "plain", "")}
+	req := &kmsg.SASLHandshakeRequest{Version: version, Mechanism: pickUsually(s, pick(s, mechanismPlain, scramMechanisms[0].name, scramMechanisms[1].name), "GSSAPI", "plain", "")}
 	resp, ok := s.send(to, req).(*kmsg.SASLHandshakeResponse)
 	// Do not repeat a version 0 handshake, because the connection then carries raw SASL messages
 	// without Kafka headers.
@@ -59,13 +59,13 @@ func generateSASLAuthenticate(s *script, version int16) {
 	}
 	mechanism := pick(s, scramMechanism{name: mechanismPlain}, scramMechanisms[0], scramMechanisms[1])
 	s.send(to, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism.name})
-	user, password := mostly(s, loginUser, s.name("missing")), mostly(s, loginPassword, "wrong")
+	user, password := pickUsually(s, loginUser, s.name("missing")), pickUsually(s, loginPassword, "wrong")
 	var accepted bool
 	switch {
 	case chance(s, 10):
 		authenticate(pick(s, "", "malformed"))
 	case mechanism.name == mechanismPlain:
-		_, accepted = authenticate(mostly(s, "", user, "other") + "\x00" + user + "\x00" + password)
+		_, accepted = authenticate(pickUsually(s, "", user, "other") + "\x00" + user + "\x00" + password)
 	default:
 		client, err := scram.HashGeneratorFcn(mechanism.newHash).NewClient(user, password, "")
 		s.must(err)

@@ -20,8 +20,8 @@ const (
 // call registers a cleanup that removes the users when the script ends.
 func userNames(s *script) []string {
 	names := []string{s.name("alice"), s.name("bob")}
-	if !s.hasUsers {
-		s.hasUsers = true
+	if !s.userCleanupRegistered {
+		s.userCleanupRegistered = true
 		s.cleanups = append(s.cleanups, func() { removeUsers(s, names) })
 	}
 	return names
@@ -30,25 +30,25 @@ func userNames(s *script) []string {
 func removeUsers(s *script, names []string) {
 	acls, quotas := &kmsg.DeleteACLsRequest{Version: 1}, &kmsg.AlterClientQuotasRequest{}
 	for _, name := range names {
-		acls.Filters = append(acls.Filters, aclsOf("User:"+name))
+		acls.Filters = append(acls.Filters, aclFilterFor("User:"+name))
 		quotas.Entries = append(quotas.Entries, quotaEntry(&name, kmsg.AlterClientQuotasRequestEntryOp{Key: producerRateKey, Remove: true},
 			kmsg.AlterClientQuotasRequestEntryOp{Key: consumerRateKey, Remove: true}))
 	}
-	s.must(callOK(s.client, s.home, acls))
-	s.must(callOK(s.client, s.home, quotas))
+	s.must(callExpectingSuccess(s.client, s.homeBroker, acls))
+	s.must(callExpectingSuccess(s.client, s.homeBroker, quotas))
 	for _, mechanism := range scramMechanisms {
 		req := &kmsg.AlterUserSCRAMCredentialsRequest{}
 		for _, name := range names {
 			req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: name, Mechanism: mechanism.number})
 		}
-		resp, err := call[kmsg.Response](s.client, s.home, req)
+		resp, err := call[kmsg.Response](s.client, s.homeBroker, req)
 		s.must(err)
 		s.must(firstError(resp, kerr.ResourceNotFound))
 	}
 }
 
-// aclsOf returns a filter that matches all ACLs of a principal.
-func aclsOf(principal string) kmsg.DeleteACLsRequestFilter {
+// aclFilterFor returns a filter that matches all ACLs of a principal.
+func aclFilterFor(principal string) kmsg.DeleteACLsRequestFilter {
 	return kmsg.DeleteACLsRequestFilter{ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
 		Principal: &principal, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}
 }
@@ -76,7 +76,7 @@ func pickACL(s *script) kmsg.CreateACLsRequestCreation {
 }
 
 func generateCreateACLs(s *script, version int16) {
-	creations := listOf(s, func() kmsg.CreateACLsRequestCreation {
+	creations := randomList(s, func() kmsg.CreateACLsRequestCreation {
 		acl := pickACL(s)
 		if chance(s, 20) {
 			switch s.rand.IntN(3) {
@@ -90,28 +90,28 @@ func generateCreateACLs(s *script, version int16) {
 		}
 		return acl
 	})
-	creations = mostly(s, creations, slices.Repeat(creations, 2))
+	creations = pickUsually(s, creations, slices.Repeat(creations, 2))
 	s.send(s.toAnyBroker(), &kmsg.CreateACLsRequest{Version: version, Creations: creations})
-	s.send(s.toAnyBroker(), describeACLsRequest(latest(s, kmsg.DescribeACLs), aclsOf("User:"+pick(s, userNames(s)...))))
+	s.send(s.toAnyBroker(), describeACLsRequest(latestVersion(s, kmsg.DescribeACLs), aclFilterFor("User:"+pick(s, userNames(s)...))))
 }
 
 // addACLs creates some valid ACLs for filters to match.
 func addACLs(s *script) {
-	if !s.hasUsers || pick(s, true, false, false) {
-		s.send(s.toAnyBroker(), &kmsg.CreateACLsRequest{Version: latest(s, kmsg.CreateACLs), Creations: []kmsg.CreateACLsRequestCreation{pickACL(s), pickACL(s), pickACL(s), pickACL(s)}})
+	if !s.userCleanupRegistered || pick(s, true, false, false) {
+		s.send(s.toAnyBroker(), &kmsg.CreateACLsRequest{Version: latestVersion(s, kmsg.CreateACLs), Creations: []kmsg.CreateACLsRequestCreation{pickACL(s), pickACL(s), pickACL(s), pickACL(s)}})
 	}
 }
 
 // pickACLFilter returns a filter that matches only ACLs of the script's users.
 func pickACLFilter(s *script) kmsg.DeleteACLsRequestFilter {
 	acl := pickACL(s)
-	f := aclsOf(acl.Principal)
+	f := aclFilterFor(acl.Principal)
 	f.ResourceType = pick(s, f.ResourceType, f.ResourceType, acl.ResourceType)
 	f.ResourceName = pick(s, nil, &acl.ResourceName, new(s.name("orders.eu")))
 	f.ResourcePatternType = pick(s, f.ResourcePatternType, kmsg.ACLResourcePatternTypeMatch, acl.ResourcePatternType)
-	f.Host = mostly(s, nil, &acl.Host, new(""))
-	f.Operation = mostly(s, f.Operation, acl.Operation)
-	f.PermissionType = mostly(s, f.PermissionType, acl.PermissionType)
+	f.Host = pickUsually(s, nil, &acl.Host, new(""))
+	f.Operation = pickUsually(s, f.Operation, acl.Operation)
+	f.PermissionType = pickUsually(s, f.PermissionType, acl.PermissionType)
 	return f
 }
 
@@ -124,8 +124,8 @@ func generateDescribeACLs(s *script, version int16) {
 
 func generateDeleteACLs(s *script, version int16) {
 	addACLs(s)
-	s.send(s.toAnyBroker(), &kmsg.DeleteACLsRequest{Version: version, Filters: listOf(s, func() kmsg.DeleteACLsRequestFilter { return pickACLFilter(s) })})
-	s.send(s.toAnyBroker(), describeACLsRequest(latest(s, kmsg.DescribeACLs), aclsOf("User:"+pick(s, userNames(s)...))))
+	s.send(s.toAnyBroker(), &kmsg.DeleteACLsRequest{Version: version, Filters: randomList(s, func() kmsg.DeleteACLsRequestFilter { return pickACLFilter(s) })})
+	s.send(s.toAnyBroker(), describeACLsRequest(latestVersion(s, kmsg.DescribeACLs), aclFilterFor("User:"+pick(s, userNames(s)...))))
 }
 
 // quotaEntry returns an AlterClientQuotas entry for a user, or for the default user quotas if user
@@ -136,15 +136,15 @@ func quotaEntry(user *string, ops ...kmsg.AlterClientQuotasRequestEntryOp) kmsg.
 
 func generateAlterClientQuotas(s *script, version int16) {
 	req := &kmsg.AlterClientQuotasRequest{Version: version, ValidateOnly: chance(s, 40)}
-	users := namesOf(s, func() string { return pick(s, userNames(s)...) })
+	users := randomNames(s, func() string { return pick(s, userNames(s)...) })
 	// If a user is listed twice, only validate the request. Otherwise Kafka would report an error
 	// but still apply the first change, and the clusters could diverge.
 	req.ValidateOnly = req.ValidateOnly || slices.Contains(s.notes, "duplicate")
 	for _, user := range users {
 		entry := quotaEntry(&user)
-		for _, key := range namesOf(s, func() string { return mostly(s, pick(s, producerRateKey, consumerRateKey), "no_such_quota") }) {
+		for _, key := range randomNames(s, func() string { return pickUsually(s, pick(s, producerRateKey, consumerRateKey), "no_such_quota") }) {
 			entry.Ops = append(entry.Ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Remove: chance(s, 25),
-				Value: mostly(s, pick(s, 1024.0, 1e9), 1, 0, -1, 1.5, math.MaxFloat64)})
+				Value: pickUsually(s, pick(s, 1024.0, 1e9), 1, 0, -1, 1.5, math.MaxFloat64)})
 		}
 		if req.ValidateOnly && chance(s, 30) {
 			entry.Entity = pick(s, nil, slices.Repeat(entry.Entity, 2), []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "no-such-type", Name: &user}},
@@ -153,16 +153,16 @@ func generateAlterClientQuotas(s *script, version int16) {
 		req.Entries = append(req.Entries, entry)
 	}
 	s.send(s.toAnyBroker(), req)
-	s.send(s.toAnyBroker(), &kmsg.DescribeClientQuotasRequest{Version: latest(s, kmsg.DescribeClientQuotas)})
+	s.send(s.toAnyBroker(), &kmsg.DescribeClientQuotasRequest{Version: latestVersion(s, kmsg.DescribeClientQuotas)})
 }
 
 func generateDescribeClientQuotas(s *script, version int16) {
-	if !s.hasUsers {
+	if !s.userCleanupRegistered {
 		entry := quotaEntry(&userNames(s)[0], kmsg.AlterClientQuotasRequestEntryOp{Key: producerRateKey, Value: 2048})
 		s.send(s.toAnyBroker(), &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{entry}})
 	}
 	req := &kmsg.DescribeClientQuotasRequest{Version: version, Strict: chance(s, 50)}
-	for _, kind := range namesOf(s, func() string { return mostly(s, userEntity, "client-id", "ip", "no-such-type", "") }) {
+	for _, kind := range randomNames(s, func() string { return pickUsually(s, userEntity, "client-id", "ip", "no-such-type", "") }) {
 		c := kmsg.DescribeClientQuotasRequestComponent{EntityType: kind, MatchType: pick(s, kmsg.QuotasMatchTypeExact, kmsg.QuotasMatchTypeDefault, kmsg.QuotasMatchTypeAny)}
 		if (c.MatchType == kmsg.QuotasMatchTypeExact) != chance(s, 10) {
 			c.Match = new(pick(s, userNames(s)...))
@@ -174,15 +174,15 @@ func generateDescribeClientQuotas(s *script, version int16) {
 
 func generateAlterCredentials(s *script, version int16) {
 	req := &kmsg.AlterUserSCRAMCredentialsRequest{Version: version}
-	for _, user := range namesOf(s, func() string { return mostly(s, pick(s, userNames(s)...), "") }) {
+	for _, user := range randomNames(s, func() string { return pickUsually(s, pick(s, userNames(s)...), "") }) {
 		mechanism := pick(s, scramMechanisms...)
-		number := mostly(s, mechanism.number, 0, 3)
+		number := pickUsually(s, mechanism.number, 0, 3)
 		if chance(s, 35) {
 			req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: user, Mechanism: number})
 			continue
 		}
 		req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: number,
-			Iterations: mostly(s, pick[int32](s, scramIterations, 8192), scramIterations-1, 16384, 16385, 0, -1),
+			Iterations: pickUsually(s, pick[int32](s, scramIterations, 8192), scramIterations-1, 16384, 16385, 0, -1),
 			Salt:       []byte(scramSalt), SaltedPassword: bytes.Repeat([]byte{7}, mechanism.newHash().Size())})
 	}
 	s.send(s.toAnyBroker(), req)
@@ -190,7 +190,7 @@ func generateAlterCredentials(s *script, version int16) {
 }
 
 func generateDescribeCredentials(s *script, version int16) {
-	if !s.hasUsers {
+	if !s.userCleanupRegistered {
 		upsertion, err := scramMechanisms[0].upsertion(userNames(s)[0], loginPassword)
 		s.must(err)
 		s.send(s.toAnyBroker(), &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{upsertion}})
@@ -198,7 +198,7 @@ func generateDescribeCredentials(s *script, version int16) {
 	req := &kmsg.DescribeUserSCRAMCredentialsRequest{Version: version}
 	if !chance(s, 20) { // A null list selects all users.
 		req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{}
-		for _, name := range namesOf(s, func() string { return mostly(s, pick(s, userNames(s)...), s.name("missing"), "") }) {
+		for _, name := range randomNames(s, func() string { return pickUsually(s, pick(s, userNames(s)...), s.name("missing"), "") }) {
 			req.Users = append(req.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: name})
 		}
 	}

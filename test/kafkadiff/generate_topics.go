@@ -9,7 +9,7 @@ import (
 
 const (
 	// First Metadata version in which a client can opt out of topic auto-creation.
-	metadataOptOutVersion   = 4
+	autoCreateOptOutVersion = 4
 	metadataByIDVersion     = 10
 	deleteTopicsByIDVersion = 6
 	unknownBroker           = 99
@@ -31,13 +31,13 @@ func generateMetadata(s *script, version int16) {
 	switch {
 	case chance(s, 15): // A null list selects all topics.
 	case version >= metadataByIDVersion && chance(s, 30):
-		req.Topics = listOf(s, func() kmsg.MetadataRequestTopic {
+		req.Topics = randomList(s, func() kmsg.MetadataRequestTopic {
 			ref := pickTopic(s, true)
-			return kmsg.MetadataRequestTopic{TopicID: ref.id, Topic: mostly(s, nil, new(""), new(s.name("a")))}
+			return kmsg.MetadataRequestTopic{TopicID: ref.id, Topic: pickUsually(s, nil, new(""), new(s.name("a")))}
 		})
 	default:
-		req.AllowAutoTopicCreation = version < metadataOptOutVersion || chance(s, 30)
-		names := namesOf(s, func() string {
+		req.AllowAutoTopicCreation = version < autoCreateOptOutVersion || chance(s, 30)
+		names := randomNames(s, func() string {
 			name := pickTopicName(s)
 			if req.AllowAutoTopicCreation && (name == s.name("missing") || s.topics.deleted[name]) {
 				name = s.uniqueName("auto")
@@ -55,25 +55,25 @@ func generateMetadata(s *script, version int16) {
 
 // inspectAndRemove waits for a new topic, compares its metadata and settings, and deletes it.
 func inspectAndRemove(s *script, name string) {
-	s.topics.observe(name, "has its preferred leader", hasPreferredLeader)
+	s.topics.awaitAndRecordLeaders(name, "has its preferred leader", hasPreferredLeader)
 	s.awaitMetadata()
-	s.send(s.toAnyBroker(), metadataRequest(latest(s, kmsg.Metadata), name))
-	s.send(s.toAnyBroker(), describeConfigsRequest(latest(s, kmsg.DescribeConfigs), name))
+	s.send(s.toAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), name))
+	s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), name))
 	s.topics.remove(name)
 }
 
 func generateDescribeTopicPartitions(s *script, version int16) {
 	ensureDataTopics(s)
 	req := &kmsg.DescribeTopicPartitionsRequest{Version: version, ResponsePartitionLimit: 2000}
-	for _, name := range namesOf(s, func() string { return pickTopicName(s) }) {
+	for _, name := range randomNames(s, func() string { return pickTopicName(s) }) {
 		req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 	}
 	// Set a partition limit only if the request names topics. An empty list selects all topics, so
 	// the limit would also count the partitions of other scripts.
-	if len(req.Topics) > 0 && !s.plain {
-		req.ResponsePartitionLimit = pick[int32](s, 2000, 1, 2, 4, 5, mostly[int32](s, 3, 0, -1, math.MaxInt32))
+	if len(req.Topics) > 0 && !s.usualValuesOnly {
+		req.ResponsePartitionLimit = pick[int32](s, 2000, 1, 2, 4, 5, pickUsually[int32](s, 3, 0, -1, math.MaxInt32))
 		if chance(s, 40) {
-			req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: mostly(s, pick(s, req.Topics...).Topic, s.name("other")), Partition: pick[int32](s, 0, 1, 3, 4, 100, -1)}
+			req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: pickUsually(s, pick(s, req.Topics...).Topic, s.name("other")), Partition: pick[int32](s, 0, 1, 3, 4, 100, -1)}
 		}
 	}
 	s.send(s.toAnyBroker(), req)
@@ -85,7 +85,7 @@ func generateCreateTopics(s *script, version int16) {
 	}
 	req := &kmsg.CreateTopicsRequest{Version: version, TimeoutMillis: adminTimeoutMillis, ValidateOnly: version >= 1 && chance(s, 50)}
 	fresh := []string{s.uniqueName("new"), s.uniqueName("new")}
-	req.Topics = distinctListOf(s, func() kmsg.CreateTopicsRequestTopic { return pickTopicSpec(s, fresh, req.ValidateOnly) },
+	req.Topics = randomDistinctList(s, func() kmsg.CreateTopicsRequestTopic { return pickTopicSpec(s, fresh, req.ValidateOnly) },
 		func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	s.send(s.toAnyBroker(), req)
 	for _, name := range fresh {
@@ -99,14 +99,14 @@ func generateCreateTopics(s *script, version int16) {
 // on purpose are used only if validateOnly is set. Otherwise only Kafka would create the topic, and
 // the clusters would diverge.
 func pickTopicSpec(s *script, freshNames []string, validateOnly bool) kmsg.CreateTopicsRequestTopic {
-	t := kmsg.CreateTopicsRequestTopic{Topic: mostly(s, pick(s, freshNames...), "", ".", "..", s.name("bad name")),
-		NumPartitions: mostly(s, pick[int32](s, 1, 1, 2), -1, -1, 0, -2), ReplicationFactor: mostly[int16](s, 3, -1, 1, 2, 0, 4, -2, math.MaxInt16)}
+	t := kmsg.CreateTopicsRequestTopic{Topic: pickUsually(s, pick(s, freshNames...), "", ".", "..", s.name("bad name")),
+		NumPartitions: pickUsually(s, pick[int32](s, 1, 1, 2), -1, -1, 0, -2), ReplicationFactor: pickUsually[int16](s, 3, -1, 1, 2, 0, 4, -2, math.MaxInt16)}
 	if existing := s.name("a"); s.topics.live[existing] != nil && chance(s, 20) {
 		t.Topic = existing
 	}
 	if validateOnly && chance(s, 20) {
-		t.NumPartitions, t.ReplicationFactor = mostly[int32](s, -1, 1), mostly[int16](s, -1, 3)
-		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Partition: mostly[int32](s, 0, 1), Replicas: pickReplicas(s)}}
+		t.NumPartitions, t.ReplicationFactor = pickUsually[int32](s, -1, 1), pickUsually[int16](s, -1, 3)
+		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Partition: pickUsually[int32](s, 0, 1), Replicas: pickReplicas(s)}}
 	}
 	if chance(s, 50) {
 		for _, c := range pickSettings(s, validateOnly) {
@@ -118,11 +118,11 @@ func pickTopicSpec(s *script, freshNames []string, validateOnly bool) kmsg.Creat
 
 // pickReplicas returns a replica list that starts with the home broker, or an invalid list.
 func pickReplicas(s *script) []int32 {
-	valid := replicasLedBy(s.home)
+	valid := replicasLedBy(s.homeBroker)
 	if chance(s, 50) {
 		slices.Reverse(valid[1:])
 	}
-	return mostly(s, valid, []int32{}, []int32{s.home, s.home, s.far}, []int32{s.home, s.far, unknownBroker}, []int32{s.home, s.far, -1})
+	return pickUsually(s, valid, []int32{}, []int32{s.homeBroker, s.homeBroker, s.farBroker}, []int32{s.homeBroker, s.farBroker, unknownBroker}, []int32{s.homeBroker, s.farBroker, -1})
 }
 
 func generateDeleteTopics(s *script, version int16) {
@@ -131,20 +131,20 @@ func generateDeleteTopics(s *script, version int16) {
 	// Recreating a deleted topic is slow, so most requests name the small topic "b" or a topic that
 	// does not exist.
 	pickName := func() string {
-		return mostly(s, s.name(pick(s, "b", "missing")), s.name("a"), s.name("bad name"), "")
+		return pickUsually(s, s.name(pick(s, "b", "missing")), s.name("a"), s.name("bad name"), "")
 	}
 	if version < deleteTopicsByIDVersion {
-		req.TopicNames = namesOf(s, pickName)
+		req.TopicNames = randomNames(s, pickName)
 	} else {
-		req.Topics = listOf(s, func() kmsg.DeleteTopicsRequestTopic {
+		req.Topics = randomList(s, func() kmsg.DeleteTopicsRequestTopic {
 			if !chance(s, 50) {
 				return kmsg.DeleteTopicsRequestTopic{Topic: new(pickName())}
 			}
-			return kmsg.DeleteTopicsRequestTopic{TopicID: pickTopic(s, true).id, Topic: mostly(s, nil, new(pickName()))}
+			return kmsg.DeleteTopicsRequestTopic{TopicID: pickTopic(s, true).id, Topic: pickUsually(s, nil, new(pickName()))}
 		})
 	}
 	s.send(s.toAnyBroker(), req)
-	s.topics.noteDeletions()
+	s.topics.recordDeletedTopics()
 }
 
 // partitionCountMax limits the partitions that random requests give a topic, to keep the topics
@@ -154,16 +154,16 @@ const partitionCountMax = 6
 func generateCreatePartitions(s *script, version int16) {
 	ensureDataTopics(s)
 	req := &kmsg.CreatePartitionsRequest{Version: version, TimeoutMillis: adminTimeoutMillis, ValidateOnly: chance(s, 50)}
-	for _, name := range namesOf(s, func() string { return pickTopicName(s) }) {
+	for _, name := range randomNames(s, func() string { return pickTopicName(s) }) {
 		count := int32(1)
 		if t := s.topics.live[name]; t != nil {
 			count = int32(len(t.partitions))
 		}
 		// Grow by two, so that topic "a" keeps an even number of partitions and two consumers get
 		// equally many.
-		t := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: mostly(s, min(count+2, partitionCountMax), count, count-1, 0, -1)}
+		t := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: pickUsually(s, min(count+2, partitionCountMax), count, count-1, 0, -1)}
 		if req.ValidateOnly && chance(s, 30) {
-			t.Assignment = listOf(s, func() kmsg.CreatePartitionsRequestTopicAssignment {
+			t.Assignment = randomList(s, func() kmsg.CreatePartitionsRequestTopicAssignment {
 				return kmsg.CreatePartitionsRequestTopicAssignment{Replicas: pickReplicas(s)}
 			})
 		}
@@ -172,8 +172,8 @@ func generateCreatePartitions(s *script, version int16) {
 	s.send(s.toAnyBroker(), req)
 	for _, t := range req.Topics {
 		if s.topics.live[t.Topic] != nil && !req.ValidateOnly {
-			s.topics.place(t.Topic)
-			s.send(s.toAnyBroker(), metadataRequest(latest(s, kmsg.Metadata), t.Topic))
+			s.topics.placeLeaders(t.Topic)
+			s.send(s.toAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.Topic))
 		}
 	}
 }

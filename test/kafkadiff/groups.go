@@ -11,12 +11,12 @@ import (
 
 // These labels identify the consumer groups of a script.
 const (
-	classicLabel  = "classic"  // has members that use JoinGroup
-	consumerLabel = "consumer" // has members that use ConsumerGroupHeartbeat (KIP-848)
-	simpleLabel   = "simple"   // has only committed offsets
-	missingLabel  = "missing"  // is never created
-	// Is coordinated by the broker script.far; script.home coordinates the others.
-	farLabel = "far"
+	classicGroupLabel    = "classic"  // has members that use JoinGroup
+	kip848GroupLabel     = "consumer" // has members that use ConsumerGroupHeartbeat (KIP-848)
+	memberlessGroupLabel = "simple"   // has only committed offsets
+	missingGroupLabel    = "missing"  // is never created
+	// Is coordinated by the broker script.farBroker; script.homeBroker coordinates the others.
+	farBrokerGroupLabel = "far"
 )
 
 // groupSet tracks a script's consumer groups. Each has a label, such as "classic", and must have
@@ -38,10 +38,10 @@ func newGroupSet(s *script) *groupSet {
 }
 
 func (gs *groupSet) coordinatorOf(label string) int32 {
-	if label == farLabel {
-		return gs.s.far
+	if label == farBrokerGroupLabel {
+		return gs.s.farBroker
 	}
-	return gs.s.home
+	return gs.s.homeBroker
 }
 
 // name returns the name of the consumer group with the given label.
@@ -51,7 +51,7 @@ func (gs *groupSet) name(label string) string {
 	}
 	if gs.unusedNames == nil {
 		var err error
-		gs.unusedNames, err = findGroupNames(gs.s.client, gs.s.home, gs.s.transcript.Prefix)
+		gs.unusedNames, err = findGroupNames(gs.s.client, gs.s.homeBroker, gs.s.transcript.Prefix)
 		gs.s.must(err)
 	}
 	broker := gs.coordinatorOf(label)
@@ -66,15 +66,16 @@ func (gs *groupSet) name(label string) string {
 
 // pickName returns the name of any of the script's consumer groups.
 func (gs *groupSet) pickName() string {
-	return gs.name(mostly(gs.s, pick(gs.s, classicLabel, consumerLabel, simpleLabel), missingLabel, farLabel))
+	return gs.name(pickUsually(gs.s, pick(gs.s, classicGroupLabel, kip848GroupLabel, memberlessGroupLabel), missingGroupLabel, farBrokerGroupLabel))
 }
 
-// awaitWrites waits until the group coordinator on the broker script.home has committed its pending
-// writes, so that later reads see them. It does so by deleting a consumer group that does not
-// exist. Kafka responds to such a write request only after all earlier writes are committed.
-func (gs *groupSet) awaitWrites() {
+// awaitCoordinatorWrites waits until the group coordinator on the broker script.homeBroker has
+// committed its pending writes, so that later reads see them. It does so by deleting a consumer
+// group that does not exist. Kafka responds to such a write request only after all earlier writes
+// are committed.
+func (gs *groupSet) awaitCoordinatorWrites() {
 	if len(gs.nameByLabel) > 0 {
-		gs.remove(gs.s.home, gs.name(missingLabel))
+		gs.remove(gs.s.homeBroker, gs.name(missingGroupLabel))
 	}
 }
 

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	defaultSeed        = 1
-	fullSequenceCount  = 200
-	shortSequenceCount = 10
+	defaultSeed            = 1
+	fullRandomScriptCount  = 200
+	shortRandomScriptCount = 10
 
 	// multiraftdClusterAgeMax is how long after a multiraftd cluster's start a script may still
 	// begin on it. Later scripts get a new cluster. After one minute, multiraftd starts to balance
@@ -34,8 +34,8 @@ type options struct {
 	binDir, resultsDir string
 	// clusters names the clusters to run the scripts against. For any other cluster, the recording
 	// of an earlier run is loaded from resultsDir.
-	clusters []string
-	parallel int
+	clusters           []string
+	parallelScriptsMax int
 }
 
 func main() {
@@ -59,20 +59,20 @@ func parseFlags(args []string) (o options, err error) {
 	flags.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd, mrctl and kafka/server")
 	flags.StringVar(&o.resultsDir, "results", "bin/kafka/diff-results", "directory for the recordings, the report and the servers' logs")
 	flags.BoolVar(&o.short, "short", false, "run one sweep of each request type, and fewer random sequences")
-	flags.IntVar(&o.sequences, "sequences", -1, fmt.Sprintf("number of random sequences; -1 means %d, or %d with -short", fullSequenceCount, shortSequenceCount))
+	flags.IntVar(&o.randomScriptCount, "sequences", -1, fmt.Sprintf("number of random sequences; -1 means %d, or %d with -short", fullRandomScriptCount, shortRandomScriptCount))
 	flags.Uint64Var(&o.seed, "seed", defaultSeed, "seed of the first random sequence; each further sequence adds 1")
-	flags.IntVar(&o.parallel, "parallel", 16, "number of scripts that run concurrently on each cluster")
+	flags.IntVar(&o.parallelScriptsMax, "parallel", 16, "number of scripts that run concurrently on each cluster")
 	pattern := flags.String("run", "", "run only the scripts whose whole name matches this regular expression, such as 'sweep/Fetch/.*'")
 	clusters := flags.String("record", kafkaName+","+multiraftdName, "clusters to run, or none; the recordings of the others are loaded from -results")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
-	if flags.NArg() > 0 || o.parallel < 1 {
+	if flags.NArg() > 0 || o.parallelScriptsMax < 1 {
 		return o, errors.New("arguments are not accepted, and -parallel must be at least 1")
 	}
-	if o.sequences < 0 {
-		if o.sequences = fullSequenceCount; o.short {
-			o.sequences = shortSequenceCount
+	if o.randomScriptCount < 0 {
+		if o.randomScriptCount = fullRandomScriptCount; o.short {
+			o.randomScriptCount = shortRandomScriptCount
 		}
 	}
 	o.clusters = strings.Split(*clusters, ",")
@@ -129,9 +129,11 @@ func recordBoth(ctx context.Context, o options) (kafka, multiraftd *recording, e
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		multiraftd = obtain(recorder{options: o, name: multiraftdName, start: startMultiraftd, clusterAgeMax: multiraftdClusterAgeMax, offers: offers})
+		multiraftd = obtain(recorder{options: o, name: multiraftdName, start: startMultiraftd, clusterAgeMax: multiraftdClusterAgeMax, multiraftdVersions: offers})
 	})
-	wg.Go(func() { kafka = obtain(recorder{options: o, name: kafkaName, start: startKafka, offers: offers}) })
+	wg.Go(func() {
+		kafka = obtain(recorder{options: o, name: kafkaName, start: startKafka, multiraftdVersions: offers})
+	})
 	wg.Wait()
 	return kafka, multiraftd, context.Cause(ctx)
 }
@@ -154,10 +156,10 @@ func (o *offeredVersions) set(versions apiVersions) {
 // recorder runs the scripts against one kind of cluster.
 type recorder struct {
 	options
-	name          string
-	start         startFunc
-	clusterAgeMax time.Duration // 0 means that one cluster runs all scripts
-	offers        *offeredVersions
+	name               string
+	start              startFunc
+	clusterAgeMax      time.Duration // 0 means that one cluster runs all scripts
+	multiraftdVersions *offeredVersions
 
 	result  recording
 	pending []scriptSpec
@@ -168,7 +170,7 @@ func (r *recorder) recordOrLoad(ctx context.Context) (*recording, error) {
 	if !slices.Contains(r.clusters, r.name) {
 		loaded, err := loadRecording(path)
 		if err == nil && r.name == multiraftdName {
-			r.offers.set(loaded.Offered)
+			r.multiraftdVersions.set(loaded.Offered)
 		}
 		return loaded, err
 	}
@@ -198,15 +200,15 @@ func (r *recorder) runCluster(ctx context.Context, round int) (err error) {
 		return err
 	}
 	if r.name == multiraftdName {
-		r.offers.set(c.supported)
+		r.multiraftdVersions.set(c.supportedVersions)
 	}
 	select {
-	case <-r.offers.known:
+	case <-r.multiraftdVersions.known:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	if round == 1 {
-		r.result.Offered, r.pending = r.offers.versions, r.scripts(r.offers.versions)
+		r.result.Offered, r.pending = r.multiraftdVersions.versions, r.scripts(r.multiraftdVersions.versions)
 	}
 	ready := time.Since(started)
 	r.runPending(ctx, c, started)
@@ -220,10 +222,10 @@ func (r *recorder) runPending(ctx context.Context, c *cluster, started time.Time
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	var mu sync.Mutex // guards r.result
-	slots := make(chan struct{}, r.parallel)
+	slots := make(chan struct{}, r.parallelScriptsMax)
 	for count := 0; len(r.pending) > 0 && ctx.Err() == nil; count++ {
 		spec := r.pending[0]
-		if spec.alone {
+		if spec.runsAlone {
 			wg.Wait()
 		}
 		slots <- struct{}{}

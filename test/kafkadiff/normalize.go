@@ -95,8 +95,8 @@ func newNormalizer(t *transcript) *normalizer {
 	return &normalizer{transcript: t, ordinals: map[string]int{}, generations: map[string]int32{}}
 }
 
-// scope describes where in a message a value is.
-type scope struct {
+// valueContext describes where in a message a value is.
+type valueContext struct {
 	exchange *exchange
 	// request is the decoded request while a response is being normalized. It is nil while the
 	// request itself is being normalized.
@@ -116,7 +116,7 @@ func (n *normalizer) normalize(e *exchange) (request, response *node, err error)
 	if err != nil {
 		return nil, nil, fmt.Errorf("decoding a recorded %s request: %w", e.Key.Name(), err)
 	}
-	request = n.convert(scope{exchange: e}, "", reflect.ValueOf(req))
+	request = n.convert(valueContext{exchange: e}, "", reflect.ValueOf(req))
 	if e.Outcome != outcomeResponse {
 		return request, &node{value: e.Outcome}, nil
 	}
@@ -131,7 +131,7 @@ func (n *normalizer) normalize(e *exchange) (request, response *node, err error)
 	if e.Race != 0 {
 		normalizeRace(resp)
 	}
-	response = n.convert(scope{exchange: e, request: req}, "", reflect.ValueOf(resp))
+	response = n.convert(valueContext{exchange: e, request: req}, "", reflect.ValueOf(resp))
 	if joined, ok := resp.(*kmsg.JoinGroupResponse); ok && joined.Generation > 0 {
 		response.child("Generation").value = relativeEpoch(int64(joined.Generation), int64(n.generations[joined.MemberID]), "the member's last")
 		n.generations[joined.MemberID] = joined.Generation
@@ -139,7 +139,7 @@ func (n *normalizer) normalize(e *exchange) (request, response *node, err error)
 	return request, response, nil
 }
 
-func (n *normalizer) convert(sc scope, name string, v reflect.Value) *node {
+func (n *normalizer) convert(sc valueContext, name string, v reflect.Value) *node {
 	switch {
 	case name == "Documentation" && !v.IsNil():
 		return &node{name: name, value: "text"}
@@ -161,7 +161,7 @@ func isStructList(v reflect.Value) bool {
 	return v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct
 }
 
-func (n *normalizer) convertStruct(sc scope, name string, v reflect.Value) *node {
+func (n *normalizer) convertStruct(sc valueContext, name string, v reflect.Value) *node {
 	sc = sc.enter(v)
 	result := &node{name: name, kind: structNode}
 	for field, value := range v.Fields() {
@@ -185,7 +185,7 @@ func (n *normalizer) convertStruct(sc scope, name string, v reflect.Value) *node
 
 // enter returns the scope for the fields of the struct v. If v names a topic or a partition, the
 // new scope records it.
-func (sc scope) enter(v reflect.Value) scope {
+func (sc valueContext) enter(v reflect.Value) valueContext {
 	if name := reflect.Indirect(v.FieldByName("Topic")); name.IsValid() && name.String() != "" {
 		sc.partitions = sc.exchange.Partitions[name.String()]
 	} else if id := v.FieldByName("TopicID"); id.IsValid() {
@@ -203,7 +203,7 @@ func (sc scope) enter(v reflect.Value) scope {
 	return sc
 }
 
-func (n *normalizer) convertList(sc scope, name string, v reflect.Value) *node {
+func (n *normalizer) convertList(sc valueContext, name string, v reflect.Value) *node {
 	list := &node{name: name, kind: listNode}
 	if v.IsNil() {
 		list.value = nullValue
@@ -223,7 +223,7 @@ func (n *normalizer) convertList(sc scope, name string, v reflect.Value) *node {
 	if sc.request == nil {
 		return list
 	}
-	list.children = regroup(list.children)
+	list.children = mergeGroupingItems(list.children)
 	if !slices.Contains(orderedLists, name) {
 		sortItems(list.children)
 	}
@@ -263,10 +263,10 @@ func itemKey(item *node) string {
 	return strings.Join(parts, " ")
 }
 
-// regroup normalizes a list whose items only wrap partitions or ACLs, such as the topics in a Fetch
-// response. It merges the items that have the same key, and removes the empty ones. Clients see the
-// partitions and ACLs, but not how a broker grouped them.
-func regroup(items []*node) []*node {
+// mergeGroupingItems normalizes a list whose items only wrap partitions or ACLs, such as the topics
+// in a Fetch response. It merges the items that have the same key, and removes the empty ones.
+// Clients see the partitions and ACLs, but not how a broker grouped them.
+func mergeGroupingItems(items []*node) []*node {
 	var kept []*node
 	groupByKey := map[string]*node{}
 	for _, item := range items {
@@ -294,7 +294,7 @@ func sortItems(items []*node) {
 
 const zeroID = "0"
 
-func (n *normalizer) scalarText(sc scope, name string, v reflect.Value) string {
+func (n *normalizer) scalarText(sc valueContext, name string, v reflect.Value) string {
 	switch value := v.Interface().(type) {
 	case string:
 		return n.stringText(sc, name, value)
@@ -329,7 +329,7 @@ func (n *normalizer) scalarText(sc scope, name string, v reflect.Value) string {
 	return fmt.Sprint(v.Interface())
 }
 
-func (n *normalizer) stringText(sc scope, name, value string) string {
+func (n *normalizer) stringText(sc valueContext, name, value string) string {
 	switch {
 	case value == "":
 		return `""`
@@ -353,7 +353,7 @@ func shorten(text string) string {
 	return fmt.Sprintf("%s...(%d bytes, CRC %08x)", text[:textBytesMax/2], len(text), crc32.ChecksumIEEE([]byte(text)))
 }
 
-func (n *normalizer) scalarListText(sc scope, name string, v reflect.Value) string {
+func (n *normalizer) scalarListText(sc valueContext, name string, v reflect.Value) string {
 	switch key := sc.exchange.Key; {
 	case name == "Partitions" && (key == kmsg.ConsumerGroupHeartbeat || key == kmsg.ConsumerGroupDescribe):
 		// Compare only the number of partitions, because the clusters' assignors may give a member

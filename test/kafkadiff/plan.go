@@ -11,18 +11,18 @@ import (
 
 const (
 	randomScriptPrefix = "random/"
-	sequenceSteps      = 40
+	randomScriptSteps  = 40
 	fullSweepCount     = 3 // how many scripts in a full run send all versions of each request type
 	// sweepStepsMin is the minimum number of requests that may have unusual values in one sweep (a
 	// script that sends every version of one request type).
 	sweepStepsMin = 16
 )
 
-// generator sends a request of one type in the given version, with random content. It may first
-// send other requests to create the state that it needs.
-type generator func(s *script, version int16)
+// requestGenerator sends a request of one type in the given version, with random content. It may
+// first send other requests to create the state that it needs.
+type requestGenerator func(s *script, version int16)
 
-var generators = map[kmsg.Key]generator{
+var generators = map[kmsg.Key]requestGenerator{
 	kmsg.Produce:                      generateProduce,
 	kmsg.InitProducerID:               generateInitProducerID,
 	kmsg.DeleteRecords:                generateDeleteRecords,
@@ -69,10 +69,10 @@ var generators = map[kmsg.Key]generator{
 	kmsg.SASLAuthenticate:             generateSASLAuthenticate,
 }
 
-// themes groups the request types that act on the same state, such as records or ACLs. A random
-// script takes most of its requests from one theme, so that they build on each other. A type that a
-// theme lists more than once is chosen more often.
-var themes = [][]kmsg.Key{
+// relatedRequestTypes groups the request types that act on the same state, such as records or ACLs.
+// A random script takes most of its requests from one theme, so that they build on each other. A
+// type that a theme lists more than once is chosen more often.
+var relatedRequestTypes = [][]kmsg.Key{
 	{kmsg.Produce, kmsg.Produce, kmsg.Produce, kmsg.Fetch, kmsg.Fetch, kmsg.Fetch, kmsg.ListOffsets, kmsg.DeleteRecords, kmsg.OffsetForLeaderEpoch},
 	{kmsg.Produce, kmsg.Produce, kmsg.Fetch, kmsg.Fetch, kmsg.ListOffsets, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.IncrementalAlterConfigs, kmsg.OffsetCommit, kmsg.OffsetFetch},
 	{kmsg.Metadata, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.DescribeTopicPartitions, kmsg.DescribeConfigs, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs},
@@ -85,24 +85,25 @@ var themes = [][]kmsg.Key{
 type scriptSpec struct {
 	name string
 	run  func(*script)
-	// alone is set for a script that affects the whole cluster. It starts after all earlier scripts
-	// have finished.
-	alone bool
-	// independent is true if no request of the script depends on the outcome of an earlier one.
-	independent bool
+	// runsAlone is set for a script that affects the whole cluster. It starts after all earlier
+	// scripts have finished.
+	runsAlone bool
+	// hasIndependentRequests is true if no request of the script depends on the outcome of an
+	// earlier one.
+	hasIndependentRequests bool
 }
 
 // plan selects the scripts of a run.
 type plan struct {
-	short     bool
-	sequences int
-	seed      uint64
-	filter    *regexp.Regexp // nil selects all scripts
+	short             bool
+	randomScriptCount int
+	seed              uint64
+	filter            *regexp.Regexp // nil selects all scripts
 }
 
 // includesDefaultRun reports whether the plan has all scripts that run when no flag is set.
 func (p plan) includesDefaultRun() bool {
-	return p.filter == nil && !p.short && p.seed == defaultSeed && p.sequences >= fullSequenceCount
+	return p.filter == nil && !p.short && p.seed == defaultSeed && p.randomScriptCount >= fullRandomScriptCount
 }
 
 // scripts returns the scripts in the order in which they start.
@@ -111,40 +112,40 @@ func (p plan) scripts(offered apiVersions) []scriptSpec {
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(offered)), func(key kmsg.Key) bool { return generators[key] == nil })
 	for number := 1; number == 1 || !p.short && number <= fullSweepCount; number++ {
 		for _, key := range keys {
-			all = append(all, scriptSpec{name: fmt.Sprintf("sweep/%s/%d", key.Name(), number), run: func(s *script) { sweep(s, key, number == 1) }})
+			all = append(all, scriptSpec{name: fmt.Sprintf("sweep/%s/%d", key.Name(), number), run: func(s *script) { sendEveryVersion(s, key, number == 1) }})
 		}
 	}
-	for i := range uint64(p.sequences) {
-		all = append(all, scriptSpec{name: fmt.Sprint(randomScriptPrefix, p.seed+i), run: func(s *script) { randomSequence(s, keys) }})
+	for i := range uint64(p.randomScriptCount) {
+		all = append(all, scriptSpec{name: fmt.Sprint(randomScriptPrefix, p.seed+i), run: func(s *script) { sendRandomRequests(s, keys) }})
 	}
 	all = slices.Concat(all, transactionAdminScenarios, clusterScenarios)
 	return slices.DeleteFunc(all, func(spec scriptSpec) bool { return p.filter != nil && !p.filter.MatchString(spec.name) })
 }
 
-// sweep sends every version of one request type that multiraftd supports. If startPlain is set, it
-// first sends a valid request in each version. Every version is then compared before an unusual
-// request can make the clusters diverge.
-func sweep(s *script, key kmsg.Key, startPlain bool) {
-	offered := s.offered[key]
+// sendEveryVersion sends every version of one request type that multiraftd supports. If startPlain
+// is set, it first sends a valid request in each version. Every version is then compared before an
+// unusual request can make the clusters diverge.
+func sendEveryVersion(s *script, key kmsg.Key, startPlain bool) {
+	offered := s.offeredVersions[key]
 	count := offered.Max - offered.Min + 1
 	generate := func(i int16) {
 		s.nextStep()
 		generators[key](s, offered.Max-i%count)
 	}
-	if s.plain = startPlain; s.plain {
+	if s.usualValuesOnly = startPlain; s.usualValuesOnly {
 		for i := range count {
 			generate(i)
 		}
 	}
-	s.plain = false
+	s.usualValuesOnly = false
 	for i := range max(count, sweepStepsMin) {
 		generate(i)
 	}
 }
 
-func randomSequence(s *script, keys []kmsg.Key) {
-	theme := pick(s, themes...)
-	for range sequenceSteps {
+func sendRandomRequests(s *script, keys []kmsg.Key) {
+	theme := pick(s, relatedRequestTypes...)
+	for range randomScriptSteps {
 		s.nextStep()
 		key := pick(s, theme...)
 		if chance(s, 20) || !slices.Contains(keys, key) {

@@ -11,18 +11,18 @@ func pick[T any](s *script, options ...T) T { return options[s.rand.IntN(len(opt
 
 // chance returns true with the given probability. It always returns false if s.plain is set, which
 // restricts the script to usual, valid values.
-func chance(s *script, percent int) bool { return s.rand.IntN(100) < percent && !s.plain }
+func chance(s *script, percent int) bool { return s.rand.IntN(100) < percent && !s.usualValuesOnly }
 
-// mostly returns usual, or sometimes one of the unusual values.
-func mostly[T any](s *script, usual T, unusual ...T) T {
+// pickUsually returns usual, or sometimes one of the unusual values.
+func pickUsually[T any](s *script, usual T, unusual ...T) T {
 	if chance(s, unusualPercent) {
 		return pick(s, unusual...)
 	}
 	return usual
 }
 
-// listOf returns up to three items. The list is sometimes empty, but never nil.
-func listOf[T any](s *script, item func() T) []T {
+// randomList returns up to three items. The list is sometimes empty, but never nil.
+func randomList[T any](s *script, item func() T) []T {
 	count := pick(s, 1, 1, 2, 3)
 	if chance(s, 3) {
 		count = 0
@@ -34,11 +34,11 @@ func listOf[T any](s *script, item func() T) []T {
 	return items
 }
 
-// distinctListOf is like listOf, but it usually drops an item whose key equals that of an earlier
-// item. If it keeps such an item, it gives the next request the note "duplicate".
-func distinctListOf[T any, K comparable](s *script, item func() T, key func(T) K) []T {
+// randomDistinctList is like randomList, but it usually drops an item whose key equals that of an
+// earlier item. If it keeps such an item, it gives the next request the note "duplicate".
+func randomDistinctList[T any, K comparable](s *script, item func() T, key func(T) K) []T {
 	allowDuplicates, seen, items := chance(s, unusualPercent), map[K]bool{}, []T{}
-	for _, candidate := range listOf(s, item) {
+	for _, candidate := range randomList(s, item) {
 		if seen[key(candidate)] {
 			if !allowDuplicates {
 				continue
@@ -51,18 +51,18 @@ func distinctListOf[T any, K comparable](s *script, item func() T, key func(T) K
 	return items
 }
 
-// namesOf returns up to three results of the name function. The list only rarely contains
+// randomNames returns up to three results of the name function. The list only rarely contains
 // duplicates.
-func namesOf(s *script, name func() string) []string {
-	return distinctListOf(s, name, func(name string) string { return name })
+func randomNames(s *script, name func() string) []string {
+	return randomDistinctList(s, name, func(name string) string { return name })
 }
 
 // pickVersion returns a version of the request that multiraftd supports. Half of the time it
 // returns the latest version, and otherwise a random one.
 func pickVersion(s *script, key kmsg.Key) int16 {
-	offered := s.offered[key]
+	offered := s.offeredVersions[key]
 	return pick(s, offered.Max, offered.Min+int16(s.rand.IntN(int(offered.Max-offered.Min)+1)))
 }
 
-// latest returns the latest offered version of a request.
-func latest(s *script, key kmsg.Key) int16 { return s.offered[key].Max }
+// latestVersion returns the latest offered version of a request.
+func latestVersion(s *script, key kmsg.Key) int16 { return s.offeredVersions[key].Max }

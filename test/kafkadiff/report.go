@@ -13,7 +13,7 @@ import (
 const (
 	printedFailuresMax = 2 // failures to print; the report file lists all of them
 	// Limit for the length of one request or response in printed output, in bytes.
-	printedLineMax = 400
+	printedLineBytesMax = 400
 	// summaryValuesMax limits how many pairs of Kafka's and multiraftd's values the summary shows
 	// for one field.
 	summaryValuesMax = 12
@@ -31,7 +31,7 @@ type report struct {
 // compareRecordings compares the two clusters' transcripts of each script in the plan. If the plan
 // has no filter, it also checks that every request version that multiraftd offers was compared. If
 // the plan includes all default scripts, it checks that the differences in accepted.yaml occurred.
-func compareRecordings(p plan, kafka, multiraftd *recording, accepted acceptedList) (*report, error) {
+func compareRecordings(p plan, kafka, multiraftd *recording, accepted acceptedDifferences) (*report, error) {
 	r := new(report)
 	if !maps.Equal(kafka.Offered, multiraftd.Offered) {
 		r.problems = append(r.problems, "multiraftd offered other versions when Kafka's responses were recorded; record both clusters again")
@@ -122,7 +122,7 @@ func (r *report) write(out io.Writer, brief bool) error {
 	}
 	var steps, skipped, differences, unaccepted int
 	for _, c := range r.comparisons {
-		steps, skipped, unaccepted = steps+len(c.steps), skipped+c.skipped, unaccepted+len(c.unaccepted())
+		steps, skipped, unaccepted = steps+len(c.steps), skipped+c.skippedSteps, unaccepted+len(c.unaccepted())
 		for _, s := range c.steps {
 			differences += len(s.differences)
 		}
@@ -135,8 +135,8 @@ func (r *report) write(out io.Writer, brief bool) error {
 
 func (w *reportWriter) line(format string, args ...any) {
 	for line := range strings.SplitSeq(fmt.Sprintf(format, args...), "\n") {
-		if w.brief && len(line) > printedLineMax {
-			line = line[:printedLineMax] + "..."
+		if w.brief && len(line) > printedLineBytesMax {
+			line = line[:printedLineBytesMax] + "..."
 		}
 		w.WriteString(line + "\n")
 	}

@@ -10,19 +10,19 @@ import (
 // whole cluster, or use resource names that lack the script's unique prefix. They run last, one at
 // a time. The final one kills a broker.
 var clusterScenarios = []scriptSpec{
-	{name: "scenario/default-quota", run: defaultQuotaScenario, alone: true},
-	{name: "scenario/empty-group-id", run: emptyGroupIDScenario, alone: true, independent: true},
-	{name: "scenario/internal-topics", run: internalTopicsScenario, alone: true, independent: true},
-	{name: "scenario/broker-down", run: brokerDownScenario, alone: true, independent: true},
+	{name: "scenario/default-quota", run: defaultQuotaScenario, runsAlone: true},
+	{name: "scenario/empty-group-id", run: emptyGroupIDScenario, runsAlone: true, hasIndependentRequests: true},
+	{name: "scenario/internal-topics", run: internalTopicsScenario, runsAlone: true, hasIndependentRequests: true},
+	{name: "scenario/broker-down", run: brokerDownScenario, runsAlone: true, hasIndependentRequests: true},
 }
 
 func defaultQuotaScenario(s *script) {
 	// The default quota also applies to the test's own clients, so use a value that is too high to
 	// throttle them.
 	for _, op := range []kmsg.AlterClientQuotasRequestEntryOp{{Key: producerRateKey, Value: 1e12}, {Key: producerRateKey, Remove: true}} {
-		s.send(s.toAnyBroker(), &kmsg.AlterClientQuotasRequest{Version: latest(s, kmsg.AlterClientQuotas), Entries: []kmsg.AlterClientQuotasRequestEntry{quotaEntry(nil, op)}})
+		s.send(s.toAnyBroker(), &kmsg.AlterClientQuotasRequest{Version: latestVersion(s, kmsg.AlterClientQuotas), Entries: []kmsg.AlterClientQuotasRequestEntry{quotaEntry(nil, op)}})
 		for _, match := range []kmsg.QuotasMatchType{kmsg.QuotasMatchTypeDefault, kmsg.QuotasMatchTypeAny} {
-			s.send(s.toAnyBroker(), &kmsg.DescribeClientQuotasRequest{Version: latest(s, kmsg.DescribeClientQuotas),
+			s.send(s.toAnyBroker(), &kmsg.DescribeClientQuotasRequest{Version: latestVersion(s, kmsg.DescribeClientQuotas),
 				Components: []kmsg.DescribeClientQuotasRequestComponent{{EntityType: userEntity, MatchType: match}}})
 		}
 	}
@@ -32,7 +32,7 @@ func defaultQuotaScenario(s *script) {
 // group. If the lookup finds none, it returns the route to the broker s.home.
 func findCoordinatorOf(s *script, group string) route {
 	to := s.toCoordinator()
-	resp, err := call[*kmsg.FindCoordinatorResponse](s.client, s.home, &kmsg.FindCoordinatorRequest{CoordinatorKey: group})
+	resp, err := call[*kmsg.FindCoordinatorResponse](s.client, s.homeBroker, &kmsg.FindCoordinatorRequest{CoordinatorKey: group})
 	s.must(err)
 	if resp.ErrorCode == 0 {
 		to.broker = resp.NodeID
@@ -41,16 +41,16 @@ func findCoordinatorOf(s *script, group string) route {
 }
 
 func emptyGroupIDScenario(s *script) {
-	t, to, id := s.topics.create("a", 1), findCoordinatorOf(s, ""), identity{generation: -1}
-	s.send(to, &kmsg.DescribeGroupsRequest{Version: latest(s, kmsg.DescribeGroups), Groups: []string{""}})
-	s.send(to, &kmsg.ConsumerGroupDescribeRequest{Version: latest(s, kmsg.ConsumerGroupDescribe), Groups: []string{""}})
-	s.send(to, heartbeatRequest(latest(s, kmsg.Heartbeat), id))
+	t, to, id := s.topics.create("a", 1), findCoordinatorOf(s, ""), memberIdentity{generation: -1}
+	s.send(to, &kmsg.DescribeGroupsRequest{Version: latestVersion(s, kmsg.DescribeGroups), Groups: []string{""}})
+	s.send(to, &kmsg.ConsumerGroupDescribeRequest{Version: latestVersion(s, kmsg.ConsumerGroupDescribe), Groups: []string{""}})
+	s.send(to, heartbeatRequest(latestVersion(s, kmsg.Heartbeat), id))
 	s.send(to, &kmsg.SyncGroupRequest{Version: 3})
 	s.send(to, &kmsg.LeaveGroupRequest{Version: 2})
-	s.send(to, commitRequest(latest(s, kmsg.OffsetCommit), id, t, 1, 0))
-	s.send(to, fetchOffsetsRequest(latest(s, kmsg.OffsetFetch), ""))
+	s.send(to, commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, 1, 0))
+	s.send(to, fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), ""))
 	s.send(to, &kmsg.OffsetDeleteRequest{})
-	s.send(to, &kmsg.DeleteGroupsRequest{Version: latest(s, kmsg.DeleteGroups), Groups: []string{""}})
+	s.send(to, &kmsg.DeleteGroupsRequest{Version: latestVersion(s, kmsg.DeleteGroups), Groups: []string{""}})
 }
 
 func internalTopicsScenario(s *script) {
@@ -67,59 +67,59 @@ func internalTopicsScenario(s *script) {
 // the only replica of the topic "single", and coordinates one consumer group.
 func brokerDownScenario(s *script) {
 	a, single := s.topics.create("a", 3), s.topics.create("single", 1)
-	s.topics.moveLeaders(assignment{single.name: {0: {s.far}}})
+	s.topics.moveLeaders(assignment{single.name: {0: {s.farBroker}}})
 	s.awaitMetadata()
-	s.topics.observe(single.name, "has its preferred leader", hasPreferredLeader)
-	produce(s, a, farPartition, newBatch(1, 2))
-	id := identity{group: s.groups.name(farLabel), generation: -1}
-	s.send(route{broker: s.far, role: "coordinator"}, commitRequest(latest(s, kmsg.OffsetCommit), id, a, 2, farPartition))
+	s.topics.awaitAndRecordLeaders(single.name, "has its preferred leader", hasPreferredLeader)
+	produce(s, a, farBrokerPartition, newBatch(1, 2))
+	id := memberIdentity{group: s.groups.name(farBrokerGroupLabel), generation: -1}
+	s.send(route{broker: s.farBroker, role: "coordinator"}, commitRequest(latestVersion(s, kmsg.OffsetCommit), id, a, 2, farBrokerPartition))
 
 	killFarBroker(s, a, single)
 	describeDegradedCluster(s, a, single)
-	for _, number := range []int32{0, farPartition} {
+	for _, number := range []int32{0, farBrokerPartition} {
 		produce(s, a, number, newBatch(3))
 		fetchAll(s, a, number)
 	}
-	s.send(s.toLeader(), produceRequest(latest(s, kmsg.Produce), single, 0, newBatch(1).encode()))
-	s.send(s.toLeader(), fetchRequest(latest(s, kmsg.Fetch), single, 0, 0))
-	s.send(s.toLeader(), listOffsetsRequest(latest(s, kmsg.ListOffsets), single, 0, latestOffset))
+	s.send(s.toLeader(), produceRequest(latestVersion(s, kmsg.Produce), single, 0, newBatch(1).encode()))
+	s.send(s.toLeader(), fetchRequest(latestVersion(s, kmsg.Fetch), single, 0, 0))
+	s.send(s.toLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), single, 0, latestOffset))
 
 	coordinator := findCoordinatorOf(s, id.group)
-	s.send(coordinator, fetchOffsetsRequest(latest(s, kmsg.OffsetFetch), id.group))
-	s.send(coordinator, commitRequest(latest(s, kmsg.OffsetCommit), id, a, 3, farPartition))
-	s.send(coordinator, &kmsg.ListGroupsRequest{Version: latest(s, kmsg.ListGroups)})
+	s.send(coordinator, fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), id.group))
+	s.send(coordinator, commitRequest(latestVersion(s, kmsg.OffsetCommit), id, a, 3, farBrokerPartition))
+	s.send(coordinator, &kmsg.ListGroupsRequest{Version: latestVersion(s, kmsg.ListGroups)})
 	administerDegradedCluster(s, a, single)
 }
 
 // killFarBroker kills the broker s.far, and waits until its partition leaders and coordinators have
 // moved to the other brokers.
 func killFarBroker(s *script, a, single *topic) {
-	s.must(s.cluster.kill(s.far))
-	s.cluster.downBroker = s.far
-	s.topics.observe(a.name, "has a live leader and an offline replica", func(p kmsg.MetadataResponseTopicPartition) bool {
-		return p.Leader > 0 && p.Leader != s.far && !slices.Contains(p.ISR, s.far) && slices.Contains(p.OfflineReplicas, s.far)
+	s.must(s.cluster.kill(s.farBroker))
+	s.cluster.downBroker = s.farBroker
+	s.topics.awaitAndRecordLeaders(a.name, "has a live leader and an offline replica", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.Leader > 0 && p.Leader != s.farBroker && !slices.Contains(p.ISR, s.farBroker) && slices.Contains(p.OfflineReplicas, s.farBroker)
 	})
-	a.partitions[farPartition].LeaderPlaced = false
-	s.topics.observe(single.name, "has no leader that is down", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader != s.far })
+	a.partitions[farBrokerPartition].LeaderPlaced = false
+	s.topics.awaitAndRecordLeaders(single.name, "has no leader that is down", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader != s.farBroker })
 	s.await("the coordinators have moved", func() error { return checkCoordinators(s.client) })
 	s.awaitMetadata()
 }
 
 func describeDegradedCluster(s *script, a, single *topic) {
-	for version := s.offered[kmsg.Metadata].Min; version <= latest(s, kmsg.Metadata); version++ {
+	for version := s.offeredVersions[kmsg.Metadata].Min; version <= latestVersion(s, kmsg.Metadata); version++ {
 		s.send(s.toAnyBroker(), metadataRequest(version, a.name, single.name))
 	}
 	for _, includeFenced := range []bool{false, true} {
-		s.send(s.toAnyBroker(), &kmsg.DescribeClusterRequest{Version: latest(s, kmsg.DescribeCluster), EndpointType: endpointTypeBroker, IncludeFencedBrokers: includeFenced})
+		s.send(s.toAnyBroker(), &kmsg.DescribeClusterRequest{Version: latestVersion(s, kmsg.DescribeCluster), EndpointType: endpointTypeBroker, IncludeFencedBrokers: includeFenced})
 	}
-	s.send(s.toAnyBroker(), describeConfigsRequest(latest(s, kmsg.DescribeConfigs), a.name))
-	s.send(s.toAnyBroker(), &kmsg.InitProducerIDRequest{Version: latest(s, kmsg.InitProducerID), ProducerID: -1, ProducerEpoch: -1})
+	s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), a.name))
+	s.send(s.toAnyBroker(), &kmsg.InitProducerIDRequest{Version: latestVersion(s, kmsg.InitProducerID), ProducerID: -1, ProducerEpoch: -1})
 	for _, req := range []kmsg.Request{
-		describeQuorumRequest(latest(s, kmsg.DescribeQuorum), quorumTopic, 0),
+		describeQuorumRequest(latestVersion(s, kmsg.DescribeQuorum), quorumTopic, 0),
 		&kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 2000, Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: a.name}, {Topic: single.name}}},
 		&kmsg.ListConfigResourcesRequest{Version: 1, ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeBroker)}},
 	} {
-		if _, ok := s.offered[kmsg.Key(req.Key())]; ok {
+		if _, ok := s.offeredVersions[kmsg.Key(req.Key())]; ok {
 			s.send(s.toAnyBroker(), req)
 		}
 	}
@@ -127,8 +127,8 @@ func describeDegradedCluster(s *script, a, single *topic) {
 
 func administerDegradedCluster(s *script, a, single *topic) {
 	for _, electionType := range []int8{0, 1} {
-		s.send(s.toAnyBroker(), &kmsg.ElectLeadersRequest{Version: latest(s, kmsg.ElectLeaders), ElectionType: electionType, TimeoutMillis: adminTimeoutMillis,
-			Topics: []kmsg.ElectLeadersRequestTopic{{Topic: a.name, Partitions: []int32{0, farPartition}}, {Topic: single.name, Partitions: []int32{0}}}})
+		s.send(s.toAnyBroker(), &kmsg.ElectLeadersRequest{Version: latestVersion(s, kmsg.ElectLeaders), ElectionType: electionType, TimeoutMillis: adminTimeoutMillis,
+			Topics: []kmsg.ElectLeadersRequestTopic{{Topic: a.name, Partitions: []int32{0, farBrokerPartition}}, {Topic: single.name, Partitions: []int32{0}}}})
 	}
 	reassignToDownBroker(s)
 	s.send(s.toAnyBroker(), setConfigRequest(a.name, "retention.ms", "3600000"))
@@ -137,7 +137,7 @@ func administerDegradedCluster(s *script, a, single *topic) {
 	for _, name := range []string{a.name, single.name, s.name("new")} {
 		s.send(s.toAnyBroker(), deleteTopicRequest(name))
 	}
-	s.topics.noteDeletions()
+	s.topics.recordDeletedTopics()
 }
 
 // reassignToDownBroker starts a reassignment that cannot finish, and cancels it.
@@ -145,11 +145,11 @@ func reassignToDownBroker(s *script) {
 	name := s.name("moving")
 	s.must(createTopics(s.client, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1, ReplicationFactor: 1}))
 	s.topics.awaitTopic(name, "has its preferred leader", hasPreferredLeader)
-	s.topics.moveLeaders(assignment{name: {0: {s.home}}})
-	t := s.topics.observe(name, "has its preferred leader", hasPreferredLeader)
+	s.topics.moveLeaders(assignment{name: {0: {s.homeBroker}}})
+	t := s.topics.awaitAndRecordLeaders(name, "has its preferred leader", hasPreferredLeader)
 	t.partitions[0].ReplicasPlaced = true
-	s.send(s.toAnyBroker(), reassignRequest(s, t, 0, []int32{s.far}))
+	s.send(s.toAnyBroker(), reassignRequest(s, t, 0, []int32{s.farBroker}))
 	s.send(s.toAnyBroker(), listReassignmentsRequest(name, 0))
-	s.send(s.toAnyBroker(), metadataRequest(latest(s, kmsg.Metadata), name))
+	s.send(s.toAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), name))
 	s.send(s.toAnyBroker(), reassignRequest(s, t, 0, nil))
 }

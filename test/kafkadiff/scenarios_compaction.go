@@ -34,7 +34,7 @@ func (b *batch) withoutKeys(indexes ...int) *batch {
 // compactionKeysScenario sends records without a key in every version and with every codec.
 func compactionKeysScenario(s *script) {
 	t := s.topics.create("a", 1, "cleanup.policy", "compact")
-	for version := s.offered[kmsg.Produce].Min; version <= latest(s, kmsg.Produce); version++ {
+	for version := s.offeredVersions[kmsg.Produce].Min; version <= latestVersion(s, kmsg.Produce); version++ {
 		for _, codec := range allCodecs {
 			if codec != kgo.CodecZstd || version >= produceZstdVersion {
 				s.send(s.toLeader(), produceRequest(version, t, 0, newBatch(1, 2, 3, 4).withoutKeys(1, 3).withCodec(codec).encode()))
@@ -71,7 +71,7 @@ func compactionPoliciesScenario(s *script) {
 		req := setConfigRequest(t.name, "cleanup.policy", change.value)
 		req.Resources[0].Configs[0].Op = change.op
 		s.send(s.toAnyBroker(), req)
-		s.send(s.toAnyBroker(), describeConfigsRequest(latest(s, kmsg.DescribeConfigs), t.name, "cleanup.policy"))
+		s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), t.name, "cleanup.policy"))
 		produce(s, t, 0, newBatch(3).withoutKeys(0))
 		deleteRecordsBefore(s, t, 0, 1)
 		deleteRecordsBefore(s, t, 0, 1000)
@@ -88,7 +88,7 @@ func compactionSettingsScenario(s *script) {
 		{"min.cleanable.dirty.ratio", "1"}, {"min.cleanable.dirty.ratio", "1e-3d"}, {"min.cleanable.dirty.ratio", ".00025"},
 	} {
 		s.send(s.toAnyBroker(), setConfigRequest(t.name, setting[0], setting[1]))
-		s.send(s.toAnyBroker(), describeConfigsRequest(latest(s, kmsg.DescribeConfigs), t.name, setting[0], "retention.ms"))
+		s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), t.name, setting[0], "retention.ms"))
 	}
 }
 
@@ -118,9 +118,9 @@ func compactedRecordsScenario(s *script) {
 		write(newBatch(at+6, at+7).withKeys(oldKey, oldKey).withCodec(codec), 0)
 	}
 	write(newBatch(60).withKeys("c"), 1)
-	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.far)}})
+	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.farBroker)}})
 	s.awaitMetadata()
-	s.topics.observe(t.name, "has its preferred leader", hasPreferredLeader)
+	s.topics.awaitAndRecordLeaders(t.name, "has its preferred leader", hasPreferredLeader)
 	write(newBatch(61, 62, 63).withKeys("deleted", "d", oldKey), 1, "last record removed", "last record removed", "offset after the last remaining record")
 	write(newBatch(64).withKeys(oldKey), 1)
 	tombstone := newBatch(65).withKeys("deleted")
@@ -137,15 +137,15 @@ func compactedRecordsScenario(s *script) {
 		}
 		// Fetch only one batch, by setting a limit of 1 byte. With a larger limit, the responses
 		// could differ, because Kafka ends a fetch at the end of a segment.
-		req := fetchRequest(latest(s, kmsg.Fetch), t, offset, 0)
+		req := fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, 0)
 		req.Topics[0].Partitions[0].PartitionMaxBytes = 1
 		s.send(toLeaderOf(t, 0), req)
 	}
 	for _, timestamp := range []int64{latestOffset, earliestOffset, maxTimestampOffset, 0, baseTimestamp + 6, baseTimestamp + 61, baseTimestamp + 63} {
-		s.send(toLeaderOf(t, 0), listOffsetsRequest(latest(s, kmsg.ListOffsets), t, 0, timestamp))
+		s.send(toLeaderOf(t, 0), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 	}
 	for _, epoch := range []int32{t.partitions[0].PreviousEpoch, t.partitions[0].Epoch} {
-		s.send(toLeaderOf(t, 0), &kmsg.OffsetForLeaderEpochRequest{Version: latest(s, kmsg.OffsetForLeaderEpoch), ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
+		s.send(toLeaderOf(t, 0), &kmsg.OffsetForLeaderEpochRequest{Version: latestVersion(s, kmsg.OffsetForLeaderEpoch), ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
 			{Topic: t.name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: -1, LeaderEpoch: epoch}}}}})
 	}
 }
@@ -155,7 +155,7 @@ func awaitRecordCount(s *script, t *topic, want int) {
 	s.await(t.name+" is compacted", func() error {
 		count := 0
 		for offset := int64(0); offset < t.partitions[0].end; {
-			resp, err := call[*kmsg.FetchResponse](s.client, t.partitions[0].Leader, fetchRequest(latest(s, kmsg.Fetch), t, offset, 0))
+			resp, err := call[*kmsg.FetchResponse](s.client, t.partitions[0].Leader, fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, 0))
 			if err != nil {
 				return err
 			}

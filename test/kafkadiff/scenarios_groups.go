@@ -18,48 +18,48 @@ var groupScenarios = []scriptSpec{
 
 // inspectGroup sends every request that reads the state of a consumer group.
 func inspectGroup(s *script, name string) {
-	s.send(s.toCoordinator(), &kmsg.DescribeGroupsRequest{Version: latest(s, kmsg.DescribeGroups), Groups: []string{name}})
-	s.send(s.toCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: latest(s, kmsg.ConsumerGroupDescribe), Groups: []string{name}})
-	s.send(s.toCoordinator(), &kmsg.ListGroupsRequest{Version: latest(s, kmsg.ListGroups)})
-	s.send(s.toCoordinator(), fetchOffsetsRequest(latest(s, kmsg.OffsetFetch), name))
+	s.send(s.toCoordinator(), &kmsg.DescribeGroupsRequest{Version: latestVersion(s, kmsg.DescribeGroups), Groups: []string{name}})
+	s.send(s.toCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: latestVersion(s, kmsg.ConsumerGroupDescribe), Groups: []string{name}})
+	s.send(s.toCoordinator(), &kmsg.ListGroupsRequest{Version: latestVersion(s, kmsg.ListGroups)})
+	s.send(s.toCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), name))
 }
 
-// tryDeletions tries to delete an offset of a consumer group, and then the group.
-func tryDeletions(s *script, name string, t *topic) {
+// tryDeleteOffsetAndGroup tries to delete an offset of a consumer group, and then the group.
+func tryDeleteOffsetAndGroup(s *script, name string, t *topic) {
 	s.send(s.toCoordinator(), &kmsg.OffsetDeleteRequest{Group: name, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: t.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}})
-	s.send(s.toCoordinator(), &kmsg.DeleteGroupsRequest{Version: latest(s, kmsg.DeleteGroups), Groups: []string{name}})
+	s.send(s.toCoordinator(), &kmsg.DeleteGroupsRequest{Version: latestVersion(s, kmsg.DeleteGroups), Groups: []string{name}})
 }
 
 func (g *classicGroup) leave(m *classicMember) {
-	g.s.send(g.s.toCoordinator(), &kmsg.LeaveGroupRequest{Version: latest(g.s, kmsg.LeaveGroup), Group: g.name(), Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.join.MemberID}}})
-	g.noteDepartures()
+	g.s.send(g.s.toCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(g.s, kmsg.LeaveGroup), Group: g.name(), Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.lastJoinRequest.MemberID}}})
+	g.dropDepartedMembers()
 }
 
 // classicGroupScenario takes a consumer group through all its states.
 func classicGroupScenario(s *script) {
 	t, g := s.topics.create("a", 2), &s.groups.classic
-	useIdentity := func(note string, id identity) {
+	useIdentity := func(note string, id memberIdentity) {
 		s.note(note)
-		s.send(s.toCoordinator(), heartbeatRequest(latest(s, kmsg.Heartbeat), id))
+		s.send(s.toCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), id))
 		s.note(note)
-		s.send(s.toCoordinator(), commitRequest(latest(s, kmsg.OffsetCommit), id, t, int64(len(s.transcript.Exchanges)), 0, 1))
+		s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, int64(len(s.transcript.Exchanges)), 0, 1))
 		inspectGroup(s, id.group)
 	}
 	first, second := g.ensureMember(), new(classicMember)
 	useIdentity("before SyncGroup", g.identityOf(first))
-	g.syncLeader(latest(s, kmsg.SyncGroup))
+	g.syncLeader(latestVersion(s, kmsg.SyncGroup))
 	old := g.identityOf(first)
 	useIdentity("current generation", old)
-	g.join(second, g.firstJoin(latest(s, kmsg.JoinGroup)))
-	g.syncLeader(latest(s, kmsg.SyncGroup))
-	s.send(s.toCoordinator(), g.syncRequest(latest(s, kmsg.SyncGroup), g.identityOf(second)))
+	g.join(second, g.firstJoinRequest(latestVersion(s, kmsg.JoinGroup)))
+	g.syncLeader(latestVersion(s, kmsg.SyncGroup))
+	s.send(s.toCoordinator(), g.syncRequest(latestVersion(s, kmsg.SyncGroup), g.identityOf(second)))
 	useIdentity("previous generation", old)
-	tryDeletions(s, g.name(), t)
+	tryDeleteOffsetAndGroup(s, g.name(), t)
 	g.leave(first)
 	useIdentity("member that has left", g.identityOf(first))
 	g.leave(second)
 	inspectGroup(s, g.name())
-	tryDeletions(s, g.name(), t)
+	tryDeleteOffsetAndGroup(s, g.name(), t)
 	inspectGroup(s, g.name())
 }
 
@@ -68,50 +68,50 @@ func classicGroupScenario(s *script) {
 func staticMembersScenario(s *script) {
 	t, g := s.topics.create("a", 2), &s.groups.classic
 	for _, instance := range []string{"leader", "follower"} {
-		req := g.firstJoin(latest(s, kmsg.JoinGroup))
+		req := g.firstJoinRequest(latestVersion(s, kmsg.JoinGroup))
 		req.InstanceID = &instance
 		g.join(new(classicMember), req)
 	}
 	if len(g.members) != membersMax {
 		s.must(errors.New("the static members could not join"))
 	}
-	g.syncLeader(latest(s, kmsg.SyncGroup))
-	for _, version := range []int16{staticMemberVersion, latest(s, kmsg.JoinGroup)} {
+	g.syncLeader(latestVersion(s, kmsg.SyncGroup))
+	for _, version := range []int16{joinStaticMemberVersion, latestVersion(s, kmsg.JoinGroup)} {
 		for _, m := range g.members {
-			replaced, req := g.identityOf(m), m.join
+			replaced, req := g.identityOf(m), m.lastJoinRequest
 			req.Version, req.MemberID = version, ""
 			s.note("restart of a static member")
 			g.join(m, req)
-			s.send(s.toCoordinator(), g.syncRequest(latest(s, kmsg.SyncGroup), g.identityOf(m)))
-			s.send(s.toCoordinator(), heartbeatRequest(latest(s, kmsg.Heartbeat), replaced))
-			s.send(s.toCoordinator(), commitRequest(latest(s, kmsg.OffsetCommit), replaced, t, 1, 0))
+			s.send(s.toCoordinator(), g.syncRequest(latestVersion(s, kmsg.SyncGroup), g.identityOf(m)))
+			s.send(s.toCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), replaced))
+			s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), replaced, t, 1, 0))
 		}
 	}
 	inspectGroup(s, g.name())
-	s.send(s.toCoordinator(), &kmsg.LeaveGroupRequest{Version: latest(s, kmsg.LeaveGroup), Group: g.name(), Members: []kmsg.LeaveGroupRequestMember{{InstanceID: new("follower")}}})
-	g.noteDepartures()
+	s.send(s.toCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(s, kmsg.LeaveGroup), Group: g.name(), Members: []kmsg.LeaveGroupRequestMember{{InstanceID: new("follower")}}})
+	g.dropDepartedMembers()
 }
 
 // consumerGroupScenario moves partitions from one member to a new one, step by step.
 func consumerGroupScenario(s *script) {
-	t, g, version := s.topics.create("a", 4), &s.groups.consumer, latest(s, kmsg.ConsumerGroupHeartbeat)
-	name := s.groups.name(consumerLabel)
+	t, g, version := s.topics.create("a", 4), &s.groups.consumer, latestVersion(s, kmsg.ConsumerGroupHeartbeat)
+	name := s.groups.name(kip848GroupLabel)
 	commit := func(note string, m *consumerMember, epoch int32) {
 		s.note(note)
-		s.send(s.toCoordinator(), commitRequest(latest(s, kmsg.OffsetCommit), identity{name, m.id, nil, epoch}, t, 1, 0, 1, 2, 3))
+		s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), memberIdentity{name, m.id, nil, epoch}, t, 1, 0, 1, 2, 3))
 	}
 	first := g.ensureMember()
-	g.acknowledge(version, first)
+	g.acknowledgeAssignment(version, first)
 	commit("own partitions", first, first.epoch)
 	second, firstEpoch := g.newMember(), first.epoch
 	g.heartbeat(second, g.joinRequest(version, second))
 	inspectGroup(s, name)
 	for _, m := range []*consumerMember{first, second, first, second, second} {
-		g.acknowledge(version, m)
-		s.send(s.toCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: latest(s, kmsg.ConsumerGroupDescribe), Groups: []string{name}})
+		g.acknowledgeAssignment(version, m)
+		s.send(s.toCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: latestVersion(s, kmsg.ConsumerGroupDescribe), Groups: []string{name}})
 	}
-	tryDeletions(s, name, t)
-	s.send(s.toCoordinator(), heartbeatRequest(latest(s, kmsg.Heartbeat), identity{name, first.id, nil, first.epoch}))
+	tryDeleteOffsetAndGroup(s, name, t)
+	s.send(s.toCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), memberIdentity{name, first.id, nil, first.epoch}))
 	commit("future epoch", first, first.epoch+100)
 	// Simulate a lost response: the first member sends a heartbeat with its previous epoch.
 	retry := g.heartbeatRequest(version, first)
@@ -124,7 +124,7 @@ func consumerGroupScenario(s *script) {
 		g.heartbeat(m, req)
 		inspectGroup(s, name)
 	}
-	tryDeletions(s, name, t)
+	tryDeleteOffsetAndGroup(s, name, t)
 }
 
 // patternSubscriptionScenario subscribes with a regular expression.
@@ -139,17 +139,17 @@ func patternSubscriptionScenario(s *script) {
 	// Kafka resolves the regular expression in the background, so the first heartbeats depend on
 	// timing and are not compared.
 	s.await("the member has an assignment", func() error {
-		resp, err := call[*kmsg.ConsumerGroupHeartbeatResponse](s.client, s.home, req)
+		resp, err := call[*kmsg.ConsumerGroupHeartbeatResponse](s.client, s.homeBroker, req)
 		s.must(err)
 		s.must(firstError(resp))
-		g.noteResponse(m, req, resp)
+		g.applyHeartbeatResponse(m, req, resp)
 		if req = g.heartbeatRequest(1, m); len(m.assigned) == 0 {
 			return errors.New("the assignment is empty")
 		}
 		return nil
 	})
-	g.acknowledge(1, m)
-	inspectGroup(s, s.groups.name(consumerLabel))
+	g.acknowledgeAssignment(1, m)
+	inspectGroup(s, s.groups.name(kip848GroupLabel))
 }
 
 // protocolUpgradeScenario makes a member that uses the new protocol (KIP-848) join a consumer group
@@ -158,25 +158,25 @@ func protocolUpgradeScenario(s *script) {
 	s.topics.create("a", 2)
 	classic, consumer := &s.groups.classic, &s.groups.consumer
 	old := classic.ensureMember()
-	classic.syncLeader(latest(s, kmsg.SyncGroup))
-	s.groups.nameByLabel[consumerLabel] = classic.name()
+	classic.syncLeader(latestVersion(s, kmsg.SyncGroup))
+	s.groups.nameByLabel[kip848GroupLabel] = classic.name()
 	upgraded := consumer.ensureMember()
 	inspectGroup(s, classic.name())
-	s.send(s.toCoordinator(), heartbeatRequest(latest(s, kmsg.Heartbeat), classic.identityOf(old)))
-	s.send(s.toCoordinator(), &kmsg.LeaveGroupRequest{Version: latest(s, kmsg.LeaveGroup), Group: classic.name(), Members: []kmsg.LeaveGroupRequestMember{{MemberID: old.join.MemberID}}})
-	consumer.acknowledge(latest(s, kmsg.ConsumerGroupHeartbeat), upgraded)
+	s.send(s.toCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), classic.identityOf(old)))
+	s.send(s.toCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(s, kmsg.LeaveGroup), Group: classic.name(), Members: []kmsg.LeaveGroupRequestMember{{MemberID: old.lastJoinRequest.MemberID}}})
+	consumer.acknowledgeAssignment(latestVersion(s, kmsg.ConsumerGroupHeartbeat), upgraded)
 	inspectGroup(s, classic.name())
 }
 
 // concurrentCommitsScenario creates and deletes a consumer group from several connections.
 func concurrentCommitsScenario(s *script) {
-	t, id := s.topics.create("a", 4), identity{group: s.groups.name(simpleLabel), generation: -1}
+	t, id := s.topics.create("a", 4), memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
 	var commits []kmsg.Request
 	for number := range int32(len(t.partitions)) {
-		commits = append(commits, commitRequest(latest(s, kmsg.OffsetCommit), id, t, int64(number), number))
+		commits = append(commits, commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, int64(number), number))
 	}
-	s.race([]route{s.toCoordinator()}, commits...)
+	s.sendConcurrently([]route{s.toCoordinator()}, commits...)
 	inspectGroup(s, id.group)
-	s.race([]route{s.toCoordinator()}, slices.Repeat([]kmsg.Request{&kmsg.DeleteGroupsRequest{Groups: []string{id.group}}}, 4)...)
+	s.sendConcurrently([]route{s.toCoordinator()}, slices.Repeat([]kmsg.Request{&kmsg.DeleteGroupsRequest{Groups: []string{id.group}}}, 4)...)
 	inspectGroup(s, id.group)
 }

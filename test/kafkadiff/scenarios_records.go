@@ -11,7 +11,7 @@ import (
 )
 
 var recordScenarios = []scriptSpec{
-	{name: "scenario/batch-defects", run: batchDefectsScenario, independent: true},
+	{name: "scenario/batch-defects", run: batchDefectsScenario, hasIndependentRequests: true},
 	{name: "scenario/batch-size", run: batchSizeScenario},
 	{name: "scenario/codecs", run: codecsScenario},
 	{name: "scenario/compression-type", run: compressionTypeScenario},
@@ -19,7 +19,7 @@ var recordScenarios = []scriptSpec{
 	{name: "scenario/timestamp-bounds", run: timestampBoundsScenario},
 	{name: "scenario/timestamp-search", run: timestampSearchScenario},
 	{name: "scenario/idempotence", run: idempotenceScenario},
-	{name: "scenario/unknown-producer", run: unknownProducerScenario, independent: true},
+	{name: "scenario/unknown-producer", run: unknownProducerScenario, hasIndependentRequests: true},
 	{name: "scenario/concurrent-producers", run: concurrentProducersScenario},
 	{name: "scenario/fetch-limits", run: fetchLimitsScenario},
 	{name: "scenario/fetch-wait", run: fetchWaitScenario},
@@ -36,7 +36,7 @@ func batchDefectsScenario(s *script) {
 	t := s.topics.create("a", int32(len(batchDefects)))
 	for i, defect := range batchDefects {
 		s.note(defect.name)
-		s.send(toLeaderOf(t, int32(i)), produceRequest(latest(s, kmsg.Produce), t, int32(i), defect.encode(newBatch(1, 2))))
+		s.send(toLeaderOf(t, int32(i)), produceRequest(latestVersion(s, kmsg.Produce), t, int32(i), defect.encode(newBatch(1, 2))))
 	}
 }
 
@@ -61,7 +61,7 @@ func codecsScenario(s *script) {
 	for i, codec := range allCodecs {
 		produce(s, t, 0, newBatch(int64(i), 50, 20).withCodec(codec))
 	}
-	for version := s.offered[kmsg.Fetch].Min; version <= latest(s, kmsg.Fetch); version++ {
+	for version := s.offeredVersions[kmsg.Fetch].Min; version <= latestVersion(s, kmsg.Fetch); version++ {
 		s.send(s.toLeader(), fetchRequest(version, t, 0, 0))
 		s.send(s.toLeader(), fetchRequest(version, t, t.partitions[0].end-1, 0))
 	}
@@ -75,7 +75,7 @@ func compressionTypeScenario(s *script) {
 		for _, codec := range allCodecs {
 			produce(s, t, 0, newBatch(5, 9, 7).withCodec(codec))
 		}
-		s.send(s.toLeader(), fetchRequest(latest(s, kmsg.Fetch), t, start, 0))
+		s.send(s.toLeader(), fetchRequest(latestVersion(s, kmsg.Fetch), t, start, 0))
 		s.send(s.toLeader(), fetchRequest(9, t, start, 0)) // the last version without zstd
 	}
 }
@@ -90,7 +90,7 @@ func logAppendTimeScenario(s *script) {
 	s.note("retry")
 	produce(s, t, 0, idempotent)
 	for _, timestamp := range []int64{maxTimestampOffset, baseTimestamp + 2, baseTimestamp + 3, baseTimestamp + 1000} {
-		s.send(s.toLeader(), listOffsetsRequest(latest(s, kmsg.ListOffsets), t, 0, timestamp))
+		s.send(s.toLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 	}
 	produce(s, t, 0, newBatch(5, 6).withCodec(kgo.CodecLz4))
 	// The timestamp bounds do not apply to a topic with LogAppendTime.
@@ -129,7 +129,7 @@ func timestampSearchScenario(s *script) {
 	t := s.topics.create("a", 1)
 	search := func() {
 		for _, timestamp := range []int64{latestOffset, earliestOffset, maxTimestampOffset, 0, baseTimestamp + 20, baseTimestamp + 31, baseTimestamp + 50, baseTimestamp + 51} {
-			s.send(s.toLeader(), listOffsetsRequest(latest(s, kmsg.ListOffsets), t, 0, timestamp))
+			s.send(s.toLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 		}
 	}
 	search()
@@ -145,7 +145,7 @@ func timestampSearchScenario(s *script) {
 }
 
 func deleteRecordsBefore(s *script, t *topic, number int32, offset int64) {
-	deleteRecords(s, toLeaderOf(t, number), &kmsg.DeleteRecordsRequest{Version: latest(s, kmsg.DeleteRecords), TimeoutMillis: adminTimeoutMillis,
+	deleteRecords(s, toLeaderOf(t, number), &kmsg.DeleteRecordsRequest{Version: latestVersion(s, kmsg.DeleteRecords), TimeoutMillis: adminTimeoutMillis,
 		Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: t.name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: number, Offset: offset}}}}})
 }
 
@@ -184,10 +184,10 @@ func unknownProducerScenario(s *script) {
 }
 
 func concurrentProducersScenario(s *script) {
-	t, p, version := s.topics.create("a", 1), newProducer(s), latest(s, kmsg.Produce)
+	t, p, version := s.topics.create("a", 1), newProducer(s), latestVersion(s, kmsg.Produce)
 	request := func(b *batch) kmsg.Request { return produceRequest(version, t, 0, b.encode()) }
-	s.race([]route{s.toLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(1, 2))}, 5)...)
-	s.race([]route{s.toLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(3).withProducer(p.id, 0, 0))}, 5)...)
+	s.sendConcurrently([]route{s.toLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(1, 2))}, 5)...)
+	s.sendConcurrently([]route{s.toLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(3).withProducer(p.id, 0, 0))}, 5)...)
 	// A broker handles the requests of one connection in order.
 	s.pipeline(s.toLeader(), request(newBatch(4).withProducer(p.id, 0, 1)), request(newBatch(5).withProducer(p.id, 0, 2)),
 		request(newBatch(6).withProducer(p.id, 0, 4)), request(newBatch(7).withProducer(p.id, 0, 3)), listOffsetsRequest(4, t, 0, latestOffset))
@@ -204,7 +204,7 @@ func fetchLimitsScenario(s *script) {
 	limits := []int32{0, size - 1, size, 2*size - 1, 2 * size, 4 * size}
 	for _, total := range limits {
 		for _, each := range limits {
-			req := fetchRequest(latest(s, kmsg.Fetch), t, 1, 1, 0)
+			req := fetchRequest(latestVersion(s, kmsg.Fetch), t, 1, 1, 0)
 			req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes, req.Topics[0].Partitions[1].PartitionMaxBytes = total, each, each
 			s.send(s.toLeader(), req)
 		}
@@ -216,11 +216,11 @@ func fetchLimitsScenario(s *script) {
 func fetchWaitScenario(s *script) {
 	t, size := s.topics.create("a", 2), int32(len(newBatch(1, 2).encode()))
 	waiting := func(minBytes int32, offset int64, numbers ...int32) *kmsg.FetchRequest {
-		req := fetchRequest(latest(s, kmsg.Fetch), t, offset, numbers...)
+		req := fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, numbers...)
 		req.MaxWaitMillis, req.MinBytes = waitForeverMillis, minBytes
 		return req
 	}
-	pending := s.start(s.toLeader(), waiting(2*size, 0, 0, 1))
+	pending := s.sendAsync(s.toLeader(), waiting(2*size, 0, 0, 1))
 	produce(s, t, 1, newBatch(1, 2))
 	produce(s, t, 0, newBatch(1, 2))
 	pending.wait()
@@ -239,7 +239,7 @@ func fetchWaitScenario(s *script) {
 func fetchSessionScenario(s *script) {
 	t := s.topics.create("a", 2)
 	next := func(offset int64, numbers ...int32) *kmsg.FetchRequest {
-		req := fetchRequest(latest(s, kmsg.Fetch), t, offset, numbers...)
+		req := fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, numbers...)
 		req.SessionID, req.SessionEpoch = s.session.id, s.session.epoch
 		return req
 	}
@@ -280,25 +280,25 @@ func leaderChangeScenario(s *script) {
 	t, p := s.topics.create("a", 1), newProducer(s)
 	beforeChange := newBatch(1, 2).withProducer(p.id, 0, 0)
 	produce(s, t, 0, beforeChange)
-	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.far)}})
+	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.farBroker)}})
 	s.awaitMetadata()
-	s.topics.observe(t.name, "has its preferred leader", hasPreferredLeader)
-	s.send(s.toAnyBroker(), metadataRequest(latest(s, kmsg.Metadata), t.name))
-	state, oldLeader := t.partitions[0], route{broker: s.home, role: "former leader"}
-	s.send(oldLeader, produceRequest(latest(s, kmsg.Produce), t, 0, newBatch(3).encode()))
+	s.topics.awaitAndRecordLeaders(t.name, "has its preferred leader", hasPreferredLeader)
+	s.send(s.toAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
+	state, oldLeader := t.partitions[0], route{broker: s.homeBroker, role: "former leader"}
+	s.send(oldLeader, produceRequest(latestVersion(s, kmsg.Produce), t, 0, newBatch(3).encode()))
 	s.note("retry")
 	produce(s, t, 0, beforeChange)
 	produce(s, t, 0, newBatch(3).withProducer(p.id, 0, 2))
 	for _, epoch := range []int32{state.PreviousEpoch, state.Epoch, state.Epoch + 1} {
 		for _, to := range []route{toLeaderOf(t, 0), oldLeader} {
-			fetch, list := fetchRequest(latest(s, kmsg.Fetch), t, 0, 0), listOffsetsRequest(latest(s, kmsg.ListOffsets), t, 0, earliestOffset)
+			fetch, list := fetchRequest(latestVersion(s, kmsg.Fetch), t, 0, 0), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, earliestOffset)
 			fetch.Topics[0].Partitions[0].CurrentLeaderEpoch, list.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch, epoch
 			s.send(to, fetch)
 			s.send(to, list)
-			s.send(to, &kmsg.OffsetForLeaderEpochRequest{Version: latest(s, kmsg.OffsetForLeaderEpoch), ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
+			s.send(to, &kmsg.OffsetForLeaderEpochRequest{Version: latestVersion(s, kmsg.OffsetForLeaderEpoch), ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
 				{Topic: t.name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: -1, LeaderEpoch: epoch}}}}})
 		}
-		diverged := fetchRequest(latest(s, kmsg.Fetch), t, 3, 0)
+		diverged := fetchRequest(latestVersion(s, kmsg.Fetch), t, 3, 0)
 		diverged.Topics[0].Partitions[0].LastFetchedEpoch = epoch
 		s.send(toLeaderOf(t, 0), diverged)
 	}

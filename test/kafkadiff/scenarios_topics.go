@@ -14,22 +14,22 @@ const topicNameBytesMax = 249
 var topicScenarios = []scriptSpec{
 	{name: "scenario/topic-limits", run: topicLimitsScenario},
 	{name: "scenario/recreated-topic", run: recreatedTopicScenario},
-	{name: "scenario/recreated-topic-offsets", run: recreatedTopicOffsetsScenario, independent: true},
+	{name: "scenario/recreated-topic-offsets", run: recreatedTopicOffsetsScenario, hasIndependentRequests: true},
 	{name: "scenario/concurrent-admins", run: concurrentAdminsScenario},
 	{name: "scenario/concurrent-auto-creation", run: concurrentAutoCreationScenario},
 	{name: "scenario/auto-creation-after-refusal", run: autoCreationAfterRefusalScenario},
 	{name: "scenario/replication-factor", run: replicationFactorScenario},
-	{name: "scenario/zero-timeout", run: zeroTimeoutScenario, independent: true},
+	{name: "scenario/zero-timeout", run: zeroTimeoutScenario, hasIndependentRequests: true},
 	{name: "scenario/setting-values", run: settingValuesScenario},
-	{name: "scenario/stored-settings", run: storedSettingsScenario, independent: true},
+	{name: "scenario/stored-settings", run: storedSettingsScenario, hasIndependentRequests: true},
 	{name: "scenario/other-settings", run: otherSettingsScenario},
-	{name: "scenario/unusual-acls", run: unusualACLsScenario, independent: true},
+	{name: "scenario/unusual-acls", run: unusualACLsScenario, hasIndependentRequests: true},
 	{name: "scenario/unusual-quotas", run: unusualQuotasScenario},
 	{name: "scenario/unknown-version", run: unknownVersionScenario},
 }
 
 func createTopicRequest(s *script, name string, partitionCount int32) *kmsg.CreateTopicsRequest {
-	return &kmsg.CreateTopicsRequest{Version: latest(s, kmsg.CreateTopics), TimeoutMillis: adminTimeoutMillis,
+	return &kmsg.CreateTopicsRequest{Version: latestVersion(s, kmsg.CreateTopics), TimeoutMillis: adminTimeoutMillis,
 		Topics: []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: partitionCount, ReplicationFactor: 3}}}
 }
 
@@ -38,7 +38,7 @@ func deleteTopicRequest(name string) *kmsg.DeleteTopicsRequest {
 }
 
 func createPartitionsRequest(s *script, name string, count int32) *kmsg.CreatePartitionsRequest {
-	return &kmsg.CreatePartitionsRequest{Version: latest(s, kmsg.CreatePartitions), TimeoutMillis: adminTimeoutMillis,
+	return &kmsg.CreatePartitionsRequest{Version: latestVersion(s, kmsg.CreatePartitions), TimeoutMillis: adminTimeoutMillis,
 		Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: name, Count: count}}}
 }
 
@@ -56,7 +56,7 @@ func topicLimitsScenario(s *script) {
 	longest := s.name(strings.Repeat("n", topicNameBytesMax-len(s.transcript.Prefix)))
 	for _, name := range []string{longest, longest + "n", s.name("x_y"), s.name("X.Y"), s.name("ä"), s.name("a/b"), quorumTopic} {
 		validate(name, 1)
-		s.send(s.toAnyBroker(), metadataRequest(latest(s, kmsg.Metadata), name))
+		s.send(s.toAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), name))
 	}
 	for _, count := range []int32{1000, 1001, math.MaxInt32} {
 		validate(s.name("large"), count)
@@ -76,26 +76,26 @@ func topicLimitsScenario(s *script) {
 func recreatedTopicScenario(s *script) {
 	old, p := s.topics.create("a", 1), newProducer(s)
 	produce(s, old, 0, newBatch(1, 2).withProducer(p.id, 0, 0))
-	open := fetchRequest(latest(s, kmsg.Fetch), old, 2, 0)
+	open := fetchRequest(latestVersion(s, kmsg.Fetch), old, 2, 0)
 	open.SessionEpoch = 0
 	sendInSession(s, open)
 	useOldTopic := func() {
-		incremental := newFetchRequest(latest(s, kmsg.Fetch))
+		incremental := newFetchRequest(latestVersion(s, kmsg.Fetch))
 		incremental.SessionID, incremental.SessionEpoch = s.session.id, s.session.epoch
 		sendInSession(s, incremental)
-		s.send(s.toAnyBroker(), &kmsg.MetadataRequest{Version: latest(s, kmsg.Metadata), Topics: []kmsg.MetadataRequestTopic{{TopicID: old.id}}})
+		s.send(s.toAnyBroker(), &kmsg.MetadataRequest{Version: latestVersion(s, kmsg.Metadata), Topics: []kmsg.MetadataRequestTopic{{TopicID: old.id}}})
 		s.send(s.toAnyBroker(), &kmsg.DeleteTopicsRequest{Version: deleteTopicsByIDVersion, TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: old.id}}})
-		s.send(s.toLeader(), listOffsetsRequest(latest(s, kmsg.ListOffsets), old, 0, latestOffset))
-		for _, version := range []int16{fetchByIDVersion - 1, latest(s, kmsg.Fetch)} {
+		s.send(s.toLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), old, 0, latestOffset))
+		for _, version := range []int16{fetchByIDVersion - 1, latestVersion(s, kmsg.Fetch)} {
 			s.send(s.toLeader(), fetchRequest(version, old, 2, 0))
 		}
-		for _, version := range []int16{9, latest(s, kmsg.Produce)} {
+		for _, version := range []int16{9, latestVersion(s, kmsg.Produce)} {
 			s.note("producer of the deleted topic")
 			s.send(s.toLeader(), produceRequest(version, old, 0, newBatch(3).withProducer(p.id, 0, 2).encode()))
 		}
 	}
 	s.send(s.toAnyBroker(), deleteTopicRequest(old.name))
-	s.topics.noteDeletions()
+	s.topics.recordDeletedTopics()
 	useOldTopic()
 	recreated := s.topics.create("a", 1)
 	useOldTopic()
@@ -106,20 +106,20 @@ func recreatedTopicScenario(s *script) {
 // recreatedTopicOffsetsScenario checks what happens to committed offsets when their topic is
 // deleted and then recreated with the same name.
 func recreatedTopicOffsetsScenario(s *script) {
-	old, id := s.topics.create("a", 1), identity{group: s.groups.name(simpleLabel), generation: -1}
+	old, id := s.topics.create("a", 1), memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
 	useOldTopic := func() {
-		for _, version := range []int16{offsetsByIDVersion - 1, latest(s, kmsg.OffsetFetch)} {
+		for _, version := range []int16{offsetsByIDVersion - 1, latestVersion(s, kmsg.OffsetFetch)} {
 			req := fetchOffsetsRequest(version, id.group)
 			s.send(s.toCoordinator(), req)
 			req.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{{Topic: old.name, TopicID: old.id, Partitions: []int32{0}}}
 			s.send(s.toCoordinator(), req)
 		}
-		s.send(s.toCoordinator(), commitRequest(latest(s, kmsg.OffsetCommit), id, old, 5, 0))
+		s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, old, 5, 0))
 		s.send(s.toCoordinator(), commitRequest(offsetsByIDVersion-1, id, old, 5, 0))
 	}
 	useOldTopic()
 	s.send(s.toAnyBroker(), deleteTopicRequest(old.name))
-	s.topics.noteDeletions()
+	s.topics.recordDeletedTopics()
 	useOldTopic()
 	s.topics.create("a", 1)
 	useOldTopic()
@@ -135,26 +135,26 @@ func toEveryBroker(s *script) (routes []route) {
 // concurrentAdminsScenario sends the same admin request, such as CreateTopics, to all brokers
 // concurrently. Only one of the copies can succeed.
 func concurrentAdminsScenario(s *script) {
-	race := func(req kmsg.Request) { s.race(toEveryBroker(s), slices.Repeat([]kmsg.Request{req}, 6)...) }
+	race := func(req kmsg.Request) { s.sendConcurrently(toEveryBroker(s), slices.Repeat([]kmsg.Request{req}, 6)...) }
 	name := s.name("a")
 	race(createTopicRequest(s, name, 1))
-	s.topics.place(name)
+	s.topics.placeLeaders(name)
 	race(createPartitionsRequest(s, name, 2))
-	s.topics.place(name)
-	s.race(toEveryBroker(s), setConfigRequest(name, "retention.ms", "3600000"), setConfigRequest(name, "retention.bytes", "1000000"), setConfigRequest(name, "segment.ms", "1000"))
-	s.send(s.toAnyBroker(), describeConfigsRequest(latest(s, kmsg.DescribeConfigs), name, "retention.ms", "retention.bytes", "segment.ms"))
+	s.topics.placeLeaders(name)
+	s.sendConcurrently(toEveryBroker(s), setConfigRequest(name, "retention.ms", "3600000"), setConfigRequest(name, "retention.bytes", "1000000"), setConfigRequest(name, "segment.ms", "1000"))
+	s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), name, "retention.ms", "retention.bytes", "segment.ms"))
 	race(deleteTopicRequest(name))
-	s.topics.noteDeletions()
+	s.topics.recordDeletedTopics()
 }
 
 func autoCreateRequest(s *script, name string) *kmsg.MetadataRequest {
-	req := metadataRequest(latest(s, kmsg.Metadata), name)
+	req := metadataRequest(latestVersion(s, kmsg.Metadata), name)
 	req.AllowAutoTopicCreation = true
 	return req
 }
 
 func concurrentAutoCreationScenario(s *script) {
-	s.race(toEveryBroker(s), slices.Repeat([]kmsg.Request{autoCreateRequest(s, s.name("a"))}, 6)...)
+	s.sendConcurrently(toEveryBroker(s), slices.Repeat([]kmsg.Request{autoCreateRequest(s, s.name("a"))}, 6)...)
 	inspectAndRemove(s, s.name("a"))
 }
 
@@ -177,10 +177,10 @@ func autoCreationAfterRefusalScenario(s *script) {
 func replicationFactorScenario(s *script) {
 	shrunk := s.topics.create("shrunk", 1)
 	s.must(createTopics(s.client, kmsg.CreateTopicsRequestTopic{Topic: s.name("grown"), NumPartitions: 1, ReplicationFactor: 1}))
-	grown := s.topics.observe(s.name("grown"), "has its preferred leader", hasPreferredLeader)
+	grown := s.topics.awaitAndRecordLeaders(s.name("grown"), "has its preferred leader", hasPreferredLeader)
 	s.awaitMetadata()
 	for _, t := range []*topic{shrunk, grown} {
-		replicas := []int32{s.home, s.far}
+		replicas := []int32{s.homeBroker, s.farBroker}
 		if t == grown {
 			replicas = replicasLedBy(t.partitions[0].Leader)
 		}
@@ -188,23 +188,23 @@ func replicationFactorScenario(s *script) {
 		s.send(s.toAnyBroker(), reassignRequest(s, t, 0, replicas))
 		s.topics.awaitReassignments(t.name, 0)
 		s.awaitMetadata()
-		s.topics.observe(t.name, "has its new replicas", func(p kmsg.MetadataResponseTopicPartition) bool {
+		s.topics.awaitAndRecordLeaders(t.name, "has its new replicas", func(p kmsg.MetadataResponseTopicPartition) bool {
 			return len(p.Replicas) == len(replicas) && hasPreferredLeader(p)
 		})
-		s.send(s.toAnyBroker(), metadataRequest(latest(s, kmsg.Metadata), t.name))
+		s.send(s.toAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
 		s.send(toLeaderOf(t, 0), listOffsetsRequest(3, t, 0, latestOffset))
 	}
-	s.send(route{broker: nextBroker(s.far), role: "former replica"}, fetchRequest(latest(s, kmsg.Fetch), shrunk, 0, 0))
+	s.send(route{broker: nextBroker(s.farBroker), role: "former replica"}, fetchRequest(latestVersion(s, kmsg.Fetch), shrunk, 0, 0))
 }
 
 // zeroTimeoutScenario sends changes with a timeout of 0. It does not compare their effects, because
 // a change that has timed out may or may not happen.
 func zeroTimeoutScenario(s *script) {
 	t := s.topics.create("a", 1)
-	reassign, grow, remove := reassignRequest(s, t, 0, replicasLedBy(s.home)), createPartitionsRequest(s, t.name, 2), deleteTopicRequest(s.name("missing"))
+	reassign, grow, remove := reassignRequest(s, t, 0, replicasLedBy(s.homeBroker)), createPartitionsRequest(s, t.name, 2), deleteTopicRequest(s.name("missing"))
 	create := createTopicRequest(s, s.name("new"), 1)
 	reassign.TimeoutMillis, grow.TimeoutMillis, remove.TimeoutMillis, create.TimeoutMillis = 0, 0, 0, 0
-	elect := &kmsg.ElectLeadersRequest{Version: latest(s, kmsg.ElectLeaders), Topics: []kmsg.ElectLeadersRequestTopic{{Topic: t.name, Partitions: []int32{0}}}}
+	elect := &kmsg.ElectLeadersRequest{Version: latestVersion(s, kmsg.ElectLeaders), Topics: []kmsg.ElectLeadersRequestTopic{{Topic: t.name, Partitions: []int32{0}}}}
 	for _, req := range []kmsg.Request{elect, reassign, grow, remove, create} {
 		s.send(s.toAnyBroker(), req)
 	}
@@ -214,14 +214,14 @@ func zeroTimeoutScenario(s *script) {
 
 // ensureCreated creates a topic as auto-creation would, unless it exists.
 func ensureCreated(s *script, name string) {
-	resp, err := call[kmsg.Response](s.client, s.home, createTopicRequest(s, name, -1))
+	resp, err := call[kmsg.Response](s.client, s.homeBroker, createTopicRequest(s, name, -1))
 	s.must(err)
 	s.must(firstError(resp, kerr.TopicAlreadyExists))
 	s.awaitMetadata()
 }
 
 func reassignRequest(s *script, t *topic, number int32, replicas []int32) *kmsg.AlterPartitionAssignmentsRequest {
-	return &kmsg.AlterPartitionAssignmentsRequest{Version: latest(s, kmsg.AlterPartitionAssignments), TimeoutMillis: adminTimeoutMillis,
+	return &kmsg.AlterPartitionAssignmentsRequest{Version: latestVersion(s, kmsg.AlterPartitionAssignments), TimeoutMillis: adminTimeoutMillis,
 		AllowReplicationFactorChange: true, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{reassignment(t.name, number, replicas)}}
 }
 
@@ -230,11 +230,11 @@ func reassignRequest(s *script, t *topic, number int32, replicas []int32) *kmsg.
 func settingValuesScenario(s *script) {
 	name := ensureConfigTopic(s)
 	for _, setting := range topicSettings {
-		for _, value := range slices.Concat(setting.valid, setting.others) {
+		for _, value := range slices.Concat(setting.validValues, setting.edgeCaseValues) {
 			incremental := setConfigRequest(name, setting.name, value)
 			incremental.ValidateOnly = true
 			s.send(s.toAnyBroker(), incremental)
-			s.send(s.toAnyBroker(), &kmsg.AlterConfigsRequest{Version: latest(s, kmsg.AlterConfigs), ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{
+			s.send(s.toAnyBroker(), &kmsg.AlterConfigsRequest{Version: latestVersion(s, kmsg.AlterConfigs), ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{
 				{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: setting.name, Value: &value}}}}})
 			create := createTopicRequest(s, s.name("new"), 1)
 			create.ValidateOnly, create.Topics[0].Configs = true, []kmsg.CreateTopicsRequestTopicConfig{{Name: setting.name, Value: &value}}
@@ -247,7 +247,7 @@ func settingValuesScenario(s *script) {
 func storedSettingsScenario(s *script) {
 	name := ensureConfigTopic(s)
 	describeAll := func() {
-		req := describeConfigsRequest(latest(s, kmsg.DescribeConfigs), name)
+		req := describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), name)
 		req.IncludeSynonyms, req.IncludeDocumentation = true, true
 		s.send(s.toAnyBroker(), req)
 	}
@@ -255,8 +255,8 @@ func storedSettingsScenario(s *script) {
 	// after all settings are set, and after all are deleted.
 	var sets, deletions []kmsg.Request
 	for _, setting := range topicSettings {
-		if len(setting.valid) > 0 {
-			sets = append(sets, setConfigRequest(name, setting.name, setting.valid[len(setting.valid)-1]))
+		if len(setting.validValues) > 0 {
+			sets = append(sets, setConfigRequest(name, setting.name, setting.validValues[len(setting.validValues)-1]))
 		}
 		deletion := setConfigRequest(name, setting.name, "")
 		deletion.Resources[0].Configs[0].Op, deletion.Resources[0].Configs[0].Value = kmsg.IncrementalAlterConfigOpDelete, nil
@@ -276,12 +276,12 @@ func otherSettingsScenario(s *script) {
 	for _, r := range []configResource{{kmsg.ConfigResourceTypeBroker, "1"}, {kmsg.ConfigResourceTypeBroker, ""},
 		{kmsg.ConfigResourceTypeGroupConfig, s.name("group")}, {kmsg.ConfigResourceTypeClientMetrics, s.name("metrics")}} {
 		setting := pickSettingsFor(s, r, true)[0]
-		describe, incremental := describeConfigsRequest(latest(s, kmsg.DescribeConfigs), r.name), setConfigRequest(r.name, setting.name, *setting.value)
+		describe, incremental := describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), r.name), setConfigRequest(r.name, setting.name, *setting.value)
 		describe.IncludeSynonyms, describe.Resources[0].ResourceType = true, r.kind
 		incremental.ValidateOnly, incremental.Resources[0].ResourceType = true, r.kind
 		s.send(to, describe)
 		s.send(to, incremental)
-		s.send(to, &kmsg.AlterConfigsRequest{Version: latest(s, kmsg.AlterConfigs), ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{
+		s.send(to, &kmsg.AlterConfigsRequest{Version: latestVersion(s, kmsg.AlterConfigs), ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{
 			{ResourceType: r.kind, ResourceName: r.name, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: setting.name, Value: setting.value}}}}})
 	}
 }
@@ -308,9 +308,9 @@ func unusualACLsScenario(s *script) {
 		a := acl{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: s.name("orders"), ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 			Principal: "User:" + userNames(s)[0], Host: "*", Operation: kmsg.ACLOperationDescribe, PermissionType: kmsg.ACLPermissionTypeAllow}
 		change(&a)
-		s.send(s.toAnyBroker(), &kmsg.CreateACLsRequest{Version: latest(s, kmsg.CreateACLs), Creations: []acl{a}})
+		s.send(s.toAnyBroker(), &kmsg.CreateACLsRequest{Version: latestVersion(s, kmsg.CreateACLs), Creations: []acl{a}})
 	}
-	s.must(callOK(s.client, s.home, &kmsg.DeleteACLsRequest{Version: 1, Filters: []kmsg.DeleteACLsRequestFilter{aclsOf(otherPrincipal)}}))
+	s.must(callExpectingSuccess(s.client, s.homeBroker, &kmsg.DeleteACLsRequest{Version: 1, Filters: []kmsg.DeleteACLsRequestFilter{aclFilterFor(otherPrincipal)}}))
 }
 
 // unusualQuotasScenario sends validate-only AlterClientQuotas requests for quotas other than a
@@ -319,7 +319,7 @@ func unusualQuotasScenario(s *script) {
 	type entity = kmsg.AlterClientQuotasRequestEntryEntity
 	user, clientID := entity{Type: userEntity, Name: new(s.name("alice"))}, entity{Type: "client-id", Name: new(s.name("client"))}
 	validate := func(key string, entities ...entity) {
-		s.send(s.toAnyBroker(), &kmsg.AlterClientQuotasRequest{Version: latest(s, kmsg.AlterClientQuotas), ValidateOnly: true,
+		s.send(s.toAnyBroker(), &kmsg.AlterClientQuotasRequest{Version: latestVersion(s, kmsg.AlterClientQuotas), ValidateOnly: true,
 			Entries: []kmsg.AlterClientQuotasRequestEntry{{Entity: entities, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: 50}}}}})
 	}
 	validate(producerRateKey, clientID)
@@ -333,6 +333,6 @@ func unusualQuotasScenario(s *script) {
 // version, as a client that is newer than the broker would.
 func unknownVersionScenario(s *script) {
 	for _, version := range []int16{99, 3} {
-		s.send(route{broker: s.home, role: "any broker"}, &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: "kafkadiff", ClientSoftwareVersion: "1", NodeID: -1})
+		s.send(route{broker: s.homeBroker, role: "any broker"}, &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: "kafkadiff", ClientSoftwareVersion: "1", NodeID: -1})
 	}
 }

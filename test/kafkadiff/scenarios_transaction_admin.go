@@ -11,7 +11,7 @@ var transactionAdminScenarios = []scriptSpec{{name: "scenario/transaction-admin"
 func transactionAdminScenario(s *script) {
 	const addVersion, produceVersion, transactionalFlag = 3, 11, 0x10
 	t, id := s.topics.create("a", 1), s.name("txn1")
-	coordinator := findAdminCoordinator(s, id)
+	coordinator := findTransactionCoordinator(s, id)
 	describe := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}}
 	var p *kmsg.InitProducerIDResponse
 	for range 2 { // the second producer has epoch 1, so that an older epoch exists
@@ -57,10 +57,10 @@ func transactionAdminScenario(s *script) {
 	abort(2, p.ProducerID, p.ProducerEpoch)
 }
 
-// findAdminCoordinator returns the route to the coordinator of a transactional ID.
-func findAdminCoordinator(s *script, id string) (to route) {
+// findTransactionCoordinator returns the route to the coordinator of a transactional ID.
+func findTransactionCoordinator(s *script, id string) (to route) {
 	s.await("the transactional ID has a coordinator", func() error {
-		resp, err := call[*kmsg.FindCoordinatorResponse](s.client, s.home, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: id})
+		resp, err := call[*kmsg.FindCoordinatorResponse](s.client, s.homeBroker, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: id})
 		if err != nil {
 			return err
 		}

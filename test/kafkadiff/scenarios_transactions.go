@@ -13,7 +13,7 @@ import (
 // whether Kafka has finished the previous transaction.
 var transactionScenarios = slices.Concat([]scriptSpec{
 	{name: "scenario/transactions/versions", run: transactionVersionsScenario},
-	{name: "scenario/transactions/arguments", run: transactionArgumentsScenario, independent: true},
+	{name: "scenario/transactions/arguments", run: transactionArgumentsScenario, hasIndependentRequests: true},
 }, transactionScenariosOf("v1", transactionV1), transactionScenariosOf("v2", transactionV2))
 
 func transactionScenariosOf(protocol string, v transactionVersions) []scriptSpec {
@@ -21,8 +21,8 @@ func transactionScenariosOf(protocol string, v transactionVersions) []scriptSpec
 	return []scriptSpec{
 		{name: prefix + "/reads", run: func(s *script) { transactionReadsScenario(s, "transactions "+protocol, v) }},
 		{name: prefix + "/offsets", run: func(s *script) { transactionOffsetsScenario(s, v) }},
-		{name: prefix + "/states", run: func(s *script) { transactionStatesScenario(s, v) }, independent: true},
-		{name: prefix + "/identities", run: func(s *script) { transactionIdentitiesScenario(s, v) }, independent: true},
+		{name: prefix + "/states", run: func(s *script) { transactionStatesScenario(s, v) }, hasIndependentRequests: true},
+		{name: prefix + "/identities", run: func(s *script) { transactionIdentitiesScenario(s, v) }, hasIndependentRequests: true},
 	}
 }
 
@@ -33,7 +33,7 @@ func transactionVersionsScenario(s *script) {
 	for i := range int16(6) {
 		v := transactionVersions{init: i, addPartitions: min(i, 3), addOffsets: min(i, 4), produce: 7 + i, commitOffsets: i, end: i}
 		p := newTransactionalProducer(s, v, t)
-		s.send(s.toAnyBroker(), p.findRequest(1+i))
+		s.send(s.toAnyBroker(), p.findCoordinatorRequest(1+i))
 		p.write(0)
 		p.commitOffset(int64(i))
 		p.end(true)
@@ -67,20 +67,20 @@ func transactionReadsScenario(s *script, protocol string, v transactionVersions)
 	read := func(offsets ...int64) {
 		for level := range int8(2) {
 			for _, offset := range offsets {
-				fetch := fetchRequest(latest(s, kmsg.Fetch), t, offset, 0)
+				fetch := fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, 0)
 				fetch.IsolationLevel = level
 				s.note(protocol)
 				s.send(s.toLeader(), fetch)
 			}
 			for _, timestamp := range []int64{latestOffset, earliestOffset, baseTimestamp, baseTimestamp + 50} {
-				list := listOffsetsRequest(latest(s, kmsg.ListOffsets), t, 0, timestamp)
+				list := listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp)
 				list.IsolationLevel = level
 				s.send(s.toLeader(), list)
 			}
 		}
 	}
 	first, second := newTransactionalProducer(s, v, t), newTransactionalProducer(s, v, t)
-	first.write(0, farPartition)
+	first.write(0, farBrokerPartition)
 	second.write(0)
 	produce(s, t, 0, newBatch(50))
 	read(0, 2, 3)
@@ -94,15 +94,15 @@ func transactionReadsScenario(s *script, protocol string, v transactionVersions)
 	first.end(true)
 	awaitLastStableOffset(s, t, 0, 9)
 	read(0, 1, 4, 5, 9)
-	awaitLastStableOffset(s, t, farPartition, 2)
+	awaitLastStableOffset(s, t, farBrokerPartition, 2)
 	s.note(protocol)
-	fetchAll(s, t, farPartition)
+	fetchAll(s, t, farBrokerPartition)
 
 	if !first.usesV2() {
 		first.send(first.addPartitionsRequest(1))
 		first.end(true)
 		s.note("transaction without records")
-		s.send(s.toLeader(), listOffsetsRequest(latest(s, kmsg.ListOffsets), t, 1, latestOffset))
+		s.send(s.toLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 1, latestOffset))
 	}
 }
 
@@ -110,10 +110,10 @@ func transactionReadsScenario(s *script, protocol string, v transactionVersions)
 func transactionOffsetsScenario(s *script, v transactionVersions) {
 	t := s.topics.create("a", 2)
 	fetch := func(note string) {
-		s.groups.awaitWrites()
+		s.groups.awaitCoordinatorWrites()
 		named := stableOffsetsRequest(s, 9)
 		named.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{{Topic: t.name, Partitions: []int32{0, 1}}}
-		for _, req := range []kmsg.Request{named, stableOffsetsRequest(s, 7), stableOffsetsRequest(s, 10), fetchOffsetsRequest(9, s.groups.name(simpleLabel))} {
+		for _, req := range []kmsg.Request{named, stableOffsetsRequest(s, 7), stableOffsetsRequest(s, 10), fetchOffsetsRequest(9, s.groups.name(memberlessGroupLabel))} {
 			s.note(note)
 			s.send(s.toCoordinator(), req)
 		}
@@ -122,7 +122,7 @@ func transactionOffsetsScenario(s *script, v transactionVersions) {
 	for i, note := range []string{"first offset is pending", "offset is pending", "pending offset is superseded"} {
 		p.commitOffset(int64(10 + i))
 		if i == 2 {
-			s.send(s.toCoordinator(), commitRequest(9, identity{group: s.groups.name(simpleLabel), generation: -1}, t, 20, 0, 1))
+			s.send(s.toCoordinator(), commitRequest(9, memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}, t, 20, 0, 1))
 		}
 		fetch(note)
 		p.end(i != 1)
@@ -156,7 +156,7 @@ func transactionStatesScenario(s *script, v transactionVersions) {
 				if _, isEnd := req.(*kmsg.EndTxnRequest); !isEnd {
 					// Rebuild the request with the producer's current epoch. An EndTxn request
 					// instead keeps the old epoch, as a retry would.
-					p.awaitParticipants()
+					p.awaitNoOpenTransaction()
 					req = build(p)
 				}
 			}
@@ -167,9 +167,9 @@ func transactionStatesScenario(s *script, v transactionVersions) {
 	}
 }
 
-// awaitParticipants waits until partition 0 has no open transaction.
-func (p *transactionalProducer) awaitParticipants() {
-	resp, err := call[*kmsg.ListOffsetsResponse](p.s.client, p.s.home, listOffsetsRequest(4, p.topic, 0, latestOffset))
+// awaitNoOpenTransaction waits until partition 0 has no open transaction.
+func (p *transactionalProducer) awaitNoOpenTransaction() {
+	resp, err := call[*kmsg.ListOffsetsResponse](p.s.client, p.s.homeBroker, listOffsetsRequest(4, p.topic, 0, latestOffset))
 	p.s.must(err)
 	awaitLastStableOffset(p.s, p.topic, 0, resp.Topics[0].Partitions[0].Offset)
 }
@@ -217,14 +217,14 @@ func transactionArgumentsScenario(s *script) {
 			r.Topics[0].Partitions[0].Metadata = new(strings.Repeat("m", offsetMetadataBytesMax+1))
 		},
 		func(r *kmsg.TxnOffsetCommitRequest) { r.MemberID, r.Generation = s.name("stranger"), 1 },
-		func(r *kmsg.TxnOffsetCommitRequest) { r.Group = s.groups.name(farLabel) },
+		func(r *kmsg.TxnOffsetCommitRequest) { r.Group = s.groups.name(farBrokerGroupLabel) },
 	} {
 		req := p.commitOffsetRequest(2)
 		change(req)
 		p.send(req)
 	}
 	member := s.groups.classic.identityOf(s.groups.classic.ensureMember())
-	for _, id := range []identity{member, {generation: -1}, {memberID: member.memberID, generation: member.generation + 100}, {memberID: s.name("stranger"), generation: member.generation}} {
+	for _, id := range []memberIdentity{member, {generation: -1}, {memberID: member.memberID, generation: member.generation + 100}, {memberID: s.name("stranger"), generation: member.generation}} {
 		add, req := p.addOffsetsRequest(), p.commitOffsetRequest(3)
 		add.Group, req.Group, req.MemberID, req.Generation = member.group, member.group, id.memberID, id.generation
 		p.send(add)

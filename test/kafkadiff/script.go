@@ -22,38 +22,38 @@ import (
 // compared.
 type script struct {
 	*client
-	transcript *transcript
-	offered    apiVersions
+	transcript      *transcript
+	offeredVersions apiVersions
 
 	seed uint64
 	step uint64
 	rand *rand.Rand
-	// plain restricts the random request generators to usual, valid values.
-	plain bool
-	notes []string // texts for the Note field of the next request's exchange
+	// usualValuesOnly restricts the random request generators to usual, valid values.
+	usualValuesOnly bool
+	notes           []string // texts for the Note field of the next request's exchange
 
 	// These are broker IDs. The home broker leads most of the script's partitions and coordinates
 	// most of its consumer groups. The far broker leads and coordinates the rest.
-	home, far int32
-	topics    *topicSet
-	groups    *groupSet
-	producer  *producer
-	session   fetchSession
-	hasUsers  bool     // whether the cleanup of the script's users is registered; see userNames
-	nameCount int      // the number of names that uniqueName has returned
-	cleanups  []func() // run in reverse order when the script ends
+	homeBroker, farBroker int32
+	topics                *topicSet
+	groups                *groupSet
+	producer              *producer
+	session               fetchSession
+	userCleanupRegistered bool     // whether the cleanup of the script's users is registered; see userNames
+	nameCount             int      // the number of names that uniqueName has returned
+	cleanups              []func() // run in reverse order when the script ends
 }
 
 // runScript runs a script and returns its transcript.
 func runScript(ctx context.Context, c *cluster, offered apiVersions, spec scriptSpec) *transcript {
 	hash := fnv.New64a()
 	hash.Write([]byte(spec.name))
-	s := &script{client: newClient(ctx, c), offered: offered, seed: hash.Sum64()}
-	s.transcript = &transcript{Script: spec.name, Prefix: fmt.Sprintf("kd%08x-", uint32(s.seed)), Independent: spec.independent,
+	s := &script{client: newClient(ctx, c), offeredVersions: offered, seed: hash.Sum64()}
+	s.transcript = &transcript{Script: spec.name, Prefix: fmt.Sprintf("kd%08x-", uint32(s.seed)), Independent: spec.hasIndependentRequests,
 		Aliases: map[string]string{c.id: "this cluster"}, BrokerByPort: c.brokerByPort(), Start: time.Now()}
 	s.nextStep()
-	s.home = pick(s, allBrokers...)
-	s.far = nextBroker(s.home)
+	s.homeBroker = pick(s, allBrokers...)
+	s.farBroker = nextBroker(s.homeBroker)
 	s.topics, s.groups = newTopicSet(s), newGroupSet(s)
 	defer s.close()
 
@@ -128,8 +128,8 @@ type route struct {
 	conn   *conn // if nil, the script's own connection to the broker is used
 }
 
-func (s *script) toLeader() route      { return route{broker: s.home, role: "leader"} }
-func (s *script) toCoordinator() route { return route{broker: s.home, role: "coordinator"} }
+func (s *script) toLeader() route      { return route{broker: s.homeBroker, role: "leader"} }
+func (s *script) toCoordinator() route { return route{broker: s.homeBroker, role: "coordinator"} }
 
 func (s *script) toAnyBroker() route {
 	return route{broker: pick(s, s.cluster.liveBrokers()...), role: "any broker"}
@@ -144,8 +144,9 @@ func (s *script) withNewConn(to route, addrs []string) route {
 	return to
 }
 
-// metadataChanges lists the requests whose effects reach the brokers through the metadata log.
-var metadataChanges = []kmsg.Key{kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterConfigs,
+// metadataChangingRequests lists the requests whose effects reach the brokers through the metadata
+// log.
+var metadataChangingRequests = []kmsg.Key{kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterConfigs,
 	kmsg.IncrementalAlterConfigs, kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials,
 	kmsg.AlterPartitionAssignments, kmsg.ElectLeaders}
 
@@ -154,7 +155,7 @@ var metadataChanges = []kmsg.Key{kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.Crea
 // all brokers have applied the change.
 func (s *script) send(to route, req kmsg.Request) kmsg.Response {
 	resp := s.pipeline(to, req)[0]
-	if slices.Contains(metadataChanges, kmsg.Key(req.Key())) && !isValidateOnly(req) {
+	if slices.Contains(metadataChangingRequests, kmsg.Key(req.Key())) && !isValidateOnly(req) {
 		s.awaitMetadata()
 	}
 	return resp
@@ -182,9 +183,9 @@ func (s *script) pipeline(to route, reqs ...kmsg.Request) []kmsg.Response {
 	return resps
 }
 
-// start sends a request without waiting for the response. It uses a new connection, because the
+// sendAsync sends a request without waiting for the response. It uses a new connection, because the
 // broker may hold the request for a long time.
-func (s *script) start(to route, req kmsg.Request) *pendingCall {
+func (s *script) sendAsync(to route, req kmsg.Request) *pendingCall {
 	to = s.withNewConn(to, s.cluster.addrs)
 	c := s.write(to, req)
 	go c.read()
@@ -195,12 +196,13 @@ func (s *script) start(to route, req kmsg.Request) *pendingCall {
 	return c
 }
 
-// race sends the requests concurrently, on one connection each, and waits for the responses.
-func (s *script) race(routes []route, reqs ...kmsg.Request) {
+// sendConcurrently sends the requests concurrently, on one connection each, and waits for the
+// responses.
+func (s *script) sendConcurrently(routes []route, reqs ...kmsg.Request) {
 	id := len(s.transcript.Exchanges) + 1
 	var calls []*pendingCall
 	for i, req := range reqs {
-		calls = append(calls, s.start(routes[i%len(routes)], req))
+		calls = append(calls, s.sendAsync(routes[i%len(routes)], req))
 		calls[i].exchange.Race = id
 	}
 	for _, c := range calls {
@@ -220,7 +222,7 @@ func (s *script) write(to route, req kmsg.Request) *pendingCall {
 	// Kafka has removed some old request versions that multiraftd still offers. Send such a request
 	// to Kafka in the oldest version that Kafka supports. pendingCall.read converts the response
 	// back to the requested version.
-	sent.SetVersion(max(e.Version, s.cluster.supported[e.Key].Min))
+	sent.SetVersion(max(e.Version, s.cluster.supportedVersions[e.Key].Min))
 	c := &pendingCall{conn: to.conn, exchange: e, awaited: sent, done: make(chan struct{})}
 	c.correlationID, c.err = to.conn.write(sent)
 	if produce, ok := sent.(*kmsg.ProduceRequest); ok && produce.Acks == 0 && c.err == nil {

@@ -107,7 +107,7 @@ func startMultiraftd(ctx context.Context, binDir, dir string) (*servers, error) 
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err = nodes.StartAll(); err == nil {
-		err = nodes.Healthy(ctx)
+		err = nodes.WaitHealthy(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, nodes.Close())
@@ -120,12 +120,12 @@ func startMultiraftd(ctx context.Context, binDir, dir string) (*servers, error) 
 }
 
 func startKafka(ctx context.Context, binDir, dir string) (*servers, error) {
-	config := apachekafka.Servers{Lib: filepath.Join(binDir, "kafka", "server"), Dir: dir, Data: dir, Settings: kafkaSettings, JVMOptions: kafkaJVMOptions}
-	_, err := os.Stat(config.Lib)
+	config := apachekafka.Servers{JARDir: filepath.Join(binDir, "kafka", "server"), Dir: dir, DataDir: dir, Settings: kafkaSettings, JVMOptions: kafkaJVMOptions}
+	_, err := os.Stat(config.JARDir)
 	if err != nil {
 		return nil, fmt.Errorf("finding Kafka's JAR files: %w; run make test-kafka-diff", err)
 	}
-	for _, addrs := range []*[]string{&config.Brokers, &config.SASLBrokers, &config.Controllers} {
+	for _, addrs := range []*[]string{&config.BrokerAddrs, &config.SASLBrokerAddrs, &config.ControllerAddrs} {
 		if *addrs, err = freeAddrs(); err != nil {
 			return nil, err
 		}
@@ -141,7 +141,7 @@ func startKafka(ctx context.Context, binDir, dir string) (*servers, error) {
 		}
 		k.running[broker] = process
 	}
-	return &servers{addrs: config.Brokers, saslAddrs: config.SASLBrokers, kill: k.kill, exitError: k.exitError, stop: k.stop}, nil
+	return &servers{addrs: config.BrokerAddrs, saslAddrs: config.SASLBrokerAddrs, kill: k.kill, exitError: k.exitError, stop: k.stop}, nil
 }
 
 // kafkaProcesses holds the Kafka servers that have been started and not killed.

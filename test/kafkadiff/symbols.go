@@ -12,7 +12,7 @@ import (
 // symbolFor returns the text that replaces a cluster-specific number in the named field. It returns
 // "" if the number is compared as it is. Negative numbers, which mean "none", are never replaced,
 // except for error codes.
-func (n *normalizer) symbolFor(sc scope, field string, value int64) string {
+func (n *normalizer) symbolFor(sc valueContext, field string, value int64) string {
 	switch {
 	case field == "ErrorCode" || field == "ConfigErrorCode":
 		return errorName(int16(value))
@@ -79,7 +79,7 @@ func positiveSymbol(value int64) string {
 // brokerSymbol returns a placeholder for the ID of a leader or controller that the cluster has
 // chosen itself, because the two clusters may choose different brokers. It returns "" if the ID is
 // compared as it is.
-func brokerSymbol(sc scope, broker int32) string {
+func brokerSymbol(sc valueContext, broker int32) string {
 	switch p := sc.partition; {
 	case p == nil && slices.Contains(allBrokers, broker) && broker != sc.exchange.DownBroker:
 		return "a live broker"
@@ -92,7 +92,7 @@ func brokerSymbol(sc scope, broker int32) string {
 // epochSymbol returns a placeholder for an epoch, such as "current" or "previous", or "" if the
 // value is compared as it is. Exact epochs are not compared, because a client cannot rely on their
 // starting value or step size.
-func epochSymbol(sc scope, field string, value int64) string {
+func epochSymbol(sc valueContext, field string, value int64) string {
 	switch key := sc.exchange.Key; {
 	case key == kmsg.OffsetCommit && field == "LeaderEpoch", key == kmsg.OffsetFetch && field == "LeaderEpoch":
 		// Compare the exact value, because the coordinator stores the client's value without

@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// dataTopicSizes holds the initial partition counts of the two topics that random requests write
-// records to.
-var dataTopicSizes = map[string]int32{"a": 4, "b": 1}
+// dataTopicPartitionCounts holds the initial partition counts of the two topics that random
+// requests write records to.
+var dataTopicPartitionCounts = map[string]int32{"a": 4, "b": 1}
 
 var unknownTopicID = [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}
 
@@ -19,8 +19,8 @@ func ensureDataTopics(s *script) {
 	var specs []kmsg.CreateTopicsRequestTopic
 	for _, label := range []string{"a", "b"} {
 		name := s.name(label)
-		if s.topics.live[name] == nil && (!s.topics.deleted[name] || s.plain || chance(s, 30)) {
-			specs = append(specs, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: dataTopicSizes[label], ReplicationFactor: 3})
+		if s.topics.live[name] == nil && (!s.topics.deleted[name] || s.usualValuesOnly || chance(s, 30)) {
+			specs = append(specs, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: dataTopicPartitionCounts[label], ReplicationFactor: 3})
 		}
 	}
 	if len(specs) > 0 {
@@ -46,7 +46,7 @@ func ensureRecords(s *script) {
 
 // pickTopicName returns the name of a data topic, or sometimes an unknown or invalid name.
 func pickTopicName(s *script) string {
-	return mostly(s, s.name(pick(s, "a", "a", "b")), s.name("missing"), s.name("missing"), s.name("bad name"), "")
+	return pickUsually(s, s.name(pick(s, "a", "a", "b")), s.name("missing"), s.name("missing"), s.name("bad name"), "")
 }
 
 // topicRef holds the name and ID by which a request refers to a topic. The topic may not exist.
@@ -74,14 +74,14 @@ func pickTopic(s *script, byID bool) topicRef {
 	return ref
 }
 
-// target is one partition in a request.
-type target struct {
+// partitionRef is one partition in a request.
+type partitionRef struct {
 	topicRef
 	number int32
 }
 
 // state returns what the script knows of the partition, or nil if the partition does not exist.
-func (t target) state() *partition {
+func (t partitionRef) state() *partition {
 	if t.topic == nil || t.number < 0 || int(t.number) >= len(t.topic.partitions) {
 		return nil
 	}
@@ -89,24 +89,26 @@ func (t target) state() *partition {
 }
 
 // isLedBy reports whether the partition exists and the broker is its leader.
-func (t target) isLedBy(broker int32) bool { return t.state() != nil && t.state().Leader == broker }
+func (t partitionRef) isLedBy(broker int32) bool {
+	return t.state() != nil && t.state().Leader == broker
+}
 
-// pickTargets chooses the partitions for a request. Most of them exist and are led by the broker
+// pickPartitions chooses the partitions for a request. Most of them exist and are led by the broker
 // s.home. The partitions in each inner list belong to one topic, and a topic may have several
 // lists.
-func pickTargets(s *script, byID bool) (byTopic [][]target) {
-	targets := distinctListOf(s, func() target {
-		t := target{topicRef: pickTopic(s, byID)}
+func pickPartitions(s *script, byID bool) (byTopic [][]partitionRef) {
+	targets := randomDistinctList(s, func() partitionRef {
+		t := partitionRef{topicRef: pickTopic(s, byID)}
 		count := int32(1)
 		if t.topic != nil {
 			count = int32(len(t.topic.partitions))
 		}
-		t.number = mostly(s, pick[int32](s, 0, 0, 1, 3)%count, farPartition, farPartition, count, -1, math.MaxInt32)
+		t.number = pickUsually(s, pick[int32](s, 0, 0, 1, 3)%count, farBrokerPartition, farBrokerPartition, count, -1, math.MaxInt32)
 		return t
-	}, func(t target) target { return t })
+	}, func(t partitionRef) partitionRef { return t })
 	repeatTopics := chance(s, 5)
 	for _, t := range targets {
-		i := slices.IndexFunc(byTopic, func(others []target) bool { return others[0].topicRef == t.topicRef })
+		i := slices.IndexFunc(byTopic, func(others []partitionRef) bool { return others[0].topicRef == t.topicRef })
 		if i >= 0 && !repeatTopics {
 			byTopic[i] = append(byTopic[i], t)
 			continue
@@ -114,12 +116,12 @@ func pickTargets(s *script, byID bool) (byTopic [][]target) {
 		if i >= 0 {
 			s.note("repeated topic")
 		}
-		byTopic = append(byTopic, []target{t})
+		byTopic = append(byTopic, []partitionRef{t})
 	}
 	return byTopic
 }
 
-func partitionNumbers(targets []target) (numbers []int32) {
+func partitionNumbers(targets []partitionRef) (numbers []int32) {
 	for _, t := range targets {
 		numbers = append(numbers, t.number)
 	}
@@ -130,7 +132,7 @@ func partitionNumbers(targets []target) (numbers []int32) {
 // partitions. Sometimes it returns the route to a broker that leads none of them.
 func pickLeaderRoute(s *script) route {
 	if chance(s, 5) {
-		return route{broker: nextBroker(s.far), role: "non-leader"}
+		return route{broker: nextBroker(s.farBroker), role: "non-leader"}
 	}
 	return s.toLeader()
 }
@@ -144,19 +146,19 @@ func (p *partition) olderEpoch() int32 {
 }
 
 // pickCurrentEpoch returns a value for the field CurrentLeaderEpoch.
-func pickCurrentEpoch(s *script, t target) int32 {
+func pickCurrentEpoch(s *script, t partitionRef) int32 {
 	p := t.state()
 	if p == nil {
 		return -1
 	}
-	return mostly(s, pick(s, -1, p.Epoch), p.olderEpoch(), p.Epoch+1)
+	return pickUsually(s, pick(s, -1, p.Epoch), p.olderEpoch(), p.Epoch+1)
 }
 
 // pickOffset returns an offset in the partition, or sometimes one outside it.
-func pickOffset(s *script, t target) int64 {
+func pickOffset(s *script, t partitionRef) int64 {
 	p := t.state()
 	if p == nil {
 		return 0
 	}
-	return mostly(s, pick(s, p.start, p.end, p.start+s.rand.Int64N(p.end-p.start+1)), p.start-1, p.end+1, -2, math.MaxInt64)
+	return pickUsually(s, pick(s, p.start, p.end, p.start+s.rand.Int64N(p.end-p.start+1)), p.start-1, p.end+1, -2, math.MaxInt64)
 }

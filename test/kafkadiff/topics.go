@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// farPartition is the one partition of each topic that the broker script.far leads. The broker
-// script.home leads all other partitions, so that one request to it can name several partitions
-// that it leads.
-const farPartition = 2
+// farBrokerPartition is the one partition of each topic that the broker script.farBroker leads. The
+// broker script.homeBroker leads all other partitions, so that one request to it can name several
+// partitions that it leads.
+const farBrokerPartition = 2
 
 // topicSet tracks a script's topics, and places their leaders on the same brokers in both clusters.
 type topicSet struct {
@@ -82,7 +82,7 @@ func (ts *topicSet) createAll(specs ...kmsg.CreateTopicsRequestTopic) {
 	for _, spec := range specs {
 		names = append(names, spec.Topic)
 	}
-	ts.place(names...)
+	ts.placeLeaders(names...)
 }
 
 // remove deletes topics. The request is not recorded for the comparison.
@@ -90,7 +90,7 @@ func (ts *topicSet) remove(names ...string) {
 	if len(names) == 0 {
 		return
 	}
-	ts.s.must(callOK(ts.s.client, ts.s.cluster.liveBrokers()[0], &kmsg.DeleteTopicsRequest{Version: 4, TopicNames: names, TimeoutMillis: adminTimeoutMillis}))
+	ts.s.must(callExpectingSuccess(ts.s.client, ts.s.cluster.liveBrokers()[0], &kmsg.DeleteTopicsRequest{Version: 4, TopicNames: names, TimeoutMillis: adminTimeoutMillis}))
 	ts.s.awaitMetadata()
 	for _, name := range names {
 		delete(ts.live, name)
@@ -120,9 +120,9 @@ func (ts *topicSet) exists(name string) bool {
 	return t.ErrorCode == 0
 }
 
-// noteDeletions asks the cluster which topics still exist, and marks the missing ones as deleted.
-// Call it after a request that may have deleted topics.
-func (ts *topicSet) noteDeletions() {
+// recordDeletedTopics asks the cluster which topics still exist, and marks the missing ones as
+// deleted. Call it after a request that may have deleted topics.
+func (ts *topicSet) recordDeletedTopics() {
 	for _, name := range slices.Sorted(maps.Keys(ts.live)) {
 		if !ts.exists(name) {
 			ts.deleted[name], ts.formerID[name] = true, ts.live[name].id
@@ -131,7 +131,7 @@ func (ts *topicSet) noteDeletions() {
 	}
 	// Wait for the group coordinators, because Kafka deletes a deleted topic's committed offsets in
 	// the background.
-	ts.s.groups.awaitWrites()
+	ts.s.groups.awaitCoordinatorWrites()
 }
 
 // partitionCheck reports whether the metadata of a partition is in an expected state.
@@ -168,9 +168,10 @@ func (ts *topicSet) awaitTopic(name, condition string, check partitionCheck) (ag
 	return agreed
 }
 
-// observe waits until all live brokers agree on the topic's leaders, every partition passes the
-// check, and the leaders serve requests. It records the ID and leaders of the topic in ts.live.
-func (ts *topicSet) observe(name, condition string, check partitionCheck) *topic {
+// awaitAndRecordLeaders waits until all live brokers agree on the topic's leaders, every partition
+// passes the check, and the leaders serve requests. It records the ID and leaders of the topic in
+// ts.live.
+func (ts *topicSet) awaitAndRecordLeaders(name, condition string, check partitionCheck) *topic {
 	metadata := ts.awaitTopic(name, condition, check)
 	t := ts.live[name]
 	if t == nil {
@@ -189,7 +190,7 @@ func (ts *topicSet) observe(name, condition string, check partitionCheck) *topic
 		}
 		if p.Leader = reported.Leader; p.Leader > 0 {
 			ts.s.await("the leader serves requests", func() error {
-				return callOK(ts.s.client, p.Leader, listOffsetsRequest(4, t, int32(i), latestOffset))
+				return callExpectingSuccess(ts.s.client, p.Leader, listOffsetsRequest(4, t, int32(i), latestOffset))
 			})
 		}
 	}
@@ -204,9 +205,9 @@ func replicasLedBy(leader int32) []int32 {
 // assignment holds replica lists by topic name and partition.
 type assignment map[string]map[int32][]int32
 
-// place gives each new partition of the topics the same leader in both clusters. The broker s.far
-// leads the partition farPartition, and the broker s.home leads all others.
-func (ts *topicSet) place(names ...string) {
+// placeLeaders gives each new partition of the topics the same leader in both clusters. The broker
+// s.far leads the partition farBrokerPartition, and the broker s.home leads all others.
+func (ts *topicSet) placeLeaders(names ...string) {
 	detour, final := assignment{}, assignment{}
 	for _, name := range names {
 		detour[name], final[name] = map[int32][]int32{}, map[int32][]int32{}
@@ -214,9 +215,9 @@ func (ts *topicSet) place(names ...string) {
 			if known := ts.live[name]; known != nil && i < len(known.partitions) {
 				continue
 			}
-			leader := ts.s.home
-			if p.Partition == farPartition {
-				leader = ts.s.far
+			leader := ts.s.homeBroker
+			if p.Partition == farBrokerPartition {
+				leader = ts.s.farBroker
 			}
 			final[name][p.Partition] = replicasLedBy(leader)
 			// If the partition already has the wanted leader at epoch 0, move the leadership away
@@ -230,7 +231,7 @@ func (ts *topicSet) place(names ...string) {
 	ts.moveLeaders(final)
 	ts.s.awaitMetadata()
 	for _, name := range names {
-		for _, p := range ts.observe(name, "has its preferred leader", hasPreferredLeader).partitions {
+		for _, p := range ts.awaitAndRecordLeaders(name, "has its preferred leader", hasPreferredLeader).partitions {
 			p.LeaderPlaced, p.ReplicasPlaced = true, true
 		}
 	}
@@ -251,7 +252,7 @@ func (ts *topicSet) moveLeaders(a assignment) {
 	if len(elect.Topics) == 0 {
 		return
 	}
-	ts.s.must(callOK(ts.s.client, ts.s.home, reassign))
+	ts.s.must(callExpectingSuccess(ts.s.client, ts.s.homeBroker, reassign))
 	for _, t := range elect.Topics {
 		ts.awaitReassignments(t.Topic, t.Partitions...)
 		ts.awaitTopic(t.Topic, "has its new replicas", func(p kmsg.MetadataResponseTopicPartition) bool {
@@ -259,7 +260,7 @@ func (ts *topicSet) moveLeaders(a assignment) {
 		})
 	}
 	ts.s.await("the preferred leaders are elected", func() error {
-		resp, err := call[*kmsg.ElectLeadersResponse](ts.s.client, ts.s.home, elect)
+		resp, err := call[*kmsg.ElectLeadersResponse](ts.s.client, ts.s.homeBroker, elect)
 		if err != nil {
 			return err
 		}
@@ -270,7 +271,7 @@ func (ts *topicSet) moveLeaders(a assignment) {
 // awaitReassignments waits until none of the topic's given partitions is being reassigned.
 func (ts *topicSet) awaitReassignments(name string, partitions ...int32) {
 	ts.s.await("the reassignments of "+name+" have finished", func() error {
-		resp, err := call[*kmsg.ListPartitionReassignmentsResponse](ts.s.client, ts.s.home, listReassignmentsRequest(name, partitions...))
+		resp, err := call[*kmsg.ListPartitionReassignmentsResponse](ts.s.client, ts.s.homeBroker, listReassignmentsRequest(name, partitions...))
 		if err != nil {
 			return err
 		}
@@ -286,7 +287,7 @@ func (ts *topicSet) awaitReassignments(name string, partitions ...int32) {
 // reports the real cause.
 func (ts *topicSet) checkLeadersUnchanged() {
 	for _, name := range slices.Sorted(maps.Keys(ts.live)) {
-		reported, err := ts.lookUp(ts.s.home, name)
+		reported, err := ts.lookUp(ts.s.homeBroker, name)
 		ts.s.must(err)
 		for i, p := range ts.live[name].partitions {
 			if i < len(reported.Partitions) && p.LeaderPlaced && reported.Partitions[i].LeaderEpoch != p.Epoch {

@@ -41,7 +41,7 @@ type transactionalProducer struct {
 func newTransactionalProducer(s *script, versions transactionVersions, t *topic) *transactionalProducer {
 	p := &transactionalProducer{s: s, versions: versions, topic: t, transactionalID: s.uniqueName("transaction"), id: -1, epoch: -1}
 	s.await("the transaction coordinator serves requests", func() error {
-		found, err := call[*kmsg.FindCoordinatorResponse](s.client, s.home, p.findRequest(3))
+		found, err := call[*kmsg.FindCoordinatorResponse](s.client, s.homeBroker, p.findCoordinatorRequest(3))
 		if err != nil || found.ErrorCode != 0 {
 			return fmt.Errorf("got %+v: %v", found, err)
 		}
@@ -52,14 +52,14 @@ func newTransactionalProducer(s *script, versions transactionVersions, t *topic)
 		}
 		return firstError(resp, kerr.InvalidProducerIDMapping)
 	})
-	p.adoptIdentity(s.send(p.coordinator, p.initRequest()))
+	p.adoptProducerIDAndEpoch(s.send(p.coordinator, p.initRequest()))
 	return p
 }
 
 func (p *transactionalProducer) usesV2() bool { return p.versions.end >= transactionV2.end }
 
-// adoptIdentity takes the producer ID and epoch from a response that has them.
-func (p *transactionalProducer) adoptIdentity(resp kmsg.Response) {
+// adoptProducerIDAndEpoch takes the producer ID and epoch from a response that has them.
+func (p *transactionalProducer) adoptProducerIDAndEpoch(resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.InitProducerIDResponse:
 		p.s.must(firstError(resp))
@@ -71,7 +71,7 @@ func (p *transactionalProducer) adoptIdentity(resp kmsg.Response) {
 	}
 }
 
-func (p *transactionalProducer) findRequest(version int16) *kmsg.FindCoordinatorRequest {
+func (p *transactionalProducer) findCoordinatorRequest(version int16) *kmsg.FindCoordinatorRequest {
 	return &kmsg.FindCoordinatorRequest{Version: version, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: p.transactionalID, CoordinatorKeys: []string{p.transactionalID}}
 }
 
@@ -85,7 +85,7 @@ func (p *transactionalProducer) addPartitionsRequest(numbers ...int32) *kmsg.Add
 }
 
 func (p *transactionalProducer) addOffsetsRequest() *kmsg.AddOffsetsToTxnRequest {
-	return &kmsg.AddOffsetsToTxnRequest{Version: p.versions.addOffsets, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Group: p.s.groups.name(simpleLabel)}
+	return &kmsg.AddOffsetsToTxnRequest{Version: p.versions.addOffsets, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Group: p.s.groups.name(memberlessGroupLabel)}
 }
 
 // produceRequest returns a request with the partition's next batch, which has one record.
@@ -98,7 +98,7 @@ func (p *transactionalProducer) produceRequest(number int32) *kmsg.ProduceReques
 }
 
 func (p *transactionalProducer) commitOffsetRequest(offset int64) *kmsg.TxnOffsetCommitRequest {
-	return &kmsg.TxnOffsetCommitRequest{Version: p.versions.commitOffsets, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Group: p.s.groups.name(simpleLabel), Generation: -1,
+	return &kmsg.TxnOffsetCommitRequest{Version: p.versions.commitOffsets, TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Group: p.s.groups.name(memberlessGroupLabel), Generation: -1,
 		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: p.topic.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1, Metadata: new("metadata")}}}}}
 }
 
@@ -140,8 +140,8 @@ func (p *transactionalProducer) commitOffset(offset int64) {
 // then, a repeated request fails with CONCURRENT_TRANSACTIONS.
 func (p *transactionalProducer) end(commit bool) {
 	req := p.endRequest(commit)
-	p.adoptIdentity(p.send(req))
-	p.s.await("the transaction has ended", func() error { return callOK(p.s.client, p.coordinator.broker, req) })
+	p.adoptProducerIDAndEpoch(p.send(req))
+	p.s.await("the transaction has ended", func() error { return callExpectingSuccess(p.s.client, p.coordinator.broker, req) })
 }
 
 // fence starts another producer with the same transactional ID, which aborts the open transaction.
@@ -150,12 +150,12 @@ func (p *transactionalProducer) end(commit bool) {
 func (p *transactionalProducer) fence() {
 	req := p.initRequest()
 	req.ProducerID, req.ProducerEpoch = -1, -1
-	p.s.await("another producer has started", func() error { return callOK(p.s.client, p.coordinator.broker, req) })
+	p.s.await("another producer has started", func() error { return callExpectingSuccess(p.s.client, p.coordinator.broker, req) })
 }
 
 // awaitLastStableOffset waits until a partition's last stable offset has reached the given offset.
 func awaitLastStableOffset(s *script, t *topic, number int32, want int64) {
-	req := listOffsetsRequest(latest(s, kmsg.ListOffsets), t, number, latestOffset)
+	req := listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, number, latestOffset)
 	req.IsolationLevel = isolationReadCommitted
 	s.await(fmt.Sprint("the last stable offset is ", want), func() error {
 		resp, err := call[*kmsg.ListOffsetsResponse](s.client, t.partitions[number].Leader, req)
@@ -167,7 +167,7 @@ func awaitLastStableOffset(s *script, t *topic, number int32, want int64) {
 }
 
 func stableOffsetsRequest(s *script, version int16) *kmsg.OffsetFetchRequest {
-	req := fetchOffsetsRequest(version, s.groups.name(simpleLabel))
+	req := fetchOffsetsRequest(version, s.groups.name(memberlessGroupLabel))
 	req.RequireStable = true
 	return req
 }
@@ -177,7 +177,7 @@ func stableOffsetsRequest(s *script, version int16) *kmsg.OffsetFetchRequest {
 func awaitStableOffsets(s *script, t *topic) {
 	req := stableOffsetsRequest(s, 7)
 	req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: t.name, Partitions: []int32{0}}}
-	s.await("the committed offsets are stable", func() error { return callOK(s.client, s.home, req) })
+	s.await("the committed offsets are stable", func() error { return callExpectingSuccess(s.client, s.homeBroker, req) })
 }
 
 // removeAbortedBatches does to a Fetch response what a read_committed consumer does: it drops the
@@ -186,13 +186,13 @@ func removeAbortedBatches(resp *kmsg.FetchResponse) {
 	for _, t := range resp.Topics {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; len(p.AbortedTransactions) > 0 {
-				p.RecordBatches = withoutAborted(p.RecordBatches, slices.Clone(p.AbortedTransactions))
+				p.RecordBatches = withoutAbortedBatches(p.RecordBatches, slices.Clone(p.AbortedTransactions))
 			}
 		}
 	}
 }
 
-func withoutAborted(data []byte, aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction) (kept []byte) {
+func withoutAbortedBatches(data []byte, aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction) (kept []byte) {
 	for {
 		var b kmsg.RecordBatch
 		if b.ReadFrom(data) != nil {

@@ -80,8 +80,8 @@ func (fs *violations) checkImports(f sourceFile) {
 	if f.isTest {
 		allowed = slices.Concat(allowed, splitWords(importRules[at].allowedTestImports), importsAllowedInAllTests)
 	}
-	for _, imported := range imports(f) {
-		ours, is := strings.CutPrefix(imported, module+"/")
+	for _, imported := range importPaths(f) {
+		ours, is := strings.CutPrefix(imported, modulePath+"/")
 		if is && !matchesAny(ours, allowed) {
 			fs.add(f.path, "imports %s; %s may import only: %s", ours, f.dir, strings.Join(allowed, " "))
 		}
@@ -107,7 +107,7 @@ func (fs *violations) checkDeterminism(fset *token.FileSet, f sourceFile) {
 		if !f.matches(splitWords(p.appliesToPaths)) || f.matches(splitWords(p.exemptFiles)) {
 			continue
 		}
-		for _, imported := range imports(f) {
+		for _, imported := range importPaths(f) {
 			if matchesAny(imported, splitWords(p.bannedImports)) {
 				fs.add(f.path, "imports %s: %s", imported, p.reason)
 			}
@@ -174,7 +174,7 @@ func (fs *violations) checkSpecDocComment(fset *token.FileSet, d *ast.GenDecl, s
 	}
 }
 
-func imports(f sourceFile) []string {
+func importPaths(f sourceFile) []string {
 	var paths []string
 	for _, spec := range f.syntaxTree.Imports {
 		p, err := strconv.Unquote(spec.Path.Value)
@@ -188,7 +188,7 @@ func imports(f sourceFile) []string {
 
 // importPathForName returns the path of the package that f imports as name, or "" if there is none.
 func importPathForName(f sourceFile, name string) string {
-	paths := imports(f)
+	paths := importPaths(f)
 	for i, spec := range f.syntaxTree.Imports {
 		if spec.Name != nil && spec.Name.Name == name || spec.Name == nil && path.Base(paths[i]) == name {
 			return paths[i]

@@ -16,7 +16,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-var constantInBackquotes = regexp.MustCompile("`([A-Z_]+)`")
+var backquotedConstantPattern = regexp.MustCompile("`([A-Z_]+)`")
 
 // parseErrorDocTables parses the tables in docs/errors.md. It maps each row's first cell, without
 // backquotes, to the rest of the row.
@@ -77,12 +77,12 @@ func TestErrorDocsUseKnownReasonsAndCodes(t *testing.T) {
 	used := make(map[string]bool)
 	for name, rest := range rows {
 		if !strings.Contains(name, ".") {
-			if first := constantInBackquotes.FindStringSubmatch(rest); first == nil || !isGRPCCode(first[1]) {
+			if first := backquotedConstantPattern.FindStringSubmatch(rest); first == nil || !isGRPCCode(first[1]) {
 				t.Errorf("%s: the second cell is not a gRPC code: %s", name, rest)
 			}
 			continue
 		}
-		for _, m := range constantInBackquotes.FindAllStringSubmatch(rest, -1) {
+		for _, m := range backquotedConstantPattern.FindAllStringSubmatch(rest, -1) {
 			used[m[1]] = true
 			if peers := strings.HasPrefix(name, "RaftService."); peers && !isGRPCCode(m[1]) || !peers && rows[m[1]] == "" {
 				t.Errorf("%s names %s, which has no meaning there", name, m[1])

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-const module = "github.com/multiraftd/multiraftd"
+const modulePath = "github.com/multiraftd/multiraftd"
 
 // These size limits apply to all code except generated code.
 const (

@@ -133,7 +133,7 @@ func TestSimulatedCodeIgnoresMapOrder(t *testing.T) {
 		if len(pure) == 0 {
 			t.Errorf("%s has no files", dir)
 		}
-		found, err := findUncommentedMapLoops(tree.fset, module+"/"+dir, all, lookup)
+		found, err := findUncommentedMapLoops(tree.fset, modulePath+"/"+dir, all, lookup)
 		if err != nil {
 			t.Fatalf("%s: %v", dir, err)
 		}

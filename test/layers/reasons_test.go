@@ -48,7 +48,7 @@ func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 	return all
 }
 
-var formatVerb = regexp.MustCompile(`%[a-z]`)
+var formatVerbPattern = regexp.MustCompile(`%[a-z]`)
 
 // formatToRegexp converts a format string to a regular expression with a wildcard for each verb. ok
 // is false if e is a variable.
@@ -61,7 +61,7 @@ func formatToRegexp(e ast.Expr) (pattern string, ok bool) {
 		if err != nil {
 			return "", true
 		}
-		return formatVerb.ReplaceAllString(regexp.QuoteMeta(text), `\S+`), true
+		return formatVerbPattern.ReplaceAllString(regexp.QuoteMeta(text), `\S+`), true
 	case *ast.BinaryExpr: // a concatenation such as subject + " is down"
 		if rest, ok := formatToRegexp(e.Y); ok && e.Op == token.ADD {
 			return `\S+` + rest, true
@@ -75,9 +75,10 @@ func formatToRegexp(e ast.Expr) (pattern string, ok bool) {
 }
 
 var (
-	// findingLine matches a health finding as a section of docs/troubleshooting.md lists it.
-	findingLine = regexp.MustCompile("(?m)^- Finding: `([^`]+)`")
-	causeAndFix = regexp.MustCompile(`(?m)^\*\*Cause:\*\* .{20,}\n(?s:.*)^\*\*Fix:\*\* .{20,}`)
+	// healthFindingLinePattern matches a health finding as a section of docs/troubleshooting.md
+	// lists it.
+	healthFindingLinePattern = regexp.MustCompile("(?m)^- Finding: `([^`]+)`")
+	causeAndFixPattern       = regexp.MustCompile(`(?m)^\*\*Cause:\*\* .{20,}\n(?s:.*)^\*\*Fix:\*\* .{20,}`)
 )
 
 // TestHealthFindingsAreDocumented checks that docs/troubleshooting.md gives a cause and a fix for
@@ -93,12 +94,12 @@ func TestHealthFindingsAreDocumented(t *testing.T) {
 	}
 	explained := map[string]bool{}
 	for section := range strings.SplitSeq(string(page), "\n#") {
-		findings := findingLine.FindAllStringSubmatch(section, -1)
+		findings := healthFindingLinePattern.FindAllStringSubmatch(section, -1)
 		if len(findings) != strings.Count(section, "Finding:") {
 			t.Errorf("malformed Finding line in section %.60q", section)
 		}
 		for _, finding := range findings {
-			if !causeAndFix.MatchString(section) {
+			if !causeAndFixPattern.MatchString(section) {
 				t.Errorf("the section for %q has no cause or no fix", finding[1])
 			}
 			explained[finding[1]] = false

@@ -18,7 +18,7 @@ import (
 
 const (
 	healthPollInterval = 100 * time.Millisecond
-	tailBytesMax       = 4096
+	logTailBytesMax    = 4096
 )
 
 // Config describes a cluster's binaries, data directory, size and flags.
@@ -50,8 +50,8 @@ type Cluster struct {
 	config Config
 	// basePort starts the cluster's port range. In a cluster of n nodes, node id listens on
 	// basePort+id for clients, basePort+n+id for peers and basePort+2n+id for HTTP.
-	basePort int
-	running  map[int]*Process
+	basePort      int
+	processByNode map[int]*Process
 	// advertisedPeerAddrs holds the addresses set by SetAdvertisedPeerAddr, by node ID.
 	advertisedPeerAddrs map[int]string
 	// binaryByNode holds the multiraftd binaries set by SetBinary, by node ID.
@@ -73,13 +73,13 @@ func New(c Config) (*Cluster, error) {
 			return nil, err
 		}
 	}
-	return &Cluster{config: c, basePort: base, running: make(map[int]*Process), advertisedPeerAddrs: make(map[int]string), binaryByNode: make(map[int]string)}, nil
+	return &Cluster{config: c, basePort: base, processByNode: make(map[int]*Process), advertisedPeerAddrs: make(map[int]string), binaryByNode: make(map[int]string)}, nil
 }
 
 // StartAll starts every bootstrap node that is not running.
 func (c *Cluster) StartAll() error {
 	for id := 1; id <= c.config.Nodes; id++ {
-		if p := c.running[id]; p != nil && p.Running() {
+		if p := c.processByNode[id]; p != nil && p.Running() {
 			continue
 		}
 		if err := c.Start(id); err != nil {
@@ -116,7 +116,7 @@ func (c *Cluster) start(id int, modeFlags ...string) error {
 	if err != nil {
 		return err
 	}
-	c.running[id] = p
+	c.processByNode[id] = p
 	return nil
 }
 
@@ -130,7 +130,7 @@ func (c *Cluster) SetAdvertisedPeerAddr(id int, addr string) { c.advertisedPeerA
 
 // PID returns the process ID of node id, or 0 if it is not running.
 func (c *Cluster) PID(id int) int {
-	p := c.running[id]
+	p := c.processByNode[id]
 	if p == nil || !p.Running() {
 		return 0
 	}
@@ -139,7 +139,7 @@ func (c *Cluster) PID(id int) int {
 
 // Kill sends SIGKILL to node id and waits for its exit. It returns the time just before the signal.
 func (c *Cluster) Kill(id int) (time.Time, error) {
-	p := c.running[id]
+	p := c.processByNode[id]
 	if p == nil || !p.Running() {
 		return time.Time{}, fmt.Errorf("node %d does not run: %w", id, c.UnexpectedExitError())
 	}
@@ -147,11 +147,11 @@ func (c *Cluster) Kill(id int) (time.Time, error) {
 }
 
 // KillAll sends SIGKILL to all nodes, and only then waits for them to exit.
-func (c *Cluster) KillAll() error { return KillAll(slices.Collect(maps.Values(c.running))...) }
+func (c *Cluster) KillAll() error { return KillAll(slices.Collect(maps.Values(c.processByNode))...) }
 
 // Stop sends SIGTERM to node id, waits for it, and returns its exit code.
 func (c *Cluster) Stop(id int) (code int, err error) {
-	p := c.running[id]
+	p := c.processByNode[id]
 	if p == nil || !p.Running() {
 		return 0, fmt.Errorf("node %d does not run: %w", id, c.UnexpectedExitError())
 	}
@@ -163,13 +163,13 @@ func (c *Cluster) Stop(id int) (code int, err error) {
 
 // Wait waits until node id exits on its own, and returns its exit code.
 func (c *Cluster) Wait(ctx context.Context, id int) (code int, err error) {
-	p := c.running[id]
+	p := c.processByNode[id]
 	if p == nil {
 		return 0, fmt.Errorf("node %d was never started", id)
 	}
 	select {
 	case <-p.exited:
-		delete(c.running, id)
+		delete(c.processByNode, id)
 		return p.cmd.ProcessState.ExitCode(), nil
 	case <-ctx.Done():
 		return 0, fmt.Errorf("node %d did not end: %w; the end of its log:\n%s", id, ctx.Err(), c.LogTail(id))
@@ -179,7 +179,7 @@ func (c *Cluster) Wait(ctx context.Context, id int) (code int, err error) {
 // UnexpectedExitError returns an error if a node has exited without being killed or stopped.
 func (c *Cluster) UnexpectedExitError() error {
 	for id := 1; id <= c.nodeCount(); id++ {
-		if p := c.running[id]; p != nil && !p.Running() && !p.signaled.Load() {
+		if p := c.processByNode[id]; p != nil && !p.Running() && !p.signaled.Load() {
 			return fmt.Errorf("node %d ended by itself (%w); the end of its log:\n%s", id, nonNilExitError(p.exitErr), c.LogTail(id))
 		}
 	}
@@ -199,7 +199,7 @@ func nonNilExitError(err error) error {
 func (c *Cluster) Close() error {
 	var all []error
 	for id := 1; id <= c.nodeCount(); id++ {
-		if p := c.running[id]; p != nil && p.Running() {
+		if p := c.processByNode[id]; p != nil && p.Running() {
 			_, err := p.Kill()
 			all = append(all, err)
 		}
@@ -207,9 +207,9 @@ func (c *Cluster) Close() error {
 	return errors.Join(all...)
 }
 
-// Healthy waits until `mrctl cluster health` succeeds. If ctx is done first, the error includes
+// WaitHealthy waits until `mrctl cluster health` succeeds. If ctx is done first, the error includes
 // that command's latest output.
-func (c *Cluster) Healthy(ctx context.Context) error {
+func (c *Cluster) WaitHealthy(ctx context.Context) error {
 	tick := time.NewTicker(healthPollInterval)
 	defer tick.Stop()
 	var output []byte // output of the latest mrctl that ctx did not interrupt
@@ -265,7 +265,7 @@ func addStderrToError(err error) error {
 
 // MrctlCommand returns an mrctl command for this cluster. The process is killed when ctx is done.
 func (c *Cluster) MrctlCommand(ctx context.Context, args ...string) *exec.Cmd {
-	return c.Command(ctx, "mrctl", slices.Concat([]string{"--addr", c.JoinedClientAddrs()}, c.config.MrctlFlags, args)...)
+	return c.Command(ctx, "mrctl", slices.Concat([]string{"--addr", c.ClientAddrsFlagValue()}, c.config.MrctlFlags, args)...)
 }
 
 // Command returns a command for a binary in Config.Bin. The process is killed when ctx is done.
@@ -273,8 +273,8 @@ func (c *Cluster) Command(ctx context.Context, binary string, args ...string) *e
 	return exec.CommandContext(ctx, c.binaryPath(binary), args...)
 }
 
-// JoinedClientAddrs returns the comma-separated client addresses of all nodes, for --addr.
-func (c *Cluster) JoinedClientAddrs() string {
+// ClientAddrsFlagValue returns the comma-separated client addresses of all nodes, for --addr.
+func (c *Cluster) ClientAddrsFlagValue() string {
 	addrs := make([]string, c.nodeCount())
 	for i := range addrs {
 		addrs[i] = c.ClientAddr(i + 1)
@@ -306,7 +306,7 @@ func ReadLogTail(file string) string {
 	if err != nil {
 		return err.Error()
 	}
-	return string(log[max(0, len(log)-tailBytesMax):])
+	return string(log[max(0, len(log)-logTailBytesMax):])
 }
 
 func (c *Cluster) nodeCount() int { return c.config.Nodes + c.config.JoiningNodes }

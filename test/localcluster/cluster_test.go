@@ -37,7 +37,7 @@ func TestClusterRestartsKilledNode(t *testing.T) {
 	if err := c.StartAll(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Healthy(t.Context()); err != nil {
+	if err := c.WaitHealthy(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Kill(2); err != nil {
@@ -53,7 +53,7 @@ func TestClusterRestartsKilledNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	for id := 1; id <= 3; id++ {
-		if !c.running[id].Running() {
+		if !c.processByNode[id].Running() {
 			t.Errorf("node %d does not run", id)
 		}
 	}
@@ -98,8 +98,8 @@ func TestHealthyReportsExitedNode(t *testing.T) {
 	if err := c.Start(1); err != nil {
 		t.Fatal(err)
 	}
-	<-c.running[1].exited
-	err := c.Healthy(t.Context())
+	<-c.processByNode[1].exited
+	err := c.WaitHealthy(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "node 1") || !strings.Contains(err.Error(), "exit status 4") || !strings.Contains(err.Error(), "no space left") {
 		t.Errorf("got %v", err)
 	}
@@ -109,12 +109,12 @@ func TestHealthyStopsOnCanceledContext(t *testing.T) {
 	c := newClusterWithFakeBinaries(t, "exec sleep 1000", "echo no leader; exit 10")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := c.Healthy(ctx); err == nil {
+	if err := c.WaitHealthy(ctx); err == nil {
 		t.Error("healthy")
 	}
 }
 
-func TestLeaderParsesTopicDescribe(t *testing.T) {
+func TestLeaderParsesMrctlOutput(t *testing.T) {
 	c := newClusterWithFakeBinaries(t, "exit 0", `echo '{"name":"t","id":3,"partitions":[{"partition":0,"leader":1,"term":2},{"partition":1,"group":4,"leader":3,"term":7}]}'`)
 	node, term, err := c.Leader(t.Context(), "t", 1)
 	if err != nil || node != 3 || term != 7 {

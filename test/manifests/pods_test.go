@@ -233,8 +233,8 @@ func (p *localPods) readLog(name string) string {
 	return string(text)
 }
 
-// output runs cmd and returns its standard output.
-func output(cmd *exec.Cmd, stdin string) (string, error) {
+// runWithStdin runs cmd and returns its standard output.
+func runWithStdin(cmd *exec.Cmd, stdin string) (string, error) {
 	var stderr bytes.Buffer
 	cmd.Stderr, cmd.Stdin = &stderr, strings.NewReader(stdin)
 	out, err := cmd.Output()
@@ -252,7 +252,7 @@ func (p *localPods) runMrctl(ctx context.Context, args ...string) (string, error
 			addrs = append(addrs, p.addr(name, "7070"))
 		}
 	}
-	return output(exec.CommandContext(ctx, filepath.Join(p.binDir, "mrctl"), append([]string{"--addr", strings.Join(addrs, ",")}, args...)...), "")
+	return runWithStdin(exec.CommandContext(ctx, filepath.Join(p.binDir, "mrctl"), append([]string{"--addr", strings.Join(addrs, ",")}, args...)...), "")
 }
 
 func (p *localPods) mustRunMrctl(ctx context.Context, args ...string) string {
@@ -301,7 +301,7 @@ type kafkaClient struct {
 }
 
 func (k kafkaClient) run(ctx context.Context, pod, stdin string, args ...string) (string, error) {
-	return output(exec.CommandContext(ctx, "kcat", slices.Concat([]string{"-b", k.pods.addr(pod, k.port)}, k.flags, args)...), stdin)
+	return runWithStdin(exec.CommandContext(ctx, "kcat", slices.Concat([]string{"-b", k.pods.addr(pod, k.port)}, k.flags, args)...), stdin)
 }
 
 // waitForTopic waits until the Kafka metadata from every running pod lists the topic "hello", and
@@ -329,7 +329,7 @@ func (k kafkaClient) produce(ctx context.Context, lines string) {
 	must(k.pods.t, err)
 }
 
-func (k kafkaClient) wantRecords(ctx context.Context, lines string) {
+func (k kafkaClient) checkRecords(ctx context.Context, lines string) {
 	k.pods.t.Helper()
 	got, err := k.run(ctx, k.pods.podNames[0], "", "-C", "-E", "-t", "hello", "-p", "0", "-o", "beginning", "-e")
 	must(k.pods.t, err)

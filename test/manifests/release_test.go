@@ -16,8 +16,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// object holds the fields of a Kubernetes object that the tests need.
-type object struct {
+// kubernetesObject holds the fields of a Kubernetes object that the tests need.
+type kubernetesObject struct {
 	Kind string
 	Spec struct {
 		Replicas    int
@@ -65,18 +65,18 @@ type volumeSpec struct {
 	}
 }
 
-// release runs the Helm release "multiraftd" in the namespace "logs" as local processes.
-type release struct {
+// helmRelease runs the Helm release "multiraftd" in the namespace "logs" as local processes.
+type helmRelease struct {
 	*localPods
-	objectByKind map[string]object
+	objectByKind map[string]kubernetesObject
 	secrets      map[string]map[string]string // files of each Secret
 }
 
 func podName(ordinal int) string { return fmt.Sprint("multiraftd-", ordinal) }
 
-// newRelease returns a Helm release with ports for podsMax pods. The address of the clients'
+// newHelmRelease returns a Helm release with ports for podsMax pods. The address of the clients'
 // Kubernetes Service is mapped to the first pod.
-func newRelease(t *testing.T, podsMax int) *release {
+func newHelmRelease(t *testing.T, podsMax int) *helmRelease {
 	t.Helper()
 	var names []string
 	for i := range podsMax {
@@ -84,19 +84,19 @@ func newRelease(t *testing.T, podsMax int) *release {
 	}
 	p := newPods(t, names, ".multiraftd-peers.logs.svc", ".multiraftd-peers")
 	p.localAddrs["multiraftd:7070"], p.localAddrs["127.0.0.1:7070"] = p.addr(names[0], "7070"), p.addr(names[0], "7070")
-	return &release{localPods: p, secrets: map[string]map[string]string{}}
+	return &helmRelease{localPods: p, secrets: map[string]map[string]string{}}
 }
 
-// render renders the Helm chart with the given flags. Pods that are already running are not
+// renderChart renders the Helm chart with the given flags. Pods that are already running are not
 // affected.
-func (r *release) render(ctx context.Context, flags ...string) {
+func (r *helmRelease) renderChart(ctx context.Context, flags ...string) {
 	r.t.Helper()
 	args := append([]string{"template", "multiraftd", "../../deploy/helm/multiraftd", "--namespace=logs", "--kube-version=1.32.0"}, flags...)
-	text, err := output(exec.CommandContext(ctx, cmp.Or(os.Getenv("HELM"), "helm"), args...), "")
+	text, err := runWithStdin(exec.CommandContext(ctx, cmp.Or(os.Getenv("HELM"), "helm"), args...), "")
 	must(r.t, err)
-	r.objectByKind = map[string]object{}
+	r.objectByKind = map[string]kubernetesObject{}
 	for d := yaml.NewDecoder(strings.NewReader(text)); ; {
-		var o object
+		var o kubernetesObject
 		if err = d.Decode(&o); errors.Is(err, io.EOF) {
 			return
 		}
@@ -105,8 +105,9 @@ func (r *release) render(ctx context.Context, flags ...string) {
 	}
 }
 
-// resolve turns a container spec of the named pod into the container that the kubelet would start.
-func (r *release) resolve(pod, zone string, template podTemplate, spec containerSpec) container {
+// resolveContainer turns a container spec of the named pod into the container that the kubelet
+// would start.
+func (r *helmRelease) resolveContainer(pod, zone string, template podTemplate, spec containerSpec) container {
 	r.t.Helper()
 	fields := map[string]string{"metadata.name": pod, "metadata.namespace": "logs", "metadata.labels['topology.kubernetes.io/zone']": zone}
 	c := container{program: "/multiraftd", env: map[string]string{}}
@@ -137,7 +138,7 @@ func (r *release) resolve(pod, zone string, template podTemplate, spec container
 	return c
 }
 
-func (r *release) volumeFiles(v volumeSpec) map[string]string {
+func (r *helmRelease) volumeFiles(v volumeSpec) map[string]string {
 	if v.ConfigMap != nil {
 		return r.objectByKind["ConfigMap"].Data
 	}
@@ -151,20 +152,20 @@ func (r *release) volumeFiles(v volumeSpec) map[string]string {
 	return files
 }
 
-// node returns the container of the StatefulSet's pod with the given ordinal. The pods are assigned
-// to three zones in round-robin order.
-func (r *release) node(ordinal int) container {
+// nodeContainer returns the container of the StatefulSet's pod with the given ordinal. The pods are
+// assigned to three zones in round-robin order.
+func (r *helmRelease) nodeContainer(ordinal int) container {
 	template := r.objectByKind["StatefulSet"].Spec.Template
-	return r.resolve(podName(ordinal), fmt.Sprint("zone-", ordinal%3), template, template.Spec.Containers[0])
+	return r.resolveContainer(podName(ordinal), fmt.Sprint("zone-", ordinal%3), template, template.Spec.Containers[0])
 }
 
 // startMissingPods starts the StatefulSet's pods that are not running, and waits until all are ready.
-func (r *release) startMissingPods(ctx context.Context) {
+func (r *helmRelease) startMissingPods(ctx context.Context) {
 	r.t.Helper()
 	replicas := r.objectByKind["StatefulSet"].Spec.Replicas
 	for i := 1; i <= replicas; i++ {
 		if r.processByPod[podName(i)] == nil {
-			r.start(podName(i), r.node(i))
+			r.start(podName(i), r.nodeContainer(i))
 		}
 	}
 	for i := 1; i <= replicas; i++ {
@@ -172,45 +173,45 @@ func (r *release) startMissingPods(ctx context.Context) {
 	}
 }
 
-// update restarts a pod with the current command line and waits until it is ready, as a rolling
+// updatePod restarts a pod with the current command line and waits until it is ready, as a rolling
 // update does.
-func (r *release) update(ctx context.Context, ordinal int) {
+func (r *helmRelease) updatePod(ctx context.Context, ordinal int) {
 	r.t.Helper()
 	r.stop(podName(ordinal))
-	r.start(podName(ordinal), r.node(ordinal))
+	r.start(podName(ordinal), r.nodeContainer(ordinal))
 	r.waitForHTTP(ctx, ordinal, r.readinessPath())
 }
 
 // runJob runs the containers of a Job in order, and returns the output of the last. Like
 // Kubernetes, it restarts a container that fails.
-func (r *release) runJob(ctx context.Context, template podTemplate) (out string) {
+func (r *helmRelease) runJob(ctx context.Context, template podTemplate) (out string) {
 	r.t.Helper()
 	for _, spec := range append(template.Spec.InitContainers, template.Spec.Containers...) {
 		r.waitUntil(fmt.Sprint("mrctl ", spec.Args), func() (err error) {
-			out, err = output(r.command(ctx, "job", r.resolve("job", "", template, spec)), "")
+			out, err = runWithStdin(r.command(ctx, "job", r.resolveContainer("job", "", template, spec)), "")
 			return err
 		})
 	}
 	return out
 }
 
-// exec runs mrctl in the first pod, as "kubectl exec" does.
-func (r *release) exec(ctx context.Context, args ...string) (string, error) {
-	c := r.node(1)
+// execMrctlInPod runs mrctl in the first pod, as "kubectl exec" does.
+func (r *helmRelease) execMrctlInPod(ctx context.Context, args ...string) (string, error) {
+	c := r.nodeContainer(1)
 	c.program, c.args = "/mrctl", args
 	// Do not write the volumes' files again, because the running node may be reading them.
 	for i := range c.mounts {
 		c.mounts[i].files = nil
 	}
-	return output(r.command(ctx, podName(1), c), "")
+	return runWithStdin(r.command(ctx, podName(1), c), "")
 }
 
-func (r *release) readinessPath() string {
+func (r *helmRelease) readinessPath() string {
 	return r.objectByKind["StatefulSet"].Spec.Template.Spec.Containers[0].ReadinessProbe.HTTPGet.Path
 }
 
-// get returns the response of a pod's HTTP port. A status other than 200 is an error.
-func (r *release) get(ctx context.Context, ordinal int, path string) (string, error) {
+// httpGet returns the response of a pod's HTTP port. A status other than 200 is an error.
+func (r *helmRelease) httpGet(ctx context.Context, ordinal int, path string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.addr(podName(ordinal), "7090")+path, nil)
 	must(r.t, err)
 	resp, err := http.DefaultClient.Do(req)
@@ -224,13 +225,13 @@ func (r *release) get(ctx context.Context, ordinal int, path string) (string, er
 	return string(body), err
 }
 
-func (r *release) waitForHTTP(ctx context.Context, ordinal int, path string) {
+func (r *helmRelease) waitForHTTP(ctx context.Context, ordinal int, path string) {
 	r.t.Helper()
 	r.waitUntil(podName(ordinal)+" passes "+path, func() error {
 		if strings.Contains("\n"+r.readLog(podName(ordinal)), "\nmultiraftd: ") {
 			r.t.Fatalf("%s exited with an error", podName(ordinal))
 		}
-		_, err := r.get(ctx, ordinal, path)
+		_, err := r.httpGet(ctx, ordinal, path)
 		return err
 	})
 }

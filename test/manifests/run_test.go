@@ -47,40 +47,40 @@ func TestComposeServesHostAndContainers(t *testing.T) {
 	neighbor.waitForTopic(ctx)
 	host.produce(ctx, "from the host\n")
 	neighbor.produce(ctx, "from a container\n")
-	host.wantRecords(ctx, "from the host\nfrom a container\n")
-	neighbor.wantRecords(ctx, "from the host\nfrom a container\n")
+	host.checkRecords(ctx, "from the host\nfrom a container\n")
+	neighbor.checkRecords(ctx, "from the host\nfrom a container\n")
 	p.stop(names...)
 }
 
 func TestChartGrowsFromOneNode(t *testing.T) {
 	ctx := beginDeployTest(t)
-	r := newRelease(t, 3)
+	r := newHelmRelease(t, 3)
 	kafka := kafkaClient{pods: r.localPods, port: "9092"}
-	r.render(ctx, "--values=testdata/one-node.yaml")
+	r.renderChart(ctx, "--values=testdata/one-node.yaml")
 	r.startMissingPods(ctx)
 	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)
 	kafka.waitForTopic(ctx)
 	kafka.produce(ctx, "one\n")
 
-	r.render(ctx, "--values=testdata/one-node.yaml", "--set=nodes=3")
+	r.renderChart(ctx, "--values=testdata/one-node.yaml", "--set=nodes=3")
 	r.startMissingPods(ctx)
-	r.update(ctx, 1)
+	r.updatePod(ctx, 1)
 	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)
 	kafka.waitForTopic(ctx)
 	kafka.produce(ctx, "two\n")
-	kafka.wantRecords(ctx, "one\ntwo\n")
+	kafka.checkRecords(ctx, "one\ntwo\n")
 	r.stop(r.podNames...)
 }
 
 func TestChartScalingAndVolumeLoss(t *testing.T) {
 	ctx := beginDeployTest(t)
-	r := newRelease(t, 4)
+	r := newHelmRelease(t, 4)
 	kafka := kafkaClient{pods: r.localPods, port: "9092"}
-	r.render(ctx)
+	r.renderChart(ctx)
 	// Create the cluster with fixed node IDs, as an earlier version of the manifests (with two
 	// StatefulSets) did.
 	for i := 1; i <= 3; i++ {
-		c := r.node(i)
+		c := r.nodeContainer(i)
 		c.args[slices.Index(c.args, "--bootstrap-or-join")] = fmt.Sprint("--node-id=", i)
 		r.start(podName(i), c)
 	}
@@ -88,14 +88,14 @@ func TestChartScalingAndVolumeLoss(t *testing.T) {
 	r.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions", "3", "--replicas", "3")
 	kafka.waitForTopic(ctx)
 	kafka.produce(ctx, "one\n")
-	r.update(ctx, 3)
+	r.updatePod(ctx, 3)
 	r.waitForNodeID(ctx, podName(3), 3)
 
-	r.render(ctx, "--set=nodes=4")
+	r.renderChart(ctx, "--set=nodes=4")
 	r.startMissingPods(ctx)
 	r.waitForNodeID(ctx, podName(4), 4)
 	r.mustRunMrctl(ctx, "node", "drain", "4", "--timeout", "2m")
-	r.render(ctx)
+	r.renderChart(ctx)
 	r.stop(podName(4))
 	r.mustRunMrctl(ctx, "node", "remove", "4")
 	r.waitHealthy(ctx)
@@ -108,7 +108,7 @@ func TestChartScalingAndVolumeLoss(t *testing.T) {
 	r.mustRunMrctl(ctx, "node", "remove", "1", "--force")
 	r.waitHealthy(ctx)
 	kafka.waitForTopic(ctx)
-	kafka.wantRecords(ctx, "one\n")
+	kafka.checkRecords(ctx, "one\n")
 }
 
 // replicaStatus holds fields of /debug/groups.
@@ -119,10 +119,11 @@ type replicaStatus struct {
 	Applied    uint64 `json:"applied,string"`
 }
 
-// replica returns the status of a pod's replica of a Raft group, or the zero value if it has none.
-func (r *release) replica(ctx context.Context, ordinal int, group uint64) replicaStatus {
+// fetchReplicaStatus returns the status of a pod's replica of a Raft group, or the zero value if it
+// has none.
+func (r *helmRelease) fetchReplicaStatus(ctx context.Context, ordinal int, group uint64) replicaStatus {
 	r.t.Helper()
-	text, err := r.get(ctx, ordinal, "/debug/groups?format=json")
+	text, err := r.httpGet(ctx, ordinal, "/debug/groups?format=json")
 	must(r.t, err)
 	var status struct{ Replicas []replicaStatus }
 	must(r.t, json.Unmarshal([]byte(text), &status))
@@ -132,9 +133,9 @@ func (r *release) replica(ctx context.Context, ordinal int, group uint64) replic
 	return replicaStatus{}
 }
 
-// stopAndOutrunPod3 stops pod 3, and then writes so much to a new topic that the pod needs a
+// makePod3NeedSnapshot stops pod 3, and then writes so much to a new topic that the pod needs a
 // snapshot of several megabytes. It returns the topic's Raft group.
-func (r *release) stopAndOutrunPod3(ctx context.Context) (group uint64) {
+func (r *helmRelease) makePod3NeedSnapshot(ctx context.Context) (group uint64) {
 	r.t.Helper()
 	r.mustRunMrctl(ctx, "topic", "create", "bulk", "--partitions=1", "--replicas=3", "--retention-bytes=8MiB")
 	var topic struct {
@@ -145,7 +146,7 @@ func (r *release) stopAndOutrunPod3(ctx context.Context) (group uint64) {
 	must(r.t, json.Unmarshal([]byte(r.mustRunMrctl(ctx, "topic", "describe", "bulk", "-o", "json")), &topic))
 	group = topic.Partitions[0].Group
 	r.stop(podName(3))
-	missedAfter := max(r.replica(ctx, 1, group).LastIndex, r.replica(ctx, 2, group).LastIndex)
+	missedAfter := max(r.fetchReplicaStatus(ctx, 1, group).LastIndex, r.fetchReplicaStatus(ctx, 2, group).LastIndex)
 	var lines strings.Builder
 	for lines.Len() < 24<<20 {
 		lines.WriteString(strings.Repeat(rand.Text(), 1000) + "\n")
@@ -153,7 +154,7 @@ func (r *release) stopAndOutrunPod3(ctx context.Context) (group uint64) {
 	_, err := kafkaClient{pods: r.localPods, port: "9092"}.run(ctx, podName(1), lines.String(), "-P", "-E", "-t", "bulk")
 	must(r.t, err)
 	r.waitUntil("retention has truncated the Raft log", func() error {
-		if first := min(r.replica(ctx, 1, group).FirstIndex, r.replica(ctx, 2, group).FirstIndex); first <= missedAfter+2 {
+		if first := min(r.fetchReplicaStatus(ctx, 1, group).FirstIndex, r.fetchReplicaStatus(ctx, 2, group).FirstIndex); first <= missedAfter+2 {
 			return fmt.Errorf("the log of Raft group %d starts at index %d", group, first)
 		}
 		return nil
@@ -163,22 +164,22 @@ func (r *release) stopAndOutrunPod3(ctx context.Context) (group uint64) {
 
 func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 	ctx := beginDeployTest(t)
-	r := newRelease(t, 3)
+	r := newHelmRelease(t, 3)
 	kafka := kafkaClient{pods: r.localPods, port: "9092"}
-	r.render(ctx)
+	r.renderChart(ctx)
 	r.startMissingPods(ctx)
 	r.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions=1", "--replicas=3")
 	kafka.waitForTopic(ctx)
-	group := r.stopAndOutrunPod3(ctx)
+	group := r.makePod3NeedSnapshot(ctx)
 
 	// Throttle pod 3 so that receiving the snapshot would take hours. The node passes /readyz, but
 	// the chart's readiness probe must fail, so that the rollout does not continue.
-	slow := r.node(3)
+	slow := r.nodeContainer(3)
 	slow.env["MULTIRAFT_SNAPSHOT_RATE"] = "1KiB"
 	r.start(podName(3), slow)
 	r.waitForHTTP(ctx, 3, "/readyz")
 	r.waitUntil("the readiness probe reports the lagging replica", func() error {
-		body, err := r.get(ctx, 3, r.readinessPath())
+		body, err := r.httpGet(ctx, 3, r.readinessPath())
 		if err == nil {
 			t.Fatal("the readiness probe passed before the node had caught up")
 		}
@@ -204,20 +205,20 @@ func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 	r.kill(podName(3))
 	kafka.produce(ctx, "while pod 2 is terminating\n")
 
-	applied := r.replica(ctx, 1, group).Applied
-	r.start(podName(3), r.node(3))
+	applied := r.fetchReplicaStatus(ctx, 1, group).Applied
+	r.start(podName(3), r.nodeContainer(3))
 	r.waitForHTTP(ctx, 3, r.readinessPath())
-	if got := r.replica(ctx, 3, group).Applied; got < applied {
+	if got := r.fetchReplicaStatus(ctx, 3, group).Applied; got < applied {
 		t.Errorf("the readiness probe passed at index %d of %d", got, applied)
 	}
 	r.waitForExit(podName(2))
 	r.startMissingPods(ctx)
-	r.update(ctx, 1)
+	r.updatePod(ctx, 1)
 
 	// Restart all pods together. The graceful shutdown and the readiness probe both wait for other
 	// nodes, and must not deadlock.
 	r.stop(r.podNames...)
 	r.startMissingPods(ctx)
 	kafka.waitForTopic(ctx)
-	kafka.wantRecords(ctx, "while pod 2 is terminating\n")
+	kafka.checkRecords(ctx, "while pod 2 is terminating\n")
 }

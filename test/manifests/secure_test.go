@@ -43,17 +43,17 @@ func newTLSSecret(t *testing.T) map[string]string {
 	return map[string]string{"ca.crt": encode("CERTIFICATE", caDER, caErr), "tls.crt": encode("CERTIFICATE", leafDER, leafErr), "tls.key": encode("PRIVATE KEY", keyDER, keyErr)}
 }
 
-func (r *release) tlsFile(name string) string {
+func (r *helmRelease) tlsFile(name string) string {
 	return filepath.Join(r.volumeDir("tls-"+podName(1)), name)
 }
 
 func TestChartWithTLSUsersAndBackup(t *testing.T) {
 	ctx := beginDeployTest(t)
-	r := newRelease(t, 6)
+	r := newHelmRelease(t, 6)
 	r.secrets["node-tls"] = newTLSSecret(t)
 	r.secrets["admin-password"] = map[string]string{"password": "the admin's password\n"}
 	r.secrets["shop-password"] = map[string]string{"password": "the shop's password"}
-	r.render(ctx, "--values=testdata/secure.yaml")
+	r.renderChart(ctx, "--values=testdata/secure.yaml")
 	r.startMissingPods(ctx)
 	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)
 	r.runJob(ctx, r.objectByKind["Job"].Spec.Template) // a Helm upgrade runs the Job again
@@ -63,14 +63,14 @@ func TestChartWithTLSUsersAndBackup(t *testing.T) {
 	}}
 	kafka.waitForTopic(ctx)
 	kafka.produce(ctx, "one\ntwo\n")
-	r.update(ctx, 6)
-	kafka.wantRecords(ctx, "one\ntwo\n")
+	r.updatePod(ctx, 6)
+	kafka.checkRecords(ctx, "one\ntwo\n")
 
 	for _, check := range []struct{ command, want string }{
 		{"node list", "zone-2"}, {"acl list", `a $(MULTIRAFT_USER) "b": #c`},
 	} {
 		r.waitUntil("mrctl "+check.command+" has the expected output", func() error {
-			out, err := r.exec(ctx, strings.Fields(check.command)...)
+			out, err := r.execMrctlInPod(ctx, strings.Fields(check.command)...)
 			if err == nil && !strings.Contains(out, check.want) {
 				return fmt.Errorf("want %q in %s", check.want, out)
 			}
@@ -85,12 +85,12 @@ func TestChartWithTLSUsersAndBackup(t *testing.T) {
 
 func TestChartExternalAccess(t *testing.T) {
 	ctx := beginDeployTest(t)
-	r := newRelease(t, 3)
+	r := newHelmRelease(t, 3)
 	r.secrets["node-tls"] = newTLSSecret(t)
 	for i := 1; i <= 3; i++ {
 		r.localAddrs[fmt.Sprintf("kafka-%d.example.com:9094", i)] = r.addr(podName(i), "9094")
 	}
-	r.render(ctx, "--values=testdata/external.yaml")
+	r.renderChart(ctx, "--values=testdata/external.yaml")
 	r.startMissingPods(ctx)
 	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)
 	flags := []string{
@@ -102,5 +102,5 @@ func TestChartExternalAccess(t *testing.T) {
 	inside.waitForTopic(ctx)
 	outside.produce(ctx, "outside\n")
 	inside.produce(ctx, "inside\n")
-	outside.wantRecords(ctx, "outside\ninside\n")
+	outside.checkRecords(ctx, "outside\ninside\n")
 }

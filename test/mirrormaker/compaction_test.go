@@ -62,7 +62,7 @@ func (m *migration) testCompactedTopics(t *testing.T) {
 func (m *migration) updateAndDeleteKeys(t *testing.T, topic topic) []*kgo.Record {
 	t.Helper()
 	var unchanged, tombstones, updates []*kgo.Record
-	for i, old := range m.produced[topic.name] {
+	for i, old := range m.producedByTopic[topic.name] {
 		record := &kgo.Record{Topic: topic.name, Partition: old.Partition, Key: old.Key}
 		switch i % 3 {
 		case 0:
@@ -86,8 +86,8 @@ func (m *migration) waitForCompactedRecords(t *testing.T, topic topic, want []*k
 	t.Helper()
 	m.mirrorMaker.WaitUntil(t, "topic "+topic.name+" is compacted", func() error {
 		got, err := m.target.ReadTopic(t.Context(), topic.name)
-		if err == nil && (got.Removed == 0 || formatRecords(got.Records) != formatRecords(want)) {
-			return fmt.Errorf("%d records are removed, and these are left:\n%s\nwant:\n%s", got.Removed, formatRecords(got.Records), formatRecords(want))
+		if err == nil && (got.MissingOffsetCount == 0 || formatRecords(got.Records) != formatRecords(want)) {
+			return fmt.Errorf("%d records are removed, and these are left:\n%s\nwant:\n%s", got.MissingOffsetCount, formatRecords(got.Records), formatRecords(want))
 		}
 		return err
 	})
@@ -108,9 +108,9 @@ func (m *migration) testCompactedInternalTopics(t *testing.T) {
 	// Compaction needs superseded records in each internal topic. The earlier test steps added
 	// topics, which superseded task configurations and statuses. The following calls supersede the
 	// stored offsets and the checkpoint of one topic.
-	m.waitForStoredOffsets(t, orders)
-	m.produceToAllPartitions(t, orders)
-	m.waitForStoredOffsets(t, orders)
+	m.waitForMirrorMakerOffsets(t, ordersTopic)
+	m.produceToAllPartitions(t, ordersTopic)
+	m.waitForMirrorMakerOffsets(t, ordersTopic)
 	m.testCommittedOffsets(t)
 
 	// Lower max.compaction.lag.ms, because by default the records of the last 10 minutes are not
@@ -124,7 +124,7 @@ func (m *migration) testCompactedInternalTopics(t *testing.T) {
 	for _, name := range internalTopics {
 		m.mirrorMaker.WaitUntil(t, "topic "+name+" is compacted", func() error {
 			got, err := m.target.ReadTopic(t.Context(), name)
-			if err == nil && got.Removed == 0 {
+			if err == nil && got.MissingOffsetCount == 0 {
 				return errors.New("the topic has no gap")
 			}
 			return err
@@ -132,27 +132,28 @@ func (m *migration) testCompactedInternalTopics(t *testing.T) {
 	}
 }
 
-// waitForStoredOffsets waits until MirrorMaker has recorded that it has copied all of a topic.
-func (m *migration) waitForStoredOffsets(t *testing.T, topic topic) {
+// waitForMirrorMakerOffsets waits until MirrorMaker has recorded that it has copied all of a topic.
+func (m *migration) waitForMirrorMakerOffsets(t *testing.T, topic topic) {
 	t.Helper()
 	want := map[int32]int64{}
 	for partition := range topic.partitions {
-		want[partition] = m.sourceEnd(topic) - 1
+		want[partition] = m.sourceEndOffset(topic) - 1
 	}
 	m.mirrorMaker.WaitUntil(t, "the offsets of topic "+topic.name+" are stored", func() error {
 		contents, err := m.target.ReadTopic(t.Context(), offsetsTopic)
 		if err != nil {
 			return err
 		}
-		if got := parseStoredOffsets(t, contents, topic.name); !maps.Equal(got, want) {
+		if got := parseMirrorMakerOffsets(t, contents, topic.name); !maps.Equal(got, want) {
 			return fmt.Errorf("the offsets by partition are %v, want %v", got, want)
 		}
 		return nil
 	})
 }
 
-// parseStoredOffsets returns the offset of the last copied record in each partition of a topic.
-func parseStoredOffsets(t *testing.T, contents harness.Contents, name string) map[int32]int64 {
+// parseMirrorMakerOffsets returns the offset of the last copied record in each partition of a
+// topic.
+func parseMirrorMakerOffsets(t *testing.T, contents harness.TopicContents, name string) map[int32]int64 {
 	t.Helper()
 	offsets := map[int32]int64{}
 	for key, value := range contents.LatestValues() {
@@ -177,20 +178,20 @@ func parseStoredOffsets(t *testing.T, contents harness.Contents, name string) ma
 func (m *migration) testRestart(t *testing.T) {
 	m.mirrorMaker.Kill(t)
 	oldKeys := map[string]bool{}
-	for _, record := range m.produced[orders.name] {
+	for _, record := range m.producedByTopic[ordersTopic.name] {
 		oldKeys[string(record.Key)] = true
 	}
 	countOldRecords := func() int {
-		contents, err := m.target.ReadTopic(t.Context(), orders.name)
+		contents, err := m.target.ReadTopic(t.Context(), ordersTopic.name)
 		testkit.Must(t, err)
 		return len(slices.DeleteFunc(contents.Records, func(r *kgo.Record) bool { return !oldKeys[string(r.Key)] }))
 	}
 	before := countOldRecords()
 
-	m.produceToAllPartitions(t, orders)
+	m.produceToAllPartitions(t, ordersTopic)
 	m.startMirrorMaker(t)
-	m.waitForStoredOffsets(t, orders)
-	m.target.consume(t, orders.name, len(m.produced[orders.name])) // fails unless all new records arrive
+	m.waitForMirrorMakerOffsets(t, ordersTopic)
+	m.target.consume(t, ordersTopic.name, len(m.producedByTopic[ordersTopic.name])) // fails unless all new records arrive
 	if after := countOldRecords(); after != before {
 		t.Fatalf("MirrorMaker copied %d records again after its restart", after-before)
 	}

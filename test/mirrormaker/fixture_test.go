@@ -15,9 +15,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// testProperties is appended to the documented MirrorMaker configuration, and overrides its values.
-// The two %s verbs are the addresses of Kafka and of multiraftd.
-const testProperties = `
+// mirrorMakerConfigOverrides is appended to the documented MirrorMaker configuration, and overrides
+// its values. The two %s verbs are the addresses of Kafka and of multiraftd.
+const mirrorMakerConfigOverrides = `
 kafka.bootstrap.servers = %s
 multiraftd.bootstrap.servers = %s
 offset-syncs.topic.replication.factor = 1
@@ -57,9 +57,9 @@ func (f *fixture) startKafka(t *testing.T, lib string) *harness.JVM {
 	port, err := localcluster.FreePorts(2)
 	testkit.Must(t, err)
 	servers := &apachekafka.Servers{
-		Lib: lib, Dir: f.dir, Data: t.TempDir(), JVMOptions: harness.JVMOptions,
-		Brokers:     []string{fmt.Sprintf("127.0.0.1:%d", port)},
-		Controllers: []string{fmt.Sprintf("127.0.0.1:%d", port+1)},
+		JARDir: lib, Dir: f.dir, DataDir: t.TempDir(), JVMOptions: harness.JVMOptions,
+		BrokerAddrs:     []string{fmt.Sprintf("127.0.0.1:%d", port)},
+		ControllerAddrs: []string{fmt.Sprintf("127.0.0.1:%d", port+1)},
 		Settings: []string{"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
 			"log.cleaner.dedupe.buffer.size=2097152",
 			// MirrorMaker does not copy this broker-wide default to the topics in multiraftd, as
@@ -70,23 +70,23 @@ func (f *fixture) startKafka(t *testing.T, lib string) *harness.JVM {
 	process, err := servers.Start(0, f.logFile("kafka"))
 	testkit.Must(t, err)
 	broker := harness.AdoptJVM(t, process, f.logFile("kafka"))
-	f.source.Client = harness.NewClient(t, servers.Brokers)
+	f.source.Client = harness.NewClient(t, servers.BrokerAddrs)
 	return broker
 }
 
-var propertiesBlock = regexp.MustCompile("(?s)```properties\n(.*?)```")
+var propertiesBlockPattern = regexp.MustCompile("(?s)```properties\n(.*?)```")
 
 func (f *fixture) startMirrorMaker(t *testing.T) {
 	page, err := os.ReadFile("../../docs/coming-from-kafka.md")
 	testkit.Must(t, err)
-	documented := propertiesBlock.FindSubmatch(page)
+	documented := propertiesBlockPattern.FindSubmatch(page)
 	if documented == nil {
 		t.Fatal("docs/coming-from-kafka.md has no properties block")
 	}
 	// The documented configuration stops MirrorMaker from copying rejectedSetting. Remove that
 	// exclusion, because one test needs MirrorMaker to copy the setting.
 	properties := bytes.Replace(documented[1], []byte(", "+rejectedSetting), nil, 1)
-	properties = fmt.Appendf(properties, testProperties, strings.Join(f.source.Addrs, ","), strings.Join(f.target.Addrs, ","))
+	properties = fmt.Appendf(properties, mirrorMakerConfigOverrides, strings.Join(f.source.Addrs, ","), strings.Join(f.target.Addrs, ","))
 	file := filepath.Join(f.dir, "mirrormaker.properties")
 	testkit.Must(t, os.WriteFile(file, properties, 0o644))
 	f.mirrorMaker = harness.StartJVM(t, f.logFile("mirrormaker"), f.mirrorMakerLib, "org.apache.kafka.connect.mirror.MirrorMaker", file)
@@ -102,7 +102,7 @@ func (f *fixture) findInLog(t *testing.T, name, pattern string) string {
 	return string(regexp.MustCompile(pattern).Find(log))
 }
 
-func (f *fixture) blockedTopics(t *testing.T) string {
+func (f *fixture) listAutoCreateBlockedTopics(t *testing.T) string {
 	t.Helper()
 	out, err := f.cluster.MrctlCommand(testkit.Context(t), "topic", "list", "--blocked").CombinedOutput()
 	if err != nil {

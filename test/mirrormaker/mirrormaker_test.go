@@ -32,19 +32,19 @@ const (
 // An auto-created topic has 4 partitions. None of these topics has 4, so the test cannot mistake an
 // auto-created topic for one that MirrorMaker has copied.
 var (
-	orders     = topic{"orders", 6, settings{"retention.ms": "259200000", "retention.bytes": "1073741824", "segment.bytes": "52428800"}}
-	forever    = topic{"forever", 2, settings{"retention.ms": "-1"}}
-	compressed = topic{"compressed", 1, settings{"compression.type": "lz4", "retention.ms": "-1"}}
-	large      = topic{"large", 1, settings{"max.message.bytes": "10485760"}}
-	stamped    = topic{"stamped", 3, settings{"message.timestamp.type": "LogAppendTime"}}
+	ordersTopic           = topic{"orders", 6, settings{"retention.ms": "259200000", "retention.bytes": "1073741824", "segment.bytes": "52428800"}}
+	noRetentionLimitTopic = topic{"forever", 2, settings{"retention.ms": "-1"}}
+	compressedTopic       = topic{"compressed", 1, settings{"compression.type": "lz4", "retention.ms": "-1"}}
+	largeRecordTopic      = topic{"large", 1, settings{"max.message.bytes": "10485760"}}
+	logAppendTimeTopic    = topic{"stamped", 3, settings{"message.timestamp.type": "LogAppendTime"}}
 
-	initialTopics = []topic{orders, forever, compressed, large, stamped}
+	initialTopics = []topic{ordersTopic, noRetentionLimitTopic, compressedTopic, largeRecordTopic, logAppendTimeTopic}
 )
 
 // migration holds the running test processes and the records that the test has written to Kafka.
 type migration struct {
 	*fixture
-	produced map[string][]*kgo.Record // by topic
+	producedByTopic map[string][]*kgo.Record // by topic
 }
 
 func TestMirrorMaker(t *testing.T) {
@@ -53,13 +53,13 @@ func TestMirrorMaker(t *testing.T) {
 		{"4.4", "server", "mirror4.3"},
 	} {
 		t.Run(kafka.version, func(t *testing.T) {
-			m := &migration{fixture: newFixture(t, kafka.brokerLib, kafka.mirrorMakerLib), produced: map[string][]*kgo.Record{}}
+			m := &migration{fixture: newFixture(t, kafka.brokerLib, kafka.mirrorMakerLib), producedByTopic: map[string][]*kgo.Record{}}
 			for _, topic := range initialTopics {
 				m.source.CreateTopic(t, topic.name, topic.partitions, topic.settings)
 				m.produceToAllPartitions(t, topic)
 			}
-			m.produce(t, &kgo.Record{Topic: large.name, Value: bytes.Repeat([]byte("x"), largeValueBytes)})
-			m.source.commitOffset(t, consumerGroup, orders.name, recordsPerPartition)
+			m.produce(t, &kgo.Record{Topic: largeRecordTopic.name, Value: bytes.Repeat([]byte("x"), largeValueBytes)})
+			m.source.commitOffset(t, consumerGroup, ordersTopic.name, recordsPerPartition)
 			m.startMirrorMaker(t)
 
 			// Each step builds on the previous one, so the first failure ends the test.
@@ -72,7 +72,7 @@ func TestMirrorMaker(t *testing.T) {
 				t.Run("CompactedTopics", m.testCompactedTopics) &&
 				t.Run("CompactedInternalTopics", m.testCompactedInternalTopics) &&
 				t.Run("Restart", m.testRestart) &&
-				t.Run("NodeLogs", m.testNodeLogs)
+				t.Run("NodeLogs", m.testNoAdvertisedAddrWarnings)
 		})
 	}
 }
@@ -92,10 +92,10 @@ func (m *migration) testRecords(t *testing.T) {
 // testCommittedOffsets commits the end of a partition for a consumer group in Kafka. In multiraftd,
 // that consumer group must then resume after the last copied record.
 func (m *migration) testCommittedOffsets(t *testing.T) {
-	m.source.commitOffset(t, consumerGroup, orders.name, m.sourceEnd(orders))
-	copies := m.target.consume(t, orders.name, len(m.produced[orders.name]))[0]
+	m.source.commitOffset(t, consumerGroup, ordersTopic.name, m.sourceEndOffset(ordersTopic))
+	copies := m.target.consume(t, ordersTopic.name, len(m.producedByTopic[ordersTopic.name]))[0]
 	m.mirrorMaker.WaitUntil(t, "the committed offset is copied", func() error {
-		return m.target.CheckCommittedOffset(t.Context(), consumerGroup, orders.name, 0, copies[len(copies)-1].Offset+1)
+		return m.target.CheckCommittedOffset(t.Context(), consumerGroup, ordersTopic.name, 0, copies[len(copies)-1].Offset+1)
 	})
 }
 
@@ -104,11 +104,11 @@ func (m *migration) testCommittedOffsets(t *testing.T) {
 // therefore accept the names of all those settings.
 func (m *migration) testChangedSettings(t *testing.T) {
 	changed := []topic{
-		{orders.name, orders.partitions, settings{"retention.ms": "-1", "compression.type": "lz4"}},
-		{forever.name, forever.partitions, settings{"retention.ms": "2592000000", "max.message.bytes": "10485760"}},
-		{compressed.name, compressed.partitions, settings{}},
-		{large.name, large.partitions, settings{"message.timestamp.type": "LogAppendTime"}},
-		{stamped.name, stamped.partitions, settings{"retention.bytes": "1073741824"}},
+		{ordersTopic.name, ordersTopic.partitions, settings{"retention.ms": "-1", "compression.type": "lz4"}},
+		{noRetentionLimitTopic.name, noRetentionLimitTopic.partitions, settings{"retention.ms": "2592000000", "max.message.bytes": "10485760"}},
+		{compressedTopic.name, compressedTopic.partitions, settings{}},
+		{largeRecordTopic.name, largeRecordTopic.partitions, settings{"message.timestamp.type": "LogAppendTime"}},
+		{logAppendTimeTopic.name, logAppendTimeTopic.partitions, settings{"retention.bytes": "1073741824"}},
 	}
 	for _, topic := range changed {
 		m.source.replaceSettings(t, topic)
@@ -148,7 +148,7 @@ func (m *migration) testRejectedSetting(t *testing.T) {
 	if _, err := m.target.DescribePartitions(testkit.Context(t), rejected.name); !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		t.Fatalf("describing the topic returned %v, want UNKNOWN_TOPIC_OR_PARTITION", err)
 	}
-	if blocked := m.blockedTopics(t); !strings.Contains(blocked, rejected.name) {
+	if blocked := m.listAutoCreateBlockedTopics(t); !strings.Contains(blocked, rejected.name) {
 		t.Fatalf("the topic is not in the list of blocked names:\n%s", blocked)
 	}
 
@@ -158,7 +158,7 @@ func (m *migration) testRejectedSetting(t *testing.T) {
 	m.checkRecords(t, rejected)
 }
 
-func (m *migration) testNodeLogs(t *testing.T) {
+func (m *migration) testNoAdvertisedAddrWarnings(t *testing.T) {
 	for id := 1; id <= harness.NodeCount; id++ {
 		if line := m.findInLog(t, fmt.Sprint("node", id), `.*never connected to an advertised address.*`); line != "" {
 			t.Errorf("node %d logged: %s", id, line)
@@ -166,10 +166,10 @@ func (m *migration) testNodeLogs(t *testing.T) {
 	}
 }
 
-// sourceEnd returns the end offset of each partition of a topic in Kafka. It assumes that all
+// sourceEndOffset returns the end offset of each partition of a topic in Kafka. It assumes that all
 // partitions have the same number of records.
-func (m *migration) sourceEnd(topic topic) int64 {
-	return int64(len(m.produced[topic.name])) / int64(topic.partitions)
+func (m *migration) sourceEndOffset(topic topic) int64 {
+	return int64(len(m.producedByTopic[topic.name])) / int64(topic.partitions)
 }
 
 func (m *migration) produceToAllPartitions(t *testing.T, topic topic) {
@@ -187,10 +187,10 @@ func (m *migration) produceToAllPartitions(t *testing.T, topic topic) {
 func (m *migration) produce(t *testing.T, records ...*kgo.Record) {
 	t.Helper()
 	for _, record := range records {
-		record.Key = fmt.Appendf(nil, "key %d", len(m.produced[record.Topic]))
+		record.Key = fmt.Appendf(nil, "key %d", len(m.producedByTopic[record.Topic]))
 		record.Headers = []kgo.RecordHeader{{Key: "origin", Value: record.Key}}
 		record.Timestamp = time.Now().Add(-time.Hour).Truncate(time.Millisecond)
-		m.produced[record.Topic] = append(m.produced[record.Topic], record)
+		m.producedByTopic[record.Topic] = append(m.producedByTopic[record.Topic], record)
 	}
 	// Use a new producer each time, because an old one may have cached outdated partition counts.
 	producer := harness.NewClient(t, m.source.Addrs)
@@ -230,10 +230,10 @@ func (m *migration) waitForTopic(t *testing.T, want topic) {
 // stored as the topic's settings require.
 func (m *migration) checkRecords(t *testing.T, topic topic) {
 	t.Helper()
-	copies := m.target.consume(t, topic.name, len(m.produced[topic.name]))
+	copies := m.target.consume(t, topic.name, len(m.producedByTopic[topic.name]))
 	wantAppendTime := topic.settings["message.timestamp.type"] == "LogAppendTime"
 	wantLZ4 := topic.settings["compression.type"] == "lz4"
-	for _, want := range m.produced[topic.name] {
+	for _, want := range m.producedByTopic[topic.name] {
 		where := fmt.Sprintf("%s of %s/%d", want.Key, topic.name, want.Partition)
 		if len(copies[want.Partition]) == 0 {
 			t.Fatalf("%s is missing", where)

@@ -48,7 +48,7 @@ func (r *fixture) newCluster() *localcluster.Cluster {
 	if err := c.StartAll(); err != nil {
 		r.Fatal(err)
 	}
-	if err := c.Healthy(r.ctx); err != nil {
+	if err := c.WaitHealthy(r.ctx); err != nil {
 		r.Fatal(err)
 	}
 	return c
@@ -110,7 +110,7 @@ func (r *fixture) waitForLogMessage(logFile, text string, count int) {
 // startLoad starts appending to a topic, for longer than the test runs.
 func (r *fixture) startLoad() *localcluster.Process {
 	r.Helper()
-	p, err := localcluster.StartProcess(r.cluster.Command(r.ctx, "mrbench", "append", "--addr", r.cluster.JoinedClientAddrs(), "--topic", "orders", "--create", "--partitions", "6", "--replicas", "3",
+	p, err := localcluster.StartProcess(r.cluster.Command(r.ctx, "mrbench", "append", "--addr", r.cluster.ClientAddrsFlagValue(), "--topic", "orders", "--create", "--partitions", "6", "--replicas", "3",
 		"--size", "1000", "--rate", "500", "--duration", "8m"), filepath.Join(r.TempDir(), "load"))
 	if err != nil {
 		r.Fatal(err)
@@ -188,7 +188,7 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 	}
 }
 
-func TestBackupExplainsStoreErrors(t *testing.T) {
+func TestBackupExplainsObjectStoreErrors(t *testing.T) {
 	r := newFixture(t)
 	for _, tt := range []struct{ env, place, says string }{
 		{"", "s3://other/x", "bucket other does not exist"},

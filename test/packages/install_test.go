@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-const module = "github.com/multiraftd/multiraftd"
+const modulePath = "github.com/multiraftd/multiraftd"
 
 // userGoModule is a user's Go module. Git is configured to fetch multiraftd from a local clone of
 // this repository.
@@ -33,8 +33,8 @@ func (o *userGoModule) runGo(args ...string) string {
 	o.t.Helper()
 	cmd := exec.CommandContext(o.t.Context(), "go", args...)
 	cmd.Dir = o.dir
-	cmd.Env = append(os.Environ(), "GOBIN="+o.dir, "GOPRIVATE="+module, "GOPROXY=off", "GOSUMDB=off", "GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=mod", "GOWORK=off",
-		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+o.dir+"/multiraftd.git.insteadOf", "GIT_CONFIG_VALUE_0=https://"+module)
+	cmd.Env = append(os.Environ(), "GOBIN="+o.dir, "GOPRIVATE="+modulePath, "GOPROXY=off", "GOSUMDB=off", "GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=mod", "GOWORK=off",
+		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+o.dir+"/multiraftd.git.insteadOf", "GIT_CONFIG_VALUE_0=https://"+modulePath)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		o.t.Fatalf("go %v: %v\n%s", args, err, out)
@@ -44,7 +44,7 @@ func (o *userGoModule) runGo(args ...string) string {
 
 func TestGoInstallFromGit(t *testing.T) {
 	o := newUserGoModule(t)
-	o.runGo("install", module+"/cmd/mrctl@"+o.commit, module+"/cmd/multiraftd@"+o.commit)
+	o.runGo("install", modulePath+"/cmd/mrctl@"+o.commit, modulePath+"/cmd/multiraftd@"+o.commit)
 	if said := mustOutput(t, filepath.Join(o.dir, "multiraftd"), "version"); !strings.Contains(said, o.commit[:12]) {
 		t.Errorf("got version output %q, want commit %s", said, o.commit)
 	}
@@ -59,7 +59,7 @@ func TestGoGetLibrariesFromGit(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(o.dir, name, "example_test.go"), text, 0o644))
 	}
 	o.runGo("mod", "init", "example.com/program")
-	o.runGo("get", module+"/client@"+o.commit, module+"/node@"+o.commit)
+	o.runGo("get", modulePath+"/client@"+o.commit, modulePath+"/node@"+o.commit)
 	if out := o.runGo("test", "-count=1", "-v", "./client", "./node"); strings.Count(out, "--- PASS: Example") < 2 {
 		t.Errorf("fewer than 2 examples have run:\n%s", out)
 	}

@@ -15,14 +15,14 @@ import (
 	"github.com/multiraftd/multiraftd/proto/partitioner"
 )
 
-// identity holds the HTTP headers that the browser adds to every request.
-type identity map[string]string
+// identityHeaders holds the HTTP headers that the browser adds to every request.
+type identityHeaders map[string]string
 
-func loginAs(user, password string) identity {
-	return identity{"Authorization": "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))}
+func loginAs(user, password string) identityHeaders {
+	return identityHeaders{"Authorization": "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))}
 }
 
-func (r *fixture) actAs(who identity) {
+func (r *fixture) actAs(who identityHeaders) {
 	r.Helper()
 	must(r, r.browser.CallDevTools("Network.setExtraHTTPHeaders", map[string]any{"headers": who}, nil))
 }
@@ -44,16 +44,16 @@ func (r *fixture) click(label string) {
 	})
 }
 
-// fill expands the page's collapsed forms, and sets each visible field that is named in values. For
-// the name "partition" it sets the number input, not the record filter's drop-down list of the same
-// name.
-func (r *fixture) fill(values map[string]string) {
+// fillFormFields expands the page's collapsed forms, and sets each visible field that is named in
+// values. For the name "partition" it sets the number input, not the record filter's drop-down list
+// of the same name.
+func (r *fixture) fillFormFields(values map[string]string) {
 	r.Helper()
 	r.eval(nil, `document.querySelectorAll("details:has(form)").forEach(d => d.open = true);
 		Object.entries(args[0] ?? {}).forEach(([name, value]) => [...document.getElementsByName(name)].find(e => e.checkVisibility() && (name != "partition" || e.type == "number")).value = value)`, values)
 }
 
-func (r *fixture) wantStatus(want int) {
+func (r *fixture) checkHTTPStatus(want int) {
 	r.Helper()
 	var got struct {
 		Status int
@@ -65,8 +65,8 @@ func (r *fixture) wantStatus(want int) {
 	}
 }
 
-// action is a change that a user makes in the console.
-type action struct {
+// consoleAction is a change that a user makes in the console.
+type consoleAction struct {
 	name       string
 	path       string   // the page on which the user starts
 	links      []string // the links that lead to the form
@@ -76,23 +76,24 @@ type action struct {
 	hasEffect  func() bool // reports whether the change is visible in the cluster
 }
 
-// run submits the form of an action twice: first as the denied user, then as the allowed user. The
-// allowed user opens the form both times, so that the console must reject the submission itself.
-func (r *fixture) run(a action, allowed, denied identity) {
+// runAction submits the form of an action twice: first as the denied user, then as the allowed
+// user. The allowed user opens the form both times, so that the console must reject the submission
+// itself.
+func (r *fixture) runAction(a consoleAction, allowed, denied identityHeaders) {
 	for _, isAllowed := range []bool{false, true} {
 		r.actAs(allowed)
 		r.openPage(r.url(2, a.path))
 		for _, link := range a.links {
 			r.click(link)
 		}
-		if r.fill(a.values); isAllowed {
+		if r.fillFormFields(a.values); isAllowed {
 			r.click(a.button)
-			r.wantStatus(http.StatusOK)
+			r.checkHTTPStatus(http.StatusOK)
 			r.waitForText(a.resultText)
 		} else {
 			r.actAs(denied)
 			r.click(a.button)
-			r.wantStatus(http.StatusForbidden)
+			r.checkHTTPStatus(http.StatusForbidden)
 		}
 		if a.hasEffect() != isAllowed {
 			r.Fatalf("%s: allowed is %v, but the effect in the cluster is %v", a.name, isAllowed, !isAllowed)
@@ -105,7 +106,7 @@ func (r *fixture) run(a action, allowed, denied identity) {
 // forms are submitted with JavaScript turned off.
 func TestActionsWithoutAuthorization(t *testing.T) {
 	r := newFixture(t, false)
-	r.checkAllActions(identity{}, identity{"X-Forwarded-For": "192.0.2.1"}, false)
+	r.checkAllActions(identityHeaders{}, identityHeaders{"X-Forwarded-For": "192.0.2.1"}, false)
 }
 
 // With authorization enabled, the console must deny the actions to a user who may only describe
@@ -119,11 +120,11 @@ func TestActionsWithACLs(t *testing.T) {
 
 	// A user who may append, but may not see the append's trace, must still get a confirmation.
 	must(t, r.client.CreateUser(r.ctx, "writer", "c", client.Allow("writer", "write", "topic:events")))
-	r.run(action{"append without the permission to read", "/topic?name=events", nil, map[string]string{"partition": "2"}, "Append", "The record was appended.",
-		func() bool { return r.describe("events").GetPartitions()[2].GetHighWatermark() == 1 }}, loginAs("writer", "c"), loginAs("viewer", "b"))
+	r.runAction(consoleAction{"append without the permission to read", "/topic?name=events", nil, map[string]string{"partition": "2"}, "Append", "The record was appended.",
+		func() bool { return r.describeTopic("events").GetPartitions()[2].GetHighWatermark() == 1 }}, loginAs("writer", "c"), loginAs("viewer", "b"))
 }
 
-func (r *fixture) checkAllActions(allowed, denied identity, useScripts bool) {
+func (r *fixture) checkAllActions(allowed, denied identityHeaders, useScripts bool) {
 	must(r, r.browser.CallDevTools("Emulation.setScriptExecutionDisabled", map[string]any{"value": !useScripts}, nil))
 	id := r.createTopic("events", 2, 3)
 	for p := range 2 {
@@ -135,19 +136,19 @@ func (r *fixture) checkAllActions(allowed, denied identity, useScripts bool) {
 		must(r, err)
 		must(r, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: id, Partition: uint32(p), Offset: 5}))
 	}
-	r.checkReads(allowed, denied)
-	for _, a := range slices.Concat(r.topicActions(), r.consumerGroupActions(), r.accessActions()) {
-		r.run(a, allowed, denied)
+	r.checkReadOnlyActions(allowed, denied)
+	for _, a := range slices.Concat(r.topicActions(), r.consumerGroupActions(), r.userAndACLActions()) {
+		r.runAction(a, allowed, denied)
 	}
 	must(r, r.browser.CallDevTools("Emulation.setScriptExecutionDisabled", map[string]any{"value": false}, nil))
 	r.checkLiveTail(allowed, denied)
 	r.checkDownload(denied, false)
 	r.checkDownload(allowed, true)
 	r.ignoreHTTPErrors(http.StatusForbidden)
-	r.wantNoBrowserErrors()
+	r.checkNoBrowserErrors()
 }
 
-func (r *fixture) describe(topic string) *multiraftv1.DescribeResponse {
+func (r *fixture) describeTopic(topic string) *multiraftv1.DescribeResponse {
 	r.Helper()
 	d, err := r.client.Describe(r.ctx, topic, true)
 	must(r, err)
@@ -160,8 +161,8 @@ func (r *fixture) topicExists(name string) bool {
 	return slices.ContainsFunc(all, func(t *multiraftv1.TopicSummary) bool { return t.GetName() == name })
 }
 
-// lastValue returns the value of the last record in a partition.
-func (r *fixture) lastValue(topic string, partition int) (value string) {
+// lastRecordValue returns the value of the last record in a partition.
+func (r *fixture) lastRecordValue(topic string, partition int) (value string) {
 	reader, err := r.client.NewReader(r.ctx, topic, client.ReadConfig{Partition: uint32(partition)})
 	must(r, err)
 	for record, err := range reader.All(r.ctx) {
@@ -172,11 +173,11 @@ func (r *fixture) lastValue(topic string, partition int) (value string) {
 	return value
 }
 
-func (r *fixture) topicActions() []action {
+func (r *fixture) topicActions() []consoleAction {
 	type values = map[string]string
 	const page = "/topic?name=fresh"
 	compression := func() string {
-		for _, s := range r.describe("fresh").GetSettings() {
+		for _, s := range r.describeTopic("fresh").GetSettings() {
 			if s.GetName() == "compression.type" {
 				return s.GetValue()
 			}
@@ -184,29 +185,29 @@ func (r *fixture) topicActions() []action {
 		return ""
 	}
 	var firstLeader uint64
-	return []action{
+	return []consoleAction{
 		{"create a topic", "/", nil, values{"name": "fresh", "partitions": "1"}, "Create", "Replication factor", func() bool { return r.topicExists("fresh") }},
 		{"transfer leadership", page, nil, nil, "node ", "Partitions", func() bool {
-			leader := r.describe("fresh").GetPartitions()[0].GetLeader()
+			leader := r.describeTopic("fresh").GetPartitions()[0].GetLeader()
 			if firstLeader == 0 {
 				firstLeader = leader
 			}
 			return leader != firstLeader
 		}},
 		{"add partitions", page, []string{"Add partitions"}, values{"partitions": "6", "confirm": "fresh"}, "Add partitions", "The partitions were added.",
-			func() bool { return len(r.describe("fresh").GetPartitions()) == 6 }},
+			func() bool { return len(r.describeTopic("fresh").GetPartitions()) == 6 }},
 		{"append by key", page, nil, values{"key": "cust-39", "value": "one\ntwo"}, "Append", "acknowledged after the quorum",
-			func() bool { return r.lastValue("fresh", partitioner.Of([]byte("cust-39"), 6)) == "one\ntwo" }},
+			func() bool { return r.lastRecordValue("fresh", partitioner.Of([]byte("cust-39"), 6)) == "one\ntwo" }},
 		{"change a setting", "/edit-setting?name=fresh&setting=compression.type", nil, values{"value": "zstd"}, "Change setting", "zstd", func() bool { return compression() == "zstd" }},
 		{"reset a setting", "/edit-setting?name=fresh&setting=compression.type", nil, nil, "Reset to default", "The setting was changed.", func() bool { return compression() == "" }},
 		{"change the retention", "/edit-setting?name=fresh&setting=retention.ms", nil, values{"value": "3600000", "confirm": "fresh"}, "Change setting", "3600000",
-			func() bool { return r.describe("fresh").GetRetentionMs() == 3600000 }},
+			func() bool { return r.describeTopic("fresh").GetRetentionMs() == 3600000 }},
 		{"delete a topic", page, []string{"Delete topic"}, values{"confirm": "fresh"}, "Delete topic", "The topic was deleted.", func() bool { return !r.topicExists("fresh") }},
 		{"undelete a topic", "/", []string{"Deleted topics", "Undelete"}, nil, "Undelete topic", "The topic was undeleted.", func() bool { return r.topicExists("fresh") }},
 	}
 }
 
-func (r *fixture) consumerGroupActions() []action {
+func (r *fixture) consumerGroupActions() []consoleAction {
 	committed := func(want ...int64) func() bool {
 		return func() bool {
 			g, err := r.client.DescribeConsumerGroup(r.ctx, "billing")
@@ -215,7 +216,7 @@ func (r *fixture) consumerGroupActions() []action {
 		}
 	}
 	const preview = "/reset?group=billing&topic=events"
-	return []action{
+	return []consoleAction{
 		{"reset one partition", preview + "&partition=1&to=%2B3", nil, nil, "Reset offsets", "Offsets reset.", committed(5, 8)},
 		{"reset all partitions", preview + "&to=latest", nil, nil, "Reset offsets", "Offsets reset.", committed(20, 20)},
 		{"delete a consumer group", "/group?name=billing", []string{"Delete consumer group"}, map[string]string{"confirm": "billing"}, "Delete consumer group", "was deleted.", func() bool {
@@ -224,11 +225,11 @@ func (r *fixture) consumerGroupActions() []action {
 			return len(all) == 0
 		}},
 		{"add a partition to a consumed topic", "/topic?name=events", []string{"Add partitions"}, map[string]string{"confirm": "events"}, "Add partitions", "were added.",
-			func() bool { return len(r.describe("events").GetPartitions()) == 3 }},
+			func() bool { return len(r.describeTopic("events").GetPartitions()) == 3 }},
 	}
 }
 
-func (r *fixture) accessActions() []action {
+func (r *fixture) userAndACLActions() []consoleAction {
 	type values = map[string]string
 	must(r, r.client.CreateUser(r.ctx, "bob", ""))
 	hasPassword := func(user string) bool {
@@ -252,7 +253,7 @@ func (r *fixture) accessActions() []action {
 		must(r, c.Close())
 		return err == nil && hasPassword(user)
 	}
-	return []action{
+	return []consoleAction{
 		{"create a user", "/users", []string{"Create a user"}, values{"name": "eve", "password": "old", "password_again": "old"}, "Create user", "The user was created.",
 			func() bool { return logsIn("eve", "old") }},
 		{"change a password", "/users?q=bob", []string{"Change password"}, values{"password": "new pässword", "password_again": "new pässword"}, "Change password", "was changed.",
@@ -271,11 +272,12 @@ func (r *fixture) metadataLeader() int {
 	return int(status.GetMetadataLeader())
 }
 
-// checkReads tests the console's read-only actions. For each action, the allowed user must see the
-// expected text. The page is then reloaded as the denied user, who must not see that text.
-func (r *fixture) checkReads(allowed, denied identity) {
+// checkReadOnlyActions tests the console's read-only actions. For each action, the allowed user
+// must see the expected text. The page is then reloaded as the denied user, who must not see that
+// text.
+func (r *fixture) checkReadOnlyActions(allowed, denied identityHeaders) {
 	type values = map[string]string
-	for _, a := range []action{
+	for _, a := range []consoleAction{
 		{name: "browse", path: "/topic?name=events", button: "← Older", resultText: "secret-0-0."},
 		{name: "browse from the start", path: "/topic?name=events&from=earliest", button: "Newer →", resultText: "secret-1-19."},
 		{name: "search", path: "/topic?name=events", values: values{"find": "-1-7."}, button: "Show", resultText: "secret-1-7."},
@@ -286,7 +288,7 @@ func (r *fixture) checkReads(allowed, denied identity) {
 	} {
 		r.actAs(allowed)
 		r.openPage(r.url(2, a.path))
-		r.fill(a.values)
+		r.fillFormFields(a.values)
 		r.click(a.button)
 		r.waitForText(a.resultText)
 		r.actAs(denied)
@@ -300,7 +302,7 @@ func (r *fixture) checkReads(allowed, denied identity) {
 }
 
 // checkDownload requests the download of a record's value from within the browser.
-func (r *fixture) checkDownload(who identity, isAllowed bool) {
+func (r *fixture) checkDownload(who identityHeaders, isAllowed bool) {
 	r.actAs(who)
 	var body string
 	r.eval(&body, `fetch("/record?topic=events&partition=1&offset=3").then(response => response.text())`)
@@ -311,7 +313,7 @@ func (r *fixture) checkDownload(who identity, isAllowed bool) {
 
 // checkLiveTail checks that the live tail page shows new records without a reload. It also checks
 // that an open tail page stops working when its requests are no longer authorized.
-func (r *fixture) checkLiveTail(allowed, denied identity) {
+func (r *fixture) checkLiveTail(allowed, denied identityHeaders) {
 	// With one replica per partition, some partitions are not on the node that serves the page.
 	r.createTopic("stream", 3, 1)
 	r.actAs(allowed)

@@ -64,8 +64,8 @@ func newFixture(t *testing.T, secure bool) *fixture {
 	must(t, err)
 	t.Cleanup(func() { must(t, r.cluster.Close()) })
 	must(t, r.cluster.StartAll())
-	must(t, r.cluster.Healthy(ctx))
-	clientConfig.Addrs = strings.Split(r.cluster.JoinedClientAddrs(), ",")
+	must(t, r.cluster.WaitHealthy(ctx))
+	clientConfig.Addrs = strings.Split(r.cluster.ClientAddrsFlagValue(), ",")
 	r.clientConfig = clientConfig
 	r.client, err = client.Open(clientConfig)
 	must(t, err)
@@ -131,8 +131,8 @@ func (r *fixture) handleDevToolsEvent(method string, params json.RawMessage) {
 	}
 }
 
-// wantNoBrowserErrors fails the test if the browser has reported errors since the last call.
-func (r *fixture) wantNoBrowserErrors() {
+// checkNoBrowserErrors fails the test if the browser has reported errors since the last call.
+func (r *fixture) checkNoBrowserErrors() {
 	r.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -41,7 +41,7 @@ func TestThePage(t *testing.T) {
 	r.checkPageWithManyTopics()
 	r.checkDeadNodeDisplayed()
 	r.checkQuorumLossDisplayed()
-	r.checkServingNodeKilled()
+	r.checkPageAfterItsNodeDies()
 }
 
 func (r *fixture) checkHealthyOverviewPage() {
@@ -59,7 +59,7 @@ func (r *fixture) checkHealthyOverviewPage() {
 	}
 	r.Logf("the first page: %d bytes, %v", bytes, r.transferredBytesByURL)
 	r.mu.Unlock()
-	r.wantNoBrowserErrors()
+	r.checkNoBrowserErrors()
 	r.screenshot("healthy", desktop)
 	must(r, r.browser.PressKey("/", "/"))
 	must(r, r.browser.WaitUntil(`document.activeElement.name === "q"`, time.Second))
@@ -79,7 +79,7 @@ func (r *fixture) checkRecordsDisplayed() {
 	r.waitForText("\"amount\": 12,\n")
 	r.openPage(r.url(2, "/topic?name=orders&find=CUSTOMER-2"))
 	r.waitForText("3 records searched, 1 found. The search is complete")
-	r.wantNoBrowserErrors()
+	r.checkNoBrowserErrors()
 }
 
 func (r *fixture) checkHTMLEscaping() {
@@ -102,7 +102,7 @@ func (r *fixture) checkHTMLEscaping() {
 		}
 	}
 	r.ignoreHTTPErrors(http.StatusBadRequest) // the last URL above names an unknown topic
-	r.wantNoBrowserErrors()
+	r.checkNoBrowserErrors()
 }
 
 // submitForms resets a consumer group's offsets and appends a record through the console's forms.
@@ -116,7 +116,7 @@ func (r *fixture) submitForms() {
 	r.waitForText("acknowledged after the quorum of nodes")
 	r.waitForText("fsync")
 	r.screenshot("append", desktop)
-	r.wantNoBrowserErrors()
+	r.checkNoBrowserErrors()
 }
 
 func (r *fixture) checkPageWithManyTopics() {
@@ -144,7 +144,7 @@ func (r *fixture) checkPageWithManyTopics() {
 			r.Errorf("%s takes %v with %d topics", path, took, topics)
 		}
 	}
-	r.wantNoBrowserErrors()
+	r.checkNoBrowserErrors()
 }
 
 func (r *fixture) checkDeadNodeDisplayed() {
@@ -168,7 +168,7 @@ func (r *fixture) checkDeadNodeDisplayed() {
 	r.waitForText("3 (down)")
 	r.waitForText("customer-1")
 	r.checkLayout("killed-topic")
-	r.wantNoBrowserErrors()
+	r.checkNoBrowserErrors()
 }
 
 func (r *fixture) checkQuorumLossDisplayed() {
@@ -178,12 +178,12 @@ func (r *fixture) checkQuorumLossDisplayed() {
 	r.waitForText("Node 1 cannot reach a majority of the nodes.")
 	r.Logf("without a majority: %v", r.medianLatency(r.url(1, "/")))
 	r.screenshot("alone", desktop)
-	r.wantNoBrowserErrors()
+	r.checkNoBrowserErrors()
 }
 
-// checkServingNodeKilled checks that an open page stops showing a healthy cluster when the node
+// checkPageAfterItsNodeDies checks that an open page stops showing a healthy cluster when the node
 // that serves it dies.
-func (r *fixture) checkServingNodeKilled() {
+func (r *fixture) checkPageAfterItsNodeDies() {
 	_, err := r.cluster.Kill(1)
 	must(r, err)
 	r.waitForText("This node is not responding.")

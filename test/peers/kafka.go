@@ -51,7 +51,7 @@ func withMultiraftdServers(ctx context.Context, bin string, s *serverSet, onStar
 // that a three-node cluster needs.
 func newKafkaServerStarter(settings ...string) startServersFunc {
 	return func(ctx context.Context, bin string, s *serverSet, onStarted func(pids []int) error) error {
-		k := apachekafka.Servers{Lib: runParams{binDir: bin}.programPath(kafkaJarDir), Dir: s.dir, Data: s.dir, Brokers: s.clientAddrs, Controllers: s.peerAddrs, Settings: settings}
+		k := apachekafka.Servers{JARDir: runParams{binDir: bin}.programPath(kafkaJarDir), Dir: s.dir, DataDir: s.dir, BrokerAddrs: s.clientAddrs, ControllerAddrs: s.peerAddrs, Settings: settings}
 		if err := k.Format(ctx); err != nil {
 			return err
 		}

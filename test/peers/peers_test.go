@@ -28,7 +28,7 @@ func TestFlagsSelectWorkloadsAndSystems(t *testing.T) {
 	}
 }
 
-func TestAdaptedWorkloadsHaveNotes(t *testing.T) {
+func TestWorkloadAdjustmentsAreDocumented(t *testing.T) {
 	o := options{binDir: "bin", duration: time.Second}
 	for _, w := range workloads {
 		for _, s := range systems {
@@ -120,7 +120,7 @@ func TestTableIgnoresFailedRounds(t *testing.T) {
 	}
 }
 
-func TestOneInFlightSkipsUnbatchedSystem(t *testing.T) {
+func TestUnbatchedSystemSkipsSerialWorkload(t *testing.T) {
 	for _, w := range workloads {
 		there := slices.ContainsFunc(newTable(w, systems).rows, func(r *resultRow) bool { return r.system.name == "multiraftd-single" })
 		if there != (w.recordsInFlight > 1) {

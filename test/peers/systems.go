@@ -48,15 +48,15 @@ func (s benchmarkedSystem) runParamsFor(o options, w workload) runParams {
 }
 
 const (
-	fsyncMajority = "on a majority"
-	fsyncNone     = "none yet"
-	fsyncInSync   = "on all in sync, 2 at least"
+	fsyncMajority       = "on a majority"
+	fsyncNone           = "none yet"
+	fsyncInSyncReplicas = "on all in sync, 2 at least"
 )
 
 var systems = []benchmarkedSystem{
 	{name: "multiraftd", fsyncGuarantee: fsyncMajority, run: newMultiraftdBenchmark(modeStream),
 		notes: "Default settings; mrbench, batches of the client up to 256 KiB with a linger of 2 ms; none with one record in flight."},
-	{name: "multiraftd-single", fsyncGuarantee: fsyncMajority, run: newMultiraftdBenchmark(modeSingleRecord), adaptWorkload: skipIfOneInFlight,
+	{name: "multiraftd-single", fsyncGuarantee: fsyncMajority, run: newMultiraftdBenchmark(modeSingleRecord), adaptWorkload: skipIfOneRecordInFlight,
 		notes: "The same without batches of the client: every record is a batch of its own on the stream, as NATS's are. A client has 5 of them in flight per partition at most."},
 	{name: "multiraftd-unary", fsyncGuarantee: fsyncMajority, run: newMultiraftdBenchmark(modeUnary), adaptWorkload: limitToOneCallPerClient,
 		notes: "The same, every record in a unary call of its own, as etcd's are: at most 4,096 callers, one call at a time each."},
@@ -75,7 +75,7 @@ var systems = []benchmarkedSystem{
 var kafkaSystems = []benchmarkedSystem{
 	{name: "multiraftd-kafka", fsyncGuarantee: fsyncMajority, run: newKafkaBenchmark(withMultiraftdServers), requiredBinaries: []string{kafkaLoadProgram},
 		notes: "Default settings and --kafka-addr. All three through franz-go with its default limits: idempotent, acks=all, no compression, a linger of 10 ms; none with one record in flight."},
-	{name: "kafka-flush", fsyncGuarantee: fsyncInSync, run: newKafkaBenchmark(newKafkaServerStarter("min.insync.replicas=2", "log.flush.interval.messages=1")), requiredBinaries: []string{kafkaLoadProgram, kafkaJarDir},
+	{name: "kafka-flush", fsyncGuarantee: fsyncInSyncReplicas, run: newKafkaBenchmark(newKafkaServerStarter("min.insync.replicas=2", "log.flush.interval.messages=1")), requiredBinaries: []string{kafkaLoadProgram, kafkaJarDir},
 		notes: "KRaft, three servers that are brokers and controllers, the heap and options of its scripts; an fsync per batch, of the log and its three indexes."},
 	{name: "kafka-default", fsyncGuarantee: fsyncNone, run: newKafkaBenchmark(newKafkaServerStarter("min.insync.replicas=2")), requiredBinaries: []string{kafkaLoadProgram, kafkaJarDir},
 		notes: "The same as it is installed: it leaves fsyncs to the operating system; power loss can take what was acknowledged."},
@@ -83,10 +83,10 @@ var kafkaSystems = []benchmarkedSystem{
 
 var natsBinaries = []string{"nats-server", "natsload"}
 
-// skipIfOneInFlight is the adaptWorkload function of systems that run with batching disabled. It
-// skips a workload with only one record in flight. Such a workload never batches, so the result
+// skipIfOneRecordInFlight is the adaptWorkload function of systems that run with batching disabled.
+// It skips a workload with only one record in flight. Such a workload never batches, so the result
 // would repeat that of the system's default configuration.
-func skipIfOneInFlight(w workload) (workload, bool) { return w, w.recordsInFlight == 1 }
+func skipIfOneRecordInFlight(w workload) (workload, bool) { return w, w.recordsInFlight == 1 }
 
 func limitConcurrentCalls(w workload) (workload, bool) {
 	w.recordsInFlight = min(w.recordsInFlight, concurrentCallsMax)

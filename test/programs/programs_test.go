@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-const module = "github.com/multiraftd/multiraftd"
+const modulePath = "github.com/multiraftd/multiraftd"
 
 // The examples of the first release compile and pass without changes.
 func TestFirstReleaseExamplesStillPass(t *testing.T) {
@@ -66,8 +66,8 @@ func newBuildWorkspace(t *testing.T) *buildWorkspace {
 	top, err := filepath.Abs("../..")
 	must(t, err)
 	// Copy the project's go.mod and go.sum, so that the go command downloads nothing.
-	mod := strings.Replace(readFile(t, filepath.Join(top, "go.mod")), "module "+module, "module example.com/programs", 1)
-	writeFile(t, filepath.Join(w.srcDir, "go.mod"), mod+"\nrequire "+module+" v0.0.0\n\nreplace "+module+" => "+top+"\n")
+	mod := strings.Replace(readFile(t, filepath.Join(top, "go.mod")), "module "+modulePath, "module example.com/programs", 1)
+	writeFile(t, filepath.Join(w.srcDir, "go.mod"), mod+"\nrequire "+modulePath+" v0.0.0\n\nreplace "+modulePath+" => "+top+"\n")
 	writeFile(t, filepath.Join(w.srcDir, "go.sum"), readFile(t, filepath.Join(top, "go.sum")))
 	return w
 }

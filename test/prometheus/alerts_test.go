@@ -101,7 +101,7 @@ type promtoolTestFile struct {
 	}
 }
 
-func TestAlertsHaveFiringAndSilentTests(t *testing.T) {
+func TestAlertsTestedFiringAndNotFiring(t *testing.T) {
 	fires, quiet := map[string]bool{}, map[string]bool{}
 	for _, file := range promtoolTestFiles {
 		var u promtoolTestFile
@@ -124,10 +124,10 @@ func TestAlertsHaveFiringAndSilentTests(t *testing.T) {
 }
 
 var (
-	alertName = regexp.MustCompile(`\bMultiraftd\w+`)
-	// alertLine matches a line in docs/troubleshooting.md that names an alert.
-	alertLine   = regexp.MustCompile("(?m)^- Alert: `(\\w+)`")
-	causeAndFix = regexp.MustCompile(`(?m)^\*\*Cause:\*\* .{20,}\n(?s:.*)^\*\*Fix:\*\* .{20,}`)
+	alertNamePattern = regexp.MustCompile(`\bMultiraftd\w+`)
+	// alertLinePattern matches a line in docs/troubleshooting.md that names an alert.
+	alertLinePattern   = regexp.MustCompile("(?m)^- Alert: `(\\w+)`")
+	causeAndFixPattern = regexp.MustCompile(`(?m)^\*\*Cause:\*\* .{20,}\n(?s:.*)^\*\*Fix:\*\* .{20,}`)
 )
 
 // TestAlertsHaveTroubleshootingDocs checks that docs/troubleshooting.md gives a cause and a fix for
@@ -135,8 +135,8 @@ var (
 func TestAlertsHaveTroubleshootingDocs(t *testing.T) {
 	explained := map[string]bool{}
 	for section := range strings.SplitSeq(string(readFile(t, "../../docs/troubleshooting.md")), "\n#") {
-		for _, alert := range alertLine.FindAllStringSubmatch(section, -1) {
-			explained[alert[1]] = causeAndFix.MatchString(section)
+		for _, alert := range alertLinePattern.FindAllStringSubmatch(section, -1) {
+			explained[alert[1]] = causeAndFixPattern.MatchString(section)
 		}
 	}
 	for _, name := range alertNames(t) {
@@ -164,7 +164,7 @@ func TestAlertTableMatchesRules(t *testing.T) {
 	}
 	names := alertNames(t)
 	for _, file := range []string{"monitoring.md", "troubleshooting.md"} {
-		for _, name := range alertName.FindAllString(string(readFile(t, "../../docs/"+file)), -1) {
+		for _, name := range alertNamePattern.FindAllString(string(readFile(t, "../../docs/"+file)), -1) {
 			if !slices.Contains(names, name) {
 				t.Errorf("docs/%s names %s, which is not an alert", file, name)
 			}

@@ -47,7 +47,7 @@ func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Clu
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 	var targets []string
 	for id := 1; id <= 3; id++ {
 		targets = append(targets, c.HTTPAddr(id))
@@ -63,7 +63,7 @@ func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Clu
 func startLoad(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
-	load := c.Command(ctx, "mrbench", "mixed", "--addr", c.JoinedClientAddrs(), "--topic", "events", "--create", "--partitions", "6", "--replicas", "3",
+	load := c.Command(ctx, "mrbench", "mixed", "--addr", c.ClientAddrsFlagValue(), "--topic", "events", "--create", "--partitions", "6", "--replicas", "3",
 		"--duration", liveTimeout.String(), "--size", "100", "--clients", "2", "--window", "50", "--rate", "200")
 	load.WaitDelay = time.Second
 	must(t, load.Start())
@@ -111,7 +111,7 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 		must(t, err)
 		return n > 0
 	})
-	wantDataForAllQueries(t, prom, c.HTTPAddr(shown), begin)
+	checkAllQueriesReturnData(t, prom, c.HTTPAddr(shown), begin)
 	lintMetrics(ctx, t, c.HTTPAddr(shown))
 }
 
@@ -144,7 +144,7 @@ func createLaggingConsumerGroup(ctx context.Context, t *testing.T, c *localclust
 	}
 }
 
-func wantDataForAllQueries(t *testing.T, prom *promServer, instance string, since time.Time) {
+func checkAllQueriesReturnData(t *testing.T, prom *promServer, instance string, since time.Time) {
 	t.Helper()
 	values := strings.NewReplacer("$__rate_interval", fmt.Sprintf("%dms", rateWindow.Milliseconds()), "$job", "multiraftd", "$instance", instance)
 	asked, answered := 0, 0

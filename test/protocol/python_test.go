@@ -74,10 +74,10 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
-	must(t, c.Healthy(ctx))
+	must(t, c.WaitHealthy(ctx))
 
 	var stderr bytes.Buffer
-	client := exec.CommandContext(ctx, pythonPath, "client.py", c.JoinedClientAddrs(), "numbers", fmt.Sprint(recordCount))
+	client := exec.CommandContext(ctx, pythonPath, "client.py", c.ClientAddrsFlagValue(), "numbers", fmt.Sprint(recordCount))
 	client.Dir, client.Stderr = dir, &stderr
 	stdout, err := client.StdoutPipe()
 	must(t, err)

@@ -31,8 +31,8 @@ type KV struct {
 // Wrap returns a KV around kv with no corrupt values.
 func Wrap(kv store.KV) *KV { return &KV{KV: kv, corruptKeys: map[string]bool{}} }
 
-// OnDamage implements store.CorruptionNotifier.
-func (k *KV) OnDamage(f func(*store.CorruptionError)) {
+// OnCorruption implements store.CorruptionNotifier.
+func (k *KV) OnCorruption(f func(*store.CorruptionError)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.onCorruption = f
@@ -57,14 +57,14 @@ func (k *KV) CorruptMatchingValues(g raftcore.GroupID, match func(key []byte) bo
 	return corrupted, errors.Join(err, v.Close())
 }
 
-// ReportAllCorruption reports every corrupt value to the OnDamage callback, and returns their
+// ReportAllCorruption reports every corrupt value to the OnCorruption callback, and returns their
 // number.
 func (k *KV) ReportAllCorruption() int {
 	k.mu.Lock()
 	keys := slices.Sorted(maps.Keys(k.corruptKeys))
 	k.mu.Unlock()
 	for _, key := range keys {
-		// Ignore the error: errorIfCorrupt also passes it to the OnDamage callback.
+		// Ignore the error: errorIfCorrupt also passes it to the OnCorruption callback.
 		_ = k.errorIfCorrupt([]byte(key))
 	}
 	return len(keys)
@@ -73,9 +73,9 @@ func (k *KV) ReportAllCorruption() int {
 // IsEntryKey reports whether key holds a Raft log entry.
 func IsEntryKey(key []byte) bool { return len(key) == 1+8+8+1+8 && key[0] == 2 && key[17] == 'L' }
 
-// IsStateKey reports whether key is the store key of a replica's applied state. A replica cannot
-// start if that value is unreadable.
-func IsStateKey(key []byte) bool { return len(key) == 1+8+8+1 && key[0] == 2 && key[17] == 'A' }
+// IsAppliedStateKey reports whether key is the store key of a replica's applied state. A replica
+// cannot start if that value is unreadable.
+func IsAppliedStateKey(key []byte) bool { return len(key) == 1+8+8+1 && key[0] == 2 && key[17] == 'A' }
 
 // MatchEntryAt returns a matcher for the log entry with index i.
 func MatchEntryAt(i raftcore.Index) func(key []byte) bool {
@@ -138,7 +138,7 @@ func (k *KV) View() (store.View, error) {
 }
 
 // errorIfCorrupt returns an error if the value of key is corrupt, and also passes it to the
-// OnDamage callback.
+// OnCorruption callback.
 func (k *KV) errorIfCorrupt(key []byte) error {
 	k.mu.Lock()
 	lost, found := k.corruptKeys[string(key)], k.onCorruption

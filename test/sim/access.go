@@ -40,7 +40,7 @@ type aclChecker struct {
 // returns nil if the simulation tests a rolling upgrade.
 func newACLChecker(sim *simulation, seed uint64) *aclChecker {
 	rnd := rand.New(rand.NewPCG(seed, 16))
-	if rnd.IntN(3) > 0 || sim.upgrade.initialVersion != raftcore.VersionKnown {
+	if rnd.IntN(3) > 0 || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion {
 		return nil
 	}
 	return &aclChecker{sim: sim, rnd: rnd, aclModel: newACLModel(), aclStalenessMax: 2*electionTimeout + time.Duration(rnd.Int64N(int64(3*electionTimeout))), requireAuth: rnd.IntN(2) == 0, highestRevisionByNode: map[uint64]uint64{}}
@@ -160,9 +160,9 @@ func (a *aclChecker) checkProposalResult(res actors.ProposeResult) {
 	cause, _ := res.Outcome.Value.(error)
 	switch v := res.Outcome.Verdict; {
 	case v == raftcore.Accepted && result != nil && result.Revision() <= a.latest().revision && a.stateByRevision[result.Revision()].diff(result) == "":
-		sim.recordFault(accessChanged, "users and rules have revision %d", result.Revision())
-	case v == raftcore.Refused && (errors.Is(cause, metadata.ErrAccessChanged) || errors.Is(cause, metadata.ErrUnknownUser) || errors.Is(cause, metadata.ErrInvalid)):
-		sim.recordFault(accessChangeRejected, "")
+		sim.recordFault(usersOrACLsChanged, "users and rules have revision %d", result.Revision())
+	case v == raftcore.Refused && (errors.Is(cause, metadata.ErrUsersOrACLsChanged) || errors.Is(cause, metadata.ErrUnknownUser) || errors.Is(cause, metadata.ErrInvalid)):
+		sim.recordFault(userOrACLChangeRejected, "")
 	default:
 		sim.failf("a change of rules is lost", "entry %d: %v %v, the log has revision %d", res.EntryPosition.Index, v, res.Outcome.Value, a.latest().revision)
 	}
@@ -292,11 +292,11 @@ func (ac *authClient) authorize(n *node, op acl.Operation, resource acl.Resource
 	}
 	caller := gates.Caller{User: ac.userName, Host: "10.0.0.1", Login: ac.sessionByNode[n.id].user}
 	err := n.authorizer.May(gates.ContextWithCaller(context.Background(), caller), op, resource)
-	ac.checker.sim.hashIntoTrace(n.id, uint64(op), uint64(len(fmt.Sprint(err))))
+	ac.checker.sim.addToTraceHash(n.id, uint64(op), uint64(len(fmt.Sprint(err))))
 	var denied *gates.DeniedError
 	switch {
 	case errors.As(err, &denied) && denied.ACLsMayBeStale:
-		ac.checker.sim.recordFault(deniedStaleACLs, "")
+		ac.checker.sim.recordFault(requestDeniedForStaleACLs, "")
 	case errors.As(err, &denied) && denied.LoginInvalidated:
 		ac.checkLogoutWasJustified(n)
 	default:
@@ -381,7 +381,7 @@ func (n *node) aclStalenessMax() time.Duration {
 func (a *aclChecker) describeNodeWithStaleACLs() string {
 	l := a.sim.leaderOf(raftcore.MetadataGroup)
 	if l == nil {
-		return a.sim.livenessChecker.describeLeaderless(raftcore.MetadataGroup)
+		return a.sim.livenessChecker.describeLeaderlessGroup(raftcore.MetadataGroup)
 	}
 	for _, m := range l.routerCore.Table().Meta.Nodes() {
 		n := a.sim.node(raftcore.NodeID(m.GetNodeId()))

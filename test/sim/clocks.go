@@ -86,17 +86,17 @@ func (c *wrongClockFault) checkEntryTimes(n *node, env *raftv1.Envelope) {
 	}
 }
 
-// restartToErasePeerClocks restarts nodes, so that they lose the correct clock readings that they
-// have received from their peers. This tests that they do not then trust the wrong clock. It
+// eraseClockReadingsByRestart restarts nodes, so that they lose the correct clock readings that
+// they have received from their peers. This tests that they do not then trust the wrong clock. It
 // injects one of two faults:
 //   - All nodes restart, except the node with the wrong clock.
 //   - All nodes restart, and the outbound links of one node with a correct clock are cut.
-func (c *wrongClockFault) restartToErasePeerClocks() {
+func (c *wrongClockFault) eraseClockReadingsByRestart() {
 	sim := c.sim
 	if c.nodeID == 0 || !sim.faultInjector.enabled {
 		return
 	}
-	sim.eventLoop.scheduleAfter(2*electionTimeout+time.Duration(c.rnd.Int64N(int64(4*electionTimeout))), c.restartToErasePeerClocks)
+	sim.eventLoop.scheduleAfter(2*electionTimeout+time.Duration(c.rnd.Int64N(int64(4*electionTimeout))), c.eraseClockReadingsByRestart)
 	wrongNode := sim.nodes[c.nodeID-1]
 	if wrongNode.clock.injectedOffset == 0 || !wrongNode.up {
 		return
@@ -119,7 +119,7 @@ func (c *wrongClockFault) restartToErasePeerClocks() {
 	}
 }
 
-// clockFaultIsolationTime is how long restartToErasePeerClocks cuts a node's links. In that time
+// clockFaultIsolationTime is how long eraseClockReadingsByRestart cuts a node's links. In that time
 // the other nodes can elect a leader, give up waiting for the isolated node's clock reading, and
 // enforce retention.
 const clockFaultIsolationTime = 4 * electionTimeout

@@ -24,24 +24,24 @@ type compactionDriver struct {
 	rnd       *rand.Rand // nil if disabled
 	generator compacted.Generator
 
-	// keyMapBytes and packBytes limit compaction's key map and the size of a pack (a Raft entry
-	// that holds compacted records). 0 means the production default.
-	keyMapBytes, packBytes int
-	bytesPerSecond         int64 // compaction's write rate limit; 0 means the production default
-	// writesGaps is true if a client appends batches that specify their own offsets and skip some,
-	// as a restore from a backup does.
-	writesGaps         bool
+	// keyMapBytes and compactedEntryBytesMax limit compaction's key map and the size of a pack (a
+	// Raft entry that holds compacted records). 0 means the production default.
+	keyMapBytes, compactedEntryBytesMax int
+	cleanerBytesPerSecond               int64 // compaction's write rate limit; 0 means the production default
+	// writesOffsetGaps is true if a client appends batches that specify their own offsets and skip
+	// some, as a restore from a backup does.
+	writesOffsetGaps   bool
 	lastSparseRecordID uint64
 	// cleanerBytesRead is the total number of bytes that compaction had read on all nodes at the
-	// last call of maybeDisturbPass.
+	// last call of maybeDisturbCompaction.
 	cleanerBytesRead uint64
 
 	topic        *trackedTopic // nil until the topic's creation is requested
 	model        *compacted.Topic
 	modelByGroup map[raftcore.GroupID]*compacted.Partition
-	// version7Until is the time until which keepsVersion7 holds a rolling upgrade at cluster
-	// version 7. It is 0 until that time has been chosen.
-	version7Until time.Duration
+	// holdVersion7Until is the time until which shouldHoldClusterVersion7 holds a rolling upgrade
+	// at cluster version 7. It is 0 until that time has been chosen.
+	holdVersion7Until time.Duration
 }
 
 const keyedTopicName = "keyed"
@@ -55,17 +55,17 @@ func newCompactionDriver(sim *simulation, seed uint64) compactionDriver {
 		return compactionDriver{sim: sim}
 	}
 	rnd := rand.New(rand.NewPCG(seed, 38))
-	d := compactionDriver{sim: sim, rnd: rnd, generator: compacted.Generator{Rand: rnd}, modelByGroup: map[raftcore.GroupID]*compacted.Partition{}, writesGaps: rnd.IntN(4) == 0}
+	d := compactionDriver{sim: sim, rnd: rnd, generator: compacted.Generator{Rand: rnd}, modelByGroup: map[raftcore.GroupID]*compacted.Partition{}, writesOffsetGaps: rnd.IntN(4) == 0}
 	// A pack (a batch of compacted records) must fit in a Raft entry, as it does with the
 	// production limits.
-	if d.packBytes = 100 + rnd.IntN(1500); sim.config.entryBytesMax > 0 {
-		d.packBytes = min(d.packBytes, sim.config.entryBytesMax)
+	if d.compactedEntryBytesMax = 100 + rnd.IntN(1500); sim.config.entryBytesMax > 0 {
+		d.compactedEntryBytesMax = min(d.compactedEntryBytesMax, sim.config.entryBytesMax)
 	}
 	if rnd.IntN(2) == 0 {
 		d.keyMapBytes = 1 + rnd.IntN(400) // enough for a key map of 1 to 20 keys
 	}
 	if rnd.IntN(3) == 0 {
-		d.bytesPerSecond = 2000 + rnd.Int64N(10_000)
+		d.cleanerBytesPerSecond = 2000 + rnd.Int64N(10_000)
 	}
 	return d
 }
@@ -86,11 +86,11 @@ func (d *compactionDriver) createTopicAndStartClients() {
 	}
 	d.topic = sim.topicAdmin.createTopicWithConfig(keyedTopicName, 1+d.rnd.IntN(4)/3, 3, config, func() {
 		for i, l := range d.topic.partitions {
-			l.model = d.model.Partitions[i]
+			l.compactionModel = d.model.Partitions[i]
 		}
 	})
 	for i := range d.topic.createCommand.GetPartitions() {
-		d.report(nil, 0, d.model.AddPartition(d.topic.firstOffset(i)))
+		d.failOnError(nil, 0, d.model.AddPartition(d.topic.firstOffset(i)))
 	}
 	if !sim.eventLoop.await(bootstrapTimeout, func() bool { return len(d.topic.partitions) > 0 && sim.livenessChecker.hasLeaders(d.topic) }) {
 		sim.failf("liveness", "the topic with keyed records does not come up")
@@ -100,13 +100,13 @@ func (d *compactionDriver) createTopicAndStartClients() {
 		sim.workload.startProducer(l)
 		d.startTableReadersLoop(l)
 	}
-	if d.writesGaps {
+	if d.writesOffsetGaps {
 		d.appendSparseBatchLoop(d.topic.partitions[0])
 	}
 }
 
-// report fails the simulation if err is not nil. n is the node that was checked, or nil.
-func (d *compactionDriver) report(n *node, g raftcore.GroupID, err error) {
+// failOnError fails the simulation if err is not nil. n is the node that was checked, or nil.
+func (d *compactionDriver) failOnError(n *node, g raftcore.GroupID, err error) {
 	if err == nil {
 		return
 	}
@@ -141,12 +141,12 @@ func (d *compactionDriver) onEntryApplied(n *node, g raftcore.GroupID, a *compac
 	if model == nil || d.sim.violation != nil {
 		return
 	}
-	bounds := compacted.Bounds{LatestMillis: d.latestLeaderMillis()}
+	bounds := compacted.RemovalLimits{LeaderTimeMillisMax: d.leaderClockMillisMax()}
 	if l := d.sim.recordChecker.partitionByGroup[g]; l != nil {
-		bounds.DeleteBefore = l.retention.requestedDeleteOffset
+		bounds.RequestedDeleteOffset = l.retention.requestedDeleteOffset
 	}
 	effects, err := model.Apply(a, bounds)
-	d.report(n, g, err)
+	d.failOnError(n, g, err)
 	counts := &d.sim.faultCounts
 	counts[recordSuperseded] += uint64(effects.SupersededRecords)
 	counts[tombstoneExpired] += uint64(effects.ExpiredTombstones)
@@ -156,10 +156,10 @@ func (d *compactionDriver) onEntryApplied(n *node, g raftcore.GroupID, a *compac
 	}
 }
 
-// latestLeaderMillis returns an upper bound on the current time as any leader computes it from the
-// voters' clocks, in Unix milliseconds. The bound is higher if a node has a wrong clock. As leader,
-// that node must extrapolate its peers' clocks, which is less accurate.
-func (d *compactionDriver) latestLeaderMillis() int64 {
+// leaderClockMillisMax returns an upper bound on the current time as any leader computes it from
+// the voters' clocks, in Unix milliseconds. The bound is higher if a node has a wrong clock. As
+// leader, that node must extrapolate its peers' clocks, which is less accurate.
+func (d *compactionDriver) leaderClockMillisMax() int64 {
 	latest := d.sim.eventLoop.now + clockSkewMax
 	if d.sim.wrongClockFault.nodeID != 0 {
 		latest += retentionClockSkewTolerance
@@ -176,23 +176,23 @@ func (d *compactionDriver) checkReplica(n *node, v store.View, g raftcore.GroupI
 		return
 	}
 	var stored []raftcore.Index
-	d.report(n, g, v.Scan([]byte(entryKey(g, generation, 0)), []byte(entryKey(g, generation, lastTruncated+1)), false, func(key, _ []byte) bool {
+	d.failOnError(n, g, v.Scan([]byte(entryKey(g, generation, 0)), []byte(entryKey(g, generation, lastTruncated+1)), false, func(key, _ []byte) bool {
 		stored = append(stored, indexOfKey(string(key)))
 		return true
 	}))
-	source := compacted.NewSource(v, g, generation)
-	if d.report(n, g, compacted.CheckHeldEntries(source, stored, lastTruncated)); readsRecords {
-		d.report(n, g, model.CheckRecords(source))
+	source := compacted.NewReplicaView(v, g, generation)
+	if d.failOnError(n, g, compacted.CheckRetainedRaftEntries(source, stored, lastTruncated)); readsRecords {
+		d.failOnError(n, g, model.CheckRecords(source))
 	}
 }
 
-// packEntries returns the log indexes of the packs (Raft entries that hold compacted records) of
-// Raft group g.
-func (d *compactionDriver) packEntries(g raftcore.GroupID) (indexes []raftcore.Index) {
+// compactedEntryIndexes returns the log indexes of the packs (Raft entries that hold compacted
+// records) of Raft group g.
+func (d *compactionDriver) compactedEntryIndexes(g raftcore.GroupID) (indexes []raftcore.Index) {
 	if model := d.modelByGroup[g]; model != nil {
 		var err error
-		indexes, err = model.PackEntries()
-		d.report(nil, g, err)
+		indexes, err = model.CompactedEntryIndexes()
+		d.failOnError(nil, g, err)
 	}
 	return indexes
 }
@@ -204,19 +204,21 @@ func (d *compactionDriver) checkRecovered(kv *store.MemKV, l *observedPartition,
 	for offset := range l.valueByOffset { // takes the maximum: the order does not matter
 		ackedEnd = max(ackedEnd, offset+1)
 	}
-	d.report(nil, l.group, withSource(kv.View, l.group, func(s compacted.Source) error { return l.model.CheckRecovered(s, min(end, ackedEnd)) }))
+	d.failOnError(nil, l.group, withReplicaSource(kv.View, l.group, func(s compacted.ReplicaView) error {
+		return l.compactionModel.CheckRecoveredReplica(s, min(end, ackedEnd))
+	}))
 }
 
-// withSource opens a read view of a store, and calls f with a compacted.Source that reads the
-// replica of Raft group g from that view.
-func withSource(openView func() (store.View, error), g raftcore.GroupID, f func(compacted.Source) error) error {
+// withReplicaSource opens a read view of a store, and calls f with a compacted.ReplicaView that
+// reads the replica of Raft group g from that view.
+func withReplicaSource(openView func() (store.View, error), g raftcore.GroupID, f func(compacted.ReplicaView) error) error {
 	v, err := openView()
 	if err != nil {
 		return err
 	}
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err == nil {
-		err = f(compacted.NewSource(v, g, generation))
+		err = f(compacted.NewReplicaView(v, g, generation))
 	}
 	return errors.Join(err, v.Close())
 }
@@ -225,13 +227,13 @@ func withSource(openView func() (store.View, error), g raftcore.GroupID, f func(
 // It also checks the acknowledged records against the model. isDense is false if the log may have
 // offset gaps, which package history cannot check.
 func (d *compactionDriver) uncompactedLog(l *observedPartition) (start raftcore.Offset, ids []uint64, isDense bool) {
-	s := l.model.Summary()
-	for offset, id := range l.model.IDs() {
+	s := l.compactionModel.Summary()
+	for offset, id := range l.compactionModel.RecordIDs() {
 		if d.sim.recordChecker.checkValuesUnchanged(l, "the final log", offset, []uint64{id}); offset >= s.LogStart {
 			ids = append(ids, id)
 		}
 	}
-	return s.LogStart, ids, !d.writesGaps || l.partitionIndex > 0
+	return s.LogStart, ids, !d.writesOffsetGaps || l.partitionIndex > 0
 }
 
 // alterSettingsLoop changes the topic's settings at random intervals during the fault phase.
@@ -245,19 +247,20 @@ func (d *compactionDriver) alterSettingsLoop() {
 	if leader == nil || !leader.routerCore.Version().Has(raftcore.FeatureCompaction) || d.topic.softDeleted {
 		return
 	}
-	c := compacted.Change{Settings: d.generator.Settings()}
+	c := compacted.SettingsChange{Settings: d.generator.Settings()}
 	if d.rnd.IntN(4) == 0 {
 		c.Compacting = new(c.Policy != compacted.Delete && d.rnd.IntN(2) == 0)
 	}
 	d.topic.maybeCutLinkFromMetadataLeader()
-	d.alter(c)
+	d.alterSettings(c)
 }
 
-// alter proposes a change of the topic's settings, without retrying. Like the AlterTopic RPC, it
-// acknowledges the change only after all partition leaders have stopped using the old settings.
-func (d *compactionDriver) alter(c compacted.Change) {
+// alterSettings proposes a change of the topic's settings, without retrying. Like the AlterTopic
+// RPC, it acknowledges the change only after all partition leaders have stopped using the old
+// settings.
+func (d *compactionDriver) alterSettings(c compacted.SettingsChange) {
 	sim, command := d.sim, c.AlterCommand(d.topic.topicID)
-	d.model.Expect(marshalCommand(command), c)
+	d.model.ExpectChange(marshalCommand(command), c)
 	sim.logf("topic %d is to have the settings %+v", d.topic.topicID, c)
 	sim.proposeMetadata(nil, command, func(res actors.ProposeResult) {
 		if res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
@@ -267,38 +270,39 @@ func (d *compactionDriver) alter(c compacted.Change) {
 			// Acknowledge in a later event. The model learns of applied entries from the status
 			// that the leader publishes, and the leader responds before it publishes that status.
 			sim.eventLoop.scheduleAfter(0, func() {
-				d.model.Acknowledge(res.EntryPosition.Index)
+				d.model.AcknowledgeChange(res.EntryPosition.Index)
 				sim.recordFault(cleanupSettingsAltered, "the settings of topic %d at index %d are acknowledged", d.topic.topicID, res.EntryPosition.Index)
 			})
 		})
 	})
 }
 
-// keepsVersion7 reports whether a rolling upgrade must stay at cluster version 7, the last version
-// without compaction. While the upgrade waits, keepsVersion7 gives the topic the compact policy. A
-// policy that was set at version 7 must not start compaction, even after the upgrade.
-func (d *compactionDriver) keepsVersion7(current raftcore.Version) bool {
+// shouldHoldClusterVersion7 reports whether a rolling upgrade must stay at cluster version 7, the
+// last version without compaction. While the upgrade waits, shouldHoldClusterVersion7 gives the
+// topic the compact policy. A policy that was set at version 7 must not start compaction, even
+// after the upgrade.
+func (d *compactionDriver) shouldHoldClusterVersion7(current raftcore.Version) bool {
 	if d.topic == nil {
 		return false
 	}
-	if d.version7Until == 0 {
-		if s, _ := d.model.Latest(); s.Policy != compacted.Compact {
+	if d.holdVersion7Until == 0 {
+		if s, _ := d.model.LatestSettings(); s.Policy != compacted.Compact {
 			if current == raftcore.Version7 {
-				d.alter(compacted.Change{Settings: d.generator.ShortSettings()})
+				d.alterSettings(compacted.SettingsChange{Settings: d.generator.FastCompactionSettings()})
 			}
 			return true
 		}
-		d.version7Until = d.sim.eventLoop.now + time.Duration(d.rnd.Int64N(int64(2*electionTimeout)))
+		d.holdVersion7Until = d.sim.eventLoop.now + time.Duration(d.rnd.Int64N(int64(2*electionTimeout)))
 		d.sim.recordFault(compactPolicyBeforeVersion8, "topic %d has the compact policy at cluster version 7", d.topic.topicID)
 	}
-	return d.sim.eventLoop.now < d.version7Until
+	return d.sim.eventLoop.now < d.holdVersion7Until
 }
 
-// maybeDisturbPass sometimes interferes with a compaction in progress. It is called each time an
-// actor on node n has run. If compaction has read data since the last call, it may repeat an old
+// maybeDisturbCompaction sometimes interferes with a compaction in progress. It is called each time
+// an actor on node n has run. If compaction has read data since the last call, it may repeat an old
 // compaction command or switch the topic to the delete policy. Either request races with the next
 // compaction command.
-func (d *compactionDriver) maybeDisturbPass(n *node) {
+func (d *compactionDriver) maybeDisturbCompaction(n *node) {
 	if d.topic == nil {
 		return
 	}
@@ -310,9 +314,9 @@ func (d *compactionDriver) maybeDisturbPass(n *node) {
 	case perMille < 100:
 		d.repeatOldCommand(n)
 	case perMille < 110:
-		c := compacted.Change{Settings: d.generator.Settings()}
+		c := compacted.SettingsChange{Settings: d.generator.Settings()}
 		c.Policy = compacted.Delete
-		d.alter(c)
+		d.alterSettings(c)
 	}
 }
 
@@ -320,7 +324,7 @@ func (d *compactionDriver) maybeDisturbPass(n *node) {
 // simulates a delayed command from a former leader, which must have no effect.
 func (d *compactionDriver) repeatOldCommand(n *node) {
 	l := d.topic.partitions[d.rnd.IntN(len(d.topic.partitions))]
-	if old := l.model.AppliedCommands(); len(old) > 0 && n == d.sim.leaderOf(l.group) {
+	if old := l.compactionModel.AppliedCommands(); len(old) > 0 && n == d.sim.leaderOf(l.group) {
 		payload := old[len(old)-1-d.rnd.IntN(min(len(old), 10))]
 		n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(actors.ProposeResult) {})}})
 	}
@@ -363,9 +367,9 @@ const (
 	// pass or to remove the last tombstones. It allows for the minute that a node waits after a
 	// compaction error.
 	compactionPassTimeout = 120 * time.Second
-	// finalPassesMax limits how many compaction passes awaitCompacted waits for. A topic can need
-	// many passes if the cleaner's key map is configured to be tiny.
-	finalPassesMax = 8
+	// finalCompactionPassesMax limits how many compaction passes awaitCompacted waits for. A topic
+	// can need many passes if the cleaner's key map is configured to be tiny.
+	finalCompactionPassesMax = 8
 )
 
 // awaitCompacted checks that a healthy cluster compacts the idle topic completely. Afterwards no
@@ -375,23 +379,23 @@ func (d *compactionDriver) awaitCompacted() {
 	if d.topic == nil || sim.violation != nil {
 		return
 	}
-	s, isCompacting := d.model.Latest()
+	s, isCompacting := d.model.LatestSettings()
 	if s.Policy == compacted.Compact && !isCompacting {
 		// Compaction is off although the policy is "compact". Check that setting the same policy
 		// again does not turn compaction on.
-		d.awaitAltered(compacted.Change{Settings: d.generator.ShortSettings()})
+		d.awaitSettingsAltered(compacted.SettingsChange{Settings: d.generator.FastCompactionSettings()})
 		sim.eventLoop.runUntil(sim.eventLoop.now + 2*electionTimeout)
 	}
 	// New settings restart the cleaner, which compacts the topic. Sometimes keep the current
 	// settings, to check that the cleaner also resumes without a restart.
 	if !isCompacting || !s.CompactsEverything() || d.rnd.IntN(2) == 0 {
-		s = d.generator.ShortSettings()
-		d.awaitAltered(compacted.Change{Settings: s, Compacting: new(true)})
+		s = d.generator.FastCompactionSettings()
+		d.awaitSettingsAltered(compacted.SettingsChange{Settings: s, Compacting: new(true)})
 	}
-	for range finalPassesMax {
+	for range finalCompactionPassesMax {
 		passes := sim.faultCounts[compactionPassCompleted]
 		if !sim.eventLoop.await(compactionPassTimeout, func() bool {
-			return sim.faultCounts[compactionPassCompleted] > passes || d.isFullyCompacted() || d.hasFutureLogTime()
+			return sim.faultCounts[compactionPassCompleted] > passes || d.isFullyCompacted() || d.hasFarFutureTimestamp()
 		}) {
 			sim.failf("liveness", "compaction makes no progress for %v with the settings %+v; first partition: %+v", compactionPassTimeout, s, d.model.Partitions[0].Summary())
 		}
@@ -400,26 +404,28 @@ func (d *compactionDriver) awaitCompacted() {
 		sim.recordFault(topicFullyCompacted, "topic %d is fully compacted", d.topic.topicID)
 		return
 	}
-	d.awaitAltered(compacted.Change{Settings: s, Compacting: new(false)})
+	d.awaitSettingsAltered(compacted.SettingsChange{Settings: s, Compacting: new(false)})
 }
 
 func (d *compactionDriver) isFullyCompacted() bool {
 	return !slices.ContainsFunc(d.model.Partitions, func(p *compacted.Partition) bool { return !p.IsFullyCompacted() })
 }
 
-// hasFutureLogTime reports whether a wrong clock has given an entry of any partition a timestamp
-// that is years ahead. The partition's records then never become old enough to be compacted.
-func (d *compactionDriver) hasFutureLogTime() bool {
+// hasFarFutureTimestamp reports whether a wrong clock has given an entry of any partition a
+// timestamp that is years ahead. The partition's records then never become old enough to be
+// compacted.
+func (d *compactionDriver) hasFarFutureTimestamp() bool {
 	return slices.ContainsFunc(d.model.Partitions, func(p *compacted.Partition) bool {
-		return p.LogMillis() > d.latestLeaderMillis()+(year/2).Milliseconds()
+		return p.LatestEntryMillis() > d.leaderClockMillisMax()+(year/2).Milliseconds()
 	})
 }
 
-// awaitAltered proposes a change of the topic's settings repeatedly, until the change is committed.
-func (d *compactionDriver) awaitAltered(c compacted.Change) {
+// awaitSettingsAltered proposes a change of the topic's settings repeatedly, until the change is
+// committed.
+func (d *compactionDriver) awaitSettingsAltered(c compacted.SettingsChange) {
 	for end := d.sim.eventLoop.now + convergeTimeout; d.sim.violation == nil; {
-		if d.alter(c); d.sim.eventLoop.await(electionTimeout, func() bool {
-			s, isCompacting := d.model.Latest()
+		if d.alterSettings(c); d.sim.eventLoop.await(electionTimeout, func() bool {
+			s, isCompacting := d.model.LatestSettings()
 			return s == c.Settings && (c.Compacting == nil || isCompacting == *c.Compacting)
 		}) {
 			return

@@ -96,9 +96,9 @@ func randomConfig(rnd *rand.Rand) simConfig {
 // snapshotConfig holds settings that force nodes to send Raft snapshots. The zero value keeps the
 // production defaults, under which a simulation is too short to need a snapshot.
 type snapshotConfig struct {
-	// logRetention is the retention of the metadata log. It is so short that a lagging replica
-	// needs a snapshot.
-	logRetention                            actors.Keep
+	// metadataLogRetention is the retention of the metadata log. It is so short that a lagging
+	// replica needs a snapshot.
+	metadataLogRetention                    actors.Keep
 	chunkBytes                              int    // small, so that a snapshot has many chunks
 	chunkLossPerMille, chunkCorruptPerMille uint64 // chance per chunk of a broken stream, or a bit flip
 	metadataCommandIntervalMax              time.Duration
@@ -112,8 +112,8 @@ func randomSnapshotConfig(seed uint64) snapshotConfig {
 		return snapshotConfig{}
 	}
 	s := snapshotConfig{
-		logRetention: actors.Keep{Entries: 2 + rnd.IntN(12), Bytes: 1 << 20},
-		chunkBytes:   100 + rnd.IntN(900), metadataCommandIntervalMax: time.Duration(20+rnd.IntN(200)) * time.Millisecond,
+		metadataLogRetention: actors.Keep{Entries: 2 + rnd.IntN(12), Bytes: 1 << 20},
+		chunkBytes:           100 + rnd.IntN(900), metadataCommandIntervalMax: time.Duration(20+rnd.IntN(200)) * time.Millisecond,
 	}
 	if rnd.IntN(3) > 0 {
 		s.chunkLossPerMille = rnd.Uint64N(300)

@@ -18,14 +18,14 @@ type consumerGroup struct {
 	rnd                  *rand.Rand
 	coordinatorRaftGroup raftcore.GroupID // the coordinator's Raft group; 0 until it is created
 	members              []*consumerMember
-	membersCreated       int
+	createdMemberCount   int
 	stopped              bool
 	// serverSideAssignment is true if the coordinator assigns the partitions (KIP-848), and false
 	// if the consumer group's leader does. partitionsAddedAt is the time at which the topic gains
 	// partitions.
 	serverSideAssignment bool
 	partitionsAddedAt    time.Duration
-	partitionOwners      [consumedPartitions]partitionOwner
+	partitionOwners      [consumedPartitionCount]partitionOwner
 
 	leaderByGeneration map[int32]string // member ID of the consumer group's leader
 	// assignmentsByGeneration holds the group leader's assignment, by generation and member ID.
@@ -33,13 +33,13 @@ type consumerGroup struct {
 	// latestGeneration is the highest generation in which a member got its assignment.
 	latestGeneration   int32
 	latestGenerationAt time.Duration
-	offsetCommits      [consumedPartitions]offsetCommitHistory
+	offsetCommits      [consumedPartitionCount]offsetCommitHistory
 }
 
 const (
-	consumedPartitions = 4
-	consumedTopicID    = 1 << 60 // larger than any real topic ID
-	consumersMax       = 4
+	consumedPartitionCount = 4
+	consumedTopicID        = 1 << 60 // larger than any real topic ID
+	consumersMax           = 4
 )
 
 // newConsumerGroup returns a consumer group for two thirds of the seeds, and nil for the others. It
@@ -47,7 +47,7 @@ const (
 func newConsumerGroup(sim *simulation, seed uint64) *consumerGroup {
 	rnd := rand.New(rand.NewPCG(seed, 13))
 	kind := rnd.IntN(3)
-	if kind > 1 || sim.upgrade.initialVersion != raftcore.VersionKnown {
+	if kind > 1 || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion {
 		return nil
 	}
 	c := &consumerGroup{sim: sim, rnd: rnd, leaderByGeneration: map[int32]string{}, assignmentsByGeneration: map[int32]map[string]string{}}
@@ -81,8 +81,8 @@ func (c *consumerGroup) addMember() {
 	if c.stopped {
 		return
 	}
-	c.membersCreated++
-	m := &consumerMember{group: c, consumerNumber: c.membersCreated}
+	c.createdMemberCount++
+	m := &consumerMember{group: c, consumerNumber: c.createdMemberCount}
 	c.members = append(c.members, m)
 	m.start()
 	c.sim.eventLoop.scheduleAfter(time.Duration(c.rnd.Int64N(int64(20*electionTimeout))), func() {
@@ -174,10 +174,10 @@ func (c *consumerGroup) describeAssignmentProblem() string {
 	if c.coordinatorRaftGroup == 0 {
 		return "there is no coordinator"
 	}
-	readers := [consumedPartitions]int{}
+	readers := [consumedPartitionCount]int{}
 	for _, m := range c.members {
 		if c.serverSideAssignment {
-			for p := range consumedPartitions {
+			for p := range consumedPartitionCount {
 				if m.isReading(p) {
 					readers[p]++
 				}

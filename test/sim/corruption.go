@@ -56,7 +56,7 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	if g == sim.partialLeaveJointFault.group && sim.partialLeaveJointFault.leaveJointIndex > 0 {
 		return
 	}
-	if l == nil || !l.routerCore.Table().Meta.Version().Has(raftcore.FeatureReplaceCorrupt) || len(l.status(g).Voters) < 3 {
+	if l == nil || !l.routerCore.Table().Meta.Version().Has(raftcore.FeatureReplaceCorruptReplica) || len(l.status(g).Voters) < 3 {
 		return
 	}
 	// Skip a Raft group with fewer than three replicas before or after its current move. Otherwise
@@ -72,7 +72,7 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 		unavailableVoter = s.Voters[rnd.IntN(len(s.Voters))]
 	}
 	sharedIndex := s.FirstIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstIndex+2)))
-	if packs := sim.compaction.packEntries(g); len(packs) > 0 && rnd.IntN(2) == 0 {
+	if packs := sim.compaction.compactedEntryIndexes(g); len(packs) > 0 && rnd.IntN(2) == 0 {
 		// Corrupt a pack (a Raft entry that holds compacted records). Packs usually precede the
 		// first index of the Raft log.
 		sharedIndex = packs[rnd.IntN(len(packs))]
@@ -210,7 +210,7 @@ func (cr *corruptionInjector) isCorruptSomewhere(key string) bool {
 func (cr *corruptionInjector) isEntryRetained(key string) bool {
 	l := cr.sim.recordChecker.partitionByGroup[groupOfKey(key)]
 	records, ok := cr.sim.stateMachineChecker.referenceByGroup[groupOfKey(key)].stateMachine.(actors.RecordStateMachine)
-	return ok && l != nil && !l.deleting && (indexOfKey(key) > records.Discarded() || slices.Contains(cr.sim.compaction.packEntries(l.group), indexOfKey(key)))
+	return ok && l != nil && !l.deleting && (indexOfKey(key) > records.Discarded() || slices.Contains(cr.sim.compaction.compactedEntryIndexes(l.group), indexOfKey(key)))
 }
 
 // isIntactOnOtherDisk reports whether any disk holds an intact copy of a log entry, not counting

@@ -255,7 +255,7 @@ func (rc *recoveredCluster) leader(g raftcore.GroupID) *recoveredNode {
 func (rc *recoveredCluster) checkRecoveredRecords() {
 	safeBelow := map[raftcore.GroupID]raftcore.Offset{}
 	for _, d := range rc.recoveryPlan.GroupRecoveries {
-		if safeBelow[d.Group] = d.SurvivingRecordsEnd; d.MajoritySurvived {
+		if safeBelow[d.Group] = d.SurvivingEndOffset; d.MajoritySurvived {
 			safeBelow[d.Group] = 1 << 60
 		}
 	}
@@ -269,7 +269,7 @@ func (rc *recoveredCluster) checkRecoveredRecords() {
 		if !limited {
 			below = 1 << 60
 		}
-		if l.model != nil {
+		if l.compactionModel != nil {
 			rc.sim.compaction.checkRecovered(n.kv, l, below)
 			continue
 		}
@@ -305,7 +305,7 @@ func (rc *recoveredCluster) checkPartitionsAcceptAppends() {
 		}
 		asked++
 		n.routerCore.Dispatch(dispatch.Routed{Group: d.Group, Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
-			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted && res.Outcome.Offset >= d.SurvivingRecordsEnd {
+			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted && res.Outcome.Offset >= d.SurvivingEndOffset {
 				stored++
 			}
 		})}})
@@ -365,7 +365,7 @@ func (rc *recoveredCluster) startNode(old *node) *recoveredNode {
 	n.routerCore = nodes.Assemble(self, nodes.Parts{
 		KV: n.kv, Sender: n, Snapshots: n, Clock: n, Space: &n.diskSpace, Logger: discardLogger, Dispatcher: n,
 		OnFailure:     func(err error) { rc.sim.failf("a node fails after a recovery", "node %d: %v", n.id, err) },
-		Controller:    actors.ControllerConfig{RebalanceAfterTicks: rc.sim.rebalanceDriver.waitTicks, MinuteTicks: rc.sim.joinAndDrainDriver.ticksPerMinute, Coordinators: -1},
+		Controller:    actors.ControllerConfig{RebalanceAfterTicks: rc.sim.rebalanceDriver.stableWaitTicks, MinuteTicks: rc.sim.joinAndDrainDriver.ticksPerMinute, Coordinators: -1},
 		Adjust:        func(c *dispatch.Config) { c.Partitions = rc.sim.singleBatchProducers.limits },
 		ActorCounters: &rc.sim.actorMetrics, CoreCounters: &raftcore.Counters{}, RouterCounters: &dispatch.Counters{},
 	})

@@ -42,9 +42,9 @@ type disk struct {
 	leaderWritesStalledSince map[raftcore.GroupID]time.Duration
 }
 
-// decrementReachesZero decrements *left and reports whether that brought it to zero. A value of 0
+// countDownToFault decrements *left and reports whether that brought it to zero. A value of 0
 // means that no countdown is running, and stays unchanged.
-func decrementReachesZero(left *int) bool {
+func countDownToFault(left *int) bool {
 	if *left == 0 {
 		return false
 	}
@@ -71,7 +71,7 @@ func (d *disk) View() (store.View, error) {
 }
 
 func (d *disk) maybeFailRead() error {
-	if !decrementReachesZero(&d.readsUntilError) {
+	if !countDownToFault(&d.readsUntilError) {
 		return nil
 	}
 	d.node.hadIOError = true
@@ -113,7 +113,7 @@ func (d *disk) Commit(b *store.Batch, sync bool) error {
 	case d.node.hadIOError && d.commitsUntilError < 0:
 		d.node.sim.failf("fail-stop", "node %d writes again after a write that failed", d.node.id)
 		return errIO
-	case decrementReachesZero(&d.commitsUntilError):
+	case countDownToFault(&d.commitsUntilError):
 		d.commitsUntilError = -1
 		d.node.hadIOError = true
 		d.node.sim.recordFault(writeError, "node %d: a write fails", d.node.id)
@@ -123,7 +123,7 @@ func (d *disk) Commit(b *store.Batch, sync bool) error {
 			}
 		}
 		return errIO
-	case decrementReachesZero(&d.commitsUntilCrash):
+	case countDownToFault(&d.commitsUntilCrash):
 		if err := d.node.commitToDisk(b, false); err != nil {
 			return err
 		}
@@ -177,10 +177,10 @@ func (d *disk) endStall() {
 	}
 }
 
-// healthy reports whether at least faultFreeTimeUntilHealthy has passed since the disk was last
+// healthy reports whether at least faultFreeDurationMin has passed since the disk was last
 // slow or stalled.
 func (d *disk) healthy() bool {
-	return d.slowDiskLatencyMax == 0 && d.stalledUntil <= d.node.sim.eventLoop.now && d.node.sim.eventLoop.now-d.healthySince >= faultFreeTimeUntilHealthy
+	return d.slowDiskLatencyMax == 0 && d.stalledUntil <= d.node.sim.eventLoop.now && d.node.sim.eventLoop.now-d.healthySince >= faultFreeDurationMin
 }
 
 // In many simulations the nodes' disks use the journal, as in production. Each node then also
@@ -395,16 +395,16 @@ func (ds *diskFullInjector) fillOneDisk(n *node, level actors.SpaceLevel, length
 	}
 	n.diskSpace.Set(level)
 	sim.recordFault(fullDisk, "node %d's disk has little room, %v, for %v", n.id, level, length)
-	epoch := sim.network.fullHealCount
+	epoch := sim.network.healAllFaultsCount
 	sim.eventLoop.scheduleAfter(length, func() {
-		if epoch == sim.network.fullHealCount {
-			n.freeDiskSpace()
+		if epoch == sim.network.healAllFaultsCount {
+			n.endDiskFullFault()
 		}
 	})
 }
 
-// freeDiskSpace ends a full-disk fault.
-func (n *node) freeDiskSpace() { n.diskSpace.Set(actors.SpaceEnough) }
+// endDiskFullFault ends a full-disk fault.
+func (n *node) endDiskFullFault() { n.diskSpace.Set(actors.SpaceEnough) }
 
 // rejectsAppend mimics the gRPC service's disk space check: a leader rejects an append if its own
 // disk or a majority of the voters' disks is full. It returns false on a follower, which does not
@@ -415,7 +415,7 @@ func (ds *diskFullInjector) rejectsAppend(n *node, g raftcore.GroupID) bool {
 		return false
 	}
 	if h, _ := n.routerCore.Table().Hosted(g); n.routerCore.RoomFor(h) != nil {
-		ds.sim.recordFault(rejectedDiskFull, "")
+		ds.sim.recordFault(appendRejectedForFullDisk, "")
 		return true
 	}
 	ds.checkAppendAdmission(n, s)

@@ -22,8 +22,8 @@ type corruptValue struct {
 
 var errChecksum = errors.New("injected: a checksum does not match")
 
-// OnDamage implements store.CorruptionNotifier.
-func (d *disk) OnDamage(f func(*store.CorruptionError)) { d.onCorruption = f }
+// OnCorruption implements store.CorruptionNotifier.
+func (d *disk) OnCorruption(f func(*store.CorruptionError)) { d.onCorruption = f }
 
 // Restore implements store.ValueRestorer.
 func (d *disk) Restore(key, value []byte) (bool, error) {
@@ -91,7 +91,7 @@ func groupOfKey(key string) raftcore.GroupID {
 	return g
 }
 
-func generationOfKey(key string) uint64 { return binary.BigEndian.Uint64([]byte(key[9:])) }
+func keyGenerationOf(key string) uint64 { return binary.BigEndian.Uint64([]byte(key[9:])) }
 
 func indexOfKey(key string) raftcore.Index {
 	return raftcore.Index(binary.BigEndian.Uint64([]byte(key[len(key)-8:])))
@@ -174,7 +174,7 @@ func (cv *corruptValueTracker) viewIncludingUnsyncedWrites() store.View {
 // at that index.
 func (cv *corruptValueTracker) hasIntactEntry(v store.View, key string) bool {
 	m := cv.node.sim.stateMachineChecker.referenceByGroup[groupOfKey(key)]
-	at, data, err := store.ReadEntryData(v, groupOfKey(key), generationOfKey(key), indexOfKey(key))
+	at, data, err := store.ReadEntryData(v, groupOfKey(key), keyGenerationOf(key), indexOfKey(key))
 	_, lost := cv.byKey[key]
 	return err == nil && !lost && m != nil && at.Index <= m.appliedIndex && entryHash(at, data) == m.entryHashes[at.Index]
 }

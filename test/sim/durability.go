@@ -190,14 +190,14 @@ func (dc *durabilityChecker) checkSnapshotResponse(req *raftv1.InstallSnapshotRe
 	// Check the vote only in the response's term. In a later term, the disk may hold a vote that
 	// has not been sent yet.
 	if s.Term == resp.GetTerm() {
-		dc.checkVoteWasCast(s)
+		dc.checkVoteAfterSnapshot(s)
 	}
 }
 
-// checkVoteWasCast checks the Raft vote on a replica's disk after the replica has installed a
+// checkVoteAfterSnapshot checks the Raft vote on a replica's disk after the replica has installed a
 // snapshot. The stored vote must be one that the replica has sent, a vote for itself, or the vote
 // that was on disk when the node started.
-func (dc *durabilityChecker) checkVoteWasCast(s store.ReplicaSummary) {
+func (dc *durabilityChecker) checkVoteAfterSnapshot(s store.ReplicaSummary) {
 	vote, before := raftcore.ReplicaID(s.Vote), dc.replicasOnDiskAtStart[s.Group]
 	sent := dc.node.sim.raftChecker.votes[groupTermKey{s.Group, s.Term, s.Replica}]
 	if vote != 0 && vote != s.Replica && vote != sent && (before.Term != s.Term || before.Vote != s.Vote) {

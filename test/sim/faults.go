@@ -50,13 +50,13 @@ const (
 	nodeJoined
 	nodeDrained
 	fullDisk
-	rejectedDiskFull
+	appendRejectedForFullDisk
 	topicDeleted
 	topicRecreated
 	leaderRebalanced
 	staleLeaderReconnected
 	leaderTransferHidden
-	jointExitHidden
+	leaveJointHidden
 	leaderDeposed
 	gracefulStop
 	deadNodeReplaced
@@ -70,16 +70,16 @@ const (
 	recordsDeleted
 	consumerDied
 	consumersRebalanced
-	nonzeroFirstOffset
+	topicStartedAtNonzeroOffset
 	entriesCorrupted
-	accessChanged
-	accessChangeRejected
-	deniedStaleACLs
+	usersOrACLsChanged
+	userOrACLChangeRejected
+	requestDeniedForStaleACLs
 	disksLost
 	lostDisksReturned
 	topicSoftDeleted
 	topicUndeleted
-	jointExitDelayed
+	leaveJointDelayed
 	entryRepaired
 	sequenceRestarted
 	offsetCheckedWithQuorum
@@ -91,11 +91,11 @@ const (
 	cleanupSettingsAltered
 	compactPolicyBeforeVersion8
 	sparseBatchAppended
-	tableRead
+	keyedPartitionFullyRead
 	transactionMessageDelayed
 	firstTransactionEvent // starts a range with one faultKind per transactional.Event
-	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventCount)
-	numFaultKinds         = firstRebalancingEvent + faultKind(rebalancing.EventCount)
+	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventKindCount)
+	numFaultKinds         = firstRebalancingEvent + faultKind(rebalancing.EventKindCount)
 )
 
 var faultNames = [numFaultKinds]string{
@@ -156,8 +156,8 @@ func (fi *faultInjector) start() {
 func (fi *faultInjector) stop() {
 	sim := fi.sim
 	fi.enabled, sim.network.lossy = false, false
-	sim.network.fullHealCount++
-	sim.network.inProcessTransport.SetFaults(transport.Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
+	sim.network.healAllFaultsCount++
+	sim.network.inProcessTransport.SetFaults(transport.NetworkFaults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 	// RestoreLink sends no messages, so the order does not matter.
 	for at, n := range sim.network.blockCountByLink {
 		if n > 0 {
@@ -170,7 +170,7 @@ func (fi *faultInjector) stop() {
 			n.crash()
 			n.start()
 		}
-		n.freeDiskSpace()
+		n.endDiskFullFault()
 		if n.disk != nil {
 			n.disk.commitsUntilError, n.disk.readsUntilError, n.disk.commitsUntilCrash = min(n.disk.commitsUntilError, 0), 0, 0
 			n.disk.slowDiskLatencyMax, n.disk.stalledUntil = 0, sim.eventLoop.now

@@ -118,11 +118,11 @@ func (lf *leaderFaultInjector) maybeReconnectStaleLeader(n *node, g raftcore.Gro
 	reconnectAfter := sim.randomDuration(0, electionTimeout/2)
 	sim.network.blockLink(old.id, n.id, reconnectAfter+electionTimeout)
 	sim.network.blockLink(n.id, old.id, reconnectAfter+electionTimeout)
-	epoch := sim.network.fullHealCount
+	epoch := sim.network.healAllFaultsCount
 	sim.eventLoop.scheduleAfter(reconnectAfter, func() {
 		// Do nothing if all faults were healed in the meantime. The scenario may since have
 		// isolated a node on purpose, and reconnecting would undo that.
-		if epoch != sim.network.fullHealCount {
+		if epoch != sim.network.healAllFaultsCount {
 			return
 		}
 		for _, m := range sim.nodes {
@@ -308,7 +308,7 @@ func (p *partialLeaveJointFault) onReplicaStatusChange(n *node, last, s *actors.
 	if p.leaveJointIndex == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !sim.faultInjector.enabled {
 		return
 	}
-	sim.recordFault(jointExitHidden, "group %d: membership %v is in effect, but node %d has not sent it to any remaining member", s.Group, s.Voters, n.id)
+	sim.recordFault(leaveJointHidden, "group %d: membership %v is in effect, but node %d has not sent it to any remaining member", s.Group, s.Voters, n.id)
 	more := 50 * time.Millisecond
 	if p.rnd.IntN(2) == 0 {
 		more = electionTimeout
@@ -350,7 +350,7 @@ func (l *delayedLeaveJointFault) shouldDrop(n *node, env *raftv1.Envelope) bool 
 	end := groupIndexKey{g, leaveJointEntryIndex(n.status(g), env)}
 	if end.index != 0 && l.dropUntil[end] == 0 {
 		l.dropUntil[end] = sim.eventLoop.now + leaveJointDelay
-		sim.recordFault(jointExitDelayed, "group %d: entry %d, which ends its joint membership, is not delivered for %v", g, end.index, leaveJointDelay)
+		sim.recordFault(leaveJointDelayed, "group %d: entry %d, which ends its joint membership, is not delivered for %v", g, end.index, leaveJointDelay)
 	}
 	return sim.eventLoop.now < l.dropUntil[end]
 }

@@ -26,16 +26,16 @@ import (
 //   - Limits that must fit the largest entry (the size of a Raft message, BatchBytesMax). A test of
 //     package node sends such an entry through all of them.
 type loweredLimits struct {
-	storeCommitBytesMax    int
-	actorBatchMessagesMax  int // messages per loop iteration of a replica or log writer
-	shortEntriesBytesMax   int
-	indexRowsPerReadMax    int // index rows that one read may scan in the store
-	concurrentSnapshotsMax int // concurrent outgoing snapshots per node
-	peerSendDelayMillis    int // how long messages for a peer are buffered before they are sent
-	raftLimits             raftcore.Limits
-	controllerLimits       actors.PlanLimits
-	nodeLimits             dispatch.Limits
-	transportLimits        transport.OutboxLimits
+	storeCommitBytesMax     int
+	messagesPerIterationMax int // messages per loop iteration of a replica or log writer
+	lowDiskAppendBytesMax   int
+	indexRowsPerReadMax     int // index rows that one read may scan in the store
+	concurrentSnapshotsMax  int // concurrent outgoing snapshots per node
+	peerSendDelayMillis     int // how long messages for a peer are buffered before they are sent
+	raftLimits              raftcore.Limits
+	controllerLimits        actors.PlanLimits
+	nodeLimits              dispatch.Limits
+	transportLimits         transport.OutboxLimits
 }
 
 // randomLimits returns the limits that a seed lowers. Each limit is lowered independently, with a
@@ -54,8 +54,8 @@ func randomLimits(seed uint64) (l loweredLimits) {
 		*to = uint64(n)
 	}
 	lower(&l.storeCommitBytesMax, 1, 2000)
-	lower(&l.actorBatchMessagesMax, 1, 8)
-	lower(&l.shortEntriesBytesMax, 100, 1000)
+	lower(&l.messagesPerIterationMax, 1, 8)
+	lower(&l.lowDiskAppendBytesMax, 100, 1000)
 	lower(&l.indexRowsPerReadMax, 2, 6)
 	bytes(&l.raftLimits.AppendBytesMax, 1, 1000)
 	lower(&l.raftLimits.AppendsInFlightMax, 1, 4)
@@ -90,7 +90,7 @@ func randomLimits(seed uint64) (l loweredLimits) {
 	lower(&l.transportLimits.ExtraBytesForNonAppends, 50, 500)
 	lower(&l.transportLimits.FrameTargetBytes, 1, 1000)
 	lower(&l.transportLimits.BulkEnvelopeBytesMin, 50, 500)
-	lower(&l.transportLimits.AssumedLostBytes, 2000, 10_000)
+	lower(&l.transportLimits.BytesAssumedLostOnDisconnect, 2000, 10_000)
 	// Leave room for about one queued control message per Raft group, because several Raft groups
 	// may quiesce (stop their heartbeats) at the same time.
 	lower(&l.transportLimits.ControlMessagesMax, 5, 6)

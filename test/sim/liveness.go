@@ -67,14 +67,14 @@ func (lc *livenessChecker) describePendingWork() string {
 	}
 	for _, g := range sim.activeRaftGroups() {
 		if sim.leaderOf(g) == nil {
-			return lc.describeLeaderless(g)
+			return lc.describeLeaderlessGroup(g)
 		}
 	}
 	return ""
 }
 
-// describeLeaderless describes the state of each replica of a Raft group that has no leader.
-func (lc *livenessChecker) describeLeaderless(g raftcore.GroupID) string {
+// describeLeaderlessGroup describes the state of each replica of a Raft group that has no leader.
+func (lc *livenessChecker) describeLeaderlessGroup(g raftcore.GroupID) string {
 	var all []string
 	for _, n := range lc.sim.nodes {
 		if s := n.status(g); s != nil {
@@ -91,7 +91,7 @@ func (lc *livenessChecker) describeUnconvergedReplica() string {
 	for _, g := range sim.activeRaftGroups() {
 		l := sim.leaderOf(g)
 		if l == nil {
-			return lc.describeLeaderless(g)
+			return lc.describeLeaderlessGroup(g)
 		}
 		want := l.status(g)
 		for _, id := range slices.Concat(want.Voters, want.Learners) {
@@ -197,7 +197,7 @@ func (lc *livenessChecker) describePendingReassignment() string {
 func (lc *livenessChecker) describeMissingReplicas(meta *metadata.State, g raftcore.GroupID) string {
 	l, requested := lc.sim.leaderOf(g), 0
 	if l == nil {
-		return lc.describeLeaderless(g)
+		return lc.describeLeaderlessGroup(g)
 	}
 	if p := lc.sim.recordChecker.partitionByGroup[g]; p != nil {
 		requested = p.lowestReplicationFactor
@@ -274,7 +274,7 @@ func (lc *livenessChecker) describeUnquiescedReplica() string {
 		}
 		l := lc.sim.leaderOf(g)
 		if l == nil {
-			return lc.describeLeaderless(g)
+			return lc.describeLeaderlessGroup(g)
 		}
 		for _, id := range l.status(g).Voters {
 			if s := lc.sim.node(id).status(g); s == nil || !s.Quiet {

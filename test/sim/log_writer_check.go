@@ -31,10 +31,10 @@ type logWriterState struct {
 	running             bool
 	writesInCurrentRun  []raftGroupWrite // writes in the log writer's current run
 	// Raft groups that sent a pre-vote response during the log writer's current run.
-	groupsThatAnsweredPreVote []raftcore.GroupID
-	unsyncedHardStates        []raftcore.GroupID // Raft groups whose hard state is not fsynced yet
-	commitCount               int                // store commits in the log writer's current run
-	lastCommitBytes           int
+	groupsWithPreVoteResponse   []raftcore.GroupID
+	groupsWithUnsyncedHardState []raftcore.GroupID // Raft groups whose hard state is not fsynced yet
+	commitCount                 int                // store commits in the log writer's current run
+	lastCommitBytes             int
 }
 
 // raftGroupWrite records that a Raft group has data in one of the log writer's commits.
@@ -50,7 +50,7 @@ func (d *disk) scheduleLogWriter(f func()) {
 	d.logWriter.waitingForDiskSince, d.logWriter.waitingForDisk = d.node.sim.eventLoop.now, true
 	d.scheduleAfterLatency(func() {
 		wr := &d.logWriter
-		wr.waitingForDisk, wr.running, wr.writesInCurrentRun, wr.groupsThatAnsweredPreVote, wr.commitCount = false, true, wr.writesInCurrentRun[:0], wr.groupsThatAnsweredPreVote[:0], 0
+		wr.waitingForDisk, wr.running, wr.writesInCurrentRun, wr.groupsWithPreVoteResponse, wr.commitCount = false, true, wr.writesInCurrentRun[:0], wr.groupsWithPreVoteResponse[:0], 0
 		f()
 		wr.running = false
 		d.checkPreVotesNotDelayed()
@@ -60,7 +60,7 @@ func (d *disk) scheduleLogWriter(f func()) {
 // checkPreVotesNotDelayed checks that no pre-vote response waited for the log writer unnecessarily.
 // A pre-vote stores nothing, so its response may wait only behind a write of the same Raft group.
 func (d *disk) checkPreVotesNotDelayed() {
-	for _, g := range d.logWriter.groupsThatAnsweredPreVote {
+	for _, g := range d.logWriter.groupsWithPreVoteResponse {
 		if !slices.ContainsFunc(d.logWriter.writesInCurrentRun, func(t raftGroupWrite) bool { return t.group == g }) {
 			d.node.sim.failf("an answer waits for other groups", "node %d, group %d answers a request for a pre-vote with a commit in which it has nothing", d.node.id, g)
 		}
@@ -74,7 +74,7 @@ func (d *disk) checkWritesWereBatched(b *store.Batch, sync bool) {
 	if !wr.running {
 		return
 	}
-	if wr.commitCount++; wr.commitCount > 1 && l.actorBatchMessagesMax == 0 && wr.lastCommitBytes+b.Bytes() <= d.commitBytesMax() && !onlyHardStates(b) {
+	if wr.commitCount++; wr.commitCount > 1 && l.messagesPerIterationMax == 0 && wr.lastCommitBytes+b.Bytes() <= d.commitBytesMax() && !hasOnlyHardStates(b) {
 		d.node.sim.failf("the log leaves what waits", "node %d: %d bytes after a commit of %d, for which there was room", d.node.id, b.Bytes(), wr.lastCommitBytes)
 	}
 	wr.lastCommitBytes = b.Bytes()
@@ -87,20 +87,20 @@ func (d *disk) checkWritesWereBatched(b *store.Batch, sync bool) {
 			wr.writesInCurrentRun = append(wr.writesInCurrentRun, raftGroupWrite{g, wr.commitCount, hard})
 		}
 		if hard && !sync {
-			wr.unsyncedHardStates = append(wr.unsyncedHardStates, g)
+			wr.groupsWithUnsyncedHardState = append(wr.groupsWithUnsyncedHardState, g)
 		}
 	}
 	if sync {
-		for _, g := range wr.unsyncedHardStates {
+		for _, g := range wr.groupsWithUnsyncedHardState {
 			wr.writesInCurrentRun = append(wr.writesInCurrentRun, raftGroupWrite{g, wr.commitCount, true})
 		}
-		wr.unsyncedHardStates = wr.unsyncedHardStates[:0]
+		wr.groupsWithUnsyncedHardState = wr.groupsWithUnsyncedHardState[:0]
 	}
 }
 
-// onlyHardStates reports whether a commit contains only Raft hard states. The log writer gives hard
-// states priority, so it may commit them separately, ahead of a large write.
-func onlyHardStates(b *store.Batch) bool {
+// hasOnlyHardStates reports whether a commit contains only Raft hard states. The log writer gives
+// hard states priority, so it may commit them separately, ahead of a large write.
+func hasOnlyHardStates(b *store.Batch) bool {
 	return !slices.ContainsFunc(b.Ops(), func(op store.Op) bool {
 		_, hard, ok := store.RaftGroupOfKey(op.Key)
 		return !ok || !hard
@@ -134,8 +134,8 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 		switch {
 		case !wr.running:
 		case pre:
-			wr.groupsThatAnsweredPreVote = append(wr.groupsThatAnsweredPreVote, g)
-		case !pre && sim.limits.actorBatchMessagesMax == 0 && wr.voteWaitedForOtherGroups(g):
+			wr.groupsWithPreVoteResponse = append(wr.groupsWithPreVoteResponse, g)
+		case !pre && sim.limits.messagesPerIterationMax == 0 && wr.voteWaitedForOtherGroups(g):
 			sim.failf("a vote waits for other groups' records", "node %d, group %d votes for replica %d after %d commits", n.id, g, env.GetToReplica(), wr.commitCount)
 		}
 		if !pre {

@@ -72,7 +72,7 @@ func TestSweepFindsNoViolation(t *testing.T) {
 // compaction event below to occur in at least one of the first seeds.
 func TestSeedsExerciseCompaction(t *testing.T) {
 	const seedsMax = 30
-	missing := []faultKind{compactionPassCompleted, recordSuperseded, tombstoneExpired, topicFullyCompacted, cleanupSettingsAltered, tableRead}
+	missing := []faultKind{compactionPassCompleted, recordSuperseded, tombstoneExpired, topicFullyCompacted, cleanupSettingsAltered, keyedPartitionFullyRead}
 	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
 		if !seedHasKeyedTopic(seed) {
 			continue
@@ -114,7 +114,7 @@ func TestSeedsExerciseTransactions(t *testing.T) {
 func TestSeedsExerciseRebalancing(t *testing.T) {
 	const seedsMax = 60
 	var missing []faultKind
-	for e := range testkit.QuickOrLong(rebalancing.VotersSpread+1, rebalancing.EventCount) {
+	for e := range testkit.QuickOrLong(rebalancing.MetadataVotersMoved+1, rebalancing.EventKindCount) {
 		missing = append(missing, firstRebalancingEvent+faultKind(e))
 	}
 	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
@@ -139,7 +139,7 @@ func TestRackScenarioIsDeterministic(t *testing.T) {
 
 // This is a regression test. With seed 111, pausing replica rebalancing used to add voters to the
 // metadata Raft group, which left three of its five voters in one rack.
-func TestRebalancingPauseKeepsVoters(t *testing.T) {
+func TestPausedRebalancingAddsNoVoters(t *testing.T) {
 	if r := runRackScenario(111, nil); r.Violation != "" {
 		t.Error(r.Violation)
 	}
@@ -147,7 +147,7 @@ func TestRebalancingPauseKeepsVoters(t *testing.T) {
 
 // This is a regression test. With seed 1165, compaction used to loop forever while it built the key
 // map of a partition that has transactions.
-func TestCompactionEndsWithTransactions(t *testing.T) {
+func TestCompactingTransactionsTerminates(t *testing.T) {
 	if r := runTransactionScenario(1165, nil); r.Violation != "" {
 		t.Error(r.Violation)
 	}
@@ -359,7 +359,7 @@ func TestMutationFailsIfSourceChanged(t *testing.T) {
 	}
 }
 
-func TestActivateMutationFailsInCleanBuild(t *testing.T) {
+func TestCleanBuildRejectsMutation(t *testing.T) {
 	if err := planted.Activate("ack-before-fsync"); err == nil {
 		t.Fatal("a bug is on")
 	}

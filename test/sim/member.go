@@ -183,7 +183,7 @@ func (m *consumerMember) syncGroup(j coordinator.JoinResponse) {
 		}
 		m.group.checkSyncResponse(m, string(got.Assignment))
 		m.assignment, m.lastSuccessAt = nil, m.group.sim.eventLoop.now
-		for p := range consumedPartitions {
+		for p := range consumedPartitionCount {
 			if strings.Contains(string(got.Assignment), fmt.Sprint(p)) {
 				m.assignment = append(m.assignment, p)
 			}
@@ -195,7 +195,7 @@ func (m *consumerMember) syncGroup(j coordinator.JoinResponse) {
 // assignPartitions spreads the partitions over all members.
 func (m *consumerMember) assignPartitions(j coordinator.JoinResponse) map[string][]byte {
 	all, assignments := map[string][]byte{}, map[string]string{}
-	for p := range consumedPartitions {
+	for p := range consumedPartitionCount {
 		id := j.Members[p%len(j.Members)].GetId()
 		all[id] = fmt.Append(all[id], p)
 		assignments[id] = string(all[id])

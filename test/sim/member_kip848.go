@@ -24,7 +24,7 @@ type kip848MemberState struct {
 	// ownershipNumberByPartition holds, for each partition that the member consumes, the member's
 	// position in the partition's sequence of owners (partitionOwner.ownershipNumber).
 	ownershipNumberByPartition map[int]int
-	lastAckedRequestSentAt     time.Duration // send time of the last successful request
+	lastSuccessfulSendAt       time.Duration // send time of the last successful request
 	// The next heartbeat must include all fields, for example after a lost response.
 	needsFullHeartbeat   bool
 	lastFullHeartbeatAt  time.Duration
@@ -36,7 +36,7 @@ type kip848MemberState struct {
 }
 
 const (
-	partitionsAddedLater  = 2    // how many of the consumedPartitions are added during the run
+	addedPartitionCount   = 2    // how many of the consumedPartitionCount are added during the run
 	stableHeartbeatMillis = 1000 // heartbeat interval of a fully reconciled member
 )
 
@@ -62,16 +62,16 @@ func (t consumedTopics) All() iter.Seq[coordinator.Topic] {
 func (c *consumerGroup) topicLookup(n *node) func() coordinator.Topics {
 	return func() coordinator.Topics {
 		if c == nil || c.sim.eventLoop.now < c.partitionsAddedAt+time.Duration(n.id)*electionTimeout {
-			return consumedTopics{consumedPartitions - partitionsAddedLater}
+			return consumedTopics{consumedPartitionCount - addedPartitionCount}
 		}
-		return consumedTopics{consumedPartitions}
+		return consumedTopics{consumedPartitionCount}
 	}
 }
 
 // isReading reports whether m currently consumes partition p.
 func (m *consumerMember) isReading(p int) bool {
 	_, ok := m.ownershipNumberByPartition[p]
-	return ok && !m.exited && m.group.sim.eventLoop.now-m.lastAckedRequestSentAt < sessionTimeout/2
+	return ok && !m.exited && m.group.sim.eventLoop.now-m.lastSuccessfulSendAt < sessionTimeout/2
 }
 
 // kip848HeartbeatLoop sends one heartbeat and schedules the next, until m dies or leaves.
@@ -85,7 +85,7 @@ func (m *consumerMember) kip848HeartbeatLoop() {
 		m.classicHeartbeatLoop()
 		return
 	}
-	if m.memberID == "" || sim.eventLoop.now-m.lastAckedRequestSentAt >= sessionTimeout/2 {
+	if m.memberID == "" || sim.eventLoop.now-m.lastSuccessfulSendAt >= sessionTimeout/2 {
 		m.resetMembership()
 	}
 	r := m.newHeartbeat()
@@ -99,7 +99,7 @@ func (m *consumerMember) kip848HeartbeatLoop() {
 		return r
 	}, func(err error) {
 		pause := time.Duration(got.HeartbeatIntervalMillis) * time.Millisecond
-		if m.handleHeartbeat(got, sent, err); err != nil {
+		if m.handleHeartbeatResponse(got, sent, err); err != nil {
 			pause = sim.randomDuration(10*time.Millisecond, 200*time.Millisecond)
 		}
 		sim.eventLoop.scheduleAfter(pause, m.heartbeatIfAlive)
@@ -124,7 +124,7 @@ func (m *consumerMember) resetMembership() {
 	if m.memberID == "" {
 		m.memberID = fmt.Sprintf("c%d-%d", m.consumerNumber, m.group.sim.eventLoop.now)
 	}
-	m.assignedPartitions, m.ownershipNumberByPartition, m.generation, m.lastAckedRequestSentAt, m.assignmentReconciled = nil, map[int]int{}, coordinator.JoinEpoch, m.group.sim.eventLoop.now, false
+	m.assignedPartitions, m.ownershipNumberByPartition, m.generation, m.lastSuccessfulSendAt, m.assignmentReconciled = nil, map[int]int{}, coordinator.JoinEpoch, m.group.sim.eventLoop.now, false
 }
 
 func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeatRequest {
@@ -145,7 +145,7 @@ func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeatRequest {
 // ownedPartitions returns the partitions that m reads or has been assigned.
 func (m *consumerMember) ownedPartitions() []coordinator.Partition {
 	all := []coordinator.Partition{}
-	for p := range consumedPartitions {
+	for p := range consumedPartitionCount {
 		if _, ok := m.ownershipNumberByPartition[p]; ok || m.generation != coordinator.JoinEpoch && slices.Contains(m.assignedPartitions, p) {
 			all = append(all, coordinator.Partition{TopicID: consumedTopicID, PartitionIndex: uint32(p)})
 		}
@@ -153,19 +153,19 @@ func (m *consumerMember) ownedPartitions() []coordinator.Partition {
 	return all
 }
 
-// handleHeartbeat applies a heartbeat response.
-func (m *consumerMember) handleHeartbeat(a coordinator.ConsumerHeartbeatResponse, sent time.Duration, err error) {
+// handleHeartbeatResponse applies a heartbeat response.
+func (m *consumerMember) handleHeartbeatResponse(a coordinator.ConsumerHeartbeatResponse, sent time.Duration, err error) {
 	var notLeader *actors.NotLeaderError
 	m.needsFullHeartbeat = err != nil
 	evicted := errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrFencedEpoch)
 	// Skip the eviction check once the consumer group is stopped, because the member may then have
 	// left voluntarily.
-	if sinceAck := m.group.sim.eventLoop.now - m.lastAckedRequestSentAt; evicted && m.assignmentReconciled && sinceAck < sessionTimeout/2 && !m.group.stopped {
+	if sinceAck := m.group.sim.eventLoop.now - m.lastSuccessfulSendAt; evicted && m.assignmentReconciled && sinceAck < sessionTimeout/2 && !m.group.stopped {
 		m.group.sim.failf("a live consumer is evicted", "consumer %d of epoch %d, %v after its last acknowledged heartbeat: %v", m.consumerNumber, m.generation, sinceAck, err)
 	}
 	switch {
 	case err == nil:
-		m.lastAckedRequestSentAt, m.generation, m.assignmentReconciled = sent, a.MemberEpoch, a.HeartbeatIntervalMillis >= stableHeartbeatMillis
+		m.lastSuccessfulSendAt, m.generation, m.assignmentReconciled = sent, a.MemberEpoch, a.HeartbeatIntervalMillis >= stableHeartbeatMillis
 		if a.Assignment != nil {
 			m.applyAssignment(a.Assignment)
 		}
@@ -189,7 +189,7 @@ func (m *consumerMember) applyAssignment(assignment []coordinator.Partition) {
 		m.assignedPartitions = append(m.assignedPartitions, int(p.PartitionIndex))
 	}
 	name := m.memberID
-	for p := range consumedPartitions {
+	for p := range consumedPartitionCount {
 		if _, ok := m.ownershipNumberByPartition[p]; ok && !slices.Contains(m.assignedPartitions, p) {
 			m.commitOwnedOffsets(func(error) {
 				m.group.sim.eventLoop.scheduleAfter(m.group.sim.randomDuration(0, electionTimeout/2), func() {
@@ -277,7 +277,7 @@ func (m *consumerMember) commitOwnedOffsets(onDone func(error)) {
 	m.commitCount++
 	var all []*offsetCommit
 	r := &coordinator.OffsetCommitRequest{Group: "readers", Generation: m.generation, MemberID: m.memberID}
-	for p := range consumedPartitions {
+	for p := range consumedPartitionCount {
 		if reader, ok := m.ownershipNumberByPartition[p]; ok && m.isReading(p) {
 			one := &offsetCommit{generation: int32(reader), uniqueMetadata: fmt.Sprintf("%d/%d/%d", reader, m.consumerNumber, m.commitCount), sentAt: m.group.sim.eventLoop.now}
 			m.group.offsetCommits[p].commits, all = append(m.group.offsetCommits[p].commits, one), append(all, one)
@@ -304,7 +304,7 @@ func (m *consumerMember) commitOwnedOffsets(onDone func(error)) {
 // classicHeartbeatLoop sends one classic-protocol heartbeat and schedules the next. It rejoins
 // instead if the member has no generation or its session may have expired.
 func (m *consumerMember) classicHeartbeatLoop() {
-	if m.generation < 0 || m.group.sim.eventLoop.now-m.lastAckedRequestSentAt >= sessionTimeout/2 {
+	if m.generation < 0 || m.group.sim.eventLoop.now-m.lastSuccessfulSendAt >= sessionTimeout/2 {
 		m.sendClassicJoinGroup()
 		return
 	}
@@ -314,7 +314,7 @@ func (m *consumerMember) classicHeartbeatLoop() {
 		return &coordinator.HeartbeatRequest{Group: "readers", Generation: generation, MemberID: m.memberID, Reply: reply}
 	}, func(err error) {
 		if err == nil {
-			m.lastAckedRequestSentAt = sent
+			m.lastSuccessfulSendAt = sent
 			m.startReadingAssignedPartitions()
 		} else {
 			m.handleClassicProtocolError(err)
@@ -371,7 +371,7 @@ func (m *consumerMember) sendClassicJoinGroup() {
 // assignment of all members.
 func (m *consumerMember) sendClassicSyncGroup(j coordinator.JoinResponse) {
 	shares := map[string][]uint32{}
-	for p := range consumedPartitions * min(1, len(j.Members)) {
+	for p := range consumedPartitionCount * min(1, len(j.Members)) {
 		id := j.Members[p%len(j.Members)].GetId()
 		shares[id] = append(shares[id], uint32(p))
 	}
@@ -390,7 +390,7 @@ func (m *consumerMember) sendClassicSyncGroup(j coordinator.JoinResponse) {
 			m.afterBackoff(m.kip848HeartbeatLoop)
 			return
 		}
-		m.generation, m.lastAckedRequestSentAt, m.clientSideAssignment = j.Generation, m.group.sim.eventLoop.now, j.LeaderID != ""
+		m.generation, m.lastSuccessfulSendAt, m.clientSideAssignment = j.Generation, m.group.sim.eventLoop.now, j.LeaderID != ""
 		for _, topic := range all {
 			for _, p := range topic.Partitions {
 				m.assignedPartitions = append(m.assignedPartitions, int(p))

@@ -33,7 +33,7 @@ type membershipChecker struct {
 	// joint configuration.
 	lastNonJointStatus map[raftcore.GroupID]*actors.Status
 	// lastJointIndex holds, for each Raft group, the highest index that any replica has applied
-	// while in a joint configuration. checkReportedChangeIsDurable deletes the map entry when the
+	// while in a joint configuration. checkMembershipChangeDurable deletes the map entry when the
 	// leader reports the membership change as complete.
 	lastJointIndex map[raftcore.GroupID]raftcore.Index
 }
@@ -59,10 +59,10 @@ func (mc *membershipChecker) recordMembership(s *actors.Status) {
 	}
 }
 
-// checkReportedChangeIsDurable checks that a leader does not report a membership change as complete
+// checkMembershipChangeDurable checks that a leader does not report a membership change as complete
 // too early. A majority of the remaining voters must have fsynced a commit index beyond the joint
 // configuration, because the report makes the controller delete the removed replicas.
-func (mc *membershipChecker) checkReportedChangeIsDurable(led *raftv1.LedGroup) {
+func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) {
 	g, voters := raftcore.GroupID(led.GetGroupId()), led.GetConfState().GetVoters()
 	jointIndex, pending := mc.lastJointIndex[g]
 	latest := mc.latestStatus[g]

@@ -16,10 +16,10 @@ type network struct {
 	// reconnectCountByLink counts the reconnect calls for each {from, to} link. A timer that would
 	// end a link cut does nothing if this count has changed since the cut.
 	reconnectCountByLink map[[2]uint64]int
-	// fullHealCount counts how often all faults were healed together. A timer that would end a link
-	// cut does nothing if this count has changed since the cut.
-	fullHealCount int
-	lossy         bool // messages are being lost or delivered very late
+	// healAllFaultsCount counts how often all faults were healed together. A timer that would end a
+	// link cut does nothing if this count has changed since the cut.
+	healAllFaultsCount int
+	lossy              bool // messages are being lost or delivered very late
 	// lastReconnectAt is the most recent time at which a cut link was restored.
 	lastReconnectAt time.Duration
 }
@@ -78,10 +78,10 @@ func (nw *network) blockLink(from, to uint64, d time.Duration) {
 	if nw.blockCountByLink[at]++; nw.blockCountByLink[at] == 1 {
 		nw.inProcessTransport.CutLink(from, to)
 	}
-	epoch, linkEpoch := nw.fullHealCount, nw.reconnectCountByLink[at]
+	epoch, linkEpoch := nw.healAllFaultsCount, nw.reconnectCountByLink[at]
 	nw.sim.eventLoop.scheduleAfter(d, func() {
 		// Do nothing if reconnect or faultInjector.stop has already restored the link.
-		if epoch != nw.fullHealCount || linkEpoch != nw.reconnectCountByLink[at] {
+		if epoch != nw.healAllFaultsCount || linkEpoch != nw.reconnectCountByLink[at] {
 			return
 		}
 		if nw.blockCountByLink[at]--; nw.blockCountByLink[at] == 0 {
@@ -91,12 +91,12 @@ func (nw *network) blockLink(from, to uint64, d time.Duration) {
 	})
 }
 
-func (nw *network) configuredFaults() transport.Faults {
+func (nw *network) configuredFaults() transport.NetworkFaults {
 	sim := nw.sim
-	return transport.Faults{
+	return transport.NetworkFaults{
 		FlushDelay:   time.Duration(sim.limits.peerSendDelayMillis) * time.Millisecond,
 		LossPerMille: sim.config.frameLossPerMille, DuplicatePerMille: sim.config.frameDuplicatePerMille, Reorder: sim.config.reorderFrames,
-		DelayMin: time.Millisecond, DelayMax: sim.config.frameDelayMax, LongDelayPerMille: sim.config.lateFramePerMille, DuplicateLongDelayPerMille: sim.config.lateDuplicatePerMille, LongDelayMax: lateFrameDelayMax,
+		DelayMin: time.Millisecond, DelayMax: sim.config.frameDelayMax, LongDelayPerMille: sim.config.lateFramePerMille, LateDuplicatePerMille: sim.config.lateDuplicatePerMille, LongDelayMax: lateFrameDelayMax,
 		ChunkLossPerMille: max(sim.config.frameLossPerMille, sim.config.snapshots.chunkLossPerMille), ChunkCorruptPerMille: sim.config.snapshots.chunkCorruptPerMille,
 	}
 }

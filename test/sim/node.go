@@ -44,11 +44,11 @@ type node struct {
 	disk           *disk
 	storedIdentity store.Node
 	lastStatus     map[raftcore.GroupID]*actors.Status // each replica's status at the last check
-	// lastStatusPublishers holds, for each Raft group, the actors.Board on which the replica
+	// statusPublisherByGroup holds, for each Raft group, the actors.Board on which the replica
 	// published lastStatus. A different Board means that the replica has restarted.
-	lastStatusPublishers map[raftcore.GroupID]*actors.Board
-	lastCheckedMetadata  any              // metadata state as of the last check
-	lastACLState         *metadata.Access // users and ACLs as of the last check
+	statusPublisherByGroup map[raftcore.GroupID]*actors.Board
+	lastCheckedMetadata    any              // metadata state as of the last check
+	lastACLState           *metadata.Access // users and ACLs as of the last check
 
 	clock             nodeClock
 	corruptValues     corruptValueTracker
@@ -137,10 +137,10 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	if sim.config.entryBytesMax > 0 {
 		r.EntryBytesMax = sim.config.entryBytesMax
 	}
-	r.TurnMessagesMax, r.ShortEntriesBytesMax, r.Raft = l.actorBatchMessagesMax, l.shortEntriesBytesMax, l.raftLimits
-	c.Writer.TurnMessagesMax, c.Writer.CommitBytesMax = l.actorBatchMessagesMax, l.storeCommitBytesMax
+	r.TurnMessagesMax, r.ShortEntriesBytesMax, r.Raft = l.messagesPerIterationMax, l.lowDiskAppendBytesMax, l.raftLimits
+	c.Writer.TurnMessagesMax, c.Writer.CommitBytesMax = l.messagesPerIterationMax, l.storeCommitBytesMax
 	c.Controller.Plan, c.Limits = l.controllerLimits, l.nodeLimits
-	c.Cleaner.KeyMapBytes, c.Cleaner.PackBytes, c.Cleaner.BytesPerSecond = sim.compaction.keyMapBytes, sim.compaction.packBytes, sim.compaction.bytesPerSecond
+	c.Cleaner.KeyMapBytes, c.Cleaner.PackBytes, c.Cleaner.BytesPerSecond = sim.compaction.keyMapBytes, sim.compaction.compactedEntryBytesMax, sim.compaction.cleanerBytesPerSecond
 	r.Coordinator.SessionMillis, r.Topics = sessionTimeout.Milliseconds(), sim.consumerGroup.topicLookup(n)
 	if sim.transactions != nil {
 		r.Transactions = sim.transactions.limits
@@ -168,7 +168,7 @@ func (n *node) start() {
 	n.incarnation++
 	n.up, n.hadIOError, n.paused, n.stopping, n.pausedMailboxes = true, false, false, false, nil
 	n.lastStatus, n.pendingRequests, n.clock.peerClockCorrectSince = map[raftcore.GroupID]*actors.Status{}, map[any]bool{}, map[uint64]time.Duration{}
-	n.lastStatusPublishers = map[raftcore.GroupID]*actors.Board{}
+	n.statusPublisherByGroup = map[raftcore.GroupID]*actors.Board{}
 	n.durabilityChecker.replicasOnDiskAtStart, n.healthySince = map[raftcore.GroupID]store.ReplicaSummary{}, n.sim.eventLoop.now
 	n.durabilityChecker.checkDiskAtStart()
 	n.openJournal()
@@ -191,7 +191,7 @@ func (n *node) start() {
 		Dispatcher: mailboxDispatcher{n, n.incarnation}, Partitions: n.disk.dispatcher, Disk: diskDispatcher{n, n.incarnation},
 		OnFailure:      n.fatalErrorHandler(n.incarnation),
 		Controller:     n.sim.joinAndDrainDriver.controllerConfig(),
-		MetadataKeep:   n.sim.config.snapshots.logRetention,
+		MetadataKeep:   n.sim.config.snapshots.metadataLogRetention,
 		Adjust:         n.applySimulationConfig,
 		ActorCounters:  &n.sim.actorMetrics,
 		CoreCounters:   &raftcore.Counters{},
@@ -269,7 +269,7 @@ func (n *node) crash() (kept, unsynced int) {
 		}
 		return kept
 	})
-	n.sim.hashIntoTrace(n.id, uint64(kept), uint64(unsynced))
+	n.sim.addToTraceHash(n.id, uint64(kept), uint64(unsynced))
 	if unsynced > kept {
 		n.sim.recordFault(unsyncedWritesLost, "")
 	}
@@ -389,7 +389,7 @@ func (s invariantCheckingSender) SendControl(to raftcore.NodeID, c *raftv1.Contr
 func (s invariantCheckingSender) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
 	if s.node.stillRunning(s.incarnation) {
 		for _, g := range r.GetLed() {
-			s.node.sim.membershipChecker.checkReportedChangeIsDurable(g)
+			s.node.sim.membershipChecker.checkMembershipChangeDurable(g)
 		}
 		s.node.transportLink.SendReport(uint64(to), r)
 	}
@@ -415,12 +415,12 @@ func (r traceHashingReceiver) Frame(from uint64, f *raftv1.Frame) {
 		return
 	}
 	sim := r.node.sim
-	sim.hashIntoTrace(uint64(sim.eventLoop.now), from, r.node.id)
+	sim.addToTraceHash(uint64(sim.eventLoop.now), from, r.node.id)
 	for _, h := range f.GetHeartbeats() {
-		sim.hashIntoTrace(h.GetGroupId(), h.GetTerm(), h.GetCommit())
+		sim.addToTraceHash(h.GetGroupId(), h.GetTerm(), h.GetCommit())
 	}
 	for _, e := range f.GetEnvelopes() {
-		sim.hashIntoTrace(e.GetGroupId(), uint64(e.GetType()), e.GetTerm(), e.GetIndex(), uint64(len(e.GetEntries())))
+		sim.addToTraceHash(e.GetGroupId(), uint64(e.GetType()), e.GetTerm(), e.GetIndex(), uint64(len(e.GetEntries())))
 	}
 	r.node.clock.observePeerClock(from, f)
 	r.node.routerCore.Frame(from, f)
@@ -431,7 +431,7 @@ func (r traceHashingReceiver) SnapshotChunk(from uint64, req *raftv1.InstallSnap
 	if !r.node.stillRunning(r.incarnation) {
 		return
 	}
-	r.node.sim.hashIntoTrace(uint64(r.node.sim.eventLoop.now), from, r.node.id, req.GetOffset(), uint64(len(req.GetData())))
+	r.node.sim.addToTraceHash(uint64(r.node.sim.eventLoop.now), from, r.node.id, req.GetOffset(), uint64(len(req.GetData())))
 	api.SnapshotChunkReceiver{Core: r.node.routerCore}.SnapshotChunk(from, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
 		if r.node.stillRunning(r.incarnation) {
 			r.node.durabilityChecker.checkSnapshotResponse(req, resp)

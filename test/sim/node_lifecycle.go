@@ -16,12 +16,12 @@ import (
 // joinAndDrainDriver adds and drains nodes during the fault phase, and checks that the controller
 // replaces the replicas of dead nodes.
 type joinAndDrainDriver struct {
-	sim                  *simulation
-	nodesToJoin          int
-	willDrainNode        bool
-	willCancelDrain      bool
-	replaceDeadNodeTicks int // downtime before a node's replicas are replaced; 0 means never
-	ticksPerMinute       int // ticks that the controller counts as one minute
+	sim                       *simulation
+	nodesToJoin               int
+	willDrainNode             bool
+	willCancelDrain           bool
+	replaceDeadNodeAfterTicks int // downtime before a node's replicas are replaced; 0 means never
+	ticksPerMinute            int // ticks that the controller counts as one minute
 
 	nodeIDByStoreID    map[string]uint64 // node ID by store ID
 	drainNodeID        uint64            // ID of the node to drain; 0 means none
@@ -37,7 +37,7 @@ func newJoinAndDrainDriver(sim *simulation) joinAndDrainDriver {
 		lc.nodesToJoin = sim.rnd.IntN(3)
 	}
 	if sim.randomBoolPerMille(400) {
-		lc.replaceDeadNodeTicks = 20 + sim.rnd.IntN(80)
+		lc.replaceDeadNodeAfterTicks = 20 + sim.rnd.IntN(80)
 	}
 	lc.willDrainNode, lc.willCancelDrain = sim.randomBoolPerMille(500), sim.randomBoolPerMille(300)
 	return lc
@@ -45,7 +45,7 @@ func newJoinAndDrainDriver(sim *simulation) joinAndDrainDriver {
 
 func (lc *joinAndDrainDriver) controllerConfig() actors.ControllerConfig {
 	// Disable automatic creation of group coordinators: consumerGroup.start creates one itself.
-	return actors.ControllerConfig{ReplaceAfterTicks: lc.replaceDeadNodeTicks, RebalanceAfterTicks: lc.sim.rebalanceDriver.waitTicks, MinuteTicks: lc.ticksPerMinute, Coordinators: -1}
+	return actors.ControllerConfig{ReplaceAfterTicks: lc.replaceDeadNodeAfterTicks, RebalanceAfterTicks: lc.sim.rebalanceDriver.stableWaitTicks, MinuteTicks: lc.ticksPerMinute, Coordinators: -1}
 }
 
 // scheduleJoinsAndDrain schedules the joins and the drain at random times in the fault phase.
@@ -72,7 +72,7 @@ func (lc *joinAndDrainDriver) joinNewNode() {
 			return
 		}
 		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{
-			StoreId: storeID, Rack: sim.rebalanceDriver.rackOf(id), ClientAddr: fmt.Sprintf("node-%d:1", id), PeerAddr: fmt.Sprintf("node-%d:2", id), Rules: uint32(raftcore.VersionKnown),
+			StoreId: storeID, Rack: sim.rebalanceDriver.rackOf(id), ClientAddr: fmt.Sprintf("node-%d:1", id), PeerAddr: fmt.Sprintf("node-%d:2", id), Rules: uint32(raftcore.LatestSupportedVersion),
 		}}}}, func(res actors.ProposeResult) {
 			if n, ok := res.Outcome.Value.(*metav1.Node); ok && res.Err == nil {
 				lc.onJoined(storeID, n.GetNodeId())
@@ -235,7 +235,7 @@ func (lc *joinAndDrainDriver) describeReplicaOnNode(id uint64) (description stri
 // other nodes. It returns immediately if replacement is disabled or there are too few nodes.
 func (lc *joinAndDrainDriver) awaitReplicaReplacement() {
 	sim := lc.sim
-	if sim.violation != nil || lc.replaceDeadNodeTicks == 0 || !lc.expectsReplicaReplacement() {
+	if sim.violation != nil || lc.replaceDeadNodeAfterTicks == 0 || !lc.expectsReplicaReplacement() {
 		return
 	}
 	if !sim.eventLoop.await(convergeTimeout, func() bool { return lc.describeGroupOnUnavailableNode() == "" }) {
@@ -254,12 +254,12 @@ func (lc *joinAndDrainDriver) awaitReplicaReplacement() {
 // replicas.
 func (lc *joinAndDrainDriver) expectsReplicaReplacement() bool {
 	sim := lc.sim
-	return sim.unavailableNode != nil && (!sim.unavailableNode.up || sim.unavailableNode.paused || sim.network.isIsolated(sim.unavailableNode)) && lc.remainingNodesFitReplicas()
+	return sim.unavailableNode != nil && (!sim.unavailableNode.up || sim.unavailableNode.paused || sim.network.isIsolated(sim.unavailableNode)) && lc.otherNodesCanHostReplicas()
 }
 
-// remainingNodesFitReplicas reports whether the running, non-draining nodes could host all replicas
+// otherNodesCanHostReplicas reports whether the running, non-draining nodes could host all replicas
 // of every Raft group without the unavailable node.
-func (lc *joinAndDrainDriver) remainingNodesFitReplicas() bool {
+func (lc *joinAndDrainDriver) otherNodesCanHostReplicas() bool {
 	l := lc.sim.leaderOf(raftcore.MetadataGroup)
 	if l == nil {
 		return false

@@ -34,7 +34,7 @@ const (
 	// Time limit for all partitions to regain a leader.
 	overloadRecoveryTimeout = 15 * electionTimeout
 	overloadCheckInterval   = electionTimeout / 4
-	overloadProducers       = 3
+	overloadProducerCount   = 3
 )
 
 // runOverloadScenario runs the overload scenario for one seed.
@@ -43,7 +43,7 @@ func runOverloadScenario(seed uint64, partitions int, logLine func(string)) swee
 	sim.processingCosts = &processingCosts{}
 	*sim.processingCosts = idleCosts
 	sim.config = simConfig{nodes: 3, partitions: partitions, replicationFactor: 3, clockDrifts: []float64{1, 1.01, 0.99}, clockSkews: make([]time.Duration, 3), diskLatencyMaxByNode: make([]time.Duration, 3)}
-	sim.upgrade = rollingUpgrade{sim: sim, initialVersion: raftcore.VersionKnown}
+	sim.upgrade = rollingUpgrade{sim: sim, initialVersion: raftcore.LatestSupportedVersion}
 	sim.joinAndDrainDriver, sim.wrongClockFault.rnd = newJoinAndDrainDriver(sim), sim.rnd
 	sim.faultInjector.stop()
 	sim.startNodes()
@@ -71,12 +71,12 @@ func (cs *overloadScenario) bootstrap() {
 		sim.topicAdmin.createNamedTopic(fmt.Sprintf("crowd-%d", len(sim.topicAdmin.trackedTopics)), min(left, metadata.PartitionsMax), sim.config.replicationFactor, nil)
 	}
 	if !cs.await(overloadBootstrapTimeout, func() bool {
-		return len(sim.recordChecker.partitionByGroup) == sim.config.partitions && cs.countLeaderless() == 0
+		return len(sim.recordChecker.partitionByGroup) == sim.config.partitions && cs.countLeaderlessPartitions() == 0
 	}) {
-		sim.failf("liveness", "%d of %d partitions are there, %d without a leader", len(sim.recordChecker.partitionByGroup), sim.config.partitions, cs.countLeaderless())
+		sim.failf("liveness", "%d of %d partitions are there, %d without a leader", len(sim.recordChecker.partitionByGroup), sim.config.partitions, cs.countLeaderlessPartitions())
 		return
 	}
-	for i := range overloadProducers {
+	for i := range overloadProducerCount {
 		p := &producer{sim: sim, clientID: i + 1, partition: sim.topicAdmin.trackedTopics[0].partitions[i%len(sim.topicAdmin.trackedTopics[0].partitions)]}
 		sim.workload.producers = append(sim.workload.producers, p)
 		p.produceLoop()
@@ -103,10 +103,10 @@ func (cs *overloadScenario) crashUnderLoad() time.Duration {
 	*sim.processingCosts = idleCosts
 	sim.logf("the others are busy no more")
 	began := sim.eventLoop.now
-	allLed := cs.await(overloadRecoveryTimeout, func() bool { return cs.countLeaderless() == 0 })
+	allLed := cs.await(overloadRecoveryTimeout, func() bool { return cs.countLeaderlessPartitions() == 0 })
 	cs.logProgress()
 	if !allLed {
-		sim.failf("an overload does not pass", "%d of %d partitions have no leader %v after it", cs.countLeaderless(), len(sim.recordChecker.partitionByGroup), overloadRecoveryTimeout)
+		sim.failf("an overload does not pass", "%d of %d partitions have no leader %v after it", cs.countLeaderlessPartitions(), len(sim.recordChecker.partitionByGroup), overloadRecoveryTimeout)
 	}
 	for _, p := range sim.workload.producers {
 		p.stopped = true
@@ -119,11 +119,11 @@ func (cs *overloadScenario) crashUnderLoad() time.Duration {
 
 func (cs *overloadScenario) logProgress() {
 	c := &cs.sim.actorMetrics
-	cs.sim.logf("%d partitions have no leader; %d elections, %d terms, %d writes wait", cs.countLeaderless(), c.Elections.Load(), c.TermChanges.Load(), c.QueueWrites.Load())
+	cs.sim.logf("%d partitions have no leader; %d elections, %d terms, %d writes wait", cs.countLeaderlessPartitions(), c.Elections.Load(), c.TermChanges.Load(), c.QueueWrites.Load())
 }
 
-// countLeaderless counts the partitions without a leader.
-func (cs *overloadScenario) countLeaderless() (n int) {
+// countLeaderlessPartitions counts the partitions without a leader.
+func (cs *overloadScenario) countLeaderlessPartitions() (n int) {
 	for g := range cs.sim.recordChecker.partitionByGroup { // only counts: the order does not matter
 		if cs.sim.leaderOf(g) == nil {
 			n++

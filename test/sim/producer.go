@@ -48,10 +48,10 @@ type producer struct {
 	stopped            bool // creates no new batches
 	lastRecordValue    uint64
 	batchCount         int // batches created so far
-	// lastBatchStoredNotBefore is when the most recently acknowledged batch was first sent. The
+	// lastAckedBatchFirstSentAt is when the most recently acknowledged batch was first sent. The
 	// partition cannot have stored the batch any earlier.
-	lastBatchStoredNotBefore time.Duration
-	authClient               *authClient // the user that the producer logs in as; nil skips authorization
+	lastAckedBatchFirstSentAt time.Duration
+	authClient                *authClient // the user that the producer logs in as; nil skips authorization
 }
 
 // recordBatch is a record batch in a producer's queue. An idempotent producer retries it until it
@@ -131,7 +131,7 @@ func (p *producer) addBatch() {
 // encodeBatch encodes one record for each value. The records have keys if the partition may be
 // compacted.
 func (p *producer) encodeBatch(session recordbatch.Producer, values []uint64) ([]byte, error) {
-	if p.partition.model != nil {
+	if p.partition.compactionModel != nil {
 		return p.sim.compaction.generator.Batch(session, values, p.sim.upgrade.rnd == nil)
 	}
 	var records []recordbatch.Record
@@ -235,7 +235,7 @@ func (c *appendCall) Proposed(res actors.ProposeResult) {
 	}
 	delete(c.node.pendingRequests, c)
 	res.Outcome = partition.OutcomeForProducer(res.Outcome)
-	sim.hashIntoTrace(uint64(c.producer.clientID), uint64(c.batch.seq), uint64(res.Outcome.Verdict), uint64(res.Outcome.Offset))
+	sim.addToTraceHash(uint64(c.producer.clientID), uint64(c.batch.seq), uint64(res.Outcome.Verdict), uint64(res.Outcome.Offset))
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
 		sim.recordChecker.checkAck(c.node, c.producer.partition, res, c.batch.recordValues)
 		c.producer.partition.retention.recordAppend(res.Outcome.Offset+raftcore.Offset(len(c.batch.recordValues))-1, c.arrivedAt)
@@ -295,7 +295,7 @@ func (p *producer) handleResponse(b *recordBatch, res *actors.ProposeResult) {
 	switch {
 	case stored:
 		p.dequeue(b)
-		p.lastBatchStoredNotBefore = b.firstSentAt
+		p.lastAckedBatchFirstSentAt = b.firstSentAt
 		p.sim.workload.ackedRecords += uint64(len(b.recordValues))
 	case !p.idempotent():
 		p.dequeue(b) // a retry might store it twice

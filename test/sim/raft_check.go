@@ -60,10 +60,10 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 		if last := n.lastStatus[g]; s != nil && s != last {
 			// A different Board means that the replica was restarted because its topic was
 			// undeleted. Ignore the status from before that restart.
-			if n.lastStatusPublishers[g] != h.Board {
+			if n.statusPublisherByGroup[g] != h.Board {
 				last = nil
 			}
-			n.lastStatus[g], n.lastStatusPublishers[g] = s, h.Board
+			n.lastStatus[g], n.statusPublisherByGroup[g] = s, h.Board
 			rc.checkReplicaStatus(n, last, s)
 		}
 	}
@@ -72,7 +72,7 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 	sim.joinAndDrainDriver.checkReplicaPlacement(n)
 	sim.rebalanceDriver.observeTick(n)
 	sim.aclChecker.checkNodeACLs(n)
-	sim.compaction.maybeDisturbPass(n)
+	sim.compaction.maybeDisturbCompaction(n)
 }
 
 func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
@@ -113,7 +113,7 @@ func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
 	rc.checkLogMatching(n, s)
 	sim.stateMachineChecker.advanceReferenceMachine(n, s)
 	sim.recordChecker.checkRetention(s)
-	sim.transactions.checkStatus(s)
+	sim.transactions.checkReplicaOffsets(s)
 	if last != nil && s.FirstIndex != last.FirstIndex {
 		rc.logTruncationCount++
 		sim.recordChecker.checkLogAfterTruncation(n, s.Group)
@@ -182,7 +182,7 @@ func (rc *raftChecker) onElected(n *node, s *actors.Status) {
 		return
 	}
 	rc.leaders[at] = leaderInfo{n.id, n.incarnation, sim.eventLoop.now}
-	sim.hashIntoTrace(n.id, uint64(s.Group), s.Term)
+	sim.addToTraceHash(n.id, uint64(s.Group), s.Term)
 	sim.logf("node %d leads group %d in term %d, from index %d", n.id, s.Group, s.Term, s.Last)
 	sim.leaderFaultInjector.maybeReconnectStaleLeader(n, s.Group)
 	if len(s.Voters) == 1 {
@@ -193,16 +193,16 @@ func (rc *raftChecker) onElected(n *node, s *actors.Status) {
 	sim.faultInjector.maybeCrashNewLeader(n, s)
 }
 
-// faultFreeTimeUntilHealthy is how long a node, a disk or the network must be free of faults to
+// faultFreeDurationMin is how long a node, a disk or the network must be free of faults to
 // count as healthy.
-const faultFreeTimeUntilHealthy = 3 * electionTimeout
+const faultFreeDurationMin = 3 * electionTimeout
 
 // checkStepDown checks that CheckQuorum does not make a leader step down while a healthy majority
 // follows it. This must hold even if the leader's own process was paused. The overload scenario is
 // exempt, because its nodes are too busy to process all messages in time.
 func (rc *raftChecker) checkStepDown(n *node, last, s *actors.Status) {
 	sim := rc.sim
-	if last == nil || last.Role != raftcore.Leader || s.Role == raftcore.Leader || s.Term != last.Term || sim.network.lossy || sim.eventLoop.now-sim.network.lastReconnectAt < faultFreeTimeUntilHealthy || !n.disk.healthy() || sim.processingCosts != nil {
+	if last == nil || last.Role != raftcore.Leader || s.Role == raftcore.Leader || s.Term != last.Term || sim.network.lossy || sim.eventLoop.now-sim.network.lastReconnectAt < faultFreeDurationMin || !n.disk.healthy() || sim.processingCosts != nil {
 		return
 	}
 	if sim.network.hasBlockedLinks() {
@@ -252,9 +252,9 @@ func isMajority(replicas, voters []raftcore.ReplicaID) bool {
 }
 
 // healthy reports whether the node and its disk have been free of faults for
-// faultFreeTimeUntilHealthy.
+// faultFreeDurationMin.
 func (n *node) healthy() bool {
-	return n.up && !n.paused && !n.hadIOError && n.disk.healthy() && n.sim.eventLoop.now-n.healthySince >= faultFreeTimeUntilHealthy
+	return n.up && !n.paused && !n.hadIOError && n.disk.healthy() && n.sim.eventLoop.now-n.healthySince >= faultFreeDurationMin
 }
 
 // checkStatusAfterRestart checks the first status that a replica publishes after its node has

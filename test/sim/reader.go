@@ -68,7 +68,7 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 	}
 	switch {
 	case errors.As(err, &outside) && outside.Offset > outside.HighWatermark && !mustHaveData:
-		r.sim.recordChecker.checkOffsetNotRejected(n, l.group, outside)
+		r.sim.recordChecker.checkValidOffsetAccepted(n, l.group, outside)
 		return
 	case errors.As(err, &outside) && outside.Offset < outside.LogStart:
 		return // removed by retention or deletion
@@ -95,7 +95,7 @@ func (r *readerClient) readEndOffset(l *observedPartition) {
 }
 
 func (r *readerClient) readEndOffsetFrom(n *node, l *observedPartition) {
-	call := &endOffsetCall{reader: r, log: l, historyRef: l.operationHistory.RecordOffsetsRequest(int64(r.sim.eventLoop.now), r.id), node: n, incarnation: n.incarnation}
+	call := &endOffsetCall{reader: r, partition: l, historyRef: l.operationHistory.RecordOffsetsRequest(int64(r.sim.eventLoop.now), r.id), node: n, incarnation: n.incarnation}
 	r.sim.eventLoop.scheduleAfter(r.sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 		if n.stillRunning(call.incarnation) {
 			n.pendingRequests[call] = true
@@ -106,7 +106,7 @@ func (r *readerClient) readEndOffsetFrom(n *node, l *observedPartition) {
 
 type endOffsetCall struct {
 	reader      *readerClient
-	log         *observedPartition
+	partition   *observedPartition
 	historyRef  history.OpRef
 	node        *node
 	incarnation int
@@ -121,9 +121,9 @@ func (c *endOffsetCall) ReadEnd(start, high raftcore.Offset, term uint64, err er
 	if err != nil || !c.node.stillRunning(c.incarnation) {
 		return
 	}
-	sim.hashIntoTrace(uint64(start), uint64(high), term)
+	sim.addToTraceHash(uint64(start), uint64(high), term)
 	sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
-		c.log.operationHistory.RecordOffsetsResponse(c.historyRef, int64(sim.eventLoop.now), c.log.toHistoryOffset(start), c.log.toHistoryOffset(high))
+		c.partition.operationHistory.RecordOffsetsResponse(c.historyRef, int64(sim.eventLoop.now), c.partition.toHistoryOffset(start), c.partition.toHistoryOffset(high))
 	})
 }
 
@@ -165,7 +165,7 @@ func (d *compactionDriver) startTableReadersLoop(l *observedPartition) {
 		return
 	}
 	if n := sim.randomLeaderOf(l.group); n != nil {
-		r := &tableReader{driver: d, partition: l, table: l.model.NewTable(), node: n, incarnation: n.incarnation, thinkTimeMax: 20 * time.Millisecond << d.rnd.IntN(8)}
+		r := &tableReader{driver: d, partition: l, table: l.compactionModel.NewTable(), node: n, incarnation: n.incarnation, thinkTimeMax: 20 * time.Millisecond << d.rnd.IntN(8)}
 		n.pendingRequests[r] = true
 		n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.ReadEndOffset{Reply: r}})
 	}
@@ -216,14 +216,14 @@ func (r *tableReader) ReadEnd(start, high raftcore.Offset, _ uint64, err error) 
 func (r *tableReader) readLoop() {
 	sim, rnd := r.driver.sim, r.driver.rnd
 	if r.table.IsComplete() {
-		r.driver.report(nil, r.partition.group, r.table.Check())
-		sim.recordFault(tableRead, "")
+		r.driver.failOnError(nil, r.partition.group, r.table.Check())
+		sim.recordFault(keyedPartitionFullyRead, "")
 		return
 	}
 	if err := r.readChunk(); errors.Is(err, partition.ErrOutOfRange) {
 		return // retention or a client has deleted the next records
 	} else if err != nil {
-		r.driver.report(r.node, r.partition.group, err)
+		r.driver.failOnError(r.node, r.partition.group, err)
 	}
 	if rnd.IntN(3) == 0 {
 		r.node = sim.nodes[rnd.IntN(len(sim.nodes))]
@@ -238,7 +238,7 @@ func (r *tableReader) readChunk() error {
 	if !n.up || n.paused || sim.lacksReplica(n, g) {
 		return nil
 	}
-	err := withSource(n.routerCore.View, g, func(s compacted.Source) error {
+	err := withReplicaSource(n.routerCore.View, g, func(s compacted.ReplicaView) error {
 		return r.table.ReadChunk(s, sim.readOptions(1+r.driver.rnd.IntN(2000)))
 	})
 	if _, isViolation := errors.AsType[*compacted.Violation](err); err != nil && !isViolation && (n.hadIOError || sim.corruptionInjector.handleReadError(n, g, err)) {
@@ -280,7 +280,7 @@ func (sc *standardScenario) checkFollowerReads() {
 	c := &followerReadCheck{sim, rand.New(rand.NewPCG(sim.seed, 392)), map[raftcore.GroupID][]raftcore.Offset{}}
 	// Skip the fault if the limit on queued control messages is lowered. The queue then drops
 	// messages, and this check needs a cluster that loses none.
-	if c.awaitAllServing(); sim.violation != nil || c.rnd.IntN(3) > 0 || sim.limits.transportLimits.ControlMessagesMax > 0 {
+	if c.awaitFollowersServing(); sim.violation != nil || c.rnd.IntN(3) > 0 || sim.limits.transportLimits.ControlMessagesMax > 0 {
 		return
 	}
 	const length = followerStalenessMax + 4*electionTimeout
@@ -301,7 +301,7 @@ func (sc *standardScenario) checkFollowerReads() {
 	}
 	c.runFor(length - 2*electionTimeout - busy)
 	sc.restoreAllNodes()
-	c.awaitAllServing()
+	c.awaitFollowersServing()
 }
 
 // stopReplication injects one fault that can make the follower replicas on node n fall behind.
@@ -357,8 +357,8 @@ func (c *followerReadCheck) checkStaleFollowersRefuse(g raftcore.GroupID) {
 	c.highWatermarks[g] = append(c.highWatermarks[g], highest)
 }
 
-// awaitAllServing waits until every voter that is not a leader serves consumers.
-func (c *followerReadCheck) awaitAllServing() {
+// awaitFollowersServing waits until every voter that is not a leader serves consumers.
+func (c *followerReadCheck) awaitFollowersServing() {
 	sim := c.sim
 	var refusing *actors.Status
 	if !sim.eventLoop.await(progressTimeout, func() bool {

@@ -21,11 +21,11 @@ type rebalanceDriver struct {
 	sim      *simulation
 	checker  *rebalancing.Checker // nil if no automatic move ever starts
 	operator rebalancing.Operator
-	// waitTicks is how long the nodes must be stable before an automatic move starts.
-	waitTicks      int
-	racks          []string // indexed by node ID - 1; if nil, nodes alternate among three racks
-	lastTickByNode map[uint64]int
-	lastMoveAt     time.Duration // when a controller last proposed an automatic move
+	// stableWaitTicks is how long the nodes must be stable before an automatic move starts.
+	stableWaitTicks int
+	racks           []string // indexed by node ID - 1; if nil, nodes alternate among three racks
+	lastTickByNode  map[uint64]int
+	lastMoveAt      time.Duration // when a controller last proposed an automatic move
 }
 
 // seedsWithoutRebalancing lists regression seeds for which rebalancing stays off, although
@@ -54,8 +54,8 @@ func (d *rebalanceDriver) maybeEnable() {
 // be stable before a move starts.
 func (d *rebalanceDriver) enable(waitMax time.Duration) {
 	d.operator = rebalancing.Operator{Cluster: d, Rand: rand.New(rand.NewPCG(d.sim.seed, 71))}
-	d.waitTicks, d.lastTickByNode = 1+d.operator.Rand.IntN(int(waitMax/tickInterval)), map[uint64]int{}
-	d.checker = rebalancing.NewChecker(d, d.waitTicks)
+	d.stableWaitTicks, d.lastTickByNode = 1+d.operator.Rand.IntN(int(waitMax/tickInterval)), map[uint64]int{}
+	d.checker = rebalancing.NewChecker(d, d.stableWaitTicks)
 }
 
 func (d *rebalanceDriver) rackOf(node uint64) string {
@@ -71,7 +71,7 @@ func (d *rebalanceDriver) rackOf(node uint64) string {
 // creates its first topic earlier.
 func (d *rebalanceDriver) addEmptyNode() {
 	sim, lc := d.sim, &d.sim.joinAndDrainDriver
-	if d.checker == nil || sim.upgrade.initialVersion != raftcore.VersionKnown || len(sim.nodes) >= 5 {
+	if d.checker == nil || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion || len(sim.nodes) >= 5 {
 		return
 	}
 	laterJoins := max(0, lc.nodesToJoin-1)
@@ -95,11 +95,11 @@ func (d *rebalanceDriver) startOperator() {
 	if d.checker == nil {
 		return
 	}
-	if d.sim.upgrade.versionRaised() && d.checker.DescribeImbalance(d.Metadata(), noDisks()) != "" {
+	if d.sim.upgrade.versionRaised() && d.checker.DescribeImbalance(d.Metadata(), unknownDiskUsage()) != "" {
 		d.operator.SetRebalancing(true)
-		d.sim.eventLoop.await(2*electionTimeout, func() bool { return d.checker.RunningMoves() > 0 })
+		d.sim.eventLoop.await(2*electionTimeout, func() bool { return d.checker.RunningMoveCount() > 0 })
 	}
-	for range d.checker.RunningMoves() {
+	for range d.checker.RunningMoveCount() {
 		d.Count(rebalancing.MoveDuringFaults, "")
 	}
 	d.operator.Start()
@@ -133,7 +133,7 @@ func (d *rebalanceDriver) observeTick(n *node) {
 		return
 	}
 	d.checker.ObserveTick(raftcore.NodeID(n.id), rebalancing.View{
-		Tick: live.Tick(), Term: s.Term, Metadata: n.routerCore.Table().Meta, AfterPause: n.healthySince == d.sim.eventLoop.now,
+		Tick: live.Tick(), Term: s.Term, Metadata: n.routerCore.Table().Meta, JustResumed: n.healthySince == d.sim.eventLoop.now,
 		SilentTicks: func(peer raftcore.NodeID) int {
 			ticks, _ := live.Silence(peer) // 0 for the node itself
 			return ticks
@@ -151,13 +151,13 @@ func (d *rebalanceDriver) onEntryApplied(reference *referenceStateMachine, a *co
 
 // awaitBalanced turns rebalancing on and waits until the cluster is balanced. It also waits until
 // no automatic move has started for the given idle time. All nodes must be running.
-func (d *rebalanceDriver) awaitBalanced(idle time.Duration, measureDisks func() rebalancing.Disks) {
+func (d *rebalanceDriver) awaitBalanced(idle time.Duration, measureDisks func() rebalancing.DiskUsage) {
 	sim := d.sim
 	if d.checker == nil {
 		return
 	}
 	for began := sim.eventLoop.now; sim.violation == nil; sim.eventLoop.runUntil(sim.eventLoop.now + electionTimeout/2) {
-		obstacle := d.describeObstacle(measureDisks())
+		obstacle := d.describePendingRebalance(measureDisks())
 		if obstacle == "" && sim.eventLoop.now-d.lastMoveAt < idle {
 			obstacle = "automatic moves do not stop"
 		}
@@ -173,12 +173,12 @@ func (d *rebalanceDriver) awaitBalanced(idle time.Duration, measureDisks func() 
 	}
 }
 
-// describeObstacle returns the reason why rebalancing is not finished, such as a replica move that
-// is still needed or in progress. It returns "" if rebalancing is finished.
-func (d *rebalanceDriver) describeObstacle(disks rebalancing.Disks) string {
+// describePendingRebalance returns the reason why rebalancing is not finished, such as a replica
+// move that is still needed or in progress. It returns "" if rebalancing is finished.
+func (d *rebalanceDriver) describePendingRebalance(disks rebalancing.DiskUsage) string {
 	lc, l := &d.sim.livenessChecker, d.sim.leaderOf(raftcore.MetadataGroup)
 	if l == nil {
-		return lc.describeLeaderless(raftcore.MetadataGroup)
+		return lc.describeLeaderlessGroup(raftcore.MetadataGroup)
 	}
 	meta, s := l.routerCore.Table().Meta, l.status(raftcore.MetadataGroup)
 	if target, _ := meta.Target(raftcore.MetadataGroup); s.Joint || !slices.Equal(slices.Sorted(slices.Values(target.Nodes())), s.Voters) {
@@ -190,7 +190,7 @@ func (d *rebalanceDriver) describeObstacle(disks rebalancing.Disks) string {
 	return cmp.Or(lc.describePendingReassignment(), lc.describePendingWork(), lc.describeUnconvergedReplica())
 }
 
-func noDisks() rebalancing.Disks { return rebalancing.Disks{} }
+func unknownDiskUsage() rebalancing.DiskUsage { return rebalancing.DiskUsage{} }
 
 func (d *rebalanceDriver) After(delay time.Duration, f func()) {
 	d.sim.eventLoop.scheduleAfter(delay, f)
@@ -220,9 +220,9 @@ type rackScenario struct {
 	standardScenario
 	driver *rebalanceDriver
 	rnd    *rand.Rand
-	// otherBytes is the disk space that files other than replicas use on each node, indexed by node
-	// ID - 1. It is nil if the nodes report no disk sizes.
-	otherBytes []uint64
+	// nonReplicaBytes is the disk space that files other than replicas use on each node, indexed by
+	// node ID - 1. It is nil if the nodes report no disk sizes.
+	nonReplicaBytes []uint64
 }
 
 // rackLayouts lists the possible assignments of nodes to racks. Each letter is the rack of one
@@ -255,22 +255,22 @@ func runRackScenario(seed uint64, logLine func(string)) sweep.Result {
 func newRackScenario(seed uint64, logLine func(string)) *rackScenario {
 	sim, rnd := newSimulationWithoutNodes(seed, logLine), rand.New(rand.NewPCG(seed, 73))
 	sc := &rackScenario{standardScenario: standardScenario{sim: sim}, driver: &sim.rebalanceDriver, rnd: rnd}
-	sim.config, sim.limits, sim.upgrade.initialVersion = randomConfig(sim.rnd), randomLimits(seed), raftcore.VersionKnown
+	sim.config, sim.limits, sim.upgrade.initialVersion = randomConfig(sim.rnd), randomLimits(seed), raftcore.LatestSupportedVersion
 	sim.config.faultPhaseDuration, sim.config.faultIntervalMax = 2*sim.config.faultPhaseDuration, 3*sim.config.faultIntervalMax
 	sim.wrongClockFault.rnd, sim.joinAndDrainDriver = rnd, newJoinAndDrainDriver(sim)
 	if rnd.IntN(2) == 0 {
-		sim.joinAndDrainDriver.replaceDeadNodeTicks = 20 + rnd.IntN(30)
+		sim.joinAndDrainDriver.replaceDeadNodeAfterTicks = 20 + rnd.IntN(30)
 	}
 	hasDisks := rnd.IntN(3) == 0
 	for _, rack := range rackLayouts[rnd.IntN(len(rackLayouts))] {
 		sc.driver.racks = append(sc.driver.racks, string(rack))
 		if hasDisks {
-			sc.otherBytes = append(sc.otherBytes, []uint64{0, 10, 45, 65, 80}[rnd.IntN(5)]*simulatedDiskBytes/100)
+			sc.nonReplicaBytes = append(sc.nonReplicaBytes, []uint64{0, 10, 45, 65, 80}[rnd.IntN(5)]*simulatedDiskBytes/100)
 		}
 	}
 	sim.joinAndDrainDriver.nodesToJoin = len(sc.driver.racks) - sim.config.nodes
 	sc.driver.enable(4 * electionTimeout)
-	sim.logf("racks %q; other files on the disks %v; automatic moves wait for %d ticks", sc.driver.racks, sc.otherBytes, sc.driver.waitTicks)
+	sim.logf("racks %q; other files on the disks %v; automatic moves wait for %d ticks", sc.driver.racks, sc.nonReplicaBytes, sc.driver.stableWaitTicks)
 	sim.startNodes()
 	return sc
 }
@@ -279,13 +279,13 @@ func (sc *rackScenario) createTopics() {
 	sim := sc.sim
 	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
 		meta := sc.driver.Metadata()
-		return meta != nil && meta.Version() == raftcore.VersionKnown && sim.livenessChecker.allNodesRegistered()
+		return meta != nil && meta.Version() == raftcore.LatestSupportedVersion && sim.livenessChecker.allNodesRegistered()
 	}) {
 		sim.failf("liveness", "the cluster does not come up")
 		return
 	}
 	if !metadata.RebalancingEnabled(sc.driver.Metadata()) {
-		sim.failf("rebalancing is off in a new cluster", "version %d", raftcore.VersionKnown)
+		sim.failf("rebalancing is off in a new cluster", "version %d", raftcore.LatestSupportedVersion)
 	}
 	sim.topicAdmin.createTopicWithConfig("first", 3+sc.rnd.IntN(4), 3, nil, nil)
 	sim.topicAdmin.createTopicWithConfig("second", 1, 1+sc.rnd.IntN(sim.config.replicationFactor), nil, nil)
@@ -303,16 +303,16 @@ func (sc *rackScenario) createTopics() {
 }
 
 // measureDisks returns the space that the nodes use now.
-func (sc *rackScenario) measureDisks() rebalancing.Disks {
-	if sc.otherBytes == nil {
-		return noDisks()
+func (sc *rackScenario) measureDisks() rebalancing.DiskUsage {
+	if sc.nonReplicaBytes == nil {
+		return unknownDiskUsage()
 	}
-	disks := rebalancing.Disks{SizeBytes: simulatedDiskBytes, UsedBytes: map[raftcore.NodeID]uint64{}, GroupBytes: map[raftcore.GroupID]uint64{}}
+	disks := rebalancing.DiskUsage{SizeBytes: simulatedDiskBytes, UsedBytes: map[raftcore.NodeID]uint64{}, ReplicaBytes: map[raftcore.GroupID]uint64{}}
 	for _, n := range sc.sim.nodes {
-		used := sc.otherBytes[n.id-1]
+		used := sc.nonReplicaBytes[n.id-1]
 		for _, g := range sc.sim.activeRaftGroups()[1:] {
 			if s := n.status(g); s != nil {
-				used, disks.GroupBytes[g] = used+uint64(s.Bytes), uint64(s.Bytes)
+				used, disks.ReplicaBytes[g] = used+uint64(s.Bytes), uint64(s.Bytes)
 			}
 		}
 		disks.UsedBytes[raftcore.NodeID(n.id)] = min(used, simulatedDiskBytes)
@@ -323,7 +323,7 @@ func (sc *rackScenario) measureDisks() rebalancing.Disks {
 // publishDiskSpaceLoop periodically reports each node's simulated disk usage, in place of the
 // node's disk monitor. The reported usage never causes a write to be rejected.
 func (sc *rackScenario) publishDiskSpaceLoop() {
-	if sc.otherBytes == nil {
+	if sc.nonReplicaBytes == nil {
 		return
 	}
 	disks := sc.measureDisks()
@@ -441,7 +441,7 @@ func (sc *rackScenario) checkRackLossSurvived() {
 	}
 	// Keep the rack down until the controller has replaced its replicas. Sometimes keep it down
 	// until the remaining racks have rebalanced too.
-	if ticks := sim.joinAndDrainDriver.replaceDeadNodeTicks; ticks > 0 {
+	if ticks := sim.joinAndDrainDriver.replaceDeadNodeAfterTicks; ticks > 0 {
 		sc.driver.Count(rebalancing.RackLostUntilReplaced, "")
 		sim.eventLoop.runUntil(began + time.Duration(ticks)*tickInterval + sim.randomDuration(3*electionTimeout, 12*electionTimeout))
 	}
@@ -452,7 +452,7 @@ func (sc *rackScenario) checkRackLossSurvived() {
 // wait plus one planning interval.
 func (sc *rackScenario) checkMovesStop() {
 	const replanInterval = 6 * electionTimeout
-	if sc.driver.awaitBalanced(time.Duration(sc.driver.waitTicks)*tickInterval+replanInterval, sc.measureDisks); sc.sim.violation == nil {
+	if sc.driver.awaitBalanced(time.Duration(sc.driver.stableWaitTicks)*tickInterval+replanInterval, sc.measureDisks); sc.sim.violation == nil {
 		sc.sim.recordChecker.checkFinalLogs()
 	}
 }

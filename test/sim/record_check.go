@@ -28,9 +28,9 @@ type observedPartition struct {
 	// deleting is set once a client has requested deletion of the topic.
 	deleting  bool
 	retention retentionState
-	// model checks compaction. It is nil unless the partition has keyed records and may be
-	// compacted.
-	model *compacted.Partition
+	// compactionModel checks compaction. It is nil unless the partition has keyed records and may
+	// be compacted.
+	compactionModel *compacted.Partition
 }
 
 // toHistoryOffset converts a partition offset to the offset that the linearizability checker
@@ -85,7 +85,7 @@ func (rc *recordChecker) checkRead(n *node, l *observedPartition, from raftcore.
 	if len(p.recordValues) == 0 {
 		return
 	}
-	rc.sim.hashIntoTrace(n.id, uint64(from), uint64(len(p.recordValues)))
+	rc.sim.addToTraceHash(n.id, uint64(from), uint64(len(p.recordValues)))
 	rc.checkValuesUnchanged(l, "a read", from, p.recordValues)
 	h, ok := n.routerCore.Table().Hosted(l.group)
 	if !ok || h.Board.Load() == nil {
@@ -161,7 +161,7 @@ func (rc *recordChecker) checkFinalLogs() (windows int) {
 // readFinalLog returns a partition's records at the end of the simulation, and compares them with
 // all earlier observations. ok is false if no log is available for the linearizability check.
 func (rc *recordChecker) readFinalLog(l *observedPartition) (start raftcore.Offset, values []uint64, ok bool) {
-	if l.model != nil {
+	if l.compactionModel != nil {
 		return rc.sim.compaction.uncompactedLog(l)
 	}
 	start, values, err := rc.sim.leaderOf(l.group).readAll(l.group)
@@ -257,10 +257,10 @@ type outOfRangeCheck struct {
 	errFromStore partition.OutOfRangeError
 }
 
-// checkOffsetNotRejected checks that node n does not reject a valid offset as out of range just
+// checkValidOffsetAccepted checks that node n does not reject a valid offset as out of range just
 // because its own log is behind. The node may need a quorum-confirmed high watermark to decide. If
 // so, and if n is the leader, the check requests that high watermark from n and runs again.
-func (rc *recordChecker) checkOffsetNotRejected(n *node, g raftcore.GroupID, stored *partition.OutOfRangeError) {
+func (rc *recordChecker) checkValidOffsetAccepted(n *node, g raftcore.GroupID, stored *partition.OutOfRangeError) {
 	c := &outOfRangeCheck{n, n.incarnation, g, *stored}
 	if s := n.status(g); c.checkAgainstHighWatermark(partition.UnconfirmedHighWatermark) || s == nil || s.Role != raftcore.Leader {
 		return

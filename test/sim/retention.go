@@ -166,7 +166,7 @@ func (r *trackedTopic) maybeCutLinkFromMetadataLeader() {
 func (r *trackedTopic) reloadConfigOnLeaders(onDone func()) {
 	left := len(r.partitions)
 	for _, l := range r.partitions {
-		call := &topicConfigReloadCall{topic: r, log: l, onDone: func() {
+		call := &topicConfigReloadCall{topic: r, partition: l, onDone: func() {
 			if left--; left == 0 {
 				onDone()
 			}
@@ -179,7 +179,7 @@ func (r *trackedTopic) reloadConfigOnLeaders(onDone func()) {
 // it succeeds.
 type topicConfigReloadCall struct {
 	topic       *trackedTopic
-	log         *observedPartition
+	partition   *observedPartition
 	onDone      func()
 	node        *node
 	incarnation int
@@ -188,16 +188,16 @@ type topicConfigReloadCall struct {
 
 func (c *topicConfigReloadCall) send() {
 	sim := c.topic.sim
-	if c.done || sim.faultPhaseOver || c.log.deleting {
+	if c.done || sim.faultPhaseOver || c.partition.deleting {
 		return
 	}
-	if n := sim.randomLeaderOf(c.log.group); n != nil {
+	if n := sim.randomLeaderOf(c.partition.group); n != nil {
 		attempt := *c
 		attempt.node, attempt.incarnation = n, n.incarnation
 		sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 			if n.stillRunning(attempt.incarnation) {
 				n.pendingRequests[&attempt] = true
-				n.routerCore.Dispatch(dispatch.Routed{Group: c.log.group, Msg: &actors.RecheckRetentionSettings{Reply: topicConfigReloadAttempt{c, &attempt}}})
+				n.routerCore.Dispatch(dispatch.Routed{Group: c.partition.group, Msg: &actors.RecheckRetentionSettings{Reply: topicConfigReloadAttempt{c, &attempt}}})
 			}
 		})
 	}
@@ -233,9 +233,9 @@ type retentionState struct {
 	requestedDeleteOffset raftcore.Offset
 	// appendedAt is when each acknowledged batch reached the leader, keyed by its last offset.
 	appendedAt map[raftcore.Offset]time.Duration
-	// soleVoterClockWrong is true if the partition ever had a single replica, and that replica was
-	// on the node with the injected clock error. No peer could then correct the time.
-	soleVoterClockWrong bool
+	// onlyReplicaHadWrongClock is true if the partition ever had a single replica, and that replica
+	// was on the node with the injected clock error. No peer could then correct the time.
+	onlyReplicaHadWrongClock bool
 	// hasFutureTimestamps is true if the log has entry timestamps that are years in the future.
 	// Such timestamps expire the state of idempotent producers. A leader can write them if it knows
 	// only two nodes' clocks and they disagree, because it then uses the later clock.
@@ -266,25 +266,25 @@ func (l *retentionState) advanceLogStart(start raftcore.Offset) (newest time.Dur
 func (rc *recordChecker) checkRetention(s *actors.Status) {
 	sim := rc.sim
 	l := rc.partitionByGroup[s.Group]
-	if l == nil || l.model != nil { // a compacted partition's model checks its log start instead
+	if l == nil || l.compactionModel != nil { // a compacted partition's model checks its log start instead
 		return
 	}
 	if len(s.Voters) == 1 && uint64(s.Voters[0]) == sim.wrongClockFault.nodeID {
-		l.retention.soleVoterClockWrong, l.retention.hasFutureTimestamps = true, true
+		l.retention.onlyReplicaHadWrongClock, l.retention.hasFutureTimestamps = true, true
 	}
 	newest, removed := l.retention.advanceLogStart(s.LogStart)
-	if !removed || l.retention.soleVoterClockWrong || s.LogStart <= l.retention.requestedDeleteOffset {
+	if !removed || l.retention.onlyReplicaHadWrongClock || s.LogStart <= l.retention.requestedDeleteOffset {
 		return
 	}
 	i := slices.IndexFunc(sim.topicAdmin.trackedTopics, func(r *trackedTopic) bool { return r.topicID == l.topicID })
 	age := sim.eventLoop.now - newest
 	if !slices.ContainsFunc(sim.topicAdmin.trackedTopics[i].retentionCandidates, func(p *retentionSetting) bool { return p.allowsDeletion(age, s.Bytes) }) {
 		sim.failf("a record goes before its time", "node %d, group %d: log start %d, the last record before it was there for %v, %d bytes stay; promised: %v",
-			s.Node, s.Group, s.LogStart, age, s.Bytes, sim.topicAdmin.trackedTopics[i].possiblyActiveRetentions())
+			s.Node, s.Group, s.LogStart, age, s.Bytes, sim.topicAdmin.trackedTopics[i].candidateRetentions())
 	}
 }
 
-func (r *trackedTopic) possiblyActiveRetentions() (all []partition.Retention) {
+func (r *trackedTopic) candidateRetentions() (all []partition.Retention) {
 	for _, p := range r.retentionCandidates {
 		all = append(all, p.Retention)
 	}
@@ -332,7 +332,7 @@ func (rd *recordDeleter) proposeCommandsLoop() {
 
 func (rd *recordDeleter) proposePartitionCommand(n *node, l *observedPartition) {
 	sim := rd.sim
-	call := &partitionCommandCall{sim: sim, log: l, node: n, incarnation: n.incarnation}
+	call := &partitionCommandCall{sim: sim, partition: l, node: n, incarnation: n.incarnation}
 	payload, err := call.buildPayload()
 	if err != nil || payload == nil {
 		return // an injected fault, a node that is down, or nothing to do
@@ -350,7 +350,7 @@ func (rd *recordDeleter) proposePartitionCommand(n *node, l *observedPartition) 
 // updates the time index, which speeds up offset lookups by timestamp.
 type partitionCommandCall struct {
 	sim                *simulation
-	log                *observedPartition
+	partition          *observedPartition
 	node               *node
 	incarnation        int
 	deleteBeforeOffset raftcore.Offset // 0 if the command updates the time index instead
@@ -363,7 +363,7 @@ func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	g, rnd := c.log.group, c.sim.recordDeleter.rnd
+	g, rnd := c.partition.group, c.sim.recordDeleter.rnd
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil {
 		return nil, err
@@ -399,10 +399,10 @@ func (c *partitionCommandCall) Proposed(res actors.ProposeResult) {
 	switch v := res.Outcome.Verdict; {
 	case res.Err != nil:
 	case v != raftcore.Accepted && v != raftcore.Duplicate:
-		sim.failf("an order of the leader's node is refused", "group %d, records before %d: %v", c.log.group, c.deleteBeforeOffset, v)
+		sim.failf("an order of the leader's node is refused", "group %d, records before %d: %v", c.partition.group, c.deleteBeforeOffset, v)
 	case res.Outcome.Offset < c.deleteBeforeOffset:
-		sim.failf("deleted records are there", "group %d: those before %d were to go, the log starts at %d", c.log.group, c.deleteBeforeOffset, res.Outcome.Offset)
+		sim.failf("deleted records are there", "group %d: those before %d were to go, the log starts at %d", c.partition.group, c.deleteBeforeOffset, res.Outcome.Offset)
 	case v == raftcore.Accepted && c.deleteBeforeOffset > 0:
-		sim.recordFault(recordsDeleted, "records before offset %d of group %d are deleted", c.deleteBeforeOffset, c.log.group)
+		sim.recordFault(recordsDeleted, "records before offset %d of group %d are deleted", c.deleteBeforeOffset, c.partition.group)
 	}
 }

@@ -67,7 +67,7 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 	sim.compaction.awaitCompacted()
 	sc.checkSnapshotLeftoversRemoved()
 	sim.joinAndDrainDriver.awaitDrained()
-	sim.rebalanceDriver.awaitBalanced(0, noDisks)
+	sim.rebalanceDriver.awaitBalanced(0, unknownDiskUsage)
 	sc.checkLeaderBalancing()
 	sc.checkQuiescence()
 	sc.checkFollowerReads()
@@ -165,7 +165,7 @@ func (sc *standardScenario) runFaultPhase() {
 	sim.joinAndDrainDriver.scheduleJoinsAndDrain()
 	sim.topicAdmin.alterRetentionLoop()
 	sim.compaction.alterSettingsLoop()
-	sim.eventLoop.scheduleAfter(electionTimeout, sim.wrongClockFault.restartToErasePeerClocks)
+	sim.eventLoop.scheduleAfter(electionTimeout, sim.wrongClockFault.eraseClockReadingsByRestart)
 	sim.topicAdmin.scheduleTopicDeletion()
 	sim.reassigner.randomReassignmentLoop()
 	sim.upgrade.scheduleUpgradeCompletion()
@@ -291,7 +291,7 @@ func (sc *standardScenario) pauseHealthyLeader() {
 	if sim.violation != nil || !sim.randomBoolPerMille(pauseLeaderPerMille) {
 		return
 	}
-	sim.eventLoop.runUntil(sim.eventLoop.now + faultFreeTimeUntilHealthy + 2*electionTimeout)
+	sim.eventLoop.runUntil(sim.eventLoop.now + faultFreeDurationMin + 2*electionTimeout)
 	groups := sim.activeRaftGroups()
 	n := sim.leaderOf(groups[sim.rnd.IntN(len(groups))])
 	if n == nil || sim.violation != nil {
@@ -400,8 +400,8 @@ func (sc *standardScenario) injectFaultWhileQuiesced() {
 	sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(0, 3*electionTimeout))
 }
 
-// balanceCheckPerMille is how many of 1,000 simulations run checkLeaderBalancing.
-const balanceCheckPerMille = 200
+// leaderBalanceCheckPerMille is how many of 1,000 simulations run checkLeaderBalancing.
+const leaderBalanceCheckPerMille = 200
 
 // checkLeaderBalancing checks that the controller moves each Raft group's leadership at most once
 // per minute. The simulation configures a shortened minute, and observes a healthy cluster for
@@ -412,7 +412,7 @@ const balanceCheckPerMille = 200
 // starts an election.
 func (sc *standardScenario) checkLeaderBalancing() {
 	sim := sc.sim
-	if sim.violation != nil || !sim.randomBoolPerMille(balanceCheckPerMille) || sim.limits.transportLimits.ControlMessagesMax > 0 {
+	if sim.violation != nil || !sim.randomBoolPerMille(leaderBalanceCheckPerMille) || sim.limits.transportLimits.ControlMessagesMax > 0 {
 		return
 	}
 	minute := time.Duration(sim.joinAndDrainDriver.ticksPerMinute) * tickInterval

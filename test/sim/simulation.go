@@ -142,7 +142,7 @@ func newSimulationWithoutNodes(seed uint64, logLine func(string)) *simulation {
 	sim.topicUndeleter, sim.reassigner = topicUndeleter{sim: sim}, partitionReassigner{sim: sim}
 	sim.joinAndDrainDriver, sim.upgrade = joinAndDrainDriver{sim: sim}, rollingUpgrade{sim: sim}
 	sim.compaction = compactionDriver{sim: sim}
-	sim.rebalanceDriver = rebalanceDriver{sim: sim, waitTicks: int(forever / tickInterval)}
+	sim.rebalanceDriver = rebalanceDriver{sim: sim, stableWaitTicks: int(forever / tickInterval)}
 
 	sim.faultInjector, sim.leaderFaultInjector, sim.diskFullInjector = faultInjector{sim: sim}, leaderFaultInjector{sim: sim}, diskFullInjector{sim: sim}
 	sim.partialLeaveJointFault, sim.delayedLeaveJointFault = partialLeaveJointFault{sim: sim}, delayedLeaveJointFault{sim: sim}
@@ -173,9 +173,9 @@ const (
 	fnvPrime  = 1099511628211
 )
 
-// hashIntoTrace mixes values into the run's trace hash, which must be the same in every run of a
+// addToTraceHash mixes values into the run's trace hash, which must be the same in every run of a
 // seed.
-func (sim *simulation) hashIntoTrace(values ...uint64) {
+func (sim *simulation) addToTraceHash(values ...uint64) {
 	for _, v := range values {
 		sim.traceHash = (sim.traceHash ^ v) * fnvPrime
 		sim.traceHash ^= sim.traceHash >> 29
@@ -201,7 +201,7 @@ func (sim *simulation) failf(rule, format string, args ...any) {
 // recordFault counts and logs a fault at the moment it takes effect.
 func (sim *simulation) recordFault(k faultKind, format string, args ...any) {
 	sim.faultCounts[k]++
-	sim.hashIntoTrace(uint64(k), uint64(sim.eventLoop.now))
+	sim.addToTraceHash(uint64(k), uint64(sim.eventLoop.now))
 	if format != "" {
 		sim.logf("fault: "+format, args...)
 	}

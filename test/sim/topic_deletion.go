@@ -129,7 +129,7 @@ type topicUndeleter struct {
 // tests a rolling upgrade.
 func newTopicUndeleter(sim *simulation, seed uint64) topicUndeleter {
 	rnd := rand.New(rand.NewPCG(seed, 17))
-	if kind := rnd.IntN(4); kind < 2 && sim.upgrade.initialVersion == raftcore.VersionKnown {
+	if kind := rnd.IntN(4); kind < 2 && sim.upgrade.initialVersion == raftcore.LatestSupportedVersion {
 		return topicUndeleter{sim: sim, rnd: rnd, letsGracePeriodExpire: kind == 1}
 	}
 	return topicUndeleter{sim: sim}

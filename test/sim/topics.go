@@ -90,7 +90,7 @@ func (r *trackedTopic) handleCreated(t *metav1.Topic) {
 		}
 		l := &observedPartition{group: g, topicID: r.topicID, partitionIndex: uint32(i), lowestReplicationFactor: int(r.createCommand.GetReplicas()), valueByOffset: map[raftcore.Offset]uint64{}, firstOffset: r.firstOffset(uint32(i))}
 		if l.retention.logStart = l.firstOffset; l.firstOffset > 0 {
-			sim.recordFault(nonzeroFirstOffset, "group %d begins at offset %d", g, l.firstOffset)
+			sim.recordFault(topicStartedAtNonzeroOffset, "group %d begins at offset %d", g, l.firstOffset)
 		}
 		sim.recordChecker.partitionByGroup[g] = l
 		r.partitions = append(r.partitions, l)
@@ -132,7 +132,7 @@ type firstOffsetPicker struct {
 // newFirstOffsetPicker enables nonzero starting offsets for three quarters of the seeds, unless the
 // simulation tests a rolling upgrade.
 func newFirstOffsetPicker(seed uint64, u *rollingUpgrade) firstOffsetPicker {
-	if rnd := rand.New(rand.NewPCG(seed, 14)); rnd.IntN(4) > 0 && u.initialVersion == raftcore.VersionKnown {
+	if rnd := rand.New(rand.NewPCG(seed, 14)); rnd.IntN(4) > 0 && u.initialVersion == raftcore.LatestSupportedVersion {
 		return firstOffsetPicker{rnd}
 	}
 	return firstOffsetPicker{}

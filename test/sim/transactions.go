@@ -53,7 +53,7 @@ func seedRunsTransactionScenario(seed uint64) bool {
 func runTransactionScenario(seed uint64, logLine func(string)) sweep.Result {
 	sc := newTransactionScenario(seed, logLine)
 	sim := sc.sim
-	for _, phase := range []func(){sc.createCoordinators, sc.createTopics, sc.injectFaults, sc.awaitClients, sc.restoreAllNodes, sc.awaitAllEnded, sc.checkFinalState} {
+	for _, phase := range []func(){sc.createCoordinators, sc.createTopics, sc.injectFaults, sc.awaitClients, sc.restoreAllNodes, sc.awaitTransactionsEnded, sc.checkFinalState} {
 		if sim.violation == nil {
 			phase()
 		}
@@ -72,7 +72,7 @@ func newTransactionScenario(seed uint64, logLine func(string)) *transactionScena
 	sc.limits = transaction.Limits{Epoch: 5, GraceMillis: 500 + rnd.Int64N(2000), BeginWaitMillis: 500 + rnd.Int64N(2000)}
 	sc.model, sim.transactions = transactional.NewModel(transactionCluster{sc}), sc
 
-	sim.config, sim.limits, sim.upgrade.initialVersion = randomConfig(sim.rnd), randomLimits(seed), raftcore.VersionKnown
+	sim.config, sim.limits, sim.upgrade.initialVersion = randomConfig(sim.rnd), randomLimits(seed), raftcore.LatestSupportedVersion
 	sim.config.faultWeights[producerEpochBumped] = 0 // applies only to the standard scenario's producers
 	// Usually make the network and the disks fast. A transaction takes many round trips, and on a
 	// slow cluster it would rarely overlap with the next transaction.
@@ -87,7 +87,7 @@ func newTransactionScenario(seed uint64, logLine func(string)) *transactionScena
 	if kind := rnd.IntN(4); kind < 2 {
 		sim.topicUndeleter = topicUndeleter{sim: sim, rnd: rnd, letsGracePeriodExpire: kind == 1}
 	}
-	sim.compaction.packBytes, sim.compaction.keyMapBytes = 100+rnd.IntN(300), rnd.IntN(2)*rnd.IntN(200)
+	sim.compaction.compactedEntryBytesMax, sim.compaction.keyMapBytes = 100+rnd.IntN(300), rnd.IntN(2)*rnd.IntN(200)
 	sim.rebalanceDriver.maybeEnable()
 	sim.startNodes()
 	return sc
@@ -127,7 +127,7 @@ func (sc *transactionScenario) createCoordinators() {
 func (sc *transactionScenario) createTopics() {
 	sim := sc.sim
 	config := sim.topicAdmin.chooseRetention()
-	if s := (compacted.Generator{Rand: sc.rnd}).ShortSettings(); sc.rnd.IntN(2) == 0 {
+	if s := (compacted.Generator{Rand: sc.rnd}).FastCompactionSettings(); sc.rnd.IntN(2) == 0 {
 		_, config = compacted.NewTopic(&s, true)
 	}
 	first, second := sim.topicAdmin.createTopic(1+sc.rnd.IntN(2), sim.config.replicationFactor), sim.topicAdmin.createTopicWithConfig("second", 1, 3, config, nil)
@@ -164,7 +164,7 @@ func (sc *transactionScenario) awaitClients() {
 	sc.await(3*progressTimeout, sc.workload.DescribeRunningClient)
 }
 
-func (sc *transactionScenario) awaitAllEnded() {
+func (sc *transactionScenario) awaitTransactionsEnded() {
 	sc.await(progressTimeout, func() string {
 		return cmp.Or(sc.workload.DescribeUnansweredRequest(), sc.describeUnfinishedTransaction())
 	})
@@ -265,7 +265,7 @@ func (n *node) readChunk(g raftcore.GroupID, from raftcore.Offset, opts partitio
 	if err != nil {
 		return partition.Chunk{}, err
 	}
-	return partition.Read(v, store.StateMachineKeyPrefix(g, generation), partition.EntriesIn(v, g, generation), from, opts)
+	return partition.Read(v, store.StateMachineKeyPrefix(g, generation), partition.NewRaftEntrySource(v, g, generation), from, opts)
 }
 
 // onEntryApplied passes an entry to the model when the first replica has applied it. sc may be nil.
@@ -290,8 +290,8 @@ func (sc *transactionScenario) onEntryApplied(g raftcore.GroupID, a *compacted.A
 	}
 }
 
-// checkStatus checks the offsets that a replica has published. sc may be nil.
-func (sc *transactionScenario) checkStatus(s *actors.Status) {
+// checkReplicaOffsets checks the offsets that a replica has published. sc may be nil.
+func (sc *transactionScenario) checkReplicaOffsets(s *actors.Status) {
 	if sc != nil && sc.modelByGroup[s.Group] != nil {
 		sc.modelByGroup[s.Group].CheckOffsets(s.LogStart, s.LastStable, s.HighWatermark, sc.sim.recordChecker.partitionByGroup[s.Group].retention.requestedDeleteOffset)
 	}
@@ -333,7 +333,7 @@ func (c transactionCluster) Count(e transactional.Event) {
 	c.sim.recordFault(firstTransactionEvent+faultKind(e), "")
 }
 
-func (c transactionCluster) HasPausedNode() bool {
+func (c transactionCluster) AnyNodeWasPaused() bool {
 	return slices.ContainsFunc(c.sim.nodes, func(n *node) bool { return n.pauseCount > 0 })
 }
 

@@ -31,7 +31,7 @@ type rollingUpgrade struct {
 func newRollingUpgrade(sim *simulation, seed uint64) rollingUpgrade {
 	rnd := rand.New(rand.NewPCG(seed, 9))
 	if rnd.IntN(4) > 0 {
-		return rollingUpgrade{sim: sim, initialVersion: raftcore.VersionKnown}
+		return rollingUpgrade{sim: sim, initialVersion: raftcore.LatestSupportedVersion}
 	}
 	return rollingUpgrade{sim: sim, rnd: rnd, initialVersion: raftcore.Version2, completesDuringFaultPhase: rnd.IntN(2) == 0}
 }
@@ -54,7 +54,7 @@ func (n *node) maxSupportedVersion() uint32 {
 	if n.runsOldBuild {
 		return uint32(raftcore.Version2)
 	}
-	return uint32(raftcore.VersionKnown)
+	return uint32(raftcore.LatestSupportedVersion)
 }
 
 // scheduleUpgradeCompletion finishes the upgrade at a random time in the fault phase, if
@@ -86,12 +86,12 @@ func (u *rollingUpgrade) restartOldNodes() {
 // until it succeeds.
 func (u *rollingUpgrade) raiseClusterVersion() {
 	if u.versionRaised() {
-		u.sim.recordFault(clusterUpgraded, "the cluster has version %d", raftcore.VersionKnown)
+		u.sim.recordFault(clusterUpgraded, "the cluster has version %d", raftcore.LatestSupportedVersion)
 		return
 	}
 	if l := u.sim.leaderOf(raftcore.MetadataGroup); l != nil {
-		if known, _ := l.routerCore.Table().Meta.KnownByAll(); known == raftcore.VersionKnown {
-			if u.sim.compaction.keepsVersion7(l.routerCore.Version()) {
+		if known, _ := l.routerCore.Table().Meta.KnownByAll(); known == raftcore.LatestSupportedVersion {
+			if u.sim.compaction.shouldHoldClusterVersion7(l.routerCore.Version()) {
 				known = raftcore.Version7
 			}
 			l.routerCore.Raise(known)
@@ -102,7 +102,7 @@ func (u *rollingUpgrade) raiseClusterVersion() {
 
 func (u *rollingUpgrade) versionRaised() bool {
 	l := u.sim.leaderOf(raftcore.MetadataGroup)
-	return l != nil && l.routerCore.Table().Meta.Version() == raftcore.VersionKnown
+	return l != nil && l.routerCore.Table().Meta.Version() == raftcore.LatestSupportedVersion
 }
 
 // completeAndCheckVersion finishes any upgrade in progress and checks that the cluster reaches the

@@ -85,19 +85,19 @@ func (wl *workload) generateMetadataLoad() {
 	if !sim.faultInjector.enabled || !sim.config.snapshots.enabled() {
 		return
 	}
-	if wl.estimateSnapshotChunks() < metadataLoadChunksMax {
+	if wl.estimateSnapshotChunks() < metadataSnapshotChunksMax {
 		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}}, nil)
 	}
 	sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.snapshots.metadataCommandIntervalMax), wl.generateMetadataLoad)
 }
 
-// metadataLoadChunksMax is the snapshot size, in chunks, at which generateMetadataLoad stops
+// metadataSnapshotChunksMax is the snapshot size, in chunks, at which generateMetadataLoad stops
 // proposing. A snapshot of this size can be sent within progressTimeout at 40 ms per chunk. Without
 // the limit, snapshots would keep growing while transfers fail, because they include the log, which
 // is not truncated during a transfer.
 const (
-	metadataLoadChunksMax  = 120
-	metadataLoadEntryBytes = 32 // bytes that each proposed command adds to a snapshot
+	metadataSnapshotChunksMax = 120
+	snapshotBytesPerEntry     = 32 // bytes that each proposed command adds to a snapshot
 )
 
 // estimateSnapshotChunks estimates the number of chunks in a snapshot of the metadata Raft group.
@@ -107,7 +107,7 @@ func (wl *workload) estimateSnapshotChunks() int {
 		return 0
 	}
 	s := n.status(raftcore.MetadataGroup)
-	return (int(s.Last) - int(s.FirstIndex)) * metadataLoadEntryBytes / wl.sim.config.snapshots.chunkBytes
+	return (int(s.Last) - int(s.FirstIndex)) * snapshotBytesPerEntry / wl.sim.config.snapshots.chunkBytes
 }
 
 // These constants bound the length of an idle period. In such a period, clients send no requests,
@@ -150,12 +150,12 @@ type singleBatchProducers struct {
 }
 
 const (
-	firstOneShotProducerID = 1 << 40
-	firstOneShotClientID   = 1000
-	producerExpiry         = 2 * time.Second
-	// oneShotPendingMax limits the producers per partition that wait for an acknowledgment, so that
-	// all their retries can finish within progressTimeout.
-	oneShotPendingMax   = 16
+	firstSingleBatchProducerID = 1 << 40
+	firstSingleBatchClientID   = 1000
+	producerExpiry             = 2 * time.Second
+	// unackedProducersMax limits the producers per partition that wait for an acknowledgment, so
+	// that all their retries can finish within progressTimeout.
+	unackedProducersMax = 16
 	longBackoffPerMille = 300
 )
 
@@ -168,7 +168,7 @@ func newSingleBatchProducers(sim *simulation, seed uint64) singleBatchProducers 
 	if rnd.IntN(3) > 0 {
 		return singleBatchProducers{sim: sim, limits: partition.Limits{BlockRows: blocks}}
 	}
-	return singleBatchProducers{sim: sim, rnd: rnd, lastProducerID: firstOneShotProducerID,
+	return singleBatchProducers{sim: sim, rnd: rnd, lastProducerID: firstSingleBatchProducerID,
 		limits: partition.Limits{Sessions: 2 + rnd.IntN(6), Windows: 1 + rnd.IntN(3), IdleMillis: producerExpiry.Milliseconds(), BlockRows: blocks}}
 }
 
@@ -178,8 +178,8 @@ func (s *singleBatchProducers) spawnLoop(l *observedPartition) {
 	if s.rnd == nil || sim.faultPhaseOver || sim.violation != nil {
 		return
 	}
-	if s.countUnackedProducers(l) < oneShotPendingMax {
-		p := &producer{sim: sim, clientID: firstOneShotClientID + len(s.producers), partition: l, producerID: s.newID(), stopped: true, lastBatchStoredNotBefore: sim.eventLoop.now}
+	if s.countUnackedProducers(l) < unackedProducersMax {
+		p := &producer{sim: sim, clientID: firstSingleBatchClientID + len(s.producers), partition: l, producerID: s.newProducerID(), stopped: true, lastAckedBatchFirstSentAt: sim.eventLoop.now}
 		s.producers = append(s.producers, p)
 		p.addBatch()
 	}
@@ -196,7 +196,7 @@ func (s *singleBatchProducers) countUnackedProducers(l *observedPartition) (n in
 	return n
 }
 
-func (s *singleBatchProducers) newID() int64 {
+func (s *singleBatchProducers) newProducerID() int64 {
 	s.lastProducerID++
 	return s.lastProducerID
 }
@@ -207,7 +207,7 @@ func (s *singleBatchProducers) randomDuration(lo, hi time.Duration) time.Duratio
 
 // retryBackoff returns how long the producer waits before it resends its batches.
 func (p *producer) retryBackoff() time.Duration {
-	if s := &p.sim.singleBatchProducers; p.clientID >= firstOneShotClientID && !p.sim.faultPhaseOver && s.rnd.IntN(1000) < longBackoffPerMille {
+	if s := &p.sim.singleBatchProducers; p.clientID >= firstSingleBatchClientID && !p.sim.faultPhaseOver && s.rnd.IntN(1000) < longBackoffPerMille {
 		p.sim.recordFault(retryDelayed, "")
 		return s.randomDuration(producerExpiry, 2*producerExpiry)
 	}
@@ -236,7 +236,7 @@ func (p *producer) resetIfStateExpired(v raftcore.Verdict) bool {
 	if v != raftcore.UnknownProducer && (v != raftcore.SequenceGap || p.unackedBatches[0].latestAttempt < 2) || s.rnd == nil {
 		return false
 	}
-	idle := p.sim.eventLoop.now - p.lastBatchStoredNotBefore
+	idle := p.sim.eventLoop.now - p.lastAckedBatchFirstSentAt
 	// A partition has no state for a producer before the producer's first batch. For that batch,
 	// use its age as the idle time.
 	if b := p.unackedBatches[0]; b.seq == 0 {
@@ -251,6 +251,6 @@ func (p *producer) resetIfStateExpired(v raftcore.Verdict) bool {
 		return false
 	}
 	p.sim.recordFault(producerExpired, "")
-	p.producerID, p.epoch, p.seq, p.unackedBatches, p.pausedAfterFailure = s.newID(), 0, 0, nil, false
+	p.producerID, p.epoch, p.seq, p.unackedBatches, p.pausedAfterFailure = s.newProducerID(), 0, 0, nil, false
 	return true
 }

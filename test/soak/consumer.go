@@ -22,8 +22,8 @@ const (
 	catchUpPollInterval  = 50 * time.Millisecond
 
 	// These special timestamps make ListOffsets return the log start or log end offset.
-	logStartOffset = -2
-	logEndOffset   = -1
+	earliestTimestamp = -2
+	latestTimestamp   = -1
 )
 
 // consumer tails a topic and checks each record.
@@ -35,12 +35,12 @@ type consumer struct {
 
 // createConsumers returns when the consumer group has assigned the partitions.
 func (w *workload) createConsumers(ctx context.Context) (err error) {
-	if w.committedReader, err = w.newConsumer(&w.orders, kgo.FetchIsolationLevel(kgo.ReadCommitted())); err != nil {
+	if w.readCommittedConsumer, err = w.newConsumer(&w.ordersTopic, kgo.FetchIsolationLevel(kgo.ReadCommitted())); err != nil {
 		return err
 	}
 	assigned := make(chan struct{})
 	closeAssigned := sync.OnceFunc(func() { close(assigned) })
-	w.group, err = w.newConsumer(&w.events, kgo.ConsumerGroup(consumerGroup), kgo.AutoCommitInterval(offsetCommitInterval),
+	w.groupConsumer, err = w.newConsumer(&w.eventsTopic, kgo.ConsumerGroup(consumerGroup), kgo.AutoCommitInterval(offsetCommitInterval),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { closeAssigned() }),
 		kgo.AutoCommitCallback(func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
 			// The client cancels a periodic commit when the final commit replaces it.
@@ -107,7 +107,7 @@ func poll(ctx context.Context, client *kgo.Client, check func(*kgo.Record) error
 func (w *workload) awaitConsumers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeMax)
 	defer cancel()
-	for _, t := range []*topic{&w.events, &w.orders} {
+	for _, t := range []*topic{&w.eventsTopic, &w.ordersTopic} {
 		for t.lag() > 0 {
 			if err := kafkabench.Sleep(ctx, catchUpPollInterval); err != nil {
 				return fmt.Errorf("waiting for the last %d records of topic %s: %w", t.lag(), t.name, err)
@@ -121,7 +121,7 @@ func (w *workload) awaitConsumers(ctx context.Context) error {
 // offsets and the compacted topic. The producers and consumers must have finished.
 func (w *workload) verifyFinalState(ctx context.Context) (err error) {
 	for _, p := range w.producers {
-		for _, c := range []*consumer{w.group, w.committedReader} {
+		for _, c := range []*consumer{w.groupConsumer, w.readCommittedConsumer} {
 			if read := c.checker; c.topic == p.topic && !slices.Equal(read[p.index], p.nextSequences) {
 				err = errors.Join(err, fmt.Errorf("producer %d wrote %v records to the partitions of topic %s, but the consumer read %v",
 					p.index, p.nextSequences, p.topic.name, read[p.index]))
@@ -132,14 +132,14 @@ func (w *workload) verifyFinalState(ctx context.Context) (err error) {
 		err = errors.Join(err, fmt.Errorf("verifying the committed offsets: %w", commitErr))
 	}
 	if keysErr := w.verifyKeys(ctx); keysErr != nil {
-		err = errors.Join(err, fmt.Errorf("verifying topic %s: %w", w.state.name, keysErr))
+		err = errors.Join(err, fmt.Errorf("verifying topic %s: %w", w.stateTopic.name, keysErr))
 	}
 	return err
 }
 
 // verifyCommittedOffsets checks that the consumer group's last commit stores the log end offsets.
 func (w *workload) verifyCommittedOffsets(ctx context.Context) error {
-	if err := w.group.client.CommitUncommittedOffsets(ctx); err != nil {
+	if err := w.groupConsumer.client.CommitUncommittedOffsets(ctx); err != nil {
 		return err
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
@@ -151,13 +151,13 @@ func (w *workload) verifyCommittedOffsets(ctx context.Context) error {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
 	}
-	committed := make([]int64, w.events.partitions)
+	committed := make([]int64, w.eventsTopic.partitions)
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			committed[p.Partition] = p.Offset
 		}
 	}
-	ends, err := w.listOffsets(ctx, &w.events, logEndOffset)
+	ends, err := w.listOffsets(ctx, &w.eventsTopic, latestTimestamp)
 	if err == nil && !slices.Equal(committed, ends) {
 		return fmt.Errorf("the consumer group has the offsets %v, but the partitions end at %v", committed, ends)
 	}
@@ -166,15 +166,15 @@ func (w *workload) verifyCommittedOffsets(ctx context.Context) error {
 
 // verifyKeys reads the whole compacted topic, and checks that every key has its last value.
 func (w *workload) verifyKeys(ctx context.Context) error {
-	ends, err := w.listOffsets(ctx, &w.state, logEndOffset)
+	ends, err := w.listOffsets(ctx, &w.stateTopic, latestTimestamp)
 	if err != nil {
 		return err
 	}
-	client, err := w.connect(kgo.ConsumeTopics(w.state.name))
+	client, err := w.connect(kgo.ConsumeTopics(w.stateTopic.name))
 	if err != nil {
 		return err
 	}
-	versions := make(keyVersions, compactedKeys)
+	versions := make(keyVersions, compactedKeyCount)
 	// Compaction never removes a partition's last record, so this loop reaches every end offset.
 	for positions := make([]int64, len(ends)); !slices.Equal(positions, ends); {
 		_, err := poll(ctx, client, func(r *kgo.Record) error {
@@ -188,7 +188,7 @@ func (w *workload) verifyKeys(ctx context.Context) error {
 	return versions.compare(w.keys.versions)
 }
 
-// listOffsets returns the logStartOffset or the logEndOffset of each partition.
+// listOffsets returns the earliestTimestamp or the latestTimestamp of each partition.
 func (w *workload) listOffsets(ctx context.Context, t *topic, timestamp int64) ([]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: t.name}}

@@ -94,7 +94,7 @@ func run(ctx context.Context, o *options) (err error) {
 	}
 	rate := float64(o.rate)
 	if rate == 0 {
-		peak, err := measurePeak(ctx, o.binDir)
+		peak, err := measurePeakRate(ctx, o.binDir)
 		if err != nil {
 			return fmt.Errorf("measuring the peak: %w", err)
 		}
@@ -123,20 +123,20 @@ func run(ctx context.Context, o *options) (err error) {
 	return errors.Join(err, summaryErr)
 }
 
-// measurePeak returns the workload's highest rate in records per second. It uses its own cluster,
-// because memory that the nodes allocate at the peak could hide later growth.
-func measurePeak(ctx context.Context, binDir string) (rate float64, err error) {
+// measurePeakRate returns the workload's highest rate in records per second. It uses its own
+// cluster, because memory that the nodes allocate at the peak could hide later growth.
+func measurePeakRate(ctx context.Context, binDir string) (rate float64, err error) {
 	config := workloadConfig{name: "peak", binDir: binDir, duration: peakWarmup + peakDuration,
 		retainedBytes: peakRetainedBytes, compactionLag: time.Minute}
 	err = runWorkload(ctx, config, func(ctx context.Context, w *workload) error {
 		if err := kafkabench.Sleep(ctx, peakWarmup); err != nil {
 			return err
 		}
-		start, before := time.Now(), w.acknowledged()
+		start, before := time.Now(), w.acknowledgedRecordCount()
 		if err := kafkabench.Sleep(ctx, peakDuration); err != nil {
 			return err
 		}
-		rate = float64(w.acknowledged()-before) / time.Since(start).Seconds()
+		rate = float64(w.acknowledgedRecordCount()-before) / time.Since(start).Seconds()
 		if rate < 2*recordsPerSecondMin {
 			return fmt.Errorf("the cluster acknowledged only %.0f records/s", rate)
 		}

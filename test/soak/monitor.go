@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	samplePeriod   = 5 * time.Second
-	samplesPerLine = int(time.Minute / samplePeriod)
+	samplePeriod           = 5 * time.Second
+	samplesPerProgressLine = int(time.Minute / samplePeriod)
 )
 
 // monitor samples the workload for the run's duration, and reports its progress. It returns the
@@ -43,7 +43,7 @@ func monitor(ctx context.Context, o *options, w *workload, csv io.Writer) (stead
 		previous = s
 		sincePrinted.idempotent.add(&window.idempotent)
 		sincePrinted.transactional.add(&window.transactional)
-		if n%samplesPerLine == 0 || n == samples {
+		if n%samplesPerProgressLine == 0 || n == samples {
 			printProgress(s, lastPrinted, &sincePrinted)
 			lastPrinted, sincePrinted = s, windowLatencies{}
 		}

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// linger and recordsPerPartitionRun imitate the Java producer's defaults: it waits for 5 ms, and
-	// moves to another partition after 16 KiB.
-	linger                 = 5 * time.Millisecond
-	recordsPerPartitionRun = 16
+	// linger and recordsPerPartitionVisit imitate the Java producer's defaults: it waits for 5 ms,
+	// and moves to another partition after 16 KiB.
+	linger                   = 5 * time.Millisecond
+	recordsPerPartitionVisit = 16
 
 	pacingInterval       = time.Millisecond
 	transactionWriteTime = 100 * time.Millisecond
@@ -28,16 +28,16 @@ type producer struct {
 	client   *kgo.Client
 	index    int // position among the topic's producers
 
-	sent          int64
+	sentRecords   int64
 	nextSequences []uint64 // by partition; aborted records do not advance them
 }
 
 func (w *workload) createProducers(ctx context.Context) error {
-	for _, t := range []*topic{&w.events, &w.state, &w.orders} {
+	for _, t := range []*topic{&w.eventsTopic, &w.stateTopic, &w.ordersTopic} {
 		for i := range t.producers {
 			opts := []kgo.Opt{kgo.DefaultProduceTopic(t.name), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(linger),
 				kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.StopProducerOnDataLossDetected()}
-			if t == &w.orders {
+			if t == &w.ordersTopic {
 				opts = append(opts, kgo.TransactionalID(fmt.Sprint("soak-", i)))
 			}
 			client, err := w.connect(opts...)
@@ -59,8 +59,8 @@ func (w *workload) createProducers(ctx context.Context) error {
 
 // run produces until the workload stops, and returns with no record or transaction in progress.
 func (p *producer) run(ctx context.Context) error {
-	if p.topic != &p.workload.orders {
-		return p.produceFor(ctx, p.workload.duration+overtimeMax, false)
+	if p.topic != &p.workload.ordersTopic {
+		return p.produceFor(ctx, p.workload.duration+setupAndVerifyTimeMax, false)
 	}
 	for n := 1; !p.workload.stopping.Load(); n++ {
 		if err := p.runTransaction(ctx, n%transactionsPerAbort == 0); err != nil {
@@ -74,7 +74,7 @@ func (p *producer) runTransaction(ctx context.Context, abort bool) error {
 	if err := p.client.BeginTransaction(); err != nil {
 		return err
 	}
-	sentBefore := p.sent
+	sentBefore := p.sentRecords
 	// Flush the records even if the transaction will abort, so that the servers must hide aborted
 	// records from read_committed consumers.
 	if err := p.produceFor(ctx, transactionWriteTime, abort); err != nil {
@@ -83,17 +83,17 @@ func (p *producer) runTransaction(ctx context.Context, abort bool) error {
 	if !abort {
 		return p.client.EndTransaction(ctx, kgo.TryCommit)
 	}
-	p.topic.aborted.Add(p.sent - sentBefore)
+	p.topic.aborted.Add(p.sentRecords - sentBefore)
 	return p.client.EndTransaction(ctx, kgo.TryAbort)
 }
 
 // produceFor sends records at the workload's rate for duration d, or until the workload stops. It
 // then waits for their acknowledgments.
 func (p *producer) produceFor(ctx context.Context, d time.Duration, aborted bool) error {
-	share := p.topic.share / float64(p.topic.producers)
+	share := p.topic.recordFraction / float64(p.topic.producers)
 	for end := time.Now().Add(d); time.Now().Before(end) && !p.workload.stopping.Load(); {
-		for due := int64(p.workload.recordsDue() * share); p.sent < due && ctx.Err() == nil; p.sent++ {
-			p.send(ctx, p.nextRecord(aborted), float64(p.sent+1)/share)
+		for due := int64(p.workload.recordsDue() * share); p.sentRecords < due && ctx.Err() == nil; p.sentRecords++ {
+			p.send(ctx, p.nextRecord(aborted), float64(p.sentRecords+1)/share)
 		}
 		if err := kafkabench.Sleep(ctx, pacingInterval); err != nil {
 			return err
@@ -103,10 +103,10 @@ func (p *producer) produceFor(ctx context.Context, d time.Duration, aborted bool
 }
 
 func (p *producer) nextRecord(aborted bool) *kgo.Record {
-	if p.topic == &p.workload.state {
+	if p.topic == &p.workload.stateTopic {
 		return p.workload.keys.nextRecord(p.topic.partitions)
 	}
-	partition := p.sent / recordsPerPartitionRun % int64(p.topic.partitions)
+	partition := p.sentRecords / recordsPerPartitionVisit % int64(p.topic.partitions)
 	value := payload{producer: uint8(p.index), aborted: aborted, sequence: p.nextSequences[partition]}.encode()
 	if !aborted {
 		p.nextSequences[partition]++
@@ -119,7 +119,7 @@ func (p *producer) nextRecord(aborted bool) *kgo.Record {
 // which this producer was blocked.
 func (p *producer) send(ctx context.Context, record *kgo.Record, dueAt float64) {
 	w, latencies := p.workload, &p.workload.latencies
-	if p.topic == &w.orders {
+	if p.topic == &w.ordersTopic {
 		latencies = &w.transactionalLatencies
 	}
 	p.client.Produce(ctx, record, func(r *kgo.Record, err error) {

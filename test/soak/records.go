@@ -124,9 +124,9 @@ func (v keyVersions) compare(written keyVersions) error {
 // the live data has a constant size afterward. It then follows a Zipf distribution, so that the
 // last value of a rare key must survive many compaction passes.
 type keyWriter struct {
-	versions keyVersions
-	written  uint64
-	zipf     *rand.Zipf
+	versions       keyVersions
+	writtenRecords uint64
+	zipf           *rand.Zipf
 }
 
 func newKeyWriter(keys int) *keyWriter {
@@ -134,11 +134,11 @@ func newKeyWriter(keys int) *keyWriter {
 }
 
 func (k *keyWriter) nextRecord(partitions int) *kgo.Record {
-	key := k.written
+	key := k.writtenRecords
 	if key >= uint64(len(k.versions)) {
 		key = k.zipf.Uint64()
 	}
-	k.written++
+	k.writtenRecords++
 	k.versions[key]++
 	return &kgo.Record{Partition: int32(key % uint64(partitions)), Key: binary.BigEndian.AppendUint32(nil, uint32(key)),
 		Value: payload{sequence: k.versions[key]}.encode()}

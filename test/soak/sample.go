@@ -50,8 +50,8 @@ const (
 	compactionPasses
 	compactionFailures
 	compactedRecords
-	eventsDeleted
-	ordersDeleted
+	eventRecordsDeleted
+	orderRecordsDeleted
 	transactionsCommitted
 	transactionsAborted
 	offsetCommits
@@ -65,7 +65,7 @@ var csvHeader = [columnCount]string{
 	groupLag: "group_lag_records", readCommittedLag: "read_committed_lag_records",
 	acknowledgedRecords: "acknowledged_records", cpuSeconds: "cpu_seconds", electionsWon: "elections_won",
 	compactionPasses: "compaction_passes", compactionFailures: "compaction_failures", compactedRecords: "compacted_records",
-	eventsDeleted: "events_deleted", ordersDeleted: "orders_deleted",
+	eventRecordsDeleted: "events_deleted", orderRecordsDeleted: "orders_deleted",
 	transactionsCommitted: "transactions_committed", transactionsAborted: "transactions_aborted", offsetCommits: "offset_commits",
 }
 
@@ -102,11 +102,11 @@ type windowLatencies struct{ idempotent, transactional histogram }
 // takeSample returns a sample, and the latencies since the previous sample.
 func (w *workload) takeSample(ctx context.Context, previous sample) (s sample, window *windowLatencies, err error) {
 	window = &windowLatencies{*w.latencies.takeWindow(), *w.transactionalLatencies.takeWindow()}
-	s[elapsedSeconds], s[acknowledgedRecords] = time.Since(w.start).Seconds(), float64(w.acknowledged())
+	s[elapsedSeconds], s[acknowledgedRecords] = time.Since(w.start).Seconds(), float64(w.acknowledgedRecordCount())
 	s[recordsPerSecond] = s.rateSince(previous, acknowledgedRecords)
 	s[p50Millis], s[p99Millis] = window.idempotent.quantileMillis(0.5), window.idempotent.quantileMillis(0.99)
 	s[transactionalP99Millis] = window.transactional.quantileMillis(0.99)
-	s[groupLag], s[readCommittedLag] = float64(w.events.lag()), float64(w.orders.lag())
+	s[groupLag], s[readCommittedLag] = float64(w.eventsTopic.lag()), float64(w.ordersTopic.lag())
 	var totalDiskBytes float64
 	for i, pid := range w.cluster.PIDs {
 		usage, usageErr := trial.ReadResourceUsage([]int{pid})
@@ -125,10 +125,10 @@ func (w *workload) takeSample(ctx context.Context, previous sample) (s sample, w
 	if totalDiskBytes > diskBytesMax {
 		return s, nil, fmt.Errorf("the nodes use %.1f GB of disk, more than the limit of %.0f GB", totalDiskBytes/1e9, diskBytesMax/1e9)
 	}
-	if s[eventsDeleted], err = w.deletedOffsets(ctx, &w.events); err != nil {
+	if s[eventRecordsDeleted], err = w.sumLogStartOffsets(ctx, &w.eventsTopic); err != nil {
 		return s, nil, err
 	}
-	s[ordersDeleted], err = w.deletedOffsets(ctx, &w.orders)
+	s[orderRecordsDeleted], err = w.sumLogStartOffsets(ctx, &w.ordersTopic)
 	return s, window, err
 }
 
@@ -158,9 +158,9 @@ func (s *sample) addMetrics(text []byte) error {
 	return nil
 }
 
-// deletedOffsets returns the sum of a topic's log start offsets, which only retention advances.
-func (w *workload) deletedOffsets(ctx context.Context, t *topic) (sum float64, err error) {
-	offsets, err := w.listOffsets(ctx, t, logStartOffset)
+// sumLogStartOffsets returns the sum of a topic's log start offsets, which only retention advances.
+func (w *workload) sumLogStartOffsets(ctx context.Context, t *topic) (sum float64, err error) {
+	offsets, err := w.listOffsets(ctx, t, earliestTimestamp)
 	for _, offset := range offsets {
 		sum += float64(offset)
 	}

@@ -132,7 +132,7 @@ func steadySamples() []sample {
 	for i := range samples {
 		s := &samples[i]
 		s[elapsedSeconds], s[acknowledgedRecords] = float64(5*i), float64(5000*i)
-		for _, rule := range flatnessRules {
+		for _, rule := range growthLimits {
 			s[rule.column] = 100
 		}
 		for _, a := range requiredActivities {
@@ -161,7 +161,7 @@ func TestSummaryAppliesRules(t *testing.T) {
 		{"goroutine leak", goroutines, 6, 9, 130, "Goroutines"},
 		{"compaction stops", compactionPasses, 6, 9, 6, "Compaction passes"},
 		{"compaction fails", compactionFailures, 4, 9, 1, "Failed compaction"},
-		{"retention starts late", ordersDeleted, 0, 3, 0, "topic orders"},
+		{"retention starts late", orderRecordsDeleted, 0, 3, 0, "topic orders"},
 		{"no aborts", transactionsAborted, 0, 9, 0, "Transactions aborted"},
 		{"rate drops", acknowledgedRecords, 8, 9, 39_000, "Records/s"},
 	} {

@@ -10,14 +10,14 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// achievedRateShareMin is the share of the target rate that the cluster must acknowledge.
-const achievedRateShareMin = 0.98
+// achievedRateFractionMin is the share of the target rate that the cluster must acknowledge.
+const achievedRateFractionMin = 0.98
 
-// flatnessRules check that a metric does not grow after the warm-up. Each rule limits the ratio of
+// growthLimits check that a metric does not grow after the warm-up. Each rule limits the ratio of
 // the metric in the last third of the samples to the metric in the first third, for the median and
 // for the maximum. A limit of 0 means that the ratio is only reported, because a single slow fsync
 // can determine such a maximum.
-var flatnessRules = []struct {
+var growthLimits = []struct {
 	name                            string
 	column                          column
 	medianRatioMax, maximumRatioMax float64
@@ -38,8 +38,8 @@ var requiredActivities = []struct {
 }{
 	{"Compaction passes", compactionPasses},
 	{"Records removed by compaction", compactedRecords},
-	{"Offsets deleted by retention, topic events", eventsDeleted},
-	{"Offsets deleted by retention, topic orders", ordersDeleted},
+	{"Offsets deleted by retention, topic events", eventRecordsDeleted},
+	{"Offsets deleted by retention, topic orders", orderRecordsDeleted},
 	{"Transactions committed", transactionsCommitted},
 	{"Transactions aborted", transactionsAborted},
 	{"Offset commits", offsetCommits},
@@ -47,8 +47,8 @@ var requiredActivities = []struct {
 
 // summary compares the first and the last third of the samples taken after the warm-up.
 type summary struct {
-	first, last []sample
-	unmet       []string // names of the requirements that are not met
+	firstThird, lastThird []sample
+	unmetRequirements     []string // names of the requirements that are not met
 }
 
 // summarize returns Markdown tables for the samples taken after the warm-up, and an error that
@@ -56,10 +56,10 @@ type summary struct {
 // and needs at least two samples in each.
 func summarize(steady []sample, targetRate float64) (string, error) {
 	third := len(steady) / 3
-	s := summary{first: steady[:third], last: steady[len(steady)-third:]}
-	text := s.flatnessTable() + s.activityTable(targetRate)
-	if len(s.unmet) > 0 {
-		return text, fmt.Errorf("requirements not met: %s", strings.Join(s.unmet, "; "))
+	s := summary{firstThird: steady[:third], lastThird: steady[len(steady)-third:]}
+	text := s.growthTable() + s.activityTable(targetRate)
+	if len(s.unmetRequirements) > 0 {
+		return text, fmt.Errorf("requirements not met: %s", strings.Join(s.unmetRequirements, "; "))
 	}
 	return text, nil
 }
@@ -68,17 +68,17 @@ func summarize(steady []sample, targetRate float64) (string, error) {
 // of its table row.
 func (s *summary) recordResult(name string, met bool) string {
 	if !met {
-		s.unmet = append(s.unmet, name)
+		s.unmetRequirements = append(s.unmetRequirements, name)
 	}
 	return kafkabench.YesOrNo(met)
 }
 
-func (s *summary) flatnessTable() string {
+func (s *summary) growthTable() string {
 	var table kafkabench.Table
 	format := kafkabench.FormatNumber
-	for _, rule := range flatnessRules {
-		firstMedian, firstMaximum := medianAndMaximum(s.first, rule.column)
-		lastMedian, lastMaximum := medianAndMaximum(s.last, rule.column)
+	for _, rule := range growthLimits {
+		firstMedian, firstMaximum := medianAndMaximum(s.firstThird, rule.column)
+		lastMedian, lastMaximum := medianAndMaximum(s.lastThird, rule.column)
 		medianRatio, maximumRatio := lastMedian/firstMedian, lastMaximum/firstMaximum
 		flat := medianRatio <= rule.medianRatioMax && !math.IsInf(firstMedian, 1)
 		maximumLimit := "none"
@@ -98,16 +98,16 @@ func (s *summary) activityTable(targetRate float64) string {
 		table.Add(name, fmt.Sprintf("%.0f", first), fmt.Sprintf("%.0f", last), requirement, s.recordResult(name, met))
 	}
 	rate := func(samples []sample) float64 {
-		return increase(samples, acknowledgedRecords) / increase(samples, elapsedSeconds)
+		return counterIncrease(samples, acknowledgedRecords) / counterIncrease(samples, elapsedSeconds)
 	}
-	rateMin := achievedRateShareMin * targetRate
-	addRow("Records/s", rate(s.first), rate(s.last), fmt.Sprintf("At least %.0f", rateMin), min(rate(s.first), rate(s.last)) >= rateMin)
+	rateMin := achievedRateFractionMin * targetRate
+	addRow("Records/s", rate(s.firstThird), rate(s.lastThird), fmt.Sprintf("At least %.0f", rateMin), min(rate(s.firstThird), rate(s.lastThird)) >= rateMin)
 	for _, a := range requiredActivities {
-		first, last := increase(s.first, a.column), increase(s.last, a.column)
+		first, last := counterIncrease(s.firstThird, a.column), counterIncrease(s.lastThird, a.column)
 		addRow(a.name, first, last, "More than 0", min(first, last) > 0)
 	}
-	addRow("Failed compaction passes", increase(s.first, compactionFailures), increase(s.last, compactionFailures),
-		"None in the whole run", s.last[len(s.last)-1][compactionFailures] == 0)
+	addRow("Failed compaction passes", counterIncrease(s.firstThird, compactionFailures), counterIncrease(s.lastThird, compactionFailures),
+		"None in the whole run", s.lastThird[len(s.lastThird)-1][compactionFailures] == 0)
 	return table.Markdown("Activity after the warm-up.", "Measurement", "First third", "Last third", "Requirement", "Met")
 }
 
@@ -119,7 +119,8 @@ func medianAndMaximum(samples []sample, c column) (median, maximum float64) {
 	return trial.Median(values), slices.Max(values)
 }
 
-// increase returns how much the cumulative counter c has grown from the first sample to the last.
-func increase(samples []sample, c column) float64 {
+// counterIncrease returns how much the cumulative counter c has grown from the first sample to the
+// last.
+func counterIncrease(samples []sample, c column) float64 {
 	return samples[len(samples)-1][c] - samples[0][c]
 }

@@ -14,23 +14,23 @@ import (
 )
 
 const (
-	compactedKeys = 30_000
-	// headBytes is how many of a partition's newest bytes compaction skips, like Kafka's active
-	// segment. It is below the default, so that compaction starts within seconds.
-	headBytes = 4 << 20
+	compactedKeyCount = 30_000
+	// uncompactedHeadBytes is how many of a partition's newest bytes compaction skips, like Kafka's
+	// active segment. It is below the default, so that compaction starts within seconds.
+	uncompactedHeadBytes = 4 << 20
 	// peakInFlightRecordsMax limits how many records the producers may send ahead of the slowest
 	// topic while the peak throughput is measured.
 	peakInFlightRecordsMax = 40_000
-	// overtimeMax limits the time for the setup and the final verification together.
-	overtimeMax = 3 * time.Minute
+	// setupAndVerifyTimeMax limits the time for the setup and the final verification together.
+	setupAndVerifyTimeMax = 3 * time.Minute
 )
 
 // topic describes one topic of the workload and counts its records.
 type topic struct {
-	name       string
-	partitions int
-	producers  int
-	share      float64 // this topic's fraction of all produced records
+	name           string
+	partitions     int
+	producers      int
+	recordFraction float64 // this topic's fraction of all produced records
 
 	// These fields count records.
 	acknowledged, aborted, consumed atomic.Int64
@@ -57,10 +57,10 @@ type workload struct {
 	admin   *kgo.Client
 	clients []*kgo.Client
 
-	events, state, orders  topic
-	producers              []*producer
-	group, committedReader *consumer
-	keys                   *keyWriter
+	eventsTopic, stateTopic, ordersTopic topic
+	producers                            []*producer
+	groupConsumer, readCommittedConsumer *consumer
+	keys                                 *keyWriter
 
 	start    time.Time
 	stopping atomic.Bool             // set when the producers must finish
@@ -74,10 +74,10 @@ type workload struct {
 // runWorkload starts a cluster and runs the workload until observe returns. It then verifies the
 // records and deletes the cluster.
 func runWorkload(ctx context.Context, config workloadConfig, observe func(context.Context, *workload) error) (err error) {
-	w := &workload{workloadConfig: config, keys: newKeyWriter(compactedKeys),
-		events: topic{name: "events", partitions: 48, producers: 1, share: 0.7},
-		state:  topic{name: "state", partitions: 6, producers: 1, share: 0.1},
-		orders: topic{name: "orders", partitions: 12, producers: 2, share: 0.2}}
+	w := &workload{workloadConfig: config, keys: newKeyWriter(compactedKeyCount),
+		eventsTopic: topic{name: "events", partitions: 48, producers: 1, recordFraction: 0.7},
+		stateTopic:  topic{name: "state", partitions: 6, producers: 1, recordFraction: 0.1},
+		ordersTopic: topic{name: "orders", partitions: 12, producers: 2, recordFraction: 0.2}}
 	if w.cluster, err = kafkabench.Start(ctx, kafkabench.Config{Name: config.name, BinDir: config.binDir}); err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func runWorkload(ctx context.Context, config workloadConfig, observe func(contex
 		}
 		err = errors.Join(err, w.cluster.Close())
 	}()
-	ctx, cancel := context.WithTimeoutCause(ctx, config.duration+overtimeMax, fmt.Errorf("the run exceeded its duration by %v", overtimeMax))
+	ctx, cancel := context.WithTimeoutCause(ctx, config.duration+setupAndVerifyTimeMax, fmt.Errorf("the run exceeded its duration by %v", setupAndVerifyTimeMax))
 	defer cancel()
 	ctx, w.fail = context.WithCancelCause(ctx)
 	defer w.fail(nil)
@@ -111,7 +111,7 @@ func (w *workload) run(ctx context.Context, observe func(context.Context, *workl
 	}
 	var producers, consumers sync.WaitGroup
 	consumerCtx, stopConsumers := context.WithCancel(ctx)
-	for _, c := range []*consumer{w.group, w.committedReader} {
+	for _, c := range []*consumer{w.groupConsumer, w.readCommittedConsumer} {
 		consumers.Go(func() { failOnError(c.run(consumerCtx)) })
 	}
 	w.start = time.Now()
@@ -144,10 +144,10 @@ func (w *workload) createTopics(ctx context.Context) (err error) {
 	if w.admin, err = w.connect(); err != nil {
 		return err
 	}
-	for _, t := range []*topic{&w.events, &w.state, &w.orders} {
-		settings := []string{fmt.Sprintf("retention.bytes=%.0f", w.retainedBytes*t.share/float64(t.partitions))}
-		if t == &w.state {
-			settings = []string{"cleanup.policy=compact", fmt.Sprint("segment.bytes=", headBytes),
+	for _, t := range []*topic{&w.eventsTopic, &w.stateTopic, &w.ordersTopic} {
+		settings := []string{fmt.Sprintf("retention.bytes=%.0f", w.retainedBytes*t.recordFraction/float64(t.partitions))}
+		if t == &w.stateTopic {
+			settings = []string{"cleanup.policy=compact", fmt.Sprint("segment.bytes=", uncompactedHeadBytes),
 				fmt.Sprint("max.compaction.lag.ms=", w.compactionLag.Milliseconds())}
 		}
 		if _, err := kafkabench.CreateTopic(ctx, w.admin, t.name, t.partitions, settings...); err != nil {
@@ -157,9 +157,9 @@ func (w *workload) createTopics(ctx context.Context) (err error) {
 	return w.cluster.WaitHealthy(ctx)
 }
 
-// acknowledged returns the number of acknowledged records of all topics.
-func (w *workload) acknowledged() int64 {
-	return w.events.acknowledged.Load() + w.state.acknowledged.Load() + w.orders.acknowledged.Load()
+// acknowledgedRecordCount returns the number of acknowledged records of all topics.
+func (w *workload) acknowledgedRecordCount() int64 {
+	return w.eventsTopic.acknowledged.Load() + w.stateTopic.acknowledged.Load() + w.ordersTopic.acknowledged.Load()
 }
 
 // recordsDue returns how many records all producers together should have sent by now. While the
@@ -170,7 +170,7 @@ func (w *workload) recordsDue() float64 {
 		return time.Since(w.start).Seconds() * w.rate
 	}
 	return peakInFlightRecordsMax + min(
-		float64(w.events.consumed.Load())/w.events.share,
-		float64(w.state.acknowledged.Load())/w.state.share,
-		float64(w.orders.consumed.Load()+w.orders.aborted.Load())/w.orders.share)
+		float64(w.eventsTopic.consumed.Load())/w.eventsTopic.recordFraction,
+		float64(w.stateTopic.acknowledged.Load())/w.stateTopic.recordFraction,
+		float64(w.ordersTopic.consumed.Load()+w.ordersTopic.aborted.Load())/w.ordersTopic.recordFraction)
 }

@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	narrowTopic      = "narrow"
-	narrowPartitions = kafkabench.ServerCount
-	wideTopic        = "wide"
-	widePartitions   = 48
+	latencyTopic           = "narrow"
+	latencyTopicPartitions = kafkabench.ServerCount
+	manyPartitionTopic     = "wide"
+	manyPartitionCount     = 48
 
-	// stallMax limits how long a measurement may exceed its planned length.
-	stallMax       = 2 * time.Minute
-	profileSeconds = 4
+	// measurementOverrunMax limits how long a measurement may exceed its planned length.
+	measurementOverrunMax = 2 * time.Minute
+	profileSeconds        = 4
 )
 
-// cluster is a running multiraftd or Apache Kafka cluster that has the topics narrowTopic and
-// wideTopic.
+// cluster is a running multiraftd or Apache Kafka cluster that has the topics latencyTopic and
+// manyPartitionTopic.
 type cluster struct{ *kafkabench.Cluster }
 
 // withClusters starts one cluster for each config, calls f, and stops the clusters.
@@ -37,19 +37,20 @@ func withClusters(ctx context.Context, configs []kafkabench.Config, f func([]*cl
 			return startErr
 		}
 		c := &cluster{servers}
-		defer func() { err = errors.Join(err, c.nameError(c.Close())) }()
+		defer func() { err = errors.Join(err, c.wrapWithSystemName(c.Close())) }()
 		clusters = append(clusters, c)
 	}
 	for _, c := range clusters {
 		if err := c.createTopics(ctx); err != nil {
-			return c.nameError(fmt.Errorf("creating the topics: %w", err))
+			return c.wrapWithSystemName(fmt.Errorf("creating the topics: %w", err))
 		}
 	}
 	return f(clusters)
 }
 
-// nameError prefixes err with the name of the system under test. It returns nil if err is nil.
-func (c *cluster) nameError(err error) error {
+// wrapWithSystemName prefixes err with the name of the system under test. It returns nil if err is
+// nil.
+func (c *cluster) wrapWithSystemName(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -62,19 +63,20 @@ func (c *cluster) createTopics(ctx context.Context) error {
 		return err
 	}
 	defer client.Close()
-	if _, err := kafkabench.CreateTopic(ctx, client, narrowTopic, narrowPartitions); err != nil {
+	if _, err := kafkabench.CreateTopic(ctx, client, latencyTopic, latencyTopicPartitions); err != nil {
 		return err
 	}
-	_, err = kafkabench.CreateTopic(ctx, client, wideTopic, widePartitions)
+	_, err = kafkabench.CreateTopic(ctx, client, manyPartitionTopic, manyPartitionCount)
 	return err
 }
 
-// quickRefresh lets a client find a new leader without franz-go's default wait of up to 5 s.
-var quickRefresh = kgo.MetadataMinAge(20 * time.Millisecond)
+// fastMetadataRefreshOpt lets a client find a new leader without franz-go's default wait of up to 5
+// s.
+var fastMetadataRefreshOpt = kgo.MetadataMinAge(20 * time.Millisecond)
 
 // newProducer returns an idempotent producer that already has a producer ID.
 func (c *cluster) newProducer(ctx context.Context, topic string, opts ...kgo.Opt) (*kgo.Client, error) {
-	client, err := c.Connect(append([]kgo.Opt{quickRefresh, kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	client, err := c.Connect(append([]kgo.Opt{fastMetadataRefreshOpt, kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0)}, opts...)...)
 	if err != nil {
 		return nil, err
@@ -97,7 +99,7 @@ func (c *cluster) newConsumer(from []*kgo.Record) (*kgo.Client, error) {
 	for _, r := range from {
 		offsets[r.Partition] = kgo.NewOffset().At(r.Offset)
 	}
-	return c.Connect(quickRefresh, kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kgo.FetchMaxWait(100*time.Millisecond),
+	return c.Connect(fastMetadataRefreshOpt, kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kgo.FetchMaxWait(100*time.Millisecond),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{from[0].Topic: offsets}))
 }
 
@@ -128,9 +130,9 @@ func awaitRecords(ctx context.Context, consumer *kgo.Client, n int) error {
 	return nil
 }
 
-// profile calls load and saves a CPU profile of each node during that call. It does nothing unless
-// o.profileDir is set and the cluster runs multiraftd.
-func (c *cluster) profile(ctx context.Context, o *options, name string, load func(time.Duration) error) error {
+// saveCPUProfiles calls load and saves a CPU profile of each node during that call. It does nothing
+// unless o.profileDir is set and the cluster runs multiraftd.
+func (c *cluster) saveCPUProfiles(ctx context.Context, o *options, name string, load func(time.Duration) error) error {
 	if o.profileDir == "" || c.Nodes == nil {
 		return nil
 	}

@@ -16,13 +16,13 @@ import (
 // restart a killed Apache Kafka broker.
 func (c *cluster) measureFailover(ctx context.Context, o *options, r *systemResults) error {
 	for kill := 1; ; kill++ {
-		victim, elapsed, err := c.killCoordinatorAfterCommit(ctx, fmt.Sprint(partFailover, kill))
+		victim, elapsed, err := c.killCoordinatorAfterCommit(ctx, fmt.Sprint(failoverBenchmark, kill))
 		if err != nil {
 			return err
 		}
 		c.Logf("the transaction was visible %.3f s after server %d was killed", elapsed.Seconds(), victim)
 		r.failoverSeconds = append(r.failoverSeconds, elapsed.Seconds())
-		if c.Nodes == nil || kill == o.kills {
+		if c.Nodes == nil || kill == o.coordinatorKillCount {
 			return nil
 		}
 		if err := c.Nodes.Start(victim); err != nil {
@@ -34,21 +34,21 @@ func (c *cluster) measureFailover(ctx context.Context, o *options, r *systemResu
 	}
 }
 
-// killCoordinatorAfterCommit commits a transaction with one record in each partition of wideTopic.
-// As soon as EndTxn returns, it kills the server that is the transaction coordinator. At that
-// moment the commit is decided, but the transaction markers are still being written. It returns the
-// killed server and the time until a consumer has received all the records.
+// killCoordinatorAfterCommit commits a transaction with one record in each partition of
+// manyPartitionTopic. As soon as EndTxn returns, it kills the server that is the transaction
+// coordinator. At that moment the commit is decided, but the transaction markers are still being
+// written. It returns the killed server and the time until a consumer has received all the records.
 func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalID string) (victim int, elapsed time.Duration, err error) {
-	ctx, cancel := context.WithTimeout(ctx, stallMax)
+	ctx, cancel := context.WithTimeout(ctx, measurementOverrunMax)
 	defer cancel()
-	producer, err := c.newProducer(ctx, wideTopic, kgo.TransactionalID(transactionalID))
+	producer, err := c.newProducer(ctx, manyPartitionTopic, kgo.TransactionalID(transactionalID))
 	if err != nil {
 		return 0, 0, err
 	}
 	defer producer.Close()
 	// Commit one transaction first. It opens all connections, and the offsets of its records are
 	// where the consumer starts.
-	first := recordPerPartition()
+	first := newRecordForEachPartition()
 	if _, err := commitRecords(ctx, producer, first...); err != nil {
 		return 0, 0, err
 	}
@@ -57,26 +57,26 @@ func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalI
 		return 0, 0, err
 	}
 	defer consumer.Close()
-	if err := awaitRecords(ctx, consumer, widePartitions); err != nil {
+	if err := awaitRecords(ctx, consumer, manyPartitionCount); err != nil {
 		return 0, 0, err
 	}
 	if victim, err = findCoordinator(ctx, producer, transactionalID); err != nil {
 		return 0, 0, fmt.Errorf("finding the coordinator: %w", err)
 	}
-	if _, err := commitRecords(ctx, producer, recordPerPartition()...); err != nil {
+	if _, err := commitRecords(ctx, producer, newRecordForEachPartition()...); err != nil {
 		return 0, 0, err
 	}
 	start, killed := time.Now(), make(chan error, 1)
 	// Kill waits for the process to exit, so run it in a goroutine and poll meanwhile. The consumer
 	// sends its next fetch to a server only after a poll, so a late poll would inflate the result.
 	go func() { killed <- c.Kill(victim) }()
-	err = awaitRecords(ctx, consumer, widePartitions)
+	err = awaitRecords(ctx, consumer, manyPartitionCount)
 	elapsed = time.Since(start)
 	return victim, elapsed, errors.Join(err, <-killed)
 }
 
-func recordPerPartition() (records []*kgo.Record) {
-	for p := range int32(widePartitions) {
+func newRecordForEachPartition() (records []*kgo.Record) {
+	for p := range int32(manyPartitionCount) {
 		records = append(records, &kgo.Record{Partition: p, Value: make([]byte, latencyRecordBytes)})
 	}
 	return records

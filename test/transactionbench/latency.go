@@ -19,18 +19,19 @@ const (
 	raftEntriesMetric  = "multiraft_replica_entries_proposed_total"
 )
 
-// protocolOptions holds the client options that select version 1 (index 0) or version 2 (index 1)
-// of Kafka's transaction protocol. Version 1 is forced by limiting the client to the request
+// txnProtocolOptions holds the client options that select version 1 (index 0) or version 2 (index
+// 1) of Kafka's transaction protocol. Version 1 is forced by limiting the client to the request
 // versions of Kafka 3.7, which predates version 2.
-var protocolOptions = [2][]kgo.Opt{{kgo.MaxVersions(kversion.V3_7_0())}, nil}
+var txnProtocolOptions = [2][]kgo.Opt{{kgo.MaxVersions(kversion.V3_7_0())}, nil}
 
 // latencySample is the result of one run of back-to-back transactions.
 type latencySample struct {
-	perSecond        float64
-	p50Millis        float64
-	visibleP50Millis float64 // from sending EndTxn until a consumer has the record
-	// requests and raftEntries are averages per transaction. raftEntries is NaN for Apache Kafka.
-	requests, raftEntries float64
+	transactionsPerSecond    float64
+	transactionP50Millis     float64
+	visibilityDelayP50Millis float64 // from sending EndTxn until a consumer has the record
+	// requestsPerTransaction and raftEntriesPerTransaction are averages per transaction.
+	// raftEntriesPerTransaction is NaN for Apache Kafka.
+	requestsPerTransaction, raftEntriesPerTransaction float64
 }
 
 func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *report) error {
@@ -40,23 +41,23 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 			warmup /= 3 // Only Apache Kafka needs a long warm-up, for its JIT compiler.
 		}
 		c.Logf("warming up")
-		for i := range narrowPartitions * len(protocolOptions) {
-			if _, err := c.runBackToBack(ctx, i%2, int32(i/2), warmup/6); err != nil {
-				return c.nameError(err)
+		for i := range latencyTopicPartitions * len(txnProtocolOptions) {
+			if _, err := c.runSequentialTransactions(ctx, i%2, int32(i/2), warmup/6); err != nil {
+				return c.wrapWithSystemName(err)
 			}
 		}
 	}
-	for protocol := range protocolOptions {
+	for protocol := range txnProtocolOptions {
 		err := trial.RunInRotatingOrder(o.rounds, len(clusters), func(round, i int) error {
 			c := clusters[i]
 			// Each round uses the next of the three partitions. In a third of the rounds, the
 			// partition's leader is then on the same server as the transaction coordinator.
-			s, err := c.runBackToBack(ctx, protocol, int32(round%narrowPartitions), o.duration)
+			s, err := c.runSequentialTransactions(ctx, protocol, int32(round%latencyTopicPartitions), o.duration)
 			if err != nil {
-				return c.nameError(err)
+				return c.wrapWithSystemName(err)
 			}
-			c.Logf("round %d, protocol version %d: %.0f transactions/s, visible after %.1f ms", round+1, protocol+1, s.perSecond, s.visibleP50Millis)
-			r.of(c.Name).latency[protocol] = append(r.of(c.Name).latency[protocol], s)
+			c.Logf("round %d, protocol version %d: %.0f transactions/s, visible after %.1f ms", round+1, protocol+1, s.transactionsPerSecond, s.visibilityDelayP50Millis)
+			r.resultsFor(c.Name).latency[protocol] = append(r.resultsFor(c.Name).latency[protocol], s)
 			return nil
 		})
 		if err != nil {
@@ -64,12 +65,12 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 		}
 	}
 	for _, c := range clusters {
-		err := c.profile(ctx, o, partLatency, func(d time.Duration) error {
-			_, err := c.runBackToBack(ctx, 1, 0, d)
+		err := c.saveCPUProfiles(ctx, o, latencyBenchmark, func(d time.Duration) error {
+			_, err := c.runSequentialTransactions(ctx, 1, 0, d)
 			return err
 		})
 		if err != nil {
-			return c.nameError(err)
+			return c.wrapWithSystemName(err)
 		}
 	}
 	return nil
@@ -85,13 +86,13 @@ func (c *requestCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _
 	}
 }
 
-// runBackToBack commits one-record transactions, one after another, for the duration d, while a
-// consumer reads them.
-func (c *cluster) runBackToBack(ctx context.Context, protocol int, partition int32, d time.Duration) (s latencySample, err error) {
-	ctx, cancel := context.WithTimeout(ctx, d+stallMax)
+// runSequentialTransactions commits one-record transactions, one after another, for the duration d,
+// while a consumer reads them.
+func (c *cluster) runSequentialTransactions(ctx context.Context, protocol int, partition int32, d time.Duration) (s latencySample, err error) {
+	ctx, cancel := context.WithTimeout(ctx, d+measurementOverrunMax)
 	defer cancel()
 	var requests requestCounter
-	producer, err := c.newProducer(ctx, narrowTopic, append([]kgo.Opt{kgo.TransactionalID(partLatency), kgo.WithHooks(&requests)}, protocolOptions[protocol]...)...)
+	producer, err := c.newProducer(ctx, latencyTopic, append([]kgo.Opt{kgo.TransactionalID(latencyBenchmark), kgo.WithHooks(&requests)}, txnProtocolOptions[protocol]...)...)
 	if err != nil {
 		return s, err
 	}
@@ -122,9 +123,9 @@ func (c *cluster) runBackToBack(ctx context.Context, protocol int, partition int
 		return s, err
 	}
 	after, err := c.Metrics(ctx)
-	s.requests, s.raftEntries = float64(requests.Load())/count, (after[raftEntriesMetric]-before[raftEntriesMetric])/count
+	s.requestsPerTransaction, s.raftEntriesPerTransaction = float64(requests.Load())/count, (after[raftEntriesMetric]-before[raftEntriesMetric])/count
 	if c.Nodes == nil {
-		s.raftEntries = math.NaN()
+		s.raftEntriesPerTransaction = math.NaN()
 	}
 	return s, err
 }
@@ -163,7 +164,7 @@ func timeTransactions(ctx context.Context, producer, consumer *kgo.Client, parti
 		millis, endSentAt = append(millis, time.Since(began).Seconds()*1000), append(endSentAt, endSent)
 	}
 	count = float64(len(millis))
-	s.perSecond, s.p50Millis = count/time.Since(start).Seconds(), trial.Median(millis)
+	s.transactionsPerSecond, s.transactionP50Millis = count/time.Since(start).Seconds(), trial.Median(millis)
 	if err := <-consumed; err != nil {
 		return s, 0, err
 	}
@@ -173,6 +174,6 @@ func timeTransactions(ctx context.Context, producer, consumer *kgo.Client, parti
 	for i := range millis {
 		millis[i] = visibleAt[i].Sub(endSentAt[i]).Seconds() * 1000
 	}
-	s.visibleP50Millis = trial.Median(millis)
+	s.visibilityDelayP50Millis = trial.Median(millis)
 	return s, count, nil
 }

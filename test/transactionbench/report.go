@@ -12,20 +12,20 @@ import (
 // These are the performance goals that the report compares multiraftd's results with. The rate
 // goals are multiples of Apache Kafka's transaction rate, with and without fsync.
 const (
-	rateOfKafkaFsyncMin   = 2
-	rateOfKafkaDefaultMin = 1
-	p50MillisMax          = 5
-	visibleP50MillisMax   = 3
-	throughputRatioMin    = 0.9
-	failoverSecondsMax    = 2
-	overheadRatioMin      = 0.98
+	kafkaFsyncRateRatioMin      = 2
+	kafkaDefaultRateRatioMin    = 1
+	transactionP50MillisMax     = 5
+	visibilityDelayP50MillisMax = 3
+	throughputRatioMin          = 0.9
+	failoverSecondsMax          = 2
+	baselineThroughputRatioMin  = 0.98
 )
 
 // These constants index a pair of results: the configuration being measured, and the baseline that
 // it is compared with.
 const (
-	measured = iota
-	base
+	measuredIndex = iota
+	baselineIndex
 )
 
 // report holds the results of a benchmark run, with one sample per round. A benchmark that was not
@@ -33,7 +33,7 @@ const (
 type report struct {
 	multiraftd, kafkaDefault, kafkaFsync systemResults
 	// Throughput of this build (index measured) and of the baseline build (index base).
-	overhead [2][]throughputSample
+	throughputByBuild [2][]throughputSample
 }
 
 type systemResults struct {
@@ -43,21 +43,21 @@ type systemResults struct {
 	failoverSeconds []float64
 }
 
-func (r *report) of(system string) *systemResults {
+func (r *report) resultsFor(system string) *systemResults {
 	return map[string]*systemResults{multiraftd: &r.multiraftd, kafkaDefault: &r.kafkaDefault, kafkaFsync: &r.kafkaFsync}[system]
 }
 
-func column[T any](samples []T, value func(T) float64) (values []float64) {
+func extractValues[T any](samples []T, value func(T) float64) (values []float64) {
 	for _, s := range samples {
 		values = append(values, value(s))
 	}
 	return values
 }
 
-func transactionRate(s latencySample) float64 { return s.perSecond }
-func transactionP50(s latencySample) float64  { return s.p50Millis }
-func visibleP50(s latencySample) float64      { return s.visibleP50Millis }
-func recordRate(s throughputSample) float64   { return s.recordsPerSecond }
+func transactionRate(s latencySample) float64    { return s.transactionsPerSecond }
+func transactionP50(s latencySample) float64     { return s.transactionP50Millis }
+func visibilityDelayP50(s latencySample) float64 { return s.visibilityDelayP50Millis }
+func recordRate(s throughputSample) float64      { return s.recordsPerSecond }
 
 func formatMedian(values []float64) string { return kafkabench.FormatNumber(trial.Median(values)) }
 
@@ -73,42 +73,46 @@ func (r *report) markdown() string {
 	addRow := func(name string, cell func(*systemResults) string) {
 		results.Add(name, cell(&r.multiraftd), cell(&r.kafkaDefault), cell(&r.kafkaFsync))
 	}
-	for protocol := range protocolOptions {
+	for protocol := range txnProtocolOptions {
 		addLatency := func(name string, withRatios bool, value func(latencySample) float64) {
 			name = fmt.Sprintf("Back to back, version %d: %s", protocol+1, name)
-			addRow(name, func(s *systemResults) string { return formatMedian(column(s.latency[protocol], value)) })
-			if ours := column(r.multiraftd.latency[protocol], value); withRatios {
-				ratios.Add(name, kafkabench.FormatRatio(ours, column(r.kafkaDefault.latency[protocol], value)), kafkabench.FormatRatio(ours, column(r.kafkaFsync.latency[protocol], value)))
+			addRow(name, func(s *systemResults) string { return formatMedian(extractValues(s.latency[protocol], value)) })
+			if ours := extractValues(r.multiraftd.latency[protocol], value); withRatios {
+				ratios.Add(name, kafkabench.FormatRatio(ours, extractValues(r.kafkaDefault.latency[protocol], value)), kafkabench.FormatRatio(ours, extractValues(r.kafkaFsync.latency[protocol], value)))
 			}
 		}
 		addLatency("transactions/s", true, transactionRate)
 		addLatency("p50, ms", true, transactionP50)
-		addLatency("EndTxn until visible, p50, ms", true, visibleP50)
-		addLatency("requests per transaction", false, func(s latencySample) float64 { return s.requests })
-		addLatency("Raft entries per transaction", false, func(s latencySample) float64 { return s.raftEntries })
+		addLatency("EndTxn until visible, p50, ms", true, visibilityDelayP50)
+		addLatency("requests per transaction", false, func(s latencySample) float64 { return s.requestsPerTransaction })
+		addLatency("Raft entries per transaction", false, func(s latencySample) float64 { return s.raftEntriesPerTransaction })
 	}
-	addRow("Idempotent, records/s", func(s *systemResults) string { return formatMedian(column(s.throughput[base], recordRate)) })
-	addRow("100 ms transactions, records/s", func(s *systemResults) string { return formatMedian(column(s.throughput[measured], recordRate)) })
+	addRow("Idempotent, records/s", func(s *systemResults) string {
+		return formatMedian(extractValues(s.throughput[baselineIndex], recordRate))
+	})
+	addRow("100 ms transactions, records/s", func(s *systemResults) string {
+		return formatMedian(extractValues(s.throughput[measuredIndex], recordRate))
+	})
 	addRow("100 ms transactions / idempotent", func(s *systemResults) string {
-		return kafkabench.FormatRatio(column(s.throughput[measured], recordRate), column(s.throughput[base], recordRate))
+		return kafkabench.FormatRatio(extractValues(s.throughput[measuredIndex], recordRate), extractValues(s.throughput[baselineIndex], recordRate))
 	})
 	addRow("100 ms transactions with flush and commit, ms", func(s *systemResults) string {
-		return formatMedian(column(s.throughput[measured], func(s throughputSample) float64 { return s.transactionMillis }))
+		return formatMedian(extractValues(s.throughput[measuredIndex], func(s throughputSample) float64 { return s.transactionMillis }))
 	})
 	addRow("Coordinator killed until visible, median, s", func(s *systemResults) string { return formatMedian(s.failoverSeconds) })
 	addRow("Coordinator killed until visible, longest, s", func(s *systemResults) string { return kafkabench.FormatNumber(s.longestFailover()) })
-	current, baseline := column(r.overhead[measured], recordRate), column(r.overhead[base], recordRate)
+	current, baseline := extractValues(r.throughputByBuild[measuredIndex], recordRate), extractValues(r.throughputByBuild[baselineIndex], recordRate)
 	overhead.Add("Idempotent, records/s", formatMedian(current), formatMedian(baseline), kafkabench.FormatRatio(current, baseline))
-	goals := r.goals()
+	goals := r.goalsTable()
 	return results.Markdown("Medians of all rounds:", "Measurement", "multiraftd", "Kafka, default", "Kafka, fsync") +
 		ratios.Markdown("Ratios, with 95% confidence intervals:", "Measurement", "multiraftd / Kafka, default", "multiraftd / Kafka, fsync") +
 		overhead.Markdown("Topics without transactions:", "Measurement", "This build", "Baseline", "Ratio") +
 		goals.Markdown("Goals for multiraftd:", "Goal", "Limit", "Measured", "Met")
 }
 
-// goals returns a table that compares the results with the performance goals. Goals that were not
-// measured have no row.
-func (r *report) goals() (t kafkabench.Table) {
+// goalsTable returns a table that compares the results with the performance goals. Goals that were
+// not measured have no row.
+func (r *report) goalsTable() (t kafkabench.Table) {
 	atLeast := func(name string, limit float64, measured, base []float64) {
 		t.AddRatioGoal(name, fmt.Sprint("at least ", limit), measured, base, func(ratio float64) bool { return ratio >= limit })
 	}
@@ -118,14 +122,14 @@ func (r *report) goals() (t kafkabench.Table) {
 		}
 	}
 	for protocol, ours := range r.multiraftd.latency {
-		prefix, rates := fmt.Sprintf("Back to back, version %d: ", protocol+1), column(ours, transactionRate)
-		atLeast(prefix+"rate / Kafka, fsync", rateOfKafkaFsyncMin, rates, column(r.kafkaFsync.latency[protocol], transactionRate))
-		atLeast(prefix+"rate / Kafka, default", rateOfKafkaDefaultMin, rates, column(r.kafkaDefault.latency[protocol], transactionRate))
-		atMost(prefix+"p50, ms", p50MillisMax, trial.Median(column(ours, transactionP50)))
-		atMost(prefix+"EndTxn until visible, p50, ms", visibleP50MillisMax, trial.Median(column(ours, visibleP50)))
+		prefix, rates := fmt.Sprintf("Back to back, version %d: ", protocol+1), extractValues(ours, transactionRate)
+		atLeast(prefix+"rate / Kafka, fsync", kafkaFsyncRateRatioMin, rates, extractValues(r.kafkaFsync.latency[protocol], transactionRate))
+		atLeast(prefix+"rate / Kafka, default", kafkaDefaultRateRatioMin, rates, extractValues(r.kafkaDefault.latency[protocol], transactionRate))
+		atMost(prefix+"p50, ms", transactionP50MillisMax, trial.Median(extractValues(ours, transactionP50)))
+		atMost(prefix+"EndTxn until visible, p50, ms", visibilityDelayP50MillisMax, trial.Median(extractValues(ours, visibilityDelayP50)))
 	}
-	atLeast("100 ms transactions / idempotent", throughputRatioMin, column(r.multiraftd.throughput[measured], recordRate), column(r.multiraftd.throughput[base], recordRate))
+	atLeast("100 ms transactions / idempotent", throughputRatioMin, extractValues(r.multiraftd.throughput[measuredIndex], recordRate), extractValues(r.multiraftd.throughput[baselineIndex], recordRate))
 	atMost("Coordinator killed until visible, longest, s", failoverSecondsMax, r.multiraftd.longestFailover())
-	atLeast("Topics without transactions / baseline", overheadRatioMin, column(r.overhead[measured], recordRate), column(r.overhead[base], recordRate))
+	atLeast("Topics without transactions / baseline", baselineThroughputRatioMin, extractValues(r.throughputByBuild[measuredIndex], recordRate), extractValues(r.throughputByBuild[baselineIndex], recordRate))
 	return t
 }

@@ -22,10 +22,10 @@ const (
 	// keeps the flush before a commit short. With franz-go's default, the flush would take several
 	// times the commit interval.
 	bufferedRecordsMax = 4096
-	producersMax       = bufferedRecordsMax / recordsPerPartitionRun
-	// recordsPerPartitionRun is how many consecutive records go to one partition. They fill a batch
+	producersMax       = bufferedRecordsMax / recordsPerBatch
+	// recordsPerBatch is how many consecutive records go to one partition. They fill a batch
 	// of 16 KiB, the default of the Java producer.
-	recordsPerPartitionRun = 16
+	recordsPerBatch = 16
 )
 
 // throughputSample is the result of one run in which the producers write as fast as they can.
@@ -34,7 +34,7 @@ type throughputSample struct {
 	transactionMillis float64 // mean transaction duration, including flush and commit
 }
 
-// loadGenerator is a set of producers that write to all partitions of wideTopic.
+// loadGenerator is a set of producers that write to all partitions of manyPartitionTopic.
 type loadGenerator struct {
 	producers     []*kgo.Client
 	transactional bool
@@ -43,12 +43,12 @@ type loadGenerator struct {
 // withLoadGenerator starts the producers, runs them for the warm-up period, and then calls f.
 func (c *cluster) withLoadGenerator(ctx context.Context, o *options, transactional bool, warmup time.Duration, f func(*loadGenerator) error) error {
 	g := &loadGenerator{transactional: transactional}
-	for i := range o.producers {
-		opts := []kgo.Opt{kgo.MaxBufferedRecords(bufferedRecordsMax / o.producers)}
+	for i := range o.producerCount {
+		opts := []kgo.Opt{kgo.MaxBufferedRecords(bufferedRecordsMax / o.producerCount)}
 		if transactional {
-			opts = append(opts, kgo.TransactionalID(fmt.Sprint(partThroughput, i)))
+			opts = append(opts, kgo.TransactionalID(fmt.Sprint(throughputBenchmark, i)))
 		}
-		producer, err := c.newProducer(ctx, wideTopic, opts...)
+		producer, err := c.newProducer(ctx, manyPartitionTopic, opts...)
 		if err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ func (c *cluster) withLoadGenerator(ctx context.Context, o *options, transaction
 func (g *loadGenerator) run(ctx context.Context, d time.Duration) (s throughputSample, err error) {
 	// Flush the previous run's unsynced writes now, so that they do not slow down this run.
 	syscall.Sync()
-	ctx, cancel := context.WithTimeout(ctx, d+stallMax)
+	ctx, cancel := context.WithTimeout(ctx, d+measurementOverrunMax)
 	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -112,11 +112,11 @@ func produceUntil(ctx context.Context, producer *kgo.Client, end time.Time) (rec
 	value := make([]byte, throughputRecordBytes)
 	rand.Read(value) // It never fails.
 	first := kgo.AbortingFirstErrPromise(producer)
-	for run := 0; run < widePartitions || time.Now().Before(end) && ctx.Err() == nil; run++ {
-		for range recordsPerPartitionRun {
-			producer.Produce(ctx, &kgo.Record{Partition: int32(run % widePartitions), Value: value}, first.Promise())
+	for run := 0; run < manyPartitionCount || time.Now().Before(end) && ctx.Err() == nil; run++ {
+		for range recordsPerBatch {
+			producer.Produce(ctx, &kgo.Record{Partition: int32(run % manyPartitionCount), Value: value}, first.Promise())
 		}
-		records += recordsPerPartitionRun
+		records += recordsPerBatch
 	}
 	if err := first.Err(); err != nil {
 		return 0, fmt.Errorf("producing: %w", err)
@@ -124,9 +124,9 @@ func produceUntil(ctx context.Context, producer *kgo.Client, end time.Time) (rec
 	return records, nil
 }
 
-// alternate runs both load generators in each round, and swaps their order between rounds. It
-// appends each sample of generators[i] to results[i].
-func alternate(ctx context.Context, rounds int, d time.Duration, generators [2]*loadGenerator, results *[2][]throughputSample) error {
+// runAlternatingRounds runs both load generators in each round, and swaps their order between
+// rounds. It appends each sample of generators[i] to results[i].
+func runAlternatingRounds(ctx context.Context, rounds int, d time.Duration, generators [2]*loadGenerator, results *[2][]throughputSample) error {
 	return trial.RunInRotatingOrder(rounds, len(generators), func(_, i int) error {
 		s, err := generators[i].run(ctx, d)
 		if err == nil {
@@ -137,7 +137,7 @@ func alternate(ctx context.Context, rounds int, d time.Duration, generators [2]*
 }
 
 func (c *cluster) profileLoad(ctx context.Context, o *options, name string, g *loadGenerator) error {
-	return c.profile(ctx, o, name, func(d time.Duration) error {
+	return c.saveCPUProfiles(ctx, o, name, func(d time.Duration) error {
 		_, err := g.run(ctx, d)
 		return err
 	})
@@ -147,7 +147,7 @@ func (c *cluster) measureThroughput(ctx context.Context, o *options, r *systemRe
 	c.Logf("comparing transactional with idempotent throughput")
 	return c.withLoadGenerator(ctx, o, false, o.warmup/6, func(idempotent *loadGenerator) error {
 		return c.withLoadGenerator(ctx, o, true, o.warmup/6, func(transactional *loadGenerator) error {
-			if err := alternate(ctx, o.rounds, o.duration, [2]*loadGenerator{measured: transactional, base: idempotent}, &r.throughput); err != nil {
+			if err := runAlternatingRounds(ctx, o.rounds, o.duration, [2]*loadGenerator{measuredIndex: transactional, baselineIndex: idempotent}, &r.throughput); err != nil {
 				return err
 			}
 			return errors.Join(c.profileLoad(ctx, o, "transactional", transactional), c.profileLoad(ctx, o, "idempotent", idempotent))
@@ -158,11 +158,11 @@ func (c *cluster) measureThroughput(ctx context.Context, o *options, r *systemRe
 // measureOverhead compares the throughput of idempotent (non-transactional) producers on this build
 // and on a baseline build. It starts a new cluster for each build.
 func measureOverhead(ctx context.Context, o *options, r *report) error {
-	configs := []kafkabench.Config{measured: {Name: multiraftd, BinDir: o.binDir}, base: {Name: "baseline", BinDir: o.binDir, Binary: o.baseline}}
+	configs := []kafkabench.Config{measuredIndex: {Name: multiraftd, BinDir: o.binDir}, baselineIndex: {Name: "baseline", BinDir: o.binDir, Binary: o.baselineBinary}}
 	return withClusters(ctx, configs, func(clusters []*cluster) error {
-		return clusters[measured].withLoadGenerator(ctx, o, false, o.warmup/3, func(current *loadGenerator) error {
-			return clusters[base].withLoadGenerator(ctx, o, false, o.warmup/3, func(baseline *loadGenerator) error {
-				return alternate(ctx, o.overheadRounds, o.duration, [2]*loadGenerator{measured: current, base: baseline}, &r.overhead)
+		return clusters[measuredIndex].withLoadGenerator(ctx, o, false, o.warmup/3, func(current *loadGenerator) error {
+			return clusters[baselineIndex].withLoadGenerator(ctx, o, false, o.warmup/3, func(baseline *loadGenerator) error {
+				return runAlternatingRounds(ctx, o.overheadRounds, o.duration, [2]*loadGenerator{measuredIndex: current, baselineIndex: baseline}, &r.throughputByBuild)
 			})
 		})
 	})

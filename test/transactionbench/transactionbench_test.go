@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-func TestReportGoals(t *testing.T) {
+func TestReportShowsWhetherGoalsAreMet(t *testing.T) {
 	t.Parallel()
 	rates := func(perSecond ...float64) (byProtocol [2][]latencySample) {
 		for _, v := range perSecond {
-			byProtocol[1] = append(byProtocol[1], latencySample{perSecond: v, p50Millis: 5, visibleP50Millis: 4})
+			byProtocol[1] = append(byProtocol[1], latencySample{transactionsPerSecond: v, transactionP50Millis: 5, visibilityDelayP50Millis: 4})
 		}
 		return byProtocol
 	}
@@ -17,12 +17,12 @@ func TestReportGoals(t *testing.T) {
 		multiraftd: systemResults{
 			// 3 rounds; Kafka has only 2, as if the run had failed midway.
 			latency:         rates(300, 600, 900),
-			throughput:      [2][]throughputSample{measured: {{recordsPerSecond: 85}, {recordsPerSecond: 99}}, base: {{recordsPerSecond: 100}, {recordsPerSecond: 100}}},
+			throughput:      [2][]throughputSample{measuredIndex: {{recordsPerSecond: 85}, {recordsPerSecond: 99}}, baselineIndex: {{recordsPerSecond: 100}, {recordsPerSecond: 100}}},
 			failoverSeconds: []float64{0.1, 2.5, 0.2},
 		},
-		kafkaDefault: systemResults{latency: rates(400, 800)},
-		kafkaFsync:   systemResults{latency: rates(100, 200)},
-		overhead:     [2][]throughputSample{measured: {{recordsPerSecond: 97}}, base: {{recordsPerSecond: 100}}},
+		kafkaDefault:      systemResults{latency: rates(400, 800)},
+		kafkaFsync:        systemResults{latency: rates(100, 200)},
+		throughputByBuild: [2][]throughputSample{measuredIndex: {{recordsPerSecond: 97}}, baselineIndex: {{recordsPerSecond: 100}}},
 	}
 	got := r.markdown()
 	for _, want := range []string{
@@ -46,7 +46,7 @@ func TestReportGoals(t *testing.T) {
 	}
 }
 
-func TestParseFlagsRejects(t *testing.T) {
+func TestParseFlagsRejectsInvalidValues(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"-parts disk", "-parts overhead", "-systems nats", "-rounds 0", "-producers 0", "-duration 0", "latency"} {
 		if _, err := parseFlags(strings.Fields(args)); err == nil {
@@ -55,10 +55,10 @@ func TestParseFlagsRejects(t *testing.T) {
 	}
 }
 
-func TestBaselineSelectsOverhead(t *testing.T) {
+func TestBaselineFlagEnablesOverheadBenchmark(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]bool{"": false, "-baseline old": true, "-baseline old -parts latency": false} {
-		if o, err := parseFlags(strings.Fields(args)); err != nil || o.has(partOverhead) != want {
+		if o, err := parseFlags(strings.Fields(args)); err != nil || o.runsBenchmark(overheadBenchmark) != want {
 			t.Errorf("%q: got %+v, %v", args, o, err)
 		}
 	}

@@ -69,10 +69,11 @@ func (f *Results) setResourceUsage(before, after resourceUsageSample, replicas i
 }
 
 const (
-	// Nodes are idle when together they use at most idleCPUMax of CPU time within idleInterval.
-	idleInterval = time.Second
-	idleCPUMax   = idleInterval / 5
-	idleWaitMax  = 2 * time.Minute
+	// Nodes are idle when together they use at most idleCPUTimeMax of CPU time within
+	// idleCheckInterval.
+	idleCheckInterval = time.Second
+	idleCPUTimeMax    = idleCheckInterval / 5
+	idleWaitMax       = 2 * time.Minute
 )
 
 // WaitUntilIdle waits until the nodes are idle. Background compaction in the storage engine can
@@ -80,16 +81,16 @@ const (
 func WaitUntilIdle(ctx context.Context, c *localcluster.Cluster, nodes []int) error {
 	ctx, cancel := context.WithTimeout(ctx, idleWaitMax)
 	defer cancel()
-	for before := -idleInterval; ; {
+	for before := -idleCheckInterval; ; {
 		now, err := usageOfNodes(c, nodes)
-		if err != nil || now.CPUTime-before <= idleCPUMax {
+		if err != nil || now.CPUTime-before <= idleCPUTimeMax {
 			return err
 		}
 		before = now.CPUTime
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("the nodes do not come to rest: %w", ctx.Err())
-		case <-time.After(idleInterval):
+		case <-time.After(idleCheckInterval):
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestCostsSubtractInitialSample(t *testing.T) {
+func TestResourceUsageExcludesInitialSample(t *testing.T) {
 	// 0.5 MB/s at 500 records/s is 1,000 B per record.
 	f := Results{Records: 1000, RecordsPerS: 500, MBPerS: 0.5}
 	f.setResourceUsage(resourceUsageSample{ResourceUsage{MemoryBytes: 9e6, CPUTime: time.Second}, 5e6}, resourceUsageSample{ResourceUsage{MemoryBytes: 7e6, CPUTime: 3 * time.Second}, 14e6}, 3)

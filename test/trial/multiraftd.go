@@ -30,7 +30,7 @@ func BenchmarkMultiraftd(ctx context.Context, config Config) (f Results, err err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	err = WithCluster(ctx, localcluster.Config{Bin: config.BinDir, Dir: dir, Flags: config.ServerFlags}, func(c *localcluster.Cluster) error {
-		f, err = RunLoadGenerator(exec.CommandContext(ctx, filepath.Join(config.MrbenchDir, "mrbench"), append([]string{"append", "--addr", c.JoinedClientAddrs(), "-o", "json"}, config.MrbenchArgs...)...))
+		f, err = RunLoadGenerator(exec.CommandContext(ctx, filepath.Join(config.MrbenchDir, "mrbench"), append([]string{"append", "--addr", c.ClientAddrsFlagValue(), "-o", "json"}, config.MrbenchArgs...)...))
 		return err
 	})
 	return f, err
@@ -49,7 +49,7 @@ func WithCluster(ctx context.Context, config localcluster.Config, f func(*localc
 	}
 	waiting, cancel := context.WithTimeout(ctx, clusterHealthTimeout)
 	defer cancel()
-	if err := c.Healthy(waiting); err != nil {
+	if err := c.WaitHealthy(waiting); err != nil {
 		return err
 	}
 	return errors.Join(f(c), c.UnexpectedExitError())

@@ -11,10 +11,10 @@ import (
 
 const firstACLClusterVersion = 5
 
-// addRangeACLWithOldRelease stores an allow ACL whose host is a CIDR range. The earlier release
+// addCIDRACLWithOldRelease stores an allow ACL whose host is a CIDR range. The earlier release
 // accepts such an ACL but never applies it to any client. The returned function checks that the ACL
 // still grants nothing after the upgrade.
-func (r *fixture) addRangeACLWithOldRelease() (verifyInactive func()) {
+func (r *fixture) addCIDRACLWithOldRelease() (verifyInactive func()) {
 	if r.oldRelease.clusterVersion < firstACLClusterVersion {
 		return func() {}
 	}
@@ -35,10 +35,10 @@ func (r *fixture) addRangeACLWithOldRelease() (verifyInactive func()) {
 	}
 }
 
-// verifyKafkaRangeACLRefused sends a Kafka CreateAcls request with two ACLs, before the upgrade is
+// verifyKafkaRejectsCIDRHost sends a Kafka CreateAcls request with two ACLs, before the upgrade is
 // finalized. It checks that the ACL whose host is a CIDR range is refused, and that the ACL with a
 // single IP address is created.
-func (r *fixture) verifyKafkaRangeACLRefused() {
+func (r *fixture) verifyKafkaRejectsCIDRHost() {
 	if r.oldRelease.clusterVersion < firstACLClusterVersion {
 		return
 	}

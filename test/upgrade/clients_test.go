@@ -9,7 +9,7 @@ import (
 // runOldMrctl runs the mrctl of the earlier release.
 func (r *fixture) runOldMrctl(stdin string, args ...string) string {
 	r.t.Helper()
-	cmd := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"), append([]string{"--addr", r.JoinedClientAddrs()}, args...)...)
+	cmd := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"), append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...)
 	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.Output()
 	if err != nil {
@@ -18,9 +18,9 @@ func (r *fixture) runOldMrctl(stdin string, args ...string) string {
 	return string(out)
 }
 
-// verifyOldAndNewRead reads the topic with the current mrctl and with the earlier release's mrctl,
-// and checks that both outputs equal want.
-func (r *fixture) verifyOldAndNewRead(topic, want string) {
+// verifyReadWithBothClients reads the topic with the current mrctl and with the earlier release's
+// mrctl, and checks that both outputs equal want.
+func (r *fixture) verifyReadWithBothClients(topic, want string) {
 	r.t.Helper()
 	for build, ctl := range map[string]func(string, ...string) string{"this": r.runMrctl, "the earlier": r.runOldMrctl} {
 		if got := ctl("", "read", topic, "--from", "start", "--to", "end"); got != want {
@@ -40,14 +40,14 @@ func testOldAndNewClientsInteroperate(t *testing.T, r *fixture) {
 	// The nodes still run the earlier release. If that release does not support compression, mrctl
 	// sends this batch uncompressed.
 	r.runMrctl(numberedLines(), "append", "t", "--compress", "zstd")
-	r.verifyOldAndNewRead("t", numberedLines())
+	r.verifyReadWithBothClients("t", numberedLines())
 	dir := filepath.Join(t.TempDir(), "backup")
 	r.runMrctl("", "backup", dir)
 	r.runOldMrctl("", "restore", dir, "--topic", "t", "--as", "restored")
-	r.verifyOldAndNewRead("restored", numberedLines())
+	r.verifyReadWithBothClients("restored", numberedLines())
 	r.rollingRestart("", 1, 2, 3, 4, 5)
 	r.runMrctl("", "cluster", "finalize")
 	r.runMrctl(numberedLines(), "append", "t", "--compress", "zstd")
 	r.runOldMrctl(numberedLines(), "append", "t")
-	r.verifyOldAndNewRead("t", numberedLines()+numberedLines()+numberedLines())
+	r.verifyReadWithBothClients("t", numberedLines()+numberedLines()+numberedLines())
 }

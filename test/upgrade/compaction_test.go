@@ -40,7 +40,7 @@ func (r *fixture) alterTopic(name string, req *multiraftv1.AlterTopicRequest) (*
 	return multiraftv1.NewAdminServiceClient(conn).AlterTopic(r.ctx, req)
 }
 
-func (r *fixture) awaitOnlyLastRecord(topic string) {
+func (r *fixture) awaitTopicCompacted(topic string) {
 	r.t.Helper()
 	testkit.Eventually(r.t, "topic "+topic+" is compacted", func() bool {
 		values := strings.Fields(r.runMrctl("", "read", topic))
@@ -64,14 +64,14 @@ func TestCompactionRequiresOptIn(t *testing.T) {
 		t.Errorf("setting the same policy again: %v, %v", resp, err)
 	}
 	r.createCompactTopic("new")
-	r.awaitOnlyLastRecord("new")
-	r.verifyOldAndNewRead("old", numberedLines())
+	r.awaitTopicCompacted("new")
+	r.verifyReadWithBothClients("old", numberedLines())
 
 	_, err = r.alterTopic("old", &multiraftv1.AlterTopicRequest{Compacting: new(true)})
 	r.must(err)
-	r.awaitOnlyLastRecord("old")
+	r.awaitTopicCompacted("old")
 	for _, args := range [][]string{{"read", "old"}, {"read", "old", "--group", "g"}, {"backup", filepath.Join(t.TempDir(), "backup"), "--topic", "old"}} {
-		out, err := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"), append([]string{"--addr", r.JoinedClientAddrs()}, args...)...).CombinedOutput()
+		out, err := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"), append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...).CombinedOutput()
 		if t.Logf("the earlier mrctl %v: %v, %s", args, err, out); err == nil || !strings.Contains(string(out), "Upgrade the client") {
 			t.Errorf("the earlier mrctl %v does not ask for an upgrade", args)
 		}

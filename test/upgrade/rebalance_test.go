@@ -22,9 +22,9 @@ func (r *fixture) rebalanceStatus() (s rebalanceStatus) {
 	return s
 }
 
-// partitionReplicasOn returns the number of replicas on a node, excluding its replica of the
+// countPartitionReplicas returns the number of replicas on a node, excluding its replica of the
 // metadata Raft group.
-func (r *fixture) partitionReplicasOn(id int) int {
+func (r *fixture) countPartitionReplicas(id int) int {
 	r.t.Helper()
 	var nodes []struct{ Replicas int }
 	r.must(json.Unmarshal([]byte(r.runMrctl("", "node", "list", "-o", "json")), &nodes))
@@ -43,7 +43,7 @@ func TestRebalancingRequiresOptIn(t *testing.T) { forEachRelease(t, testRebalanc
 
 func testRebalancingRequiresOptIn(t *testing.T, r *fixture) {
 	for range 3 {
-		r.writeNewTopic()
+		r.createAndVerifyTopic()
 	}
 	r.wantMrctlError("too old to check a rack", "node", "can-stop", "--rack", "a")
 	r.wantMrctlError("upgrade all nodes", "cluster", "rebalance")
@@ -53,7 +53,7 @@ func testRebalancingRequiresOptIn(t *testing.T, r *fixture) {
 		r.SetBuild(id, "")
 		r.SetNodeFlags(id, []string{"--rebalance-after", "1s", "--kafka-addr", r.kafkaAddrs[id]})
 		r.must(r.Start(id))
-		r.must(r.Healthy(r.ctx))
+		r.must(r.WaitHealthy(r.ctx))
 	}
 	r.wantMrctlError("mrctl cluster finalize", "cluster", "rebalance", "--resume")
 	r.runMrctl("", "cluster", "finalize")
@@ -75,17 +75,17 @@ func testRebalancingRequiresOptIn(t *testing.T, r *fixture) {
 		s = r.rebalanceStatus()
 		return s.Planned.Count > 1 && s.WaitMs == 0
 	})
-	r.must(r.Healthy(r.ctx))
-	if replicas := r.partitionReplicasOn(joined); s.Enabled || s.Running.Count > 0 || replicas > 0 {
+	r.must(r.WaitHealthy(r.ctx))
+	if replicas := r.countPartitionReplicas(joined); s.Enabled || s.Running.Count > 0 || replicas > 0 {
 		t.Fatalf("before opting in: %+v, and %d replicas on the new node", s, replicas)
 	}
 
 	r.runMrctl("", "cluster", "rebalance", "--resume")
 	testkit.Eventually(t, "the new node has its share of the 75 replicas, and the moves have ended", func() bool {
 		s = r.rebalanceStatus()
-		return s.HasPlan && s.Planned.Count+s.Running.Count == 0 && r.partitionReplicasOn(joined) >= 12
+		return s.HasPlan && s.Planned.Count+s.Running.Count == 0 && r.countPartitionReplicas(joined) >= 12
 	})
-	r.must(r.Healthy(r.ctx))
+	r.must(r.WaitHealthy(r.ctx))
 	for i := range r.topicCount {
 		r.verifyTopicRecords(fmt.Sprint("t", i))
 	}

@@ -70,7 +70,7 @@ func newFixture(t *testing.T, from release) *fixture {
 		r.SetBuild(id, r.oldBinary)
 		r.must(r.Start(id))
 	}
-	r.must(r.Healthy(ctx))
+	r.must(r.WaitHealthy(ctx))
 	return r
 }
 
@@ -131,12 +131,12 @@ func (r *fixture) rollingRestart(build string, ids ...int) {
 		}
 		r.SetBuild(id, build)
 		r.must(r.Start(id))
-		r.must(r.Healthy(r.ctx))
+		r.must(r.WaitHealthy(r.ctx))
 	}
 }
 
-// writeNewTopic creates a topic, appends records to it, and reads them back.
-func (r *fixture) writeNewTopic() {
+// createAndVerifyTopic creates a topic, appends records to it, and reads them back.
+func (r *fixture) createAndVerifyTopic() {
 	r.t.Helper()
 	name := fmt.Sprint("t", r.topicCount)
 	r.runMrctl("", "topic", "create", name, "--partitions", "3", "--replicas", "3")
@@ -166,7 +166,7 @@ func (r *fixture) verifyTopicRecords(topic string) {
 // group have the same state.
 func (r *fixture) verifyTopicsAndMetadata() {
 	r.t.Helper()
-	r.must(r.Healthy(r.ctx))
+	r.must(r.WaitHealthy(r.ctx))
 	for i := range r.topicCount {
 		r.verifyTopicRecords(fmt.Sprint("t", i))
 	}
@@ -202,12 +202,12 @@ func (r *fixture) clusterVersion() (v uint32) {
 func TestUpgradeRollbackFinalize(t *testing.T) { forEachRelease(t, testUpgradeRollbackFinalize) }
 
 func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
-	r.writeNewTopic()
-	verifyRangeACLInactive := r.addRangeACLWithOldRelease()
+	r.createAndVerifyTopic()
+	verifyRangeACLInactive := r.addCIDRACLWithOldRelease()
 	r.rollingRestart("", 1, 2, 3, 4, 5)
-	r.writeNewTopic()
+	r.createAndVerifyTopic()
 	r.rollingRestart(r.oldBinary, 2, 4)
-	r.writeNewTopic()
+	r.createAndVerifyTopic()
 	if out, err := r.MrctlCommand(r.ctx, "cluster", "finalize").CombinedOutput(); err == nil || !strings.Contains(string(out), "upgrade") {
 		t.Errorf("finalized with two nodes of the earlier build: %v, %s", err, out)
 	}
@@ -216,9 +216,9 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 	if v := r.clusterVersion(); v != r.oldRelease.clusterVersion || r.servesKafka(1) != (v >= firstKafkaClusterVersion) {
 		t.Errorf("before finalizing: version %d, Kafka clients served: %v", v, r.servesKafka(1))
 	}
-	r.verifyKafkaRangeACLRefused()
+	r.verifyKafkaRejectsCIDRHost()
 	r.runMrctl("", "cluster", "finalize")
-	r.writeNewTopic()
+	r.createAndVerifyTopic()
 	if v := r.clusterVersion(); v < 8 {
 		t.Errorf("version %d", v)
 	}
@@ -236,7 +236,7 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.LogTail(id), r.oldRelease.dataDirTooNewError) {
 			t.Errorf("the earlier build on node %d ends with %d: %v, %s", id, code, err, r.LogTail(id))
 		}
-		r.writeNewTopic()
+		r.createAndVerifyTopic()
 		r.SetBuild(id, "")
 		r.must(r.Start(id))
 		r.verifyTopicsAndMetadata()
@@ -248,19 +248,19 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 func TestFinalizeRefusesOldNode(t *testing.T) { forEachRelease(t, testFinalizeRefusesOldNode) }
 
 func testFinalizeRefusesOldNode(t *testing.T, r *fixture) {
-	r.writeNewTopic()
+	r.createAndVerifyTopic()
 	r.rollingRestart("", 1, 2, 3, 4, 5)
 	_, err := r.Stop(2)
 	r.must(err)
 	r.runMrctl("", "cluster", "finalize")
-	r.writeNewTopic()
+	r.createAndVerifyTopic()
 	r.SetBuild(2, r.oldBinary)
 	r.must(r.Start(2))
 	testkit.Eventually(t, "node 2 asks for a later build", func() bool {
 		r.must(r.UnexpectedExitError())
 		return strings.Contains(r.LogTail(2), "a later build is needed")
 	})
-	r.writeNewTopic()
+	r.createAndVerifyTopic()
 	r.upgradeWithoutHealthCheck(2)
 	r.verifyTopicsAndMetadata()
 }

@@ -12,10 +12,10 @@ import (
 const (
 	// Limit for one lookup; the system resolver normally gives up sooner.
 	lookupTimeout = 30 * time.Second
-	// splitIPQueriesDelay is how long a DNS lookup runs before IPv4 and IPv6 are queried
+	// perFamilyQueryDelay is how long a DNS lookup runs before IPv4 and IPv6 are queried
 	// separately.
-	splitIPQueriesDelay = 250 * time.Millisecond
-	// skipSearchDomainsDelay is the additional time, after splitIPQueriesDelay, until the host name
+	perFamilyQueryDelay = 250 * time.Millisecond
+	// skipSearchDomainsDelay is the additional time, after perFamilyQueryDelay, until the host name
 	// is also queried without DNS search domains.
 	skipSearchDomainsDelay = time.Second
 	// moreAddressesTimeout is how long to wait for more addresses after the first ones arrive.
@@ -30,7 +30,7 @@ const (
 // outlast a connection attempt. Therefore:
 //
 //   - A lookup continues after its caller gives up, and the next attempt uses its result.
-//   - After splitIPQueriesDelay, IPv4 and IPv6 are queried separately, and the addresses that
+//   - After perFamilyQueryDelay, IPv4 and IPv6 are queried separately, and the addresses that
 //     arrive first are used.
 //   - After a further skipSearchDomainsDelay, the name is also queried without search domains,
 //     which is the system resolver's last resort too. Doing so sooner could return an unrelated
@@ -98,7 +98,7 @@ func (n *dnsCache) startLookup(host string) (*pendingLookup, []string) {
 	defer n.mu.Unlock()
 	k := n.entries[host]
 	if k == nil {
-		n.evictIdleEntries()
+		n.evictEntriesIfFull()
 		k = new(cacheEntry)
 		n.entries[host] = k
 	}
@@ -122,9 +122,9 @@ func (n *dnsCache) finishLookup(k *cacheEntry, q *pendingLookup) {
 	close(q.done)
 }
 
-// evictIdleEntries removes arbitrary entries until the cache has space for a new one. It keeps the
-// entries that have a lookup in progress. n.mu must be held.
-func (n *dnsCache) evictIdleEntries() {
+// evictEntriesIfFull removes arbitrary entries until the cache has space for a new one. It keeps
+// the entries that have a lookup in progress. n.mu must be held.
+func (n *dnsCache) evictEntriesIfFull() {
 	for host, k := range n.entries {
 		if len(n.entries) < cacheEntriesMax {
 			return

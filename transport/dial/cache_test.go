@@ -80,12 +80,12 @@ func TestNotFoundRequiresIPv4AndIPv6Results(t *testing.T) {
 		{[]queryResult{{0, nil, errNotFound}, {2, nil, slow}}, slow},
 		{[]queryResult{{1, []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil}, {1, nil, slow}}, nil},
 	} {
-		l := &hostLookup{pendingFamilies: len(addressFamilies)}
+		l := &hostLookup{pendingIPFamilyCount: len(addressFamilies)}
 		for _, a := range c.answers {
 			l.addResult(a)
 		}
-		if err := l.resultError(); !errors.Is(err, c.want) || l.pendingFamilies != 0 {
-			t.Errorf("%v: got %v, want %v; %d are left", c.answers, err, c.want, l.pendingFamilies)
+		if err := l.resultError(); !errors.Is(err, c.want) || l.pendingIPFamilyCount != 0 {
+			t.Errorf("%v: got %v, want %v; %d are left", c.answers, err, c.want, l.pendingIPFamilyCount)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-func TestExtractCauseStripsGRPCWrapping(t *testing.T) {
+func TestCauseFromGRPCMessageStripsWrapping(t *testing.T) {
 	for message, want := range map[string]string{
 		`connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`:                                                    "connection refused",
 		`connection error: desc = "transport: Error while dialing: dial tcp: lookup nowhere.test: no such host"`:                                                          "lookup nowhere.test: no such host",
@@ -26,7 +26,7 @@ func TestExtractCauseStripsGRPCWrapping(t *testing.T) {
 	}
 }
 
-func TestCauseUnwrapsErrors(t *testing.T) {
+func TestShortErrorCauseUnwrapsErrors(t *testing.T) {
 	refused := status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`)
 	for want, err := range map[string]error{"connection refused": fmt.Errorf("probe 127.0.0.1:1: %w", refused), "another": errors.New("another")} {
 		if got := ShortErrorCause(err); got != want {

@@ -28,7 +28,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestNodeDialsAddressUnchanged(t *testing.T) {
+func TestNodeConnDialsAddressUnchanged(t *testing.T) {
 	for _, addr := range []string{"127.0.0.1:7081", "node-1:7081", "[::1]:7081", "[fe80::1%eth0]:7081", "unix:7081", "a?b:7081", "a#b:7081", "%41:7081", "/a:7081"} {
 		dialled := make(chan string, 1)
 		dial := func(_ context.Context, addr string) (net.Conn, error) {
@@ -51,7 +51,7 @@ func TestNodeDialsAddressUnchanged(t *testing.T) {
 	}
 }
 
-func TestNodeResolvesNameOnReconnect(t *testing.T) {
+func TestNodeConnResolvesNameOnReconnect(t *testing.T) {
 	names := useFakeDNS(t, [4]byte{127, 0, 0, 1})
 	first, addr := startHealthServer(t, "127.0.0.1:0")
 	_, port, err := net.SplitHostPort(addr)
@@ -168,7 +168,7 @@ func TestDialSplitsTimeoutAcrossAddresses(t *testing.T) {
 	must(t, conn.Close())
 }
 
-func TestNodeUsesHostAsTLSServerName(t *testing.T) {
+func TestNodeConnUsesHostAsTLSServerName(t *testing.T) {
 	asked := make(chan string, 1)
 	near, far := net.Pipe()
 	go func() {

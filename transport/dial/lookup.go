@@ -17,22 +17,22 @@ var addressFamilies = []string{"ip4", "ip6"}
 
 // hostLookup is the resolution of one host name, which may take several concurrent queries.
 type hostLookup struct {
-	ctx             context.Context
-	resolve         resolver
-	results         chan queryResult // buffered for all queries, so that none blocks
-	pendingFamilies int              // address families (IPv4, IPv6) that have no result yet
-	foundAddrs      []netip.Addr
-	failures        []error
+	ctx                  context.Context
+	resolve              resolver
+	results              chan queryResult // buffered for all queries, so that none blocks
+	pendingIPFamilyCount int              // address families (IPv4, IPv6) that have no result yet
+	foundAddrs           []netip.Addr
+	failures             []error
 }
 
 // queryResult is the result of one of the DNS queries that a hostLookup makes.
 type queryResult struct {
-	// completedFamilies is the number of address families (IPv4, IPv6) for which this result is
-	// final. It is 2 for the combined query, 1 for a query of one family, and 0 for a query without
-	// search domains.
-	completedFamilies int
-	foundAddrs        []netip.Addr
-	err               error
+	// completedIPFamilyCount is the number of address families (IPv4, IPv6) for which this result
+	// is final. It is 2 for the combined query, 1 for a query of one family, and 0 for a query
+	// without search domains.
+	completedIPFamilyCount int
+	foundAddrs             []netip.Addr
+	err                    error
 }
 
 // lookupHost resolves host. If the first query is slow, it also queries IPv4 and IPv6 separately,
@@ -40,11 +40,11 @@ type queryResult struct {
 func (r resolver) lookupHost(host string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	l := &hostLookup{ctx: ctx, resolve: r, results: make(chan queryResult, 1+2*len(addressFamilies)), pendingFamilies: len(addressFamilies)}
+	l := &hostLookup{ctx: ctx, resolve: r, results: make(chan queryResult, 1+2*len(addressFamilies)), pendingIPFamilyCount: len(addressFamilies)}
 	l.startQuery("ip", host, len(addressFamilies))
-	splitFamilies, skipSearchDomains := time.After(splitIPQueriesDelay), time.After(splitIPQueriesDelay+skipSearchDomainsDelay)
+	splitFamilies, skipSearchDomains := time.After(perFamilyQueryDelay), time.After(perFamilyQueryDelay+skipSearchDomainsDelay)
 	var graceOver <-chan time.Time
-	for l.pendingFamilies > 0 {
+	for l.pendingIPFamilyCount > 0 {
 		select {
 		case a := <-l.results:
 			if l.addResult(a); graceOver == nil && len(l.foundAddrs) > 0 {
@@ -75,9 +75,9 @@ func (l *hostLookup) queryEachFamily(host string, completedFamilies int) {
 }
 
 func (l *hostLookup) addResult(a queryResult) {
-	l.pendingFamilies -= a.completedFamilies
+	l.pendingIPFamilyCount -= a.completedIPFamilyCount
 	l.foundAddrs = append(l.foundAddrs, a.foundAddrs...)
-	if a.err != nil && a.completedFamilies > 0 {
+	if a.err != nil && a.completedIPFamilyCount > 0 {
 		l.failures = append(l.failures, a.err)
 	}
 }

@@ -62,52 +62,52 @@ func (e *TooManyElementsError) Error() string {
 }
 
 func checkElementCount(b []byte, d protoreflect.MessageDescriptor) error {
-	if len(b) <= protoElementLimitMin { // a message this short cannot exceed the element limit
+	if len(b) <= protoElementBaseAllowance { // a message this short cannot exceed the element limit
 		return nil
 	}
-	limit := min(protoElementLimitMin+len(b)/bytesPerProtoElementMin, protoElementLimitMax)
-	if left := limitedFieldsOf(d).subtractElementCount(b, limit); left < 0 {
+	limit := min(protoElementBaseAllowance+len(b)/bytesPerExtraProtoElement, protoElementsMax)
+	if left := countedFieldsOf(d).subtractElementCount(b, limit); left < 0 {
 		return &TooManyElementsError{len(b), limit}
 	}
 	return nil
 }
 
-// elementLimitedFields lists the fields of a protobuf message type that count toward the limit on
+// countedProtoFields lists the fields of a protobuf message type that count toward the limit on
 // elements per message: nested messages and repeated strings or bytes. The slice is indexed by
 // field number, and holds nil for fields that do not count.
-type elementLimitedFields struct{ fields []*elementLimitedField }
+type countedProtoFields struct{ fields []*countedProtoField }
 
-type elementLimitedField struct {
+type countedProtoField struct {
 	descriptor protoreflect.MessageDescriptor // nil for string and bytes fields
 	once       sync.Once
-	nested     *elementLimitedFields
+	nested     *countedProtoFields
 }
 
-func (e *elementLimitedField) nestedLimitedFields() *elementLimitedFields {
+func (e *countedProtoField) nestedCountedFields() *countedProtoFields {
 	e.once.Do(func() {
 		if e.descriptor != nil {
-			e.nested = limitedFieldsOf(e.descriptor)
+			e.nested = countedFieldsOf(e.descriptor)
 		}
 	})
 	return e.nested
 }
 
-// limitedFieldNumberMax is the highest protobuf field number that is inspected when the elements
+// countedFieldNumberMax is the highest protobuf field number that is inspected when the elements
 // (nested messages and repeated strings) of a message are counted. No schema in use has such a
 // field with a higher number.
-const limitedFieldNumberMax = 255
+const countedFieldNumberMax = 255
 
-var limitedFieldsCache sync.Map // protoreflect.FullName -> *elementLimitedFields
+var countedFieldsCache sync.Map // protoreflect.FullName -> *countedProtoFields
 
-func limitedFieldsOf(d protoreflect.MessageDescriptor) *elementLimitedFields {
-	if s, ok := limitedFieldsCache.Load(d.FullName()); ok {
-		return s.(*elementLimitedFields)
+func countedFieldsOf(d protoreflect.MessageDescriptor) *countedProtoFields {
+	if s, ok := countedFieldsCache.Load(d.FullName()); ok {
+		return s.(*countedProtoFields)
 	}
-	s := &elementLimitedFields{}
+	s := &countedProtoFields{}
 	for i := range d.Fields().Len() {
 		f := d.Fields().Get(i)
 		n := int(f.Number())
-		if n > limitedFieldNumberMax || f.Message() == nil && f.Cardinality() != protoreflect.Repeated {
+		if n > countedFieldNumberMax || f.Message() == nil && f.Cardinality() != protoreflect.Repeated {
 			continue
 		}
 		if f.Message() == nil && f.Kind() != protoreflect.StringKind && f.Kind() != protoreflect.BytesKind {
@@ -118,10 +118,10 @@ func limitedFieldsOf(d protoreflect.MessageDescriptor) *elementLimitedFields {
 		for len(s.fields) <= n {
 			s.fields = append(s.fields, nil)
 		}
-		s.fields[n] = &elementLimitedField{descriptor: f.Message()}
+		s.fields[n] = &countedProtoField{descriptor: f.Message()}
 	}
-	kept, _ := limitedFieldsCache.LoadOrStore(d.FullName(), s)
-	return kept.(*elementLimitedFields)
+	kept, _ := countedFieldsCache.LoadOrStore(d.FullName(), s)
+	return kept.(*countedProtoFields)
 }
 
 // subtractElementCount counts the nested messages and repeated strings in the encoded message b. It
@@ -129,7 +129,7 @@ func limitedFieldsOf(d protoreflect.MessageDescriptor) *elementLimitedFields {
 //
 // It runs for every field of every incoming message, so it has fast paths for one-byte tags and
 // lengths.
-func (s *elementLimitedFields) subtractElementCount(b []byte, budget int) int {
+func (s *countedProtoFields) subtractElementCount(b []byte, budget int) int {
 	for len(b) > 0 && budget >= 0 {
 		number, kind, n := protowire.Number(b[0]>>3), protowire.Type(b[0]&7), 1
 		if b[0] >= 0x80 {
@@ -157,7 +157,7 @@ func (s *elementLimitedFields) subtractElementCount(b []byte, budget int) int {
 			continue
 		}
 		budget--
-		if inner := s.fields[number].nestedLimitedFields(); inner != nil {
+		if inner := s.fields[number].nestedCountedFields(); inner != nil {
 			budget = inner.subtractElementCount(content, budget)
 		}
 	}

@@ -49,7 +49,7 @@ func TestCodecRejectsTooManyElements(t *testing.T) {
 			err := decode(row.b, row.m)
 			runtime.ReadMemStats(&after)
 			var many *TooManyElementsError
-			if !errors.As(err, &many) || many.Bytes != len(row.b) || many.ElementsMax != protoElementLimitMax {
+			if !errors.As(err, &many) || many.Bytes != len(row.b) || many.ElementsMax != protoElementsMax {
 				t.Fatalf("got %v", err)
 			}
 			if took := after.TotalAlloc - before.TotalAlloc; took > 1<<20 {
@@ -91,7 +91,7 @@ func TestCodecAcceptsLargeValidMessages(t *testing.T) {
 }
 
 func TestCodecRejectsMalformedMessages(t *testing.T) {
-	long := bytes.Repeat([]byte{0xff}, protoElementLimitMin+1)
+	long := bytes.Repeat([]byte{0xff}, protoElementBaseAllowance+1)
 	for name, b := range map[string][]byte{"short": {0xff}, "long": long, "cut off": append(encodeRepeatedField(1, 5000, nil), 0x0a, 0xff, 0xff, 0xff, 0x7f)} {
 		if err := decode(b, new(multiraftv1.AppendRequest)); err == nil {
 			t.Errorf("%s: it was taken", name)
@@ -102,16 +102,16 @@ func TestCodecRejectsMalformedMessages(t *testing.T) {
 	}
 }
 
-// FuzzElements checks that the codec accepts no message that has too many nested messages or
-// repeated strings for its size.
-func FuzzElements(f *testing.F) {
+// FuzzCodecElementLimit checks that the codec accepts no message that has too many nested messages
+// or repeated strings for its size.
+func FuzzCodecElementLimit(f *testing.F) {
 	f.Add(encodeRepeatedField(1, 10_000, nil))
 	f.Add(encodeSingleField(2, encodeRepeatedField(3, 10_000, encodeSingleField(8, nil))))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, m := range []proto.Message{new(multiraftv1.AppendRequest), new(raftv1.ExchangeRequest), new(raftv1.AppendEntriesRequest), new(multiraftv1.NodeStatusRequest)} {
-			limit := min(protoElementLimitMin+len(b)/bytesPerProtoElementMin, protoElementLimitMax)
-			left := limitedFieldsOf(m.ProtoReflect().Descriptor()).subtractElementCount(b, len(b)+1)
-			if err := decode(b, m); err == nil && len(b) > protoElementLimitMin && len(b)+1-left > limit {
+			limit := min(protoElementBaseAllowance+len(b)/bytesPerExtraProtoElement, protoElementsMax)
+			left := countedFieldsOf(m.ProtoReflect().Descriptor()).subtractElementCount(b, len(b)+1)
+			if err := decode(b, m); err == nil && len(b) > protoElementBaseAllowance && len(b)+1-left > limit {
 				t.Errorf("%T: %d elements in %d bytes were unpacked", m, len(b)+1-left, len(b))
 			}
 		}

@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	// writeProgressBytes is how much a client must receive for a write to count as making progress.
-	// A client could otherwise hold a large response in memory by reading a byte at a time.
-	writeProgressBytes = 64 << 10
+	// writeProgressBytesMin is how much a client must receive for a write to count as making
+	// progress. A client could otherwise hold a large response in memory by reading a byte at a
+	// time.
+	writeProgressBytesMin = 64 << 10
 	// writeRetryInterval is how often a blocked write is retried to detect progress. The kernel
 	// wakes a blocked writer only when a third of the send buffer is free, which can be megabytes.
 	writeRetryInterval = 250 * time.Millisecond
@@ -26,9 +27,9 @@ type conn struct {
 	listener         *Listener
 	host             string
 	closeOnce        sync.Once
-	slotClass        slotClass   // guarded by listener.mu
-	usesOverflowSlot atomic.Bool // true if the connection was accepted above the regular limits
-	evicted          atomic.Bool // true if the connection must close to make space for a newer one
+	slotKind         connSlotKind // guarded by listener.mu
+	usesOverflowSlot atomic.Bool  // true if the connection was accepted above the regular limits
+	evicted          atomic.Bool  // true if the connection must close to make space for a newer one
 	// lastWriteProgress is when a write last made progress. It is set only if Config.NonHTTP2 is
 	// set.
 	lastWriteProgress  atomic.Pointer[time.Time]
@@ -44,8 +45,8 @@ type conn struct {
 	headerBlockBytes    int // bytes of the header block being read
 	// These count the canceled calls and protocol violations that the frame parsers have found but
 	// that are not yet counted against the host's rate limits. That happens after mu is released.
-	unchargedStreamResets, unchargedProtocolViolations int
-	plaintext                                          bool // HTTP/2 without TLS
+	pendingStreamResetCount, pendingViolationCount int
+	plaintext                                      bool // HTTP/2 without TLS
 	// tlsHandshakeBytesRead counts the bytes of the TLS handshake read so far. It is -1 afterwards.
 	tlsHandshakeBytesRead int
 	// replayBytes holds the bytes that the TLS handshake consumed before the client turned out to
@@ -96,8 +97,8 @@ func (c *conn) enforceLimitsOnRead(b []byte, err error) (int, error) {
 	if !c.forceClosed {
 		c.inboundParser.feed(b)
 	}
-	resets, headersTooLarge := c.unchargedStreamResets, c.headerBlockBytes > headerBlockBytesMax
-	c.unchargedStreamResets = 0
+	resets, headersTooLarge := c.pendingStreamResetCount, c.headerBlockBytes > headerBlockBytesMax
+	c.pendingStreamResetCount = 0
 	c.mu.Unlock()
 	if resets > 0 {
 		c.listener.recordStreamResets(c, resets)
@@ -175,7 +176,7 @@ func (c *conn) writeTrackingProgress(b net.Buffers) (written int, err error) {
 			n, err = b.WriteTo(c.Conn) // removes the written bytes from b
 		}
 		written += int(n)
-		if c.bytesSinceProgress.Add(n) >= writeProgressBytes {
+		if c.bytesSinceProgress.Add(n) >= writeProgressBytesMin {
 			stalledSince = time.Now()
 			c.bytesSinceProgress.Store(0)
 			c.lastWriteProgress.Store(new(stalledSince))
@@ -209,8 +210,8 @@ func (c *conn) parseOutboundFrames(b []byte) {
 	if !c.forceClosed {
 		c.outboundParser.feed(b)
 	}
-	violations := c.unchargedProtocolViolations
-	c.unchargedProtocolViolations = 0
+	violations := c.pendingViolationCount
+	c.pendingViolationCount = 0
 	c.mu.Unlock()
 	if violations > 0 {
 		c.listener.recordProtocolViolations(c, violations)
@@ -296,7 +297,7 @@ func (r *inboundFrameSink) onFrameHeader(kind byte, stream uint32, payload int) 
 		c.headerBlockBytes += payload
 	case frameHeaders:
 		c.headerBlockBytes = payload
-		if stream > c.highestStreamID && len(c.inboundStreams) < streamsTrackedMax {
+		if stream > c.highestStreamID && len(c.inboundStreams) < trackedStreamsPerConnMax {
 			c.highestStreamID = stream
 			c.inboundStreams[stream] = new(inboundStream)
 			c.listener.openStreamCount.Add(1)
@@ -332,7 +333,7 @@ func (r *inboundFrameSink) onStreamEnd(stream uint32, reset bool) {
 	c := (*conn)(r)
 	if reset {
 		if c.inboundStreams[stream] != nil { // count only calls that the server has not ended yet
-			c.unchargedStreamResets++
+			c.pendingStreamResetCount++
 		}
 		c.untrackStream(stream)
 		return
@@ -358,6 +359,6 @@ func (s *outboundFrameSink) onStreamEnd(stream uint32, _ bool) { (*conn)(s).untr
 // which gRPC sends to a client that pings too often.
 func (s *outboundFrameSink) onGoAway(code uint32) {
 	if code == codeEnhanceYourCalm {
-		s.unchargedProtocolViolations++
+		s.pendingViolationCount++
 	}
 }

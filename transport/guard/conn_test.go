@@ -14,12 +14,12 @@ import (
 // does not count as progress.
 func TestWriteTimeoutRestartsOnProgress(t *testing.T) {
 	const timeout, reads = 2 * time.Second, 10
-	for bytesPerSecond, want := range map[int]error{writeProgressBytes: nil, 100: os.ErrDeadlineExceeded} { // order does not matter
+	for bytesPerSecond, want := range map[int]error{writeProgressBytesMin: nil, 100: os.ErrDeadlineExceeded} { // order does not matter
 		synctest.Test(t, func(t *testing.T) {
 			server, client := net.Pipe()
 			c := newConn(server, Listen(nil, Config{NonHTTP2: true, Limits: Limits{WriteTimeout: timeout}}), "host")
 			ctx, written := ContextWithConn(t.Context(), c), make(chan error, 1)
-			go func() { written <- WriteBuffers(c, net.Buffers{make([]byte, reads*writeProgressBytes)}) }()
+			go func() { written <- WriteBuffers(c, net.Buffers{make([]byte, reads*writeProgressBytesMin)}) }()
 			for range reads {
 				<-time.After(time.Second)
 				if _, err := io.CopyN(io.Discard, client, int64(bytesPerSecond)); err != nil {

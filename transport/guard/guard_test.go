@@ -202,7 +202,7 @@ func TestPartialMessageLimitCountsOverhead(t *testing.T) {
 	s.must(c.Await(s.ctx, isClosed))
 }
 
-func TestPartialBytesReleasedOnStreamEnd(t *testing.T) {
+func TestPartialMessageIsReleasedOnStreamEnd(t *testing.T) {
 	s := startEchoServer(t, veryHighLimits())
 	c := s.dial()
 	reset, half, whole := s.sendPartialMessage(c, 1000, 600), s.sendPartialMessage(c, 1000, 600), s.sendPartialMessage(c, 1000, 600)
@@ -357,7 +357,7 @@ func TestStreamResetLimitBlocksHost(t *testing.T) {
 	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 2 }))
 }
 
-func TestTokenBucketRefillAndDebt(t *testing.T) {
+func TestTokenBucketRefillsAndGoesNegative(t *testing.T) {
 	now := time.Now()
 	a := tokenBucket{tokens: 10, refilledAt: now}
 	for i, step := range []struct {
@@ -400,7 +400,7 @@ func TestListenerEvictsIdleHosts(t *testing.T) {
 	}
 }
 
-func TestHostOfGroupsIPv6ByPrefix(t *testing.T) {
+func TestIPv6AddressesInOnePrefixShareHost(t *testing.T) {
 	for addr, want := range map[string]string{
 		"10.1.2.3:80": "10.1.2.3", "[::ffff:10.1.2.3]:80": "10.1.2.3", "[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64", "[fe80::1%eth0]:80": "fe80::/64",
 	} {

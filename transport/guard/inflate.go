@@ -118,7 +118,7 @@ func (a *messageReceiveState) decompress(b []byte) ([]byte, error) {
 		return b, nil
 	}
 	if a.conn == nil {
-		return inflate(b, unknownHostInflateBytesMax, a.reserveMemory)
+		return inflate(b, fallbackDecompressedBytesMax, a.reserveMemory)
 	}
 	l := a.conn.listener
 	out, err := inflate(b, l.limits.MessageBytesMax, a.reserveMemory)
@@ -172,5 +172,5 @@ func sizeFromGzipTrailer(b []byte) int {
 	if len(b) < 4 {
 		return 0
 	}
-	return min(int(binary.LittleEndian.Uint32(b[len(b)-4:])), inflateRatioMax*len(b))
+	return min(int(binary.LittleEndian.Uint32(b[len(b)-4:])), gzipCompressionRatioMax*len(b))
 }

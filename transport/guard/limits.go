@@ -36,36 +36,36 @@ type Limits struct {
 
 // Fixed limits that apply to every Listener.
 const (
-	// protoElementLimitMin is the number of elements (nested messages and repeated strings) that
-	// even the smallest protobuf message may have. Larger messages may have more.
-	protoElementLimitMin = 8192
-	protoElementLimitMax = 1 << 18 // no message may have more elements than this
-	// Beyond protoElementLimitMin, a message is allowed one more element for each
-	// bytesPerProtoElementMin bytes of its encoded size.
-	bytesPerProtoElementMin  = 8
-	frameMemoryOverheadBytes = 128 // memory overhead of one DATA frame
-	// streamsTrackedMax limits the HTTP/2 streams tracked per connection, including rejected
+	// protoElementBaseAllowance is the number of elements (nested messages and repeated strings)
+	// that even the smallest protobuf message may have. Larger messages may have more.
+	protoElementBaseAllowance = 8192
+	protoElementsMax          = 1 << 18 // no message may have more elements than this
+	// Beyond protoElementBaseAllowance, a message is allowed one more element for each
+	// bytesPerExtraProtoElement bytes of its encoded size.
+	bytesPerExtraProtoElement = 8
+	frameMemoryOverheadBytes  = 128 // memory overhead of one DATA frame
+	// trackedStreamsPerConnMax limits the HTTP/2 streams tracked per connection, including rejected
 	// streams. A legitimate client never has that many open.
-	streamsTrackedMax  = 1 << 14
-	ipv6HostPrefixBits = 64
+	trackedStreamsPerConnMax = 1 << 14
+	ipv6HostPrefixBits       = 64
 	// idleHostEvictionThreshold is how many disconnected hosts the Listener remembers before it
 	// starts to discard their rate limit state.
 	idleHostEvictionThreshold = 1024
-	// handshakeBytesMax limits the bytes read during a TLS handshake. The limit is enough for a few
-	// certificates. Without it, crypto/tls would buffer ten times as much.
-	handshakeBytesMax = 32 << 10
+	// tlsHandshakeBytesMax limits the bytes read during a TLS handshake. The limit is enough for a
+	// few certificates. Without it, crypto/tls would buffer ten times as much.
+	tlsHandshakeBytesMax = 32 << 10
 	// headerBlockBytesMax limits the encoded headers of a call, in bytes. The gRPC servers have a
 	// much lower header limit of their own, but apply it only after reading all of the headers.
 	headerBlockBytesMax   = 64 << 10
 	inflateBufferBytesMin = 512 // minimum initial size of a decompression buffer, in bytes
-	// unknownHostInflateBytesMax limits the decompressed size of a message whose sending host is
+	// fallbackDecompressedBytesMax limits the decompressed size of a message whose sending host is
 	// unknown, because its service was not registered through WrapServiceRegistrar.
-	unknownHostInflateBytesMax = 64 << 10
-	inflateRatioMax            = 1032 // maximum compression ratio of gzip
+	fallbackDecompressedBytesMax = 64 << 10
+	gzipCompressionRatioMax      = 1032 // maximum compression ratio of gzip
 	// To leave space for other hosts, one host may hold at most this many times as many connections
 	// as there are free connection slots.
-	hostConnsPerFreeSlotMax = 3
-	goAwayTimeout           = time.Second
+	hostConnsToFreeSlotsRatioMax = 3
+	goAwayTimeout                = time.Second
 	// Minimum time between warnings about refused connections.
 	warnInterval = time.Minute
 )

@@ -52,10 +52,10 @@ type Listener struct {
 	// the oldest incomplete message.
 	lastMessageSeq atomic.Uint64
 
-	mu                   sync.Mutex // guards the fields below; lock it before any conn.mu
-	conns                map[*conn]struct{}
-	hosts                map[string]*hostState
-	connCountBySlotClass [slotClassCount]int // open connections, by regular or overflow slot
+	mu                  sync.Mutex // guards the fields below; lock it before any conn.mu
+	conns               map[*conn]struct{}
+	hosts               map[string]*hostState
+	connCountBySlotKind [connSlotKindCount]int // open connections, by regular or overflow slot
 	// decompressedBytes is the total memory reserved for decompressed messages.
 	decompressedBytes int
 	// evictableConns holds the connections that may be closed to admit a new one, oldest first.
@@ -67,9 +67,9 @@ type Listener struct {
 
 // hostState holds the resource use and the rate limits of one client host.
 type hostState struct {
-	connCount            int
-	connCountBySlotClass [slotClassCount]int
-	decompressedBytes    int // bytes reserved for decompressed messages
+	connCount           int
+	connCountBySlotKind [connSlotKindCount]int
+	decompressedBytes   int // bytes reserved for decompressed messages
 	// Token buckets for the host's rate limits. Overflow connections are those above the regular
 	// connection limits.
 	connectBucket, overflowConnectBucket, streamResetBucket, violationBucket tokenBucket

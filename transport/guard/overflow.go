@@ -37,45 +37,45 @@ type OverflowConfig struct {
 
 func (a *OverflowConfig) totalSlots() int { return a.ExtraConnsForAnyHost + a.ExtraConnsForNodes }
 
-// slotClass identifies which connection limit a connection counts against: the regular limits, or
-// one of the overflow reserves (see OverflowConfig).
-type slotClass int
+// connSlotKind identifies which connection limit a connection counts against: the regular limits,
+// or one of the overflow reserves (see OverflowConfig).
+type connSlotKind int
 
 const (
-	slotNone    slotClass = iota
-	slotRegular           // within the regular connection limits
+	slotNone    connSlotKind = iota
+	slotRegular              // within the regular connection limits
 	slotOverflow
-	slotNodeOverflow
-	slotClassCount
+	slotOverflowForNodes
+	connSlotKindCount
 )
 
-// freeConnSlots returns how many more connections the host may open in the regular or overflow
+// countFreeConnSlots returns how many more connections the host may open in the regular or overflow
 // slots selected by s. The result shrinks as the Listener fills up, so that even a greedy host
 // leaves some slots for others. l.mu must be held.
-func (l *Listener) freeConnSlots(s slotClass, h *hostState) int {
+func (l *Listener) countFreeConnSlots(s connSlotKind, h *hostState) int {
 	switch s {
 	case slotRegular:
-		return min(l.limits.ConnectionsPerHostMax, hostConnsPerFreeSlotMax*(l.limits.ConnectionsMax-l.connCountBySlotClass[s])) - h.connCountBySlotClass[s]
-	case slotNodeOverflow:
-		return l.overflow.ExtraConnsForNodes - l.connCountBySlotClass[s] - h.connCountBySlotClass[s]
+		return min(l.limits.ConnectionsPerHostMax, hostConnsToFreeSlotsRatioMax*(l.limits.ConnectionsMax-l.connCountBySlotKind[s])) - h.connCountBySlotKind[s]
+	case slotOverflowForNodes:
+		return l.overflow.ExtraConnsForNodes - l.connCountBySlotKind[s] - h.connCountBySlotKind[s]
 	default:
-		return l.overflow.ExtraConnsForAnyHost - l.connCountBySlotClass[s] - h.connCountBySlotClass[s]
+		return l.overflow.ExtraConnsForAnyHost - l.connCountBySlotKind[s] - h.connCountBySlotKind[s]
 	}
 }
 
 // assignConnSlot counts the new connection c against the regular connection limits or, if those are
 // reached, gives it an overflow slot. It reports whether either had space. l.mu must be held.
 func (l *Listener) assignConnSlot(c *conn, h *hostState) bool {
-	if h.connectBucket.tokens >= 1 && l.freeConnSlots(slotRegular, h) > 0 {
+	if h.connectBucket.tokens >= 1 && l.countFreeConnSlots(slotRegular, h) > 0 {
 		h.connectBucket.spend(1, l.limits.ConnectionsPerHostMax)
 		l.occupyConnSlot(c, h, slotRegular)
 		return true
 	}
 	s := slotOverflow
 	if l.overflow.IsNodeHost != nil && l.overflow.IsNodeHost(c.host) {
-		s = slotNodeOverflow
+		s = slotOverflowForNodes
 	}
-	if h.overflowConnectBucket.tokens < 1 || l.freeConnSlots(s, h) <= 0 && !l.evictOldestOverflowConn(s, c.host, h) {
+	if h.overflowConnectBucket.tokens < 1 || l.countFreeConnSlots(s, h) <= 0 && !l.evictOldestOverflowConn(s, c.host, h) {
 		return false
 	}
 	h.overflowConnectBucket.spend(1, l.overflow.totalSlots())
@@ -88,10 +88,10 @@ func (l *Listener) assignConnSlot(c *conn, h *hostState) bool {
 // reports whether it succeeded. It evicts the oldest evictable connection of the same host. If that
 // host holds no slot of class s, it evicts the oldest evictable connection of any host instead.
 // l.mu must be held.
-func (l *Listener) evictOldestOverflowConn(s slotClass, host string, h *hostState) bool {
-	i := slices.IndexFunc(l.evictableConns, func(c *conn) bool { return c.slotClass == s && c.host == host })
-	if i < 0 && h.connCountBySlotClass[s] == 0 {
-		i = slices.IndexFunc(l.evictableConns, func(c *conn) bool { return c.slotClass == s })
+func (l *Listener) evictOldestOverflowConn(s connSlotKind, host string, h *hostState) bool {
+	i := slices.IndexFunc(l.evictableConns, func(c *conn) bool { return c.slotKind == s && c.host == host })
+	if i < 0 && h.connCountBySlotKind[s] == 0 {
+		i = slices.IndexFunc(l.evictableConns, func(c *conn) bool { return c.slotKind == s })
 	}
 	if i < 0 {
 		return false
@@ -104,22 +104,22 @@ func (l *Listener) evictOldestOverflowConn(s slotClass, host string, h *hostStat
 
 // occupyConnSlot counts c against the regular or overflow connection limit selected by s. l.mu must
 // be held.
-func (l *Listener) occupyConnSlot(c *conn, h *hostState, s slotClass) {
-	c.slotClass = s
+func (l *Listener) occupyConnSlot(c *conn, h *hostState, s connSlotKind) {
+	c.slotKind = s
 	c.usesOverflowSlot.Store(s != slotRegular)
-	l.connCountBySlotClass[s]++
-	h.connCountBySlotClass[s]++
+	l.connCountBySlotKind[s]++
+	h.connCountBySlotKind[s]++
 }
 
 // releaseConnSlot stops counting c against the connection limits, if it is still counted. l.mu must
 // be held.
 func (l *Listener) releaseConnSlot(c *conn, h *hostState) {
-	if c.slotClass == slotNone {
+	if c.slotKind == slotNone {
 		return
 	}
-	l.connCountBySlotClass[c.slotClass]--
-	h.connCountBySlotClass[c.slotClass]--
-	c.slotClass = slotNone
+	l.connCountBySlotKind[c.slotKind]--
+	h.connCountBySlotKind[c.slotKind]--
+	c.slotKind = slotNone
 	l.removeEvictionCandidate(c)
 }
 
@@ -135,15 +135,15 @@ func (l *Listener) removeEvictionCandidate(c *conn) {
 func (l *Listener) allowsOverflowCall(c *conn, call *tap.Info) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if c.slotClass == slotNone {
+	if c.slotKind == slotNone {
 		return false // the connection was evicted and is closing
 	}
-	if h := l.hosts[c.host]; l.freeConnSlots(slotRegular, h) > 0 {
+	if h := l.hosts[c.host]; l.countFreeConnSlots(slotRegular, h) > 0 {
 		l.releaseConnSlot(c, h)
 		l.occupyConnSlot(c, h, slotRegular)
 		return true
 	}
-	if !l.overflow.AllowsCall(call, c.slotClass == slotNodeOverflow) {
+	if !l.overflow.AllowsCall(call, c.slotKind == slotOverflowForNodes) {
 		return false
 	}
 	l.removeEvictionCandidate(c)

@@ -42,7 +42,7 @@ type serverCredentials struct {
 var (
 	errWrongListener     = errors.New("guard: cannot start the handshake: the connection was accepted by a different listener")
 	errNoHTTP2           = errors.New("the client does not offer HTTP/2 (ALPN h2)")
-	errHandshakeTooLarge = fmt.Errorf("TLS handshake exceeds %d bytes", handshakeBytesMax)
+	errHandshakeTooLarge = fmt.Errorf("TLS handshake exceeds %d bytes", tlsHandshakeBytesMax)
 )
 
 // ServerHandshake implements credentials.TransportCredentials.
@@ -82,7 +82,7 @@ func (o *serverCredentials) closeAfterFailedHandshake(raw net.Conn, c *conn, err
 	if errors.Is(err, errPlaintext) {
 		rejectPlaintext(raw, c)
 	}
-	_, _ = io.CopyN(io.Discard, raw, handshakeBytesMax) // any error also ends the draining
+	_, _ = io.CopyN(io.Discard, raw, tlsHandshakeBytesMax) // any error also ends the draining
 	// The connection is unusable regardless of the error.
 	_ = raw.Close()
 	o.onHandshakeFailure(c.host, err)
@@ -167,7 +167,7 @@ func (c *conn) enforceLimitsOnTLSRead(b []byte, err error) (int, error) {
 		}
 		return 0, errPlaintext
 	}
-	if c.tlsHandshakeBytesRead += len(b); c.tlsHandshakeBytesRead > handshakeBytesMax {
+	if c.tlsHandshakeBytesRead += len(b); c.tlsHandshakeBytesRead > tlsHandshakeBytesMax {
 		return 0, errHandshakeTooLarge
 	}
 	return len(b), err

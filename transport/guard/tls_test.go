@@ -132,7 +132,7 @@ func TestLimitsApplyWithTLS(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"oldest upload":  TestPartialMessageLimitClosesOldest,
 		"tiny pieces":    TestPartialMessageLimitCountsOverhead,
-		"given back":     TestPartialBytesReleasedOnStreamEnd,
+		"given back":     TestPartialMessageIsReleasedOnStreamEnd,
 		"calls":          TestStreamLimitGuaranteesStreamsPerConn,
 		"connections":    TestConnectionLimits,
 		"too often":      TestConnectionRateLimitPerHost,
@@ -141,7 +141,7 @@ func TestLimitsApplyWithTLS(t *testing.T) {
 		"sever":          TestCloseConnectionEndsItsCalls,
 		"missing limits": TestZeroLimitsRejectEverything,
 		"offences":       TestViolationLimitBlocksHost,
-		"closed uploads": TestEvictedPartialMessageIsViolation,
+		"closed uploads": TestPartialMessageEvictionCountsAsViolation,
 		"above":          TestOverflowAdmitsOperatorsAndNodes,
 		"goodbye":        TestOverflowEvictsIdleConnection,
 		"compressed":     TestCompressedCallsSucceed,

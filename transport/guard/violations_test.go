@@ -119,7 +119,7 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 	}
 }
 
-func TestEvictedPartialMessageIsViolation(t *testing.T) {
+func TestPartialMessageEvictionCountsAsViolation(t *testing.T) {
 	limits := veryHighLimits()
 	// Each partial message below counts as 1,061 bytes: 800 of data, the 5-byte prefix, and 128 of
 	// overhead for each of its 2 frames. Only one such message fits within the limit.

@@ -68,10 +68,10 @@ func (c *Counters) Each(address string, f func(name, label, value, help string, 
 type Files struct {
 	cfg Config
 
-	mu          sync.Mutex // guards the fields below
-	fileStamps  [3]fileStamp
-	activeCerts *loadedCerts
-	localNodeID uint64 // node ID that reloaded certificates must be valid for; 0 means any
+	mu               sync.Mutex // guards the fields below
+	lastFileMetadata [3]fileMetadata
+	activeCerts      *loadedCerts
+	localNodeID      uint64 // node ID that reloaded certificates must be valid for; 0 means any
 	// loadErr is the error of the last reload, or empty if it succeeded. A failed reload is retried
 	// even if the files look unchanged: their permissions may have been fixed, or a certificate's
 	// validity period may have begun.
@@ -82,12 +82,12 @@ type Files struct {
 	lastHandshakeWarningAt time.Time
 }
 
-// fileStamp is a file's metadata, used to detect changes. FileInfo is nil if the file is missing or
-// not configured. Size and modification time are not enough, because two certificates often have
+// fileMetadata is a file's metadata, used to detect changes. FileInfo is nil if the file is missing
+// or not configured. Size and modification time are not enough, because two certificates often have
 // the same size and timestamp, so the inode is compared too.
-type fileStamp struct{ os.FileInfo }
+type fileMetadata struct{ os.FileInfo }
 
-func (s fileStamp) same(o fileStamp) bool {
+func (s fileMetadata) same(o fileMetadata) bool {
 	if s.FileInfo == nil || o.FileInfo == nil {
 		return s.FileInfo == o.FileInfo
 	}
@@ -107,7 +107,7 @@ func Load(cfg Config) (*Files, []string) {
 	if cfg.Counters == nil {
 		cfg.Counters = new(Counters)
 	}
-	f := &Files{cfg: cfg, fileStamps: cfg.statFiles()}
+	f := &Files{cfg: cfg, lastFileMetadata: cfg.statFiles()}
 	var errs []string
 	f.activeCerts, errs = cfg.loadCerts()
 	if len(errs) > 0 {
@@ -140,11 +140,11 @@ func (f *Files) currentCerts() *loadedCerts {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	seen := f.cfg.statFiles() // stat before reading, so that a concurrent change is seen next time
-	changed, now := !slices.EqualFunc(seen[:], f.fileStamps[:], fileStamp.same), time.Now()
+	changed, now := !slices.EqualFunc(seen[:], f.lastFileMetadata[:], fileMetadata.same), time.Now()
 	if !changed && (f.loadErr == "" || now.Sub(f.lastLoadAttempt) < retryInterval) {
 		return f.activeCerts
 	}
-	f.fileStamps, f.lastLoadAttempt = seen, now
+	f.lastFileMetadata, f.lastLoadAttempt = seen, now
 	next, errs := f.cfg.loadCerts()
 	if len(errs) == 0 && f.localNodeID != 0 {
 		if err := f.cfg.checkNodeID(next, f.localNodeID); err != nil {
@@ -165,14 +165,14 @@ func (f *Files) currentCerts() *loadedCerts {
 	return f.activeCerts
 }
 
-func (c *Config) statFiles() (all [3]fileStamp) {
+func (c *Config) statFiles() (all [3]fileMetadata) {
 	for i, name := range []string{c.Cert, c.Key, c.CA} {
 		if name == "" {
 			continue
 		}
 		// A stat error is ignored here, because reading the file reports it later.
 		if info, err := os.Stat(name); err == nil {
-			all[i] = fileStamp{info}
+			all[i] = fileMetadata{info}
 		}
 	}
 	return all

@@ -116,7 +116,7 @@ func TestLoadErrorsMentionFlagAndFile(t *testing.T) {
 	}
 }
 
-func TestLoadRequiresCAOnlyIfMutual(t *testing.T) {
+func TestLoadRequiresCAOnlyForMutualTLS(t *testing.T) {
 	d := newCertDir(t)
 	d.issueNode("n", 1, d.Until())
 	p := d.paths("n")

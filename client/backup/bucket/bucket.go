@@ -70,8 +70,8 @@ const (
 	AddressingVirtualHost
 )
 
-// bucketLookup converts the addressing style to the equivalent option of the minio S3 client.
-func (a Addressing) bucketLookup(endpoint *url.URL) (minio.BucketLookupType, error) {
+// toMinioLookupType converts the addressing style to the equivalent option of the minio S3 client.
+func (a Addressing) toMinioLookupType(endpoint *url.URL) (minio.BucketLookupType, error) {
 	switch a {
 	case AddressingAuto:
 		return minio.BucketLookupAuto, nil
@@ -119,7 +119,7 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 	if err != nil {
 		return nil, err
 	}
-	lookup, err := c.Addressing.bucketLookup(endpoint)
+	lookup, err := c.Addressing.toMinioLookupType(endpoint)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 		return nil, err
 	}
 	client, err := minio.New(endpoint.Host, &minio.Options{Creds: keys, Secure: endpoint.Scheme == "https", Region: region, BucketLookup: lookup,
-		Transport: renewOnRejection{transport, keys}, MaxRetries: requestTriesMax})
+		Transport: credentialRenewingTransport{transport, keys}, MaxRetries: requestTriesMax})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.URL, err)
 	}

@@ -80,12 +80,12 @@ func TestCredentialsFromConfigOrFile(t *testing.T) {
 	}
 }
 
-func FuzzKeys(f *testing.F) {
+func FuzzParseCredentialsFile(f *testing.F) {
 	f.Add("[default]\naws_access_key_id = AK\naws_secret_access_key=s", "default")
 	f.Add("[", "")
 	f.Fuzz(func(t *testing.T, file, profile string) {
 		k := parseCredentialsFile(file, profile)
-		if !strings.Contains(file, k.id) || !strings.Contains(file, k.secret) || !strings.Contains(file, k.token) {
+		if !strings.Contains(file, k.accessKeyID) || !strings.Contains(file, k.secretKey) || !strings.Contains(file, k.sessionToken) {
 			t.Errorf("%+v is not in the file", k)
 		}
 	})

@@ -16,7 +16,7 @@ import (
 const defaultProfile = "default"
 
 // s3Credentials holds an access key ID, a secret key and an optional session token.
-type s3Credentials struct{ id, secret, token string }
+type s3Credentials struct{ accessKeyID, secretKey, sessionToken string }
 
 // newCredentials returns a provider for the S3 credentials that c selects. The provider contacts a
 // credential service only if c.UseRole is set.
@@ -25,7 +25,7 @@ func (c *Config) newCredentials(transport *http.Transport, now func() time.Time)
 		if c.AccessKey != "" || c.SecretKey != "" || c.CredentialsFile != "" {
 			return nil, errors.New("an IAM role (--s3-role) cannot be combined with an access key or a credentials file (--s3-credentials); choose one")
 		}
-		role, err := newRoleProvider(c.Region, transport, now)
+		role, err := newRoleCredentialsProvider(c.Region, transport, now)
 		if err != nil {
 			return nil, err
 		}
@@ -39,31 +39,32 @@ func (c *Config) newCredentials(transport *http.Transport, now func() time.Time)
 		// Reread the file for each request only if it is a regular file. A pipe, such as
 		// /dev/stdin, can be read only once.
 		if info, err := os.Stat(c.CredentialsFile); err == nil && info.Mode().IsRegular() {
-			return credentials.New(&fileProvider{config: *c, current: keys}), nil
+			return credentials.New(&credentialsFileProvider{config: *c, current: keys}), nil
 		}
 	}
-	return credentials.NewStaticV4(keys.id, keys.secret, keys.token), nil
+	return credentials.NewStaticV4(keys.accessKeyID, keys.secretKey, keys.sessionToken), nil
 }
 
-// fileProvider reads the credentials file for every request, because the file does not state when
-// its credentials expire. It implements credentials.Provider; the minio client serializes the calls.
-type fileProvider struct {
+// credentialsFileProvider reads the credentials file for every request, because the file does not
+// state when its credentials expire. It implements credentials.Provider; the minio client
+// serializes the calls.
+type credentialsFileProvider struct {
 	config  Config
 	current s3Credentials
 }
 
-func (p *fileProvider) IsExpired() bool { return true }
+func (p *credentialsFileProvider) IsExpired() bool { return true }
 
 // Retrieve returns the credentials in the file. If the file is missing or incomplete, it returns the
 // previous credentials, because another program may be rewriting the file.
-func (p *fileProvider) Retrieve() (credentials.Value, error) {
+func (p *credentialsFileProvider) Retrieve() (credentials.Value, error) {
 	if keys, err := p.config.loadS3Credentials(); err == nil {
 		p.current = keys
 	}
-	return credentials.Value{AccessKeyID: p.current.id, SecretAccessKey: p.current.secret, SessionToken: p.current.token, SignerType: credentials.SignatureV4}, nil
+	return credentials.Value{AccessKeyID: p.current.accessKeyID, SecretAccessKey: p.current.secretKey, SessionToken: p.current.sessionToken, SignerType: credentials.SignatureV4}, nil
 }
 
-func (p *fileProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
+func (p *credentialsFileProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
 	return p.Retrieve()
 }
 
@@ -82,7 +83,7 @@ func (c *Config) loadS3Credentials() (s3Credentials, error) {
 	}
 	profile := cmp.Or(c.Profile, defaultProfile)
 	k := parseCredentialsFile(string(b), profile)
-	if k.id == "" || k.secret == "" {
+	if k.accessKeyID == "" || k.secretKey == "" {
 		return s3Credentials{}, fmt.Errorf("read the object store credentials: %s must set aws_access_key_id and aws_secret_access_key under [%s]", c.CredentialsFile, profile)
 	}
 	return k, nil
@@ -106,11 +107,11 @@ func parseCredentialsFile(content, profile string) (keys s3Credentials) {
 		value = strings.TrimSpace(value)
 		switch strings.ToLower(strings.TrimSpace(name)) {
 		case "aws_access_key_id":
-			keys.id = value
+			keys.accessKeyID = value
 		case "aws_secret_access_key":
-			keys.secret = value
+			keys.secretKey = value
 		case "aws_session_token":
-			keys.token = value
+			keys.sessionToken = value
 		}
 	}
 	return keys

@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// roleTimeout limits one attempt to obtain the credentials of a role.
-	roleTimeout = 10 * time.Second
-	// roleRetryInterval is the wait after a failed renewal before the next attempt, while the
-	// current credentials are still valid.
-	roleRetryInterval = 30 * time.Second
+	// roleCredentialsTimeout limits one attempt to obtain the credentials of a role.
+	roleCredentialsTimeout = 10 * time.Second
+	// roleRenewalRetryInterval is the wait after a failed renewal before the next attempt, while
+	// the current credentials are still valid.
+	roleRenewalRetryInterval = 30 * time.Second
 	// roleResponseBytesMax limits the body of a response from a credential service.
 	roleResponseBytesMax = 1 << 20
 )
 
-// roleService is a service that issues temporary credentials for an IAM role.
-type roleService struct {
+// roleCredentialService is a service that issues temporary credentials for an IAM role.
+type roleCredentialService struct {
 	name     string // for error messages
 	endpoint string // empty selects the minio client's default for the service
 	// isRemote is false if the service has a loopback or link-local address. Requests to such a
@@ -33,23 +33,25 @@ type roleService struct {
 	isRemote bool
 }
 
-// roleServiceFromEnv returns the credential service that the AWS environment variables select. The
-// cases must be in the same order as in minio's credentials.IAM, which reads the same variables.
-func roleServiceFromEnv() (roleService, error) {
+// credentialServiceFromEnv returns the credential service that the AWS environment variables
+// select. The cases must be in the same order as in minio's credentials.IAM, which reads the same
+// variables.
+func credentialServiceFromEnv() (roleCredentialService, error) {
 	switch {
 	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		return roleService{name: "STS with the token in AWS_WEB_IDENTITY_TOKEN_FILE", endpoint: cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL")), isRemote: true}, nil
+		return roleCredentialService{name: "STS with the token in AWS_WEB_IDENTITY_TOKEN_FILE", endpoint: cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL")), isRemote: true}, nil
 	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "" || os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
-		return roleService{name: "the container credentials endpoint"}, nil
+		return roleCredentialService{name: "the container credentials endpoint"}, nil
 	case strings.EqualFold(strings.TrimSpace(os.Getenv("AWS_EC2_METADATA_DISABLED")), "true"):
-		return roleService{}, errors.New("cannot use an IAM role: AWS_EC2_METADATA_DISABLED is true, and neither a web identity nor container credentials are configured")
+		return roleCredentialService{}, errors.New("cannot use an IAM role: AWS_EC2_METADATA_DISABLED is true, and neither a web identity nor container credentials are configured")
 	}
-	return roleService{name: "the instance metadata service", endpoint: strings.TrimRight(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")}, nil
+	return roleCredentialService{name: "the instance metadata service", endpoint: strings.TrimRight(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")}, nil
 }
 
-// roleProvider obtains the temporary credentials of an IAM role, and renews them when 80% of their
-// lifetime has passed. It implements credentials.Provider; the minio client serializes the calls.
-type roleProvider struct {
+// roleCredentialsProvider obtains the temporary credentials of an IAM role, and renews them when
+// 80% of their lifetime has passed. It implements credentials.Provider; the minio client serializes
+// the calls.
+type roleCredentialsProvider struct {
 	serviceName string
 	iam         credentials.IAM
 	now         func() time.Time
@@ -57,9 +59,10 @@ type roleProvider struct {
 	retryAt     time.Time // after a failed renewal, the time of the next attempt
 }
 
-// newRoleProvider returns a provider for the role that the environment selects. It sends no request.
-func newRoleProvider(region string, transport *http.Transport, now func() time.Time) (*roleProvider, error) {
-	service, err := roleServiceFromEnv()
+// newRoleCredentialsProvider returns a provider for the role that the environment selects. It sends
+// no request.
+func newRoleCredentialsProvider(region string, transport *http.Transport, now func() time.Time) (*roleCredentialsProvider, error) {
+	service, err := credentialServiceFromEnv()
 	if err != nil {
 		return nil, err
 	}
@@ -69,19 +72,19 @@ func newRoleProvider(region string, transport *http.Transport, now func() time.T
 		transport.Proxy = nil
 	}
 	// Redirects are not followed, because they would send the request's token to another address.
-	client := &http.Client{Transport: responseLimiter{transport}, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	client := &http.Client{Transport: responseSizeLimiter{transport}, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	iam := credentials.IAM{Expiry: credentials.Expiry{CurrentTime: now}, Client: client, Endpoint: service.endpoint, Region: region}
-	return &roleProvider{serviceName: service.name, iam: iam, now: now}, nil
+	return &roleCredentialsProvider{serviceName: service.name, iam: iam, now: now}, nil
 }
 
-func (p *roleProvider) IsExpired() bool {
+func (p *roleCredentialsProvider) IsExpired() bool {
 	return p.iam.IsExpired() && (!p.now().Before(p.retryAt) || !p.now().Before(p.current.Expiration))
 }
 
 // Retrieve requests new credentials. If that fails, it returns the current ones until they expire,
 // so that a brief outage of the service does not fail a backup.
-func (p *roleProvider) Retrieve() (credentials.Value, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), roleTimeout)
+func (p *roleCredentialsProvider) Retrieve() (credentials.Value, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), roleCredentialsTimeout)
 	defer cancel()
 	renewed, err := p.iam.RetrieveWithCredContext(&credentials.CredContext{Context: ctx})
 	if err == nil && (renewed.AccessKeyID == "" || renewed.SecretAccessKey == "") {
@@ -92,7 +95,7 @@ func (p *roleProvider) Retrieve() (credentials.Value, error) {
 	case err == nil:
 		p.current, p.retryAt = renewed, time.Time{}
 	case p.now().Before(p.current.Expiration):
-		p.retryAt = p.now().Add(roleRetryInterval)
+		p.retryAt = p.now().Add(roleRenewalRetryInterval)
 	default:
 		// Use %v instead of %w, so that callers cannot match the cause. They would mistake a
 		// missing token file for a missing backup, and an unreachable credential service for an
@@ -102,14 +105,14 @@ func (p *roleProvider) Retrieve() (credentials.Value, error) {
 	return p.current, nil
 }
 
-func (p *roleProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
+func (p *roleCredentialsProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
 	return p.Retrieve()
 }
 
-// responseLimiter fails the read of a response body that exceeds roleResponseBytesMax.
-type responseLimiter struct{ next http.RoundTripper }
+// responseSizeLimiter fails the read of a response body that exceeds roleResponseBytesMax.
+type responseSizeLimiter struct{ next http.RoundTripper }
 
-func (l responseLimiter) RoundTrip(req *http.Request) (*http.Response, error) {
+func (l responseSizeLimiter) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := l.next.RoundTrip(req)
 	if err == nil {
 		resp.Body = http.MaxBytesReader(nil, resp.Body, roleResponseBytesMax)
@@ -117,14 +120,15 @@ func (l responseLimiter) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// renewOnRejection discards the cached credentials when the object store rejects a request, because
-// they may have been revoked or have expired early. The next attempt then obtains new ones.
-type renewOnRejection struct {
+// credentialRenewingTransport discards the cached credentials when the object store rejects a
+// request, because they may have been revoked or have expired early. The next attempt then obtains
+// new ones.
+type credentialRenewingTransport struct {
 	next  http.RoundTripper
 	cache *credentials.Credentials
 }
 
-func (r renewOnRejection) RoundTrip(req *http.Request) (*http.Response, error) {
+func (r credentialRenewingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := r.next.RoundTrip(req)
 	// S3 reports ExpiredToken with status 400 and an unknown access key with status 403.
 	if err == nil && (resp.StatusCode == http.StatusBadRequest || resp.StatusCode == http.StatusForbidden) {

@@ -19,13 +19,13 @@ import (
 // issues the access keys key1, key2 and so on, each valid for an hour.
 type mockAWS struct {
 	*mockNetwork
-	log        requestLog
-	tokenFile  string
-	minutes    atomic.Int64 // the fake clock, in minutes
-	issuedKeys atomic.Int64
+	log            requestLog
+	tokenFile      string
+	clockMinutes   atomic.Int64 // the fake clock, in minutes
+	issuedKeyCount atomic.Int64
 	// If set, handles requests in place of the credential services.
-	override   atomic.Pointer[http.HandlerFunc]
-	expiredKey atomic.Value
+	credentialHandlerOverride atomic.Pointer[http.HandlerFunc]
+	expiredKey                atomic.Value
 }
 
 // newMockAWS starts a mock and points the AWS environment variables at it. The source parameter
@@ -54,7 +54,7 @@ func newMockAWS(t *testing.T, source string) *mockAWS {
 	return m
 }
 
-func (m *mockAWS) now() time.Time { return time.Unix(1_800_000_000+60*m.minutes.Load(), 0).UTC() }
+func (m *mockAWS) now() time.Time { return time.Unix(1_800_000_000+60*m.clockMinutes.Load(), 0).UTC() }
 
 func (m *mockAWS) open(c Config) (*Bucket, error) {
 	c.URL, c.Endpoint = "s3://logs", m.URL
@@ -65,10 +65,10 @@ func (m *mockAWS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	const rolesPath = "/latest/meta-data/iam/security-credentials/"
 	issue := func(request, format string) {
 		m.log.add(request)
-		fmt.Fprintf(w, format, m.issuedKeys.Add(1), m.now().Add(time.Hour).Format(time.RFC3339))
+		fmt.Fprintf(w, format, m.issuedKeyCount.Add(1), m.now().Add(time.Hour).Format(time.RFC3339))
 	}
 	const asJSON = `{"Code":"Success","AccessKeyId":"key%d","SecretAccessKey":"s","Token":"session","Expiration":%q}`
-	switch path, override := r.URL.Path, m.override.Load(); {
+	switch path, override := r.URL.Path, m.credentialHandlerOverride.Load(); {
 	case strings.HasPrefix(path, "/logs/"):
 		if m.log.add(accessKeyOf(r) + " " + r.Header.Get("X-Amz-Security-Token")); accessKeyOf(r) == m.expiredKey.Load() {
 			http.Error(w, "<Error><Code>ExpiredToken</Code></Error>", http.StatusBadRequest)
@@ -99,12 +99,12 @@ func TestRoleCredentialsAreRenewed(t *testing.T) {
 			m := newMockAWS(t, source)
 			b, err := m.open(Config{UseRole: true})
 			must(t, err)
-			m.log.want(t)
+			m.log.wantLines(t)
 			putAt := func(minute int64, want ...string) {
 				t.Helper()
-				m.minutes.Store(minute)
+				m.clockMinutes.Store(minute)
 				must(t, putSmallFile(t, b))
-				m.log.want(t, want...)
+				m.log.wantLines(t, want...)
 			}
 			putAt(0, source+" token1", "key1 session")
 			putAt(40, "key1 session")
@@ -115,14 +115,14 @@ func TestRoleCredentialsAreRenewed(t *testing.T) {
 
 			// While the credential service is down, the client keeps using the access key key3,
 			// which expires at minute 111.
-			m.override.Store(new(http.HandlerFunc(http.NotFound)))
+			m.credentialHandlerOverride.Store(new(http.HandlerFunc(http.NotFound)))
 			putAt(105, "failure", "key3 session")
 			putAt(105, "key3 session")
-			m.minutes.Store(111)
+			m.clockMinutes.Store(111)
 			if err := putSmallFile(t, b); err == nil || !strings.Contains(err.Error(), "cannot obtain the credentials of an IAM role") {
 				t.Errorf("after the expiry: %v", err)
 			}
-			m.override.Store(nil)
+			m.credentialHandlerOverride.Store(nil)
 			putAt(112, "failure", source+" "+secondToken, "key4 session")
 		})
 	}
@@ -139,10 +139,10 @@ func TestRoleIsNotUsedByDefault(t *testing.T) {
 	b, err := m.open(Config{AccessKey: "static", SecretKey: "s"})
 	must(t, err)
 	must(t, putSmallFile(t, b))
-	m.log.want(t, "static ")
+	m.log.wantLines(t, "static ")
 }
 
-func TestRoleRespectsMetadataDisabled(t *testing.T) {
+func TestRoleHonorsEC2MetadataDisabled(t *testing.T) {
 	m := newMockAWS(t, "metadata")
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "True")
 	if _, err := m.open(Config{UseRole: true}); err == nil || !strings.Contains(err.Error(), "AWS_EC2_METADATA_DISABLED") {
@@ -156,7 +156,7 @@ func TestRoleUsesProxyOnlyForSTS(t *testing.T) {
 			m := newMockAWS(t, source)
 			var usesProxy atomic.Bool
 			m.transport.Proxy = func(*http.Request) (*url.URL, error) { usesProxy.Store(true); return nil, nil }
-			p, err := newRoleProvider("", m.transport, m.now)
+			p, err := newRoleCredentialsProvider("", m.transport, m.now)
 			must(t, err)
 			if _, err := p.Retrieve(); err != nil || usesProxy.Load() != want {
 				t.Errorf("uses the proxy: %v, %v", usesProxy.Load(), err)
@@ -183,9 +183,9 @@ func TestRoleFailuresNameTheCause(t *testing.T) {
 		},
 		"302": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/elsewhere", http.StatusFound) },
 	} {
-		m.override.Store(&handler)
+		m.credentialHandlerOverride.Store(&handler)
 		wantFailure(want)
-		m.log.want(t, "failure")
+		m.log.wantLines(t, "failure")
 	}
 	must(t, os.Remove(m.tokenFile))
 	wantFailure("no such file")

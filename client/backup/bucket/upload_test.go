@@ -23,17 +23,17 @@ import (
 type mockNetwork struct {
 	*httptest.Server
 	transport *http.Transport
-	// namedHost is the server's address in the form store.test:PORT. Only the transport in this
-	// struct can resolve that host name.
-	namedHost string
+	// addrWithHostName is the server's address in the form store.test:PORT. Only the transport in
+	// this struct can resolve that host name.
+	addrWithHostName string
 }
 
 func newMockNetwork(t *testing.T, server *httptest.Server) *mockNetwork {
 	t.Cleanup(server.Close)
 	addr := server.Listener.Addr().String()
-	n := &mockNetwork{Server: server, namedHost: strings.Replace(addr, "127.0.0.1", "store.test", 1), transport: server.Client().Transport.(*http.Transport).Clone()}
+	n := &mockNetwork{Server: server, addrWithHostName: strings.Replace(addr, "127.0.0.1", "store.test", 1), transport: server.Client().Transport.(*http.Transport).Clone()}
 	n.transport.DialContext = func(ctx context.Context, network, to string) (net.Conn, error) {
-		if to != addr && !strings.HasSuffix(to, n.namedHost) {
+		if to != addr && !strings.HasSuffix(to, n.addrWithHostName) {
 			t.Errorf("attempt to connect to %s", to)
 			return nil, fmt.Errorf("%s is not the mock server", to)
 		}
@@ -55,8 +55,8 @@ func (l *requestLog) add(line string) {
 	l.lines = append(l.lines, line)
 }
 
-// want checks that exactly the given lines have been logged since the previous call to want.
-func (l *requestLog) want(t *testing.T, lines ...string) {
+// wantLines checks that exactly the given lines have been logged since the previous call to want.
+func (l *requestLog) wantLines(t *testing.T, lines ...string) {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -106,19 +106,19 @@ func TestUploadsHaveContentMD5(t *testing.T) {
 		must(t, b.Put(t.Context(), "x", bytes.NewReader(make([]byte, size))))
 	}
 	must(t, b.Swap(t.Context(), "manifest.json", nil, []byte("{}")))
-	log.want(t, "0 true", "5 true", fmt.Sprint(uploadPartBytes, true), "3 true", "2 true")
+	log.wantLines(t, "0 true", "5 true", fmt.Sprint(uploadPartBytes, true), "3 true", "2 true")
 }
 
 func TestAddressingStyles(t *testing.T) {
 	var log requestLog
 	n := newMockNetwork(t, httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { log.add(r.Host + r.URL.Path) })))
-	c := Config{URL: "s3://logs/a", Endpoint: "http://" + n.namedHost, AccessKey: "id", SecretKey: "secret"}
+	c := Config{URL: "s3://logs/a", Endpoint: "http://" + n.addrWithHostName, AccessKey: "id", SecretKey: "secret"}
 	for _, c.Addressing = range []Addressing{AddressingAuto, AddressingPath, AddressingVirtualHost} {
 		b, err := open(c, n.transport, time.Now)
 		must(t, err)
 		must(t, putSmallFile(t, b))
 	}
-	log.want(t, n.namedHost+"/logs/a/x", n.namedHost+"/logs/a/x", "logs."+n.namedHost+"/a/x")
+	log.wantLines(t, n.addrWithHostName+"/logs/a/x", n.addrWithHostName+"/logs/a/x", "logs."+n.addrWithHostName+"/a/x")
 	c.Endpoint = n.URL
 	if _, err := open(c, n.transport, time.Now); err == nil || !strings.Contains(err.Error(), "has an IP address") {
 		t.Errorf("virtual-host addressing with an IP address: %v", err)
@@ -147,5 +147,5 @@ func TestCredentialsFileIsReadAgain(t *testing.T) {
 		must(t, writeKey(id))
 		must(t, putSmallFile(t, b))
 	}
-	log.want(t, "first", "second", "second", "expired", "renewed")
+	log.wantLines(t, "first", "second", "second", "expired", "renewed")
 }

@@ -18,9 +18,9 @@ const (
 	shortWordLenMax = 4
 )
 
-// DidYouMeanSuffix returns text such as ": did you mean a or b?", to append to an error about an
+// FormatDidYouMean returns text such as ": did you mean a or b?", to append to an error about an
 // unknown word. It returns "" if none of the candidates is similar to word.
-func DidYouMeanSuffix(word string, candidates []string) string {
+func FormatDidYouMean(word string, candidates []string) string {
 	return formatSuggestions(similarWords(word, candidates))
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// quantityTextLengthMax is the maximum number of characters in a size or duration.
-const quantityTextLengthMax = 40
+// sizeOrDurationCharsMax is the maximum number of characters in a size or duration.
+const sizeOrDurationCharsMax = 40
 
 const decimalChars = "0123456789." // the characters of a decimal number
 
@@ -46,7 +46,7 @@ func ParseDuration(s string) (time.Duration, error) {
 		return d, nil
 	}
 	want := errors.New("the value must be a duration such as 7d, 12h, 1h30m or 500ms")
-	if len(s) > quantityTextLengthMax || strings.TrimSpace(s) == "" {
+	if len(s) > sizeOrDurationCharsMax || strings.TrimSpace(s) == "" {
 		return 0, want
 	}
 	sum, rest := time.Duration(0), strings.ReplaceAll(s, " ", "")
@@ -91,7 +91,7 @@ func cutLeadingNumber(s string) (number, rest string) {
 // multiplyDecimal multiplies a decimal number, such as "1.5", by factor. The second result is false
 // if the product is not an integer or overflows int64.
 func multiplyDecimal(number string, factor int64) (product int64, exact bool) {
-	r, ok := new(big.Rat), len(number) <= quantityTextLengthMax
+	r, ok := new(big.Rat), len(number) <= sizeOrDurationCharsMax
 	if ok {
 		_, ok = r.SetString(number)
 	}

@@ -35,7 +35,7 @@ func TestDurationFormats(t *testing.T) {
 	}
 }
 
-func FuzzAmounts(f *testing.F) {
+func FuzzParseSizeAndDuration(f *testing.F) {
 	f.Add("1.5GiB")
 	f.Add("1d 12h")
 	f.Fuzz(func(t *testing.T, s string) {

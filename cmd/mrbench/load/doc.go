@@ -8,8 +8,8 @@
 // That lag matters because the measured latency omits the time that a record waits to be sent.
 //
 // A Generator (one per client) adds a record to its window and passes it to the Producer. When the
-// cluster responds, the Producer calls AckedOne, which removes the record from the window and adds
-// its latency to a histogram.
+// cluster responds, the Producer calls CompleteRecord, which removes the record from the window and
+// adds its latency to a histogram.
 //
 // A client moves to the next partition when it has filled a batch, when the linger time has passed,
 // or when it has sent a quarter of its window to the current partition.

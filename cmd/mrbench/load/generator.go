@@ -20,7 +20,7 @@ const (
 )
 
 // Producer sends records to the system under test. It reports the result of each record by calling
-// the Generator's AckedOldestRecords or AckedOne method.
+// the Generator's CompleteOldestRecords or CompleteRecord method.
 type Producer interface {
 	// Append submits the record with the given sequence number to a partition. It may block, and
 	// must not retain value. If it returns an error, the record was not accepted and no result is
@@ -50,17 +50,17 @@ type Generator struct {
 
 	// The appending goroutine writes the following fields. Other goroutines read them only after it
 	// has ended.
-	appendedRecords uint64 // records accepted by the producer; also the next sequence number
-	maxScheduleLag  time.Duration
+	appendedRecordCount uint64 // records accepted by the producer; also the next sequence number
+	maxScheduleLag      time.Duration
 
 	currentPartition, batchRecordsLeft, batchBytesLeft int
 	lingerDeadline                                     time.Duration
 
-	// AckedOldestRecords and AckedOne write the following fields. Except for the atomic
-	// ackedRecords, the fields are read only after the producer is closed.
+	// CompleteOldestRecords and CompleteRecord write the following fields. Except for the atomic
+	// ackedRecordCount, the fields are read only after the producer is closed.
 	ackMu            sync.Mutex
-	ackedRecords     atomic.Uint64
-	ackedBatches     uint64
+	ackedRecordCount atomic.Uint64
+	ackedBatchCount  uint64
 	latencyHistogram *histogram
 	failedSequences  SequenceRanges // sequence numbers of the records that failed
 	firstErr         error          // error of the first failed record
@@ -99,7 +99,7 @@ func (g *Generator) appendRecords(ctx context.Context, p Producer) error {
 			}
 			return err
 		}
-		g.appendedRecords++
+		g.appendedRecordCount++
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (g *Generator) waitUntilAppendAllowed(ctx context.Context, timer *time.Time
 	if g.recordIntervalNanos > 0 && !g.waitForScheduledTime(ctx, timer, seq) {
 		return false
 	}
-	for g.inFlight.full() {
+	for g.inFlight.isFull() {
 		select {
 		case <-ctx.Done():
 			return false
@@ -153,15 +153,15 @@ func (g *Generator) choosePartition(now time.Duration, bytes int) {
 	g.batchBytesLeft -= bytes
 }
 
-// AckedOldestRecords reports the result of a partition's oldest in-flight records; the records
+// CompleteOldestRecords reports the result of a partition's oldest in-flight records; the records
 // parameter is their number. A Producer calls it if it completes each partition's records in order.
-func (g *Generator) AckedOldestRecords(partition, records int, err error) {
+func (g *Generator) CompleteOldestRecords(partition, records int, err error) {
 	g.completeInFlightRecords(partition, records, err, func(visit func(*inFlightSlot)) (int, bool) { return g.inFlight.removeOldest(partition, records, visit) })
 }
 
-// AckedOne records the result of the record with the given sequence number. Use it in a Producer
-// that can complete records out of order.
-func (g *Generator) AckedOne(partition int, sequence uint64, err error) {
+// CompleteRecord records the result of the record with the given sequence number. Use it in a
+// Producer that can complete records out of order.
+func (g *Generator) CompleteRecord(partition int, sequence uint64, err error) {
 	g.completeInFlightRecords(partition, 1, err, func(visit func(*inFlightSlot)) (int, bool) {
 		return g.inFlight.removeBySequence(partition, sequence, visit)
 	})
@@ -189,8 +189,8 @@ func (g *Generator) completeInFlightRecords(partition, records int, err error, r
 		g.firstErr = cmp.Or(g.firstErr, err)
 		g.onFailure(err)
 	default:
-		g.ackedBatches++
-		g.ackedRecords.Add(uint64(removed))
+		g.ackedBatchCount++
+		g.ackedRecordCount.Add(uint64(removed))
 	}
 }
 

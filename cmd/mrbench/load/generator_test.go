@@ -16,13 +16,13 @@ type fakeProducer struct {
 	onAck func(partition, records int, err error)
 	err   error // result reported for every record
 
-	mu                sync.Mutex
-	stateChanged      sync.Cond
-	unackedPartitions []int // partition of each unacknowledged record, in append order
-	inFlight          int
-	maxInFlight       int
-	closed            bool
-	ackLoopDone       sync.WaitGroup
+	mu                        sync.Mutex
+	stateChanged              sync.Cond
+	partitionOfUnackedRecords []int // partition of each unacknowledged record, in append order
+	inFlightCount             int
+	maxInFlight               int
+	closed                    bool
+	ackLoopDone               sync.WaitGroup
 }
 
 func newFakeProducer(onAck func(partition, records int, err error), err error) *fakeProducer {
@@ -35,9 +35,9 @@ func newFakeProducer(onAck func(partition, records int, err error), err error) *
 func (f *fakeProducer) Append(_ context.Context, partition int, _ uint64, _ []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.unackedPartitions = append(f.unackedPartitions, partition)
-	f.inFlight++
-	f.maxInFlight = max(f.maxInFlight, f.inFlight)
+	f.partitionOfUnackedRecords = append(f.partitionOfUnackedRecords, partition)
+	f.inFlightCount++
+	f.maxInFlight = max(f.maxInFlight, f.inFlightCount)
 	f.stateChanged.Signal()
 	return nil
 }
@@ -57,20 +57,20 @@ func (f *fakeProducer) runAckLoop() {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for {
 		f.mu.Lock()
-		for len(f.unackedPartitions) == 0 && !f.closed {
+		for len(f.partitionOfUnackedRecords) == 0 && !f.closed {
 			f.stateChanged.Wait()
 		}
-		if len(f.unackedPartitions) == 0 {
+		if len(f.partitionOfUnackedRecords) == 0 {
 			f.mu.Unlock()
 			return
 		}
 		n, limit := 0, 1+rng.IntN(20)
-		p := f.unackedPartitions[0]
-		for n < len(f.unackedPartitions) && n < limit && f.unackedPartitions[n] == p {
+		p := f.partitionOfUnackedRecords[0]
+		for n < len(f.partitionOfUnackedRecords) && n < limit && f.partitionOfUnackedRecords[n] == p {
 			n++
 		}
-		f.unackedPartitions = f.unackedPartitions[n:]
-		f.inFlight -= n // decrement first, because onAck lets the generator append more
+		f.partitionOfUnackedRecords = f.partitionOfUnackedRecords[n:]
+		f.inFlightCount -= n // decrement first, because onAck lets the generator append more
 		f.mu.Unlock()
 		f.onAck(p, n, f.err)
 	}
@@ -86,13 +86,13 @@ func TestGeneratorLimitsInFlightRecords(t *testing.T) {
 	for _, size := range []int{1, 7, 64} {
 		g := newTestGenerator(size, 5000)
 		g.onFailure = func(err error) { t.Error(err) }
-		p := newFakeProducer(g.AckedOldestRecords, nil)
+		p := newFakeProducer(g.CompleteOldestRecords, nil)
 		g.run(t.Context(), p)
 		if p.maxInFlight > size || p.maxInFlight == 0 {
 			t.Errorf("window %d: %d in flight", size, p.maxInFlight)
 		}
-		if g.appendedRecords != 5000 || g.ackedRecords.Load() != 5000 || g.latencyHistogram.sampleCount != 5000 || g.ackedBatches == 0 {
-			t.Errorf("window %d: appended %d, acknowledged %d, %d latencies", size, g.appendedRecords, g.ackedRecords.Load(), g.latencyHistogram.sampleCount)
+		if g.appendedRecordCount != 5000 || g.ackedRecordCount.Load() != 5000 || g.latencyHistogram.sampleCount != 5000 || g.ackedBatchCount == 0 {
+			t.Errorf("window %d: appended %d, acknowledged %d, %d latencies", size, g.appendedRecordCount, g.ackedRecordCount.Load(), g.latencyHistogram.sampleCount)
 		}
 	}
 }
@@ -101,9 +101,9 @@ func TestGeneratorTracksFailedRecords(t *testing.T) {
 	g := newTestGenerator(8, 100)
 	failures := 0
 	g.onFailure = func(error) { failures++ }
-	g.run(t.Context(), newFakeProducer(g.AckedOldestRecords, errors.New("invalid batch")))
-	if g.failedSequences.count() != 100 || g.ackedRecords.Load() != 0 || failures == 0 {
-		t.Errorf("%d refused, %d acknowledged, %d failures", g.failedSequences.count(), g.ackedRecords.Load(), failures)
+	g.run(t.Context(), newFakeProducer(g.CompleteOldestRecords, errors.New("invalid batch")))
+	if g.failedSequences.count() != 100 || g.ackedRecordCount.Load() != 0 || failures == 0 {
+		t.Errorf("%d refused, %d acknowledged, %d failures", g.failedSequences.count(), g.ackedRecordCount.Load(), failures)
 	}
 }
 
@@ -116,8 +116,8 @@ func TestGeneratorCancelWithFullWindow(t *testing.T) {
 		cancel()
 	}()
 	g.run(ctx, p)
-	if g.appendedRecords != 4 || !p.closed {
-		t.Errorf("%d appended, closed %v", g.appendedRecords, p.closed)
+	if g.appendedRecordCount != 4 || !p.closed {
+		t.Errorf("%d appended, closed %v", g.appendedRecordCount, p.closed)
 	}
 }
 
@@ -145,9 +145,9 @@ func TestGeneratorFailsOnUnexpectedAck(t *testing.T) {
 	var failure error
 	g.onFailure = func(err error) { failure = err }
 	g.inFlight.add(2, 0, 0)
-	g.AckedOldestRecords(2, 2, nil)
-	if failure == nil || g.ackedRecords.Load() != 0 {
-		t.Errorf("failure %v, %d acknowledged", failure, g.ackedRecords.Load())
+	g.CompleteOldestRecords(2, 2, nil)
+	if failure == nil || g.ackedRecordCount.Load() != 0 {
+		t.Errorf("failure %v, %d acknowledged", failure, g.ackedRecordCount.Load())
 	}
 }
 
@@ -220,8 +220,8 @@ func TestWindowKeepsPartitionOrder(t *testing.T) {
 				t.Fatalf("empty %v with %d left", empty, len(model[p]))
 			}
 		}
-		if w.full() != (inFlight == 16) {
-			t.Fatalf("full %v with %d in flight", w.full(), inFlight)
+		if w.isFull() != (inFlight == 16) {
+			t.Fatalf("full %v with %d in flight", w.isFull(), inFlight)
 		}
 	}
 }
@@ -232,7 +232,7 @@ func TestWindowAcceptsOutOfOrderAcks(t *testing.T) {
 	var model [2][]uint64
 	for seq := range uint64(10000) {
 		p := int(seq % 2)
-		if !w.full() {
+		if !w.isFull() {
 			w.add(p, seq, time.Duration(seq))
 			model[p] = append(model[p], seq)
 		}
@@ -269,14 +269,14 @@ func TestWindowAcceptsOutOfOrderAcks(t *testing.T) {
 
 // syncAckProducer acknowledges synchronously from Append, once per 500 records of a partition.
 type syncAckProducer struct {
-	generator          *Generator
-	unackedByPartition [5]int
+	generator               *Generator
+	unackedCountByPartition [5]int
 }
 
 func (n *syncAckProducer) Append(_ context.Context, partition int, _ uint64, _ []byte) error {
-	if n.unackedByPartition[partition]++; n.unackedByPartition[partition] == 500 {
-		n.generator.AckedOldestRecords(partition, 500, nil)
-		n.unackedByPartition[partition] = 0
+	if n.unackedCountByPartition[partition]++; n.unackedCountByPartition[partition] == 500 {
+		n.generator.CompleteOldestRecords(partition, 500, nil)
+		n.unackedCountByPartition[partition] = 0
 	}
 	return nil
 }

@@ -16,11 +16,11 @@ const progressInterval = 5 * time.Second
 // has elapsed or its input has reached EOF.
 var errLoadFinished = errors.New("the benchmark has ended: its duration has elapsed or standard input was closed")
 
-// Config describes a benchmark workload. Partitions, Clients and Window are required.
+// Config describes a benchmark workload. Partitions, Clients and InFlightRecordsMax are required.
 type Config struct {
-	Partitions int
-	Clients    int // at most ClientsMax
-	Window     int // maximum records in flight across all clients; at least Clients
+	Partitions         int
+	Clients            int // at most ClientsMax
+	InFlightRecordsMax int // maximum records in flight across all clients; at least Clients
 	// TotalRecords is the number of records to append. If it is 0, the clients append until Run
 	// stops them, either after its duration or at the end of its input.
 	TotalRecords     uint64
@@ -41,7 +41,7 @@ type Load struct {
 
 // Result holds the totals of a finished benchmark run.
 type Result struct {
-	Acknowledged, AckedBatches, FailedRecords uint64
+	AckedRecords, AckedBatches, FailedRecords uint64
 	Elapsed, MaxScheduleLag                   time.Duration
 	Stalls                                    *StallReport
 	// Err is the error that ended the run early. If the run ended normally, Err is the error of the
@@ -70,7 +70,7 @@ func (l *Load) Clients() []*Generator { return l.generators }
 func (l *Load) newGenerator(c Config, id int, p *Payload) *Generator {
 	g := &Generator{id: id, payload: p, partitionCount: c.Partitions, currentPartition: id * c.Partitions / c.Clients, batchBytes: c.BatchBytes, linger: c.Linger,
 		timeSinceStart: func() time.Duration { return time.Since(l.startedAt) }, onFailure: func(err error) { l.stop(err) },
-		inFlight: newInFlightWindow(c.Window/c.Clients, c.Partitions), stallTracker: l.stallTracker, latencyHistogram: newHistogram()}
+		inFlight: newInFlightWindow(c.InFlightRecordsMax/c.Clients, c.Partitions), stallTracker: l.stallTracker, latencyHistogram: newHistogram()}
 	if c.RecordsPerSecond > 0 {
 		g.recordIntervalNanos = float64(time.Second) * float64(c.Clients) / c.RecordsPerSecond
 		g.startDelay = time.Duration(g.recordIntervalNanos * float64(id) / float64(c.Clients))
@@ -122,8 +122,8 @@ func (l *Load) Run(ctx context.Context, producers []Producer, duration time.Dura
 func (l *Load) collectResult() *Result {
 	r := &Result{latencyHistogram: newHistogram(), Stalls: l.stallTracker.report(l.startedAt)}
 	for _, g := range l.generators {
-		r.Acknowledged += g.ackedRecords.Load()
-		r.AckedBatches += g.ackedBatches
+		r.AckedRecords += g.ackedRecordCount.Load()
+		r.AckedBatches += g.ackedBatchCount
 		r.FailedRecords += g.failedSequences.count()
 		r.Err = cmp.Or(r.Err, g.firstErr)
 		r.latencyHistogram.merge(g.latencyHistogram)
@@ -137,7 +137,7 @@ func (l *Load) collectResult() *Result {
 func (l *Load) ClientOutcomes() []ClientOutcome {
 	outcomes := make([]ClientOutcome, len(l.generators))
 	for i, g := range l.generators {
-		outcomes[i] = ClientOutcome{ClientID: g.id, AppendedRecords: g.appendedRecords, FailedSequences: g.failedSequences}
+		outcomes[i] = ClientOutcome{ClientID: g.id, AppendedRecords: g.appendedRecordCount, FailedSequences: g.failedSequences}
 	}
 	return outcomes
 }
@@ -155,7 +155,7 @@ func (l *Load) printProgress(done <-chan struct{}, w io.Writer) {
 		}
 		n := uint64(0)
 		for _, g := range l.generators {
-			n += g.ackedRecords.Load()
+			n += g.ackedRecordCount.Load()
 		}
 		fmt.Fprintf(w, "%d records acknowledged, %.0f/s\n", n, float64(n-before)/progressInterval.Seconds())
 		before = n

@@ -10,11 +10,11 @@ import (
 )
 
 func TestLoadEndsAtInputEOF(t *testing.T) {
-	l := New(Config{Partitions: 5, Clients: 1, Window: 10, BatchBytes: 1 << 20}, NewPayload(7, 16))
+	l := New(Config{Partitions: 5, Clients: 1, InFlightRecordsMax: 10, BatchBytes: 1 << 20}, NewPayload(7, 16))
 	g := l.Clients()[0]
 	r, w := io.Pipe()
 	go func() {
-		for g.ackedRecords.Load() == 0 {
+		for g.ackedRecordCount.Load() == 0 {
 			if _, err := w.Write([]byte("go on\n")); err != nil {
 				t.Error(err)
 			}
@@ -22,21 +22,21 @@ func TestLoadEndsAtInputEOF(t *testing.T) {
 		_ = w.Close() // closing a pipe never fails
 	}()
 	var progress strings.Builder
-	res := l.Run(t.Context(), []Producer{newFakeProducer(g.AckedOldestRecords, nil)}, 0, r, &progress)
-	if res.Err != nil || res.Acknowledged == 0 || res.Acknowledged != g.appendedRecords {
+	res := l.Run(t.Context(), []Producer{newFakeProducer(g.CompleteOldestRecords, nil)}, 0, r, &progress)
+	if res.Err != nil || res.AckedRecords == 0 || res.AckedRecords != g.appendedRecordCount {
 		t.Errorf("%+v", res)
 	}
 }
 
 func TestLoadSumsResultsOfAllClients(t *testing.T) {
-	l := New(Config{Partitions: 5, Clients: 3, Window: 30, TotalRecords: 1000, BatchBytes: 1 << 20}, NewPayload(7, 16))
+	l := New(Config{Partitions: 5, Clients: 3, InFlightRecordsMax: 30, TotalRecords: 1000, BatchBytes: 1 << 20}, NewPayload(7, 16))
 	var producers []Producer
 	for _, g := range l.Clients() {
-		producers = append(producers, newFakeProducer(g.AckedOldestRecords, nil))
+		producers = append(producers, newFakeProducer(g.CompleteOldestRecords, nil))
 	}
 	res := l.Run(t.Context(), producers, 0, nil, io.Discard)
-	f := res.Figures(16)
-	if res.Err != nil || f.Records != 1000 || f.Errors != 0 || f.RecordsPerS <= 0 || math.Abs(f.MBPerS/f.RecordsPerS-16e-6) > 1e-12 || f.LatencyMillis.Max < f.LatencyMillis.P50 {
+	f := res.Stats(16)
+	if res.Err != nil || f.Records != 1000 || f.FailedRecords != 0 || f.RecordsPerS <= 0 || math.Abs(f.MBPerS/f.RecordsPerS-16e-6) > 1e-12 || f.LatencyMillis.Max < f.LatencyMillis.P50 {
 		t.Errorf("%+v, %v", f, res.Err)
 	}
 	appended := uint64(0)
@@ -60,12 +60,12 @@ type failOnCloseProducer struct {
 var errFailedOnClose = errors.New("late")
 
 func (p *failOnCloseProducer) Close(context.Context) error {
-	p.generator.AckedOldestRecords(p.generator.currentPartition, 1, errFailedOnClose)
+	p.generator.CompleteOldestRecords(p.generator.currentPartition, 1, errFailedOnClose)
 	return nil
 }
 
 func TestLoadReportsFailureDuringClose(t *testing.T) {
-	l := New(Config{Partitions: 1, Clients: 1, Window: 1, BatchBytes: 1}, NewPayload(7, 16))
+	l := New(Config{Partitions: 1, Clients: 1, InFlightRecordsMax: 1, BatchBytes: 1}, NewPayload(7, 16))
 	p := &failOnCloseProducer{neverAckProducer{windowFull: make(chan struct{}), appendsUntilWindowFull: 1}, l.Clients()[0]}
 	r, w := io.Pipe()
 	go func() {

@@ -6,10 +6,10 @@ import (
 	"hash/crc32"
 )
 
-// StampBytes is the size of the header at the start of each record value, which identifies the
-// record. The header holds the run ID (4 bytes), the client ID and sequence number (8 bytes), and a
-// checksum (4 bytes).
-const StampBytes = 16
+// ValueHeaderBytes is the size of the header at the start of each record value, which identifies
+// the record. The header holds the run ID (4 bytes), the client ID and sequence number (8 bytes),
+// and a checksum (4 bytes).
+const ValueHeaderBytes = 16
 
 // ClientsMax is the maximum number of benchmark clients. Each record value starts with a header
 // that has 12 bits for the client ID.
@@ -50,7 +50,7 @@ func (p *Payload) logLineFor(sequence uint64) []byte {
 }
 
 // FillValue writes the value of the given client's record into value. A value of at least
-// StampBytes starts with a header that identifies the record.
+// ValueHeaderBytes starts with a header that identifies the record.
 func (p *Payload) FillValue(value []byte, client int, sequence uint64) {
 	recordID := uint64(client)<<sequenceBits | sequence
 	if p.logLines != nil {
@@ -58,7 +58,7 @@ func (p *Payload) FillValue(value []byte, client int, sequence uint64) {
 	} else {
 		xorWithMask(value, p.randomBytes, invertibleHash64(recordID))
 	}
-	if len(value) < StampBytes {
+	if len(value) < ValueHeaderBytes {
 		return
 	}
 	binary.BigEndian.PutUint32(value, p.runID)
@@ -73,10 +73,10 @@ func (p *Payload) FillValue(value []byte, client int, sequence uint64) {
 // value carries this benchmark run's ID. intact is true if the value is unmodified. The results
 // client and sequence are valid only if intact is true.
 func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThisRun, intact bool) {
-	if len(value) < StampBytes {
+	if len(value) < ValueHeaderBytes {
 		return 0, 0, false, false
 	}
-	stamp := [StampBytes]byte(value)
+	stamp := [ValueHeaderBytes]byte(value)
 	if p.logLines == nil {
 		restoreOriginalHeader(stamp[:])
 	}
@@ -89,15 +89,15 @@ func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThi
 		return client, sequence, true, false
 	}
 	if p.logLines != nil {
-		return client, sequence, true, bytes.Equal(value[StampBytes:], p.logLineFor(sequence)[StampBytes:])
+		return client, sequence, true, bytes.Equal(value[ValueHeaderBytes:], p.logLineFor(sequence)[ValueHeaderBytes:])
 	}
-	return client, sequence, true, equalsXORWithMask(value[StampBytes:], p.randomBytes[StampBytes:], invertibleHash64(recordID))
+	return client, sequence, true, equalsXORWithMask(value[ValueHeaderBytes:], p.randomBytes[ValueHeaderBytes:], invertibleHash64(recordID))
 }
 
-// Sequence returns the sequence number in the header of a pseudorandom (non-text) value. A Producer
-// needs it if its acknowledgments carry only the record value.
-func Sequence(value []byte) uint64 {
-	stamp := [StampBytes]byte(value)
+// SequenceFromValue returns the sequence number in the header of a pseudorandom (non-text) value. A
+// Producer needs it if its acknowledgments carry only the record value.
+func SequenceFromValue(value []byte) uint64 {
+	stamp := [ValueHeaderBytes]byte(value)
 	restoreOriginalHeader(stamp[:])
 	return binary.BigEndian.Uint64(stamp[4:]) & sequenceMask
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// compressedSizeFractionMin is the lowest acceptable ratio of compressed to original batch size. It
+// compressedSizeRatioMin is the lowest acceptable ratio of compressed to original batch size. It
 // is below 1 because the record lengths and offsets in a batch are compressible.
-const compressedSizeFractionMin = 0.98
+const compressedSizeRatioMin = 0.98
 
 func TestPayloadBatchIsIncompressible(t *testing.T) {
 	p := NewPayload(3, 1024)
@@ -25,13 +25,13 @@ func TestPayloadBatchIsIncompressible(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if ratio := float64(len(small)) / float64(len(batch)); ratio < compressedSizeFractionMin {
+	if ratio := float64(len(small)) / float64(len(batch)); ratio < compressedSizeRatioMin {
 		t.Errorf("%d bytes become %d, %.3f", len(batch), len(small), ratio)
 	}
 }
 
 func TestPayloadIncompressibleAtAnySize(t *testing.T) {
-	for _, size := range []int{5, StampBytes, 21, 100} {
+	for _, size := range []int{5, ValueHeaderBytes, 21, 100} {
 		p := NewPayload(3, size)
 		var all []byte
 		for seq := range uint64(10_000) {
@@ -47,19 +47,19 @@ func TestPayloadIncompressibleAtAnySize(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if ratio := float64(len(small)) / float64(len(batch)); ratio < compressedSizeFractionMin {
+		if ratio := float64(len(small)) / float64(len(batch)); ratio < compressedSizeRatioMin {
 			t.Errorf("of %d bytes each, %d become %d, %.3f", size, len(batch), len(small), ratio)
 		}
 	}
 }
 
-func TestPayloadReadDetectsBitFlips(t *testing.T) {
-	for _, size := range []int{StampBytes, 21, 100} {
+func TestParseValueDetectsBitFlips(t *testing.T) {
+	for _, size := range []int{ValueHeaderBytes, 21, 100} {
 		p := NewPayload(3, size)
 		for _, sequence := range []uint64{0, 1, 1 << 40, sequenceMask} {
 			value := p.NewValueBuffer()
 			p.FillValue(value, ClientsMax-1, sequence)
-			if client, seq, ours, intact := p.ParseValue(value); client != ClientsMax-1 || seq != sequence || !ours || !intact || Sequence(value) != sequence {
+			if client, seq, ours, intact := p.ParseValue(value); client != ClientsMax-1 || seq != sequence || !ours || !intact || SequenceFromValue(value) != sequence {
 				t.Errorf("%d bytes: record %d of client %d, ours: %v, intact: %v", size, seq, client, ours, intact)
 			}
 			if _, _, ours, _ := NewPayload(4, size).ParseValue(value); ours {

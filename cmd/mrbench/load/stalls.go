@@ -12,22 +12,22 @@ import (
 // very first acknowledgment is not a stall.
 type stallTracker struct {
 	mu                 sync.Mutex
-	topicHistory       stallHistory
+	wholeTopicHistory  stallHistory
 	historyByPartition []stallHistory
 }
 
-// StallReport.StallsByStartTime lists only stalls that last at least timelineStallDurationMin, and
-// at most timelineStallsMax of them per partition.
+// StallReport.StallsByStartTime lists only stalls that last at least reportedStallDurationMin, and
+// at most reportedStallsMax of them per partition.
 const (
-	timelineStallDurationMin = 20 * time.Millisecond
-	timelineStallsMax        = 1000
+	reportedStallDurationMin = 20 * time.Millisecond
+	reportedStallsMax        = 1000
 )
 
 // stallHistory tracks the stalls (waits for an acknowledgment) of one partition, or of all
 // partitions together.
 type stallHistory struct {
-	waitingClients   int // number of clients with records in flight
-	receivedFirstAck bool
+	waitingClientCount int // number of clients with records in flight
+	receivedFirstAck   bool
 	// ackWaitStart is when the current wait for an acknowledgment began. That is the time of the
 	// previous acknowledgment, or of the first append after an idle period.
 	ackWaitStart                    time.Duration
@@ -47,7 +47,7 @@ func newStallTracker(partitions int) *stallTracker {
 func (s *stallTracker) startWaitingForAck(partition int, now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.topicHistory.startWaitingForAck(now)
+	s.wholeTopicHistory.startWaitingForAck(now)
 	s.historyByPartition[partition].startWaitingForAck(now)
 }
 
@@ -56,15 +56,15 @@ func (s *stallTracker) startWaitingForAck(partition int, now time.Duration) {
 func (s *stallTracker) recordAck(partition int, now time.Duration, clientIdle bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.topicHistory.recordAck(now, clientIdle)
+	s.wholeTopicHistory.recordAck(now, clientIdle)
 	s.historyByPartition[partition].recordAck(now, clientIdle)
 }
 
 func (l *stallHistory) startWaitingForAck(now time.Duration) {
-	if l.waitingClients == 0 {
+	if l.waitingClientCount == 0 {
 		l.ackWaitStart = now
 	}
-	l.waitingClients++
+	l.waitingClientCount++
 }
 
 func (l *stallHistory) recordAck(now time.Duration, clientIdle bool) {
@@ -72,13 +72,13 @@ func (l *stallHistory) recordAck(now time.Duration, clientIdle bool) {
 		if d > l.longestStall {
 			l.longestStall, l.longestStallStart = d, l.ackWaitStart
 		}
-		if d >= timelineStallDurationMin && len(l.stallsOverThreshold) < timelineStallsMax {
+		if d >= reportedStallDurationMin && len(l.stallsOverThreshold) < reportedStallsMax {
 			l.stallsOverThreshold = append(l.stallsOverThreshold, stallInterval{l.ackWaitStart, d})
 		}
 	}
 	l.receivedFirstAck, l.ackWaitStart = true, now
 	if clientIdle {
-		l.waitingClients--
+		l.waitingClientCount--
 	}
 }
 
@@ -88,7 +88,7 @@ type StallReport struct {
 	// LongestByPartition holds each partition's longest stall (wait between acknowledgments),
 	// sorted longest first.
 	LongestByPartition []PartitionStall `json:"partitions"`
-	// StallsByStartTime lists the stalls of 20 ms or more, up to timelineStallsMax per partition.
+	// StallsByStartTime lists the stalls of 20 ms or more, up to reportedStallsMax per partition.
 	StallsByStartTime []PartitionStall `json:"listed"`
 }
 
@@ -107,7 +107,7 @@ type PartitionStall struct {
 func (s *stallTracker) report(runStart time.Time) *StallReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	report := &StallReport{LongestOverall: Stall{toMillis(s.topicHistory.longestStall), runStart.Add(s.topicHistory.longestStallStart)}}
+	report := &StallReport{LongestOverall: Stall{toMillis(s.wholeTopicHistory.longestStall), runStart.Add(s.wholeTopicHistory.longestStallStart)}}
 	for p := range s.historyByPartition {
 		l := &s.historyByPartition[p]
 		report.LongestByPartition = append(report.LongestByPartition, PartitionStall{p, Stall{toMillis(l.longestStall), runStart.Add(l.longestStallStart)}})

@@ -29,7 +29,7 @@ func TestStallsExcludeIdleTime(t *testing.T) {
 	}
 }
 
-func TestStallTimelineSortedByStart(t *testing.T) {
+func TestStallReportSortedByStartTime(t *testing.T) {
 	s, at := newStallTracker(2), time.Unix(100, 0)
 	const ms = time.Millisecond
 	for p := range 2 {

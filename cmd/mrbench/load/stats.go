@@ -2,9 +2,9 @@ package load
 
 import "time"
 
-// Figures holds the throughput and latency statistics of a run. MBPerS counts record values only,
+// Stats holds the throughput and latency statistics of a run. MBPerS counts record values only,
 // and 1 MB is 10^6 bytes.
-type Figures struct {
+type Stats struct {
 	Records         uint64           `json:"records"`
 	ElapsedSeconds  float64          `json:"seconds"`
 	RecordsPerS     float64          `json:"records_per_s"`
@@ -12,7 +12,7 @@ type Figures struct {
 	Batches         uint64           `json:"batches"`
 	RecordsPerBatch float64          `json:"records_per_batch"`
 	LatencyMillis   LatencyQuantiles `json:"latency_ms"`
-	Errors          uint64           `json:"errors"`
+	FailedRecords   uint64           `json:"errors"`
 	// ScheduleLagMillis is the maximum time by which a client fell behind the send schedule that
 	// the target rate requires. It is nil without a target rate.
 	ScheduleLagMillis *float64 `json:"behind_ms,omitempty"`
@@ -27,12 +27,12 @@ type LatencyQuantiles struct {
 	Max  float64 `json:"max"`
 }
 
-// Figures computes the throughput and latency statistics. valueBytes is the size of each record
+// Stats computes the throughput and latency statistics. valueBytes is the size of each record
 // value.
-func (r *Result) Figures(valueBytes int) *Figures {
-	n, seconds := float64(r.Acknowledged), r.Elapsed.Seconds()
-	return &Figures{Records: r.Acknowledged, ElapsedSeconds: seconds, RecordsPerS: divideOrZero(n, seconds), MBPerS: divideOrZero(n*float64(valueBytes)/1e6, seconds),
-		Batches: r.AckedBatches, RecordsPerBatch: divideOrZero(n, float64(r.AckedBatches)), Errors: r.FailedRecords,
+func (r *Result) Stats(valueBytes int) *Stats {
+	n, seconds := float64(r.AckedRecords), r.Elapsed.Seconds()
+	return &Stats{Records: r.AckedRecords, ElapsedSeconds: seconds, RecordsPerS: divideOrZero(n, seconds), MBPerS: divideOrZero(n*float64(valueBytes)/1e6, seconds),
+		Batches: r.AckedBatches, RecordsPerBatch: divideOrZero(n, float64(r.AckedBatches)), FailedRecords: r.FailedRecords,
 		LatencyMillis: LatencyQuantiles{toMillis(r.latencyHistogram.quantile(0.5)), toMillis(r.latencyHistogram.quantile(0.99)), toMillis(r.latencyHistogram.quantile(0.999)), toMillis(r.latencyHistogram.maxSample)}}
 }
 

@@ -34,11 +34,11 @@ var fakeLogLineFormats = []string{
 	"ERROR payment: order %d declined with code %d",
 }
 
-// newLogLine returns a record value of size bytes that resembles log output. The first StampBytes
-// bytes are reserved for the header that identifies the record, and fake log messages fill the
-// rest.
+// newLogLine returns a record value of size bytes that resembles log output. The first
+// ValueHeaderBytes bytes are reserved for the header that identifies the record, and fake log
+// messages fill the rest.
 func newLogLine(rng *rand.Rand, lineIndex, size int) []byte {
-	b := make([]byte, StampBytes, StampBytes+size+256)
+	b := make([]byte, ValueHeaderBytes, ValueHeaderBytes+size+256)
 	for len(b) < size {
 		b = fmt.Appendf(b, " 2026-12-23T%02d:%02d:%02d.%03dZ host-%d trace=%016x ", lineIndex/3600%24, lineIndex/60%60, lineIndex%60, rng.IntN(1000), rng.IntN(20), rng.Uint64())
 		b = fmt.Appendf(b, fakeLogLineFormats[rng.IntN(len(fakeLogLineFormats))], rng.IntN(1_000_000), rng.IntN(500))

@@ -3,7 +3,7 @@ package load
 import "testing"
 
 func TestTextPayloadRoundTrip(t *testing.T) {
-	for _, size := range []int{StampBytes, 100, 5000} {
+	for _, size := range []int{ValueHeaderBytes, 100, 5000} {
 		p := NewTextPayload(3, size)
 		value := p.NewValueBuffer()
 		for _, sequence := range []uint64{0, 1, logLinesMax, logLinesMax + 1, 1 << 40} {
@@ -12,7 +12,7 @@ func TestTextPayloadRoundTrip(t *testing.T) {
 				t.Errorf("%d bytes: record %d of client %d, ours: %v, intact: %v", size, seq, client, ours, intact)
 			}
 		}
-		if size > StampBytes {
+		if size > ValueHeaderBytes {
 			value[size-1] ^= 1
 			if _, _, _, intact := p.ParseValue(value); intact {
 				t.Errorf("%d bytes: a changed line is taken for intact", size)

@@ -38,9 +38,9 @@ func newInFlightWindow(size, partitions int) *inFlightWindow {
 	return w
 }
 
-// full reports whether the limit on in-flight records has been reached. Only the generator's
+// isFull reports whether the limit on in-flight records has been reached. Only the generator's
 // goroutine calls add, so a false result stays valid for that goroutine until its next add.
-func (w *inFlightWindow) full() bool {
+func (w *inFlightWindow) isFull() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.freeListHead == noSlotIndex

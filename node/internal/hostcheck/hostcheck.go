@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 )
 
-// WritableFile returns an error if the process could neither open the named file for writing nor
-// create it. The file's directory must exist.
-func WritableFile(name string) error {
+// CheckFileWritable returns an error if the process could neither open the named file for writing
+// nor create it. The file's directory must exist.
+func CheckFileWritable(name string) error {
 	info, err := os.Stat(name)
 	switch {
 	case err == nil && info.IsDir():
@@ -26,7 +26,7 @@ func WritableFile(name string) error {
 		if !filepath.IsAbs(target) {
 			target = dir + target
 		}
-		return WritableFile(target)
+		return CheckFileWritable(target)
 	}
 	if _, err := os.Stat(dir + "."); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("cannot create %s: its directory does not exist; create the directory first", name)
@@ -34,10 +34,10 @@ func WritableFile(name string) error {
 	return checkWritePermission(dir+".", true)
 }
 
-// WritableDir returns an error if the process could not create files in the named directory. If the
-// directory does not exist, WritableDir checks that the process could create it and its missing
-// parents.
-func WritableDir(name string) error {
+// CheckDirWritable returns an error if the process could not create files in the named directory.
+// If the directory does not exist, CheckDirWritable checks that the process could create it and its
+// missing parents.
+func CheckDirWritable(name string) error {
 	for dir := filepath.Clean(name); ; dir = filepath.Dir(dir) {
 		info, err := os.Stat(dir)
 		switch {

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// WritableFile and WritableDir must return an error exactly when really creating the file or
-// directory fails.
-func TestPredictionsMatchFileSystem(t *testing.T) {
+// CheckFileWritable and CheckDirWritable must return an error exactly when really creating the file
+// or directory fails.
+func TestWritableChecksMatchFileSystem(t *testing.T) {
 	for _, name := range []string{"new", "new/", "new/new", "new/../new", "file", "file/new", "dir", "dir/new", "readonly/new", "dangling", "dangling/new", "broken", "loop"} {
 		for _, isDir := range []bool{false, true} {
 			t.Chdir(t.TempDir())
@@ -19,9 +19,9 @@ func TestPredictionsMatchFileSystem(t *testing.T) {
 			}
 			var predicted, actual error
 			if isDir {
-				predicted, actual = WritableDir(name), os.MkdirAll(filepath.Join(name, "sub"), 0o700)
+				predicted, actual = CheckDirWritable(name), os.MkdirAll(filepath.Join(name, "sub"), 0o700)
 			} else {
-				predicted, actual = WritableFile(name), os.WriteFile(name, nil, 0o600)
+				predicted, actual = CheckFileWritable(name), os.WriteFile(name, nil, 0o600)
 			}
 			if (predicted == nil) != (actual == nil) {
 				t.Errorf("%s (directory: %v): predicted %v, got %v", name, isDir, predicted, actual)

@@ -1,6 +1,6 @@
-// Package rollout decides when a rolling restart may proceed. [CatchUp] reports whether a restarted
-// node has caught up. [Stop] reports whether a node can stop without costing a Raft group its
-// quorum.
+// Package rollout decides when a rolling restart may proceed. [CatchUpTracker] reports whether a
+// restarted node has caught up. [StopChecker] reports whether a node can stop without costing a
+// Raft group its quorum.
 //
 // Both checks compare the replica statuses of all reachable nodes. A follower cannot determine its
 // own lag, because Raft caps the commit index in a heartbeat at the entries that the follower has.

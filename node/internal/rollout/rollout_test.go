@@ -11,24 +11,24 @@ import (
 )
 
 const (
-	partition = raftcore.MetadataGroup + 1
-	leader    = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
-	follower  = multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER
+	partitionRaftGroup = raftcore.MetadataGroup + 1
+	leader             = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
+	follower           = multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER
 )
 
 // fixture is a cluster of four nodes, as seen by node 1. Node 4 is the only voter of the metadata
 // Raft group. The cluster has one partition, led by node 2. Its replicas are on nodes 1 to 3, and
 // are all at index 100.
 type fixture struct {
-	replicas              map[raftcore.NodeID]*multiraftv1.ReplicaStatus
-	down, silent, leaving []raftcore.NodeID // silent nodes run, but do not respond to node 1
-	onQuery               func()
+	replicas                    map[raftcore.NodeID]*multiraftv1.ReplicaStatus
+	down, unresponsive, leaving []raftcore.NodeID // silent nodes run, but do not respond to node 1
+	onQuery                     func()
 }
 
 func newFixture() *fixture {
 	f := &fixture{replicas: map[raftcore.NodeID]*multiraftv1.ReplicaStatus{}}
 	for _, n := range []raftcore.NodeID{1, 2, 3} {
-		f.replicas[n] = &multiraftv1.ReplicaStatus{GroupId: uint64(partition), Role: follower, Term: 5, LastIndex: 100, Commit: 100, Applied: 100, Voters: []uint64{1, 2, 3}}
+		f.replicas[n] = &multiraftv1.ReplicaStatus{GroupId: uint64(partitionRaftGroup), Role: follower, Term: 5, LastIndex: 100, Commit: 100, Applied: 100, Voters: []uint64{1, 2, 3}}
 	}
 	f.replicas[2].Role = leader
 	return f
@@ -40,17 +40,17 @@ func (f *fixture) setVoters(voters ...uint64) {
 	}
 }
 
-func (f *fixture) cluster() *Cluster {
+func (f *fixture) cluster() *ClusterView {
 	alive := slices.DeleteFunc([]raftcore.NodeID{1, 2, 3, 4}, func(n raftcore.NodeID) bool { return slices.Contains(f.down, n) })
-	return &Cluster{
-		Self: 1, Groups: []raftcore.GroupID{raftcore.MetadataGroup, partition}, Alive: alive,
-		IsGone: func(n raftcore.NodeID) bool { return slices.Contains(f.leaving, n) || slices.Contains(f.down, n) },
-		Status: func(_ context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
+	return &ClusterView{
+		SelfID: 1, LocalRaftGroups: []raftcore.GroupID{raftcore.MetadataGroup, partitionRaftGroup}, LiveNodes: alive,
+		IsNodeGone: func(n raftcore.NodeID) bool { return slices.Contains(f.leaving, n) || slices.Contains(f.down, n) },
+		QueryNodeStatus: func(_ context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
 			n := raftcore.NodeID(req.GetNodeId())
 			if n == 1 && f.onQuery != nil {
 				f.onQuery()
 			}
-			if slices.Contains(f.silent, n) {
+			if slices.Contains(f.unresponsive, n) {
 				return nil, errors.New("timeout")
 			}
 			resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(n)}
@@ -59,7 +59,7 @@ func (f *fixture) cluster() *Cluster {
 			}
 			if n == 4 {
 				resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{GroupId: uint64(raftcore.MetadataGroup), Role: leader, Voters: []uint64{4}})
-			} else if slices.Contains(req.GetGroupIds(), uint64(partition)) {
+			} else if slices.Contains(req.GetGroupIds(), uint64(partitionRaftGroup)) {
 				resp.Replicas = append(resp.Replicas, f.replicas[n])
 			}
 			return resp, nil
@@ -73,7 +73,7 @@ type scenario struct {
 	wantWait bool
 }
 
-func runScenarios(t *testing.T, check func(*Cluster) error, scenarios []scenario) {
+func runScenarios(t *testing.T, check func(*ClusterView) error, scenarios []scenario) {
 	for _, s := range scenarios {
 		f := newFixture()
 		s.change(f)
@@ -84,14 +84,14 @@ func runScenarios(t *testing.T, check func(*Cluster) error, scenarios []scenario
 }
 
 func TestCatchUpScenarios(t *testing.T) {
-	runScenarios(t, func(c *Cluster) error { return new(CatchUp).Check(t.Context(), c) }, []scenario{
+	runScenarios(t, func(c *ClusterView) error { return new(CatchUpTracker).Check(t.Context(), c) }, []scenario{
 		{"in sync", func(*fixture) {}, false},
 		{"one entry behind", func(f *fixture) { f.replicas[1].Applied = 99 }, true},
 		{"reported as lagging", func(f *fixture) { f.replicas[2].Lagging = []uint64{1} }, true},
 		{"another replica lags", func(f *fixture) { f.replicas[2].Lagging = []uint64{3} }, false},
 		{"failed", func(f *fixture) { f.replicas[1].Failure = "corrupt" }, true},
 		{"election", func(f *fixture) { f.replicas[2].Role = follower }, true},
-		{"peers not reached yet", func(f *fixture) { f.silent = []raftcore.NodeID{2, 3} }, true},
+		{"peers not reached yet", func(f *fixture) { f.unresponsive = []raftcore.NodeID{2, 3} }, true},
 		{"metadata leader not reached yet", func(f *fixture) { f.down = []raftcore.NodeID{2, 3, 4} }, true},
 		{"quorum is down", func(f *fixture) { f.down = []raftcore.NodeID{2, 3} }, false},
 		{"quorum has failed", func(f *fixture) { f.replicas[2].Failure, f.replicas[3].Failure = "corrupt", "corrupt" }, false},
@@ -116,7 +116,7 @@ func TestCatchUpScenarios(t *testing.T) {
 // Under load, a follower is always a few entries behind the leader. The catch-up check must pass
 // anyway, once the follower has reached the index that the leader had at the first check.
 func TestCatchUpCompletesUnderLoad(t *testing.T) {
-	f, u := newFixture(), new(CatchUp)
+	f, u := newFixture(), new(CatchUpTracker)
 	f.replicas[1].Applied = 90
 	if u.Check(t.Context(), f.cluster()) == nil {
 		t.Fatal("the check passed at index 90 of 100")
@@ -132,7 +132,7 @@ func TestCatchUpCompletesUnderLoad(t *testing.T) {
 }
 
 func TestCatchUpAfterLeaderDiscardsEntries(t *testing.T) {
-	f, u := newFixture(), new(CatchUp)
+	f, u := newFixture(), new(CatchUpTracker)
 	f.replicas[2].LastIndex = 150
 	if u.Check(t.Context(), f.cluster()) == nil {
 		t.Fatal("the check passed at index 100 of 150")
@@ -144,7 +144,7 @@ func TestCatchUpAfterLeaderDiscardsEntries(t *testing.T) {
 }
 
 func TestCatchUpRunsOneCheckAtATime(t *testing.T) {
-	f, u := newFixture(), new(CatchUp)
+	f, u := newFixture(), new(CatchUpTracker)
 	var concurrent error
 	f.onQuery = func() { concurrent = u.Check(t.Context(), f.cluster()) }
 	if err := u.Check(t.Context(), f.cluster()); err != nil || !errors.Is(concurrent, errCheckInProgress) {
@@ -153,17 +153,17 @@ func TestCatchUpRunsOneCheckAtATime(t *testing.T) {
 }
 
 func TestStopScenarios(t *testing.T) {
-	runScenarios(t, func(c *Cluster) error { return new(Stop).Check(t.Context(), c) }, []scenario{
+	runScenarios(t, func(c *ClusterView) error { return new(StopChecker).Check(t.Context(), c) }, []scenario{
 		{"in sync", func(*fixture) {}, false},
 		{"voter is down", func(f *fixture) { f.down = []raftcore.NodeID{3} }, true},
-		{"voter does not respond", func(f *fixture) { f.silent = []raftcore.NodeID{3} }, true},
+		{"voter does not respond", func(f *fixture) { f.unresponsive = []raftcore.NodeID{3} }, true},
 		{"voter is stopping", func(f *fixture) { f.leaving = []raftcore.NodeID{3} }, true},
 		{"voter lags", func(f *fixture) { f.replicas[2].Lagging = []uint64{3} }, true},
 		{"voter lags too little for the leader to report it", func(f *fixture) { f.replicas[3].LastIndex = 75 }, true},
 		{"voter has failed", func(f *fixture) { f.replicas[3].Failure = "corrupt" }, true},
 		{"unrelated node is down", func(f *fixture) { f.down = []raftcore.NodeID{4} }, false},
 		{"whole cluster stops", func(f *fixture) { f.down, f.leaving = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, false},
-		{"last other voter stalls", func(f *fixture) { f.down, f.silent = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, true},
+		{"last other voter stalls", func(f *fixture) { f.down, f.unresponsive = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, true},
 		{"one replica", func(f *fixture) { f.setVoters(1) }, false},
 		{"two replicas", func(f *fixture) { f.setVoters(1, 2) }, false},
 		{"local replica has failed", func(f *fixture) { f.down, f.replicas[1].Failure = []raftcore.NodeID{3}, "corrupt" }, false},
@@ -174,7 +174,7 @@ func TestStopScenarios(t *testing.T) {
 // Under load, a follower always trails the leader, but the node must still be allowed to stop. A
 // voter counts as in sync once its log has reached the commit index of the previous check.
 func TestStopCompletesUnderLoad(t *testing.T) {
-	f, p := newFixture(), new(Stop)
+	f, p := newFixture(), new(StopChecker)
 	for _, step := range []struct {
 		commit, followerIndex uint64
 		wantWait              bool
@@ -186,14 +186,14 @@ func TestStopCompletesUnderLoad(t *testing.T) {
 	}
 }
 
-func TestQuerySplitsLongGroupLists(t *testing.T) {
+func TestStatusQueryBatchesRaftGroups(t *testing.T) {
 	var sizes []int
-	c := &Cluster{Self: 1, Alive: []raftcore.NodeID{1}, Status: func(_ context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
+	c := &ClusterView{SelfID: 1, LiveNodes: []raftcore.NodeID{1}, QueryNodeStatus: func(_ context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
 		sizes = append(sizes, len(req.GetGroupIds()))
 		return &multiraftv1.NodeStatusResponse{NodeId: 1, Replicas: []*multiraftv1.ReplicaStatus{{GroupId: uint64(len(sizes))}}}, nil
 	}}
 	s := c.queryStatuses(t.Context(), make([]raftcore.GroupID, groupsPerQueryMax+1))
-	if !slices.Equal(sizes, []int{groupsPerQueryMax, 1}) || len(s.running) != 2 {
-		t.Errorf("request sizes %v, %d replicas", sizes, len(s.running))
+	if !slices.Equal(sizes, []int{groupsPerQueryMax, 1}) || len(s.runningReplicas) != 2 {
+		t.Errorf("request sizes %v, %d replicas", sizes, len(s.runningReplicas))
 	}
 }

@@ -12,26 +12,27 @@ import (
 // groupsPerQueryMax bounds the number of Raft groups in one status request.
 const groupsPerQueryMax = 4096
 
-// Cluster is the local node's current view of the cluster.
-type Cluster struct {
-	Self   raftcore.NodeID
-	Groups []raftcore.GroupID // Raft groups that have a replica on Self
-	// Alive lists the nodes that are in contact with Self, and includes Self.
-	Alive []raftcore.NodeID
-	// IsGone reports whether a node is about to stop, or has been silent for longer than a
+// ClusterView is the local node's current view of the cluster.
+type ClusterView struct {
+	SelfID          raftcore.NodeID
+	LocalRaftGroups []raftcore.GroupID // Raft groups that have a replica on SelfID
+	// LiveNodes lists the nodes that are in contact with SelfID, and includes SelfID.
+	LiveNodes []raftcore.NodeID
+	// IsNodeGone reports whether a node is about to stop, or has been silent for longer than a
 	// temporary stall could explain.
-	IsGone func(raftcore.NodeID) bool
-	// Status queries the node that the request names. It must apply its own timeout.
-	Status func(context.Context, *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error)
+	IsNodeGone func(raftcore.NodeID) bool
+	// QueryNodeStatus queries the node that the request names. It must apply its own timeout.
+	QueryNodeStatus func(context.Context, *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error)
 }
 
-// statuses holds the responses to one round of status queries.
-type statuses struct {
-	responded map[raftcore.NodeID]bool
-	// heard holds the nodes from which a responding node has recently received a message.
-	heard map[raftcore.NodeID]bool
-	// running holds the replicas that have opened and have not failed.
-	running map[replicaKey]*multiraftv1.ReplicaStatus
+// statusResponses holds the responses to one round of status queries.
+type statusResponses struct {
+	respondingNodes map[raftcore.NodeID]bool
+	// recentlySeenNodes holds the nodes from which a responding node has recently received a
+	// message.
+	recentlySeenNodes map[raftcore.NodeID]bool
+	// runningReplicas holds the replicas that have opened and have not failed.
+	runningReplicas map[replicaKey]*multiraftv1.ReplicaStatus
 	// leaders holds the status of each Raft group's leader. If several replicas claim to lead, it
 	// holds the one with the highest term, because a deposed leader may not have stepped down yet.
 	leaders map[raftcore.GroupID]*multiraftv1.ReplicaStatus
@@ -43,34 +44,34 @@ type replicaKey struct {
 }
 
 // queryStatuses asks every live node for the status of its replicas in the given Raft groups.
-func (c *Cluster) queryStatuses(ctx context.Context, groups []raftcore.GroupID) *statuses {
-	responses := make([]*multiraftv1.NodeStatusResponse, len(c.Alive))
+func (c *ClusterView) queryStatuses(ctx context.Context, groups []raftcore.GroupID) *statusResponses {
+	responses := make([]*multiraftv1.NodeStatusResponse, len(c.LiveNodes))
 	var wg sync.WaitGroup
-	for i, n := range c.Alive {
+	for i, n := range c.LiveNodes {
 		wg.Go(func() { responses[i] = c.queryNode(ctx, n, groups) })
 	}
 	wg.Wait()
-	s := &statuses{
-		responded: map[raftcore.NodeID]bool{}, heard: map[raftcore.NodeID]bool{},
-		running: map[replicaKey]*multiraftv1.ReplicaStatus{}, leaders: map[raftcore.GroupID]*multiraftv1.ReplicaStatus{},
+	s := &statusResponses{
+		respondingNodes: map[raftcore.NodeID]bool{}, recentlySeenNodes: map[raftcore.NodeID]bool{},
+		runningReplicas: map[replicaKey]*multiraftv1.ReplicaStatus{}, leaders: map[raftcore.GroupID]*multiraftv1.ReplicaStatus{},
 	}
 	for i, resp := range responses {
 		if resp != nil {
-			s.add(c.Alive[i], resp)
+			s.add(c.LiveNodes[i], resp)
 		}
 	}
 	return s
 }
 
 // queryNode returns the status of node n, or nil if n does not respond.
-func (c *Cluster) queryNode(ctx context.Context, n raftcore.NodeID, groups []raftcore.GroupID) *multiraftv1.NodeStatusResponse {
+func (c *ClusterView) queryNode(ctx context.Context, n raftcore.NodeID, groups []raftcore.GroupID) *multiraftv1.NodeStatusResponse {
 	all := new(multiraftv1.NodeStatusResponse)
 	for chunk := range slices.Chunk(groups, groupsPerQueryMax) {
 		req := &multiraftv1.NodeStatusRequest{NodeId: uint64(n)}
 		for _, g := range chunk {
 			req.GroupIds = append(req.GroupIds, uint64(g))
 		}
-		resp, err := c.Status(ctx, req)
+		resp, err := c.QueryNodeStatus(ctx, req)
 		// Treat every error as no response. Also check the node ID, because another node may have
 		// taken over n's address.
 		if err != nil || resp.GetNodeId() != uint64(n) {
@@ -81,17 +82,17 @@ func (c *Cluster) queryNode(ctx context.Context, n raftcore.NodeID, groups []raf
 	return all
 }
 
-func (s *statuses) add(n raftcore.NodeID, resp *multiraftv1.NodeStatusResponse) {
-	s.responded[n] = true
+func (s *statusResponses) add(n raftcore.NodeID, resp *multiraftv1.NodeStatusResponse) {
+	s.respondingNodes[n] = true
 	for _, peer := range resp.GetHears() {
-		s.heard[raftcore.NodeID(peer)] = true
+		s.recentlySeenNodes[raftcore.NodeID(peer)] = true
 	}
 	for _, st := range resp.GetReplicas() {
 		if st.GetFailure() != "" {
 			continue
 		}
 		g := raftcore.GroupID(st.GetGroupId())
-		s.running[replicaKey{g, n}] = st
+		s.runningReplicas[replicaKey{g, n}] = st
 		if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetTerm() >= s.leaders[g].GetTerm() {
 			s.leaders[g] = st
 		}
@@ -99,8 +100,8 @@ func (s *statuses) add(n raftcore.NodeID, resp *multiraftv1.NodeStatusResponse) 
 }
 
 // isInSync reports whether node n runs a replica of g that the leader does not report as lagging.
-func (s *statuses) isInSync(g raftcore.GroupID, n raftcore.NodeID) bool {
-	return s.running[replicaKey{g, n}] != nil && !slices.Contains(s.leaders[g].GetLagging(), uint64(n))
+func (s *statusResponses) isInSync(g raftcore.GroupID, n raftcore.NodeID) bool {
+	return s.runningReplicas[replicaKey{g, n}] != nil && !slices.Contains(s.leaders[g].GetLagging(), uint64(n))
 }
 
 func quorumSize(voters []uint64) int { return len(voters)/2 + 1 }

@@ -12,9 +12,9 @@ import (
 
 var errLocalStatusUnknown = errors.New("cannot read the status of this node's replicas")
 
-// Stop checks whether the local node can stop without costing a Raft group its quorum. Call Check
-// repeatedly on the same Stop. The zero value is ready to use.
-type Stop struct {
+// StopChecker checks whether the local node can stop without costing a Raft group its quorum. Call
+// Check repeatedly on the same StopChecker. The zero value is ready to use.
+type StopChecker struct {
 	// previousCommits holds each Raft group's commit index at the previous call to Check. A voter
 	// counts as in sync only if its log has reached that index.
 	//
@@ -27,15 +27,15 @@ type Stop struct {
 // Check returns an error if the local node should wait before it stops. That is the case if a Raft
 // group would lose its quorum now, but would keep it after its other voters have returned and
 // caught up.
-func (p *Stop) Check(ctx context.Context, c *Cluster) error {
-	s := c.queryStatuses(ctx, c.Groups)
-	if !s.responded[c.Self] {
+func (p *StopChecker) Check(ctx context.Context, c *ClusterView) error {
+	s := c.queryStatuses(ctx, c.LocalRaftGroups)
+	if !s.respondingNodes[c.SelfID] {
 		return errLocalStatusUnknown
 	}
 	var needed []raftcore.GroupID
-	commits := make(map[raftcore.GroupID]uint64, len(c.Groups))
-	for _, g := range c.Groups {
-		commits[g] = max(s.leaders[g].GetCommit(), s.running[replicaKey{g, c.Self}].GetCommit())
+	commits := make(map[raftcore.GroupID]uint64, len(c.LocalRaftGroups))
+	for _, g := range c.LocalRaftGroups {
+		commits[g] = max(s.leaders[g].GetCommit(), s.runningReplicas[replicaKey{g, c.SelfID}].GetCommit())
 		if c.isNeededForQuorum(s, g, cmp.Or(p.previousCommits[g], commits[g])) {
 			needed = append(needed, g)
 		}
@@ -49,8 +49,8 @@ func (p *Stop) Check(ctx context.Context, c *Cluster) error {
 
 // isNeededForQuorum reports whether Raft group g needs the local node for its quorum, because too
 // few other voters have caught up to the log index target.
-func (c *Cluster) isNeededForQuorum(s *statuses, g raftcore.GroupID, target uint64) bool {
-	local := s.running[replicaKey{g, c.Self}]
+func (c *ClusterView) isNeededForQuorum(s *statusResponses, g raftcore.GroupID, target uint64) bool {
+	local := s.runningReplicas[replicaKey{g, c.SelfID}]
 	voters := local.GetVoters()
 	if leader := s.leaders[g]; leader != nil {
 		voters = leader.GetVoters()
@@ -58,17 +58,17 @@ func (c *Cluster) isNeededForQuorum(s *statuses, g raftcore.GroupID, target uint
 	// A Raft group with one or two voters loses its quorum whenever a voter stops, so waiting would
 	// not help it.
 	quorum := quorumSize(voters)
-	if local == nil || !slices.Contains(voters, uint64(c.Self)) || quorum == len(voters) {
+	if local == nil || !slices.Contains(voters, uint64(c.SelfID)) || quorum == len(voters) {
 		return false
 	}
 	staying, inSync := 0, 0
 	for _, v := range voters {
 		n := raftcore.NodeID(v)
-		if n == c.Self || c.IsGone(n) {
+		if n == c.SelfID || c.IsNodeGone(n) {
 			continue
 		}
 		staying++
-		if s.isInSync(g, n) && s.running[replicaKey{g, n}].GetLastIndex() >= target {
+		if s.isInSync(g, n) && s.runningReplicas[replicaKey{g, n}].GetLastIndex() >= target {
 			inSync++
 		}
 	}

@@ -19,13 +19,13 @@ type Pool struct {
 	workerLimit    int           // exceeded only when all workers are stalled
 	stallTimeout   time.Duration // time without progress after which a worker is added
 
-	mu               sync.Mutex
-	activeWorkers    int
-	dequeuedCount    uint64   // total functions dequeued, to detect stalls
-	newerTasks       []func() // newly queued functions, which run after olderTasks
-	olderTasks       []func() // oldest queued functions; olderTasksIndex is the next to run
-	olderTasksIndex  int
-	watchingForStall bool
+	mu                 sync.Mutex
+	activeWorkers      int
+	dequeuedCount      uint64   // total functions dequeued, to detect stalls
+	newerTasks         []func() // newly queued functions, which run after olderTasks
+	olderTasks         []func() // oldest queued functions; nextOlderTaskIndex is the next to run
+	nextOlderTaskIndex int
+	watchingForStall   bool
 	// stallCount is the number of times that a worker was added because of a stall.
 	stallCount uint64
 }
@@ -107,15 +107,15 @@ func (c *Pool) dequeueOrRetireWorker(stallCountAtLastDequeue uint64) (f func(), 
 
 // dequeue removes and returns the next queued function, or nil. The caller must hold c.mu.
 func (c *Pool) dequeue() func() {
-	if c.olderTasksIndex == len(c.olderTasks) {
-		c.olderTasks, c.newerTasks, c.olderTasksIndex = c.newerTasks, c.olderTasks[:0], 0
+	if c.nextOlderTaskIndex == len(c.olderTasks) {
+		c.olderTasks, c.newerTasks, c.nextOlderTaskIndex = c.newerTasks, c.olderTasks[:0], 0
 	}
 	if len(c.olderTasks) == 0 {
 		return nil
 	}
-	f := c.olderTasks[c.olderTasksIndex]
-	c.olderTasks[c.olderTasksIndex] = nil
-	c.olderTasksIndex++
+	f := c.olderTasks[c.nextOlderTaskIndex]
+	c.olderTasks[c.nextOlderTaskIndex] = nil
+	c.nextOlderTaskIndex++
 	c.dequeuedCount++
 	return f
 }
@@ -136,7 +136,7 @@ func (c *Pool) addWorkerIfStalled() {
 			}
 		}
 		last = c.dequeuedCount
-		if c.watchingForStall = c.olderTasksIndex < len(c.olderTasks) || len(c.newerTasks) > 0; !c.watchingForStall {
+		if c.watchingForStall = c.nextOlderTaskIndex < len(c.olderTasks) || len(c.newerTasks) > 0; !c.watchingForStall {
 			c.mu.Unlock()
 			return
 		}

@@ -9,9 +9,9 @@ const (
 	// cacheBypassBytesMin is the smallest write that bypasses the page cache. Less data is not
 	// worth a separate write and the extra wait for the disk.
 	cacheBypassBytesMin = 512 << 10
-	// trackedRangesMax is the number of recent uncached writes that the journal remembers, so that
-	// it can detect reads of their data.
-	trackedRangesMax = 64
+	// trackedUncachedRangesMax is the number of recent uncached writes that the journal remembers,
+	// so that it can detect reads of their data.
+	trackedUncachedRangesMax = 64
 	// If data is read soon after it bypassed the page cache, the bypass is paused. For each byte
 	// read, the next bypassPauseFactor bytes are written through the cache. A pause lasts for at
 	// most bypassPauseBytesMax bytes.
@@ -21,9 +21,9 @@ const (
 
 // UncachedWriter is a File that can write without going through the page cache.
 type UncachedWriter interface {
-	// WriteCold writes the buffers in cached and then those in uncached, starting at the given file
-	// offset. The uncached buffers may bypass the page cache.
-	WriteCold(cached, uncached [][]byte, at int64) error
+	// WriteUncached writes the buffers in cached and then those in uncached, starting at the given
+	// file offset. The uncached buffers may bypass the page cache.
+	WriteUncached(cached, uncached [][]byte, at int64) error
 }
 
 // pageCacheBypassPolicy decides whether values with the SkipPageCache hint really bypass the page
@@ -31,7 +31,7 @@ type UncachedWriter interface {
 // ones through the cache.
 type pageCacheBypassPolicy struct {
 	mu                     sync.Mutex
-	recentUncachedRanges   [trackedRangesMax]uncachedRange
+	recentUncachedRanges   [trackedUncachedRangesMax]uncachedRange
 	uncachedRangeCount     int
 	cachedBytesUntilBypass int // bytes to write through the page cache before bypassing it again
 }
@@ -51,7 +51,7 @@ func (b *pageCacheBypassPolicy) shouldBypass(r uncachedRange) bool {
 		b.cachedBytesUntilBypass = max(0, b.cachedBytesUntilBypass-bytes)
 		return false
 	}
-	b.recentUncachedRanges[b.uncachedRangeCount%trackedRangesMax] = r
+	b.recentUncachedRanges[b.uncachedRangeCount%trackedUncachedRangesMax] = r
 	b.uncachedRangeCount++
 	return true
 }
@@ -61,7 +61,7 @@ func (b *pageCacheBypassPolicy) shouldBypass(r uncachedRange) bool {
 func (b *pageCacheBypassPolicy) recordRead(s ValueSpan) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if slices.ContainsFunc(b.recentUncachedRanges[:min(b.uncachedRangeCount, trackedRangesMax)], func(r uncachedRange) bool { return r.from <= s.Position && s.Position < r.to }) {
+	if slices.ContainsFunc(b.recentUncachedRanges[:min(b.uncachedRangeCount, trackedUncachedRangesMax)], func(r uncachedRange) bool { return r.from <= s.Position && s.Position < r.to }) {
 		b.cachedBytesUntilBypass = min(b.cachedBytesUntilBypass+bypassPauseFactor*int(s.Length), bypassPauseBytesMax)
 	}
 }
@@ -84,7 +84,7 @@ func (j *Journal) countUncachedBuffers(values []Value, end Position) int {
 func (j *Journal) writeBuffersToSegment(uncachedParts int) error {
 	if w, ok := j.currentFile.(UncachedWriter); ok && uncachedParts > 0 {
 		cachedParts := len(j.frameBuffers) - uncachedParts
-		return w.WriteCold(j.frameBuffers[:cachedParts], j.frameBuffers[cachedParts:], j.writeOffset)
+		return w.WriteUncached(j.frameBuffers[:cachedParts], j.frameBuffers[cachedParts:], j.writeOffset)
 	}
 	return j.currentFile.WriteParts(j.frameBuffers, j.writeOffset)
 }

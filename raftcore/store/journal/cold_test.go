@@ -22,7 +22,7 @@ func (c *bypassRecordingFS) Open(name string) (File, error) {
 	return bypassRecordingFile{f, c}, err
 }
 
-func (f bypassRecordingFile) WriteCold(cached, uncached [][]byte, at int64) error {
+func (f bypassRecordingFile) WriteUncached(cached, uncached [][]byte, at int64) error {
 	f.fs.uncachedBytes = bytes.Join(uncached, nil)
 	return f.WriteParts(slices.Concat(cached, uncached), at)
 }

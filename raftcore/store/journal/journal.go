@@ -12,13 +12,13 @@ import (
 
 const (
 	segmentBytesDefault = 64 << 20
-	// preallocatedFrames sets how much file space the journal fills with zeros after a small frame:
-	// enough for this many more frames of the same size. Those frames then overwrite allocated
-	// blocks, so their fsyncs need not write file system metadata.
+	// framesToPreallocate sets how much file space the journal fills with zeros after a small
+	// frame: enough for this many more frames of the same size. Those frames then overwrite
+	// allocated blocks, so their fsyncs need not write file system metadata.
 	//
 	// Zero-filling writes each byte twice. It is therefore done only while the average frame fits
 	// in one disk block, because an fsync writes at least a whole block anyway.
-	preallocatedFrames = 32
+	framesToPreallocate = 32
 	// frameSizeAverageWindow is roughly the number of recent frames in the moving average of the
 	// frame size.
 	frameSizeAverageWindow = 16
@@ -47,14 +47,14 @@ type Journal struct {
 	pageCacheBypass pageCacheBypassPolicy
 
 	// Only the goroutine that appends may use the fields in this block.
-	currentSegment         *segment
-	writeOffset            int64    // offset of the next frame in the current segment
-	preallocatedEnd        int64    // the file has been filled with zeros up to this offset
-	avgFrameBytes          int64    // moving average of the frame size
-	lastSyncMarkerPosition Position // end of the journal when the last sync marker was written
-	headerBuf              []byte
-	frameBuffers           [][]byte
-	valueSpans             []ValueSpan
+	currentSegment      *segment
+	writeOffset         int64    // offset of the next frame in the current segment
+	preallocatedEnd     int64    // the file has been filled with zeros up to this offset
+	avgFrameBytes       int64    // moving average of the frame size
+	endAtLastSyncMarker Position // end of the journal when the last sync marker was written
+	headerBuf           []byte
+	frameBuffers        [][]byte
+	valueSpans          []ValueSpan
 
 	endPosition    atomic.Uint64 // Position just after the last appended frame
 	syncedPosition atomic.Uint64 // Position up to which the journal is durable
@@ -70,7 +70,7 @@ func (j *Journal) EndPosition() Position { return Position(j.endPosition.Load())
 // returns the locations of the values. The returned slice is valid until the next call. The frame
 // is not durable until Sync.
 func (j *Journal) Append(ops []byte, values []Value) ([]ValueSpan, error) {
-	if err := j.failureErr(); err != nil {
+	if err := j.loadFailure(); err != nil {
 		return nil, err
 	}
 	if j.writeOffset >= j.segmentBytes {
@@ -104,7 +104,7 @@ func (j *Journal) preallocateZeros(end int64) {
 	if end <= j.preallocatedEnd || bytes > smallFrameBytes || j.avgFrameBytes > blockBytes || end >= j.segmentBytes {
 		return
 	}
-	j.preallocatedEnd = min((end+preallocatedFrames*bytes)|(blockBytes-1)+1, j.segmentBytes)
+	j.preallocatedEnd = min((end+framesToPreallocate*bytes)|(blockBytes-1)+1, j.segmentBytes)
 	j.frameBuffers = append(j.frameBuffers, zeroFillBuffer[:j.preallocatedEnd-end])
 }
 
@@ -121,7 +121,7 @@ func (j *Journal) writeFrame(end int64, uncachedParts int) error {
 	return nil
 }
 
-var zeroFillBuffer = make([]byte, preallocatedFrames*smallFrameBytes+blockBytes)
+var zeroFillBuffer = make([]byte, framesToPreallocate*smallFrameBytes+blockBytes)
 
 // WriteSyncMarker records on disk how far the journal is fsynced. A later Open can then distinguish
 // the loss of fsynced frames from an incomplete last write. Like Append, WriteSyncMarker must be
@@ -131,8 +131,8 @@ var zeroFillBuffer = make([]byte, preallocatedFrames*smallFrameBytes+blockBytes)
 // blocks, so a marker that shared a block with the last frames would be lost together with them.
 // Later frames overwrite the marker.
 func (j *Journal) WriteSyncMarker() error {
-	if j.lastSyncMarkerPosition >= j.EndPosition() {
-		return j.failureErr()
+	if j.endAtLastSyncMarker >= j.EndPosition() {
+		return j.loadFailure()
 	}
 	if err := j.Sync(); err != nil {
 		return err
@@ -146,7 +146,7 @@ func (j *Journal) WriteSyncMarker() error {
 	if err != nil {
 		return j.markFailed(fmt.Errorf("write journal segment %s: %w", SegmentFileName(j.currentSegment.id), err))
 	}
-	j.lastSyncMarkerPosition, j.preallocatedEnd = end, max(j.preallocatedEnd, at+frameHeaderBytes)
+	j.endAtLastSyncMarker, j.preallocatedEnd = end, max(j.preallocatedEnd, at+frameHeaderBytes)
 	return nil
 }
 
@@ -172,7 +172,7 @@ func (j *Journal) Sync() error {
 // SyncedPosition returns the position up to which the journal is durable.
 func (j *Journal) SyncedPosition() Position { return Position(j.syncedPosition.Load()) }
 
-func (j *Journal) failureErr() error {
+func (j *Journal) loadFailure() error {
 	j.syncMu.Lock()
 	defer j.syncMu.Unlock()
 	return j.failure
@@ -209,7 +209,7 @@ func (j *Journal) rotateSegment() error {
 // startSegment creates segment id and makes it current. All earlier segments must be sealed and
 // synced.
 func (j *Journal) startSegment(id uint32) error {
-	s, err := j.create(id)
+	s, err := j.createSegment(id)
 	if err != nil {
 		return j.markFailed(fmt.Errorf("create journal segment %s: %w", SegmentFileName(id), err))
 	}
@@ -219,7 +219,7 @@ func (j *Journal) startSegment(id uint32) error {
 	j.endPosition.Store(uint64(PositionAt(id, 0)))
 	j.syncedPosition.Store(uint64(PositionAt(id, 0)))
 	// No sync marker is needed yet, because the previous segment was sealed and fsynced.
-	j.lastSyncMarkerPosition = PositionAt(id, 0)
+	j.endAtLastSyncMarker = PositionAt(id, 0)
 	return nil
 }
 
@@ -280,10 +280,10 @@ func (j *Journal) readAtPosition(b []byte, at Position) error {
 
 // Close writes the end-of-segment frame, fsyncs the current segment and closes all files.
 func (j *Journal) Close() error {
-	err := j.failureErr()
+	err := j.loadFailure()
 	if err == nil {
 		err = j.sealSegment()
 	}
 	j.releaseSegment(j.currentSegment)
-	return errors.Join(err, j.closeAll())
+	return errors.Join(err, j.closeAllFiles())
 }

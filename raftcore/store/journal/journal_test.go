@@ -31,19 +31,19 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// appendedCommit records one frame that a test has appended.
-type appendedCommit struct {
+// appendedFrame records one frame that a test has appended.
+type appendedFrame struct {
 	ops    string
 	values []string
 	spans  []ValueSpan
 	end    Position
 }
 
-func (c *appendedCommit) equal(o *appendedCommit) bool {
+func (c *appendedFrame) equal(o *appendedFrame) bool {
 	return c.ops == o.ops && slices.Equal(c.values, o.values) && slices.Equal(c.spans, o.spans) && c.end == o.end
 }
 
-func appendCommit(t testing.TB, j *Journal, ops string, values ...string) appendedCommit {
+func appendTestFrame(t testing.TB, j *Journal, ops string, values ...string) appendedFrame {
 	t.Helper()
 	var vs []Value
 	for _, v := range values {
@@ -51,15 +51,15 @@ func appendCommit(t testing.TB, j *Journal, ops string, values ...string) append
 	}
 	spans, err := j.Append([]byte(ops), vs)
 	must(t, err)
-	return appendedCommit{ops, values, slices.Clone(spans), j.EndPosition()}
+	return appendedFrame{ops, values, slices.Clone(spans), j.EndPosition()}
 }
 
 // openAndReplay opens a journal and returns the contents of each replayed frame, including its
 // values.
-func openAndReplay(o Options, from Position) (j *Journal, replayed []appendedCommit, err error) {
+func openAndReplay(o Options, from Position) (j *Journal, replayed []appendedFrame, err error) {
 	j, err = Open(o, from, func(f *Frame) error {
 		if len(f.EncodedOps) > 0 {
-			replayed = append(replayed, appendedCommit{ops: string(f.EncodedOps), spans: slices.Clone(f.ValueSpans), end: f.EndPosition})
+			replayed = append(replayed, appendedFrame{ops: string(f.EncodedOps), spans: slices.Clone(f.ValueSpans), end: f.EndPosition})
 		}
 		return nil
 	})
@@ -78,12 +78,12 @@ func openAndReplay(o Options, from Position) (j *Journal, replayed []appendedCom
 	return j, replayed, nil
 }
 
-func appendRandomCommit(t testing.TB, j *Journal, rnd *rand.Rand, n int) appendedCommit {
+func appendRandomFrame(t testing.TB, j *Journal, rnd *rand.Rand, n int) appendedFrame {
 	var values []string
 	for range rnd.IntN(4) {
 		values = append(values, string(bytes.Repeat([]byte{byte('a' + n%26)}, rnd.IntN(700))))
 	}
-	return appendCommit(t, j, fmt.Sprintf("commit %d", n), values...)
+	return appendTestFrame(t, j, fmt.Sprintf("commit %d", n), values...)
 }
 
 func TestCrashKeepsSyncedPrefix(t *testing.T) {
@@ -91,18 +91,18 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		o := Options{FS: NewMemFS(), SegmentBytes: 2 << 10}
 		var from Position
-		var want []appendedCommit // the commits that the next replay must return
+		var want []appendedFrame // the commits that the next replay must return
 		for range 4 {
 			j, replayed, err := openAndReplay(o, from)
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
-			if !slices.EqualFunc(replayed, want, func(a, b appendedCommit) bool { return a.equal(&b) }) {
+			if !slices.EqualFunc(replayed, want, func(a, b appendedFrame) bool { return a.equal(&b) }) {
 				t.Fatalf("seed %d: %d commits came back, %d were there", seed, len(replayed), len(want))
 			}
 			synced := len(want)
 			for range rnd.IntN(30) {
-				want = append(want, appendRandomCommit(t, j, rnd, rnd.IntN(1000)))
+				want = append(want, appendRandomFrame(t, j, rnd, rnd.IntN(1000)))
 				switch rnd.IntN(6) {
 				case 0:
 					must(t, j.Sync())
@@ -145,9 +145,9 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 		o := Options{FS: m, SegmentBytes: 2 << 10}
 		j, _, err := openAndReplay(o, 0)
 		must(t, err)
-		var want []appendedCommit
+		var want []appendedFrame
 		for n := range 10 {
-			want = append(want, appendRandomCommit(t, j, rnd, n))
+			want = append(want, appendRandomFrame(t, j, rnd, n))
 			must(t, j.Sync())
 		}
 		must(t, j.WriteSyncMarker())
@@ -163,7 +163,7 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		// Open succeeded, so the flipped bit must have been in the sync marker and not in a commit.
-		if !slices.EqualFunc(replayed, want, func(a, b appendedCommit) bool { return a.equal(&b) }) {
+		if !slices.EqualFunc(replayed, want, func(a, b appendedFrame) bool { return a.equal(&b) }) {
 			t.Fatalf("seed %d: replayed %d of %d commits without an error", seed, len(replayed), len(want))
 		}
 		must(t, j.Close())
@@ -179,7 +179,7 @@ func TestWriteFailureIsPermanent(t *testing.T) {
 		if first == "rotation" {
 			size = 2 << 10
 		}
-		appendCommit(t, j, string(make([]byte, size)))
+		appendTestFrame(t, j, string(make([]byte, size)))
 		broken := errors.New("broken")
 		m.InjectWriteError(broken)
 		if first == "sync" {
@@ -204,9 +204,9 @@ func TestPinnedSegmentStaysReadable(t *testing.T) {
 	m := NewMemFS()
 	j, _, err := openAndReplay(Options{FS: m, SegmentBytes: 100}, 0)
 	must(t, err)
-	var old []appendedCommit
+	var old []appendedFrame
 	for n := range 10 {
-		old = append(old, appendCommit(t, j, "x", fmt.Sprintf("value %d of a segment of its own, which has to be longer than the limit of a hundred bytes", n)))
+		old = append(old, appendTestFrame(t, j, "x", fmt.Sprintf("value %d of a segment of its own, which has to be longer than the limit of a hundred bytes", n)))
 	}
 	early, count := j.Pin(), len(m.files)
 	j.Drop(1, 2)
@@ -234,9 +234,9 @@ func TestPinnedSegmentStaysReadable(t *testing.T) {
 func TestOpenFilesAreLimited(t *testing.T) {
 	j, _, err := openAndReplay(Options{FS: NewMemFS(), SegmentBytes: 10}, 0)
 	must(t, err)
-	var all []appendedCommit
+	var all []appendedFrame
 	for range 3 * openFilesMax {
-		all = append(all, appendCommit(t, j, "x", "value"))
+		all = append(all, appendTestFrame(t, j, "x", "value"))
 	}
 	for _, c := range all {
 		v, err := j.ReadValueInto([]byte("a "), c.spans[0])
@@ -268,8 +268,8 @@ func FuzzReplay(f *testing.F) {
 	m := NewMemFS()
 	j, _, err := openAndReplay(Options{FS: m}, 0)
 	must(f, err)
-	appendCommit(f, j, "first", "a value", "")
-	appendCommit(f, j, "second")
+	appendTestFrame(f, j, "first", "a value", "")
+	appendTestFrame(f, j, "second")
 	f.Add(bytes.Clone(bytes.TrimRight(m.files[SegmentFileName(1)].data, "\x00")), uint32(0))
 	must(f, j.Close())
 	f.Add(bytes.TrimRight(m.files[SegmentFileName(1)].data, "\x00"), uint32(0))
@@ -314,15 +314,15 @@ func TestPreallocateOnlyForSmallFrames(t *testing.T) {
 	must(t, err)
 	small, large := make([]byte, 256), make([]byte, 40<<10)
 	for range 200 {
-		appendCommit(t, j, "set", string(small))
-		appendCommit(t, j, "set", string(large))
+		appendTestFrame(t, j, "set", string(small))
+		appendTestFrame(t, j, "set", string(large))
 	}
 	if appended := 200 * (len(small) + len(large)); float64(c.writtenBytes) > 1.5*float64(appended) {
 		t.Errorf("%d bytes were written for %d", c.writtenBytes, appended)
 	}
 	from := c.writtenBytes
 	for range 200 {
-		appendCommit(t, j, "set", string(small))
+		appendTestFrame(t, j, "set", string(small))
 	}
 	if zeros := c.writtenBytes - from - 200*len(small); zeros < 100*len(small) {
 		t.Errorf("only %d zeros were written ahead of small frames", zeros)
@@ -335,7 +335,7 @@ func TestLargeFramesSkipPreallocation(t *testing.T) {
 	must(t, err)
 	const frames, bytes = 1000, 3 * blockBytes
 	for range frames {
-		appendCommit(t, j, "set", string(make([]byte, bytes)))
+		appendTestFrame(t, j, "set", string(make([]byte, bytes)))
 	}
 	if float64(c.writtenBytes) > 1.05*frames*bytes {
 		t.Errorf("%d bytes were written for %d", c.writtenBytes, frames*bytes)
@@ -357,8 +357,8 @@ func TestSegmentDeletionHoldsNoLock(t *testing.T) {
 	fs, removed := &removeHookFS{FS: NewMemFS()}, 0
 	j, _, err := openAndReplay(Options{FS: fs, SegmentBytes: 1}, 0)
 	must(t, err)
-	appendCommit(t, j, "first")
-	appendCommit(t, j, "second")
+	appendTestFrame(t, j, "first")
+	appendTestFrame(t, j, "second")
 	fs.onRemove = func() {
 		if removed++; !j.mu.TryLock() {
 			t.Fatal("the lock is held that each read takes, and each new segment")

@@ -24,7 +24,7 @@ func Open(o Options, start Position, replay func(*Frame) error) (*Journal, error
 		err = j.startSegment(next)
 	}
 	if err != nil {
-		return nil, errors.Join(err, j.closeAll())
+		return nil, errors.Join(err, j.closeAllFiles())
 	}
 	return j, nil
 }

@@ -12,10 +12,10 @@ func TestOpenDetectsLostLastBlock(t *testing.T) {
 	j, _, err := openAndReplay(Options{FS: m}, 0)
 	must(t, err)
 	for range 40 {
-		appendCommit(t, j, "ops", "a value that makes the frames fill more than one block of the disk")
+		appendTestFrame(t, j, "ops", "a value that makes the frames fill more than one block of the disk")
 		must(t, j.Sync())
 	}
-	appendCommit(t, j, "an unsynced frame, like that of an apply")
+	appendTestFrame(t, j, "an unsynced frame, like that of an apply")
 	end := j.EndPosition().Offset()
 	must(t, j.WriteSyncMarker())
 	m = m.Crash(func(uint64, int) int { return 0 })
@@ -50,9 +50,9 @@ func TestOpenIgnoresFramesOnlyInPageCache(t *testing.T) {
 	m := NewMemFS()
 	j, _, err := openAndReplay(Options{FS: m}, 0)
 	must(t, err)
-	stored := appendCommit(t, j, "on the disk")
+	stored := appendTestFrame(t, j, "on the disk")
 	must(t, j.Sync())
-	appendCommit(t, j, "in the page cache")
+	appendTestFrame(t, j, "in the page cache")
 	var cuts []Position
 	_, replayed, err := openAndReplay(Options{FS: failedFsyncFS{m}, OnTornTail: func(end Position) { cuts = append(cuts, end) }}, 0)
 	if err != nil || len(replayed) != 1 || len(cuts) != 1 || cuts[0] != stored.end {

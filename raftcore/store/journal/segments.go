@@ -15,11 +15,11 @@ const openFilesMax = 256
 
 // segment is one file of the journal.
 type segment struct {
-	id              uint32
-	sizeBytes       atomic.Int64
-	file            File   // nil while closed
-	refCount        int    // number of users; the file stays open while there are any
-	lastUseLRUClock uint64 // value of segmentRegistry.lruClock at the last use, for LRU eviction
+	id          uint32
+	sizeBytes   atomic.Int64
+	file        File   // nil while closed
+	refCount    int    // number of users; the file stays open while there are any
+	lastUseTick uint64 // value of segmentRegistry.useTick at the last use, for LRU eviction
 }
 
 // segmentRegistry tracks the segment files of a journal, their open descriptors and the pins on
@@ -29,7 +29,7 @@ type segmentRegistry struct {
 
 	mu            sync.Mutex
 	byID          map[uint32]*segment
-	lruClock      uint64
+	useTick       uint64
 	openFileCount int
 	oldestPin     *SegmentPin
 	newestPin     *SegmentPin
@@ -72,8 +72,9 @@ func (s *segmentRegistry) discoverSegments() ([]uint32, error) {
 	return ids, nil
 }
 
-// create creates a segment file and fsyncs the directory. The caller must release the segment.
-func (s *segmentRegistry) create(id uint32) (*segment, error) {
+// createSegment creates a segment file and fsyncs the directory. The caller must release the
+// segment.
+func (s *segmentRegistry) createSegment(id uint32) (*segment, error) {
 	s.mu.Lock()
 	s.byID[id] = &segment{id: id}
 	s.mu.Unlock()
@@ -104,9 +105,9 @@ func (s *segmentRegistry) acquireSegment(id uint32) (*segment, error) {
 		found.file = file
 		s.openFileCount++
 	}
-	s.lruClock++
+	s.useTick++
 	found.refCount++
-	found.lastUseLRUClock = s.lruClock
+	found.lastUseTick = s.useTick
 	return found, nil
 }
 
@@ -122,8 +123,8 @@ func (s *segmentRegistry) evictIdleFile() error {
 		return nil
 	}
 	var idle *segment
-	for _, candidate := range s.byID { // map order does not matter: lastUseLRUClock is unique
-		if candidate.file != nil && candidate.refCount == 0 && (idle == nil || candidate.lastUseLRUClock < idle.lastUseLRUClock) {
+	for _, candidate := range s.byID { // map order does not matter: lastUseTick is unique
+		if candidate.file != nil && candidate.refCount == 0 && (idle == nil || candidate.lastUseTick < idle.lastUseTick) {
 			idle = candidate
 		}
 	}
@@ -237,7 +238,7 @@ func (s *segmentRegistry) unregisterDroppedSegments() (ids []uint32, err error) 
 	return ids, err
 }
 
-func (s *segmentRegistry) closeAll() error {
+func (s *segmentRegistry) closeAllFiles() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var errs []error

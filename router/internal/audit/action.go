@@ -52,53 +52,54 @@ const (
 	SetAuthorization  = "set-authorization"
 )
 
-// Cluster is the audit target of an action that affects the whole cluster.
-const Cluster = "cluster"
+// ClusterTarget is the audit target of an action that affects the whole cluster.
+const ClusterTarget = "cluster"
 
-// Topic returns the audit target for a topic, such as "topic:orders". ACLs use the same notation.
-func Topic(name string) string { return "topic:" + shorten(name) }
+// TopicTarget returns the audit target for a topic, such as "topic:orders". ACLs use the same
+// notation.
+func TopicTarget(name string) string { return "topic:" + truncateName(name) }
 
-// TopicByID returns the audit target for a topic: "topic:NAME", or "topic-id:ID" if meta does not
-// know the topic.
-func TopicByID(meta *metadata.State, id uint64) string {
+// TopicTargetByID returns the audit target for a topic: "topic:NAME", or "topic-id:ID" if meta does
+// not know the topic.
+func TopicTargetByID(meta *metadata.State, id uint64) string {
 	if t, ok := meta.Known(id); ok {
-		return Topic(t.GetName())
+		return TopicTarget(t.GetName())
 	}
 	return fmt.Sprint("topic-id:", id)
 }
 
-// Partition returns the audit target for a partition, such as "topic:orders/3". The topic argument
-// is a result of Topic or TopicByID.
-func Partition[N int32 | uint32](topic string, number N) string {
+// PartitionTarget returns the audit target for a partition, such as "topic:orders/3". The topic
+// argument is a result of TopicTarget or TopicTargetByID.
+func PartitionTarget[N int32 | uint32](topic string, number N) string {
 	return fmt.Sprintf("%s/%d", topic, number)
 }
 
-// Group returns the audit target for a consumer group, such as "group:billing". ACLs use the same
-// notation.
-func Group(name string) string { return "group:" + shorten(name) }
+// ConsumerGroupTarget returns the audit target for a consumer group, such as "group:billing". ACLs
+// use the same notation.
+func ConsumerGroupTarget(name string) string { return "group:" + truncateName(name) }
 
-// TransactionalID returns the audit target for a transactional ID, such as "transactional-id:app".
-// ACLs use the same notation.
-func TransactionalID(id string) string { return "transactional-id:" + shorten(id) }
+// TransactionalIDTarget returns the audit target for a transactional ID, such as
+// "transactional-id:app". ACLs use the same notation.
+func TransactionalIDTarget(id string) string { return "transactional-id:" + truncateName(id) }
 
-// User returns the audit target for a user, such as "user:alice".
-func User(name string) string { return "user:" + shorten(name) }
+// UserTarget returns the audit target for a user, such as "user:alice".
+func UserTarget(name string) string { return "user:" + truncateName(name) }
 
-// ACL returns the audit target for an ACL: "acl:" followed by the ACL's text.
-func ACL(r acl.Rule) string { return "acl:" + r.String() }
+// ACLTarget returns the audit target for an ACL: "acl:" followed by the ACL's text.
+func ACLTarget(r acl.Rule) string { return "acl:" + r.String() }
 
 // nameBytesMax limits the length of a name in an audit target, because one request can repeat a
 // name in many log lines. Only invalid names are longer.
 const nameBytesMax = 1024
 
-func shorten(name string) string {
+func truncateName(name string) string {
 	if len(name) <= nameBytesMax {
 		return name
 	}
 	return name[:nameBytesMax] + "..."
 }
 
-func node(id uint64) string { return fmt.Sprint("node:", id) }
+func nodeTarget(id uint64) string { return fmt.Sprint("node:", id) }
 
 // Action describes one administrative action. It must not contain passwords, keys, data directory
 // IDs or record contents.
@@ -107,8 +108,8 @@ type Action struct {
 	details           []string // each has the form NAME=VALUE
 }
 
-// New returns an audited action that has an operation and a target, but no further details.
-func New(operation, target string) Action { return Action{Operation: operation, Target: target} }
+// NewAction returns an audited action that has an operation and a target, but no further details.
+func NewAction(operation, target string) Action { return Action{Operation: operation, Target: target} }
 
 // With returns a copy of the action with the added detail name=value. It quotes a name or value
 // that could be mistaken for several details.
@@ -125,8 +126,8 @@ func (a Action) WithFlag(name string, isSet bool) Action {
 	return a
 }
 
-// WithTopic adds a topic to the action's details. The argument is a result of Topic or TopicByID,
-// such as "topic:orders", which becomes the detail topic=orders.
+// WithTopic adds a topic to the action's details. The argument is a result of TopicTarget or
+// TopicTargetByID, such as "topic:orders", which becomes the detail topic=orders.
 func (a Action) WithTopic(topic string) Action {
 	kind, name, _ := strings.Cut(topic, ":")
 	return a.With(kind, name)
@@ -155,8 +156,8 @@ func quoteIfNeeded(text string) string {
 	return text
 }
 
-// List joins items with commas, for use as the value of one Action detail.
-func List[T any](items []T) string {
+// JoinWithCommas joins items with commas, for use as the value of one Action detail.
+func JoinWithCommas[T any](items []T) string {
 	texts := make([]string, len(items))
 	for i, item := range items {
 		texts[i] = fmt.Sprint(item)

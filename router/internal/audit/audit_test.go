@@ -21,7 +21,7 @@ func newOrigin(lines *[]string) Origin {
 }
 
 // An Item produces one audit log line, however many broker calls are made for it.
-func TestItemHasOneLineForAllCalls(t *testing.T) {
+func TestItemLogsOneLineForManyCalls(t *testing.T) {
 	failed := reason.Errorf(reason.NoSuccessor, "no replica has caught up")
 	for want, errs := range map[string][]error{ // order does not matter
 		"done":    {failed, failed, nil},
@@ -34,10 +34,10 @@ func TestItemHasOneLineForAllCalls(t *testing.T) {
 		ctx, request := StartBatchRequest(access.ContextWithCaller(t.Context(), access.Caller{}), o.Gate)
 		for _, err := range errs {
 			_, call := StartCall(ctx, o, &multiraftv1.TransferLeaderRequest{Topic: "t"})
-			call.Executed(nil, err)
+			call.LogIfSucceeded(nil, err)
 			call.End(err)
 		}
-		request.LogItem(Item{Action: New(TransferLeader, "topic:t/0"), Err: errs[len(errs)-1], Decision: access.Failed})
+		request.LogItem(Item{Action: NewAction(TransferLeader, "topic:t/0"), Err: errs[len(errs)-1], Decision: access.Failed})
 		request.End()
 		if !slices.Equal(lines, []string{want + " transfer-leader topic:t/0"}) {
 			t.Errorf("after %v: got %q, want one %s line", errs, lines, want)
@@ -45,13 +45,13 @@ func TestItemHasOneLineForAllCalls(t *testing.T) {
 	}
 }
 
-func TestAppliedChangeIsDoneDespiteError(t *testing.T) {
+func TestAppliedChangeLoggedDespiteError(t *testing.T) {
 	var lines []string
 	o, req := newOrigin(&lines), &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}}
 	err := MarkApplied(reason.Errorf(reason.NoLeader, "some leaders have not confirmed the change"))
 	ctx, request := StartRequest(t.Context(), o.Gate)
 	_, call := StartCall(ctx, o, req)
-	call.Executed(nil, err)
+	call.LogIfSucceeded(nil, err)
 	request.LogResult(Actions(nil, req), err)
 	request.End()
 	if !slices.Equal(lines, []string{"done alter-topic topic:t"}) {
@@ -59,20 +59,20 @@ func TestAppliedChangeIsDoneDespiteError(t *testing.T) {
 	}
 }
 
-func TestACLOmittedFromChangeIsUnchanged(t *testing.T) {
+func TestOmittedACLLoggedAsUnchanged(t *testing.T) {
 	var lines []string
 	rule := func(user string) *multiraftv1.AccessRule {
 		return &multiraftv1.AccessRule{Principal: user, Operation: "alter", Kind: "cluster"}
 	}
 	ctx, call := StartCall(t.Context(), newOrigin(&lines), &multiraftv1.ChangeRulesRequest{Remove: []*multiraftv1.AccessRule{rule("User:a"), rule("User:b")}})
 	SetAccessChange(ctx, nil, &metav1.ChangeAccess{})
-	call.Executed(nil, nil)
+	call.LogIfSucceeded(nil, nil)
 	if !slices.Equal(lines, []string{"unchanged remove-acl acl:allow User:a alter cluster", "unchanged remove-acl acl:allow User:b alter cluster"}) {
 		t.Errorf("got %q", lines)
 	}
 }
 
-func TestRequestLimitsLines(t *testing.T) {
+func TestRequestLimitsAuditLines(t *testing.T) {
 	var lines []string
 	_, request := StartBatchRequest(t.Context(), newOrigin(&lines).Gate)
 	for range linesPerRequestMax + 1 {
@@ -85,13 +85,13 @@ func TestRequestLimitsLines(t *testing.T) {
 }
 
 func TestDetailsQuoteAmbiguousText(t *testing.T) {
-	got := New(AlterTopic, Cluster).With("a b", "c=d").With("e", "").With("f", 1).event(access.Caller{}, access.Done, nil).Details
+	got := NewAction(AlterTopic, ClusterTarget).With("a b", "c=d").With("e", "").With("f", 1).event(access.Caller{}, access.Done, nil).Details
 	if want := `"a b"="c=d" e="" f=1`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
-func TestMemberCommitStartsNoCall(t *testing.T) {
+func TestMemberOffsetCommitNotAudited(t *testing.T) {
 	o, req := newOrigin(new([]string)), &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "m", MemberEpoch: 1}
 	if allocations := testing.AllocsPerRun(10, func() { StartCall(t.Context(), o, req) }); allocations != 0 {
 		t.Errorf("a member's commit costs %v allocations", allocations)

@@ -38,13 +38,13 @@ func (o Origin) caller(ctx context.Context) (who access.Caller, isNode bool) {
 // audit log lines. It is not safe for concurrent use.
 type Call struct {
 	gate    *access.Gate
-	who     access.Caller
+	caller  access.Caller
 	actions iter.Seq[Action]
 	request *Request // the client's Request; nil unless StartBatchRequest ran on this node
-	// isRoutine marks a request that a node sends on its own in normal operation, such as its
-	// registration. Such a request is logged only if it changes users, ACLs or the authorization
-	// setting.
-	isRoutine bool
+	// isRoutineNodeRequest marks a request that a node sends on its own in normal operation, such
+	// as its registration. Such a request is logged only if it changes users, ACLs or the
+	// authorization setting.
+	isRoutineNodeRequest bool
 
 	unchanged    bool
 	accessBefore *metadata.Access
@@ -65,7 +65,7 @@ func StartCall(ctx context.Context, o Origin, req any) (context.Context, *Call) 
 		return ctx, nil
 	}
 	who, isNode := o.caller(ctx)
-	c := &Call{gate: o.Gate, who: who, actions: actions, isRoutine: isNode && isSentByNodes(req)}
+	c := &Call{gate: o.Gate, caller: who, actions: actions, isRoutineNodeRequest: isNode && isRoutineRequestType(req)}
 	c.request, _ = ctx.Value(requestContextKey{}).(*Request)
 	return context.WithValue(ctx, callContextKey{}, c), c
 }
@@ -86,8 +86,8 @@ func SetAccessChange(ctx context.Context, before *metadata.Access, change *metav
 	}
 }
 
-// appliedKey is the error metadata key with which MarkApplied marks an error.
-const appliedKey = "applied"
+// appliedMetadataKey is the error metadata key with which MarkApplied marks an error.
+const appliedMetadataKey = "applied"
 
 // MarkApplied marks err to show that the request made its change and failed only in a later step.
 // The mark travels with the error to the client, and to any nodes that forwarded the request.
@@ -95,24 +95,24 @@ func MarkApplied(err *reason.Error) *reason.Error {
 	if err.Metadata == nil {
 		err.Metadata = map[string]string{}
 	}
-	err.Metadata[appliedKey] = "true"
+	err.Metadata[appliedMetadataKey] = "true"
 	return err
 }
 
 // succeeded reports whether an action took effect: err is nil, or was marked with MarkApplied.
 func succeeded(err error) bool {
 	e, ok := errors.AsType[*reason.Error](err)
-	return err == nil || ok && e.Metadata[appliedKey] != ""
+	return err == nil || ok && e.Metadata[appliedMetadataKey] != ""
 }
 
-// Executed logs the call's actions if they succeeded. Only the node that executed the actions may
-// call it.
-func (c *Call) Executed(resp any, err error) {
+// LogIfSucceeded logs the call's actions if they succeeded. Only the node that executed the actions
+// may call it.
+func (c *Call) LogIfSucceeded(resp any, err error) {
 	switch {
 	case c == nil || !succeeded(err):
 	case c.accessChange != nil:
 		c.logAccessChange()
-	case !c.isRoutine:
+	case !c.isRoutineNodeRequest:
 		for a := range c.actions {
 			c.log(withResponse(a, resp), !c.unchanged, "", err)
 		}
@@ -122,7 +122,7 @@ func (c *Call) Executed(resp any, err error) {
 // End passes the call's result to the Request that audits the client's request, if there is one. It
 // does so even if another node executed the call.
 func (c *Call) End(err error) {
-	if c != nil && c.request != nil && !c.isRoutine {
+	if c != nil && c.request != nil && !c.isRoutineNodeRequest {
 		c.request.addResult(c.actions, err)
 	}
 }
@@ -130,7 +130,7 @@ func (c *Call) End(err error) {
 // log writes the audit log line for a successful action. If the action changed something, a
 // non-empty doneText replaces the line's default description.
 func (c *Call) log(a Action, changed bool, doneText string, err error) {
-	e := a.event(c.who, access.Unchanged, err)
+	e := a.event(c.caller, access.Unchanged, err)
 	if changed {
 		e.Decision = access.Done
 		if doneText != "" {
@@ -154,10 +154,10 @@ func (c *Call) logAccessChange() {
 	}
 	for _, u := range change.GetUsers() {
 		a := requested
-		if a.Target != User(u.GetName()) {
+		if a.Target != UserTarget(u.GetName()) {
 			// The request targets something else, and creates the cluster's first user as a side
 			// effect.
-			a = New(CreateUser, User(u.GetName()))
+			a = NewAction(CreateUser, UserTarget(u.GetName()))
 		}
 		known, _ := before.User(u.GetName())
 		c.log(a, !proto.Equal(known, u), "put user "+u.GetName(), nil)
@@ -179,7 +179,8 @@ func (c *Call) logAccessChange() {
 	}
 }
 
-// logACLChanges writes a line for each ACL, in the order in which the state machine applies them.
+// logACLChanges writes a line for each ACL, in the order in which the state machine applies
+// them.
 func (c *Call) logACLChanges() {
 	existsNow := map[acl.Rule]bool{}
 	apply := func(operation, prefix string, rules []*metav1.Rule) {
@@ -191,8 +192,8 @@ func (c *Call) logACLChanges() {
 				existed = c.accessBefore.Rules().Has(r)
 			}
 			existsNow[r] = operation == AddACL
-			logged[ACL(r)] = true
-			c.log(New(operation, ACL(r)), existed != existsNow[r], prefix+r.String(), nil)
+			logged[ACLTarget(r)] = true
+			c.log(NewAction(operation, ACLTarget(r)), existed != existsNow[r], prefix+r.String(), nil)
 		}
 		c.logOmittedACLs(operation, len(rules), logged)
 	}
@@ -201,8 +202,9 @@ func (c *Call) logACLChanges() {
 }
 
 // logOmittedACLs logs the requested ACLs that the broker left out of the applied change, with the
-// outcome "unchanged". An applied ACL may be spelled differently from the requested one, and so
-// look omitted. The number of lines is therefore limited to the requested ACLs minus loggedCount.
+// outcome "unchanged". An applied ACL may be spelled differently from the requested one, and
+// so look omitted. The number of lines is therefore limited to the requested ACLs minus
+// loggedCount.
 func (c *Call) logOmittedACLs(operation string, loggedCount int, loggedTargets map[string]bool) {
 	var omitted []Action
 	missing := -loggedCount

@@ -19,17 +19,17 @@ import (
 const linesPerRequestMax = metadata.RulesMax + 1
 
 // Request audits one administrative request on the node that the client is connected to. It
-// collects the ACL denials and the results of the broker's calls, so that each action gets exactly
-// one audit log line. The calls may run concurrently, but must have ended before any method of
-// Request is called.
+// collects the ACL denials and the results of the broker's calls, so that each action gets
+// exactly one audit log line. The calls may run concurrently, but must have ended before any method
+// of Request is called.
 type Request struct {
-	gate *access.Gate
-	who  access.Caller
+	gate   *access.Gate
+	caller access.Caller
 
 	mu               sync.Mutex
 	denials          []*denial
 	denialByResource map[acl.Resource]*denial
-	results          map[actionKey]result
+	results          map[actionKey]callResults
 
 	postponedItems []Item
 	lineCount      int
@@ -42,10 +42,10 @@ type denial struct {
 
 type actionKey struct{ operation, target string }
 
-// result summarizes the outcomes of the broker calls that have the same operation and target.
-type result struct {
-	successes int   // successful calls, which the executing node has already logged
-	err       error // the first error with an unknown outcome, or else the latest error
+// callResults summarizes the outcomes of the broker calls that have the same operation and target.
+type callResults struct {
+	successCount int   // successful calls, which the executing node has already logged
+	err          error // the first error with an unknown outcome, or else the latest error
 }
 
 type requestContextKey struct{}
@@ -54,8 +54,8 @@ type requestContextKey struct{}
 // returns the Request and the context in which to serve the request. The caller must call LogResult
 // and then End.
 func StartRequest(ctx context.Context, gate *access.Gate) (context.Context, *Request) {
-	r := &Request{gate: gate, denialByResource: map[acl.Resource]*denial{}, results: map[actionKey]result{}}
-	r.who, _ = access.CallerFromContext(ctx)
+	r := &Request{gate: gate, denialByResource: map[acl.Resource]*denial{}, results: map[actionKey]callResults{}}
+	r.caller, _ = access.CallerFromContext(ctx)
 	return access.ContextWithDenialHandler(ctx, r.addDenial), r
 }
 
@@ -70,7 +70,7 @@ func StartBatchRequest(ctx context.Context, gate *access.Gate) (context.Context,
 // caller start a [Request] to audit it.
 func (o Origin) IsFromClient(ctx context.Context, req any) bool {
 	who, isNode := o.caller(ctx)
-	return !o.Forwarded && !who.PassedOn && !(isNode && isSentByNodes(req))
+	return !o.Forwarded && !who.PassedOn && !(isNode && isRoutineRequestType(req))
 }
 
 func (r *Request) addDenial(on acl.Resource, e access.Event) {
@@ -91,7 +91,7 @@ func (r *Request) addResult(actions iter.Seq[Action], err error) {
 		key := actionKey{a.Operation, a.Target}
 		got := r.results[key]
 		if succeeded(err) {
-			got.successes++
+			got.successCount++
 		} else if got.err == nil || decisionFor(got.err) != access.Unknown {
 			got.err = err
 		}
@@ -123,7 +123,7 @@ func (r *Request) LogResult(actions iter.Seq[Action], err error) {
 		if len(r.denials) > 0 {
 			r.logDenial(a, r.denials[0])
 		} else {
-			r.log(a.event(r.who, decisionFor(err), err))
+			r.log(a.event(r.caller, decisionFor(err), err))
 		}
 		if count++; count == linesPerRequestMax {
 			return
@@ -140,8 +140,8 @@ type Item struct {
 	Resources []acl.Resource
 	// Err is the error that the client receives, or nil.
 	Err error
-	// Decision is the outcome to log. It is ignored if an ACL denied the action, or if the result
-	// of a broker call (see Call) determines the outcome.
+	// Decision is the outcome to log. It is ignored if an ACL denied the action, or if the
+	// result of a broker call (see Call) determines the outcome.
 	Decision access.Decision
 }
 
@@ -152,7 +152,7 @@ func (r *Request) LogItem(item Item) {
 	// succeeded. That call may belong to this item: Kafka returns a timeout error if the request's
 	// timeout is 0. It may also belong to a later item with the same target. Postpone the item
 	// until End, so that the later items are matched first.
-	if item.Err != nil && r.results[actionKey{item.Operation, item.Target}].successes > 0 {
+	if item.Err != nil && r.results[actionKey{item.Operation, item.Target}].successCount > 0 {
 		r.postponedItems = append(r.postponedItems, item)
 		return
 	}
@@ -163,8 +163,8 @@ func (r *Request) logItemNow(item Item) {
 	key := actionKey{item.Operation, item.Target}
 	got := r.results[key]
 	switch d := r.denialOf(item); {
-	case got.successes > 0:
-		got.successes--
+	case got.successCount > 0:
+		got.successCount--
 		r.results[key] = got
 	case d != nil:
 		r.logDenial(item.Action, d)
@@ -172,9 +172,9 @@ func (r *Request) logItemNow(item Item) {
 	// unknown. The client can receive a success although the call failed, as when two clients
 	// auto-create the same topic.
 	case got.err != nil && (item.Err != nil || decisionFor(got.err) == access.Unknown):
-		r.log(item.event(r.who, decisionFor(got.err), got.err))
+		r.log(item.event(r.caller, decisionFor(got.err), got.err))
 	default:
-		r.log(item.event(r.who, item.Decision, item.Err))
+		r.log(item.event(r.caller, item.Decision, item.Err))
 	}
 }
 
@@ -190,10 +190,10 @@ func (r *Request) denialOf(item Item) *denial {
 	return nil
 }
 
-// logDenial writes the audit log line for an action that an ACL denied. The line's text names the
-// missing permission, like the lines for all other denials.
+// logDenial writes the audit log line for an action that an ACL denied. The line's text names
+// the missing permission, like the lines for all other denials.
 func (r *Request) logDenial(a Action, d *denial) {
-	e := a.event(r.who, access.Refused, d.event.Why)
+	e := a.event(r.caller, access.Refused, d.event.Why)
 	e.Act, d.logged = d.event.Act, true
 	r.log(e)
 }
@@ -207,8 +207,8 @@ func (r *Request) log(e access.Event) {
 	r.gate.Note(e)
 }
 
-// End writes the remaining audit log lines: those of postponed items, and those of ACL denials that
-// matched no action.
+// End writes the remaining audit log lines: those of postponed items, and those of ACL
+// denials that matched no action.
 func (r *Request) End() {
 	for _, item := range r.postponedItems {
 		r.logItemNow(item)

@@ -29,67 +29,67 @@ func Actions(meta *metadata.State, req any) iter.Seq[Action] {
 		if r.GetMemberId() != "" && r.GetMemberEpoch() >= 0 {
 			return nil // a consumer group member's own commit is not administrative
 		}
-		return resetOffsets(meta, r)
+		return resetOffsetsActions(meta, r)
 	case *multiraftv1.DeleteConsumerGroupRequest:
-		return one(New(DeleteGroup, Group(r.GetGroup())))
+		return singleAction(NewAction(DeleteGroup, ConsumerGroupTarget(r.GetGroup())))
 	case *multiraftv1.AbortTransactionRequest:
-		return one(New(AbortTransaction, TransactionalID(r.GetTransactionalId())))
+		return singleAction(NewAction(AbortTransaction, TransactionalIDTarget(r.GetTransactionalId())))
 	case *multiraftv1.CreateUserRequest:
-		return withACLs([]Action{withQuota(New(CreateUser, User(r.GetName())), r.GetQuota(), false)}, nil, r.GetRules())
+		return appendACLActions([]Action{withQuota(NewAction(CreateUser, UserTarget(r.GetName())), r.GetQuota(), false)}, nil, r.GetRules())
 	case *multiraftv1.AlterUserRequest:
-		return one(alterUser(r))
+		return singleAction(alterUserAction(r))
 	case *multiraftv1.DeleteUserRequest:
-		return one(New(DeleteUser, User(r.GetName())))
+		return singleAction(NewAction(DeleteUser, UserTarget(r.GetName())))
 	case *multiraftv1.ChangeRulesRequest:
 		if len(r.GetRemove())+len(r.GetAdd()) == 0 {
-			return one(New(AddACL, Cluster))
+			return singleAction(NewAction(AddACL, ClusterTarget))
 		}
-		return withACLs(nil, r.GetRemove(), r.GetAdd())
+		return appendACLActions(nil, r.GetRemove(), r.GetAdd())
 	case *multiraftv1.SetAuthorizationRequest:
 		if r.AuthenticationRequired != nil {
 			// Such a request changes only the authentication setting.
-			return one(New(SetAuthentication, Cluster).With("required", r.GetAuthenticationRequired()))
+			return singleAction(NewAction(SetAuthentication, ClusterTarget).With("required", r.GetAuthenticationRequired()))
 		}
-		return one(New(SetAuthorization, Cluster).With("on", r.GetOn() || r.First != nil))
+		return singleAction(NewAction(SetAuthorization, ClusterTarget).With("on", r.GetOn() || r.First != nil))
 	case *multiraftv1.BlockAutoCreateRequest:
-		return blockAutoCreate(r)
+		return blockAutoCreateActions(r)
 	}
 	if a := topicAction(meta, req); a.Operation != "" {
-		return one(a)
+		return singleAction(a)
 	}
 	if a := placementAction(req); a.Operation != "" {
-		return one(a)
+		return singleAction(a)
 	}
 	return nil
 }
 
-func one(a Action) iter.Seq[Action] { return slices.Values([]Action{a}) }
+func singleAction(a Action) iter.Seq[Action] { return slices.Values([]Action{a}) }
 
 // topicAction describes a request that changes topics. It returns the zero Action for any other.
 func topicAction(meta *metadata.State, req any) Action {
 	switch r := req.(type) {
 	case *multiraftv1.CreateTopicRequest:
-		return createTopic(r)
+		return createTopicAction(r)
 	case *multiraftv1.AlterTopicRequest:
-		return alterTopic(meta, r)
+		return alterTopicAction(meta, r)
 	case *multiraftv1.AddPartitionsRequest:
-		return New(AddPartitions, topicOf(meta, r)).With("partitions", r.GetPartitions())
+		return NewAction(AddPartitions, requestedTopicTarget(meta, r)).With("partitions", r.GetPartitions())
 	case *multiraftv1.DeleteTopicRequest:
-		return New(DeleteTopic, topicOf(meta, r)).WithFlag("now", r.GetNow())
+		return NewAction(DeleteTopic, requestedTopicTarget(meta, r)).WithFlag("now", r.GetNow())
 	case *multiraftv1.UndeleteTopicRequest:
 		if r.GetNewName() != "" {
-			return New(UndeleteTopic, topicOf(meta, r)).With("new_name", r.GetNewName())
+			return NewAction(UndeleteTopic, requestedTopicTarget(meta, r)).With("new_name", r.GetNewName())
 		}
-		return New(UndeleteTopic, topicOf(meta, r))
+		return NewAction(UndeleteTopic, requestedTopicTarget(meta, r))
 	case *multiraftv1.KeepDeletedTopicsRequest:
-		return New(SetUndeletePeriod, Cluster).With("keep_ms", r.GetKeepMs())
+		return NewAction(SetUndeletePeriod, ClusterTarget).With("keep_ms", r.GetKeepMs())
 	case *multiraftv1.UnblockAutoCreateRequest:
 		if r.GetAll() {
-			return New(UnblockAutoCreate, Cluster)
+			return NewAction(UnblockAutoCreate, ClusterTarget)
 		}
-		return New(UnblockAutoCreate, Topic(r.GetName()))
+		return NewAction(UnblockAutoCreate, TopicTarget(r.GetName()))
 	case *DeleteRecordsRequest:
-		return New(DeleteRecords, Partition(TopicByID(meta, r.TopicID), r.Partition)).With("before", r.Before)
+		return NewAction(DeleteRecords, PartitionTarget(TopicTargetByID(meta, r.TopicID), r.Partition)).With("before", r.Before)
 	}
 	return Action{}
 }
@@ -99,38 +99,38 @@ func topicAction(meta *metadata.State, req any) Action {
 func placementAction(req any) Action {
 	switch r := req.(type) {
 	case *multiraftv1.MovePartitionRequest:
-		target := Partition(Topic(r.GetTopic()), r.GetPartition())
+		target := PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition())
 		if r.GetCancel() {
-			return New(CancelMove, target)
+			return NewAction(CancelMove, target)
 		}
 		if r.GetTargetId() == 0 { // a request with an ID only reads the progress of that move
-			return New(MovePartition, target).With("nodes", List(r.GetNodes()[:min(len(r.GetNodes()), metadata.ReplicasMax+1)]))
+			return NewAction(MovePartition, target).With("nodes", JoinWithCommas(r.GetNodes()[:min(len(r.GetNodes()), metadata.ReplicasMax+1)]))
 		}
 	case *multiraftv1.TransferLeaderRequest:
 		if r.GetNodeId() == 0 {
-			return New(TransferLeader, Partition(Topic(r.GetTopic()), r.GetPartition()))
+			return NewAction(TransferLeader, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition()))
 		}
-		return New(TransferLeader, Partition(Topic(r.GetTopic()), r.GetPartition())).With("node", r.GetNodeId())
+		return NewAction(TransferLeader, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition())).With("node", r.GetNodeId())
 	case *multiraftv1.SetRebalancingRequest:
-		return New(SetRebalancing, Cluster).With("enabled", r.GetEnabled())
+		return NewAction(SetRebalancing, ClusterTarget).With("enabled", r.GetEnabled())
 	case *multiraftv1.UnpinPartitionsRequest:
 		if r.Partition == nil {
-			return New(UnpinPartitions, Topic(r.GetTopic()))
+			return NewAction(UnpinPartitions, TopicTarget(r.GetTopic()))
 		}
-		return New(UnpinPartitions, Partition(Topic(r.GetTopic()), r.GetPartition()))
+		return NewAction(UnpinPartitions, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition()))
 	case *multiraftv1.RegisterNodeRequest:
-		return New(RegisterNode, node(r.GetNodeId())).With("client_addr", r.GetClientAddr()).With("peer_addr", r.GetPeerAddr())
+		return NewAction(RegisterNode, nodeTarget(r.GetNodeId())).With("client_addr", r.GetClientAddr()).With("peer_addr", r.GetPeerAddr())
 	case *multiraftv1.JoinNodeRequest:
-		return New(JoinNode, Cluster).With("client_addr", r.GetClientAddr()).With("peer_addr", r.GetPeerAddr())
+		return NewAction(JoinNode, ClusterTarget).With("client_addr", r.GetClientAddr()).With("peer_addr", r.GetPeerAddr())
 	case *multiraftv1.DrainNodeRequest:
 		if r.GetCancel() {
-			return New(CancelDrain, node(r.GetNodeId()))
+			return NewAction(CancelDrain, nodeTarget(r.GetNodeId()))
 		}
-		return New(DrainNode, node(r.GetNodeId()))
+		return NewAction(DrainNode, nodeTarget(r.GetNodeId()))
 	case *multiraftv1.RemoveNodeRequest:
-		return New(RemoveNode, node(r.GetNodeId())).WithFlag("force", r.GetForce())
+		return NewAction(RemoveNode, nodeTarget(r.GetNodeId())).WithFlag("force", r.GetForce())
 	case *multiraftv1.FinalizeUpgradeRequest:
-		return New(FinalizeUpgrade, Cluster)
+		return NewAction(FinalizeUpgrade, ClusterTarget)
 	}
 	return Action{}
 }
@@ -140,7 +140,7 @@ func placementAction(req any) Action {
 func withResponse(a Action, resp any) Action {
 	switch r := resp.(type) {
 	case *multiraftv1.JoinNodeResponse:
-		a.Target = node(r.GetNodeId())
+		a.Target = nodeTarget(r.GetNodeId())
 	case *multiraftv1.FinalizeUpgradeResponse:
 		return a.With("version", r.GetVersion())
 	case *multiraftv1.TransferLeaderResponse:
@@ -150,8 +150,9 @@ func withResponse(a Action, resp any) Action {
 	return a
 }
 
-// isSentByNodes reports whether nodes send this kind of request as part of their normal operation.
-func isSentByNodes(req any) bool {
+// isRoutineRequestType reports whether nodes send this kind of request as part of their normal
+// operation.
+func isRoutineRequestType(req any) bool {
 	switch r := req.(type) {
 	case *multiraftv1.RegisterNodeRequest, *multiraftv1.BlockAutoCreateRequest:
 		return true
@@ -167,15 +168,15 @@ type topicRequest interface {
 	GetTopicId() uint64
 }
 
-func topicOf(meta *metadata.State, r topicRequest) string {
+func requestedTopicTarget(meta *metadata.State, r topicRequest) string {
 	if r.GetTopicId() != 0 {
-		return TopicByID(meta, r.GetTopicId())
+		return TopicTargetByID(meta, r.GetTopicId())
 	}
-	return Topic(r.GetName())
+	return TopicTarget(r.GetName())
 }
 
-func createTopic(r *multiraftv1.CreateTopicRequest) Action {
-	a := New(CreateTopic, Topic(r.GetName())).With("partitions", r.GetPartitions()).With("replicas", r.GetReplicas())
+func createTopicAction(r *multiraftv1.CreateTopicRequest) Action {
+	a := NewAction(CreateTopic, TopicTarget(r.GetName())).With("partitions", r.GetPartitions()).With("replicas", r.GetReplicas())
 	if r.GetAutoCreate() {
 		a.Operation = AutoCreateTopic
 	}
@@ -191,8 +192,8 @@ func createTopic(r *multiraftv1.CreateTopicRequest) Action {
 	return withSettings(a, r.GetSettings())
 }
 
-func alterTopic(meta *metadata.State, r *multiraftv1.AlterTopicRequest) Action {
-	a := New(AlterTopic, topicOf(meta, r))
+func alterTopicAction(meta *metadata.State, r *multiraftv1.AlterTopicRequest) Action {
+	a := NewAction(AlterTopic, requestedTopicTarget(meta, r))
 	if r.Replicas != nil {
 		a = a.With("replicas", r.GetReplicas())
 	}
@@ -215,20 +216,20 @@ func withSettings(a Action, settings []*multiraftv1.TopicSetting) Action {
 	return a
 }
 
-func blockAutoCreate(r *multiraftv1.BlockAutoCreateRequest) iter.Seq[Action] {
+func blockAutoCreateActions(r *multiraftv1.BlockAutoCreateRequest) iter.Seq[Action] {
 	return func(yield func(Action) bool) {
 		for _, b := range r.GetBlocks() {
-			if !yield(New(BlockAutoCreate, Topic(b.GetName()))) {
+			if !yield(NewAction(BlockAutoCreate, TopicTarget(b.GetName()))) {
 				return
 			}
 		}
 	}
 }
 
-// resetOffsets returns one reset-offsets audit action for each topic in r.
-func resetOffsets(meta *metadata.State, r *multiraftv1.CommitOffsetsRequest) iter.Seq[Action] {
+// resetOffsetsActions returns one reset-offsets audit action for each topic in r.
+func resetOffsetsActions(meta *metadata.State, r *multiraftv1.CommitOffsetsRequest) iter.Seq[Action] {
 	if len(r.GetOffsets()) == 0 {
-		return one(New(ResetOffsets, Group(r.GetGroup())))
+		return singleAction(NewAction(ResetOffsets, ConsumerGroupTarget(r.GetGroup())))
 	}
 	return func(yield func(Action) bool) {
 		sorted := slices.Clone(r.GetOffsets())
@@ -241,7 +242,7 @@ func resetOffsets(meta *metadata.State, r *multiraftv1.CommitOffsetsRequest) ite
 			if i+1 < len(sorted) && sorted[i+1].GetTopicId() == o.GetTopicId() {
 				continue
 			}
-			if !yield(New(ResetOffsets, Group(r.GetGroup())).WithTopic(TopicByID(meta, o.GetTopicId())).With("offsets", List(offsets))) {
+			if !yield(NewAction(ResetOffsets, ConsumerGroupTarget(r.GetGroup())).WithTopic(TopicTargetByID(meta, o.GetTopicId())).With("offsets", JoinWithCommas(offsets))) {
 				return
 			}
 			offsets = nil
@@ -249,12 +250,12 @@ func resetOffsets(meta *metadata.State, r *multiraftv1.CommitOffsetsRequest) ite
 	}
 }
 
-func alterUser(r *multiraftv1.AlterUserRequest) Action {
-	a := New(SetQuota, User(r.GetName()))
+func alterUserAction(r *multiraftv1.AlterUserRequest) Action {
+	a := NewAction(SetQuota, UserTarget(r.GetName()))
 	if len(r.GetKeys()) > 0 {
 		a.Operation = SetPassword
 	} else if r.GetName() == "" {
-		a.Target = Cluster
+		a.Target = ClusterTarget
 	}
 	for _, k := range r.GetKeys()[:min(len(r.GetKeys()), scramMechanismCount)] {
 		if len(k.GetStoredKey()) == 0 {
@@ -285,8 +286,9 @@ func withQuota(a Action, q *multiraftv1.UserQuota, isPartial bool) Action {
 	return a
 }
 
-// withACLs returns the actions in first, followed by one action for each ACL in remove and in add.
-func withACLs(first []Action, remove, add []*multiraftv1.AccessRule) iter.Seq[Action] {
+// appendACLActions returns the actions in first, followed by one action for each ACL in
+// remove and in add.
+func appendACLActions(first []Action, remove, add []*multiraftv1.AccessRule) iter.Seq[Action] {
 	return func(yield func(Action) bool) {
 		for _, a := range first {
 			if !yield(a) {
@@ -294,24 +296,24 @@ func withACLs(first []Action, remove, add []*multiraftv1.AccessRule) iter.Seq[Ac
 			}
 		}
 		for _, r := range remove {
-			if !yield(requestedACL(RemoveACL, r)) {
+			if !yield(aclAction(RemoveACL, r)) {
 				return
 			}
 		}
 		for _, r := range add {
-			if !yield(requestedACL(AddACL, r)) {
+			if !yield(aclAction(AddACL, r)) {
 				return
 			}
 		}
 	}
 }
 
-// requestedACL returns the audit action for adding or removing an ACL. The ACL comes straight from
-// the client's request, so it may be invalid.
-func requestedACL(operation string, r *multiraftv1.AccessRule) Action {
+// aclAction returns the audit action for adding or removing an ACL. The ACL comes
+// straight from the client's request, so it may be invalid.
+func aclAction(operation string, r *multiraftv1.AccessRule) Action {
 	kind, kindOK := acl.ParseKind(r.GetKind())
 	aclOperation, operationOK := acl.ParseOperation(r.GetOperation())
-	a := New(operation, ACL(acl.Rule{Principal: r.GetPrincipal(), Host: cmp.Or(r.GetHost(), acl.AnyHost), Operation: aclOperation, Deny: r.GetDeny(),
+	a := NewAction(operation, ACLTarget(acl.Rule{Principal: r.GetPrincipal(), Host: cmp.Or(r.GetHost(), acl.AnyHost), Operation: aclOperation, Deny: r.GetDeny(),
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}))
 	if !kindOK || !operationOK {
 		return a.With("kind", r.GetKind()).With("operation", r.GetOperation())

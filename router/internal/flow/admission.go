@@ -15,10 +15,10 @@ import (
 // are unbounded, so nothing else slows down a client that sends without waiting for responses. A
 // forwarded append counts on both nodes.
 const (
-	partitionBytesMax   = 64 << 20
-	partitionAppendsMax = 65_536
-	nodeBytesMax        = 256 << 20
-	nodeAppendsMax      = 1 << 20
+	partitionInFlightBytesDefault = 64 << 20
+	partitionAppendsMax           = 65_536
+	nodeInFlightBytesDefault      = 256 << 20
+	nodeAppendsMax                = 1 << 20
 )
 
 // Admission tracks and limits the appends in flight on a node.
@@ -52,9 +52,9 @@ type Config struct {
 // NewAdmission returns the admission control of a node. The caller must run
 // [Admission.FailStuckProposalsLoop].
 func NewAdmission(cfg Config) *Admission {
-	bytesMax := cmp.Or(cfg.NodeInFlightBytesMax, nodeBytesMax)
+	bytesMax := cmp.Or(cfg.NodeInFlightBytesMax, nodeInFlightBytesDefault)
 	return &Admission{
-		nodeInFlightBytesMax: bytesMax, partitionInFlightBytesMax: cmp.Or(cfg.PartitionInFlightBytesMax, partitionBytesMax),
+		nodeInFlightBytesMax: bytesMax, partitionInFlightBytesMax: cmp.Or(cfg.PartitionInFlightBytesMax, partitionInFlightBytesDefault),
 		backpressureQueue: diskBackpressureQueue{dispatcher: cfg.Dispatcher, dispatchWindowDuration: cfg.ElectionTimeout / 4, dispatchWindowBytesMax: bytesMax / dispatchWindowDivisor},
 		dispatcher:        cfg.Dispatcher, counters: cfg.Counters,
 	}
@@ -184,12 +184,14 @@ const (
 	stageReleased
 )
 
-// awaitingCoordinatorDivisor limits the appends that wait for a transaction coordinator to a quarter
-// of the node's in-flight bytes, so that an unavailable coordinator leaves room for other appends.
-const awaitingCoordinatorDivisor = 4
+// coordinatorWaitLimitDivisor limits the appends that wait for a transaction coordinator to a
+// quarter of the node's in-flight bytes, so that an unavailable coordinator leaves room for other
+// appends.
+const coordinatorWaitLimitDivisor = 4
 
-// ResultReceiver receives the result of a proposal exactly once. Its Ended method must not block.
-type ResultReceiver interface{ Ended(actors.ProposeResult) }
+// ResultReceiver receives the result of a proposal exactly once. Its OnResult method must not
+// block.
+type ResultReceiver interface{ OnResult(actors.ProposeResult) }
 
 // Admit reserves in-flight capacity for p, or returns an error that names the exceeded limit. The
 // capacity stays reserved until Proposed or Release is called.
@@ -225,7 +227,7 @@ var _ actors.CoordinatorWaitObserver = (*Proposal)(nil)
 // to replicas at one time). Otherwise it would delay the appends to all other partitions.
 func (p *Proposal) BeginCoordinatorWait() error {
 	a := p.NodeAdmission
-	if waiting := a.awaitingCoordinatorBytes.Add(p.Bytes); waiting > max(p.Bytes, a.nodeInFlightBytesMax/awaitingCoordinatorDivisor) {
+	if waiting := a.awaitingCoordinatorBytes.Add(p.Bytes); waiting > max(p.Bytes, a.nodeInFlightBytesMax/coordinatorWaitLimitDivisor) {
 		a.awaitingCoordinatorBytes.Add(-p.Bytes)
 		return reason.Errorf(reason.Overloaded, "the node is overloaded: appends totaling %d bytes are waiting for their transaction coordinators; retry later", waiting-p.Bytes)
 	}
@@ -252,7 +254,7 @@ func (p *Proposal) EndCoordinatorWait() {
 
 func (p *Proposal) deliverResult(res actors.ProposeResult) {
 	if p.resultDelivered.CompareAndSwap(false, true) {
-		p.ResultReceiver.Ended(res)
+		p.ResultReceiver.OnResult(res)
 	}
 }
 
@@ -280,4 +282,4 @@ func (p *Proposal) Release() {
 // one.
 type ResultChan chan actors.ProposeResult
 
-func (a ResultChan) Ended(res actors.ProposeResult) { a <- res }
+func (a ResultChan) OnResult(res actors.ProposeResult) { a <- res }

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	ReadStreamsMax = 4096            // limit on concurrent Read and Describe calls
-	drainTimeout   = 3 * time.Second // how long a shutdown waits for calls in flight
+	DefaultConcurrentReadsMax = 4096            // limit on concurrent Read and Describe calls
+	defaultDrainTimeout       = 3 * time.Second // how long a shutdown waits for calls in flight
 
 	// PollUntil doubles the pause between attempts from pollIntervalMin up to pollIntervalMax.
 	pollIntervalMin = 10 * time.Millisecond
@@ -24,11 +24,11 @@ type CallTracker struct {
 	DrainStartedCtx context.Context // canceled when Drain begins
 	DrainEndedCtx   context.Context // canceled when Drain stops waiting
 
-	ConcurrentReadsMax int64         // defaults to ReadStreamsMax; tests override it
-	DrainTimeout       time.Duration // defaults to drainTimeout; tests override it
+	ConcurrentReadsMax int64         // defaults to DefaultConcurrentReadsMax; tests override it
+	DrainTimeout       time.Duration // defaults to defaultDrainTimeout; tests override it
 
-	cancelDraining, cancelDrainEnded context.CancelFunc
-	activeReads                      atomic.Int64
+	cancelDrainStarted, cancelDrainEnded context.CancelFunc
+	activeReads                          atomic.Int64
 
 	mu             sync.Mutex
 	activeCalls    int           // number of calls in progress
@@ -37,8 +37,8 @@ type CallTracker struct {
 
 // NewCallTracker returns a tracker that accepts requests until [CallTracker.Drain] is called.
 func NewCallTracker() *CallTracker {
-	c := &CallTracker{ConcurrentReadsMax: ReadStreamsMax, DrainTimeout: drainTimeout, allCallsExited: make(chan struct{})}
-	c.DrainStartedCtx, c.cancelDraining = context.WithCancel(context.Background())
+	c := &CallTracker{ConcurrentReadsMax: DefaultConcurrentReadsMax, DrainTimeout: defaultDrainTimeout, allCallsExited: make(chan struct{})}
+	c.DrainStartedCtx, c.cancelDrainStarted = context.WithCancel(context.Background())
 	c.DrainEndedCtx, c.cancelDrainEnded = context.WithCancel(context.Background())
 	return c
 }
@@ -92,7 +92,7 @@ func (c *CallTracker) ActiveCalls() (calls int, reads int64) {
 // DrainTimeout, or when the replicasFailed channel is closed. It must be called only once.
 func (c *CallTracker) Drain(replicasFailed <-chan struct{}) {
 	c.mu.Lock()
-	c.cancelDraining()
+	c.cancelDrainStarted()
 	if c.activeCalls == 0 {
 		close(c.allCallsExited)
 	}

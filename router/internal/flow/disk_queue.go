@@ -13,17 +13,17 @@ import (
 // These constants configure the dispatch window, which limits the bytes of appends that have been
 // sent to the replicas but have not completed. Further appends wait in a queue.
 const (
-	// windowBytesMin is the smallest dispatch window. The window normally follows the log's
+	// dispatchWindowBytesMin is the smallest dispatch window. The window normally follows the log's
 	// measured write rate, and this minimum lets an idle log receive enough appends to measure that
 	// rate. An append that is larger than the window is dispatched alone.
-	windowBytesMin = 8 << 20
+	dispatchWindowBytesMin = 8 << 20
 	// dispatchWindowDivisor limits the bytes of dispatched but uncompleted appends (the dispatch
 	// window) to a quarter of the node's limit on in-flight bytes, however fast the disk is.
 	dispatchWindowDivisor = 4
-	// queueTimeout is the longest that an append waits for the disk. It is shorter than the
+	// diskQueueTimeout is the longest that an append waits for the disk. It is shorter than the
 	// clients' request timeout, so that an append is not written after its client has given up and
 	// resent it.
-	queueTimeout = 5 * time.Second
+	diskQueueTimeout = 5 * time.Second
 )
 
 // diskBackpressureQueue delays appends while the disk is busy. It sends appends to their replicas
@@ -75,7 +75,7 @@ func (q *diskBackpressureQueue) dispatchOrEnqueue(ps ...*Proposal) {
 
 // freeDispatchWindowBytes returns how many more bytes fit in the dispatch window.
 func (q *diskBackpressureQueue) freeDispatchWindowBytes() int64 {
-	return max(windowBytesMin, min(q.dispatchWindowBytesMax, q.dispatcher.LogPace()*q.dispatchWindowDuration.Milliseconds()/1000)) - q.dispatchedBytes.Load()
+	return max(dispatchWindowBytesMin, min(q.dispatchWindowBytesMax, q.dispatcher.LogPace()*q.dispatchWindowDuration.Milliseconds()/1000)) - q.dispatchedBytes.Load()
 }
 
 // sendToReplicas sends proposals to their replicas, skipping those that were abandoned while
@@ -159,18 +159,18 @@ func (q *diskBackpressureQueue) dequeueWithinWindow() []*Proposal {
 	return ps
 }
 
-// rejectExpiredAppends rejects the appends that have been queued longer than queueTimeout. It also
-// rejects later appends to the same partitions. Those would be written to the Raft log and then
-// fail, because of the gap in their producer's sequence numbers.
+// rejectExpiredAppends rejects the appends that have been queued longer than diskQueueTimeout. It
+// also rejects later appends to the same partitions. Those would be written to the Raft log and
+// then fail, because of the gap in their producer's sequence numbers.
 func (q *diskBackpressureQueue) rejectExpiredAppends(now time.Time) {
-	for _, p := range q.findExpired(now.Add(-queueTimeout)) {
+	for _, p := range q.findExpiredProposals(now.Add(-diskQueueTimeout)) {
 		if q.markDispatched(p) {
-			actors.FailRequest(&p.Msg, reason.Errorf(reason.Overloaded, "the append waited more than %v for the partition leader's disk; retry later", queueTimeout))
+			actors.FailRequest(&p.Msg, reason.Errorf(reason.Overloaded, "the append waited more than %v for the partition leader's disk; retry later", diskQueueTimeout))
 		}
 	}
 }
 
-func (q *diskBackpressureQueue) findExpired(admittedBefore time.Time) (ps []*Proposal) {
+func (q *diskBackpressureQueue) findExpiredProposals(admittedBefore time.Time) (ps []*Proposal) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.queuedProposals) == 0 || !q.queuedProposals[0].admittedAt.Before(admittedBefore) {

@@ -74,7 +74,7 @@ type resultRecorder struct {
 	appendName string
 }
 
-func (e resultRecorder) Ended(res actors.ProposeResult) {
+func (e resultRecorder) OnResult(res actors.ProposeResult) {
 	e.fixture.errorsByAppendName[e.appendName] = res.Err
 }
 
@@ -106,7 +106,7 @@ func (q *queueFixture) wantEmpty() {
 
 func TestDiskQueuePreservesOrder(t *testing.T) {
 	q, h := newQueueFixture(t), &dispatch.Hosted{}
-	const third = windowBytesMin / 3
+	const third = dispatchWindowBytesMin / 3
 	q.admitAndSend(h, third, "a", "b")
 	q.admitAndSend(h, third, "c", "d")
 	q.fakeDispatcher.wantPending("a b c")
@@ -116,7 +116,7 @@ func TestDiskQueuePreservesOrder(t *testing.T) {
 	q.fakeDispatcher.completeOldest(1)
 	q.fakeDispatcher.wantPending("b c d e")
 	q.fakeDispatcher.completeOldest(4)
-	q.admitAndSend(h, windowBytesMin+1, "large")
+	q.admitAndSend(h, dispatchWindowBytesMin+1, "large")
 	q.admitAndSend(h, 1, "small")
 	q.fakeDispatcher.wantPending("large")
 	q.fakeDispatcher.completeOldest(1)
@@ -127,9 +127,9 @@ func TestDiskQueuePreservesOrder(t *testing.T) {
 
 func TestDiskQueueWindowFollowsWriteRate(t *testing.T) {
 	q, h := newQueueFixture(t), &dispatch.Hosted{}
-	q.fakeDispatcher.logBytesPerSecond = 4 * 3 * windowBytesMin
-	q.admitAndSend(h, windowBytesMin, "a", "b")
-	q.admitAndSend(h, windowBytesMin, "c")
+	q.fakeDispatcher.logBytesPerSecond = 4 * 3 * dispatchWindowBytesMin
+	q.admitAndSend(h, dispatchWindowBytesMin, "a", "b")
+	q.admitAndSend(h, dispatchWindowBytesMin, "c")
 	q.admitAndSend(h, 1, "d")
 	q.fakeDispatcher.wantPending("a b c")
 	q.fakeDispatcher.completeOldest(1)
@@ -138,7 +138,7 @@ func TestDiskQueueWindowFollowsWriteRate(t *testing.T) {
 
 func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
 	q, h := newQueueFixture(t), &dispatch.Hosted{}
-	q.admitAndSend(h, windowBytesMin, "a")
+	q.admitAndSend(h, dispatchWindowBytesMin, "a")
 	given := q.admitAndSend(h, 1, "b", "c", "d")
 	// Fail append b without releasing its capacity, as a timeout does.
 	given[0].deliverResult(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
@@ -151,16 +151,16 @@ func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
 
 func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
 	q, one, other := newQueueFixture(t), &dispatch.Hosted{}, &dispatch.Hosted{}
-	q.admitAndSend(one, windowBytesMin, "a")
+	q.admitAndSend(one, dispatchWindowBytesMin, "a")
 	q.admitAndSend(one, 1, "b")
 	q.now = q.now.Add(time.Second)
 	q.admitAndSend(other, 1, "c")
 	q.admitAndSend(one, 1, "d")
-	q.backpressureQueue.rejectExpiredAppends(q.now.Add(queueTimeout - time.Second))
+	q.backpressureQueue.rejectExpiredAppends(q.now.Add(diskQueueTimeout - time.Second))
 	if len(q.errorsByAppendName) != 0 {
 		t.Fatalf("refused early: %v", q.errorsByAppendName)
 	}
-	q.backpressureQueue.rejectExpiredAppends(q.now.Add(queueTimeout - time.Second/2))
+	q.backpressureQueue.rejectExpiredAppends(q.now.Add(diskQueueTimeout - time.Second/2))
 	wantReason(t, q.errorsByAppendName["b"], reason.Overloaded)
 	wantReason(t, q.errorsByAppendName["d"], reason.Overloaded)
 	q.fakeDispatcher.completeOldest(1)
@@ -171,12 +171,12 @@ func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
 
 func TestDiskQueueEmptiesWhenReplicaStops(t *testing.T) {
 	q, h := newQueueFixture(t), &dispatch.Hosted{}
-	q.admitAndSend(h, windowBytesMin, "a")
+	q.admitAndSend(h, dispatchWindowBytesMin, "a")
 	var names []string
 	for i := range 1000 {
 		names = append(names, fmt.Sprint(i))
 	}
-	q.admitAndSend(h, windowBytesMin/2, names[:4]...)
+	q.admitAndSend(h, dispatchWindowBytesMin/2, names[:4]...)
 	q.admitAndSend(h, 1, names[4:]...)
 	q.fakeDispatcher.replicaStopped = true
 	q.fakeDispatcher.completeOldest(1)
@@ -189,7 +189,7 @@ func TestDiskQueueEmptiesWhenReplicaStops(t *testing.T) {
 // An append that waits for its transaction coordinator does not delay other partitions' appends.
 func TestDiskQueueSkipsCoordinatorWait(t *testing.T) {
 	q := newQueueFixture(t)
-	waiting := q.admitAndSend(&dispatch.Hosted{}, windowBytesMin, "transactional")[0]
+	waiting := q.admitAndSend(&dispatch.Hosted{}, dispatchWindowBytesMin, "transactional")[0]
 	q.admitAndSend(&dispatch.Hosted{}, 1, "a")
 	q.fakeDispatcher.wantPending("transactional")
 	must(t, waiting.BeginCoordinatorWait())
@@ -203,8 +203,8 @@ func TestDiskQueueSkipsCoordinatorWait(t *testing.T) {
 
 func TestCoordinatorWaitIsLimited(t *testing.T) {
 	q := newQueueFixture(t)
-	send := func() *Proposal { return q.admitAndSend(&dispatch.Hosted{}, windowBytesMin, "a")[0] }
-	const fitting = nodeBytesMax / awaitingCoordinatorDivisor / windowBytesMin
+	send := func() *Proposal { return q.admitAndSend(&dispatch.Hosted{}, dispatchWindowBytesMin, "a")[0] }
+	const fitting = nodeInFlightBytesDefault / coordinatorWaitLimitDivisor / dispatchWindowBytesMin
 	var last *Proposal
 	for range fitting {
 		last = send()

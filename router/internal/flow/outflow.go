@@ -17,12 +17,12 @@ const (
 	// BufferWaitersMax limits the number of calls that wait for buffer space in AwaitSpace. Each
 	// waiting call may use memory for unread data in its gRPC receive window.
 	BufferWaitersMax = 256
-	// clientStallMax is how long a client may stop reading while other calls wait for space.
-	clientStallMax = 2 * time.Second
-	// forwardedStallMax is how long a peer node may stop reading the responses that it relays to
-	// its own client, while other calls wait for buffer space. It is longer than clientStallMax, so
-	// that the peer can disconnect its stalled client first.
-	forwardedStallMax = 15 * time.Second
+	// clientStallTimeout is how long a client may stop reading while other calls wait for space.
+	clientStallTimeout = 2 * time.Second
+	// forwardingNodeStallTimeout is how long a peer node may stop reading the responses that it
+	// relays to its own client, while other calls wait for buffer space. It is longer than
+	// clientStallTimeout, so that the peer can disconnect its stalled client first.
+	forwardingNodeStallTimeout = 15 * time.Second
 )
 
 // BufferLimiter limits the total memory held by responses that clients have not read yet.
@@ -36,18 +36,18 @@ const (
 type BufferLimiter struct {
 	bytesMax, hostBytesMax int64
 
-	mu                   sync.Mutex
-	usedBytes            int64
-	bytesByHost          map[string]int64
-	sharesWithActiveSend map[*BufferShare]struct{}
-	waitingCalls         int                       // number of calls blocked in AwaitSpace
-	waitersByHost        map[string]*hostWaitQueue // waiting calls, by client host
-	waitingHosts         []string                  // the hosts that have waiting calls, in round-robin order
-	evictTimer           *time.Timer               // runs evictStalledClients while calls are waiting
+	mu                  sync.Mutex
+	usedBytes           int64
+	bytesByHost         map[string]int64
+	sendingReservations map[*BufferReservation]struct{}
+	awaitSpaceCallCount int                       // number of calls blocked in AwaitSpace
+	waitersByHost       map[string]*hostWaitQueue // waiting calls, by client host
+	waitingHosts        []string                  // the hosts that have waiting calls, in round-robin order
+	evictTimer          *time.Timer               // runs evictStalledClients while calls are waiting
 }
 
-// BufferShare tracks the buffer space that one call has reserved from a [BufferLimiter].
-type BufferShare struct {
+// BufferReservation tracks the buffer space that one call has reserved from a [BufferLimiter].
+type BufferReservation struct {
 	limiter    *BufferLimiter
 	ctx        context.Context // the call's context, which identifies its connection
 	clientHost string
@@ -67,7 +67,7 @@ type BufferShare struct {
 // the limit is ResponseBufferBytesMax.
 func NewBufferLimiter(bytesMax int) *BufferLimiter {
 	limit := int64(cmp.Or(bytesMax, ResponseBufferBytesMax))
-	o := &BufferLimiter{bytesMax: limit, hostBytesMax: limit / HostBufferLimitDivisor, bytesByHost: map[string]int64{}, sharesWithActiveSend: map[*BufferShare]struct{}{}, waitersByHost: map[string]*hostWaitQueue{}}
+	o := &BufferLimiter{bytesMax: limit, hostBytesMax: limit / HostBufferLimitDivisor, bytesByHost: map[string]int64{}, sendingReservations: map[*BufferReservation]struct{}{}, waitersByHost: map[string]*hostWaitQueue{}}
 	o.evictTimer = time.AfterFunc(0, o.evictStalledClients)
 	o.evictTimer.Stop()
 	return o
@@ -75,40 +75,40 @@ func NewBufferLimiter(bytesMax int) *BufferLimiter {
 
 // BufferUsage is a snapshot of a [BufferLimiter].
 type BufferUsage struct {
-	ReservedBytes int64 // bytes reserved by all calls
-	ClientHosts   int   // number of client hosts that have reserved bytes
-	BlockedSends  int   // calls that are blocked sending a response
-	WaitingCalls  int   // calls that are blocked in [BufferShare.AwaitSpace]
+	ReservedBytes    int64 // bytes reserved by all calls
+	ClientHostCount  int   // number of client hosts that have reserved bytes
+	BlockedSendCount int   // calls that are blocked sending a response
+	WaitingCallCount int   // calls that are blocked in [BufferReservation.AwaitSpace]
 }
 
 // Usage returns the current use of the buffer.
 func (o *BufferLimiter) Usage() BufferUsage {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return BufferUsage{ReservedBytes: o.usedBytes, ClientHosts: len(o.bytesByHost), BlockedSends: len(o.sharesWithActiveSend), WaitingCalls: o.waitingCalls}
+	return BufferUsage{ReservedBytes: o.usedBytes, ClientHostCount: len(o.bytesByHost), BlockedSendCount: len(o.sendingReservations), WaitingCallCount: o.awaitSpaceCallCount}
 }
 
 // HostBytesMax returns how many bytes the clients of one host may reserve in total.
 func (o *BufferLimiter) HostBytesMax() int64 { return o.hostBytesMax }
 
-// OpenShare returns a BufferShare through which one call reserves buffer space. It starts with no
-// bytes reserved. forwarded is true if the call comes from another node.
-func (o *BufferLimiter) OpenShare(ctx context.Context, host string, forwarded bool) *BufferShare {
-	s := &BufferShare{limiter: o, ctx: ctx, clientHost: host, stallTimeout: clientStallMax}
+// NewReservation returns a BufferReservation through which one call reserves buffer space. It
+// starts with no bytes reserved. forwarded is true if the call comes from another node.
+func (o *BufferLimiter) NewReservation(ctx context.Context, host string, forwarded bool) *BufferReservation {
+	s := &BufferReservation{limiter: o, ctx: ctx, clientHost: host, stallTimeout: clientStallTimeout}
 	if forwarded {
-		s.stallTimeout = forwardedStallMax
+		s.stallTimeout = forwardingNodeStallTimeout
 	}
 	return s
 }
 
 // fitsWithinLimits reports whether n more bytes are within the total and per-host limits. The
 // caller must hold s.limiter.mu.
-func (s *BufferShare) fitsWithinLimits(n int64) bool {
+func (s *BufferReservation) fitsWithinLimits(n int64) bool {
 	return s.limiter.usedBytes+n <= s.limiter.bytesMax && s.limiter.bytesByHost[s.clientHost]+n <= s.limiter.hostBytesMax
 }
 
 // TryTake reserves n bytes if they fit, and reports whether it did.
-func (s *BufferShare) TryTake(n int64) bool {
+func (s *BufferReservation) TryTake(n int64) bool {
 	s.limiter.mu.Lock()
 	defer s.limiter.mu.Unlock()
 	if !s.fitsWithinLimits(n) {
@@ -121,7 +121,7 @@ func (s *BufferShare) TryTake(n int64) bool {
 // TakeOrReject reserves n bytes for a message that has already been received, or returns OVERLOADED
 // if they do not fit. It does not wait, because the message would occupy untracked memory
 // meanwhile. To make the error rare, call AwaitSpace before receiving the message.
-func (s *BufferShare) TakeOrReject(n int64) error {
+func (s *BufferReservation) TakeOrReject(n int64) error {
 	if s.TryTake(n) {
 		return nil
 	}
@@ -130,7 +130,7 @@ func (s *BufferShare) TakeOrReject(n int64) error {
 
 // Take reserves n bytes, and waits for space if necessary. To avoid deadlock, the caller must first
 // flush any earlier responses for which it still holds space.
-func (s *BufferShare) Take(ctx context.Context, n int64) error {
+func (s *BufferReservation) Take(ctx context.Context, n int64) error {
 	if s.TryTake(n) {
 		return nil
 	}
@@ -139,34 +139,34 @@ func (s *BufferShare) Take(ctx context.Context, n int64) error {
 
 // AwaitSpace waits until n bytes would fit, without reserving them. At most BufferWaitersMax calls
 // may wait, because data sent to a waiting call also occupies memory.
-func (s *BufferShare) AwaitSpace(ctx context.Context, n int64) error {
+func (s *BufferReservation) AwaitSpace(ctx context.Context, n int64) error {
 	if s.HasSpace(n) {
 		return nil
 	}
-	defer s.limiter.addWaitingCalls(-1)
-	if s.limiter.addWaitingCalls(1) > BufferWaitersMax {
+	defer s.limiter.addAwaitSpaceCalls(-1)
+	if s.limiter.addAwaitSpaceCalls(1) > BufferWaitersMax {
 		return reason.Errorf(reason.Overloaded, "this node's response buffer is full and %d calls are already waiting for space; retry later", BufferWaitersMax)
 	}
 	return s.enqueueAndWait(ctx, n, false)
 }
 
-// addWaitingCalls adds n to the number of calls blocked in AwaitSpace and returns the new count.
-func (o *BufferLimiter) addWaitingCalls(n int) (waiting int) {
+// addAwaitSpaceCalls adds n to the number of calls blocked in AwaitSpace and returns the new count.
+func (o *BufferLimiter) addAwaitSpaceCalls(n int) (waiting int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.waitingCalls += n
-	return o.waitingCalls
+	o.awaitSpaceCallCount += n
+	return o.awaitSpaceCallCount
 }
 
 // HasSpace reports whether n more bytes currently fit.
-func (s *BufferShare) HasSpace(n int64) bool {
+func (s *BufferReservation) HasSpace(n int64) bool {
 	s.limiter.mu.Lock()
 	defer s.limiter.mu.Unlock()
 	return s.fitsWithinLimits(n)
 }
 
 // Give releases n reserved bytes of buffer space.
-func (s *BufferShare) Give(n int64) {
+func (s *BufferReservation) Give(n int64) {
 	s.limiter.mu.Lock()
 	defer s.limiter.mu.Unlock()
 	s.adjustReservedBytes(-n)
@@ -174,7 +174,7 @@ func (s *BufferShare) Give(n int64) {
 
 // Close releases all buffer space that s has reserved. Later reservations and releases have no
 // effect.
-func (s *BufferShare) Close() {
+func (s *BufferReservation) Close() {
 	s.limiter.mu.Lock()
 	defer s.limiter.mu.Unlock()
 	s.adjustReservedBytes(-s.reservedBytes)
@@ -183,25 +183,25 @@ func (s *BufferShare) Close() {
 
 // TrackSend calls send and measures how long it blocks, to detect a client that has stopped
 // reading. send must block until the client has read enough earlier data or has disconnected.
-func (s *BufferShare) TrackSend(send func() error) error {
+func (s *BufferReservation) TrackSend(send func() error) error {
 	s.setSendingSince(time.Now())
 	defer s.setSendingSince(time.Time{})
 	return send()
 }
 
-func (s *BufferShare) setSendingSince(since time.Time) {
+func (s *BufferReservation) setSendingSince(since time.Time) {
 	s.limiter.mu.Lock()
 	defer s.limiter.mu.Unlock()
 	if s.sendingSince = since; since.IsZero() {
-		delete(s.limiter.sharesWithActiveSend, s)
+		delete(s.limiter.sendingReservations, s)
 		return
 	}
-	s.limiter.sharesWithActiveSend[s] = struct{}{}
+	s.limiter.sendingReservations[s] = struct{}{}
 }
 
 // adjustReservedBytes changes the bytes that s has reserved by n. If n is negative, it grants the
 // freed space to waiting calls. The caller must hold s.limiter.mu.
-func (s *BufferShare) adjustReservedBytes(n int64) {
+func (s *BufferReservation) adjustReservedBytes(n int64) {
 	if s.closed || n == 0 {
 		return
 	}

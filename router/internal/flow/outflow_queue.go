@@ -12,7 +12,7 @@ import (
 
 // bufferWaiter is a call that waits for buffer space.
 type bufferWaiter struct {
-	share          *BufferShare
+	reservation    *BufferReservation
 	requestedBytes int64
 	reservesSpace  bool          // true for Take; false for AwaitSpace, which reserves nothing
 	granted        chan struct{} // closed when space is available
@@ -44,8 +44,8 @@ func (l *hostWaitQueue) empty() bool {
 // enqueueAndWait blocks until n bytes fit in the buffer, and reserves them if reserve is true. The
 // waiters of one host are served in FIFO order, and hosts are served round-robin. Each waiter has
 // its own channel, because waking thousands of waiters on every release would be expensive.
-func (s *BufferShare) enqueueAndWait(ctx context.Context, n int64, reserve bool) error {
-	w := &bufferWaiter{share: s, requestedBytes: n, reservesSpace: reserve, granted: make(chan struct{})}
+func (s *BufferReservation) enqueueAndWait(ctx context.Context, n int64, reserve bool) error {
+	w := &bufferWaiter{reservation: s, requestedBytes: n, reservesSpace: reserve, granted: make(chan struct{})}
 	s.limiter.enqueue(w)
 	select {
 	case <-w.granted:
@@ -61,11 +61,11 @@ func (s *BufferShare) enqueueAndWait(ctx context.Context, n int64, reserve bool)
 func (o *BufferLimiter) enqueue(w *bufferWaiter) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	l := o.waitersByHost[w.share.clientHost]
+	l := o.waitersByHost[w.reservation.clientHost]
 	if l == nil {
 		l = new(hostWaitQueue)
-		o.waitersByHost[w.share.clientHost] = l
-		o.waitingHosts = append(o.waitingHosts, w.share.clientHost)
+		o.waitersByHost[w.reservation.clientHost] = l
+		o.waitingHosts = append(o.waitingHosts, w.reservation.clientHost)
 	}
 	w.queueElement = l.listFor(w).PushBack(w)
 	if l.first() == w {
@@ -82,7 +82,7 @@ func (o *BufferLimiter) cancelWaiter(w *bufferWaiter) bool {
 		return false
 	default:
 	}
-	first := o.waitersByHost[w.share.clientHost].first() == w
+	first := o.waitersByHost[w.reservation.clientHost].first() == w
 	o.removeWaiter(w)
 	if first { // the next waiter may need less space, and so may fit now
 		o.grantSpaceToWaiters(true)
@@ -93,7 +93,7 @@ func (o *BufferLimiter) cancelWaiter(w *bufferWaiter) bool {
 // removeWaiter deletes a waiter from its host's queue, and drops the host if its queue becomes
 // empty. The caller must hold o.mu.
 func (o *BufferLimiter) removeWaiter(w *bufferWaiter) {
-	host := w.share.clientHost
+	host := w.reservation.clientHost
 	l := o.waitersByHost[host]
 	l.listFor(w).Remove(w.queueElement)
 	if !l.empty() {
@@ -123,11 +123,11 @@ func (o *BufferLimiter) grantSpaceToNextWaiter() bool {
 	for i, host := range o.waitingHosts {
 		w := o.waitersByHost[host].first()
 		switch {
-		case w.share.fitsWithinLimits(w.requestedBytes):
+		case w.reservation.fitsWithinLimits(w.requestedBytes):
 			o.waitingHosts = append(slices.Delete(o.waitingHosts, i, i+1), host)
 			o.removeWaiter(w)
 			if w.reservesSpace {
-				w.share.adjustReservedBytes(w.requestedBytes)
+				w.reservation.adjustReservedBytes(w.requestedBytes)
 			}
 			close(w.granted)
 			return true
@@ -149,16 +149,16 @@ func (o *BufferLimiter) evictStalledClients() {
 
 // selectEvictions returns the stalled clients to disconnect, so that the first waiting call of each
 // host gets its space. It also schedules the next check.
-func (o *BufferLimiter) selectEvictions(now time.Time) (victims []*BufferShare) {
+func (o *BufferLimiter) selectEvictions(now time.Time) (victims []*BufferReservation) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.waitingHosts) == 0 {
 		return nil
 	}
-	next := clientStallMax
+	next := clientStallTimeout
 	for _, host := range o.waitingHosts {
 		w := o.waitersByHost[host].first()
-		some, again := o.selectStalledClients(w.share, w.requestedBytes, now)
+		some, again := o.selectStalledClients(w.reservation, w.requestedBytes, now)
 		victims, next = append(victims, some...), min(next, again)
 		if o.usedBytes+w.requestedBytes > o.bytesMax {
 			// The buffer is full; later hosts wait behind this one, so evict nothing for them yet.
@@ -172,14 +172,14 @@ func (o *BufferLimiter) selectEvictions(now time.Time) (victims []*BufferShare) 
 // selectStalledClients selects the clients to disconnect so that the waiting call can reserve n
 // bytes. It picks the longest-stalled clients first, until enough space would be free. The bytes of
 // clients that are already being disconnected count as free. The caller must hold o.mu.
-func (o *BufferLimiter) selectStalledClients(waiting *BufferShare, n int64, now time.Time) (victims []*BufferShare, nextCheckIn time.Duration) {
+func (o *BufferLimiter) selectStalledClients(waiting *BufferReservation, n int64, now time.Time) (victims []*BufferReservation, nextCheckIn time.Duration) {
 	// If the waiting call would exceed its host's limit, only disconnecting clients of the same
 	// host frees space that it can use.
 	hostExcess := o.bytesByHost[waiting.clientHost] + n - o.hostBytesMax
 	need := max(hostExcess, o.usedBytes+n-o.bytesMax)
-	nextCheckIn = clientStallMax
-	var stalled []*BufferShare
-	for s := range o.sharesWithActiveSend {
+	nextCheckIn = clientStallTimeout
+	var stalled []*BufferReservation
+	for s := range o.sendingReservations {
 		if at := guard.LastWriteProgress(s.ctx); at.After(s.sendingSince) {
 			s.sendingSince = at
 		}
@@ -193,7 +193,7 @@ func (o *BufferLimiter) selectStalledClients(waiting *BufferShare, n int64, now 
 			stalled = append(stalled, s)
 		}
 	}
-	slices.SortFunc(stalled, func(a, b *BufferShare) int {
+	slices.SortFunc(stalled, func(a, b *BufferReservation) int {
 		return cmp.Or(a.sendingSince.Compare(b.sendingSince), cmp.Compare(b.reservedBytes, a.reservedBytes))
 	})
 	for _, s := range stalled {

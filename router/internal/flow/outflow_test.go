@@ -16,18 +16,18 @@ import (
 
 const hostBufferBytesMax = ResponseBufferBytesMax / HostBufferLimitDivisor
 
-// openClientShare returns the BufferShare for a call that comes from a client, not from another
-// node.
-func openClientShare(ctx context.Context, o *BufferLimiter, host string) *BufferShare {
-	return o.OpenShare(ctx, host, false)
+// newClientReservation returns the BufferReservation for a call that comes from a client, not from
+// another node.
+func newClientReservation(ctx context.Context, o *BufferLimiter, host string) *BufferReservation {
+	return o.NewReservation(ctx, host, false)
 }
 
 func TestBufferEvictsLongestStalledClient(t *testing.T) {
 	o, began := NewBufferLimiter(0), time.Now()
 	at := func(d time.Duration) time.Time { return began.Add(d) }
-	first, second, node := openClientShare(t.Context(), o, "a"), openClientShare(t.Context(), o, "b"), o.OpenShare(t.Context(), "c", true)
-	idle, elsewhere := openClientShare(t.Context(), o, "d"), openClientShare(t.Context(), o, "e")
-	for s, has := range map[*BufferShare]struct {
+	first, second, node := newClientReservation(t.Context(), o, "a"), newClientReservation(t.Context(), o, "b"), o.NewReservation(t.Context(), "c", true)
+	idle, elsewhere := newClientReservation(t.Context(), o, "d"), newClientReservation(t.Context(), o, "e")
+	for s, has := range map[*BufferReservation]struct {
 		bytes int64
 		since time.Duration
 	}{node: {16 << 20, 0}, idle: {0, 0}, first: {8 << 20, time.Second / 2}, second: {8 << 20, time.Second}} {
@@ -36,25 +36,25 @@ func TestBufferEvictsLongestStalledClient(t *testing.T) {
 		}
 		s.setSendingSince(at(has.since))
 	}
-	if !openClientShare(t.Context(), o, "f").TryTake(32<<20) || elsewhere.TryTake(1) {
+	if !newClientReservation(t.Context(), o, "f").TryTake(32<<20) || elsewhere.TryTake(1) {
 		t.Fatal("64 MiB, and no more")
 	}
 	for _, step := range []struct {
 		wanted  int64
 		now     time.Duration
-		victims []*BufferShare
+		victims []*BufferReservation
 		next    time.Duration
 	}{
 		{1, 2 * time.Second, nil, time.Second / 2},
-		{1, 5 * time.Second, []*BufferShare{first}, clientStallMax},
+		{1, 5 * time.Second, []*BufferReservation{first}, clientStallTimeout},
 		// The bytes of the client that the previous step evicted already count as free.
-		{8 << 20, 5 * time.Second, nil, clientStallMax},
-		{9 << 20, 5 * time.Second, []*BufferShare{second}, clientStallMax},
+		{8 << 20, 5 * time.Second, nil, clientStallTimeout},
+		{9 << 20, 5 * time.Second, []*BufferReservation{second}, clientStallTimeout},
 		// A call that another node forwarded may stall for longer before it is evicted.
-		{17 << 20, 5 * time.Second, nil, clientStallMax},
-		{17 << 20, time.Hour, []*BufferShare{node}, clientStallMax},
+		{17 << 20, 5 * time.Second, nil, clientStallTimeout},
+		{17 << 20, time.Hour, []*BufferReservation{node}, clientStallTimeout},
 		// A client that holds no buffer space is never evicted.
-		{hostBufferBytesMax, time.Hour, nil, clientStallMax},
+		{hostBufferBytesMax, time.Hour, nil, clientStallTimeout},
 	} {
 		victims, next := o.selectStalledClients(elsewhere, step.wanted, at(step.now))
 		if !slices.Equal(victims, step.victims) || next != step.next {
@@ -77,7 +77,7 @@ func TestBufferKeepsClientThatMakesProgress(t *testing.T) {
 	defer func() { must(t, errors.Join(client.Close(), server.Close(), listener.Close())) }()
 
 	o, began := NewBufferLimiter(0), time.Now()
-	slow, waiting := openClientShare(guard.ContextWithConn(t.Context(), server), o, "host"), openClientShare(t.Context(), o, "host")
+	slow, waiting := newClientReservation(guard.ContextWithConn(t.Context(), server), o, "host"), newClientReservation(t.Context(), o, "host")
 	must(t, slow.Take(t.Context(), hostBufferBytesMax))
 	slow.setSendingSince(began.Add(-time.Hour))
 	part, written := make([]byte, 1<<20), make(chan error, 1)
@@ -87,25 +87,25 @@ func TestBufferKeepsClientThatMakesProgress(t *testing.T) {
 	if victims, _ := o.selectStalledClients(waiting, 1, began); len(victims) != 0 {
 		t.Error("evicted a client that is making progress")
 	}
-	if victims, _ := o.selectStalledClients(waiting, 1, time.Now().Add(clientStallMax)); len(victims) != 1 {
+	if victims, _ := o.selectStalledClients(waiting, 1, time.Now().Add(clientStallTimeout)); len(victims) != 1 {
 		t.Error("kept a client that has stopped making progress")
 	}
 }
 
 func TestBufferHostLimitEvictsOnlyThatHost(t *testing.T) {
 	o, long := NewBufferLimiter(0), time.Now().Add(time.Hour)
-	other, own := openClientShare(t.Context(), o, "other"), openClientShare(t.Context(), o, "host")
-	for _, s := range []*BufferShare{other, own} {
+	other, own := newClientReservation(t.Context(), o, "other"), newClientReservation(t.Context(), o, "host")
+	for _, s := range []*BufferReservation{other, own} {
 		if !s.TryTake(hostBufferBytesMax - 10) {
 			t.Fatal("the initial reservation failed")
 		}
 		s.setSendingSince(time.Now())
 	}
-	waiting := openClientShare(t.Context(), o, "host")
-	if waiting.TryTake(11) || !waiting.TryTake(10) || !openClientShare(t.Context(), o, "third").TryTake(10) {
+	waiting := newClientReservation(t.Context(), o, "host")
+	if waiting.TryTake(11) || !waiting.TryTake(10) || !newClientReservation(t.Context(), o, "third").TryTake(10) {
 		t.Error("a host may have half of it")
 	}
-	if victims, _ := o.selectStalledClients(waiting, 1, long); !slices.Equal(victims, []*BufferShare{own}) {
+	if victims, _ := o.selectStalledClients(waiting, 1, long); !slices.Equal(victims, []*BufferReservation{own}) {
 		t.Errorf("evicted %+v, want only the client on the same host", victims)
 	}
 	if victims, _ := o.selectStalledClients(waiting, hostBufferBytesMax, long); len(victims) != 0 {
@@ -115,7 +115,7 @@ func TestBufferHostLimitEvictsOnlyThatHost(t *testing.T) {
 
 // startWaitingForSpace starts waiting for n bytes in a goroutine, and returns once the waiter is
 // queued.
-func (s *BufferShare) startWaitingForSpace(t *testing.T, n int64, reserve bool) (served <-chan error) {
+func (s *BufferReservation) startWaitingForSpace(t *testing.T, n int64, reserve bool) (served <-chan error) {
 	t.Helper()
 	waiting := func() (n int) {
 		s.limiter.mu.Lock()
@@ -133,13 +133,13 @@ func (s *BufferShare) startWaitingForSpace(t *testing.T, n int64, reserve bool) 
 
 func TestBufferServesHostsRoundRobin(t *testing.T) {
 	o, ctx := NewBufferLimiter(0), testkit.Context(t)
-	a, b, other := openClientShare(ctx, o, "a"), openClientShare(ctx, o, "b"), openClientShare(ctx, o, "c")
-	for _, s := range []*BufferShare{a, b} {
+	a, b, other := newClientReservation(ctx, o, "a"), newClientReservation(ctx, o, "b"), newClientReservation(ctx, o, "c")
+	for _, s := range []*BufferReservation{a, b} {
 		must(t, s.Take(ctx, hostBufferBytesMax)) // together they fill the buffer
 	}
-	much := openClientShare(ctx, o, "a").startWaitingForSpace(t, 4<<20, true)
-	little := openClientShare(ctx, o, "a").startWaitingForSpace(t, 1, true)
-	asks := openClientShare(ctx, o, "a").startWaitingForSpace(t, 1<<20, false)
+	much := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 4<<20, true)
+	little := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 1, true)
+	asks := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 1<<20, false)
 	another := other.startWaitingForSpace(t, 3<<20, true)
 	held := func(want int64, what string) {
 		t.Helper()
@@ -159,7 +159,7 @@ func TestBufferServesHostsRoundRobin(t *testing.T) {
 	b.Give(4 << 20)
 	held(60<<20, "a host that may not have more")
 	// A host at its limit does not block other hosts.
-	must(t, openClientShare(ctx, o, "d").Take(ctx, 1<<20))
+	must(t, newClientReservation(ctx, o, "d").Take(ctx, 1<<20))
 	a.Give(2 << 20)
 	must(t, <-much)
 	select {
@@ -177,14 +177,14 @@ func TestBufferServesHostsRoundRobin(t *testing.T) {
 
 func TestBufferCanceledWaiterUnblocksNext(t *testing.T) {
 	o, ctx := NewBufferLimiter(0), testkit.Context(t)
-	full := openClientShare(ctx, o, "a")
+	full := newClientReservation(ctx, o, "a")
 	must(t, full.Take(ctx, hostBufferBytesMax-5))
 	gone, cancel := context.WithCancel(ctx)
-	wanted := openClientShare(gone, o, "a")
+	wanted := newClientReservation(gone, o, "a")
 	left := make(chan error, 1)
 	go func() { left <- wanted.enqueueAndWait(gone, 6, true) }()
 	testkit.Eventually(t, "one waits", func() bool { o.mu.Lock(); defer o.mu.Unlock(); return len(o.waitingHosts) == 1 })
-	behind := openClientShare(ctx, o, "a").startWaitingForSpace(t, 5, true)
+	behind := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 5, true)
 	cancel()
 	if err := <-left; !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
@@ -194,7 +194,7 @@ func TestBufferCanceledWaiterUnblocksNext(t *testing.T) {
 
 func TestBufferTakeWaitsForRelease(t *testing.T) {
 	o, ctx := NewBufferLimiter(0), testkit.Context(t)
-	full, waiting := openClientShare(ctx, o, "host"), openClientShare(ctx, o, "host")
+	full, waiting := newClientReservation(ctx, o, "host"), newClientReservation(ctx, o, "host")
 	must(t, full.Take(ctx, hostBufferBytesMax))
 	short, cancel := context.WithCancel(ctx)
 	cancel()
@@ -219,7 +219,7 @@ func TestBufferTakeWaitsForRelease(t *testing.T) {
 
 func TestFullBufferRejectsExcessCalls(t *testing.T) {
 	o, ctx := NewBufferLimiter(0), testkit.Context(t)
-	full, s := openClientShare(ctx, o, "host"), openClientShare(ctx, o, "host")
+	full, s := newClientReservation(ctx, o, "host"), newClientReservation(ctx, o, "host")
 	must(t, full.Take(ctx, hostBufferBytesMax-10))
 	must(t, s.AwaitSpace(ctx, 10))
 	if must(t, s.TakeOrReject(10)); s.reservedBytes != 10 {
@@ -228,13 +228,13 @@ func TestFullBufferRejectsExcessCalls(t *testing.T) {
 	wantReason(t, s.TakeOrReject(1), reason.Overloaded)
 	waited := make(chan error)
 	go func() { waited <- s.AwaitSpace(ctx, 1) }()
-	testkit.Eventually(t, "one waits", func() bool { return o.addWaitingCalls(0) == 1 })
-	o.addWaitingCalls(BufferWaitersMax - 1)
-	wantReason(t, openClientShare(ctx, o, "host").AwaitSpace(ctx, 1), reason.Overloaded)
-	must(t, openClientShare(ctx, o, "another").AwaitSpace(ctx, 1))
+	testkit.Eventually(t, "one waits", func() bool { return o.addAwaitSpaceCalls(0) == 1 })
+	o.addAwaitSpaceCalls(BufferWaitersMax - 1)
+	wantReason(t, newClientReservation(ctx, o, "host").AwaitSpace(ctx, 1), reason.Overloaded)
+	must(t, newClientReservation(ctx, o, "another").AwaitSpace(ctx, 1))
 	full.Close()
 	must(t, <-waited)
-	if n := o.addWaitingCalls(0); n != BufferWaitersMax-1 {
+	if n := o.addAwaitSpaceCalls(0); n != BufferWaitersMax-1 {
 		t.Errorf("%d wait", n)
 	}
 }
@@ -242,5 +242,5 @@ func TestFullBufferRejectsExcessCalls(t *testing.T) {
 func (o *BufferLimiter) currentUsage() (bytes int64, sending int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.usedBytes, len(o.sharesWithActiveSend)
+	return o.usedBytes, len(o.sendingReservations)
 }

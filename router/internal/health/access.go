@@ -25,7 +25,7 @@ func (c *ClusterView) missingNodeCertProblems() []*multiraftv1.HealthReason {
 			"the node's TLS certificate (--client-tls-cert) does not contain its node ID. Because authorization is enabled, the other nodes reject requests that this node forwards",
 			fmt.Sprintf("issue a new node certificate: mrctl cert node DIR %d HOST (DIR is the directory of your CA). Replace the node's --client-tls-cert and --client-tls-key files with the new certificate and key; no restart is needed", id))
 	}
-	return nodes.findingsWithOmittedCount()
+	return nodes.findingsWithOverflowSummary()
 }
 
 // plaintextListenerNotes returns an informational note for each node that accepts plaintext as well
@@ -39,7 +39,7 @@ func (c *ClusterView) plaintextListenerNotes() []*multiraftv1.HealthReason {
 				"once all nodes have certificates and all clients use TLS, restart the node without --tls-optional")
 		}
 	}
-	return nodes.findingsWithOmittedCount()
+	return nodes.findingsWithOverflowSummary()
 }
 
 // unmatchableACLNotes returns a note for each stored ACL that can never match. Such ACLs do not
@@ -49,7 +49,7 @@ func (c *ClusterView) plaintextListenerNotes() []*multiraftv1.HealthReason {
 func unmatchableACLNotes(rules *acl.Rules) []*multiraftv1.HealthReason {
 	var denies, allows FindingList
 	for _, r := range rules.List() {
-		why := metadata.WhyNeverMatches(r)
+		why := metadata.WhyRuleNeverMatches(r)
 		if why == "" {
 			continue
 		}
@@ -60,7 +60,7 @@ func unmatchableACLNotes(rules *acl.Rules) []*multiraftv1.HealthReason {
 		list.Add(fmt.Sprintf("an ACL never matches: %s", quote.Printable(r.String())), why,
 			"first remove the ACL, then add a corrected one if you need it. To remove the ACL, run: "+removeACLCommand(r))
 	}
-	return append(denies.findingsWithOmittedCount(), allows.findingsWithOmittedCount()...)
+	return append(denies.findingsWithOverflowSummary(), allows.findingsWithOverflowSummary()...)
 }
 
 // removeACLCommand returns the command that removes exactly this ACL.
@@ -87,7 +87,7 @@ func anonymousAccessNotes(a *metadata.Access) []*multiraftv1.HealthReason {
 		return nil
 	}
 	for _, r := range a.Rules().Of(acl.AnyPrincipal) {
-		if !r.Deny && metadata.WhyNeverMatches(r) == "" && !a.Rules().Overrides(acl.AnonymousPrincipal, r) {
+		if !r.Deny && metadata.WhyRuleNeverMatches(r) == "" && !a.Rules().Overrides(acl.AnonymousPrincipal, r) {
 			return []*multiraftv1.HealthReason{{
 				What: "an ACL for User:* also admits anonymous clients",
 				Why:  fmt.Sprintf("the ACL %q applies to clients without credentials too, so a user who is denied can get access by leaving out the password", r),

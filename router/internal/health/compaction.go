@@ -27,5 +27,5 @@ func uncompactedTopicNotes(topics []*metav1.Topic, clusterVersion raftcore.Versi
 				try+quote.Command("mrctl topic alter %s --compaction on", t.GetName()))
 		}
 	}
-	return notes.findingsWithOmittedCount()
+	return notes.findingsWithOverflowSummary()
 }

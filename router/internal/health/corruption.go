@@ -30,7 +30,7 @@ func (c *ClusterView) corruptionProblems() []*multiraftv1.HealthReason {
 			}
 		}
 	}
-	return corrupt.findingsWithOmittedCount()
+	return corrupt.findingsWithOverflowSummary()
 }
 
 // corruptionAdvice returns how to repair a corrupt replica. The rebuild is automatic if the other
@@ -43,7 +43,7 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 		return fmt.Sprintf("the corrupt replica cannot be repaired because the partition has no other replica. Export the records that are still readable, then delete the topic: %s. Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))
 	case g.leader == 0:
 		return "start the nodes that are not alive: their replicas are needed to repair the corrupt replica"
-	case !max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureReplaceCorrupt):
+	case !max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureReplaceCorruptReplica):
 		return "upgrade all nodes and run mrctl cluster finalize, which enables automatic rebuilding of corrupt replicas. Alternatively, replace the replica manually: " + cliCommandsToReplaceReplica(g, raftcore.NodeID(st.GetNodeId()))
 	case st.GetFailure() == "" && len(g.voters) < 3:
 		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, replace the replica: " + cliCommandsToReplaceReplica(g, raftcore.NodeID(st.GetNodeId()))

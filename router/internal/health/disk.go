@@ -28,5 +28,5 @@ func (c *ClusterView) diskProblems() []*multiraftv1.HealthReason {
 				fmt.Sprintf("check the disk of node %d (iostat -x, dmesg). If the disk does not recover, stop the node; partitions stay available while a majority of their replicas is up", n.GetNodeId()))
 		}
 	}
-	return slices.Concat(stalled.findingsWithOmittedCount(), full.findingsWithOmittedCount())
+	return slices.Concat(stalled.findingsWithOverflowSummary(), full.findingsWithOverflowSummary())
 }

@@ -28,10 +28,10 @@ func (c *ClusterView) GroupsToRecheck() (groups []uint64) {
 	return groups
 }
 
-// UpdateReplicas replaces the replica statuses of the given Raft groups with the statuses in newer,
-// which holds a second response from each node. A node that is missing from newer keeps its old
-// statuses.
-func (in ClusterViewInput) UpdateReplicas(groups []uint64, newer map[raftcore.NodeID]*multiraftv1.NodeStatusResponse) {
+// UpdateReplicaStatuses replaces the replica statuses of the given Raft groups with the statuses in
+// newer, which holds a second response from each node. A node that is missing from newer keeps its
+// old statuses.
+func (in ClusterViewInput) UpdateReplicaStatuses(groups []uint64, newer map[raftcore.NodeID]*multiraftv1.NodeStatusResponse) {
 	for _, n := range in.Nodes {
 		if status := in.StatusByNode[n]; status != nil && newer[n] != nil {
 			status.Replicas = slices.DeleteFunc(status.Replicas, func(r *multiraftv1.ReplicaStatus) bool { return slices.Contains(groups, r.GetGroupId()) })

@@ -33,7 +33,7 @@ func TestRecheckFindsLeaderAfterTransfer(t *testing.T) {
 	if !slices.Equal(groups, []uint64{1}) {
 		t.Fatalf("during a transfer, groups to recheck = %v, want [1]", groups)
 	}
-	in.UpdateReplicas(groups, responses(2, 1, 2)) // node 3 does not respond to the second query
+	in.UpdateReplicaStatuses(groups, responses(2, 1, 2)) // node 3 does not respond to the second query
 	view := NewClusterView(in)
 	if g := view.raftGroups[0]; g.leader != 2 || len(g.nodesWithoutRunningReplica) > 0 || view.GroupsToRecheck() != nil {
 		t.Errorf("after the recheck, leader = %d and missing replicas = %v, want 2 and none", g.leader, g.nodesWithoutRunningReplica)

@@ -32,12 +32,12 @@ func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.Hea
 		list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
 			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is %s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", example))
 	}
-	return leading.findingsWithOmittedCount(), idle.findingsWithOmittedCount()
+	return leading.findingsWithOverflowSummary(), idle.findingsWithOverflowSummary()
 }
 
-// kafkaListenerClosedProblems returns a health problem for each node whose Kafka listener is not
+// closedKafkaListenerProblems returns a health problem for each node whose Kafka listener is not
 // serving yet. The cluster therefore counts as healthy only once Kafka clients can connect.
-func (c *ClusterView) kafkaListenerClosedProblems() []*multiraftv1.HealthReason {
+func (c *ClusterView) closedKafkaListenerProblems() []*multiraftv1.HealthReason {
 	var closed FindingList
 	for _, n := range c.nodes {
 		if c.statusByNode[raftcore.NodeID(n.GetNodeId())].GetKafkaClosed() {
@@ -46,7 +46,7 @@ func (c *ClusterView) kafkaListenerClosedProblems() []*multiraftv1.HealthReason 
 				"wait a moment. If the problem persists, check the node's log")
 		}
 	}
-	return closed.findingsWithOmittedCount()
+	return closed.findingsWithOverflowSummary()
 }
 
 // leaderReplicaCount returns how many Raft groups a node leads, excluding the metadata Raft group.
@@ -98,5 +98,5 @@ func autoCreateBlockNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.Healt
 			"a Kafka client tried to create the topic with rejected settings: "+b.GetReason(),
 			"create the topic with supported settings. To auto-create it with the default settings instead, run mrctl topic unblock NAME. To list all blocked names, run mrctl topic list --blocked")
 	}
-	return notes.findingsWithOmittedCount()
+	return notes.findingsWithOverflowSummary()
 }

@@ -25,7 +25,7 @@ func (l *FindingList) Add(what, why, advice string) {
 	l.findings = append(l.findings, &multiraftv1.HealthReason{What: what, Why: why, Try: advice})
 }
 
-func (l *FindingList) findingsWithOmittedCount() []*multiraftv1.HealthReason {
+func (l *FindingList) findingsWithOverflowSummary() []*multiraftv1.HealthReason {
 	if l.omittedCount == 0 {
 		return l.findings
 	}

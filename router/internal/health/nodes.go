@@ -67,7 +67,7 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 	alone.Add(fmt.Sprintf("node %d cannot reach a majority of the nodes", c.localNode),
 		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. This node also produced the health report, so the report may be wrong about the other nodes", c.localNode, c.respondingNodes(c.metadataVoters()), c.metadataVoters()),
 		fmt.Sprintf("query another node: mrctl %s cluster health. If that node responds, check the network of node %d. If no other node responds, start the nodes that are down. %s", others, c.localNode, lostMajorityAdvice))
-	return alone.findingsWithOmittedCount()
+	return alone.findingsWithOverflowSummary()
 }
 
 // unresponsiveNodeProblems returns a health problem for each node that did not respond to the
@@ -100,7 +100,7 @@ func (c *ClusterView) unresponsiveNodeProblems() []*multiraftv1.HealthReason {
 		nodes.Add(fmt.Sprintf("node %d is not alive", id),
 			fmt.Sprintf("no reachable node has recently received a message from node %d (client address %s)", id, n.GetClientAddr()), try)
 	}
-	return nodes.findingsWithOmittedCount()
+	return nodes.findingsWithOverflowSummary()
 }
 
 // nodeConnectivityProblems returns a health problem for each pair of running nodes that cannot
@@ -127,7 +127,7 @@ func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
 			fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", notReceiving[l]),
 			fmt.Sprintf("check the network between the peer addresses %s and %s. Do not remove either node. A Raft group stays available as long as a majority of its replicas can reach each other", c.peerAddr(l.a), c.peerAddr(l.b)))
 	}
-	return links.findingsWithOmittedCount()
+	return links.findingsWithOverflowSummary()
 }
 
 func (c *ClusterView) peerAddr(n raftcore.NodeID) string {

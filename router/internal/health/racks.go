@@ -13,16 +13,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// racksNeeded is the number of racks that a Raft group must span to survive the loss of any one
-// rack.
-const racksNeeded = 3
+// faultTolerantRacksMin is the number of racks that a Raft group must span to survive the loss of
+// any one rack.
+const faultTolerantRacksMin = 3
 
 // rackCheck finds the Raft groups that would stop if one rack failed.
 type rackCheck struct {
-	view               *ClusterView
-	layout             metadata.RackLayout
-	rebalancingEnabled bool
-	optedIn            bool // rebalancing has been turned on, even if it is paused now
+	view                   *ClusterView
+	layout                 metadata.RackLayout
+	rebalancingEnabled     bool
+	rebalancingEverEnabled bool // rebalancing has been turned on, even if it is paused now
 }
 
 func newRackCheck(c *ClusterView) rackCheck {
@@ -44,20 +44,20 @@ func (r rackCheck) findings() (problems, notes []*multiraftv1.HealthReason) {
 	var movableList, pinnedList FindingList
 	for _, rack := range slices.Sorted(maps.Keys(movable)) {
 		groups := movable[rack]
-		movableList.Add(fmt.Sprintf("%s would stop if rack %s fails; being moved: %d", groups, quote.Printable(rack), groups.moving),
+		movableList.Add(fmt.Sprintf("%s would stop if rack %s fails; being moved: %d", groups, quote.Printable(rack), groups.movingGroupCount),
 			groups.explanation(), r.repairAdvice())
 	}
 	for _, rack := range slices.Sorted(maps.Keys(pinned)) {
 		groups := pinned[rack]
 		pinnedList.Add(fmt.Sprintf("%s with pinned replicas would stop if rack %s fails", groups, quote.Printable(rack)),
 			groups.explanation()+". An operator chose these nodes, so the replicas are not moved automatically",
-			"move the replicas yourself, or allow automatic moves: "+quote.Command("mrctl partition unpin %s %s", groups.example.topic, groups.example.partition))
+			"move the replicas yourself, or allow automatic moves: "+quote.Command("mrctl partition unpin %s %s", groups.exampleGroup.topic, groups.exampleGroup.partition))
 	}
-	notes = append(pinnedList.findingsWithOmittedCount(), r.layoutNotes()...)
-	if !r.optedIn {
-		return nil, append(movableList.findingsWithOmittedCount(), notes...)
+	notes = append(pinnedList.findingsWithOverflowSummary(), r.layoutNotes()...)
+	if !r.rebalancingEverEnabled {
+		return nil, append(movableList.findingsWithOverflowSummary(), notes...)
 	}
-	return movableList.findingsWithOmittedCount(), notes
+	return movableList.findingsWithOverflowSummary(), notes
 }
 
 func (r rackCheck) supportsRepair() bool {
@@ -67,17 +67,17 @@ func (r rackCheck) supportsRepair() bool {
 // dependentGroupsByRack returns, for each rack, the Raft groups that would lose their majority if
 // the rack failed. It includes only Raft groups that have a safer placement. Pinned partitions,
 // whose nodes an operator chose, are returned separately.
-func (r rackCheck) dependentGroupsByRack() (movable, pinned map[string]dependentGroups) {
-	movable, pinned = map[string]dependentGroups{}, map[string]dependentGroups{}
+func (r rackCheck) dependentGroupsByRack() (movable, pinned map[string]rackDependentGroups) {
+	movable, pinned = map[string]rackDependentGroups{}, map[string]rackDependentGroups{}
 	for i := range r.view.raftGroups {
 		g := &r.view.raftGroups[i]
-		voters, hasTooManyVoters := g.placedNodes(), false
+		voters, hasTooManyVoters := g.votersInMetadata(), false
 		if g.id == raftcore.MetadataGroup {
 			voters = r.view.metadataVoters()
 			hasTooManyVoters = len(voters) > r.layout.MetadataVotersMax()
 		}
 		rack, critical := r.layout.CriticalRack(voters)
-		if !critical || !hasTooManyVoters && !r.layout.Repairable(voters) {
+		if !critical || !hasTooManyVoters && !r.layout.CanRelieveCriticalRack(voters) {
 			continue
 		}
 		byRack := movable
@@ -87,7 +87,7 @@ func (r rackCheck) dependentGroupsByRack() (movable, pinned map[string]dependent
 		groups := byRack[rack]
 		groups.add(g, voters)
 		if g.placement.Moving && r.layout.CountInRack(g.placement.Open.Nodes(), rack) < r.layout.CountInRack(voters, rack) {
-			groups.moving++
+			groups.movingGroupCount++
 		}
 		byRack[rack] = groups
 	}
@@ -123,7 +123,7 @@ func (r rackCheck) layoutNotes() []*multiraftv1.HealthReason {
 	var notes FindingList
 	racks := r.layout.Racks()
 	switch {
-	case !r.layout.Complete():
+	case !r.layout.AllNodesHaveRacks():
 		var unlabeled []raftcore.NodeID
 		for _, n := range r.view.nodes {
 			if n.GetRack() == "" && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
@@ -133,11 +133,11 @@ func (r rackCheck) layoutNotes() []*multiraftv1.HealthReason {
 		notes.Add(fmt.Sprintf("nodes %v have no rack", unlabeled),
 			"other nodes have a rack. The spread of replicas over racks is neither checked nor repaired until every node has one",
 			"restart these nodes one at a time with --rack set")
-	case len(racks) < racksNeeded && len(r.view.nodes) >= racksNeeded:
+	case len(racks) < faultTolerantRacksMin && len(r.view.nodes) >= faultTolerantRacksMin:
 		notes.Add("the nodes are in fewer than three racks",
 			fmt.Sprintf("the racks are %q. However replicas are placed, each Raft group loses its majority with one of these racks", racks),
 			"to survive the loss of a rack, run nodes in at least three racks")
-	case len(racks) == racksNeeded:
+	case len(racks) == faultTolerantRacksMin:
 		most := max(r.layout.NodeCount(racks[0]), r.layout.NodeCount(racks[1]), r.layout.NodeCount(racks[2]))
 		for _, rack := range racks {
 			if count := r.layout.NodeCount(rack); 2*count <= most {
@@ -147,43 +147,43 @@ func (r rackCheck) layoutNotes() []*multiraftv1.HealthReason {
 			}
 		}
 	}
-	return notes.findingsWithOmittedCount()
+	return notes.findingsWithOverflowSummary()
 }
 
-// dependentGroups counts the Raft groups that would lose their majority if one particular rack
+// rackDependentGroups counts the Raft groups that would lose their majority if one particular rack
 // failed.
-type dependentGroups struct {
-	partitions, coordinators int
-	includesMetadata         bool
-	moving                   int // number of Raft groups that are moving a replica out of the rack
-	example                  *raftGroupState
-	exampleVoters            []raftcore.NodeID
+type rackDependentGroups struct {
+	partitionCount, coordinatorCount int
+	includesMetadataGroup            bool
+	movingGroupCount                 int // number of Raft groups that are moving a replica out of the rack
+	exampleGroup                     *raftGroupState
+	exampleVoters                    []raftcore.NodeID
 }
 
-func (d *dependentGroups) add(g *raftGroupState, voters []raftcore.NodeID) {
+func (d *rackDependentGroups) add(g *raftGroupState, voters []raftcore.NodeID) {
 	switch {
 	case g.id == raftcore.MetadataGroup:
-		d.includesMetadata = true
+		d.includesMetadataGroup = true
 	case g.topic == metadata.CoordinatorTopicName:
-		d.coordinators++
+		d.coordinatorCount++
 	default:
-		d.partitions++
+		d.partitionCount++
 	}
-	if d.example == nil {
-		d.example, d.exampleVoters = g, voters
+	if d.exampleGroup == nil {
+		d.exampleGroup, d.exampleVoters = g, voters
 	}
 }
 
 // String returns a phrase such as "24 partitions and the metadata Raft group".
-func (d dependentGroups) String() string {
+func (d rackDependentGroups) String() string {
 	var parts []string
-	if d.partitions > 0 {
-		parts = append(parts, countWithNoun(d.partitions, "partition"))
+	if d.partitionCount > 0 {
+		parts = append(parts, countWithNoun(d.partitionCount, "partition"))
 	}
-	if d.coordinators > 0 {
-		parts = append(parts, countWithNoun(d.coordinators, "consumer group coordinator"))
+	if d.coordinatorCount > 0 {
+		parts = append(parts, countWithNoun(d.coordinatorCount, "consumer group coordinator"))
 	}
-	if d.includesMetadata {
+	if d.includesMetadataGroup {
 		parts = append(parts, "the metadata Raft group")
 	}
 	if last := len(parts) - 1; last > 0 {
@@ -192,8 +192,8 @@ func (d dependentGroups) String() string {
 	return strings.Join(parts, "")
 }
 
-func (d dependentGroups) explanation() string {
-	return fmt.Sprintf("the voters outside this rack are not a majority. For example, %s has its voters on nodes %v", d.example.displayName, d.exampleVoters)
+func (d rackDependentGroups) explanation() string {
+	return fmt.Sprintf("the voters outside this rack are not a majority. For example, %s has its voters on nodes %v", d.exampleGroup.displayName, d.exampleVoters)
 }
 
 func countWithNoun(count int, noun string) string {

@@ -71,7 +71,7 @@ func TestRackFindings(t *testing.T) {
 		{"a node without a rack", newViewWithRacks("abca-", spread, twoInA), "", "nodes [5] have no rack"},
 	} {
 		check := newRackCheck(tt.view)
-		check.optedIn = tt.view != upgrading
+		check.rebalancingEverEnabled = tt.view != upgrading
 		problems, notes := check.findings()
 		if joinSummaries(problems) != tt.problems || joinSummaries(notes) != tt.notes {
 			t.Errorf("%s: problems %q, notes %q", tt.name, joinSummaries(problems), joinSummaries(notes))
@@ -96,7 +96,7 @@ func TestRackRepairAdvice(t *testing.T) {
 	}
 }
 
-func TestStopRack(t *testing.T) {
+func TestReasonsNotToStopRack(t *testing.T) {
 	c := newViewWithRacks("abcabc", nodeIDs{1, 2, 3}, nodeIDs{1, 4, 2})
 	for rack, want := range map[string]string{"a": "the partition would lose its quorum without rack a", "b": "", "c": ""} { // order does not matter
 		if got := joinSummaries(c.ReasonsNotToStopRack(rack)); got != want {
@@ -137,7 +137,7 @@ func TestStopDuringMembershipChange(t *testing.T) {
 
 // A replica move is adding learner 4, and neither it nor voter 3 has a running replica. The learner
 // counts as missing only if the move is not automatic.
-func TestAutomaticLearnerIsNotMissing(t *testing.T) {
+func TestHealthIgnoresLearnerOfAutomaticMove(t *testing.T) {
 	for reason, want := range map[metav1.MoveReason]nodeIDs{metav1.MoveReason_MOVE_REASON_DISK: {3}, metav1.MoveReason_MOVE_REASON_UNSPECIFIED: {3, 4}} { // order does not matter
 		g := mergeReplicaStatuses(raftGroupState{placement: metadata.Group{Moving: true, Open: metadata.Target{Reason: reason}}}, []*multiraftv1.ReplicaStatus{
 			{NodeId: 1, Role: multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER, Voters: []uint64{1, 2, 3}, Learners: []uint64{4}}, {NodeId: 2}})

@@ -35,7 +35,7 @@ func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
 				fmt.Sprintf("the replication factor is %d, but the partition has replicas only on nodes %v", want, g.voters), c.underReplicationAdvice(&g, most[g.placement.Topic]))
 		}
 	}
-	return few.findingsWithOmittedCount()
+	return few.findingsWithOverflowSummary()
 }
 
 // wantedReplicaCount returns how many replicas a Raft group should have: the topic's replication
@@ -94,9 +94,9 @@ func (c *ClusterView) metadataVoterFindings() (problems, notes []*multiraftv1.He
 	few.Add(fmt.Sprintf("the metadata Raft group has voters only on nodes %v", voters),
 		"the metadata Raft group has fewer than three voters. If one voter goes down, you cannot change topics, nodes or partitions", c.metadataVotersAdvice())
 	if len(voters) == 1 && len(c.nodes) > 2 {
-		return few.findingsWithOmittedCount(), nil
+		return few.findingsWithOverflowSummary(), nil
 	}
-	return nil, few.findingsWithOmittedCount()
+	return nil, few.findingsWithOverflowSummary()
 }
 
 func (c *ClusterView) metadataVotersAdvice() string {

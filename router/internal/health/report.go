@@ -14,7 +14,7 @@ import (
 // HealthReport returns the cluster's health report. authorizationEnabled is true if ACLs are
 // enforced.
 func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.ClusterHealthResponse {
-	reasons, notes := append(c.availabilityProblems(), c.kafkaListenerClosedProblems()...), append(c.upgradeProgressNotes(), c.kafkaNeedsUpgradeNotes()...)
+	reasons, notes := append(c.availabilityProblems(), c.closedKafkaListenerProblems()...), append(c.upgradeProgressNotes(), c.kafkaNeedsUpgradeNotes()...)
 	if few := c.underReplicationFindings(); c.canChangeReplicationFactor() {
 		reasons = append(reasons, few...)
 	} else {
@@ -76,7 +76,7 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 				c.missingReplicaAdvice(&g))
 		}
 	}
-	return slices.Concat(c.cutOffFromMajorityProblems(), c.unresponsiveNodeProblems(), c.nodeConnectivityProblems(), unregistered.findingsWithOmittedCount(), c.diskProblems(), diverged.findingsWithOmittedCount(), c.corruptionProblems(), failed.findingsWithOmittedCount(), lost.findingsWithOmittedCount(), leaderless.findingsWithOmittedCount(), missing.findingsWithOmittedCount(), c.placementControllerProblems())
+	return slices.Concat(c.cutOffFromMajorityProblems(), c.unresponsiveNodeProblems(), c.nodeConnectivityProblems(), unregistered.findingsWithOverflowSummary(), c.diskProblems(), diverged.findingsWithOverflowSummary(), c.corruptionProblems(), failed.findingsWithOverflowSummary(), lost.findingsWithOverflowSummary(), leaderless.findingsWithOverflowSummary(), missing.findingsWithOverflowSummary(), c.placementControllerProblems())
 }
 
 // lostQuorumAdvice returns how to recover or export a partition that has permanently lost its
@@ -193,5 +193,5 @@ func MergeConsumerLagNotes(nodes []*metav1.Node, responses map[raftcore.NodeID]*
 		}
 		behind.omittedCount += int(resp.GetConsumerNotesMore())
 	}
-	return behind.findingsWithOmittedCount()
+	return behind.findingsWithOverflowSummary()
 }

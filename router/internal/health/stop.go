@@ -38,15 +38,15 @@ func (c *ClusterView) ReasonsNotToStopRack(rack string) []*multiraftv1.HealthRea
 
 // shutdownCheck finds the Raft groups that might lose their quorum if some nodes stopped together.
 type shutdownCheck struct {
-	view       *ClusterView
-	stopping   []raftcore.NodeID
-	kind, name string // what is stopped, for messages: "node" and its ID, or "rack" and its name
+	view                   *ClusterView
+	nodesToStop            []raftcore.NodeID
+	targetKind, targetName string // what is stopped, for messages: "node" and its ID, or "rack" and its name
 	// placementAdvice returns the advice for a Raft group that would have too few voters left after
 	// the stop, although all of them are healthy.
 	placementAdvice func() string
 }
 
-func (s shutdownCheck) stops(n raftcore.NodeID) bool { return slices.Contains(s.stopping, n) }
+func (s shutdownCheck) stopsNode(n raftcore.NodeID) bool { return slices.Contains(s.nodesToStop, n) }
 
 func (s shutdownCheck) reasons() []*multiraftv1.HealthReason {
 	var needs FindingList
@@ -54,9 +54,9 @@ func (s shutdownCheck) reasons() []*multiraftv1.HealthReason {
 		g := &s.view.raftGroups[i]
 		voterSets, known := g.voterSets()
 		switch {
-		case !slices.ContainsFunc(slices.Concat(voterSets...), s.stops):
+		case !slices.ContainsFunc(slices.Concat(voterSets...), s.stopsNode):
 		case g.leader == 0:
-			needs.Add(g.displayName+" has no leader", "the Raft group has no leader, so mrctl cannot check whether stopping the "+s.kind+" is safe",
+			needs.Add(g.displayName+" has no leader", "the Raft group has no leader, so mrctl cannot check whether stopping the "+s.targetKind+" is safe",
 				"find out why there is no leader: mrctl cluster health")
 		case !known:
 			needs.Add(g.displayName+" has a membership change in progress",
@@ -64,7 +64,7 @@ func (s shutdownCheck) reasons() []*multiraftv1.HealthReason {
 		default:
 			for _, voters := range voterSets {
 				if left, needed := s.remainingVoters(g, voters), len(voters)/2+1; len(left) < needed {
-					needs.Add(fmt.Sprintf("%s would lose its quorum without %s %s", g.displayName, s.kind, s.name),
+					needs.Add(fmt.Sprintf("%s would lose its quorum without %s %s", g.displayName, s.targetKind, s.targetName),
 						fmt.Sprintf("only nodes %v would remain running and caught up, but a quorum requires %d of %d voters", left, needed, len(voters)),
 						s.advice(g, voters))
 					break
@@ -72,7 +72,7 @@ func (s shutdownCheck) reasons() []*multiraftv1.HealthReason {
 			}
 		}
 	}
-	return needs.findingsWithOmittedCount()
+	return needs.findingsWithOverflowSummary()
 }
 
 // voterSets returns the Raft group's voters: one set normally, or the incoming and outgoing sets
@@ -90,21 +90,21 @@ func (g *raftGroupState) voterSets() (sets [][]raftcore.NodeID, known bool) {
 		return [][]raftcore.NodeID{g.voters}, true
 	}
 	known = g.placement.Open.Automatic() && slices.Equal(slices.Sorted(slices.Values(g.voters)), slices.Sorted(slices.Values(g.placement.Open.Nodes())))
-	return [][]raftcore.NodeID{g.voters, g.placedNodes()}, known
+	return [][]raftcore.NodeID{g.voters, g.votersInMetadata()}, known
 }
 
 // remainingVoters returns the voters that would still be running and caught up after the nodes have
 // stopped.
 func (s shutdownCheck) remainingVoters(g *raftGroupState, voters []raftcore.NodeID) []raftcore.NodeID {
 	return slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool {
-		return s.stops(n) || s.isDown(g, n) || slices.Contains(g.laggingNodes, n)
+		return s.stopsNode(n) || s.isReplicaDown(g, n) || slices.Contains(g.laggingNodes, n)
 	})
 }
 
-// isDown reports whether the replica on node n is not running. It also checks directly whether the
-// node responded and whether the replica has failed, because nodesWithoutRunningReplica never lists
-// the outgoing voters of a membership change.
-func (s shutdownCheck) isDown(g *raftGroupState, n raftcore.NodeID) bool {
+// isReplicaDown reports whether the replica on node n is not running. It also checks directly
+// whether the node responded and whether the replica has failed, because nodesWithoutRunningReplica
+// never lists the outgoing voters of a membership change.
+func (s shutdownCheck) isReplicaDown(g *raftGroupState, n raftcore.NodeID) bool {
 	return slices.Contains(g.nodesWithoutRunningReplica, n) || s.view.statusByNode[n] == nil || g.hasFailedReplicaOn(n)
 }
 
@@ -114,8 +114,8 @@ func (s shutdownCheck) advice(g *raftGroupState, voters []raftcore.NodeID) strin
 	var down, behind []raftcore.NodeID
 	for _, n := range voters {
 		switch {
-		case s.stops(n):
-		case s.isDown(g, n):
+		case s.stopsNode(n):
+		case s.isReplicaDown(g, n):
 			down = append(down, n)
 		case slices.Contains(g.laggingNodes, n):
 			behind = append(behind, n)

@@ -45,5 +45,5 @@ func longTransactionNotes(groups []raftGroupState, nowMillis int64) []*multiraft
 				g.topic, g.partition, t.GetLastStableOffset(), count, time.Duration(t.GetTimeoutMs())*time.Millisecond),
 			"check the producer. If it will not commit, restart it, wait for the timeout, or discard the transaction's records: "+quote.Command("mrctl txn abort %s", id))
 	}
-	return notes.findingsWithOmittedCount()
+	return notes.findingsWithOverflowSummary()
 }

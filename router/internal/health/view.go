@@ -153,9 +153,9 @@ func (g *raftGroupState) ignoreLearnersOfAutomaticMove() {
 	}
 }
 
-// placedNodes returns the nodes to which the cluster metadata assigns the Raft group's voters.
+// votersInMetadata returns the nodes to which the cluster metadata assigns the Raft group's voters.
 // During a replica move, it returns the nodes from before the move.
-func (g *raftGroupState) placedNodes() (nodes []raftcore.NodeID) {
+func (g *raftGroupState) votersInMetadata() (nodes []raftcore.NodeID) {
 	for _, m := range g.placement.Current {
 		nodes = append(nodes, m.Node)
 	}

@@ -8,20 +8,20 @@ import (
 )
 
 // These constants control the diagnosis of consumer lag. Time limits are given in measurement
-// intervals, whose default length is lagInterval.
+// intervals, whose default length is defaultMeasurementInterval.
 const (
-	lagInterval = 10 * time.Second
-	// normalLagIntervals is the largest lag that counts as normal, in measurement intervals.
+	defaultMeasurementInterval = 10 * time.Second
+	// normalLagIntervalsMax is the largest lag that counts as normal, in measurement intervals.
 	// Clients usually commit every 5 s, so a few seconds of lag are expected.
-	normalLagIntervals = 1
-	// stallIntervals is the number of measurement intervals without a commit or a fetch after which
-	// a member counts as stalled. A member's lag is not diagnosed until it has been observed this
-	// long.
-	stallIntervals = 6
-	historyLength  = 30
-	// churnMemberChanges is how many times a partition must be assigned to a new member, within
-	// historyLength measurement intervals, for its consumer group to count as unstable.
-	churnMemberChanges = 3
+	normalLagIntervalsMax = 1
+	// stallThresholdIntervals is the number of measurement intervals without a commit or a fetch
+	// after which a member counts as stalled. A member's lag is not diagnosed until it has been
+	// observed this long.
+	stallThresholdIntervals = 6
+	historySamplesMax       = 30
+	// churnReassignmentsMin is how many times a partition must be assigned to a new member, within
+	// historySamplesMax measurement intervals, for its consumer group to count as unstable.
+	churnReassignmentsMin = 3
 )
 
 // lagHistory holds a consumer group's recent lag samples for one partition. The samples are
@@ -33,7 +33,7 @@ type lagHistory struct {
 
 	// These fields cache the next uncommitted record's offset and its log append time in Unix
 	// milliseconds.
-	nextUncommittedOffset, nextUncommittedAppendMillis int64
+	nextRecordOffset, nextRecordAppendedAtMillis int64
 }
 
 // lagSample is one measurement of a consumer group's position on a partition.
@@ -52,7 +52,7 @@ func (h *lagHistory) resetForMember(member string, at time.Duration) *lagHistory
 		n.memberAssignmentTimes = h.memberAssignmentTimes
 	}
 	if member != "" {
-		n.memberAssignmentTimes = append(slices.Clone(n.memberAssignmentTimes[max(0, len(n.memberAssignmentTimes)-churnMemberChanges+1):]), at)
+		n.memberAssignmentTimes = append(slices.Clone(n.memberAssignmentTimes[max(0, len(n.memberAssignmentTimes)-churnReassignmentsMin+1):]), at)
 	}
 	return n
 }
@@ -61,14 +61,14 @@ func (h *lagHistory) resetForMember(member string, at time.Duration) *lagHistory
 // recently, which suggests that members keep joining and leaving the consumer group.
 func (h *lagHistory) hasMemberChurn(now, interval time.Duration) bool {
 	n := len(h.memberAssignmentTimes)
-	return n == churnMemberChanges && now-h.memberAssignmentTimes[0] < historyLength*interval && now-h.memberAssignmentTimes[n-1] < stallIntervals*interval
+	return n == churnReassignmentsMin && now-h.memberAssignmentTimes[0] < historySamplesMax*interval && now-h.memberAssignmentTimes[n-1] < stallThresholdIntervals*interval
 }
 
 func (h *lagHistory) add(p lagSample) {
 	if h.isFirstCommit(p) {
 		h.samples = h.samples[:0]
 	}
-	if len(h.samples) == historyLength {
+	if len(h.samples) == historySamplesMax {
 		h.samples = append(h.samples[:0], h.samples[1:]...)
 	}
 	h.samples = append(h.samples, p)
@@ -89,8 +89,8 @@ type lagDiagnosis struct {
 // diagnose returns the likely cause of the member's lag. sinceLastFetch is negative if there was no
 // recent fetch.
 func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Duration) lagDiagnosis {
-	stallTime := stallIntervals * interval
-	if now.timeLag < normalLagIntervals*interval || len(h.samples) == 0 || h.isFirstCommit(now) || now.sinceTrackerStart-h.samples[0].sinceTrackerStart < stallTime {
+	stallTime := stallThresholdIntervals * interval
+	if now.timeLag < normalLagIntervalsMax*interval || len(h.samples) == 0 || h.isFirstCommit(now) || now.sinceTrackerStart-h.samples[0].sinceTrackerStart < stallTime {
 		return lagDiagnosis{}
 	}
 	sinceCommit, longestGap := h.commitIntervals(now)
@@ -102,7 +102,7 @@ func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Durat
 		return lagDiagnosis{cause: multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING}
 	case sinceCommit >= window:
 		return lagDiagnosis{cause: multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING}
-	case h.minLag(now, window) < normalLagIntervals*interval:
+	case h.minLag(now, window) < normalLagIntervalsMax*interval:
 		return lagDiagnosis{} // the consumer catches up with each commit
 	}
 	return lagDiagnosis{multiraftv1.LagCause_LAG_CAUSE_SLOW, h.estimateCatchUpTime(now)}

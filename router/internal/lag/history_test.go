@@ -24,7 +24,7 @@ func (w consumerScenario) diagnoseAfter(seconds int64) lagDiagnosis {
 	for s := int64(0); s < seconds; s += 10 {
 		t.add(at(s))
 	}
-	return t.diagnose(at(seconds), w.sinceLastFetch, lagInterval)
+	return t.diagnose(at(seconds), w.sinceLastFetch, defaultMeasurementInterval)
 }
 
 func constantSeries(n int64) func(int64) int64 { return func(int64) int64 { return n } }
@@ -67,10 +67,10 @@ func TestHistoryDiagnosesLagCause(t *testing.T) {
 
 func TestHistoryIsBounded(t *testing.T) {
 	h := &lagHistory{}
-	for i := range 10 * historyLength {
+	for i := range 10 * historySamplesMax {
 		h.add(lagSample{sinceTrackerStart: time.Duration(i)})
 	}
-	if n := len(h.samples); n != historyLength || h.samples[n-1].sinceTrackerStart != 10*historyLength-1 {
+	if n := len(h.samples); n != historySamplesMax || h.samples[n-1].sinceTrackerStart != 10*historySamplesMax-1 {
 		t.Errorf("%d points, the last %v", n, h.samples[n-1])
 	}
 }

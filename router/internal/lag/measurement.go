@@ -77,7 +77,7 @@ func (st *Measurement) toSample(at time.Duration) lagSample {
 // some clients commit without joining the consumer group.
 func (st *Measurement) hasNoConsumer(interval time.Duration) bool {
 	settled := st.groupState == multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY || st.groupState == multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE
-	return settled && st.leaderRespondedAtMillis-st.Position.GetCommittedTimeMs() >= (stallIntervals*interval).Milliseconds()
+	return settled && st.leaderRespondedAtMillis-st.Position.GetCommittedTimeMs() >= (stallThresholdIntervals*interval).Milliseconds()
 }
 
 // hostOf returns a member's host in the form that Fetcher uses, without Kafka's leading slash.

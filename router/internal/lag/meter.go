@@ -76,13 +76,13 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 	case seen:
 		next = last.initialFetchOffset
 	}
-	return a, m.measureFrom(h, st, min(max(next, st.LogStart), st.HighWatermark), q, a)
+	return a, m.measureLagFromOffset(h, st, min(max(next, st.LogStart), st.HighWatermark), q, a)
 }
 
-// measureFrom computes the lag of a consumer group that will next read at the given offset. It
-// stores in the response the end offset, the offset of the next record that a consumer would
-// receive, and that record's append time.
-func (m *lagQueryEvaluator) measureFrom(h *dispatch.Hosted, st *actors.Status, from raftcore.Offset, q *multiraftv1.LagQuestion, a *multiraftv1.LagAnswer) error {
+// measureLagFromOffset computes the lag of a consumer group that will next read at the given
+// offset. It stores in the response the end offset, the offset of the next record that a consumer
+// would receive, and that record's append time.
+func (m *lagQueryEvaluator) measureLagFromOffset(h *dispatch.Hosted, st *actors.Status, from raftcore.Offset, q *multiraftv1.LagQuestion, a *multiraftv1.LagAnswer) error {
 	// A consumer group can be past the last stable offset only if it uses read_uncommitted.
 	// Otherwise, assume read_committed.
 	committedOnly, invisible := from <= st.LastStable, &consumerActivityOf(h).invisibleOffsets
@@ -127,7 +127,7 @@ func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartitio
 	if err != nil {
 		return nil, err
 	}
-	return &storedPartition{m.storeView, store.StateMachineKeyPrefix(g, generation), partition.EntriesIn(m.storeView, g, generation)}, nil
+	return &storedPartition{m.storeView, store.StateMachineKeyPrefix(g, generation), partition.NewRaftEntrySource(m.storeView, g, generation)}, nil
 }
 
 // logAppendTime returns the log append time of the first record at or after o, in Unix

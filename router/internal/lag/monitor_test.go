@@ -9,26 +9,28 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// twoReplicas is a fake LocalNode and Cluster for one partition. Node 1, the local node, is the
-// leader, and node 2 is a follower.
-type twoReplicas struct {
+// fakeTwoReplicaCluster is a fake LocalNode and Cluster for one partition. Node 1, the local node,
+// is the leader, and node 2 is a follower.
+type fakeTwoReplicaCluster struct {
 	LocalNode
 	Cluster
 }
 
-func (twoReplicas) Node() raftcore.NodeID                   { return 1 }
-func (twoReplicas) Table() *dispatch.Table                  { return nil }
-func (twoReplicas) Liveness() *dispatch.Liveness            { return nil }
-func (twoReplicas) Leader(raftcore.GroupID) dispatch.Leader { return dispatch.Leader{Node: 1} }
-func (twoReplicas) ReplicaNodes(*dispatch.Table, raftcore.GroupID) []raftcore.NodeID {
+func (fakeTwoReplicaCluster) Node() raftcore.NodeID        { return 1 }
+func (fakeTwoReplicaCluster) Table() *dispatch.Table       { return nil }
+func (fakeTwoReplicaCluster) Liveness() *dispatch.Liveness { return nil }
+func (fakeTwoReplicaCluster) Leader(raftcore.GroupID) dispatch.Leader {
+	return dispatch.Leader{Node: 1}
+}
+func (fakeTwoReplicaCluster) ReplicaNodes(*dispatch.Table, raftcore.GroupID) []raftcore.NodeID {
 	return []raftcore.NodeID{1, 2}
 }
 
 // A consumer that was redirected to a follower leaves only an old fetch time on the leader. The
 // monitor must then also query the followers.
-func TestFollowersAreQueriedAfterOldFetch(t *testing.T) {
-	mon := NewMonitor(NewTracker(0), twoReplicas{}, twoReplicas{}, nil)
-	for sinceLastFetch, want := range map[time.Duration]int{-1: 1, time.Second: 0, lagInterval: 1} { // order does not matter
+func TestMonitorQueriesFollowersOfIdleLeader(t *testing.T) {
+	mon := NewMonitor(NewTracker(0), fakeTwoReplicaCluster{}, fakeTwoReplicaCluster{}, nil)
+	for sinceLastFetch, want := range map[time.Duration]int{-1: 1, time.Second: 0, defaultMeasurementInterval: 1} { // order does not matter
 		m := &Measurement{query: &multiraftv1.LagQuestion{MemberId: "m"}, LeaderResponse: &multiraftv1.LagAnswer{End: new(int64(1))}, SinceLastFetch: sinceLastFetch}
 		if got := len(mon.queriesForFollowers([]*Measurement{m})[2]); got != want {
 			t.Errorf("%v since the leader's last fetch: %d queries for the follower, want %d", sinceLastFetch, got, want)

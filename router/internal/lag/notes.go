@@ -19,9 +19,9 @@ const (
 	reportedLagMin = 10 * time.Minute
 	// A slow consumer is not reported if it is expected to catch up within catchUpTimeMax.
 	catchUpTimeMax = time.Hour
-	// abandonedAfter is how long a partition must have had no consumer and no commit to count as
-	// abandoned by its consumer group.
-	abandonedAfter = 24 * time.Hour
+	// partitionAbandonTimeout is how long a partition must have had no consumer and no commit to
+	// count as abandoned by its consumer group.
+	partitionAbandonTimeout = 24 * time.Hour
 )
 
 // lagFinding combines a consumer group's lagging partitions that have the same topic, cause and
@@ -123,7 +123,7 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 			fmt.Sprintf("make the consumer (%s) commit offsets after processing, with enable.auto.commit or an explicit commit. If it is already set up to commit, check its log for a record that fails repeatedly", consumer))
 	case multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:
 		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: members keep joining and leaving", group, age, topic),
-			withLag(fmt.Sprintf("%d members joined the consumer group within a few minutes, each staying less than a minute", churnMemberChanges)),
+			withLag(fmt.Sprintf("%d members joined the consumer group within a few minutes, each staying less than a minute", churnReassignmentsMin)),
 			fmt.Sprintf("check the logs of the consumer (%s) and its host for crashes or out-of-memory kills. Also check for slow processing: a consumer that takes too long on a record is removed from its group", consumer))
 	case multiraftv1.LagCause_LAG_CAUSE_SLOW:
 		why := "records arrive faster than the consumer reads them, so it will not catch up"
@@ -192,7 +192,7 @@ func shouldReportLag(p *multiraftv1.ConsumerPosition) bool {
 	case age < reportedLagMin:
 		return false
 	case p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:
-		return time.Since(time.UnixMilli(p.GetCommittedTimeMs())) < abandonedAfter
+		return time.Since(time.UnixMilli(p.GetCommittedTimeMs())) < partitionAbandonTimeout
 	case p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_SLOW:
 		return p.CatchesUpMs == nil || catchesUp > catchUpTimeMax
 	}

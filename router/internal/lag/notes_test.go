@@ -139,7 +139,7 @@ func TestNonMemberCommitCountsAsConsumer(t *testing.T) {
 		"its members read something else": {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE, time.Hour, time.Hour, true},
 	} {
 		st := &Measurement{groupState: test.state, Position: laggingPosition(0, 0, test.age, 0, test.committed), leaderRespondedAtMillis: now.UnixMilli()}
-		if st.hasNoConsumer(lagInterval) != test.left {
+		if st.hasNoConsumer(defaultMeasurementInterval) != test.left {
 			t.Errorf("%s: %v", name, !test.left)
 		}
 	}

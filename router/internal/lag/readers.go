@@ -15,7 +15,7 @@ type replicaConsumerActivity struct {
 	fetches       fetchTracker
 	tracedAppends tracedAppends
 
-	invisibleOffsets invisibleRange
+	invisibleOffsets invisibleOffsetRange
 }
 
 func consumerActivityOf(h *dispatch.Hosted) *replicaConsumerActivity {

@@ -91,5 +91,5 @@ func lagByTopic(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 // isNoLongerConsumed reports whether a consumer group stopped consuming a partition long ago, for
 // example because it switched to another topic.
 func isNoLongerConsumed(p *multiraftv1.ConsumerPosition) bool {
-	return p.GetMemberId() == "" && time.Since(time.UnixMilli(p.GetCommittedTimeMs())) > abandonedAfter
+	return p.GetMemberId() == "" && time.Since(time.UnixMilli(p.GetCommittedTimeMs())) > partitionAbandonTimeout
 }

@@ -19,17 +19,17 @@ const (
 	searchBytesPerCallMax = 32 << 20
 )
 
-// invisibleRange caches the latest known range of offsets that holds only transaction markers and
-// aborted records, which consumers never receive. Such a range never changes. With the cache,
+// invisibleOffsetRange caches the latest known range of offsets that holds only transaction markers
+// and aborted records, which consumers never receive. Such a range never changes. With the cache,
 // measuring an idle consumer group needs no read. A search for the first visible record that has
 // reached its read limit can also continue in the next measurement.
-type invisibleRange struct {
+type invisibleOffsetRange struct {
 	mu       sync.Mutex
 	from, to raftcore.Offset
 }
 
 // skip returns the end of the range if the range contains o, and otherwise o.
-func (r *invisibleRange) skip(o raftcore.Offset) raftcore.Offset {
+func (r *invisibleOffsetRange) skip(o raftcore.Offset) raftcore.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.from <= o && o < r.to {
@@ -40,7 +40,7 @@ func (r *invisibleRange) skip(o raftcore.Offset) raftcore.Offset {
 
 // add merges the range [from, to) into the cached range. If there is a gap between the two ranges,
 // it keeps only the range with the higher offsets.
-func (r *invisibleRange) add(from, to raftcore.Offset) {
+func (r *invisibleOffsetRange) add(from, to raftcore.Offset) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {

@@ -7,7 +7,7 @@ import (
 )
 
 func TestInvisibleRangeKeepsLatestRange(t *testing.T) {
-	var r invisibleRange
+	var r invisibleOffsetRange
 	for _, step := range []struct{ from, to, skipFrom, want raftcore.Offset }{
 		{10, 20, 10, 20},
 		{20, 30, 10, 30}, // an adjacent range extends the cached one

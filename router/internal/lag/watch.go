@@ -38,9 +38,10 @@ type groupPartitionKey struct {
 	partition uint32
 }
 
-// NewTracker returns a Tracker with the given measurement interval. Zero selects lagInterval.
+// NewTracker returns a Tracker with the given measurement interval. Zero selects
+// defaultMeasurementInterval.
 func NewTracker(interval time.Duration) *Tracker {
-	return &Tracker{measurementInterval: cmp.Or(interval, lagInterval), createdAt: time.Now()}
+	return &Tracker{measurementInterval: cmp.Or(interval, defaultMeasurementInterval), createdAt: time.Now()}
 }
 
 // useCachedAppendTime copies the cached log append time of the next uncommitted record into a
@@ -49,15 +50,15 @@ func (w *Tracker) useCachedAppendTime(st *Measurement) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if h := w.histories[st.key]; h != nil {
-		timed := h.nextUncommittedOffset
-		st.query.Timed, st.cachedAppendTimeMillis = &timed, h.nextUncommittedAppendMillis
+		timed := h.nextRecordOffset
+		st.query.Timed, st.cachedAppendTimeMillis = &timed, h.nextRecordAppendedAtMillis
 	}
 }
 
 // diagnoseLagCause sets the likely cause of the lag in st.Position.
 func (w *Tracker) diagnoseLagCause(st *Measurement) {
 	p, now := st.Position, time.Since(w.createdAt)
-	if p.GetLagMs() < (normalLagIntervals * w.measurementInterval).Milliseconds() {
+	if p.GetLagMs() < (normalLagIntervalsMax * w.measurementInterval).Milliseconds() {
 		return
 	}
 	w.mu.Lock()
@@ -97,7 +98,7 @@ func (w *Tracker) storeMeasurements(groups []*multiraftv1.DescribeConsumerGroupR
 		if member := st.Position.GetMemberId(); h == nil || h.memberID != member {
 			h = h.resetForMember(member, time.Since(w.createdAt))
 		}
-		if h.nextUncommittedOffset, h.nextUncommittedAppendMillis = st.LeaderResponse.GetNext(), st.cachedAppendTimeMillis; h.memberID != "" && st.Position.LagMs != nil {
+		if h.nextRecordOffset, h.nextRecordAppendedAtMillis = st.LeaderResponse.GetNext(), st.cachedAppendTimeMillis; h.memberID != "" && st.Position.LagMs != nil {
 			h.add(st.toSample(time.Since(w.createdAt)))
 		}
 		histories[st.key] = h
@@ -118,7 +119,7 @@ func (w *Tracker) propagateSlowConsumerCause(all []*Measurement) {
 	}
 	for _, st := range all {
 		busy := slow[member{st.key.group, st.Position.GetMemberId()}]
-		if busy == nil || st.Position.GetLagMs() < (normalLagIntervals*w.measurementInterval).Milliseconds() {
+		if busy == nil || st.Position.GetLagMs() < (normalLagIntervalsMax*w.measurementInterval).Milliseconds() {
 			continue
 		}
 		if c := st.Position.GetCause(); c != multiraftv1.LagCause_LAG_CAUSE_SLOW && c != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {

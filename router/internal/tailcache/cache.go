@@ -31,16 +31,16 @@ type Key struct {
 type Cache struct{ slots [slotCount]slot }
 
 type slot struct {
-	mu   sync.Mutex
-	key  Key
-	read *cachedRead // nil until key has been read twice; a single read is not cached
+	mu           sync.Mutex
+	key          Key
+	cachedResult *cachedRead // nil until key has been read twice; a single read is not cached
 }
 
 // cachedRead is the result of a read that reached the end of the partition. It is immutable.
 type cachedRead struct {
-	from       raftcore.Offset
-	chunk      partition.Chunk
-	endOffsets []raftcore.Offset // the offset after each batch
+	firstOffset raftcore.Offset
+	chunk       partition.Chunk
+	endOffsets  []raftcore.Offset // the offset after each batch
 }
 
 // Get returns the result of a read from the given offset, if it is cached and has at most bytesMax
@@ -48,9 +48,9 @@ type cachedRead struct {
 func (c *Cache) Get(key Key, from raftcore.Offset, bytesMax int) (partition.Chunk, bool) {
 	s := &c.slots[key.Group%slotCount]
 	s.mu.Lock()
-	read, matches := s.read, s.key == key
+	read, matches := s.cachedResult, s.key == key
 	s.mu.Unlock()
-	if !matches || read == nil || from < read.from {
+	if !matches || read == nil || from < read.firstOffset {
 		return partition.Chunk{}, false
 	}
 	first, _ := slices.BinarySearch(read.endOffsets, from+1)
@@ -77,15 +77,15 @@ func (c *Cache) Put(key Key, from raftcore.Offset, chunk partition.Chunk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.key != key {
-		s.key, s.read = key, nil
-	} else if s.read == nil || from < s.read.from {
-		s.read = newCachedRead(from, chunk)
+		s.key, s.cachedResult = key, nil
+	} else if s.cachedResult == nil || from < s.cachedResult.firstOffset {
+		s.cachedResult = newCachedRead(from, chunk)
 	}
 }
 
 // newCachedRead copies a chunk. It returns nil if a batch has an invalid header.
 func newCachedRead(from raftcore.Offset, chunk partition.Chunk) *cachedRead {
-	read := &cachedRead{from: from, chunk: chunk, endOffsets: make([]raftcore.Offset, len(chunk.Batches))}
+	read := &cachedRead{firstOffset: from, chunk: chunk, endOffsets: make([]raftcore.Offset, len(chunk.Batches))}
 	for i, b := range chunk.Batches {
 		info, err := recordbatch.ParseStoredHeader(b)
 		if err != nil {

@@ -33,7 +33,7 @@ func putTwice(c *Cache, key Key, from raftcore.Offset, chunk partition.Chunk) {
 	c.Put(key, from, chunk)
 }
 
-func TestHitEqualsReadFromStore(t *testing.T) {
+func TestCacheHitEqualsReadFromStore(t *testing.T) {
 	c, key := new(Cache), Key{Group: 7}
 	c.Put(key, 12, readToEnd(t, 12, 1))
 	if _, ok := c.Get(key, 12, slotBytesMax); ok {
@@ -58,7 +58,7 @@ func TestHitEqualsReadFromStore(t *testing.T) {
 	}
 }
 
-func TestMissForOtherKeyOrLowerByteLimit(t *testing.T) {
+func TestCacheMissesOnOtherKeyOrLowerLimit(t *testing.T) {
 	c, key, chunk := new(Cache), Key{Group: 7}, readToEnd(t, 10, 1)
 	putTwice(c, key, 10, chunk)
 	for _, other := range []Key{{Group: 7 + slotCount}, {Group: 7, CommittedOnly: true}, {Group: 7, WithMarkers: true}, {Group: 7, WithAppendTimes: true}} {
@@ -78,7 +78,7 @@ func TestMissForOtherKeyOrLowerByteLimit(t *testing.T) {
 	}
 }
 
-func TestCachesOnlySmallReadsThatReachTheEnd(t *testing.T) {
+func TestCacheKeepsOnlySmallTailReads(t *testing.T) {
 	openTransaction := readToEnd(t, 10, 1)
 	openTransaction.HighWatermark = 20
 	for name, tc := range map[string]struct { // order does not matter

@@ -41,6 +41,6 @@ func StartCluster(t *testing.T, dir string) (*localcluster.Cluster, *Client) {
 	testkit.Must(t, err)
 	t.Cleanup(func() { testkit.Must(t, errors.Join(cluster.UnexpectedExitError(), cluster.Close())) })
 	testkit.Must(t, cluster.StartAll())
-	testkit.Must(t, cluster.Healthy(testkit.Context(t)))
+	testkit.Must(t, cluster.WaitHealthy(testkit.Context(t)))
 	return cluster, NewClient(t, addrs)
 }

@@ -24,18 +24,19 @@ const (
 	readCommitted   = 1
 )
 
-// Contents holds the records of a topic.
-type Contents struct {
+// TopicContents holds the records of a topic.
+type TopicContents struct {
 	// Records is in offset order within each partition. It has no transaction markers.
 	Records []*kgo.Record
-	// Removed counts the offsets that have no record, between the log start offset and the end of
-	// each partition. They come from compaction, and from aborted records that ReadCommitted omits.
-	// Retention does not add to the count, because it advances the log start offset.
-	Removed int64
+	// MissingOffsetCount counts the offsets that have no record, between the log start offset and
+	// the end of each partition. They come from compaction, and from aborted records that
+	// ReadCommitted omits. Retention does not add to the count, because it advances the log start
+	// offset.
+	MissingOffsetCount int64
 }
 
 // LatestValues returns the last value of each key. It omits keys that end with a tombstone.
-func (c Contents) LatestValues() map[string]string {
+func (c TopicContents) LatestValues() map[string]string {
 	values := map[string]string{}
 	for _, record := range c.Records {
 		values[string(record.Key)] = string(record.Value)
@@ -48,46 +49,46 @@ func (c Contents) LatestValues() map[string]string {
 
 // ReadTopic reads a topic from its start, at least up to its current end. The result includes the
 // records of open and aborted transactions.
-func (c *Client) ReadTopic(ctx context.Context, topic string) (Contents, error) {
+func (c *Client) ReadTopic(ctx context.Context, topic string) (TopicContents, error) {
 	return c.read(ctx, topic, readUncommitted, kgo.ReadUncommitted())
 }
 
 // ReadCommitted reads a topic with read_committed, at least up to its current last stable offset.
-func (c *Client) ReadCommitted(ctx context.Context, topic string) (Contents, error) {
+func (c *Client) ReadCommitted(ctx context.Context, topic string) (TopicContents, error) {
 	return c.read(ctx, topic, readCommitted, kgo.ReadCommitted())
 }
 
-func (c *Client) read(ctx context.Context, topic string, listLevel int8, fetchLevel kgo.IsolationLevel) (Contents, error) {
+func (c *Client) read(ctx context.Context, topic string, listLevel int8, fetchLevel kgo.IsolationLevel) (TopicContents, error) {
 	ctx, cancel := context.WithTimeout(ctx, testkit.Timeout)
 	defer cancel()
 	next, err := c.listOffsets(ctx, topic, earliestOffset, listLevel)
 	if err != nil {
-		return Contents{}, err
+		return TopicContents{}, err
 	}
 	ends, err := c.listOffsets(ctx, topic, latestOffset, listLevel)
 	if err != nil {
-		return Contents{}, err
+		return TopicContents{}, err
 	}
 	// The last offset can hold a transaction marker. Keep control records, so that the loop below
 	// can reach the end.
 	consumer, err := newKgoClient(c.Addrs, kgo.ConsumeTopics(topic), kgo.FetchMaxWait(100*time.Millisecond),
 		kgo.FetchIsolationLevel(fetchLevel), kgo.KeepControlRecords())
 	if err != nil {
-		return Contents{}, err
+		return TopicContents{}, err
 	}
 	defer consumer.Close()
-	var contents Contents
+	var contents TopicContents
 	for partition, end := range ends {
 		for next[partition] < end {
 			fetches := consumer.PollFetches(ctx)
 			if err := fetches.Err(); err != nil {
-				return Contents{}, fmt.Errorf("reading %s/%d at offset %d of %d: %w", topic, partition, next[partition], end, err)
+				return TopicContents{}, fmt.Errorf("reading %s/%d at offset %d of %d: %w", topic, partition, next[partition], end, err)
 			}
 			for record := range fetches.RecordsAll() {
 				if !record.Attrs.IsControl() {
 					contents.Records = append(contents.Records, record)
 				}
-				contents.Removed += record.Offset - next[record.Partition]
+				contents.MissingOffsetCount += record.Offset - next[record.Partition]
 				next[record.Partition] = record.Offset + 1
 			}
 		}

@@ -11,8 +11,8 @@ import (
 // Most records have one of a few hot keys. Cold keys are rarely written again, so their records
 // survive many compaction passes and their tombstones live long enough to expire.
 const (
-	hotKeys  = 5
-	coldKeys = 25
+	hotKeyCount  = 5
+	coldKeyCount = 25
 )
 
 const (
@@ -33,7 +33,7 @@ func (g Generator) oneOf(values ...int64) int64 { return values[g.Rand.IntN(len(
 
 // Settings returns random settings. Each duration is zero, a few seconds or an hour.
 func (g Generator) Settings() Settings {
-	s := g.ShortSettings()
+	s := g.FastCompactionSettings()
 	s.Policy = []string{Compact, Compact, Compact, CompactAndDelete, CompactAndDelete, Delete}[g.Rand.IntN(6)]
 	s.RetentionMillis, s.RetentionBytes = g.oneOf(0, 0, 500+g.Rand.Int64N(8000), hourMillis), g.oneOf(0, 0, 500+g.Rand.Int64N(8000))
 	switch g.Rand.IntN(8) {
@@ -47,10 +47,10 @@ func (g Generator) Settings() Settings {
 	return s
 }
 
-// ShortSettings returns random settings with the compact policy and time limits of a few seconds.
-// An idle partition with these settings is fully compacted before the simulation ends (see
+// FastCompactionSettings returns random settings with the compact policy and time limits of a few
+// seconds. An idle partition with these settings is fully compacted before the simulation ends (see
 // CompactsEverything).
-func (g Generator) ShortSettings() Settings {
+func (g Generator) FastCompactionSettings() Settings {
 	s := Settings{
 		Policy: Compact, DeleteRetentionMillis: g.oneOf(0, g.Rand.Int64N(500), g.Rand.Int64N(4000)), MinLagMillis: g.oneOf(0, 0, g.Rand.Int64N(3000)),
 		SegmentMillis: 1 + g.Rand.Int64N(3000), SegmentBytes: g.oneOf(100+g.Rand.Int64N(2000), largeSegmentBytes), DirtyPercentMin: g.oneOf(0, 10, 50, 90),
@@ -90,9 +90,9 @@ func (g Generator) record(id uint64) recordbatch.Record {
 	case n < 6:
 		r.Key = []byte{}
 	case n < 26:
-		r.Key = []byte{'A' + byte(g.Rand.IntN(coldKeys))}
+		r.Key = []byte{'A' + byte(g.Rand.IntN(coldKeyCount))}
 	default:
-		r.Key = []byte{'a' + byte(g.Rand.IntN(hotKeys))}
+		r.Key = []byte{'a' + byte(g.Rand.IntN(hotKeyCount))}
 	}
 	if g.Rand.IntN(4) > 0 {
 		r.Value = bytes.Repeat([]byte{byte(id)}, g.Rand.IntN(valueBytesMax+1))

@@ -17,11 +17,11 @@ import (
 // modelRecord is a record that the partition has accepted, with the state of its compaction.
 type modelRecord struct {
 	record
-	appendMillis int64        // timestamp of the Raft entry that holds the record
-	successor    *modelRecord // the next record with the same key, or nil
-	// cleanedMillis is the log's latest entry timestamp at the moment when a completed compaction
-	// pass first covered the record. It is 0 until then.
-	cleanedMillis int64
+	appendTimeMillis int64        // timestamp of the Raft entry that holds the record
+	nextWithSameKey  *modelRecord // the next record with the same key, or nil
+	// compactedAtMillis is the log's latest entry timestamp at the moment when a completed
+	// compaction pass first covered the record. It is 0 until then.
+	compactedAtMillis int64
 	// removedAtRevision identifies the compaction command that removed the record, or is 0 if the
 	// record remains. A partition's revision is the number of compaction commands that it has
 	// applied.
@@ -30,13 +30,13 @@ type modelRecord struct {
 
 // Partition is the model of one partition. It keeps every record that was ever accepted.
 type Partition struct {
-	topic       *Topic
-	records     []*modelRecord // by offset
-	latestByKey map[string]*modelRecord
-	state       partition.Summary
-	logMillis   int64
-	commands    [][]byte // the accepted compaction commands
-	decoded     batchCache
+	topic              *Topic
+	records            []*modelRecord // by offset
+	latestByKey        map[string]*modelRecord
+	state              partition.Summary
+	latestEntryMillis  int64
+	compactionCommands [][]byte // the accepted compaction commands
+	decodedBatches     batchCache
 
 	// kv holds the writes of the simulator's reference state machine, and entries holds the Raft
 	// log. Together they let the model read the partition with the product's own code.
@@ -53,7 +53,7 @@ type raftEntry struct {
 func (t *Topic) AddPartition(first raftcore.Offset) error {
 	p := &Partition{
 		topic: t, latestByKey: map[string]*modelRecord{}, state: partition.Summary{LogStart: first, HighWatermark: first},
-		decoded: batchCache{}, kv: store.NewMem(), entries: map[raftcore.Index]raftEntry{},
+		decodedBatches: batchCache{}, kv: store.NewMem(), entries: map[raftcore.Index]raftEntry{},
 	}
 	t.Partitions = append(t.Partitions, p)
 	b := new(store.Batch)
@@ -73,26 +73,26 @@ type AppliedEntry struct {
 	Writes   *store.Batch
 }
 
-// Bounds holds the limits that decide which records a Raft entry may remove.
-type Bounds struct {
-	// LatestMillis is an upper bound for the current time on any leader's clock. The model uses it
-	// to decide whether a record is old enough to be removed.
-	LatestMillis int64
-	// DeleteBefore is the highest offset in any client's request to delete records. Records below
-	// it may be removed.
-	DeleteBefore raftcore.Offset
+// RemovalLimits holds the limits that decide which records a Raft entry may remove.
+type RemovalLimits struct {
+	// LeaderTimeMillisMax is an upper bound for the current time on any leader's clock. The model
+	// uses it to decide whether a record is old enough to be removed.
+	LeaderTimeMillisMax int64
+	// RequestedDeleteOffset is the highest offset in any client's request to delete records.
+	// Records below it may be removed.
+	RequestedDeleteOffset raftcore.Offset
 }
 
-// Effects counts what compaction did in one Raft entry, so that the simulator can report which
-// cases it has covered.
-type Effects struct {
+// CompactionCounts counts what compaction did in one Raft entry, so that the simulator can report
+// which cases it has covered.
+type CompactionCounts struct {
 	CompletedPasses, StaleCommands       int
 	SupersededRecords, ExpiredTombstones int
 }
 
 // Apply adds the next entry of the partition's log to the model, and checks the entry's effect.
-func (p *Partition) Apply(a *AppliedEntry, b Bounds) (effects Effects, err error) {
-	p.logMillis, p.entries[a.Position.Index] = max(p.logMillis, a.Entry.Time), raftEntry{a.Position, a.Data}
+func (p *Partition) Apply(a *AppliedEntry, b RemovalLimits) (effects CompactionCounts, err error) {
+	p.latestEntryMillis, p.entries[a.Position.Index] = max(p.latestEntryMillis, a.Entry.Time), raftEntry{a.Position, a.Data}
 	if err := p.kv.Commit(a.Writes, true); err != nil {
 		return effects, err
 	}
@@ -123,7 +123,7 @@ func (p *Partition) Apply(a *AppliedEntry, b Bounds) (effects Effects, err error
 	if err := p.checkLogStart(before.LogStart, b); err != nil || p.state.Revision == before.Revision {
 		return effects, err
 	}
-	return effects, p.checkReplacement(Source{View: v, entries: p.readEntry}, &before, b, &effects)
+	return effects, p.checkCompactionCommand(ReplicaView{View: v, entries: p.readEntry}, &before, b, &effects)
 }
 
 // addCommand checks the state machine's verdict on a compaction command, and records the command if
@@ -131,12 +131,12 @@ func (p *Partition) Apply(a *AppliedEntry, b Bounds) (effects Effects, err error
 // invalid. There is one exception: the simulator may repeat an applied command in an entry with
 // other payloads. A repeated command must never be accepted.
 func (p *Partition) addCommand(payload []byte, a *AppliedEntry, verdict raftcore.Verdict) error {
-	isRepeat := slices.ContainsFunc(p.commands, func(c []byte) bool { return bytes.Equal(c, payload) })
+	isRepeat := slices.ContainsFunc(p.compactionCommands, func(c []byte) bool { return bytes.Equal(c, payload) })
 	switch {
 	case isRepeat && verdict == raftcore.Accepted:
 		return violationf("a compaction command is applied twice", "entry %d", a.Position.Index)
 	case verdict == raftcore.Accepted:
-		p.commands = append(p.commands, payload)
+		p.compactionCommands = append(p.compactionCommands, payload)
 	case verdict != raftcore.Refused && (!isRepeat || len(a.Entry.Payloads) == 1):
 		return violationf("a compaction command is invalid", "%v, in an entry of cluster version %d with %d payloads", verdict, a.Entry.Version, len(a.Entry.Payloads))
 	}
@@ -144,7 +144,7 @@ func (p *Partition) addCommand(payload []byte, a *AppliedEntry, verdict raftcore
 }
 
 // AppliedCommands returns the compaction commands that were accepted, oldest first.
-func (p *Partition) AppliedCommands() [][]byte { return p.commands }
+func (p *Partition) AppliedCommands() [][]byte { return p.compactionCommands }
 
 // appendBatch adds the records of a batch that was accepted at offset base.
 func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.Offset) error {
@@ -163,12 +163,12 @@ func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.O
 	}
 	batch := bytes.Clone(payload)
 	recordbatch.SetBase(batch, int64(base), int32(a.Position.Term))
-	records, err := p.decoded.decode(batch)
+	records, err := p.decodedBatches.decode(batch)
 	for i := range records {
-		r := &modelRecord{record: records[i], appendMillis: p.logMillis}
+		r := &modelRecord{record: records[i], appendTimeMillis: p.latestEntryMillis}
 		if r.Key != nil {
 			if previous := p.latestByKey[string(r.Key)]; previous != nil {
-				previous.successor = r
+				previous.nextWithSameKey = r
 			}
 			p.latestByKey[string(r.Key)] = r
 		}
@@ -195,8 +195,8 @@ func (p *Partition) recordsIn(from, to raftcore.Offset) []*modelRecord {
 	return p.records[search(from):search(max(from, to))]
 }
 
-// retained returns the records that the partition serves at the model's applied index.
-func (p *Partition) retained() (records []*modelRecord) {
+// retainedRecords returns the records that the partition serves at the model's applied index.
+func (p *Partition) retainedRecords() (records []*modelRecord) {
 	for _, r := range p.recordsIn(p.state.LogStart, p.state.HighWatermark) {
 		if r.removedAtRevision == 0 {
 			records = append(records, r)
@@ -208,11 +208,11 @@ func (p *Partition) retained() (records []*modelRecord) {
 // Summary returns the partition's state at the model's applied index.
 func (p *Partition) Summary() partition.Summary { return p.state }
 
-// LogMillis returns the largest timestamp of any entry.
-func (p *Partition) LogMillis() int64 { return p.logMillis }
+// LatestEntryMillis returns the largest timestamp of any entry.
+func (p *Partition) LatestEntryMillis() int64 { return p.latestEntryMillis }
 
-// IDs returns the offset and the ID of every record that was ever accepted, in order.
-func (p *Partition) IDs() iter.Seq2[raftcore.Offset, uint64] {
+// RecordIDs returns the offset and the ID of every record that was ever accepted, in order.
+func (p *Partition) RecordIDs() iter.Seq2[raftcore.Offset, uint64] {
 	return func(yield func(raftcore.Offset, uint64) bool) {
 		for _, r := range p.records {
 			if !yield(r.offset(), r.id()) {
@@ -228,7 +228,7 @@ func (p *Partition) IsFullyCompacted() bool {
 	if p.state.DirtyStart() < p.state.HighWatermark {
 		return false
 	}
-	for _, r := range p.retained() {
+	for _, r := range p.retainedRecords() {
 		if r.isTombstone() && r.offset() < p.state.HighWatermark-1 {
 			return false
 		}

@@ -16,29 +16,29 @@ import (
 //
 // It does not check how many bytes a size limit leaves, because compaction may shrink the partition
 // after the leader has computed the truncation.
-func (p *Partition) checkLogStart(before raftcore.Offset, b Bounds) error {
-	if p.state.LogStart <= max(before, b.DeleteBefore) {
+func (p *Partition) checkLogStart(before raftcore.Offset, b RemovalLimits) error {
+	if p.state.LogStart <= max(before, b.RequestedDeleteOffset) {
 		return nil
 	}
 	newestMillis := int64(math.MinInt64)
-	for _, r := range p.recordsIn(max(before, b.DeleteBefore), p.state.LogStart) {
+	for _, r := range p.recordsIn(max(before, b.RequestedDeleteOffset), p.state.LogStart) {
 		if r.removedAtRevision == 0 {
-			newestMillis = r.appendMillis
+			newestMillis = r.appendTimeMillis
 		}
 	}
-	if !p.topic.anyVersion(func(v settingsVersion) bool {
-		return v.Policy != Compact && (v.RetentionBytes > 0 || v.RetentionMillis > 0 && newestMillis+v.RetentionMillis <= b.LatestMillis)
+	if !p.topic.anySettingsVersion(func(v settingsVersion) bool {
+		return v.Policy != Compact && (v.RetentionBytes > 0 || v.RetentionMillis > 0 && newestMillis+v.RetentionMillis <= b.LeaderTimeMillisMax)
 	}) {
-		return violationf("the log start moves without a reason", "from offset %d to %d, past a record of time %d at time %d; settings %+v", before, p.state.LogStart, newestMillis, b.LatestMillis, p.topic.versions)
+		return violationf("the log start moves without a reason", "from offset %d to %d, past a record of time %d at time %d; settings %+v", before, p.state.LogStart, newestMillis, b.LeaderTimeMillisMax, p.topic.versions)
 	}
 	return nil
 }
 
-// checkReplacement checks the state after an accepted compaction command.
-func (p *Partition) checkReplacement(s Source, before *partition.Summary, b Bounds, effects *Effects) error {
+// checkCompactionCommand checks the state after an accepted compaction command.
+func (p *Partition) checkCompactionCommand(s ReplicaView, before *partition.Summary, b RemovalLimits, effects *CompactionCounts) error {
 	now := &p.state
 	switch {
-	case !p.topic.anyVersion(func(v settingsVersion) bool { return v.isCompacting }):
+	case !p.topic.anySettingsVersion(func(v settingsVersion) bool { return v.isCompacting }):
 		return violationf("a topic is compacted although compaction is off", "settings %+v", p.topic.versions)
 	case now.LogStart != before.LogStart || now.CleanEnd < before.CleanEnd || now.Horizon < before.Horizon || now.PurgedEnd < before.PurgedEnd:
 		return violationf("compaction moves an offset that it must not move", "before %+v, after %+v", *before, *now)
@@ -60,7 +60,7 @@ func (p *Partition) checkReplacement(s Source, before *partition.Summary, b Boun
 			effects.ExpiredTombstones++
 		default:
 			return violationf("compaction removes a record without a reason", "%+v, whose successor is %+v, at time %d; before %+v, after %+v; settings %+v",
-				*r, r.successor, b.LatestMillis, *before, *now, p.topic.versions)
+				*r, r.nextWithSameKey, b.LeaderTimeMillisMax, *before, *now, p.topic.versions)
 		}
 	}
 	if now.CleanEnd == before.CleanEnd {
@@ -68,18 +68,18 @@ func (p *Partition) checkReplacement(s Source, before *partition.Summary, b Boun
 	}
 	effects.CompletedPasses++
 	for _, r := range p.recordsIn(before.CleanEnd, now.CleanEnd) {
-		r.cleanedMillis = p.logMillis
+		r.compactedAtMillis = p.latestEntryMillis
 	}
-	retained := p.retained()
-	return errors.Join(p.checkKeysAreUnique(retained), p.checkSearches(s, retained))
+	retained := p.retainedRecords()
+	return errors.Join(p.checkKeysAreUnique(retained), p.checkOffsetLookups(s, retained))
 }
 
 // findMissingRecords returns the records that the latest compaction command has removed, and checks
 // that all other records are unchanged. It reads the compacted part of the log and the first Raft
 // entry after that part.
-func (p *Partition) findMissingRecords(s Source) (missing []*modelRecord, err error) {
+func (p *Partition) findMissingRecords(s ReplicaView) (missing []*modelRecord, err error) {
 	for next := p.state.LogStart; next < p.state.HighWatermark && next <= p.state.PackedEnd; {
-		served, end, err := s.readWithAppendTimes(p.decoded, next)
+		served, end, err := s.readWithAppendTimes(p.decodedBatches, next)
 		if err != nil {
 			return nil, err
 		}
@@ -88,7 +88,7 @@ func (p *Partition) findMissingRecords(s Source) (missing []*modelRecord, err er
 			case r.removedAtRevision != 0:
 			case len(served) == 0 || served[0].Offset > r.Offset:
 				missing = append(missing, r)
-			case served[0].isCopyOf(&r.record) && served[0].appendMillis == r.appendMillis:
+			case served[0].isCopyOf(&r.record) && served[0].appendTimeMillis == r.appendTimeMillis:
 				served = served[1:]
 			default:
 				return nil, violationf("compaction changes or restores a record", "read %+v, expected %+v", served[0], *r)
@@ -108,22 +108,22 @@ func (p *Partition) findMissingRecords(s Source) (missing []*modelRecord, err er
 //
 // If the next record is below packedEnd, compaction has already processed it. Only
 // min.compaction.lag.ms then applies to its age, even if segment.ms has been raised since.
-func (p *Partition) isSuperseded(r *modelRecord, packedEnd raftcore.Offset, b Bounds) bool {
-	return r.successor != nil && r.successor.offset() < p.state.Horizon && p.topic.anyVersion(func(v settingsVersion) bool {
-		age := v.protectedAgeMillis()
-		if r.successor.offset() < packedEnd {
+func (p *Partition) isSuperseded(r *modelRecord, packedEnd raftcore.Offset, b RemovalLimits) bool {
+	return r.nextWithSameKey != nil && r.nextWithSameKey.offset() < p.state.Horizon && p.topic.anySettingsVersion(func(v settingsVersion) bool {
+		age := v.supersedeAgeMillisMin()
+		if r.nextWithSameKey.offset() < packedEnd {
 			age = v.MinLagMillis
 		}
-		return v.isCompacting && (age == 0 || r.successor.appendMillis+age <= b.LatestMillis)
+		return v.isCompacting && (age == 0 || r.nextWithSameKey.appendTimeMillis+age <= b.LeaderTimeMillisMax)
 	})
 }
 
 // isExpiredTombstone reports whether r is a tombstone whose delete.retention.ms has passed. r must
 // be in the fully compacted part of the log (before CleanEnd). checkKeysAreUnique has therefore
 // verified that no older value of r's key remains.
-func (p *Partition) isExpiredTombstone(r *modelRecord, b Bounds) bool {
-	return r.isTombstone() && r.offset() < p.state.PurgedEnd && p.topic.anyVersion(func(v settingsVersion) bool {
-		return v.isCompacting && r.cleanedMillis+v.DeleteRetentionMillis <= b.LatestMillis
+func (p *Partition) isExpiredTombstone(r *modelRecord, b RemovalLimits) bool {
+	return r.isTombstone() && r.offset() < p.state.PurgedEnd && p.topic.anySettingsVersion(func(v settingsVersion) bool {
+		return v.isCompacting && r.compactedAtMillis+v.DeleteRetentionMillis <= b.LeaderTimeMillisMax
 	})
 }
 
@@ -132,9 +132,9 @@ func (p *Partition) isExpiredTombstone(r *modelRecord, b Bounds) bool {
 // such a later record because an even later one exists. The check then uses that even later record.
 func (p *Partition) checkKeysAreUnique(retained []*modelRecord) error {
 	for _, r := range retained {
-		next := r.successor
-		for next != nil && next.removedAtRevision != 0 && next.successor != nil && next.successor.offset() < p.state.Horizon {
-			next = next.successor
+		next := r.nextWithSameKey
+		for next != nil && next.removedAtRevision != 0 && next.nextWithSameKey != nil && next.nextWithSameKey.offset() < p.state.Horizon {
+			next = next.nextWithSameKey
 		}
 		if next != nil && next.offset() < p.state.CleanEnd {
 			return violationf("a superseded record stays before the clean end", "key %q at offsets %d and %d; %+v", r.Key, r.Offset, next.Offset, p.state)
@@ -143,9 +143,9 @@ func (p *Partition) checkKeysAreUnique(retained []*modelRecord) error {
 	return nil
 }
 
-// checkSearches checks the partition's offset lookups by leader epoch, append time and timestamp.
-// It takes the search values from one retained record.
-func (p *Partition) checkSearches(s Source, retained []*modelRecord) error {
+// checkOffsetLookups checks the partition's offset lookups by leader epoch, append time and
+// timestamp. It takes the search values from one retained record.
+func (p *Partition) checkOffsetLookups(s ReplicaView, retained []*modelRecord) error {
 	if len(retained) == 0 {
 		return nil
 	}
@@ -160,8 +160,8 @@ func (p *Partition) checkSearches(s Source, retained []*modelRecord) error {
 	}
 	_, end, err := partition.LeaderEpochEndOffset(s.View, s.keyPrefix, s.entries, uint64(probe.leaderEpoch))
 	byEpoch := check("leader epoch", end, err, func(r *modelRecord) bool { return r.leaderEpoch > probe.leaderEpoch })
-	first, err := partition.OffsetAtAppendTime(s.View, s.keyPrefix, s.entries, probe.appendMillis)
-	byAppendTime := check("append time", first, err, func(r *modelRecord) bool { return r.appendMillis >= probe.appendMillis })
+	first, err := partition.OffsetAtAppendTime(s.View, s.keyPrefix, s.entries, probe.appendTimeMillis)
+	byAppendTime := check("append time", first, err, func(r *modelRecord) bool { return r.appendTimeMillis >= probe.appendTimeMillis })
 	found, _, err := partition.FindByTimestamp(s.View, s.keyPrefix, s.entries, probe.TimestampMillis)
 	if errors.Is(err, partition.ErrTimeIndexIncomplete) { // the partition predates the time index
 		return errors.Join(byEpoch, byAppendTime)

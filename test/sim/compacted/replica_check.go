@@ -10,27 +10,28 @@ import (
 
 // This file checks what replicas store and serve.
 
-// Source is one replica of a partition, read through a consistent view of a node's key-value store.
-type Source struct {
+// ReplicaView is one replica of a partition, read through a consistent view of a node's key-value
+// store.
+type ReplicaView struct {
 	store.View
 	keyPrefix []byte
 	entries   partition.RaftEntrySource
 }
 
-// NewSource returns a Source that reads the replica of Raft group g from store view v. generation
-// is the number in the replica's key prefix (see store.CurrentKeyGeneration).
-func NewSource(v store.View, g raftcore.GroupID, generation uint64) Source {
-	return Source{v, store.StateMachineKeyPrefix(g, generation), partition.EntriesIn(v, g, generation)}
+// NewReplicaView returns a ReplicaView that reads the replica of Raft group g from store view v.
+// generation is the number in the replica's key prefix (see store.CurrentKeyGeneration).
+func NewReplicaView(v store.View, g raftcore.GroupID, generation uint64) ReplicaView {
+	return ReplicaView{v, store.StateMachineKeyPrefix(g, generation), partition.NewRaftEntrySource(v, g, generation)}
 }
 
-// wholeReadBytes is the byte limit of each read when a check reads a whole partition.
-const wholeReadBytes = 1 << 20
+// fullScanReadBytes is the byte limit of each read when a check reads a whole partition.
+const fullScanReadBytes = 1 << 20
 
 // readWithAppendTimes returns the records of one Raft entry, starting at the given offset, and the
 // offset after them. The entry may be a pack (an entry of compacted records). The starting offset
 // must be below the high watermark.
-func (s Source) readWithAppendTimes(cache batchCache, from raftcore.Offset) (served []modelRecord, end raftcore.Offset, err error) {
-	batches, err := partition.ReadStored(s.View, s.keyPrefix, s.entries, from, 1)
+func (s ReplicaView) readWithAppendTimes(cache batchCache, from raftcore.Offset) (served []modelRecord, end raftcore.Offset, err error) {
+	batches, err := partition.ReadStoredBatches(s.View, s.keyPrefix, s.entries, from, 1)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -44,7 +45,7 @@ func (s Source) readWithAppendTimes(cache batchCache, from raftcore.Offset) (ser
 		}
 		for _, r := range records {
 			if r.offset() >= from {
-				served = append(served, modelRecord{record: r, appendMillis: batches[i].AppendMillis})
+				served = append(served, modelRecord{record: r, appendTimeMillis: batches[i].AppendMillis})
 			}
 		}
 	}
@@ -54,7 +55,7 @@ func (s Source) readWithAppendTimes(cache batchCache, from raftcore.Offset) (ser
 // read reads from a replica as a client does, and checks the result against the model. The replica
 // must serve exactly the records that remain after the compaction commands that it has applied so
 // far.
-func (p *Partition) read(s Source, from raftcore.Offset, opts partition.ReadOptions) (c partition.Chunk, served []record, err error) {
+func (p *Partition) read(s ReplicaView, from raftcore.Offset, opts partition.ReadOptions) (c partition.Chunk, served []record, err error) {
 	if c, err = partition.Read(s.View, s.keyPrefix, s.entries, from, opts); err != nil {
 		return c, nil, err
 	}
@@ -62,14 +63,14 @@ func (p *Partition) read(s Source, from raftcore.Offset, opts partition.ReadOpti
 		return c, nil, violationf("a read before the high watermark returns no batch", "offset %d", from)
 	}
 	for _, b := range c.Batches {
-		records, err := p.decoded.decode(b)
+		records, err := p.decodedBatches.decode(b)
 		if err != nil {
 			return c, nil, err
 		}
 		served = append(served, records...)
 	}
 	served = slices.DeleteFunc(served, func(r record) bool { return r.offset() < from })
-	if p.isBehind(&c) {
+	if p.isBehindReplica(&c) {
 		return c, served, nil
 	}
 	want := slices.DeleteFunc(slices.Clone(p.recordsIn(from, c.Next)), func(r *modelRecord) bool {
@@ -81,28 +82,28 @@ func (p *Partition) read(s Source, from raftcore.Offset, opts partition.ReadOpti
 	return c, served, nil
 }
 
-// isBehind reports whether the model is behind the replica that served chunk c. The model lacks
-// some applied entries if the replica fails after it applies them and before it publishes its
+// isBehindReplica reports whether the model is behind the replica that served chunk c. The model
+// lacks some applied entries if the replica fails after it applies them and before it publishes its
 // state.
-func (p *Partition) isBehind(c *partition.Chunk) bool {
+func (p *Partition) isBehindReplica(c *partition.Chunk) bool {
 	return c.HighWatermark > p.state.HighWatermark || c.Compaction.Revision > p.state.Revision
 }
 
 // CheckRecords reads a whole replica and compares it with the model.
-func (p *Partition) CheckRecords(s Source) error {
+func (p *Partition) CheckRecords(s ReplicaView) error {
 	next, high, err := partition.ReadBounds(s.View, s.keyPrefix)
 	for err == nil && next < high {
 		var c partition.Chunk
-		c, _, err = p.read(s, next, partition.ReadOptions{MaxBytes: wholeReadBytes})
+		c, _, err = p.read(s, next, partition.ReadOptions{MaxBytes: fullScanReadBytes})
 		next = c.Next
 	}
 	return err
 }
 
-// CheckHeldEntries checks which Raft entries a replica has kept in the truncated part of its log.
-// The replica must keep exactly its packs (entries that hold compacted records). stored lists the
-// indexes up to lastTruncated that are still on disk.
-func CheckHeldEntries(s Source, stored []raftcore.Index, lastTruncated raftcore.Index) error {
+// CheckRetainedRaftEntries checks which Raft entries a replica has kept in the truncated part of
+// its log. The replica must keep exactly its packs (entries that hold compacted records). stored
+// lists the indexes up to lastTruncated that are still on disk.
+func CheckRetainedRaftEntries(s ReplicaView, stored []raftcore.Index, lastTruncated raftcore.Index) error {
 	var held []raftcore.Index
 	_, _, err := partition.FindPack(s.View, s.keyPrefix, 0, func(p *partition.Pack) bool {
 		if p.RaftIndex <= lastTruncated {
@@ -116,9 +117,9 @@ func CheckHeldEntries(s Source, stored []raftcore.Index, lastTruncated raftcore.
 	return err
 }
 
-// PackEntries returns the Raft indexes of the partition's packs (entries that hold compacted
-// records), in offset order.
-func (p *Partition) PackEntries() (indexes []raftcore.Index, err error) {
+// CompactedEntryIndexes returns the Raft indexes of the partition's packs (entries that hold
+// compacted records), in offset order.
+func (p *Partition) CompactedEntryIndexes() (indexes []raftcore.Index, err error) {
 	v := p.kv.SyncedView()
 	defer v.Close()
 	_, _, err = partition.FindPack(v, nil, 0, func(p *partition.Pack) bool {
@@ -128,10 +129,10 @@ func (p *Partition) PackEntries() (indexes []raftcore.Index, err error) {
 	return indexes, err
 }
 
-// CheckRecovered checks a replica's records below offset end after a disaster recovery. The model
-// has not followed the log since the disaster, so it accepts any missing record that compaction
-// could have removed.
-func (p *Partition) CheckRecovered(s Source, end raftcore.Offset) error {
+// CheckRecoveredReplica checks a replica's records below offset end after a disaster recovery. The
+// model has not followed the log since the disaster, so it accepts any missing record that
+// compaction could have removed.
+func (p *Partition) CheckRecoveredReplica(s ReplicaView, end raftcore.Offset) error {
 	state, err := partition.LoadSummary(s.View, s.keyPrefix)
 	if err != nil {
 		return err
@@ -139,7 +140,7 @@ func (p *Partition) CheckRecovered(s Source, end raftcore.Offset) error {
 	byOffset, lastOffsetByKey := map[int64]record{}, map[string]int64{}
 	for next := state.LogStart; next < state.HighWatermark; {
 		var served []modelRecord
-		if served, next, err = s.readWithAppendTimes(p.decoded, next); err != nil {
+		if served, next, err = s.readWithAppendTimes(p.decodedBatches, next); err != nil {
 			return err
 		}
 		for _, r := range served {

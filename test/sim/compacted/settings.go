@@ -27,8 +27,8 @@ type Settings struct {
 	DirtyPercentMin                                   int64
 }
 
-// Change is a request to replace all settings of a topic.
-type Change struct {
+// SettingsChange is a request to replace all settings of a topic.
+type SettingsChange struct {
 	Settings
 	Compacting *bool // turns compaction on or off explicitly; may be nil
 }
@@ -54,9 +54,9 @@ func (s *Settings) CompactsEverything() bool {
 	return max(s.DeleteRetentionMillis, s.MinLagMillis, s.MaxLagMillis) < hourMillis
 }
 
-// protectedAgeMillis returns how old a record must be before compaction may use it to remove
+// supersedeAgeMillisMin returns how old a record must be before compaction may use it to remove
 // earlier records with the same key.
-func (s *Settings) protectedAgeMillis() int64 {
+func (s *Settings) supersedeAgeMillisMin() int64 {
 	if s.SegmentBytes < largeSegmentBytes {
 		return s.MinLagMillis
 	}
@@ -78,14 +78,15 @@ type Topic struct {
 	// versions holds every version of the topic settings that a partition leader may be using: the
 	// latest acknowledged version and all later versions. It is never empty.
 	versions []settingsVersion
-	// requested holds the proposed settings changes, keyed by their encoded metadata command.
-	requested map[string]Change
+	// requestedChanges holds the proposed settings changes, keyed by their encoded metadata
+	// command.
+	requestedChanges map[string]SettingsChange
 }
 
 // NewTopic returns the model of a topic that is created with the given settings, and the topic's
 // config. If s is nil, the topic has no settings.
 func NewTopic(s *Settings, isCompacting bool) (*Topic, *metav1.TopicConfig) {
-	t := &Topic{versions: []settingsVersion{{Settings: Settings{Policy: Delete}}}, requested: map[string]Change{}}
+	t := &Topic{versions: []settingsVersion{{Settings: Settings{Policy: Delete}}}, requestedChanges: map[string]SettingsChange{}}
 	if s == nil {
 		return t, nil
 	}
@@ -93,31 +94,33 @@ func NewTopic(s *Settings, isCompacting bool) (*Topic, *metav1.TopicConfig) {
 	return t, &metav1.TopicConfig{RetentionMs: s.RetentionMillis, RetentionBytes: s.RetentionBytes, Settings: s.kafkaSettings(), Compacting: isCompacting}
 }
 
-// Latest returns the latest committed settings, and whether they enable compaction.
-func (t *Topic) Latest() (s Settings, isCompacting bool) {
+// LatestSettings returns the latest committed settings, and whether they enable compaction.
+func (t *Topic) LatestSettings() (s Settings, isCompacting bool) {
 	v := &t.versions[len(t.versions)-1]
 	return v.Settings, v.isCompacting
 }
 
 // AlterCommand returns the metadata command for a change. The caller must pass the command's
-// encoding to Expect before it proposes the command.
-func (c *Change) AlterCommand(topicID uint64) *metav1.Command {
+// encoding to ExpectChange before it proposes the command.
+func (c *SettingsChange) AlterCommand(topicID uint64) *metav1.Command {
 	return &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
 		TopicId: topicID, RetentionMs: new(c.RetentionMillis), RetentionBytes: new(c.RetentionBytes), Settings: c.kafkaSettings(), Compacting: c.Compacting,
 	}}}
 }
 
-// Expect registers the encoded command of a change, so that ApplyMetadata recognizes it.
-func (t *Topic) Expect(payload []byte, c Change) { t.requested[string(payload)] = c }
+// ExpectChange registers the encoded command of a change, so that ApplyMetadata recognizes it.
+func (t *Topic) ExpectChange(payload []byte, c SettingsChange) {
+	t.requestedChanges[string(payload)] = c
+}
 
 // ApplyMetadata updates the settings from one applied entry of the metadata log.
 func (t *Topic) ApplyMetadata(index raftcore.Index, e *raftcore.Entry, outcomes []raftcore.Outcome) {
 	for i, payload := range e.Payloads {
-		c, ok := t.requested[string(payload)]
+		c, ok := t.requestedChanges[string(payload)]
 		if !ok || outcomes[i].Verdict != raftcore.Accepted {
 			continue
 		}
-		before, isCompacting := t.Latest()
+		before, isCompacting := t.LatestSettings()
 		switch {
 		case c.Compacting != nil:
 			isCompacting = *c.Compacting
@@ -128,15 +131,15 @@ func (t *Topic) ApplyMetadata(index raftcore.Index, e *raftcore.Entry, outcomes 
 	}
 }
 
-// Acknowledge records that the change in the metadata entry at index was acknowledged. Leaders must
-// no longer use the settings of earlier entries.
-func (t *Topic) Acknowledge(index raftcore.Index) {
+// AcknowledgeChange records that the change in the metadata entry at index was acknowledged.
+// Leaders must no longer use the settings of earlier entries.
+func (t *Topic) AcknowledgeChange(index raftcore.Index) {
 	if i := slices.IndexFunc(t.versions, func(v settingsVersion) bool { return v.metadataIndex >= index }); i > 0 {
 		t.versions = t.versions[i:]
 	}
 }
 
-// anyVersion reports whether f is true for any settings that a leader may be using.
-func (t *Topic) anyVersion(f func(settingsVersion) bool) bool {
+// anySettingsVersion reports whether f is true for any settings that a leader may be using.
+func (t *Topic) anySettingsVersion(f func(settingsVersion) bool) bool {
 	return slices.ContainsFunc(t.versions, f)
 }

@@ -8,9 +8,9 @@ import (
 // Table is the latest value of each key, which a client builds by reading a partition from its
 // start to its end. The client may read each chunk from another replica.
 type Table struct {
-	model            *Partition
-	start, next, end raftcore.Offset
-	leaderCleanEnd   raftcore.Offset
+	model                              *Partition
+	startOffset, nextOffset, endOffset raftcore.Offset
+	leaderCleanEnd                     raftcore.Offset
 	// cleanEndAtRequest is the offset up to which compaction was complete (CleanEnd) when the
 	// client sent its request to the leader.
 	cleanEndAtRequest raftcore.Offset
@@ -26,28 +26,28 @@ func (p *Partition) NewTable() *Table {
 
 // SetLeaderOffsets stores the leader's response. It must precede ReadChunk.
 func (t *Table) SetLeaderOffsets(logStart, highWatermark, cleanEnd raftcore.Offset) {
-	t.start, t.next, t.end, t.leaderCleanEnd = logStart, logStart, highWatermark, cleanEnd
+	t.startOffset, t.nextOffset, t.endOffset, t.leaderCleanEnd = logStart, logStart, highWatermark, cleanEnd
 }
 
 // IsComplete reports whether the client has read to the end.
-func (t *Table) IsComplete() bool { return t.next >= t.end }
+func (t *Table) IsComplete() bool { return t.nextOffset >= t.endOffset }
 
 // ReadChunk reads the next records from a replica and adds them to the table. It follows the same
 // rules as the broker's Read call, so it does nothing if the replica lags too far behind.
-func (t *Table) ReadChunk(s Source, opts partition.ReadOptions) error {
+func (t *Table) ReadChunk(s ReplicaView, opts partition.ReadOptions) error {
 	local, err := partition.LoadSummary(s.View, s.keyPrefix)
-	if err != nil || t.next >= local.HighWatermark || !partition.IsCompactedEnoughToRead(local.CleanEnd, t.leaderCleanEnd) {
+	if err != nil || t.nextOffset >= local.HighWatermark || !partition.IsCompactionCaughtUp(local.CleanEnd, t.leaderCleanEnd) {
 		return err
 	}
-	c, served, err := t.model.read(s, t.next, opts)
-	if err != nil || t.model.isBehind(&c) {
+	c, served, err := t.model.read(s, t.nextOffset, opts)
+	if err != nil || t.model.isBehindReplica(&c) {
 		return err
 	}
-	t.end = partition.ExtendReadEnd(t.end, c.Compaction)
-	t.next = min(c.Next, t.end)
+	t.endOffset = partition.ExtendReadEndOffset(t.endOffset, c.Compaction)
+	t.nextOffset = min(c.Next, t.endOffset)
 	for _, r := range served {
 		switch {
-		case r.offset() >= t.end || r.Key == nil:
+		case r.offset() >= t.endOffset || r.Key == nil:
 		case r.isTombstone():
 			delete(t.offsetByKey, string(r.Key))
 		default:
@@ -64,7 +64,7 @@ func (t *Table) ReadChunk(s Source, opts partition.ReadOptions) error {
 func (t *Table) checkNoDeletedValue(served []record) error {
 	for i := range served {
 		r := t.model.recordsIn(served[i].offset(), served[i].offset()+1)[0]
-		if s := r.successor; s != nil && s.isTombstone() && s.offset() < t.cleanEndAtRequest {
+		if s := r.nextWithSameKey; s != nil && s.isTombstone() && s.offset() < t.cleanEndAtRequest {
 			return violationf("a reader gets a deleted value", "key %q at offset %d, deleted at offset %d; the clean end was %d before the read", r.Key, r.Offset, s.Offset, t.cleanEndAtRequest)
 		}
 	}
@@ -78,15 +78,15 @@ func (t *Table) checkNoDeletedValue(served []record) error {
 // such a tombstone stayed for delete.retention.ms, so the client must have been slower than that
 // limit allows.
 func (t *Table) Check() error {
-	for _, r := range t.model.recordsIn(t.start, t.end) {
-		if r.Key == nil || r.successor != nil && r.successor.offset() < t.end {
+	for _, r := range t.model.recordsIn(t.startOffset, t.endOffset) {
+		if r.Key == nil || r.nextWithSameKey != nil && r.nextWithSameKey.offset() < t.endOffset {
 			continue
 		}
 		switch got, hasValue := t.offsetByKey[string(r.Key)]; {
 		case !r.isTombstone() && (!hasValue || got != r.offset()):
-			return violationf("a reader misses the latest value of a key", "key %q at offset %d, in a read of the offsets [%d, %d)", r.Key, r.Offset, t.start, t.end)
+			return violationf("a reader misses the latest value of a key", "key %q at offset %d, in a read of the offsets [%d, %d)", r.Key, r.Offset, t.startOffset, t.endOffset)
 		case r.isTombstone() && hasValue && (r.removedAtRevision == 0 || r.offset() < t.cleanEndAtRequest):
-			return violationf("a reader keeps a deleted key", "key %q from offset %d, deleted at offset %d, in a read of the offsets [%d, %d)", r.Key, got, r.Offset, t.start, t.end)
+			return violationf("a reader keeps a deleted key", "key %q from offset %d, deleted at offset %d, in a read of the offsets [%d, %d)", r.Key, got, r.Offset, t.startOffset, t.endOffset)
 		}
 	}
 	return nil

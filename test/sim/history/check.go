@@ -56,7 +56,7 @@ func (lm *appendLogMatcher) checkRecordsMatchLog(r OpRef) *Violation {
 			return newViolation(RuleLostRecord, "%s; the final log is [%d, %d) and does not have %d at %d",
 				lm.history.Describe(r), lm.history.logStart, len(lm.recordValueByOffset), v, o)
 		}
-		return newViolation(RuleChangedRecord, "%s; offset %d should hold %d and holds %d%s", lm.history.Describe(r), o, v, lm.recordValueByOffset[o], lm.describeOpThatObserved(o))
+		return newViolation(RuleChangedRecord, "%s; offset %d should hold %d and holds %d%s", lm.history.Describe(r), o, v, lm.recordValueByOffset[o], lm.describeObservingOp(o))
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func (lm *appendLogMatcher) checkBatchesMatchAppends() *Violation {
 				offset, lm.describeAttempts(s))
 		}
 		if len(lm.unobservedOffsets) == 0 {
-			return newViolation(RuleNotADuplicate, "the log has nothing of %s", lm.describeAttempts(s))
+			return newViolation(RuleFalseDuplicate, "the log has nothing of %s", lm.describeAttempts(s))
 		}
 	}
 	for _, o := range lm.storedBatches {
@@ -128,12 +128,12 @@ func (lm *appendLogMatcher) checkEndOffsets() *Violation {
 		case end > int64(len(lm.recordValueByOffset)):
 			return newViolation(RuleLostRecord, "the final log ends at %d: %s", len(lm.recordValueByOffset), lm.history.Describe(OpRef(i)))
 		case op.Kind == GetOffsets && (op.LogStart < 0 || op.LogStart > end):
-			return newViolation(RuleLogStart, "the log start is not within the log: %s", lm.history.Describe(OpRef(i)))
+			return newViolation(RuleInvalidLogStart, "the log start is not within the log: %s", lm.history.Describe(OpRef(i)))
 		case op.Kind == GetOffsets && op.LogStart > lm.history.logStart:
-			return newViolation(RuleLogStart, "the final log starts at %d: %s", lm.history.logStart, lm.history.Describe(OpRef(i)))
+			return newViolation(RuleInvalidLogStart, "the final log starts at %d: %s", lm.history.logStart, lm.history.Describe(OpRef(i)))
 		case lm.isInsideBatch(end):
 			o := lm.storedBatches[lm.storedBatchByOffset[end]]
-			return newViolation(RuleEndInBatch, "the batch at [%d, %d) is one: %s", o.baseOffset, o.endOffset, lm.history.Describe(OpRef(i)))
+			return newViolation(RuleEndInsideBatch, "the batch at [%d, %d) is one: %s", o.baseOffset, o.endOffset, lm.history.Describe(OpRef(i)))
 		}
 	}
 	return nil
@@ -186,7 +186,7 @@ func (lm *appendLogMatcher) producerOfStoredBatch(o int32) (Producer, OpRef) {
 	if s == noIndex {
 		return Producer{}, noIndex
 	}
-	r := lm.firstUnfailedAttempt(s)
+	r := lm.firstPossiblyStoredAttempt(s)
 	return lm.history.ops[r].Producer, r
 }
 

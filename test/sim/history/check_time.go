@@ -58,7 +58,7 @@ func (lm *appendLogMatcher) checkResponseNotStale(r OpRef, provenEnd int64, endP
 			lm.history.Describe(r), provenEnd, lm.history.Describe(endProof))
 	}
 	if op.Kind == GetOffsets && op.LogStart < logStart {
-		return newViolation(RuleLogStart, "%s; before its call, the log start was known to be %d from %s",
+		return newViolation(RuleInvalidLogStart, "%s; before its call, the log start was known to be %d from %s",
 			lm.history.Describe(r), logStart, lm.history.Describe(logStartProof))
 	}
 	return nil
@@ -69,7 +69,7 @@ func (lm *appendLogMatcher) checkResponseNotStale(r OpRef, provenEnd int64, endP
 func (lm *appendLogMatcher) checkSentBeforeObserved(provenBy []OpRef) *Violation {
 	for _, o := range lm.storedBatches {
 		r := provenBy[o.baseOffset]
-		if o.appendIndex == noIndex || r == noIndex || lm.firstUnfailedCallTime(o.appendIndex).Before(lm.history.ops[r].ReturnTime) {
+		if o.appendIndex == noIndex || r == noIndex || lm.earliestStoreTime(o.appendIndex).Before(lm.history.ops[r].ReturnTime) {
 			continue
 		}
 		rule := RuleEndTooHigh
@@ -77,7 +77,7 @@ func (lm *appendLogMatcher) checkSentBeforeObserved(provenBy []OpRef) *Violation
 		case Append:
 			rule = RuleAppendOrder
 		case Read:
-			rule = RuleReadPastCommit
+			rule = RuleReadBeforeAppend
 		}
 		return newViolation(rule, "[%d, %d) was appended by %s, after it had been shown by %s",
 			o.baseOffset, o.endOffset, lm.describeAttempts(&lm.logicalAppends[o.appendIndex]), lm.history.Describe(r))

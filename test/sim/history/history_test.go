@@ -71,7 +71,7 @@ func TestCheckRejectsOutOfRangeOffsets(t *testing.T) {
 		h.SetFinalLog(0, []uint64{1, 2, 3, 4})
 		expectViolation(t, h, RuleWrongOffset)
 	}
-	for high, rule := range map[int64]string{-1: RuleLogStart, math.MinInt64: RuleLogStart, math.MaxInt64: RuleLostRecord} {
+	for high, rule := range map[int64]string{-1: RuleInvalidLogStart, math.MinInt64: RuleInvalidLogStart, math.MaxInt64: RuleLostRecord} {
 		h := new(History)
 		h.RecordOffsetsResponse(h.RecordOffsetsRequest(0, 1), 1, 0, high)
 		h.SetFinalLog(0, nil)
@@ -90,7 +90,7 @@ func TestIdempotentRetryStoresOnlyOnce(t *testing.T) {
 	}
 }
 
-func TestFailedRetryMayBeStoredByFirstTry(t *testing.T) {
+func TestFirstAttemptMayStoreDespiteFailedRetry(t *testing.T) {
 	for _, earlier := range []bool{true, false} {
 		h := new(History)
 		p := Producer{ID: 1}
@@ -134,7 +134,7 @@ func TestReadCannotReturnFutureAppend(t *testing.T) {
 	h := new(History)
 	h.RecordReadResponse(h.RecordRead(0, 1, 0), 1, []uint64{1})
 	h.RecordAppend(2, 2, Producer{}, []uint64{1, 2})
-	expectViolation(t, withFinalLog(h, 0, 1, 2), RuleReadPastCommit)
+	expectViolation(t, withFinalLog(h, 0, 1, 2), RuleReadBeforeAppend)
 }
 
 func TestEndOffsetCoversEarlierReads(t *testing.T) {

@@ -169,7 +169,7 @@ func (lm *appendLogMatcher) splitIntoBatches() {
 		}
 		p, appended := lm.batchPositionByValue[lm.recordValueByOffset[o]]
 		if !appended {
-			lm.setBatchSplitViolation(newViolation(RulePhantomRecord, "offset %d holds %d, which was never appended%s", o, lm.recordValueByOffset[o], lm.describeOpThatObserved(o)))
+			lm.setBatchSplitViolation(newViolation(RulePhantomRecord, "offset %d holds %d, which was never appended%s", o, lm.recordValueByOffset[o], lm.describeObservingOp(o)))
 			o++
 			firstUnmatched = o
 			continue
@@ -205,7 +205,7 @@ func (lm *appendLogMatcher) checkBatchIsWhole(c int32, base, o, firstUnmatched i
 	first := lm.logicalAppends[lm.distinctBatches[c].appendIndexes[0]].attempts[0]
 	if base < firstUnmatched {
 		return newViolation(RuleTornBatch, "offset %d holds %d, from the middle of the batch of %s, without what comes before it%s",
-			o, lm.recordValueByOffset[o], lm.history.Describe(first), lm.describeOpThatObserved(o))
+			o, lm.recordValueByOffset[o], lm.history.Describe(first), lm.describeObservingOp(o))
 	}
 	for i, v := range values {
 		at := base + int64(i)
@@ -215,7 +215,7 @@ func (lm *appendLogMatcher) checkBatchIsWhole(c int32, base, o, firstUnmatched i
 		case at < lm.history.logStart && lm.recordValueByOffset[at] == 0, lm.recordValueByOffset[at] == v:
 		default:
 			return newViolation(RuleTornBatch, "offset %d holds %d, but %d follows in the batch at %d of %s%s",
-				at, lm.recordValueByOffset[at], v, base, lm.history.Describe(first), lm.describeOpThatObserved(at))
+				at, lm.recordValueByOffset[at], v, base, lm.history.Describe(first), lm.describeObservingOp(at))
 		}
 	}
 	return nil
@@ -235,9 +235,9 @@ func (lm *appendLogMatcher) addStoredBatch(c int32, base int64) int64 {
 	return end
 }
 
-// describeOpThatObserved names the operation that observed a truncated offset. It returns "" for
+// describeObservingOp names the operation that observed a truncated offset. It returns "" for
 // offsets still in the log.
-func (lm *appendLogMatcher) describeOpThatObserved(o int64) string {
+func (lm *appendLogMatcher) describeObservingOp(o int64) string {
 	if o >= lm.history.logStart {
 		return ""
 	}
@@ -303,7 +303,7 @@ func (lm *appendLogMatcher) candidateAppendsForBatch(c *distinctBatch, n int) []
 	all := slices.Concat(must, may) // both lists are already sorted by call time
 	all = all[:min(n, len(all))]
 	slices.SortStableFunc(all, func(a, b int32) int {
-		return cmp.Compare(lm.firstUnfailedCallTime(a).Seq, lm.firstUnfailedCallTime(b).Seq)
+		return cmp.Compare(lm.earliestStoreTime(a).Seq, lm.earliestStoreTime(b).Seq)
 	})
 	return all
 }
@@ -320,7 +320,7 @@ func (lm *appendLogMatcher) ackedOffset(s int32) (offset int64, acked bool) {
 }
 
 func (lm *appendLogMatcher) mayHaveBeenStored(s int32) bool {
-	return lm.firstUnfailedAttempt(s) != noIndex
+	return lm.firstPossiblyStoredAttempt(s) != noIndex
 }
 
 func (lm *appendLogMatcher) wasReportedStored(s int32) bool {
@@ -329,9 +329,9 @@ func (lm *appendLogMatcher) wasReportedStored(s int32) bool {
 	})
 }
 
-// firstUnfailedAttempt returns the first attempt of lm.logicalAppends[s] that did not definitely
-// fail, or noIndex.
-func (lm *appendLogMatcher) firstUnfailedAttempt(s int32) OpRef {
+// firstPossiblyStoredAttempt returns the first attempt of lm.logicalAppends[s] that did not
+// definitely fail, or noIndex.
+func (lm *appendLogMatcher) firstPossiblyStoredAttempt(s int32) OpRef {
 	for _, r := range lm.logicalAppends[s].attempts {
 		if lm.history.ops[r].Outcome != Failed {
 			return r
@@ -340,10 +340,10 @@ func (lm *appendLogMatcher) firstUnfailedAttempt(s int32) OpRef {
 	return noIndex
 }
 
-// firstUnfailedCallTime returns the earliest time at which lm.logicalAppends[s] can have been
+// earliestStoreTime returns the earliest time at which lm.logicalAppends[s] can have been
 // stored: the call time of its first attempt that did not definitely fail.
-func (lm *appendLogMatcher) firstUnfailedCallTime(s int32) EventTime {
-	if r := lm.firstUnfailedAttempt(s); r != noIndex {
+func (lm *appendLogMatcher) earliestStoreTime(s int32) EventTime {
+	if r := lm.firstPossiblyStoredAttempt(s); r != noIndex {
 		return lm.history.ops[r].CallTime
 	}
 	return NoResponseTime

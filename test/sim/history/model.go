@@ -89,8 +89,8 @@ func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []model
 	if acked || s.storedBatchIndex != noIndex {
 		end := offset + int64(len(values))
 		steps = append(steps, modelStep{
-			kind: stepAppend, op: lm.firstUnfailedAttempt(n), offset: offset, endOffset: end, recordValues: values,
-			callTime: logicalTime(lm.firstUnfailedCallTime(n)), returnTime: b.latestStoreTime(n), windowAssignmentOffset: end,
+			kind: stepAppend, op: lm.firstPossiblyStoredAttempt(n), offset: offset, endOffset: end, recordValues: values,
+			callTime: logicalTime(lm.earliestStoreTime(n)), returnTime: b.latestStoreTime(n), windowAssignmentOffset: end,
 		})
 	}
 	for _, r := range s.attempts {
@@ -131,7 +131,7 @@ func (b *modelStepBuilder) latestStoreTime(n int32) int64 {
 		return at
 	}
 	provenAt := b.firstObservedTime(lm.storedBatches[s.storedBatchIndex].baseOffset)
-	if provenAt > logicalTime(lm.firstUnfailedCallTime(n)) {
+	if provenAt > logicalTime(lm.earliestStoreTime(n)) {
 		return provenAt
 	}
 	return infiniteTime

@@ -119,7 +119,7 @@ var historyMutations = []struct {
 		}
 		return true
 	}},
-	{"a batch that is nowhere is called a duplicate", []string{RuleNotADuplicate}, "", func(m *historyMutator) bool {
+	{"a batch that is nowhere is called a duplicate", []string{RuleFalseDuplicate}, "", func(m *historyMutator) bool {
 		_, op := m.pickOp(func(r OpRef, op *Op) bool { return m.neverStored(r) && op.Outcome == Unknown && op.Producer.ID != 0 })
 		if op == nil || len(m.lm.unobservedOffsets) > 0 {
 			return false
@@ -204,7 +204,7 @@ var historyMutations = []struct {
 		op.HighWatermark = m.logEndOffset() + 1 + m.rng.Int64N(3)
 		return true
 	}},
-	{"an end is within a batch", []string{RuleEndInBatch}, "", func(m *historyMutator) bool {
+	{"an end is within a batch", []string{RuleEndInsideBatch}, "", func(m *historyMutator) bool {
 		_, op := m.pickOp(func(r OpRef, op *Op) bool {
 			return op.Kind == GetOffsets && op.Outcome == Done && op.HighWatermark > 0 && m.lm.isInsideBatch(op.HighWatermark-1)
 		})
@@ -247,7 +247,7 @@ var historyMutations = []struct {
 		m.allRecordValues[op.valuesStart+m.rng.IntN(op.valuesEnd-op.valuesStart)] = m.unusedValue()
 		return true
 	}},
-	{"a log start falls", []string{RuleLogStart}, "its model has no log start", func(m *historyMutator) bool {
+	{"a log start falls", []string{RuleInvalidLogStart}, "its model has no log start", func(m *historyMutator) bool {
 		_, op := m.pickOp(func(r OpRef, op *Op) bool {
 			return op.Kind == GetOffsets && op.Outcome == Done && m.logStartBefore(op) > 0
 		})
@@ -257,7 +257,7 @@ var historyMutations = []struct {
 		op.LogStart = m.rng.Int64N(m.logStartBefore(op))
 		return true
 	}},
-	{"a log start is above what was truncated", []string{RuleLogStart}, "its model has no log start", func(m *historyMutator) bool {
+	{"a log start is above what was truncated", []string{RuleInvalidLogStart}, "its model has no log start", func(m *historyMutator) bool {
 		_, op := m.pickOp(func(r OpRef, op *Op) bool { return op.Kind == GetOffsets && op.Outcome == Done })
 		if op == nil {
 			return false
@@ -353,7 +353,7 @@ func (m *historyMutator) lastBatchOffsetBefore(op *Op) int64 {
 // or nil.
 func (m *historyMutator) firstBatchSentAfter(op *Op) *storedBatchRange {
 	for i := range m.lm.storedBatches {
-		if o := &m.lm.storedBatches[i]; op.ReturnTime.Before(m.lm.firstUnfailedCallTime(o.appendIndex)) {
+		if o := &m.lm.storedBatches[i]; op.ReturnTime.Before(m.lm.earliestStoreTime(o.appendIndex)) {
 			return o
 		}
 	}

@@ -97,7 +97,7 @@ func (m *historyMutator) setValues(op *Op, values []uint64) {
 	op.valuesEnd = len(m.allRecordValues)
 }
 
-var realTimeOrderRules = []string{RuleAppendOrder, RuleEndTooHigh, RuleReadPastCommit, RuleStaleEnd}
+var realTimeOrderRules = []string{RuleAppendOrder, RuleEndTooHigh, RuleReadBeforeAppend, RuleStaleEnd}
 
 const runsPerMutation = 200
 

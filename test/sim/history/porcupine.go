@@ -16,8 +16,8 @@ const (
 	defaultSearchStepsMax  = 200_000
 	blockedStepsShownMax   = 6
 	// A window of the history normally ends when no operation is in flight. At the latest, it ends
-	// after busyWindowFactor * PorcupineLimits.WindowResponsesMin responses.
-	busyWindowFactor = 2
+	// after windowResponsesFactorMax * PorcupineLimits.WindowResponsesMin responses.
+	windowResponsesFactorMax = 2
 )
 
 // PorcupineLimits bounds Porcupine's search. Zero values mean the defaults.
@@ -118,7 +118,7 @@ func (ws *windowedChecker) findWindowBoundaries(responses int) []windowBoundary 
 			storedEnd = max(storedEnd, lm.roundUpToBatchEnd(lm.provenEndOffset(^e)))
 			seen++
 			inFlight--
-			if seen >= responses && inFlight == 0 || seen >= busyWindowFactor*responses {
+			if seen >= responses && inFlight == 0 || seen >= windowResponsesFactorMax*responses {
 				cuts = append(cuts, windowBoundary{logicalTime: 2*int64(seq) + 1, storedEndOffset: storedEnd})
 				seen = 0
 			}

@@ -12,19 +12,19 @@ const (
 	RuleTornBatch          = "torn"            // only part of a batch is stored
 	RuleFailedAppendStored = "stored-failed"   // a definitely failed append is in the log
 	RuleStoredTwice        = "stored-twice"    // a batch is stored more often than it was appended
-	RuleNotADuplicate      = "not-a-duplicate" // a batch reported as a duplicate is not in the log
+	RuleFalseDuplicate     = "not-a-duplicate" // a batch reported as a duplicate is not in the log
 	RuleProducerOrder      = "producer-order"  // a producer's batches are out of sequence order
 	RuleProducerGap        = "producer-gap"    // a producer's batch is stored without its predecessor
 	// Append B was sent after append A was acknowledged, but B is stored before A.
 	RuleAppendOrder = "append-order"
 	// A response's end offset includes records whose append was sent only after that response.
-	RuleEndTooHigh     = "end-too-high"
-	RuleReadPastCommit = "read-past-commit" // a read returned records before their append was sent
+	RuleEndTooHigh       = "end-too-high"
+	RuleReadBeforeAppend = "read-past-commit" // a read returned records before their append was sent
 	// A response has a lower end offset than another response that arrived before the request was
 	// sent.
 	RuleStaleEnd        = "stale-end"
-	RuleEndInBatch      = "end-in-batch"    // an end offset is inside a batch
-	RuleLogStart        = "log-start"       // a log start decreased, or is above the end
+	RuleEndInsideBatch  = "end-in-batch"    // an end offset is inside a batch
+	RuleInvalidLogStart = "log-start"       // a log start decreased, or is above the end
 	RuleLinearizability = "linearizability" // Porcupine found no valid order of the operations
 )
 

@@ -48,7 +48,7 @@ func Bugs() ([]Bug, error) {
 }
 
 const (
-	fileMark, fromMark, toMark, endMark = "file ", "<<<<\n", "====\n", ">>>>\n"
+	fileMark, originalMark, replacementMark, endMark = "file ", "<<<<\n", "====\n", ">>>>\n"
 )
 
 func parseBug(name, text string) (Bug, error) {
@@ -66,11 +66,11 @@ func parseBug(name, text string) (Bug, error) {
 			}
 			var from, to string
 			var ok1, ok2, ok3 bool
-			body, ok1 = strings.CutPrefix(body, fromMark)
-			from, body, ok2 = strings.Cut(body, toMark)
+			body, ok1 = strings.CutPrefix(body, originalMark)
+			from, body, ok2 = strings.Cut(body, replacementMark)
 			to, body, ok3 = strings.Cut(body, endMark)
 			if !ok1 || !ok2 || !ok3 || from == "" {
-				return b, fmt.Errorf("%s: want %q, the source, %q, the source with the bug, %q", file, fromMark, toMark, endMark)
+				return b, fmt.Errorf("%s: want %q, the source, %q, the source with the bug, %q", file, originalMark, replacementMark, endMark)
 			}
 			b.replacements = append(b.replacements, sourceReplacement{file, from, to})
 		}

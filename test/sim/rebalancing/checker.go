@@ -9,34 +9,34 @@ import (
 )
 
 // The controller delays all automatic moves while a node has been silent for at least
-// unreachableTicks. After downTicks of silence, the node counts as down, and the controller
-// balances the other nodes without it. An election timeout is ten ticks.
+// unreachableAfterTicks. After downAfterTicks of silence, the node counts as down, and the
+// controller balances the other nodes without it. An election timeout is ten ticks.
 const (
-	unreachableTicks = 15
-	downTicks        = 100
+	unreachableAfterTicks = 15
+	downAfterTicks        = 100
 )
 
 // Checker checks that the controller's automatic replica moves are safe, and start only when their
 // preconditions hold.
 type Checker struct {
-	cluster   Cluster
-	waitTicks int
+	cluster         Cluster
+	stableWaitTicks int
 
 	controllers map[raftcore.NodeID]*controllerHistory
 
 	// These fields are derived from the committed commands.
-	enabled             bool
-	hasRaftGroups       bool // true once any topic or the coordinators have been created
-	pinned              map[raftcore.GroupID]bool
-	movingAutomatically map[raftcore.GroupID]bool
+	rebalancingEnabled    bool
+	hasRaftGroups         bool // true once any topic or the coordinators have been created
+	pinnedGroups          map[raftcore.GroupID]bool
+	groupsInAutomaticMove map[raftcore.GroupID]bool
 }
 
 // NewChecker returns a Checker. waitTicks is how long a controller must wait after any change to
 // the nodes before it starts an automatic move.
 func NewChecker(cluster Cluster, waitTicks int) *Checker {
 	return &Checker{
-		cluster: cluster, waitTicks: waitTicks, controllers: map[raftcore.NodeID]*controllerHistory{},
-		pinned: map[raftcore.GroupID]bool{}, movingAutomatically: map[raftcore.GroupID]bool{},
+		cluster: cluster, stableWaitTicks: waitTicks, controllers: map[raftcore.NodeID]*controllerHistory{},
+		pinnedGroups: map[raftcore.GroupID]bool{}, groupsInAutomaticMove: map[raftcore.GroupID]bool{},
 	}
 }
 
@@ -45,19 +45,20 @@ type View struct {
 	Tick     int // number of ticks since the node started
 	Term     uint64
 	Metadata *metadata.State
-	// AfterPause is true if the node's process has just resumed from a pause. Its controller may
+	// JustResumed is true if the node's process has just resumed from a pause. Its controller may
 	// then still act on the view of an earlier tick.
 	SilentTicks func(raftcore.NodeID) int
-	// AfterPause is true if the node has just resumed. Its controller may then act on earlier ticks.
-	AfterPause bool
+	// JustResumed is true if the node has just resumed. Its controller may then act on earlier
+	// ticks.
+	JustResumed bool
 }
 
 // controllerHistory holds the latest View of one node's controller, and the tick at which the state
 // of any node in that View last changed.
 type controllerHistory struct {
 	View
-	nodes      []nodeState
-	changeTick int
+	nodes              []nodeState
+	nodesChangedAtTick int
 }
 
 // nodeState holds the properties of a node that must be stable before an automatic move.
@@ -72,7 +73,7 @@ func (c *Checker) ObserveTick(leader raftcore.NodeID, v View) {
 	h := c.controllers[leader]
 	if h == nil || h.Term != v.Term {
 		h = &controllerHistory{View: View{Tick: v.Tick - 1}}
-		if c.controllers[leader] = h; v.AfterPause {
+		if c.controllers[leader] = h; v.JustResumed {
 			// After a process pause, the node handles several queued ticks together. Its leadership
 			// may have begun at any of them, so assume the earliest time.
 			h.Tick = 0
@@ -80,11 +81,11 @@ func (c *Checker) ObserveTick(leader raftcore.NodeID, v View) {
 	}
 	var nodes []nodeState
 	for _, n := range v.Metadata.Nodes() {
-		isDraining, down := n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, v.SilentTicks(raftcore.NodeID(n.GetNodeId())) >= downTicks
+		isDraining, down := n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, v.SilentTicks(raftcore.NodeID(n.GetNodeId())) >= downAfterTicks
 		nodes = append(nodes, nodeState{n.GetNodeId(), n.GetStartNumber(), n.GetRack(), isDraining, down})
 	}
 	if !slices.Equal(nodes, h.nodes) {
-		h.nodes, h.changeTick = nodes, h.Tick+1
+		h.nodes, h.nodesChangedAtTick = nodes, h.Tick+1
 	}
 	h.View = v
 }
@@ -94,7 +95,7 @@ func (c *Checker) ObserveTick(leader raftcore.NodeID, v View) {
 func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (automatic bool) {
 	automatic = t.GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED
 	h := c.controllers[leader]
-	if h == nil || h.AfterPause {
+	if h == nil || h.JustResumed {
 		return automatic
 	}
 	var next []raftcore.NodeID
@@ -121,23 +122,23 @@ func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (au
 // healthy and their number is odd.
 func (c *Checker) checkMetadataVoters(h *controllerHistory, next []raftcore.NodeID) (automatic bool) {
 	target, recorded := h.Metadata.Target(raftcore.MetadataGroup)
-	l, current := newLayout(h.Metadata), target.Nodes()
+	l, current := newRackLayout(h.Metadata), target.Nodes()
 	if !recorded || len(current)%2 == 0 || !l.allActive(current) || slices.ContainsFunc(current, h.isUnreachable) {
 		return false
 	}
 	if len(subtract(current, next)) > 0 {
-		c.cluster.Count(VotersSpread, "the metadata voters are to change from %v to %v", current, next)
+		c.cluster.Count(MetadataVotersMoved, "the metadata voters are to change from %v to %v", current, next)
 		c.checkMove(h, raftcore.MetadataGroup, current, next)
 		return true
 	}
-	if h.Metadata.Version().Has(raftcore.FeatureRebalancing) && l.allLabeled && !l.isExposed(current) && !l.hasSafeVoters(len(next), nil, l.activeNodes) {
+	if h.Metadata.Version().Has(raftcore.FeatureRebalancing) && l.allNodesHaveRack && !l.dependsOnOneRack(current) && !l.canPickRackSafeVoters(len(next), nil, l.activeNodes) {
 		c.cluster.Failf("more voters make the metadata group depend on one rack", "from %v to %v; the racks are %v", current, next, l.rackByNode)
 	}
 	return false
 }
 
 func (h *controllerHistory) isUnreachable(n raftcore.NodeID) bool {
-	return h.SilentTicks(n) >= unreachableTicks
+	return h.SilentTicks(n) >= unreachableAfterTicks
 }
 
 // checkMove checks the conditions that every automatic move must meet.
@@ -148,17 +149,17 @@ func (c *Checker) checkMove(h *controllerHistory, g raftcore.GroupID, current, n
 	if !metadata.RebalancingEnabled(h.Metadata) {
 		fail("an automatic move starts while rebalancing is off", "term %d", h.Term)
 	}
-	if stableTicks := h.Tick - h.changeTick; stableTicks < c.waitTicks {
-		fail("an automatic move starts too early", "the nodes have been stable for %d of %d ticks", stableTicks, c.waitTicks)
+	if stableTicks := h.Tick - h.nodesChangedAtTick; stableTicks < c.stableWaitTicks {
+		fail("an automatic move starts too early", "the nodes have been stable for %d of %d ticks", stableTicks, c.stableWaitTicks)
 	}
 	for _, n := range h.nodes {
 		if id := raftcore.NodeID(n.id); h.isUnreachable(id) && (!n.down || slices.Contains(next, id)) {
 			fail("an automatic move starts while a node is unreachable", "node %d has been silent for %d ticks", id, h.SilentTicks(id))
 		}
 	}
-	l := newLayout(h.Metadata)
-	fullestBefore, pairsBefore := l.measureSpread(current)
-	if fullest, pairs := l.measureSpread(next); fullest > fullestBefore || pairs > pairsBefore {
+	l := newRackLayout(h.Metadata)
+	fullestBefore, pairsBefore := l.measureRackSpread(current)
+	if fullest, pairs := l.measureRackSpread(next); fullest > fullestBefore || pairs > pairsBefore {
 		fail("an automatic move makes the spread over racks worse", "the racks are %v", l.rackByNode)
 	}
 }

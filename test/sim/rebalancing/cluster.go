@@ -26,20 +26,20 @@ type Cluster interface {
 // checked.
 type Event int
 
-// The events that the simulator counts. RackMove, CountMove and VotersSpread occur in many
-// simulations.
+// The events that the simulator counts. MovedForRackSpread, MovedForReplicaCount and
+// MetadataVotersMoved occur in many simulations.
 const (
-	RackMove Event = iota
-	CountMove
-	VotersSpread
-	DiskMove
+	MovedForRackSpread Event = iota
+	MovedForReplicaCount
+	MetadataVotersMoved
+	MovedForDiskUsage
 	MoveDuringFaults
 	MoveOverridden
-	Paused
-	Unpinned
+	RebalancingPaused
+	PartitionUnpinned
 	RackLost
 	RackLostUntilReplaced
 	RackRelabeled
 	RackLossSurvived
-	EventCount
+	EventKindCount
 )

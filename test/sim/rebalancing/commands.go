@@ -29,7 +29,7 @@ func (c *Checker) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome, meta *me
 		}
 		var inProgress *metadata.MoveInProgressError
 		err, _ := outcomes[i].Value.(error)
-		if t := command.GetSetTarget(); t.GetOrdered() && errors.As(err, &inProgress) && c.movingAutomatically[raftcore.GroupID(t.GetGroupId())] {
+		if t := command.GetSetTarget(); t.GetOrdered() && errors.As(err, &inProgress) && c.groupsInAutomaticMove[raftcore.GroupID(t.GetGroupId())] {
 			c.cluster.Failf("an automatic move blocks an operator's move", "%v", err)
 		}
 	}
@@ -41,58 +41,58 @@ func (c *Checker) applyAccepted(command *metav1.Command, version raftcore.Versio
 		c.hasRaftGroups = true
 	case *metav1.Command_RaiseVersion:
 		// The version raise turns rebalancing on only in an empty cluster.
-		c.enabled = c.enabled || !c.hasRaftGroups
+		c.rebalancingEnabled = c.rebalancingEnabled || !c.hasRaftGroups
 	case *metav1.Command_SetTarget:
 		if version.Has(raftcore.FeatureRebalancing) {
 			c.applyMove(command.SetTarget)
 		}
 	case *metav1.Command_GroupSettled:
-		delete(c.movingAutomatically, raftcore.GroupID(command.GroupSettled.GetGroupId()))
+		delete(c.groupsInAutomaticMove, raftcore.GroupID(command.GroupSettled.GetGroupId()))
 	case *metav1.Command_ReplaceReplica:
-		delete(c.movingAutomatically, raftcore.GroupID(command.ReplaceReplica.GetGroupId()))
+		delete(c.groupsInAutomaticMove, raftcore.GroupID(command.ReplaceReplica.GetGroupId()))
 	case *metav1.Command_SetRebalancing:
-		if c.enabled = command.SetRebalancing.GetEnabled(); !c.enabled {
-			c.cluster.Count(Paused, "rebalancing is paused")
+		if c.rebalancingEnabled = command.SetRebalancing.GetEnabled(); !c.rebalancingEnabled {
+			c.cluster.Count(RebalancingPaused, "rebalancing is paused")
 		}
 	case *metav1.Command_UnpinPartitions:
 		unpin := command.UnpinPartitions
-		c.cluster.Count(Unpinned, "partitions of topic %d are unpinned", unpin.GetTopicId())
+		c.cluster.Count(PartitionUnpinned, "partitions of topic %d are unpinned", unpin.GetTopicId())
 		topic, _ := meta.Topic(unpin.GetTopicId())
 		for i, p := range topic.GetPartitions() {
 			if unpin.Partition == nil || unpin.GetPartition() == uint32(i) {
-				delete(c.pinned, raftcore.GroupID(p.GetGroupId()))
+				delete(c.pinnedGroups, raftcore.GroupID(p.GetGroupId()))
 			}
 		}
 	}
 }
 
 var eventByReason = map[metav1.MoveReason]Event{
-	metav1.MoveReason_MOVE_REASON_RACK: RackMove, metav1.MoveReason_MOVE_REASON_DISK: DiskMove, metav1.MoveReason_MOVE_REASON_REPLICA_COUNT: CountMove,
+	metav1.MoveReason_MOVE_REASON_RACK: MovedForRackSpread, metav1.MoveReason_MOVE_REASON_DISK: MovedForDiskUsage, metav1.MoveReason_MOVE_REASON_REPLICA_COUNT: MovedForReplicaCount,
 }
 
 func (c *Checker) applyMove(t *metav1.SetTarget) {
 	g := raftcore.GroupID(t.GetGroupId())
 	event, automatic := eventByReason[t.GetReason()]
 	switch {
-	case automatic && c.pinned[g]:
+	case automatic && c.pinnedGroups[g]:
 		c.cluster.Failf("an automatic move changes a pinned partition", "group %d, to %v", g, t.GetVoters())
-	case automatic && !c.enabled:
+	case automatic && !c.rebalancingEnabled:
 		c.cluster.Failf("an automatic move starts while rebalancing is off", "group %d, to %v", g, t.GetVoters())
 	case automatic:
 		if c.cluster.Count(event, "group %d moves to nodes %v: %v", g, t.GetVoters(), t.GetReason()); c.cluster.InjectsFaults() {
 			c.cluster.Count(MoveDuringFaults, "")
 		}
-	case t.GetOrdered() && c.movingAutomatically[g]:
+	case t.GetOrdered() && c.groupsInAutomaticMove[g]:
 		c.cluster.Count(MoveOverridden, "an operator redirects the automatic move of group %d to nodes %v", g, t.GetVoters())
 	}
-	c.pinned[g] = t.GetOrdered()
-	if delete(c.movingAutomatically, g); automatic {
-		c.movingAutomatically[g] = true
+	c.pinnedGroups[g] = t.GetOrdered()
+	if delete(c.groupsInAutomaticMove, g); automatic {
+		c.groupsInAutomaticMove[g] = true
 	}
 }
 
-// RunningMoves returns the number of automatic moves that have started and not ended.
-func (c *Checker) RunningMoves() int { return len(c.movingAutomatically) }
+// RunningMoveCount returns the number of automatic moves that have started and not ended.
+func (c *Checker) RunningMoveCount() int { return len(c.groupsInAutomaticMove) }
 
 // ProposalHandler is a callback that acts as a slog.Handler. It is called with each command that a
 // controller logs as proposed. The controller logs at the moment of its decision, so the product

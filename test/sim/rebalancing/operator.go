@@ -18,7 +18,7 @@ type Operator struct {
 	Rand    *rand.Rand
 }
 
-func (o Operator) afterUpTo(d time.Duration, f func(*metadata.State)) {
+func (o Operator) afterRandomDelay(d time.Duration, f func(*metadata.State)) {
 	o.Cluster.After(time.Duration(o.Rand.Int64N(int64(d))), func() {
 		if o.Cluster.InjectsFaults() {
 			f(o.Cluster.Metadata())
@@ -29,7 +29,7 @@ func (o Operator) afterUpTo(d time.Duration, f func(*metadata.State)) {
 // Start makes the operator act at random intervals until the faults stop. The operator turns
 // rebalancing on whenever it is off.
 func (o Operator) Start() {
-	o.afterUpTo(2*time.Second, func(meta *metadata.State) {
+	o.afterRandomDelay(2*time.Second, func(meta *metadata.State) {
 		switch {
 		case meta == nil || !meta.Version().Has(raftcore.FeatureRebalancing):
 		case !metadata.RebalancingEnabled(meta):
@@ -60,7 +60,7 @@ func (o Operator) MaybeInterfere(automatic *metav1.SetTarget) {
 	if raftcore.GroupID(automatic.GetGroupId()) == raftcore.MetadataGroup || o.Rand.IntN(5) > 0 {
 		return
 	}
-	o.afterUpTo(time.Second, func(meta *metadata.State) {
+	o.afterRandomDelay(time.Second, func(meta *metadata.State) {
 		if meta == nil || len(meta.Nodes()) < len(automatic.GetVoters()) || o.Rand.IntN(4) == 0 {
 			o.SetRebalancing(false)
 			return

@@ -9,29 +9,29 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// layout holds the racks of a cluster's nodes.
-type layout struct {
-	rackByNode  map[raftcore.NodeID]string
-	activeNodes []raftcore.NodeID // nodes that are not draining
-	allLabeled  bool              // every active node has a rack
+// rackLayout holds the racks of a cluster's nodes.
+type rackLayout struct {
+	rackByNode       map[raftcore.NodeID]string
+	activeNodes      []raftcore.NodeID // nodes that are not draining
+	allNodesHaveRack bool              // every active node has a rack
 }
 
-func newLayout(meta *metadata.State) layout {
-	l := layout{rackByNode: map[raftcore.NodeID]string{}, allLabeled: true}
+func newRackLayout(meta *metadata.State) rackLayout {
+	l := rackLayout{rackByNode: map[raftcore.NodeID]string{}, allNodesHaveRack: true}
 	for _, n := range meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		l.rackByNode[id] = n.GetRack()
 		if n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
-			l.activeNodes, l.allLabeled = append(l.activeNodes, id), l.allLabeled && n.GetRack() != ""
+			l.activeNodes, l.allNodesHaveRack = append(l.activeNodes, id), l.allNodesHaveRack && n.GetRack() != ""
 		}
 	}
 	return l
 }
 
-// measureSpread measures how evenly the nodes are spread over racks. It returns the number of nodes
-// in the fullest rack, and the number of ordered pairs of nodes that share a rack. Fewer pairs mean
-// a more even spread.
-func (l layout) measureSpread(nodes []raftcore.NodeID) (fullest, pairs int) {
+// measureRackSpread measures how evenly the nodes are spread over racks. It returns the number of
+// nodes in the fullest rack, and the number of ordered pairs of nodes that share a rack. Fewer
+// pairs mean a more even spread.
+func (l rackLayout) measureRackSpread(nodes []raftcore.NodeID) (fullest, pairs int) {
 	for _, a := range nodes {
 		count := 0
 		for _, b := range nodes {
@@ -44,24 +44,24 @@ func (l layout) measureSpread(nodes []raftcore.NodeID) (fullest, pairs int) {
 	return fullest, pairs
 }
 
-// isExposed reports whether the loss of a single rack could take out so many voters that no
+// dependsOnOneRack reports whether the loss of a single rack could take out so many voters that no
 // majority remains.
-func (l layout) isExposed(voters []raftcore.NodeID) bool {
-	fullest, _ := l.measureSpread(voters)
+func (l rackLayout) dependsOnOneRack(voters []raftcore.NodeID) bool {
+	fullest, _ := l.measureRackSpread(voters)
 	return len(voters)-fullest <= len(voters)/2
 }
 
-// hasSafeVoters reports whether chosen can be extended with candidates to count voters that keep a
-// majority after the loss of any one rack.
-func (l layout) hasSafeVoters(count int, chosen, candidates []raftcore.NodeID) bool {
+// canPickRackSafeVoters reports whether chosen can be extended with candidates to count voters that
+// keep a majority after the loss of any one rack.
+func (l rackLayout) canPickRackSafeVoters(count int, chosen, candidates []raftcore.NodeID) bool {
 	if len(chosen) == count {
-		return !l.isExposed(chosen)
+		return !l.dependsOnOneRack(chosen)
 	}
 	return len(candidates) > 0 &&
-		(l.hasSafeVoters(count, append(chosen, candidates[0]), candidates[1:]) || l.hasSafeVoters(count, chosen, candidates[1:]))
+		(l.canPickRackSafeVoters(count, append(chosen, candidates[0]), candidates[1:]) || l.canPickRackSafeVoters(count, chosen, candidates[1:]))
 }
 
-func (l layout) allActive(nodes []raftcore.NodeID) bool {
+func (l rackLayout) allActive(nodes []raftcore.NodeID) bool {
 	return len(subtract(nodes, l.activeNodes)) == 0
 }
 
@@ -73,73 +73,74 @@ func subtract(a, b []raftcore.NodeID) []raftcore.NodeID {
 // candidateMove is a possible move of one replica between two nodes.
 type candidateMove struct {
 	from, to raftcore.NodeID
-	// repairsRack is true if the loss of one rack would cost the Raft group its majority, and the
-	// move spreads the replicas better over the racks.
-	repairsRack bool
+	// reducesRackDependence is true if the loss of one rack would cost the Raft group its majority,
+	// and the move spreads the replicas better over the racks.
+	reducesRackDependence bool
 }
 
 // candidateMoves returns every move of one replica that spreads the replicas over racks at least as
 // evenly as now.
-func (l layout) candidateMoves(nodes []raftcore.NodeID) (moves []candidateMove) {
-	_, pairsBefore := l.measureSpread(nodes)
+func (l rackLayout) candidateMoves(nodes []raftcore.NodeID) (moves []candidateMove) {
+	_, pairsBefore := l.measureRackSpread(nodes)
 	for i, from := range nodes {
 		for _, to := range subtract(l.activeNodes, nodes) {
 			after := slices.Clone(nodes)
 			after[i] = to
-			if _, pairs := l.measureSpread(after); pairs <= pairsBefore {
-				moves = append(moves, candidateMove{from, to, pairs < pairsBefore && l.allLabeled && l.isExposed(nodes)})
+			if _, pairs := l.measureRackSpread(after); pairs <= pairsBefore {
+				moves = append(moves, candidateMove{from, to, pairs < pairsBefore && l.allNodesHaveRack && l.dependsOnOneRack(nodes)})
 			}
 		}
 	}
 	return moves
 }
 
-// Disks describes disks of equal size. The zero value means that the nodes report no disk sizes.
-type Disks struct {
-	SizeBytes  uint64
-	UsedBytes  map[raftcore.NodeID]uint64
-	GroupBytes map[raftcore.GroupID]uint64 // size of one replica
+// DiskUsage describes disks of equal size. The zero value means that the nodes report no disk
+// sizes.
+type DiskUsage struct {
+	SizeBytes    uint64
+	UsedBytes    map[raftcore.NodeID]uint64
+	ReplicaBytes map[raftcore.GroupID]uint64 // size of one replica
 }
 
 // These disk usages, as fractions of the disk size, decide when the checker expects a replica move.
 // They are the documented thresholds with a margin, because the controller's measurements can be
 // slightly out of date.
 const (
-	fullUsageMin            = 0.72
-	usageGapMin             = 0.22
+	diskMoveSourceUsageMin  = 0.72
+	diskMoveUsageGapMin     = 0.22
 	countMoveTargetUsageMax = 0.58
 	rackMoveTargetUsageMax  = 0.88
 )
 
-// usages returns three fractions of the disk size: the space used on the move's source node, the
-// space used on its destination node, and the size of the moved replica.
-func (d Disks) usages(g raftcore.GroupID, m candidateMove) (from, to, replica float64) {
+// usageFractions returns three fractions of the disk size: the space used on the move's source
+// node, the space used on its destination node, and the size of the moved replica.
+func (d DiskUsage) usageFractions(g raftcore.GroupID, m candidateMove) (from, to, replica float64) {
 	size := float64(max(1, d.SizeBytes))
-	return float64(d.UsedBytes[m.from]) / size, float64(d.UsedBytes[m.to]) / size, float64(d.GroupBytes[g]) / size
+	return float64(d.UsedBytes[m.from]) / size, float64(d.UsedBytes[m.to]) / size, float64(d.ReplicaBytes[g]) / size
 }
 
 // DescribeImbalance describes one replica move that would balance the cluster better, or returns ""
 // if there is none. It assumes that all nodes are running.
-func (c *Checker) DescribeImbalance(meta *metadata.State, disks Disks) (description string) {
-	l, replicaCounts := newLayout(meta), map[raftcore.NodeID]int{}
+func (c *Checker) DescribeImbalance(meta *metadata.State, disks DiskUsage) (description string) {
+	l, replicaCounts := newRackLayout(meta), map[raftcore.NodeID]int{}
 	var movable []metadata.Group
 	meta.Groups(func(g metadata.Group) bool {
 		for _, n := range g.DesiredNodes() {
 			replicaCounts[n]++
 		}
-		if !c.pinned[g.ID] && l.allActive(g.DesiredNodes()) {
+		if !c.pinnedGroups[g.ID] && l.allActive(g.DesiredNodes()) {
 			movable = append(movable, g)
 		}
 		return true
 	})
 	for _, g := range movable {
 		for _, m := range l.candidateMoves(g.DesiredNodes()) {
-			switch from, to, replica := disks.usages(g.ID, m); {
-			case m.repairsRack && to+replica <= rackMoveTargetUsageMax:
+			switch from, to, replica := disks.usageFractions(g.ID, m); {
+			case m.reducesRackDependence && to+replica <= rackMoveTargetUsageMax:
 				description = "it depends on one rack"
 			case replicaCounts[m.from]-replicaCounts[m.to] >= 2 && to+replica <= countMoveTargetUsageMax:
 				description = fmt.Sprintf("the replica counts are %v", replicaCounts)
-			case replica > 0 && from >= fullUsageMin && from-to >= max(usageGapMin, 3*replica):
+			case replica > 0 && from >= diskMoveSourceUsageMin && from-to >= max(diskMoveUsageGapMin, 3*replica):
 				description = fmt.Sprintf("the disks are %.2f and %.2f full", from, to)
 			default:
 				continue
@@ -148,8 +149,8 @@ func (c *Checker) DescribeImbalance(meta *metadata.State, disks Disks) (descript
 		}
 	}
 	target, _ := meta.Target(raftcore.MetadataGroup)
-	if voters := target.Nodes(); l.allLabeled && l.isExposed(voters) && (l.hasSafeVoters(3, nil, l.activeNodes) ||
-		slices.ContainsFunc(l.candidateMoves(voters), func(m candidateMove) bool { return m.repairsRack })) {
+	if voters := target.Nodes(); l.allNodesHaveRack && l.dependsOnOneRack(voters) && (l.canPickRackSafeVoters(3, nil, l.activeNodes) ||
+		slices.ContainsFunc(l.candidateMoves(voters), func(m candidateMove) bool { return m.reducesRackDependence })) {
 		return fmt.Sprintf("the metadata voters %v depend on one rack; the racks are %v", voters, l.rackByNode)
 	}
 	return ""

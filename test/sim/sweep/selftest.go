@@ -80,7 +80,7 @@ func verifyUnmutatedSeedsPass(o Options, out io.Writer, binary string, bugCount 
 	if err := t.Err(); err != nil {
 		return fmt.Errorf("without any bug: %w", err)
 	}
-	if missing := t.faultsNeverFired(); len(missing) > 0 && clean.SeedCount >= 100 {
+	if missing := t.faultsNeverInjected(); len(missing) > 0 && clean.SeedCount >= 100 {
 		return fmt.Errorf("faults that never fired in %d seeds: %s", clean.SeedCount, strings.Join(missing, ","))
 	}
 	if len(seedsToDetect) < bugCount {

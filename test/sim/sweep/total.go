@@ -92,8 +92,8 @@ func (t *ResultTotals) Err() error {
 	return fmt.Errorf("%d of %d seeds failed; seed %d (make sim SEED=%d V=1) %s", len(t.failedResults), t.seedCount, first.Seed, first.Seed, first.Violation)
 }
 
-// faultsNeverFired returns the names of the fault kinds that no seed injected.
-func (t *ResultTotals) faultsNeverFired() (names []string) {
+// faultsNeverInjected returns the names of the fault kinds that no seed injected.
+func (t *ResultTotals) faultsNeverInjected() (names []string) {
 	for k, n := range t.faultCounts {
 		if n == 0 {
 			names = append(names, t.faultNames[k])

@@ -16,8 +16,8 @@ type Cluster interface {
 	// CoordinatorOf returns the Raft group that coordinates a transactional ID or a consumer group.
 	CoordinatorOf(id string) raftcore.GroupID
 	InjectsFaults() bool
-	// HasPausedNode reports whether any node was ever paused.
-	HasPausedNode() bool
+	// AnyNodeWasPaused reports whether any node was ever paused.
+	AnyNodeWasPaused() bool
 	Count(Event)
 	Logf(format string, args ...any)
 	// Failf reports a broken invariant.
@@ -44,5 +44,5 @@ const (
 	OldConnectionRejected
 	AbortedRecordOmitted
 	RecordCompacted
-	EventCount
+	EventKindCount
 )

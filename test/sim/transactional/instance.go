@@ -18,18 +18,18 @@ import (
 // zombie once a newer instance has started.
 type instance struct {
 	*client
-	workload *Workload
-	model    *Model
-	pipeline *pipeline
-	number   int
-	id       string // the transactional ID
-	timeout  time.Duration
-	step     string // the current step, for failure messages
+	workload        *Workload
+	model           *Model
+	pipeline        *pipeline
+	number          int
+	transactionalID string // the transactional ID
+	timeout         time.Duration
+	step            string // the current step, for failure messages
 
-	member       *membership
-	producer     transaction.Producer
-	nextSequence map[raftcore.GroupID]int32
-	nextInput    int64
+	member          *membership
+	producer        transaction.Producer
+	nextSequence    map[raftcore.GroupID]int32
+	nextInputOffset int64
 }
 
 // membership identifies a consumer within its consumer group. Its generation is -1 if the consumer
@@ -41,19 +41,19 @@ type membership struct {
 }
 
 func (in *instance) String() string {
-	return fmt.Sprintf("instance %d of %s (version 2: %v, producer %v)", in.number, in.pipeline.name, in.isVersion2, in.producer)
+	return fmt.Sprintf("instance %d of %s (version 2: %v, producer %v)", in.number, in.pipeline.name, in.usesTransactionsV2, in.producer)
 }
 
 func (w *Workload) startInstance(p *pipeline) {
 	in := &instance{
-		client: w.newClient(w.chance(500)), workload: w, model: w.model, pipeline: p, number: len(p.instances), id: p.name,
-		timeout: time.Second + w.upTo(2*time.Second), member: &membership{generation: -1}, producer: transaction.NoProducer,
+		client: w.newClient(w.chance(500)), workload: w, model: w.model, pipeline: p, number: len(p.instances), transactionalID: p.name,
+		timeout: time.Second + w.randomDuration(2*time.Second), member: &membership{generation: -1}, producer: transaction.NoProducer,
 	}
 	if p.instances = append(p.instances, in); !p.fencesByMembership {
 		in.initProducer()
 		return
 	}
-	in.id = fmt.Sprint(p.name, "-", in.number)
+	in.transactionalID = fmt.Sprint(p.name, "-", in.number)
 	in.joinGroup()
 }
 
@@ -62,7 +62,7 @@ func (in *instance) setStep(step string) {
 	in.Logf("%v: %s", in, step)
 }
 
-func (in *instance) isZombie() bool { return in != in.pipeline.newest() }
+func (in *instance) isZombie() bool { return in != in.pipeline.newestInstance() }
 
 // exit ends the instance's simulated process. A new instance replaces it, unless it was a zombie.
 func (in *instance) exit() {
@@ -99,10 +99,10 @@ func (in *instance) maybeReplace(perMille int) {
 	}
 }
 
-// continueWith calls next, the next step of a transaction, but sometimes injects a fault first. The
-// simulated client may crash, be replaced by a new instance, or stall for about the transaction
-// timeout.
-func (in *instance) continueWith(next func()) {
+// runStepWithFaults calls next, the next step of a transaction, but sometimes injects a fault
+// first. The simulated client may crash, be replaced by a new instance, or stall for about the
+// transaction timeout.
+func (in *instance) runStepWithFaults(next func()) {
 	in.maybeReplace(10)
 	switch perMille := in.rnd.IntN(1000); {
 	case !in.InjectsFaults() || perMille >= 35:
@@ -112,7 +112,7 @@ func (in *instance) continueWith(next func()) {
 	default:
 		in.setStep("stall")
 		in.maybeReplace(300)
-		in.After(in.timeout/2+in.upTo(in.timeout), next)
+		in.After(in.timeout/2+in.randomDuration(in.timeout), next)
 	}
 }
 
@@ -126,7 +126,7 @@ func (in *instance) joinGroup() {
 		in.workload.lastMemberID++
 		return &actors.ConsumerGroupRequest{Request: &coordinator.JoinRequest{
 			Group: p.name, InstanceID: instanceID, GeneratedMemberID: fmt.Sprint("member-", in.workload.lastMemberID), ProtocolType: "consumer",
-			SessionTimeoutMillis: coordinator.SessionMillisMax, RebalanceTimeoutMillis: 1000, Protocols: []*coordinatorv1.Protocol{{Name: "range"}}, Reply: reply,
+			SessionTimeoutMillis: coordinator.SessionTimeoutMillisMax, RebalanceTimeoutMillis: 1000, Protocols: []*coordinatorv1.Protocol{{Name: "range"}}, Reply: reply,
 		}}
 	}, func(joined coordinator.JoinResponse, err error) {
 		if err != nil {
@@ -141,7 +141,7 @@ func (in *instance) joinGroup() {
 // it marks the earlier memberships as replaced.
 func (in *instance) syncGroup(m *membership, earlier []*membership) {
 	p := in.pipeline
-	callUntilDefinite(in.client, in.CoordinatorOf(p.name), func(_ transaction.Connection, reply func(coordinator.SyncResponse, error)) any {
+	callWithRetries(in.client, in.CoordinatorOf(p.name), func(_ transaction.Connection, reply func(coordinator.SyncResponse, error)) any {
 		return &actors.ConsumerGroupRequest{Request: &coordinator.SyncRequest{
 			Group: p.name, Generation: m.generation, MemberID: m.memberID, InstanceID: instanceID, Assignments: map[string][]byte{m.memberID: {0}}, Reply: reply,
 		}}
@@ -162,9 +162,9 @@ func (in *instance) syncGroup(m *membership, earlier []*membership) {
 // also aborts any open transaction of the transactional ID.
 func (in *instance) initProducer() {
 	in.setStep("init the producer")
-	r := transaction.InitRequest{ID: in.id, TimeoutMillis: int32(in.timeout.Milliseconds()), Producer: in.producer}
-	in.model.coordinatorView(in.id).hasOperator = in.pipeline.hasOperator
-	callUntilDefinite(in.client, in.CoordinatorOf(in.id), func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
+	r := transaction.InitRequest{ID: in.transactionalID, TimeoutMillis: int32(in.timeout.Milliseconds()), Producer: in.producer}
+	in.model.coordinatorView(in.transactionalID).operatorMayAbort = in.pipeline.operatorMayAbort
+	callWithRetries(in.client, in.CoordinatorOf(in.transactionalID), func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
 		attempt := r
 		attempt.SpareProducerID, attempt.Connection, attempt.Reply = in.workload.newProducerID(), conn, reply
 		return &actors.TransactionRequest{Request: &attempt}
@@ -175,7 +175,7 @@ func (in *instance) initProducer() {
 			return
 		}
 		in.setProducer(next)
-		in.rewind()
+		in.resumeFromCommittedOffset()
 	})
 }
 
@@ -189,11 +189,12 @@ func (in *instance) setProducer(next transaction.Producer) {
 	in.producer, in.nextSequence = next, map[raftcore.GroupID]int32{}
 }
 
-// rewind fetches the pipeline's committed offset, and resumes processing the input from there.
-func (in *instance) rewind() {
+// resumeFromCommittedOffset fetches the pipeline's committed offset, and resumes processing the
+// input from there.
+func (in *instance) resumeFromCommittedOffset() {
 	in.setStep("fetch the offset")
 	in.workload.fetchOffset(in.client, in.pipeline, func(offset int64) {
-		in.nextInput = offset
+		in.nextInputOffset = offset
 		in.beginTransaction()
 	})
 }

@@ -46,23 +46,23 @@ func resultOf(r coordinatorv1.TransactionResult) result {
 
 // clientTransaction is one transaction from the point of view of its producer.
 type clientTransaction struct {
-	name                 string
-	member               *membership
-	firstInput, endInput int64
-	outputs              []*record // one output record for each input record
-	initsAtBegin         int       // value of coordinatorView.inits when the transaction began
-	beganAfterFaults     bool
-	isWriting            bool // the producer is still waiting for acknowledgments of its writes
-	isCommitRequested    bool
+	name                             string
+	member                           *membership
+	firstInputOffset, endInputOffset int64
+	outputs                          []*record // one output record for each input record
+	initCountAtBegin                 int       // value of coordinatorView.initProducerCount when the transaction began
+	beganAfterFaults                 bool
+	isWriting                        bool // the producer is still waiting for acknowledgments of its writes
+	isCommitRequested                bool
 
-	result   result
-	evidence string // the first observation that showed the result
+	result         result
+	resultEvidence string // the first observation that showed the result
 }
 
 func (m *Model) newTransaction(in *instance, inputs int64) *clientTransaction {
 	t := &clientTransaction{
-		name: fmt.Sprint("t", len(m.transactionByName)), member: in.member, firstInput: in.nextInput, endInput: in.nextInput + inputs,
-		initsAtBegin: m.coordinatorView(in.id).inits, beganAfterFaults: !m.cluster.InjectsFaults(), isWriting: true,
+		name: fmt.Sprint("t", len(m.transactionByName)), member: in.member, firstInputOffset: in.nextInputOffset, endInputOffset: in.nextInputOffset + inputs,
+		initCountAtBegin: m.coordinatorView(in.transactionalID).initProducerCount, beganAfterFaults: !m.cluster.InjectsFaults(), isWriting: true,
 	}
 	m.transactionByName[t.name], in.pipeline.transactions = t, append(in.pipeline.transactions, t)
 	return t
@@ -75,9 +75,9 @@ func (m *Model) recordResult(t *clientTransaction, r result, evidence string) {
 	case r == committed && !t.isCommitRequested:
 		m.cluster.Failf("a transaction commits without its producer's request", "%s is committed according to %s", t.name, evidence)
 	case t.result == "":
-		t.result, t.evidence = r, evidence
+		t.result, t.resultEvidence = r, evidence
 	case t.result != r:
-		m.cluster.Failf("a transaction is not atomic", "%s is %s according to %s, but %s according to %s", t.name, t.result, t.evidence, r, evidence)
+		m.cluster.Failf("a transaction is not atomic", "%s is %s according to %s, but %s according to %s", t.name, t.result, t.resultEvidence, r, evidence)
 	}
 }
 
@@ -112,12 +112,12 @@ func (m *Model) decodeRecord(r *recordbatch.Record) *record {
 
 func (r *record) isCommitted() bool { return r.transaction == nil || r.transaction.result == committed }
 
-// committedEnd returns the input offset up to which the pipeline's transactions are known to be
-// committed.
-func (p *pipeline) committedEnd() (end int64) {
+// committedInputOffset returns the input offset up to which the pipeline's transactions are known
+// to be committed.
+func (p *pipeline) committedInputOffset() (end int64) {
 	for _, t := range p.transactions {
 		if t.result == committed {
-			end = max(end, t.endInput)
+			end = max(end, t.endInputOffset)
 		}
 	}
 	return end
@@ -127,18 +127,18 @@ func (p *pipeline) committedEnd() (end int64) {
 // output, and that no later input has any.
 func (m *Model) checkExactlyOnce(p *pipeline, finalOffset int64) {
 	all := slices.DeleteFunc(slices.Clone(p.transactions), func(t *clientTransaction) bool { return t.result != committed })
-	slices.SortStableFunc(all, func(a, b *clientTransaction) int { return cmp.Compare(a.firstInput, b.firstInput) })
+	slices.SortStableFunc(all, func(a, b *clientTransaction) int { return cmp.Compare(a.firstInputOffset, b.firstInputOffset) })
 	next := int64(0)
 	for _, t := range all {
 		// A gap before t is allowed if an earlier transaction may have committed unnoticed. That
 		// happens if it wrote only to a topic that was deleted before the commit marker arrived.
-		if t.firstInput < next || t.firstInput > next && !p.mayHaveCommittedUnseen(next) {
-			m.cluster.Failf("an input does not have exactly one output", "%s: %s starts at input %d, but the transactions before it end at %d", p.name, t.name, t.firstInput, next)
+		if t.firstInputOffset < next || t.firstInputOffset > next && !p.mayHaveCommittedUnseen(next) {
+			m.cluster.Failf("an input does not have exactly one output", "%s: %s starts at input %d, but the transactions before it end at %d", p.name, t.name, t.firstInputOffset, next)
 		}
 		if slices.ContainsFunc(t.outputs, func(r *record) bool { return r.offset < 0 }) {
-			m.cluster.Failf("a transaction is not atomic", "%s is committed according to %s, but one of its records is not stored", t.name, t.evidence)
+			m.cluster.Failf("a transaction is not atomic", "%s is committed according to %s, but one of its records is not stored", t.name, t.resultEvidence)
 		}
-		next = t.endInput
+		next = t.endInputOffset
 	}
 	if next != finalOffset {
 		m.cluster.Failf("an input does not have exactly one output", "%s: the inputs before %d have outputs, but the committed offset is %d", p.name, next, finalOffset)
@@ -150,18 +150,18 @@ func (m *Model) checkExactlyOnce(p *pipeline, finalOffset int64) {
 // and all its output partitions are deleted, so that no marker shows the result.
 func (p *pipeline) mayHaveCommittedUnseen(firstInput int64) bool {
 	return slices.ContainsFunc(p.transactions, func(t *clientTransaction) bool {
-		return t.firstInput == firstInput && t.isCommitRequested && t.result == "" && !slices.ContainsFunc(t.outputs, func(r *record) bool { return !r.partition.IsDeleted })
+		return t.firstInputOffset == firstInput && t.isCommitRequested && t.result == "" && !slices.ContainsFunc(t.outputs, func(r *record) bool { return !r.partition.IsDeleted })
 	})
 }
 
 // coordinatorView is the state of one transactional ID, as derived from the committed log of its
 // transaction coordinator.
 type coordinatorView struct {
-	producer    transaction.Producer
-	inits       int      // number of accepted InitProducerId commands
-	decisions   []result // result of each ended transaction, oldest first
-	timeout     time.Duration
-	hasOperator bool
+	producer          transaction.Producer
+	initProducerCount int      // number of accepted InitProducerId commands
+	decisions         []result // result of each ended transaction, oldest first
+	timeout           time.Duration
+	operatorMayAbort  bool
 
 	openedInTerm uint64 // 0 unless a transaction is open
 	openedAt     time.Duration
@@ -177,7 +177,7 @@ func (m *Model) coordinatorView(id string) *coordinatorView {
 // checkRejection checks that a producer gets a fatal error, such as being fenced, only after the
 // coordinator has replaced its producer ID or epoch.
 func (m *Model) checkRejection(in *instance, err error) {
-	if isProducerRejected(err) && m.coordinatorView(in.id).producer == in.producer {
+	if isProducerRejected(err) && m.coordinatorView(in.transactionalID).producer == in.producer {
 		m.cluster.Failf("the current producer is rejected", "%v, at the step %q: %v", in, in.step, err)
 	}
 }
@@ -196,7 +196,7 @@ func (m *Model) ApplyCoordinatorEntry(term uint64, e *raftcore.Entry, outcomes [
 		if r, ok := outcomes[i].Value.(transaction.Result); ok {
 			m.applyTransactionCommand(term, c.GetTransaction(), r)
 		}
-		m.checkEndIsDecided(c.GetParticipant())
+		m.checkEndMatchesDecision(c.GetParticipant())
 		for _, o := range c.GetTransactionalCommit().GetCommit().GetOffsets() {
 			if t := m.transactionByName[o.GetMetadata()]; t.member.isReplaced {
 				m.cluster.Failf("a replaced consumer commits an offset", "%s of %s", t.name, t.member.memberID)
@@ -209,7 +209,7 @@ func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.Transactio
 	v, now := m.coordinatorView(c.GetId()), m.cluster.Now()
 	switch {
 	case c.GetInit() != nil:
-		if v.inits++; r.Producer != v.producer {
+		if v.initProducerCount++; r.Producer != v.producer {
 			v.timeout = time.Duration(c.GetInit().GetTimeoutMs()) * time.Millisecond
 		}
 	case c.GetAdd() != nil && v.openedInTerm == 0:
@@ -220,7 +220,7 @@ func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.Transactio
 		// for a leader with a fast clock. Skip the check if an operator may have requested the
 		// abort. Also skip it after a process pause, which delays ticks, and after a leader change,
 		// because a new leader only estimates the elapsed time.
-		if age := now - v.openedAt; age < v.timeout*2/3 && term == v.openedInTerm && !v.hasOperator && !m.cluster.HasPausedNode() {
+		if age := now - v.openedAt; age < v.timeout*2/3 && term == v.openedInTerm && !v.operatorMayAbort && !m.cluster.AnyNodeWasPaused() {
 			m.cluster.Failf("a transaction times out early", "%s: after %v of %v", c.GetId(), age, v.timeout)
 		}
 	}
@@ -235,10 +235,10 @@ func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.Transactio
 	}
 }
 
-// checkEndIsDecided checks a command that ends a transaction in a partition or consumer group. The
-// transaction coordinator's committed log must already hold the same decision. The check does
-// nothing if c is nil or begins a transaction.
-func (m *Model) checkEndIsDecided(c *coordinatorv1.ParticipantCommand) {
+// checkEndMatchesDecision checks a command that ends a transaction in a partition or consumer
+// group. The transaction coordinator's committed log must already hold the same decision. The check
+// does nothing if c is nil or begins a transaction.
+func (m *Model) checkEndMatchesDecision(c *coordinatorv1.ParticipantCommand) {
 	if c.GetResult() == transaction.NotEnded {
 		return
 	}

@@ -19,13 +19,13 @@ type Partition struct {
 	// IsDeleted must be set when the permanent deletion of the partition's topic is requested.
 	IsDeleted bool
 
-	model *Model
-	group raftcore.GroupID
-	log   []*record // by offset; nil for a marker
-	open  []openRecord
-	// stableByEnd[h] is the last stable offset at the time when the high watermark was h. The value
-	// ignores deletions, so it can be below the log start offset.
-	stableByEnd []raftcore.Offset
+	model       *Model
+	group       raftcore.GroupID
+	log         []*record // by offset; nil for a marker
+	openRecords []openRecord
+	// lastStableByHighWatermark[h] is the last stable offset at the time when the high watermark
+	// was h. The value ignores deletions, so it can be below the log start offset.
+	lastStableByHighWatermark []raftcore.Offset
 }
 
 // openRecord is a transactional record that no marker has ended yet.
@@ -36,7 +36,7 @@ type openRecord struct {
 
 // AddPartition adds an empty partition that starts at offset 0.
 func (m *Model) AddPartition(g raftcore.GroupID) *Partition {
-	p := &Partition{model: m, group: g, stableByEnd: []raftcore.Offset{0}}
+	p := &Partition{model: m, group: g, lastStableByHighWatermark: []raftcore.Offset{0}}
 	m.partitions = append(m.partitions, p)
 	return p
 }
@@ -64,10 +64,10 @@ func (p *Partition) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome) error 
 func (p *Partition) append(r *record) {
 	p.log = append(p.log, r)
 	stable := raftcore.Offset(len(p.log))
-	if len(p.open) > 0 {
-		stable = p.open[0].offset
+	if len(p.openRecords) > 0 {
+		stable = p.openRecords[0].offset
 	}
-	p.stableByEnd = append(p.stableByEnd, stable)
+	p.lastStableByHighWatermark = append(p.lastStableByHighWatermark, stable)
 }
 
 func (p *Partition) applyCommand(encoded []byte, isMarker bool) error {
@@ -80,13 +80,13 @@ func (p *Partition) applyCommand(encoded []byte, isMarker bool) error {
 	// committed. Such an abort is therefore no evidence of the result.
 	showsResult := !p.IsDeleted || !c.GetOrphaned()
 	if showsResult {
-		p.model.checkEndIsDecided(c)
+		p.model.checkEndMatchesDecision(c)
 	}
 	if !isMarker {
 		return nil
 	}
 	evidence := fmt.Sprintf("the marker at offset %d of group %d", len(p.log), p.group)
-	p.open = slices.DeleteFunc(p.open, func(r openRecord) bool {
+	p.openRecords = slices.DeleteFunc(p.openRecords, func(r openRecord) bool {
 		isEnded := r.producerID == c.GetProducer().GetId()
 		if isEnded && showsResult {
 			p.model.recordResult(r.transaction, resultOf(c.GetResult()), evidence)
@@ -106,7 +106,7 @@ func (p *Partition) appendBatch(batch []byte) error {
 			return nil
 		}
 		if r.offset = raftcore.Offset(len(p.log)); r.transaction != nil {
-			p.open = append(p.open, openRecord{r, info.ProducerID})
+			p.openRecords = append(p.openRecords, openRecord{r, info.ProducerID})
 		}
 		p.append(r)
 	}
@@ -129,7 +129,7 @@ func (p *Partition) CheckOffsets(logStart, lastStable, highWatermark, deleteBefo
 		p.failf("a partition has offsets without records or markers", "high watermark %d, expected at most %d", highWatermark, len(p.log))
 		return
 	}
-	stable := p.stableByEnd[highWatermark]
+	stable := p.lastStableByHighWatermark[highWatermark]
 	if lastStable != max(stable, logStart) {
 		p.failf("the last stable offset is wrong", "%d instead of %d, with the offsets %d to %d", lastStable, stable, logStart, highWatermark)
 	}
@@ -168,18 +168,18 @@ func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, 
 			case opts.CommittedOnly && !r.isCommitted():
 				p.failf("an aborted record is read", "offset %d, of %s", offset, r.transaction.name)
 			}
-			p.checkOmitted(next, offset, opts.CommittedOnly, chunk)
+			p.checkOmittedRecords(next, offset, opts.CommittedOnly, chunk)
 			next = offset + 1
 		}
 	}
-	p.checkOmitted(next, chunk.Next, opts.CommittedOnly, chunk)
+	p.checkOmittedRecords(next, chunk.Next, opts.CommittedOnly, chunk)
 	return nil
 }
 
-// checkOmitted checks that a read was right to skip the offsets in [from, to). Each offset must
-// hold a marker, an uncommitted record that the read may omit, or a record that compaction may have
-// removed.
-func (p *Partition) checkOmitted(from, to raftcore.Offset, committedOnly bool, chunk *partition.Chunk) {
+// checkOmittedRecords checks that a read was right to skip the offsets in [from, to). Each offset
+// must hold a marker, an uncommitted record that the read may omit, or a record that compaction may
+// have removed.
+func (p *Partition) checkOmittedRecords(from, to raftcore.Offset, committedOnly bool, chunk *partition.Chunk) {
 	for _, r := range p.log[from:to] {
 		if r == nil {
 			continue
@@ -198,4 +198,4 @@ func (p *Partition) checkOmitted(from, to raftcore.Offset, committedOnly bool, c
 }
 
 // HasOpenRecords reports whether the partition has a transactional record without a marker.
-func (p *Partition) HasOpenRecords() bool { return len(p.open) > 0 }
+func (p *Partition) HasOpenRecords() bool { return len(p.openRecords) > 0 }

@@ -30,7 +30,7 @@ func (in *instance) beginTransaction() {
 	in.setStep("begin " + t.name)
 	recordsByGroup := map[raftcore.GroupID][]*record{}
 	var groups []raftcore.GroupID
-	for range t.endInput - t.firstInput {
+	for range t.endInputOffset - t.firstInputOffset {
 		p := in.workload.randomPartition()
 		if recordsByGroup[p.group] == nil {
 			groups = append(groups, p.group)
@@ -44,13 +44,13 @@ func (in *instance) beginTransaction() {
 // AddPartitionsToTxn, and then calls next. Transaction protocol version 2 skips the request,
 // because the first write registers the Raft group.
 func (in *instance) addParticipants(groups []raftcore.GroupID, next func()) {
-	if in.isVersion2 {
+	if in.usesTransactionsV2 {
 		next()
 		return
 	}
 	producer := in.producer
-	callUntilDefiniteOrGiveUp(in, in.CoordinatorOf(in.id), writeAttemptsMax, func(conn transaction.Connection, reply func(struct{}, error)) any {
-		return &actors.TransactionRequest{Request: &transaction.AddRequest{ID: in.id, Producer: producer, Participants: groups, Connection: conn, Reply: withoutValue(reply)}}
+	callWithLimitedRetries(in, in.CoordinatorOf(in.transactionalID), writeAttemptsMax, func(conn transaction.Connection, reply func(struct{}, error)) any {
+		return &actors.TransactionRequest{Request: &transaction.AddRequest{ID: in.transactionalID, Producer: producer, Participants: groups, Connection: conn, Reply: errorOnlyReply(reply)}}
 	}, func(err error) {
 		if err != nil {
 			in.initProducer()
@@ -60,21 +60,21 @@ func (in *instance) addParticipants(groups []raftcore.GroupID, next func()) {
 	})
 }
 
-// callUntilDefiniteOrGiveUp is like callUntilDefinite, but stops after the given number of
+// callWithLimitedRetries is like callWithRetries, but stops after the given number of
 // attempts. A request could otherwise repeat forever, because a topic in the transaction may have
 // been deleted. The function also checks that any rejection is justified.
-func callUntilDefiniteOrGiveUp(in *instance, g raftcore.GroupID, attempts int, build messageBuilder[struct{}], done func(error)) {
+func callWithLimitedRetries(in *instance, g raftcore.GroupID, attempts int, build messageBuilder[struct{}], done func(error)) {
 	call(in.client, g, build, func(_ struct{}, err error) {
 		if in.model.checkRejection(in, err); err == nil || attempts == 1 || isProducerRejected(err) || isMemberRejected(err) {
 			done(err)
 			return
 		}
-		in.afterBackoff(func() { callUntilDefiniteOrGiveUp(in, g, attempts-1, build, done) })
+		in.afterBackoff(func() { callWithLimitedRetries(in, g, attempts-1, build, done) })
 	})
 }
 
 func (in *instance) writer() transaction.Writer {
-	return transaction.Writer{ID: in.id, Producer: in.producer, AddsParticipant: in.isVersion2}
+	return transaction.Writer{ID: in.transactionalID, Producer: in.producer, AddsParticipant: in.usesTransactionsV2}
 }
 
 // writeOutputs writes the records of transaction t to all their partitions concurrently. Sometimes
@@ -90,12 +90,12 @@ func (in *instance) writeOutputs(t *clientTransaction, groups []raftcore.GroupID
 		in.writeBatches(t, g, payloads, writeAttemptsMax, func() {
 			if left--; left == 0 {
 				t.isWriting = false
-				in.continueWith(func() { in.commitOffset(t) })
+				in.runStepWithFaults(func() { in.commitOffset(t) })
 			}
 		})
 	}
 	if in.InjectsFaults() && in.chance(100) {
-		in.After(in.upTo(50*time.Millisecond), func() { in.abandonWrites(t) })
+		in.After(in.randomDuration(50*time.Millisecond), func() { in.abandonWrites(t) })
 	}
 }
 
@@ -109,7 +109,7 @@ func (in *instance) abandonWrites(t *clientTransaction) {
 }
 
 func (in *instance) abortWithNewEpoch(t *clientTransaction) {
-	if in.isVersion2 {
+	if in.usesTransactionsV2 {
 		in.endTransaction(t, aborted)
 		return
 	}
@@ -159,10 +159,10 @@ func (in *instance) commitOffset(t *clientTransaction) {
 		if in.pipeline.fencesByMembership {
 			in.maybeReplace(150) // the new instance's JoinGroup races with this offset commit
 		}
-		callUntilDefiniteOrGiveUp(in, g, writeAttemptsMax, func(conn transaction.Connection, reply func(struct{}, error)) any {
+		callWithLimitedRetries(in, g, writeAttemptsMax, func(conn transaction.Connection, reply func(struct{}, error)) any {
 			return &actors.TransactionalOffsetCommit{Writer: writer, Connection: conn, Request: &coordinator.OffsetCommitRequest{
 				Group: in.pipeline.name, Generation: m.generation, MemberID: m.memberID, InstanceID: m.instanceID, Producer: &writer.Producer,
-				Offsets: []*coordinatorv1.Committed{{TopicId: inputTopicID, Offset: t.endInput, Metadata: t.name}}, Reply: withoutValue(reply),
+				Offsets: []*coordinatorv1.Committed{{TopicId: inputTopicID, Offset: t.endInputOffset, Metadata: t.name}}, Reply: errorOnlyReply(reply),
 			}}
 		}, func(err error) {
 			switch {
@@ -171,9 +171,9 @@ func (in *instance) commitOffset(t *clientTransaction) {
 			case err != nil:
 				in.abortWithNewEpoch(t)
 			case in.InjectsFaults() && in.chance(250):
-				in.continueWith(func() { in.endTransaction(t, aborted) })
+				in.runStepWithFaults(func() { in.endTransaction(t, aborted) })
 			default:
-				in.continueWith(func() { in.endTransaction(t, committed) })
+				in.runStepWithFaults(func() { in.endTransaction(t, committed) })
 			}
 		})
 	})
@@ -184,9 +184,9 @@ func (in *instance) commitOffset(t *clientTransaction) {
 func (in *instance) endTransaction(t *clientTransaction, wanted result) {
 	in.setStep("end " + t.name + " as " + string(wanted))
 	t.isCommitRequested = wanted == committed
-	r := transaction.EndRequest{ID: in.id, Producer: in.producer, Commit: wanted == committed, RaiseEpoch: in.isVersion2, AwaitParticipants: in.chance(200)}
+	r := transaction.EndRequest{ID: in.transactionalID, Producer: in.producer, Commit: wanted == committed, RaiseEpoch: in.usesTransactionsV2, AwaitParticipants: in.chance(200)}
 	deliveries := 0
-	callUntilDefinite(in.client, in.CoordinatorOf(in.id), func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
+	callWithRetries(in.client, in.CoordinatorOf(in.transactionalID), func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
 		deliveries++
 		attempt := r
 		attempt.SpareProducerID, attempt.Connection, attempt.Reply = in.workload.newProducerID(), conn, reply
@@ -197,7 +197,7 @@ func (in *instance) endTransaction(t *clientTransaction, wanted result) {
 			// may have committed t. The coordinator loses track of that commit when a producer
 			// calls InitProducerId. In transaction protocol version 1, it also does so when a
 			// delayed request opens a new transaction.
-			mayBeForgotten := in.model.coordinatorView(in.id).inits > t.initsAtBegin || !in.isVersion2 && errors.Is(err, transaction.ErrFenced)
+			mayBeForgotten := in.model.coordinatorView(in.transactionalID).initProducerCount > t.initCountAtBegin || !in.usesTransactionsV2 && errors.Is(err, transaction.ErrFenced)
 			if in.model.checkRejection(in, err); deliveries == 1 || !mayBeForgotten {
 				in.model.recordResult(t, aborted, "the response "+err.Error())
 			}
@@ -205,16 +205,16 @@ func (in *instance) endTransaction(t *clientTransaction, wanted result) {
 			return
 		}
 		in.model.recordResult(t, wanted, "the response to its producer")
-		if in.isVersion2 {
+		if in.usesTransactionsV2 {
 			in.setProducer(next)
 		}
-		if in.nextInput = t.firstInput; wanted == committed {
-			in.nextInput, in.pipeline.isFinished = t.endInput, in.pipeline.isFinished || t.beganAfterFaults
+		if in.nextInputOffset = t.firstInputOffset; wanted == committed {
+			in.nextInputOffset, in.pipeline.isFinished = t.endInputOffset, in.pipeline.isFinished || t.beganAfterFaults
 		}
 		if in.chance(700) {
 			in.beginTransaction()
 			return
 		}
-		in.After(in.upTo(300*time.Millisecond), in.rewind)
+		in.After(in.randomDuration(300*time.Millisecond), in.resumeFromCommittedOffset)
 	})
 }

@@ -17,8 +17,8 @@ import (
 const (
 	inputTopicID    = 1 << 60 // larger than any real topic ID
 	firstProducerID = 1 << 41 // larger than any ID that the metadata group allocates
-	// instanceID is the group.instance.id of all consumers, so that each new consumer fences its
-	// predecessor.
+	// instanceID is the group.instance.transactionalID of all consumers, so that each new consumer
+	// fences its predecessor.
 	instanceID = "instance"
 )
 
@@ -40,28 +40,28 @@ type pipeline struct {
 	// instances are then fenced only by consumer group membership (KIP-447). If it is false, all
 	// instances share one transactional ID and do not join the consumer group.
 	fencesByMembership bool
-	hasOperator        bool // a simulated operator force-aborts the transactions
+	operatorMayAbort   bool // a simulated operator force-aborts the transactions
 	instances          []*instance
 	memberships        []*membership
 	transactions       []*clientTransaction
 	isFinished         bool // a transaction that began after the faults has committed
 }
 
-func (p *pipeline) newest() *instance { return p.instances[len(p.instances)-1] }
+func (p *pipeline) newestInstance() *instance { return p.instances[len(p.instances)-1] }
 
 // StartWorkload starts transactional clients that write to the model's partitions. After the faults
 // end, each client application (a pipeline) commits one more transaction and stops.
 func StartWorkload(m *Model, rnd *rand.Rand) *Workload {
-	n := &network{Cluster: m.cluster, rnd: rnd, faultsPerMille: 5 + rnd.IntN(50), newestIDByNode: map[Node]uint64{}}
+	n := &network{Cluster: m.cluster, rnd: rnd, faultsPerMille: 5 + rnd.IntN(50), lastConnectionIDByNode: map[Node]uint64{}}
 	w := &Workload{network: n, model: m, lastProducerID: firstProducerID}
 	for i := range 2 + rnd.IntN(3) {
-		p := &pipeline{name: fmt.Sprint("pipeline-", i), fencesByMembership: rnd.IntN(3) == 0, hasOperator: rnd.IntN(5) == 0}
+		p := &pipeline{name: fmt.Sprint("pipeline-", i), fencesByMembership: rnd.IntN(3) == 0, operatorMayAbort: rnd.IntN(5) == 0}
 		w.pipelines = append(w.pipelines, p)
-		if w.startInstance(p); p.hasOperator {
+		if w.startInstance(p); p.operatorMayAbort {
 			w.abortLoop(w.newClient(true), p)
 		}
 	}
-	w.plainProduceLoop(w.newClient(false))
+	w.nonTransactionalProduceLoop(w.newClient(false))
 	return w
 }
 
@@ -73,19 +73,19 @@ func (w *Workload) newProducerID() *int64 {
 // abortLoop acts as an operator who force-aborts the open transaction of pipeline p at random
 // intervals, until the faults stop.
 func (w *Workload) abortLoop(c *client, p *pipeline) {
-	w.After(w.upTo(4*time.Second), func() {
-		if id := p.newest().id; w.InjectsFaults() {
+	w.After(w.randomDuration(4*time.Second), func() {
+		if id := p.newestInstance().transactionalID; w.InjectsFaults() {
 			call(c, w.CoordinatorOf(id), func(_ transaction.Connection, reply func(struct{}, error)) any {
-				return &actors.TransactionRequest{Request: &transaction.AbortRequest{ID: id, Producer: transaction.NoProducer, Reply: withoutValue(reply)}}
+				return &actors.TransactionRequest{Request: &transaction.AbortRequest{ID: id, Producer: transaction.NoProducer, Reply: errorOnlyReply(reply)}}
 			}, func(struct{}, error) { w.abortLoop(c, p) })
 		}
 	})
 }
 
-// plainProduceLoop appends non-transactional records, so that they interleave with transactional
-// records. It never retries.
-func (w *Workload) plainProduceLoop(c *client) {
-	w.After(w.upTo(500*time.Millisecond), func() {
+// nonTransactionalProduceLoop appends non-transactional records, so that they interleave with
+// transactional records. It never retries.
+func (w *Workload) nonTransactionalProduceLoop(c *client) {
+	w.After(w.randomDuration(500*time.Millisecond), func() {
 		if !w.InjectsFaults() {
 			return
 		}
@@ -93,7 +93,7 @@ func (w *Workload) plainProduceLoop(c *client) {
 		payload := w.encodeBatch(recordbatch.None, []*record{w.model.newRecord(nil, p, w.randomKey())})
 		call(c, p.group, func(_ transaction.Connection, reply func(raftcore.Verdict, error)) any {
 			return &actors.Propose{Payload: payload, Reply: proposeReply(reply)}
-		}, func(raftcore.Verdict, error) { w.plainProduceLoop(c) })
+		}, func(raftcore.Verdict, error) { w.nonTransactionalProduceLoop(c) })
 	})
 }
 
@@ -136,8 +136,8 @@ func (f proposeReply) Proposed(res actors.ProposeResult) {
 // fetchOffset fetches and checks the committed offset of the pipeline's consumer group. It retries
 // while an open transaction has a pending offset commit.
 func (w *Workload) fetchOffset(c *client, p *pipeline, done func(offset int64)) {
-	atLeast := p.committedEnd()
-	callUntilDefinite(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]*coordinatorv1.Committed, error)) any {
+	atLeast := p.committedInputOffset()
+	callWithRetries(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]*coordinatorv1.Committed, error)) any {
 		return &actors.ConsumerGroupRequest{Request: &coordinator.OffsetFetchRequest{Group: p.name, RequireStable: true, Reply: reply}}
 	}, func(offsets []*coordinatorv1.Committed, err error) {
 		var fetched *coordinatorv1.Committed
@@ -168,7 +168,7 @@ func (w *Workload) DescribeRunningClient() string {
 
 // DescribeUnansweredRequest describes a request that a running node has not answered, or returns "".
 func (w *Workload) DescribeUnansweredRequest() string {
-	if r := w.oldestUnanswered(); r != nil {
+	if r := w.oldestPendingRequest(); r != nil {
 		return fmt.Sprintf("a request to group %d on %v has no response", r.group, r.node)
 	}
 	return ""
@@ -183,7 +183,7 @@ func (w *Workload) CheckOutputsAndLeave() (isDone func() bool) {
 		c := w.newClient(false)
 		w.fetchOffset(c, p, func(offset int64) {
 			w.model.checkExactlyOnce(p, offset)
-			callUntilDefinite(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]error, error)) any {
+			callWithRetries(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]error, error)) any {
 				return &actors.ConsumerGroupRequest{Request: &coordinator.LeaveRequest{Group: p.name, Members: []coordinator.MemberIdentity{{InstanceID: instanceID}}, Reply: reply}}
 			}, func([]error, error) { left-- }) // ignore errors: the member may never have joined
 		})

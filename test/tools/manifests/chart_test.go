@@ -18,15 +18,15 @@ import (
 const (
 	chartDir  = "../../../deploy/helm/multiraftd"
 	valuesDir = "../../manifests/testdata"
-	// oldestKubernetes is the flag that selects the oldest version that the chart supports.
-	oldestKubernetes = "--kube-version=1.32.0"
+	// oldestKubernetesFlag is the flag that selects the oldest version that the chart supports.
+	oldestKubernetesFlag = "--kube-version=1.32.0"
 )
 
 var update = flag.Bool("update", false, "regenerate deploy/kubernetes from the chart")
 
 func runHelm(t *testing.T, args ...string) ([]byte, error) {
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(t.Context(), cmp.Or(os.Getenv("HELM"), "helm"), append(args, oldestKubernetes)...)
+	cmd := exec.CommandContext(t.Context(), cmp.Or(os.Getenv("HELM"), "helm"), append(args, oldestKubernetesFlag)...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {

@@ -162,8 +162,8 @@ volumeClaimTemplates:
 	}
 }
 
-// wantSelectsPods fails the test unless the selector matches the pods of the StatefulSet.
-func wantSelectsPods(t *testing.T, s labels.Selector, set *appsv1.StatefulSet) {
+// checkSelectorMatchesPods fails the test unless the selector matches the pods of the StatefulSet.
+func checkSelectorMatchesPods(t *testing.T, s labels.Selector, set *appsv1.StatefulSet) {
 	t.Helper()
 	if s.Empty() || !s.Matches(labels.Set(set.Spec.Template.Labels)) {
 		t.Errorf("%s does not select the pods of %s", s, set.Name)
@@ -186,8 +186,8 @@ func (c *manifestObjects) check(t *testing.T) {
 		t.Fatalf("%d StatefulSets", len(c.statefulSets))
 	}
 	set := c.statefulSets[0]
-	wantSelectsPods(t, parseSelector(t, set.Spec.Selector), set)
-	wantSelectsPods(t, parseSelector(t, c.disruptionBudgets[0].Spec.Selector), set)
+	checkSelectorMatchesPods(t, parseSelector(t, set.Spec.Selector), set)
+	checkSelectorMatchesPods(t, parseSelector(t, c.disruptionBudgets[0].Spec.Selector), set)
 	c.checkNetwork(t, set)
 	c.checkConfigFiles(t, set)
 	c.checkShutdown(t, set)
@@ -224,9 +224,9 @@ func (c *manifestObjects) checkNetwork(t *testing.T, set *appsv1.StatefulSet) {
 			t.Errorf("Service %s selects pod %s", s.Name, pod)
 		}
 		delete(selector, appsv1.StatefulSetPodNameLabel)
-		wantSelectsPods(t, labels.SelectorFromSet(selector), set)
+		checkSelectorMatchesPods(t, labels.SelectorFromSet(selector), set)
 		for _, p := range s.Spec.Ports {
-			wantNamedPort(t, ports, p.TargetPort)
+			checkNamedPortExists(t, ports, p.TargetPort)
 		}
 		for _, m := range c.serviceMonitors {
 			if parseSelector(t, &m.Spec.Selector).Matches(labels.Set(s.Labels)) != (s == c.services[i]) {
@@ -235,7 +235,7 @@ func (c *manifestObjects) checkNetwork(t *testing.T, set *appsv1.StatefulSet) {
 		}
 	}
 	for _, policy := range c.networkPolicies {
-		wantSelectsPods(t, parseSelector(t, &policy.Spec.PodSelector), set)
+		checkSelectorMatchesPods(t, parseSelector(t, &policy.Spec.PodSelector), set)
 		allowed := map[string]bool{}
 		for _, rule := range policy.Spec.Ingress {
 			for _, p := range rule.Ports {
@@ -246,11 +246,11 @@ func (c *manifestObjects) checkNetwork(t *testing.T, set *appsv1.StatefulSet) {
 			t.Errorf("the NetworkPolicy allows %v, but the ports are %v", allowed, ports)
 		}
 	}
-	wantNamedPort(t, ports, container.LivenessProbe.HTTPGet.Port)
-	wantNamedPort(t, ports, container.ReadinessProbe.HTTPGet.Port)
+	checkNamedPortExists(t, ports, container.LivenessProbe.HTTPGet.Port)
+	checkNamedPortExists(t, ports, container.ReadinessProbe.HTTPGet.Port)
 }
 
-func wantNamedPort(t *testing.T, ports map[string]bool, p intstr.IntOrString) {
+func checkNamedPortExists(t *testing.T, ports map[string]bool, p intstr.IntOrString) {
 	t.Helper()
 	if !ports[p.StrVal] {
 		t.Errorf("no container has a port named %q", p.String())

@@ -73,7 +73,7 @@ func runLoadAndCutPower(ctx context.Context, c cluster, disk *forgetful.Process,
 	restarting, cancel := context.WithTimeout(ctx, clusterReadyTimeout)
 	defer cancel()
 	if err = c.start(restarting); err == nil {
-		got, err = l.readBackAndCount(restarting, addrs)
+		got, err = l.verifyProducedRecords(restarting, addrs)
 	}
 	return got, errors.Join(err, c.kill())
 }

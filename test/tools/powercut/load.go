@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	topic             = "powercut"
-	partitions        = 12
-	replicationFactor = 3
-	valueBytes        = 100
-	inFlightMax       = 1000
-	retryDelay        = 200 * time.Millisecond
-	recordsMax        = 20_000_000 // per run
-	endMarkerNumber   = 1<<64 - 1  // record number that marks the end of a partition
+	topic                = "powercut"
+	partitions           = 12
+	replicationFactor    = 3
+	valueBytes           = 100
+	inFlightRecordsMax   = 1000
+	retryDelay           = 200 * time.Millisecond
+	recordsMax           = 20_000_000 // per run
+	sentinelRecordNumber = 1<<64 - 1  // record number that marks the end of a partition
 )
 
 // recordCounts counts the acknowledged, lost and duplicated records of a run.
@@ -35,7 +35,7 @@ type producerLoad struct {
 
 // createTopicAndProducer creates the topic and waits until every partition accepts records.
 func createTopicAndProducer(ctx context.Context, addrs []string) (*producerLoad, error) {
-	cl, err := connect(addrs, kgo.MaxBufferedRecords(inFlightMax))
+	cl, err := connect(addrs, kgo.MaxBufferedRecords(inFlightRecordsMax))
 	if err != nil {
 		return nil, err
 	}
@@ -106,15 +106,15 @@ func (l *producerLoad) produceUntilPowerCut(ctx context.Context, loadDuration ti
 	l.client.Close() // completes all pending callbacks
 }
 
-// readBackAndCount reads the topic back and counts the acknowledged, lost and duplicated records.
+// verifyProducedRecords reads the topic back and counts the acknowledged, lost and duplicated records.
 // To know where to stop, it first writes a sentinel record to every partition.
-func (l *producerLoad) readBackAndCount(ctx context.Context, addrs []string) (got recordCounts, err error) {
+func (l *producerLoad) verifyProducedRecords(ctx context.Context, addrs []string) (got recordCounts, err error) {
 	cl, err := connect(addrs, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		return got, err
 	}
 	defer cl.Close()
-	if err := produceToEveryPartition(ctx, cl, endMarkerNumber); err != nil {
+	if err := produceToEveryPartition(ctx, cl, sentinelRecordNumber); err != nil {
 		return got, err
 	}
 	seen := make([]bool, recordsMax)
@@ -125,7 +125,7 @@ func (l *producerLoad) readBackAndCount(ctx context.Context, addrs []string) (go
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			switch n := binary.BigEndian.Uint64(r.Value); {
-			case n == endMarkerNumber:
+			case n == sentinelRecordNumber:
 				left--
 			case n < recordsMax:
 				if seen[n] {

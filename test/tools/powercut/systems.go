@@ -60,7 +60,7 @@ func (o multiraftdCluster) start(ctx context.Context) error {
 	if err := o.StartAll(); err != nil {
 		return err
 	}
-	return o.Healthy(ctx)
+	return o.WaitHealthy(ctx)
 }
 
 func (o multiraftdCluster) kill() error { return o.KillAll() }
@@ -72,8 +72,8 @@ type kafkaCluster struct {
 
 func kafkaClusterFactory(settings ...string) func(context.Context, clusterLayout) (cluster, error) {
 	return func(ctx context.Context, layout clusterLayout) (cluster, error) {
-		k := &kafkaCluster{Servers: apachekafka.Servers{Lib: filepath.Join(layout.binDir, "kafka", "server"), Dir: layout.workDir, Data: layout.dataDir,
-			Brokers: layout.clientAddrs, Controllers: layout.peerAddrs, Settings: settings}}
+		k := &kafkaCluster{Servers: apachekafka.Servers{JARDir: filepath.Join(layout.binDir, "kafka", "server"), Dir: layout.workDir, DataDir: layout.dataDir,
+			BrokerAddrs: layout.clientAddrs, ControllerAddrs: layout.peerAddrs, Settings: settings}}
 		return k, k.Format(ctx)
 	}
 }

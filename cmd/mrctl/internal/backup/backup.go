@@ -156,22 +156,22 @@ func newBackupSummaryJSON(dir string, manifest *backup.Manifest) backupSummaryJS
 // the amount of data that this run added.
 type backupRunJSON struct {
 	backupSummaryJSON
-	Topics         []topicBackupDeltaJSON `json:"topics"`
-	Warnings       []string               `json:"notes"`
-	ElapsedSeconds float64                `json:"seconds,omitempty"`
+	Topics         []topicIncrementJSON `json:"topics"`
+	Warnings       []string             `json:"notes"`
+	ElapsedSeconds float64              `json:"seconds,omitempty"`
 }
 
-type topicBackupDeltaJSON struct {
+type topicIncrementJSON struct {
 	backupTopicJSON
 	NewRecords int64 `json:"new_records"`
 	NewBytes   int64 `json:"new_bytes"`
 }
 
 func newBackupRunJSON(dir string, res *backup.Result) *backupRunJSON {
-	v := &backupRunJSON{backupSummaryJSON: newBackupSummaryJSON(dir, res.Manifest), Topics: []topicBackupDeltaJSON{}, Warnings: output.EmptyIfNil(res.Notes)}
+	v := &backupRunJSON{backupSummaryJSON: newBackupSummaryJSON(dir, res.Manifest), Topics: []topicIncrementJSON{}, Warnings: output.EmptyIfNil(res.Notes)}
 	for _, t := range v.backupSummaryJSON.Topics {
 		added := res.Added[t.ID]
-		v.Topics = append(v.Topics, topicBackupDeltaJSON{t, added.Records, added.Bytes})
+		v.Topics = append(v.Topics, topicIncrementJSON{t, added.Records, added.Bytes})
 	}
 	return v
 }

@@ -32,8 +32,8 @@ const (
 	stderrTailBytes = 4 << 10
 
 	// findFreeBasePort looks for a free --base-port for the temporary cluster. It starts at
-	// basePortFirst, advances by basePortStep, and gives up after basePortTriesMax tries.
-	basePortFirst    = 17070
+	// firstBasePort, advances by basePortStep, and gives up after basePortTriesMax tries.
+	firstBasePort    = 17070
 	basePortStep     = 100
 	basePortTriesMax = 50
 )
@@ -42,9 +42,9 @@ const (
 // --base-port. The first is the client port.
 var devClusterPortOffsets = []int{1, 11, 21}
 
-// testRestoreCommandFlags holds the flags of "mrctl backup rehearse", which restores a backup into
+// testRestoreOptions holds the flags of "mrctl backup rehearse", which restores a backup into
 // a temporary cluster and compares the result with the backup.
-type testRestoreCommandFlags struct {
+type testRestoreOptions struct {
 	*cli.Options
 	s3             *s3Flags
 	multiraftdPath string
@@ -53,8 +53,8 @@ type testRestoreCommandFlags struct {
 	topics         []string
 }
 
-// testRestoreCommandOutput is the output of "mrctl backup rehearse".
-type testRestoreCommandOutput struct {
+// testRestoreResult is the output of "mrctl backup rehearse".
+type testRestoreResult struct {
 	BackupLocation     string                 `json:"dir"`
 	MatchesBackup      bool                   `json:"same"`
 	Topics             []restoredTopicSummary `json:"topics"`
@@ -71,7 +71,7 @@ type restoredTopicSummary struct {
 }
 
 func newTestRestoreCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
-	r := &testRestoreCommandFlags{Options: o, s3: s3}
+	r := &testRestoreOptions{Options: o, s3: s3}
 	cmd := &cobra.Command{
 		Use:   "rehearse " + locationUsagePlaceholder + " [--until TIME]",
 		Short: "Test a backup by restoring it into a temporary local cluster",
@@ -97,7 +97,7 @@ to the system's temporary directory unless you set --work-dir.`,
 	return cmd
 }
 
-func (r *testRestoreCommandFlags) run(cmd *cobra.Command, location string) (err error) {
+func (r *testRestoreOptions) run(cmd *cobra.Command, location string) (err error) {
 	if err := r.Validate(); err != nil {
 		return err
 	}
@@ -158,12 +158,12 @@ func findMultiraftd() (string, error) {
 // restoreAndCompare restores the backup and then compares the result with the backup. It compares
 // by restoring a second time, because a restore checks every record that already exists against the
 // backup.
-func (r *testRestoreCommandFlags) restoreAndCompare(cluster *tempCluster, stderr io.Writer, o backup.RestoreOptions) (*testRestoreCommandOutput, error) {
+func (r *testRestoreOptions) restoreAndCompare(cluster *tempCluster, stderr io.Writer, o backup.RestoreOptions) (*testRestoreResult, error) {
 	c, err := client.Open(client.Config{Addrs: []string{cluster.addr}, UnreachableTimeout: r.Timeout})
 	if err != nil {
 		return nil, err
 	}
-	res := &testRestoreCommandOutput{Topics: []restoredTopicSummary{}}
+	res := &testRestoreResult{Topics: []restoredTopicSummary{}}
 	once := func() (restored []backup.Restored, took float64, err error) {
 		o.Progress = &backup.Progress{}
 		done := showProgress(stderr, o.Progress)
@@ -190,7 +190,7 @@ func (r *testRestoreCommandFlags) restoreAndCompare(cluster *tempCluster, stderr
 // verifyAlreadyRestored checks the result of the second of two identical restores, which serves to
 // compare the cluster with the backup. That restore must have found every record already present
 // and skipped no consumer group. The method also stores the per-topic totals in r.
-func (r *testRestoreCommandOutput) verifyAlreadyRestored(restored []backup.Restored) error {
+func (r *testRestoreResult) verifyAlreadyRestored(restored []backup.Restored) error {
 	groups := map[string]bool{}
 	for _, t := range restored {
 		if t.Records > 0 || t.WereThere != t.Topic.Records() {
@@ -207,7 +207,7 @@ func (r *testRestoreCommandOutput) verifyAlreadyRestored(restored []backup.Resto
 	return nil
 }
 
-func (r *testRestoreCommandFlags) printResult(cmd *cobra.Command, res *testRestoreCommandOutput) error {
+func (r *testRestoreOptions) printResult(cmd *cobra.Command, res *testRestoreResult) error {
 	var records, size int64
 	for _, t := range res.Topics {
 		records, size = records+t.Records, size+t.Bytes
@@ -294,15 +294,15 @@ func (r *tempCluster) stderrTail() string {
 // findFreeBasePort returns a base port for which all ports in devClusterPortOffsets are free.
 func findFreeBasePort() (int, error) {
 	for i := range basePortTriesMax {
-		base := basePortFirst + i*basePortStep
-		if devClusterPortsFree(base) {
+		base := firstBasePort + i*basePortStep
+		if areDevClusterPortsFree(base) {
 			return base, nil
 		}
 	}
-	return 0, fmt.Errorf("cannot start a temporary cluster: no free ports between %d and %d", basePortFirst, basePortFirst+basePortTriesMax*basePortStep)
+	return 0, fmt.Errorf("cannot start a temporary cluster: no free ports between %d and %d", firstBasePort, firstBasePort+basePortTriesMax*basePortStep)
 }
 
-func devClusterPortsFree(basePort int) bool {
+func areDevClusterPortsFree(basePort int) bool {
 	for _, offset := range devClusterPortOffsets {
 		lis, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", basePort+offset))
 		if err != nil || lis.Close() != nil {

@@ -121,7 +121,7 @@ type replicaStatus struct {
 	FailureMessage   string   `json:"failure"`
 
 	Quiesced           bool                  `json:"quiet"`
-	MailboxQueueLength uint32                `json:"mailbox_messages"`
+	QueuedMessageCount uint32                `json:"mailbox_messages"`
 	StoredRecordBytes  int64                 `json:"record_bytes"`
 	LaggingFollowers   []uint64              `json:"lagging"`
 	RaftInternals      *replicaRaftInternals `json:"detail"` // null if the replica did not respond
@@ -172,7 +172,7 @@ func newRaftGroupDescription(g *multiraftv1.DescribeGroupResponse) *raftGroupDes
 			HighWatermark: r.GetHighWatermark(), LogStartOffset: r.GetLogStart(), AppliedEntriesHash: fmt.Sprintf("%016x", r.GetHash()),
 			StateMachineHash: fmt.Sprintf("%016x", r.GetMachineHash()), ClusterVersion: r.GetVersion(),
 			Voters: output.EmptyIfNil(r.GetVoters()), Learners: output.EmptyIfNil(r.GetLearners()), FailureMessage: r.GetFailure(),
-			Quiesced: r.GetQuiet(), MailboxQueueLength: r.GetMailboxMessages(), StoredRecordBytes: r.GetRecordBytes(), LaggingFollowers: output.EmptyIfNil(r.GetLagging()), RaftInternals: newReplicaRaftInternals(r.GetDetail())})
+			Quiesced: r.GetQuiet(), QueuedMessageCount: r.GetMailboxMessages(), StoredRecordBytes: r.GetRecordBytes(), LaggingFollowers: output.EmptyIfNil(r.GetLagging()), RaftInternals: newReplicaRaftInternals(r.GetDetail())})
 	}
 	return d
 }
@@ -217,11 +217,11 @@ func (d *raftGroupDescription) writeText(w io.Writer) {
 	fmt.Fprintln(w, "\nNODE\tQUIET\tMAILBOX\tVOTE\tPROPOSALS\tREADS\tREADERS\tUNSYNCED\tSNAPSHOTS-OUT\tSNAPSHOT-IN\tGENERATION")
 	for _, r := range d.Replicas {
 		if r.RaftInternals == nil {
-			fmt.Fprintf(w, "%d\t%t\t%d\t(no response)\n", r.NodeID, r.Quiesced, r.MailboxQueueLength)
+			fmt.Fprintf(w, "%d\t%t\t%d\t(no response)\n", r.NodeID, r.Quiesced, r.QueuedMessageCount)
 			continue
 		}
 		v := r.RaftInternals
-		fmt.Fprintf(w, "%d\t%t\t%d\t%s\t%d\t%d\t%d\t%d\t%d\t%t\t%d\n", r.NodeID, r.Quiesced, r.MailboxQueueLength, output.FormatIDOrNone(v.VotedFor), v.PendingProposals, v.PendingLinearizableReads, v.ReadersAwaitingRecords, v.UnsyncedWrites,
+		fmt.Fprintf(w, "%d\t%t\t%d\t%s\t%d\t%d\t%d\t%d\t%d\t%t\t%d\n", r.NodeID, r.Quiesced, r.QueuedMessageCount, output.FormatIDOrNone(v.VotedFor), v.PendingProposals, v.PendingLinearizableReads, v.ReadersAwaitingRecords, v.UnsyncedWrites,
 			v.OutgoingSnapshots, v.ReceivingSnapshot, v.StorageGeneration)
 	}
 	for _, r := range d.Replicas {

@@ -62,7 +62,7 @@ type drainResult struct {
 	Node            uint64 `json:"node"`
 	Done            bool   `json:"done"`
 	ReplicasLeft    uint32 `json:"replicas_left"`
-	LeadershipsLeft uint32 `json:"leaders_left"`
+	LeadersLeft     uint32 `json:"leaders_left"`
 	IsMetadataVoter bool   `json:"votes"`
 	Canceled        bool   `json:"canceled"`
 }
@@ -105,7 +105,7 @@ have already moved.`,
 				if cancel {
 					status = "IN USE"
 				}
-				fmt.Fprintf(w, "NODE\tSTATUS\tREPLICAS\tLEADERS\n%d\t%s\t%d\t%d\n", id, status, d.ReplicasLeft, d.LeadershipsLeft)
+				fmt.Fprintf(w, "NODE\tSTATUS\tREPLICAS\tLEADERS\n%d\t%s\t%d\t%d\n", id, status, d.ReplicasLeft, d.LeadersLeft)
 			})
 		},
 	}
@@ -197,7 +197,7 @@ with code 10.`,
 				return cli.UsageError(fmt.Errorf("%s needs ID or --rack NAME, and checks only one node or rack", cmd.CommandPath()))
 			}
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
-				if err := v.check(ctx, c); err != nil {
+				if err := v.queryCluster(ctx, c); err != nil {
 					return err
 				}
 				if err := o.PrintJSONOrText(cmd.OutOrStdout(), v, v.writeText); err != nil {
@@ -214,9 +214,9 @@ with code 10.`,
 	return cmd
 }
 
-// check asks the cluster whether the rack v.Rack can be stopped safely, and stores the result in v.
-// If v.Rack is empty, it asks about the node v.Node.
-func (v *nodeCanStopResult) check(ctx context.Context, c *client.Client) (err error) {
+// queryCluster asks the cluster whether the rack v.Rack can be stopped safely, and stores the
+// result in v. If v.Rack is empty, it asks about the node v.Node.
+func (v *nodeCanStopResult) queryCluster(ctx context.Context, c *client.Client) (err error) {
 	var resp *multiraftv1.CanStopResponse
 	if v.Rack != "" {
 		resp, err = c.CanStopRack(ctx, v.Rack)

@@ -112,7 +112,7 @@ until you run "mrctl partition unpin".`,
 				return err
 			}
 			if !fewer {
-				if err := rejectUnderReplicatingMove(o, cmd, args[0], p, nodes); err != nil {
+				if err := checkMoveKeepsEnoughReplicas(o, cmd, args[0], p, nodes); err != nil {
 					return err
 				}
 			}
@@ -165,10 +165,10 @@ func printMoveResult(o *cli.Options, cmd *cobra.Command, m partitionMoveResult, 
 	})
 }
 
-// rejectUnderReplicatingMove rejects a move that would remove replicas and leave the partition with
-// fewer than the topic's replication factor. Only mrctl makes this check. The nodes accept such a
-// move from other API callers.
-func rejectUnderReplicatingMove(o *cli.Options, cmd *cobra.Command, topic string, partition uint32, nodes []uint64) error {
+// checkMoveKeepsEnoughReplicas rejects a move that would remove replicas and leave the partition
+// with fewer than the topic's replication factor. Only mrctl makes this check. The nodes accept
+// such a move from other API callers.
+func checkMoveKeepsEnoughReplicas(o *cli.Options, cmd *cobra.Command, topic string, partition uint32, nodes []uint64) error {
 	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		desc, err := c.Describe(ctx, topic, false, partition)
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-func TestRebalanceTextCutsLongLists(t *testing.T) {
+func TestRebalanceTextTruncatesLongLists(t *testing.T) {
 	resp := &multiraftv1.DescribeRebalancingResponse{HasPlan: true, Planned: &multiraftv1.AutomaticMoves{Count: 5000, Bytes: 7e9}, PinnedCount: 2000}
 	for i := range uint32(1000) {
 		resp.Planned.Moves = append(resp.Planned.Moves, &multiraftv1.AutomaticMove{Topic: "t", Partition: i, FromNode: 1, ToNode: 4, Bytes: 14e5,
@@ -23,7 +23,7 @@ func TestRebalanceTextCutsLongLists(t *testing.T) {
 	}
 }
 
-func TestRebalanceStateNamesTheWait(t *testing.T) {
+func TestRebalanceDescribesEachState(t *testing.T) {
 	var s rebalanceStatus
 	for _, step := range []struct {
 		change func()

@@ -166,13 +166,13 @@ func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *m
 		fmt.Fprintf(r.Stderr, "%s/%d: there is no committed offset to move from; using the log start, offset %d\n", r.topic, p.GetPartition(), start)
 		return start, nil
 	case to.IsRelative:
-		return r.clampToLog(p, saturatingAdd(*committed, to.Number)), nil
+		return r.clampToReadableRange(p, saturatingAdd(*committed, to.OffsetOrDelta)), nil
 	case to.Position == client.Start():
 		return start, nil
 	case to.Position == client.End():
 		return end, nil
-	case to.Position == client.Offset(to.Number):
-		return r.clampToLog(p, to.Number), nil
+	case to.Position == client.Offset(to.OffsetOrDelta):
+		return r.clampToReadableRange(p, to.OffsetOrDelta), nil
 	}
 	reader, err := c.NewReader(ctx, r.topic, client.ReadConfig{Partition: p.GetPartition(), From: r.target.Position, To: client.Offset(end)})
 	if err != nil {
@@ -185,9 +185,9 @@ func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *m
 	return first.Offset, errors.Join(err, reader.Close())
 }
 
-// clampToLog limits offset to the range from the log start to the last stable offset of p, and
-// prints a warning if that changes the offset.
-func (r *resetOptions) clampToLog(p *multiraftv1.PartitionInfo, offset int64) int64 {
+// clampToReadableRange limits offset to the range from the log start to the last stable offset of
+// p, and prints a warning if that changes the offset.
+func (r *resetOptions) clampToReadableRange(p *multiraftv1.PartitionInfo, offset int64) int64 {
 	start, end := p.GetLogStart(), p.CommittedEnd()
 	within := min(max(offset, start), end)
 	if within != offset {

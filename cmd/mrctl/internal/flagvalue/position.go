@@ -53,10 +53,10 @@ func ParsePosition(flagName, s string) (client.Position, error) {
 type ResetTarget struct {
 	// Position is the target, unless IsRelative is true.
 	Position client.Position
-	// Number is the signed number of records to move by if IsRelative is true. Otherwise it is the
-	// target offset, if the user gave the target as an offset.
-	Number     int64
-	IsRelative bool
+	// OffsetOrDelta is the signed number of records to move by if IsRelative is true. Otherwise it
+	// is the target offset, if the user gave the target as an offset.
+	OffsetOrDelta int64
+	IsRelative    bool
 }
 
 // ParseResetTarget parses the value of "consumer reset --to". An integer with a sign is relative to
@@ -68,13 +68,13 @@ func ParseResetTarget(s string) (ResetTarget, error) {
 		return ResetTarget{}, fmt.Errorf("invalid --to value %q: the number is too large", s)
 	}
 	if err == nil && (s[0] == '+' || s[0] == '-') {
-		return ResetTarget{Number: n, IsRelative: true}, nil
+		return ResetTarget{OffsetOrDelta: n, IsRelative: true}, nil
 	}
 	position, err := ParsePosition("--to", s)
 	if err != nil && !strings.HasPrefix(s, "@") {
 		err = fmt.Errorf("%w; to move by a number of records, write +100 or -100", err)
 	}
-	return ResetTarget{Position: position, Number: n}, err
+	return ResetTarget{Position: position, OffsetOrDelta: n}, err
 }
 
 // ParseEndPosition parses the value of --to: an offset, "end" or "latest".

@@ -71,11 +71,11 @@ func FuzzResetTarget(f *testing.F) {
 		_, errPosition := ParsePosition("--to", s)
 		switch {
 		case errNumber == nil && strings.ContainsAny(s, "+-"):
-			if err != nil || target != (ResetTarget{Number: n, IsRelative: true}) {
+			if err != nil || target != (ResetTarget{OffsetOrDelta: n, IsRelative: true}) {
 				t.Errorf("%q is %+v, %v", s, target, err)
 			}
 		case errNumber == nil:
-			checkPosition(t, s, target.Position, err, client.Offset(target.Number))
+			checkPosition(t, s, target.Position, err, client.Offset(target.OffsetOrDelta))
 		case target.IsRelative || (err == nil) != (errPosition == nil):
 			t.Errorf("%q is %+v, %v; as a position: %v", s, target, err, errPosition)
 		}

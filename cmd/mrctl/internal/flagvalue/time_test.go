@@ -31,7 +31,7 @@ func TestParseTimeFormats(t *testing.T) {
 	}
 }
 
-func FuzzMoment(f *testing.F) {
+func FuzzParseTime(f *testing.F) {
 	f.Add("2026-12-24 10:00")
 	f.Add("2026-12-24T10:00:00.5+02:00")
 	f.Fuzz(func(t *testing.T, s string) {

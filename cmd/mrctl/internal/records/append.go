@@ -41,7 +41,7 @@ type appendOptions struct {
 	compressionName  string
 	compression      client.Compression
 	printReceipts    bool
-	traceBatches     bool
+	tracingEnabled   bool
 	otlpEndpoint     string
 	keyFlagGiven     bool
 	// emptyIsTombstone turns a record with a key and an empty value into a tombstone (null value).
@@ -103,7 +103,7 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f.IntVar(&a.batchBytes, "batch-bytes", 0, "send a batch when it reaches this many bytes (default 256 KiB)")
 	f.StringVar(&a.compressionName, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
 	f.BoolVar(&a.printReceipts, "receipt", false, "print a receipt for each acknowledged batch: its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
-	f.BoolVar(&a.traceBatches, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", TracedBatchesMax))
+	f.BoolVar(&a.tracingEnabled, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", TracedBatchesMax))
 	f.StringVar(&a.otlpEndpoint, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
 	cliutil.SetUnexpectedArgHint(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
 	return cmd
@@ -122,7 +122,7 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 		return cli.UsageError(errors.New("--tombstone requires --key or --key-separator"))
 	case f.Changed("input") && a.inputFormat != inputFormatBytes && a.inputFormat != inputFormatText:
 		return cli.UsageError(fmt.Errorf("--input must be bytes or text, not %q", a.inputFormat))
-	case f.Changed("otlp-endpoint") && !a.traceBatches:
+	case f.Changed("otlp-endpoint") && !a.tracingEnabled:
 		return cli.UsageError(errors.New("--otlp-endpoint requires --trace"))
 	case a.recordsPerSecond < 0 || a.batchBytes < 0:
 		return cli.UsageError(errors.New("--rate and --batch-bytes must not be negative"))
@@ -327,10 +327,10 @@ type ackTracker struct {
 	cancelAppend  context.CancelCauseFunc
 	startedAt     time.Time
 
-	mu          sync.Mutex
-	ackedCount  int
-	err         error
-	lastFlushAt time.Time
+	mu               sync.Mutex
+	ackedRecordCount int
+	err              error
+	lastFlushAt      time.Time
 }
 
 func (t *ackTracker) handleAck(ack client.Ack) {
@@ -341,7 +341,7 @@ func (t *ackTracker) handleAck(ack client.Ack) {
 	}
 	err := ack.Err
 	if err == nil {
-		t.ackedCount += ack.Records
+		t.ackedRecordCount += ack.Records
 		if t.options.printReceipts {
 			err = t.printReceipt(ack.Receipt)
 		}
@@ -393,7 +393,7 @@ type AppendReceipt struct {
 func (t *ackTracker) ackedRecords() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.ackedCount
+	return t.ackedRecordCount
 }
 
 // flushAndReturnError flushes the remaining --receipt output and returns the error to report, if
@@ -427,7 +427,7 @@ func (t *ackTracker) printProgress() {
 	t.flushReceipts()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	fmt.Fprintf(t.stderr, "%d records acknowledged, %.0f/s\n", t.ackedCount, float64(t.ackedCount)/time.Since(t.startedAt).Seconds())
+	fmt.Fprintf(t.stderr, "%d records acknowledged, %.0f/s\n", t.ackedRecordCount, float64(t.ackedRecordCount)/time.Since(t.startedAt).Seconds())
 }
 
 // isTerminal reports whether stdin is a terminal.

@@ -35,8 +35,8 @@ func writeInt(out *bufio.Writer, n int64) {
 	_, _ = out.Write(strconv.AppendInt(out.AvailableBuffer(), n, 10))
 }
 
-// parseFormat parses the value of --print and returns the matching recordPrintFunc.
-func parseFormat(format string) (recordPrintFunc, error) {
+// parsePrintFormat parses the value of --print and returns the matching recordPrintFunc.
+func parsePrintFormat(format string) (recordPrintFunc, error) {
 	if format == "json" {
 		return writeJSON, nil
 	}

@@ -90,7 +90,7 @@ func FuzzPrint(f *testing.F) {
 		if number%3 == 0 {
 			r.Key, r.Value = nil, nil
 		}
-		if write, err := parseFormat(format); err == nil && format != "json" {
+		if write, err := parsePrintFormat(format); err == nil && format != "json" {
 			tabs := bytes.Count(r.Key, []byte("\t"))*strings.Count(format, "key") + bytes.Count(r.Value, []byte("\t"))*strings.Count(format, "value")
 			if line := printRecord(t, write, &r); bytes.Count(line, []byte("\t")) != strings.Count(format, ",")+tabs {
 				t.Errorf("%s prints %q", format, line)

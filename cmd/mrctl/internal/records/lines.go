@@ -40,7 +40,7 @@ func (l *lineReader) next() ([]byte, error) {
 		return nil, io.EOF
 	}
 	if len(line) > l.lineBytesMax {
-		return nil, addInnerCRHint(fmt.Errorf("line %d has %d bytes, which exceeds the record size limit of %d bytes", l.lineNumber, len(line), l.lineBytesMax), line)
+		return nil, addCarriageReturnHint(fmt.Errorf("line %d has %d bytes, which exceeds the record size limit of %d bytes", l.lineNumber, len(line), l.lineBytesMax), line)
 	}
 	return line, nil
 }
@@ -53,7 +53,7 @@ func (l *lineReader) readLongLine(part []byte) ([]byte, error) {
 		part, err := l.in.ReadSlice('\n')
 		l.longLineBuffer = append(l.longLineBuffer, part...)
 		if len(l.longLineBuffer) > l.lineBytesMax+1 {
-			return nil, addInnerCRHint(fmt.Errorf("line %d has more than %d bytes, which is the record size limit", l.lineNumber, l.lineBytesMax), l.longLineBuffer)
+			return nil, addCarriageReturnHint(fmt.Errorf("line %d has more than %d bytes, which is the record size limit", l.lineNumber, l.lineBytesMax), l.longLineBuffer)
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {
 			return l.longLineBuffer, err
@@ -61,16 +61,18 @@ func (l *lineReader) readLongLine(part []byte) ([]byte, error) {
 	}
 }
 
-const innerCRHint = `the line contains a carriage return (CR), which does not end a record. If the input has CR-only line endings, convert them with tr '\r' '\n'`
+const strayCarriageReturnHint = `the line contains a carriage return (CR), which does not end a record. If the input has CR-only line endings, convert them with tr '\r' '\n'`
 
-// hasInnerCR reports whether line has a CR that is not part of its line ending.
-func hasInnerCR(line []byte) bool { return bytes.IndexByte(bytes.TrimRight(line, "\r\n"), '\r') >= 0 }
+// hasStrayCarriageReturn reports whether line has a CR that is not part of its line ending.
+func hasStrayCarriageReturn(line []byte) bool {
+	return bytes.IndexByte(bytes.TrimRight(line, "\r\n"), '\r') >= 0
+}
 
-// addInnerCRHint extends the error for an oversized input line. If the line has a carriage return
-// (CR) before its end, it appends a hint that the input probably has CR-only line endings.
-func addInnerCRHint(err error, line []byte) error {
-	if hasInnerCR(line) {
-		return fmt.Errorf("%w; %s", err, innerCRHint)
+// addCarriageReturnHint extends the error for an oversized input line. If the line has a carriage
+// return (CR) before its end, it appends a hint that the input probably has CR-only line endings.
+func addCarriageReturnHint(err error, line []byte) error {
+	if hasStrayCarriageReturn(line) {
+		return fmt.Errorf("%w; %s", err, strayCarriageReturnHint)
 	}
 	return err
 }

@@ -34,7 +34,7 @@ type readOptions struct {
 	fromPosition, toPosition string
 	maxRecords               int64
 	follow                   bool
-	uncommitted              bool
+	readUncommitted          bool
 	printFormat              string
 	consumerGroup            string
 	preferredRack            string
@@ -100,7 +100,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&r.toPosition, "to", "end", "stop reading before this `offset`; \"end\" or \"latest\" means each partition's end offset when the command starts")
 	f.Int64Var(&r.maxRecords, "max", 0, "stop after this many records; 0 means no limit")
 	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
-	f.BoolVar(&r.uncommitted, "uncommitted", false, "also print the records of open and aborted transactions, like Kafka's read_uncommitted")
+	f.BoolVar(&r.readUncommitted, "uncommitted", false, "also print the records of open and aborted transactions, like Kafka's read_uncommitted")
 	f.StringVar(&r.consumerGroup, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")
 	f.StringVar(&r.preferredRack, "rack", "", "prefer replicas in this `rack` or availability zone, like Kafka's client.rack")
 	f.StringVar(&r.printFormat, "print", "value", "record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
@@ -133,11 +133,11 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	if r.OutputFormat == "json" && !f.Changed("print") {
 		r.printFormat = "json"
 	}
-	r.readConfig = client.ReadConfig{From: from, To: to, Follow: r.follow, RetryTimeout: r.Timeout, Uncommitted: r.uncommitted}
-	if r.writeRecord, err = parseFormat(r.printFormat); err != nil {
+	r.readConfig = client.ReadConfig{From: from, To: to, Follow: r.follow, RetryTimeout: r.Timeout, Uncommitted: r.readUncommitted}
+	if r.writeRecord, err = parsePrintFormat(r.printFormat); err != nil {
 		return cli.UsageError(err)
 	}
-	return r.validateGroupFlags(cmd)
+	return r.validateConsumerGroupFlags(cmd)
 }
 
 func (r *readOptions) run(cmd *cobra.Command) error {
@@ -151,7 +151,7 @@ func (r *readOptions) run(cmd *cobra.Command) error {
 	defer r.Stdout.NotifyPipeClosed(cancel)()
 	out := bufio.NewWriterSize(cmd.OutOrStdout(), ReadBufferBytes)
 	if r.consumerGroup != "" {
-		err = r.consumeInGroup(ctx, c, out)
+		err = r.readAsConsumerGroupMember(ctx, c, out)
 	} else {
 		err = r.read(ctx, c, out)
 	}
@@ -256,7 +256,7 @@ func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([
 		cfg.Partition = p.GetPartition()
 		end := p.GetHighWatermark() // -1 if unknown
 		if toEnd && end >= 0 && r.fromPosition != "end" {
-			if cfg.To, cfg.EndMayMove = client.Offset(p.CommittedEnd()), true; r.uncommitted {
+			if cfg.To, cfg.EndMayMove = client.Offset(p.CommittedEnd()), true; r.readUncommitted {
 				cfg.To = client.Offset(end)
 			}
 		}

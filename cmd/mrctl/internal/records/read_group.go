@@ -12,9 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// validateGroupFlags rejects the flags that conflict with --group. The consumer group determines
-// which partitions a member reads, and from which offsets.
-func (r *readOptions) validateGroupFlags(cmd *cobra.Command) error {
+// validateConsumerGroupFlags rejects the flags that conflict with --group. The consumer group
+// determines which partitions a member reads, and from which offsets.
+func (r *readOptions) validateConsumerGroupFlags(cmd *cobra.Command) error {
 	f := cmd.Flags()
 	switch {
 	case !f.Changed("group"):
@@ -23,7 +23,7 @@ func (r *readOptions) validateGroupFlags(cmd *cobra.Command) error {
 		return cli.UsageError(errors.New("--group needs a consumer group name"))
 	case f.Changed("partition"):
 		return cli.UsageError(errors.New("--group and --partition cannot be used together: the consumer group assigns partitions to its members"))
-	case r.uncommitted:
+	case r.readUncommitted:
 		return cli.UsageError(errors.New("--group and --uncommitted cannot be used together: a consumer group reads only committed records"))
 	case f.Changed("to"):
 		return cli.UsageError(errors.New("--group and --to cannot be used together; use --max to stop early"))
@@ -33,10 +33,10 @@ func (r *readOptions) validateGroupFlags(cmd *cobra.Command) error {
 	return nil
 }
 
-// consumeInGroup consumes as a member of a consumer group. A record's offset is committed only
-// after the record is written to stdout. If stdout is a pipe, the pipe's reader must also have read
-// the record.
-func (r *readOptions) consumeInGroup(ctx context.Context, c *client.Client, out *bufio.Writer) (err error) {
+// readAsConsumerGroupMember consumes as a member of a consumer group. A record's offset is
+// committed only after the record is written to stdout. If stdout is a pipe, the pipe's reader must
+// also have read the record.
+func (r *readOptions) readAsConsumerGroupMember(ctx context.Context, c *client.Client, out *bufio.Writer) (err error) {
 	joining, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
 	k, err := c.NewConsumer(joining, r.consumerGroup, []string{r.topic}, client.ConsumerConfig{From: r.readConfig.From, ToEnd: !r.follow, RetryTimeout: r.Timeout})

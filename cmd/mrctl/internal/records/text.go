@@ -115,20 +115,21 @@ func (s *stdinRecordReader) next() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("line %d: %w", s.lineNumber, err)
 	}
-	s.warnAboutInnerCR(line)
+	s.warnAboutCarriageReturn(line)
 	s.sawKeySeparator = s.sawKeySeparator || s.keySeparator != "" && bytes.Contains(line, []byte(s.keySeparator))
 	return line, nil
 }
 
-// warnAboutInnerCR warns once about a line of text with a CR before its end. The input probably has
-// CR-only line endings. The line is not split, because a CR can also be part of a record.
-func (s *stdinRecordReader) warnAboutInnerCR(line []byte) {
+// warnAboutCarriageReturn warns once about a line of text with a CR before its end. The input
+// probably has CR-only line endings. The line is not split, because a CR can also be part of a
+// record.
+func (s *stdinRecordReader) warnAboutCarriageReturn(line []byte) {
 	mayBeText := s.textDecoder != nil || s.encodingChecker != nil && !s.encodingChecker.isUTF16Input
-	if !mayBeText || s.warnedAboutCR || !hasInnerCR(line) || !utf8.Valid(line) {
+	if !mayBeText || s.warnedAboutCR || !hasStrayCarriageReturn(line) || !utf8.Valid(line) {
 		return
 	}
 	s.warnedAboutCR = true
-	fmt.Fprintf(s.stderr, "mrctl: line %d is stored as one record; %s\n", s.lineNumber, innerCRHint)
+	fmt.Fprintf(s.stderr, "mrctl: line %d is stored as one record; %s\n", s.lineNumber, strayCarriageReturnHint)
 }
 
 // encodingChecker warns about input bytes that are probably unintended: UTF-16, a byte-order mark
@@ -153,7 +154,7 @@ func (d *encodingChecker) checkLine(line []byte, lineNumber int, hasKeySeparator
 			return err
 		}
 	}
-	if !d.warnedAboutCRLF && !d.isUTF16Input && bytes.HasSuffix(line, []byte("\r")) && !hasInnerCR(line) && utf8.Valid(line) {
+	if !d.warnedAboutCRLF && !d.isUTF16Input && bytes.HasSuffix(line, []byte("\r")) && !hasStrayCarriageReturn(line) && utf8.Valid(line) {
 		d.warnedAboutCRLF = true
 		d.warn("line %d ends in CR LF, and the CR is stored in the record; use --input text to strip the CR, or --input bytes to silence this warning", lineNumber)
 	}

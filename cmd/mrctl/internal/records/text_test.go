@@ -11,9 +11,9 @@ import (
 	"unicode/utf8"
 )
 
-// FuzzSeparator checks that a separator without escapes is unchanged, and that an accepted
+// FuzzParseSeparator checks that a separator without escapes is unchanged, and that an accepted
 // separator is not empty and contains no newline.
-func FuzzSeparator(f *testing.F) {
+func FuzzParseSeparator(f *testing.F) {
 	for _, s := range []string{`\t`, `\\t`, `\`, `\\`, `\x1f`, `\x`, `\xzz`, `\n`, "\n", "", ":", `\\\t`, `a\tb`, `\x0a`, `\r`, "ü"} {
 		f.Add(s)
 	}
@@ -36,9 +36,9 @@ func TestParseSeparatorEscapes(t *testing.T) {
 	}
 }
 
-// FuzzText checks that utf8DecodingReader returns UTF-8 without a byte-order mark, whatever the
-// size of each read, and otherwise leaves UTF-8 input unchanged.
-func FuzzText(f *testing.F) {
+// FuzzUTF8DecodingReader checks that utf8DecodingReader returns UTF-8 without a byte-order mark,
+// whatever the size of each read, and otherwise leaves UTF-8 input unchanged.
+func FuzzUTF8DecodingReader(f *testing.F) {
 	f.Add([]byte("a\r\nb\n"), byte(3))
 	f.Add([]byte("\xef\xbb\xbfa\n"), byte(1))
 	f.Add([]byte("\xff\xfeg\x00r\x00\xfc\x00n\x00\n\x00"), byte(0))

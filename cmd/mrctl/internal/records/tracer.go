@@ -26,7 +26,7 @@ type firstBatchesTracer struct {
 
 // newTracer returns the tracer for --trace, or nil if that flag is not set.
 func (a *appendOptions) newTracer(ctx context.Context) (*firstBatchesTracer, error) {
-	if !a.traceBatches {
+	if !a.tracingEnabled {
 		return nil, nil
 	}
 	t, err := tracing.New(ctx, tracing.Config{Service: "mrctl", Instance: "mrctl", Version: a.Version, Ratio: 1, Endpoint: a.otlpEndpoint, RingSpansMax: -1})

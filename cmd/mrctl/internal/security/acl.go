@@ -116,8 +116,8 @@ type aclJSON struct {
 	Resource  string `json:"resource"`
 	Deny      bool   `json:"deny"`
 	ClientIP  string `json:"from,omitempty"`
-	// NeverMatches is the reason why a stored ACL has no effect.
-	NeverMatches string `json:"never_matches,omitempty"`
+	// NeverMatchesReason is the reason why a stored ACL has no effect.
+	NeverMatchesReason string `json:"never_matches,omitempty"`
 }
 
 func newACLJSON(r *multiraftv1.AccessRule) *aclJSON {
@@ -192,8 +192,8 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 					status = "there already"
 				}
 				warnAboutPrincipal(ctx, o, c, rule)
-				warnAboutLiteralName(o, rule)
-				return aclChangeResult{Changed: resp.GetAdded()}.print(o, cmd, status, formatACL(rule))
+				warnAboutSuspiciousName(o, rule)
+				return aclChangeResult{ChangedCount: resp.GetAdded()}.print(o, cmd, status, formatACL(rule))
 			})
 		},
 	}
@@ -201,10 +201,10 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 	return cmd
 }
 
-// warnAboutLiteralName prints a warning if a new ACL for a consumer group or a transactional ID has
-// a suspicious resource name. The name is suspicious if it has a "*" that does not act as a
+// warnAboutSuspiciousName prints a warning if a new ACL for a consumer group or a transactional ID
+// has a suspicious resource name. The name is suspicious if it has a "*" that does not act as a
 // wildcard, or a control character such as a CR from a Windows line ending.
-func warnAboutLiteralName(o *cli.Options, rule *multiraftv1.AccessRule) {
+func warnAboutSuspiciousName(o *cli.Options, rule *multiraftv1.AccessRule) {
 	resources := map[string]string{"group": "consumer groups", "transactional-id": "transactional IDs"}[rule.GetKind()]
 	if name := rule.GetName(); resources != "" && name != "*" && (strings.Contains(name, "*") || quote.Printable(name) != name) {
 		fmt.Fprintf(o.Stderr, "mrctl: warning: the ACL applies only to %s with exactly the characters %q; a * is a wildcard only at the end of a name\n", resources, name)
@@ -229,8 +229,8 @@ func warnAboutPrincipal(ctx context.Context, o *cli.Options, c *client.Client, r
 
 // aclChangeResult is the JSON output of the commands that add and remove ACLs.
 type aclChangeResult struct {
-	Changed uint32     `json:"changed"` // number of ACLs added or removed
-	Removed []*aclJSON `json:"removed,omitempty"`
+	ChangedCount uint32     `json:"changed"` // number of ACLs added or removed
+	Removed      []*aclJSON `json:"removed,omitempty"`
 }
 
 func (v aclChangeResult) print(o *cli.Options, cmd *cobra.Command, status string, aclTexts ...string) error {
@@ -244,8 +244,8 @@ func (v aclChangeResult) print(o *cli.Options, cmd *cobra.Command, status string
 
 // aclRemoveFlags holds the flags of "mrctl acl remove".
 type aclRemoveFlags struct {
-	from                 string
-	allow, deny, literal bool
+	clientIP                 string
+	allow, deny, literalName bool
 }
 
 // selectACLs returns the allow ACL, the deny ACL, or both, that the arguments and flags describe.
@@ -260,11 +260,11 @@ func (f aclRemoveFlags) selectACLs(args []string) (rules []*multiraftv1.AccessRu
 		if f.allow != f.deny && deny != f.deny {
 			continue
 		}
-		rule, err := parseACL(args, f.from, client.Allow)
+		rule, err := parseACL(args, f.clientIP, client.Allow)
 		if err != nil {
 			return nil, err
 		}
-		if rule.Deny = deny; f.literal && rule.GetPrefixed() {
+		if rule.Deny = deny; f.literalName && rule.GetPrefixed() {
 			rule.Name, rule.Prefixed = rule.GetName()+"*", false
 		}
 		rules = append(rules, rule)
@@ -301,7 +301,7 @@ deny before PRINCIPAL as "mrctl acl list" does.
 				if err != nil {
 					return err
 				}
-				result, texts := aclChangeResult{Changed: resp.GetRemoved()}, []string(nil)
+				result, texts := aclChangeResult{ChangedCount: resp.GetRemoved()}, []string(nil)
 				for _, r := range resp.GetRemovedRules() {
 					result.Removed, texts = append(result.Removed, newACLJSON(r)), append(texts, formatACL(r))
 				}
@@ -312,10 +312,10 @@ deny before PRINCIPAL as "mrctl acl list" does.
 			})
 		},
 	}
-	cmd.Flags().StringVar(&flags.from, "from", "", "remove the ACL that applies only to clients at this `IP` address or CIDR range")
+	cmd.Flags().StringVar(&flags.clientIP, "from", "", "remove the ACL that applies only to clients at this `IP` address or CIDR range")
 	cmd.Flags().BoolVar(&flags.allow, "allow", false, "remove only the allow ACL")
 	cmd.Flags().BoolVar(&flags.deny, "deny", false, "remove only the deny ACL")
-	cmd.Flags().BoolVar(&flags.literal, "literal", false, "treat a trailing * as part of the resource name, as in a LITERAL ACL from a Kafka tool")
+	cmd.Flags().BoolVar(&flags.literalName, "literal", false, "treat a trailing * as part of the resource name, as in a LITERAL ACL from a Kafka tool")
 	return cmd
 }
 

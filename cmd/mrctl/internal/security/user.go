@@ -32,11 +32,11 @@ func NewUserCommand(o *cli.Options) *cobra.Command {
 
 // userChangeResult is the output of "mrctl user create" and "mrctl user password".
 type userChangeResult struct {
-	Name          string   `json:"name"`
-	ACLs          []string `json:"rules,omitempty"`    // the ACLs created with the user
-	Password      string   `json:"password,omitempty"` // set only if mrctl generated the password
-	Existed       bool     `json:"existed,omitempty"`  // the user already existed (--if-not-exists)
-	statusMessage string
+	Name           string   `json:"name"`
+	ACLs           []string `json:"rules,omitempty"`    // the ACLs created with the user
+	Password       string   `json:"password,omitempty"` // set only if mrctl generated the password
+	AlreadyExisted bool     `json:"existed,omitempty"`  // the user already existed (--if-not-exists)
+	statusMessage  string
 }
 
 // print prints the result. In text format, a generated password is the only line on stdout, so that
@@ -84,7 +84,7 @@ password.`,
 	cmd.Flags().StringArrayVar(patterns["read"], "read", nil, "allow the user to consume from topics that match this `pattern`")
 	cmd.Flags().StringArrayVar(patterns["write"], "write", nil, "allow the user to produce to topics that match this `pattern`")
 	cmd.Flags().StringArrayVar(patterns["group"], "group", nil, "allow the user to join consumer groups that match this `pattern`")
-	cmd.Flags().BoolVar(&password.certificate, "certificate", false, "create a user that authenticates with a client certificate for NAME instead of a password (see mrctl cert client)")
+	cmd.Flags().BoolVar(&password.usesCertificate, "certificate", false, "create a user that authenticates with a client certificate for NAME instead of a password (see mrctl cert client)")
 	cmd.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed without changing the password or ACLs if the user already exists")
 	password.bind(cmd)
 	cmd.MarkFlagsMutuallyExclusive("certificate", newPasswordFileFlagName)
@@ -119,7 +119,7 @@ func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwor
 	}
 	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		if err := c.CreateUser(ctx, name, password, acls...); ifNotExists && errors.Is(err, client.UserExists) {
-			user = &userChangeResult{Name: name, Existed: true, statusMessage: "exists"}
+			user = &userChangeResult{Name: name, AlreadyExisted: true, statusMessage: "exists"}
 		} else if err != nil {
 			return err
 		}

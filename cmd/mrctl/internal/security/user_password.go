@@ -25,21 +25,21 @@ var errAmbiguousPasswordFile = errors.New("--password-file after the command nam
 
 // passwordSource obtains a user's new password from a file, a random generator or a prompt.
 type passwordSource struct {
-	options     *cli.Options
-	file        string
-	generate    bool
-	certificate bool // the user logs in with a certificate and gets no password
-	// fileAfterCommand is the value of --password-file if that flag comes after the subcommand, as
-	// in "user create NAME --password-file FILE". In that position the flag can be an older
-	// spelling of --new-password-file.
-	fileAfterCommand string
+	options          *cli.Options
+	newPasswordFile  string
+	generatePassword bool
+	usesCertificate  bool // the user logs in with a certificate and gets no password
+	// ambiguousPasswordFile is the value of --password-file if that flag comes after the
+	// subcommand, as in "user create NAME --password-file FILE". In that position the flag can be
+	// an older spelling of --new-password-file.
+	ambiguousPasswordFile string
 }
 
 func (p *passwordSource) bind(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&p.file, newPasswordFileFlagName, "", "`file` that contains the user's new password")
-	f.BoolVar(&p.generate, "generate", false, "generate a random password and print it once")
-	f.StringVar(&p.fileAfterCommand, PasswordFileFlagName, "", "`file` that contains the password for --user. If it follows the command name and no other flag sets the new password, it is an older spelling of --new-password-file")
+	f.StringVar(&p.newPasswordFile, newPasswordFileFlagName, "", "`file` that contains the user's new password")
+	f.BoolVar(&p.generatePassword, "generate", false, "generate a random password and print it once")
+	f.StringVar(&p.ambiguousPasswordFile, PasswordFileFlagName, "", "`file` that contains the password for --user. If it follows the command name and no other flag sets the new password, it is an older spelling of --new-password-file")
 	cmd.MarkFlagsMutuallyExclusive(newPasswordFileFlagName, "generate")
 }
 
@@ -47,8 +47,8 @@ func (p *passwordSource) bind(cmd *cobra.Command) {
 // that user gets no password. generated is true if the password is random, in which case the caller
 // must print it.
 func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password string, generated bool, err error) {
-	mayBeLoginFile, err := p.assignFileAfterCommand(cmd)
-	if err != nil || p.certificate {
+	mayBeLoginFile, err := p.resolveAmbiguousPasswordFile(cmd)
+	if err != nil || p.usesCertificate {
 		return "", false, cli.UsageError(err)
 	}
 	if password, generated, err = p.obtainPassword(cmd.Context(), user); err != nil {
@@ -60,40 +60,41 @@ func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password 
 		err = cli.UsageError(errAmbiguousPasswordFile)
 	case err != nil || password != login || user == p.options.Login.User:
 	case mayBeLoginFile:
-		err = cli.UsageError(fmt.Errorf("%s contains the password of %s: %w", p.file, p.options.Login.User, errAmbiguousPasswordFile))
+		err = cli.UsageError(fmt.Errorf("%s contains the password of %s: %w", p.newPasswordFile, p.options.Login.User, errAmbiguousPasswordFile))
 	default:
 		fmt.Fprintf(p.options.Stderr, "mrctl: warning: the new password of %s is the same as the password of %s\n", user, p.options.Login.User)
 	}
 	return password, generated, err
 }
 
-// assignFileAfterCommand decides how to interpret a --password-file flag that comes after the
+// resolveAmbiguousPasswordFile decides how to interpret a --password-file flag that comes after the
 // subcommand. The file can hold either the caller's login password or the user's new password.
 // mayBeLoginFile is true if the function chose the new password, although the caller may have meant
 // the login password.
-func (p *passwordSource) assignFileAfterCommand(cmd *cobra.Command) (mayBeLoginFile bool, err error) {
+func (p *passwordSource) resolveAmbiguousPasswordFile(cmd *cobra.Command) (mayBeLoginFile bool, err error) {
 	hasLoginFile := cmd.Root().PersistentFlags().Changed(PasswordFileFlagName)
-	hasNewPassword := p.file != "" || p.generate || p.certificate
+	hasNewPassword := p.newPasswordFile != "" || p.generatePassword || p.usesCertificate
 	switch {
-	case p.file == "" && cmd.Flags().Changed(newPasswordFileFlagName):
+	case p.newPasswordFile == "" && cmd.Flags().Changed(newPasswordFileFlagName):
 		return false, errors.New("--new-password-file needs a file name")
-	case p.fileAfterCommand == "":
+	case p.ambiguousPasswordFile == "":
 		return false, nil
 	case hasNewPassword && hasLoginFile:
 		return false, errors.New("--password-file is given both before and after the command name; pass it once, with your login password")
 	case hasNewPassword:
-		p.options.Login.PasswordFile = p.fileAfterCommand
+		p.options.Login.PasswordFile = p.ambiguousPasswordFile
 		return false, nil
-	case !hasLoginFile && isSetAfterCommand(cmd, "user"):
+	case !hasLoginFile && isFlagAfterSubcommand(cmd, "user"):
 		return false, errAmbiguousPasswordFile
 	}
-	p.file = p.fileAfterCommand
+	p.newPasswordFile = p.ambiguousPasswordFile
 	return !hasLoginFile, nil
 }
 
-// isSetAfterCommand reports whether a global flag first appears after the command name. It relies on
-// cobra's TraverseChildren mode, in which each command parses only the flags that follow its name.
-func isSetAfterCommand(cmd *cobra.Command, name string) (isSet bool) {
+// isFlagAfterSubcommand reports whether a global flag first appears after the command name. It
+// relies on cobra's TraverseChildren mode, in which each command parses only the flags that follow
+// its name.
+func isFlagAfterSubcommand(cmd *cobra.Command, name string) (isSet bool) {
 	cmd.Flags().Visit(func(f *pflag.Flag) { isSet = isSet || f.Name == name })
 	return isSet
 }
@@ -101,10 +102,10 @@ func isSetAfterCommand(cmd *cobra.Command, name string) (isSet bool) {
 // obtainPassword generates the new password, reads it from the file or prompts for it.
 func (p *passwordSource) obtainPassword(ctx context.Context, user string) (password string, generated bool, err error) {
 	switch {
-	case p.generate:
+	case p.generatePassword:
 		return rand.Text(), true, nil
-	case p.file != "":
-		password, err = cliutil.ReadPasswordFile(p.file)
+	case p.newPasswordFile != "":
+		password, err = cliutil.ReadPasswordFile(p.newPasswordFile)
 		return password, false, cli.UsageError(err)
 	}
 	password, err = p.options.PromptPassword(ctx, "New password for "+user+" (leave empty to generate one): ")

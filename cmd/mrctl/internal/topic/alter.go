@@ -24,8 +24,8 @@ type alterResult struct {
 	ReplicationFactor uint32 `json:"replicas,omitempty"`
 	Partitions        uint32 `json:"partitions,omitempty"`
 	// Settings and Compacting are omitted unless the command changed a setting or compaction.
-	Settings   topicSettings `json:"settings,omitempty"`
-	Compacting *bool         `json:"compacting,omitempty"`
+	Settings          topicSettings `json:"settings,omitempty"`
+	CompactionEnabled *bool         `json:"compacting,omitempty"`
 }
 
 func (t *alterResult) writeText(w io.Writer) {
@@ -37,9 +37,9 @@ func (t *alterResult) writeText(w io.Writer) {
 		head, line = head+"\tPARTITIONS", fmt.Sprintf("%s\t%d", line, t.Partitions)
 	}
 	fmt.Fprintf(w, "%s\n%s\n", head, line)
-	if t.Compacting != nil && len(t.Settings) > 0 {
+	if t.CompactionEnabled != nil && len(t.Settings) > 0 {
 		fmt.Fprintln(w)
-		t.Settings.writeText(w, *t.Compacting)
+		t.Settings.writeText(w, *t.CompactionEnabled)
 	}
 }
 
@@ -75,7 +75,7 @@ move" left a partition with too few or too many replicas, set --replicas to the 
 current replication factor to correct the count.`
 
 func newAlterCommand(o *cli.Options) *cobra.Command {
-	var flags changeFlags
+	var flags topicChangeFlags
 	var a alterOptions
 	cmd := &cobra.Command{
 		Use:   "alter NAME [--retention DURATION] [--retention-bytes SIZE] [--config NAME=VALUE]... [--reset-config NAME]... [--compaction on|off] [--partitions N] [--replicas N [--no-wait]]",
@@ -112,21 +112,21 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 	return cmd
 }
 
-// changeFlags holds the flags of "mrctl topic alter" that make up a client.TopicChange.
-type changeFlags struct {
+// topicChangeFlags holds the flags of "mrctl topic alter" that make up a client.TopicChange.
+type topicChangeFlags struct {
 	retention  retentionFlags
 	settings   settingsFlags
 	compaction string
 }
 
-func (f *changeFlags) bind(cmd *cobra.Command) {
+func (f *topicChangeFlags) bind(cmd *cobra.Command) {
 	f.retention.bind(cmd)
 	f.settings.bind(cmd)
 	cmd.Flags().StringArrayVar(&f.settings.resets, "reset-config", nil, "reset the Kafka topic setting `NAME` to its default; can be repeated")
 	cmd.Flags().StringVar(&f.compaction, "compaction", "", "turn log compaction `on|off` without changing cleanup.policy, which must include compact")
 }
 
-func (f *changeFlags) parse(cmd *cobra.Command) (change client.TopicChange, err error) {
+func (f *topicChangeFlags) parse(cmd *cobra.Command) (change client.TopicChange, err error) {
 	age, bytes, err := f.retention.parse()
 	if err != nil {
 		return change, err
@@ -191,7 +191,7 @@ func (a *alterOptions) alterRetentionAndSettings(ctx context.Context, c *client.
 	}
 	v.ID, v.RetentionMs, v.RetentionBytes = resp.GetTopicId(), resp.GetRetention().GetRetentionMs(), resp.GetRetention().GetRetentionBytes()
 	if a.changesSettings() {
-		v.Settings, v.Compacting = settingsFromProto(resp.GetSettings()), new(resp.GetCompacting())
+		v.Settings, v.CompactionEnabled = settingsFromProto(resp.GetSettings()), new(resp.GetCompacting())
 	}
 	if topicSettings(a.change.Settings).hasCompactPolicy() && a.change.Compacting == nil && !resp.GetCompacting() {
 		fmt.Fprintf(stderr, "mrctl: the topic is not being compacted. To turn compaction on, run: %s\n", quote.Command("mrctl topic alter %s --compaction on", a.topic))

@@ -55,7 +55,7 @@ of each key, and rejects records without a key.`,
 				if cmd.Flags().Changed("replicas") {
 					err = create(replicas)
 				} else {
-					replicas, err = createWithDefaultReplicas(ctx, c, create)
+					replicas, err = createWithDefaultReplication(ctx, c, create)
 				}
 				if ifNotExists && errors.Is(err, client.TopicExists) {
 					return printExistingTopic(o, cmd, args[0])
@@ -103,14 +103,14 @@ func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id u
 	return id, ready, nil
 }
 
-// createWithDefaultReplicas calls create with the default replication factor. If the cluster has
+// createWithDefaultReplication calls create with the default replication factor. If the cluster has
 // too few nodes, it retries with the number of nodes. It returns the replication factor that it
 // used.
 //
 // The nodes are counted only after the default is rejected, because ClusterStatus needs more
 // permissions than creating a topic does. The count includes draining nodes, as it does for
 // auto-created topics. A drain therefore never lowers the replication factor of a new topic.
-func createWithDefaultReplicas(ctx context.Context, c *client.Client, create func(replicas uint32) error) (uint32, error) {
+func createWithDefaultReplication(ctx context.Context, c *client.Client, create func(replicas uint32) error) (uint32, error) {
 	rejected := create(topicdefaults.ReplicationFactor)
 	if !errors.Is(rejected, client.NotEnoughNodes) {
 		return topicdefaults.ReplicationFactor, rejected

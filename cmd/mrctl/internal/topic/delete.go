@@ -155,8 +155,8 @@ func undeleteTopic(o *cli.Options, cmd *cobra.Command, u client.Undelete) error 
 	})
 }
 
-// DeletedSummary is one topic in the output of "mrctl topic list --deleted".
-type DeletedSummary struct {
+// DeletedTopicSummary is one topic in the output of "mrctl topic list --deleted".
+type DeletedTopicSummary struct {
 	Name              string `json:"name"`
 	ID                uint64 `json:"id"`
 	Partitions        uint32 `json:"partitions"`
@@ -176,15 +176,15 @@ func listDeletedTopics(o *cli.Options, cmd *cobra.Command) error {
 		if err != nil {
 			return err
 		}
-		lines := make([]DeletedSummary, 0, len(list.GetTopics()))
+		lines := make([]DeletedTopicSummary, 0, len(list.GetTopics()))
 		for _, t := range list.GetTopics() {
-			lines = append(lines, DeletedSummary{t.GetName(), t.GetTopicId(), t.GetPartitions(), t.GetReplicas(), formatDate(t.GetDeletedMs()), formatDate(t.GetEndsMs()), t.GetRecordBytes()})
+			lines = append(lines, DeletedTopicSummary{t.GetName(), t.GetTopicId(), t.GetPartitions(), t.GetReplicas(), formatDate(t.GetDeletedMs()), formatDate(t.GetEndsMs()), t.GetRecordBytes()})
 		}
 		return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) { writeDeletedTopicsTable(w, lines, list) })
 	})
 }
 
-func writeDeletedTopicsTable(w io.Writer, lines []DeletedSummary, list *multiraftv1.ListDeletedTopicsResponse) {
+func writeDeletedTopicsTable(w io.Writer, lines []DeletedTopicSummary, list *multiraftv1.ListDeletedTopicsResponse) {
 	fmt.Fprintln(w, "NAME\tID\tPARTITIONS\tREPLICAS\tDELETED\tENDS\tBYTES")
 	for _, l := range lines {
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d\n", l.Name, l.ID, l.Partitions, l.ReplicationFactor, output.DashIfEmpty(l.DeletedAt), output.DashIfEmpty(l.UndeleteDeadline), l.RecordBytes)

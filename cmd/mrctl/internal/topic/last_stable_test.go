@@ -7,7 +7,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-func TestDescribeShowsHeldBackPartitions(t *testing.T) {
+func TestDescribeShowsLastStableOffset(t *testing.T) {
 	var text strings.Builder
 	newDescription(&multiraftv1.DescribeResponse{Partitions: []*multiraftv1.PartitionInfo{
 		{Partition: 0, HighWatermark: 9}, {Partition: 1, HighWatermark: 9, LastStableOffset: new(int64(0))}, {Partition: 2, HighWatermark: 9, LastStableOffset: new(int64(9))},

@@ -59,7 +59,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 				return listDeletedTopics(o, cmd)
 			}
 			if blocked {
-				return listBlockedNames(o, cmd)
+				return listBlockedTopicNames(o, cmd)
 			}
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				topics, err := c.ListTopics(ctx)
@@ -100,8 +100,8 @@ type Description struct {
 
 	// TopicConfigs holds the Kafka topic configs that were set explicitly.
 	TopicConfigs map[string]string `json:"settings,omitempty"`
-	// Compacting reports whether the topic is compacted by key.
-	Compacting bool `json:"compacting"`
+	// CompactionEnabled reports whether the topic is compacted by key.
+	CompactionEnabled bool `json:"compacting"`
 }
 
 type partitionDescription struct {
@@ -168,7 +168,7 @@ func describeTopic(ctx context.Context, c *client.Client, topic string) (*Descri
 
 func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 	t := &Description{Name: desc.GetName(), ID: desc.GetTopicId(), Partitions: []partitionDescription{},
-		RetentionMs: desc.GetRetentionMs(), RetentionBytes: desc.GetRetentionBytes(), TopicConfigs: settingsFromProto(desc.GetSettings()), Compacting: desc.GetCompacting()}
+		RetentionMs: desc.GetRetentionMs(), RetentionBytes: desc.GetRetentionBytes(), TopicConfigs: settingsFromProto(desc.GetSettings()), CompactionEnabled: desc.GetCompacting()}
 	for _, p := range desc.GetPartitions() {
 		t.Partitions = append(t.Partitions, partitionDescription{Partition: p.GetPartition(), RaftGroupID: p.GetGroupId(),
 			Leader: p.GetLeader(), Term: p.GetTerm(), Replicas: output.EmptyIfNil(p.GetReplicas()), Learners: output.EmptyIfNil(p.GetLearners()),
@@ -184,7 +184,7 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 // term.
 func (t *Description) writeText(w io.Writer) {
 	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID, len(t.Partitions), flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
-	topicSettings(t.TopicConfigs).writeText(w, t.Compacting)
+	topicSettings(t.TopicConfigs).writeText(w, t.CompactionEnabled)
 	var pinned []uint32
 	for _, p := range t.Partitions {
 		if p.Pinned {

@@ -14,38 +14,38 @@ import (
 	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
-const overflowWarning = "mrctl: no topic is auto-created, because the list of blocked names has overflowed; to allow auto-creation again, run: mrctl topic unblock --all"
+const blocklistOverflowWarning = "mrctl: no topic is auto-created, because the list of blocked names has overflowed; to allow auto-creation again, run: mrctl topic unblock --all"
 
-// BlockedNames is the output of "mrctl topic list --blocked": the topic names that Kafka clients
-// may not auto-create.
-type BlockedNames struct {
-	Blocks []blockedName `json:"blocks"`
+// BlockedTopicNames is the output of "mrctl topic list --blocked": the topic names that Kafka
+// clients may not auto-create.
+type BlockedTopicNames struct {
+	Entries []blockedTopicName `json:"blocks"`
 	// Overflowed is true if the list was full when another name had to be blocked. The cluster then
 	// auto-creates no topics at all.
 	Overflowed bool `json:"overflowed"`
 }
 
-type blockedName struct {
+type blockedTopicName struct {
 	Name   string `json:"name"`
 	Reason string `json:"reason"`
 }
 
-func listBlockedNames(o *cli.Options, cmd *cobra.Command) error {
+func listBlockedTopicNames(o *cli.Options, cmd *cobra.Command) error {
 	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		list, err := c.ListAutoCreateBlocks(ctx)
 		if err != nil {
 			return err
 		}
-		v := BlockedNames{Blocks: []blockedName{}, Overflowed: list.GetOverflowed()}
+		v := BlockedTopicNames{Entries: []blockedTopicName{}, Overflowed: list.GetOverflowed()}
 		for _, b := range list.GetBlocks() {
-			v.Blocks = append(v.Blocks, blockedName{b.GetName(), b.GetReason()})
+			v.Entries = append(v.Entries, blockedTopicName{b.GetName(), b.GetReason()})
 		}
 		if v.Overflowed {
-			fmt.Fprintln(o.Stderr, overflowWarning)
+			fmt.Fprintln(o.Stderr, blocklistOverflowWarning)
 		}
 		return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tREASON")
-			for _, b := range v.Blocks {
+			for _, b := range v.Entries {
 				fmt.Fprintf(w, "%s\t%s\n", b.Name, quote.Printable(b.Reason))
 			}
 		})
@@ -93,7 +93,7 @@ func unblockAutoCreate(o *cli.Options, cmd *cobra.Command, u client.Unblock) err
 			Overflowed bool   `json:"overflowed"`
 		}{resp.GetRemoved(), resp.GetOverflowed()}
 		if v.Overflowed {
-			fmt.Fprintln(o.Stderr, overflowWarning)
+			fmt.Fprintln(o.Stderr, blocklistOverflowWarning)
 		}
 		return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 			switch {

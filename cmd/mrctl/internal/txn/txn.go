@@ -102,7 +102,7 @@ type description struct {
 	summary
 	Topics []topicPartitions `json:"topics"`
 	// The transaction also commits offsets of a consumer group.
-	HasOffsets bool `json:"has_offsets"`
+	HasConsumerOffsets bool `json:"has_offsets"`
 }
 
 type topicPartitions struct {
@@ -134,7 +134,7 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 
 func (d description) writeText(w io.Writer) {
 	fmt.Fprintf(w, "TRANSACTIONAL-ID\t%s\nSTATE\t%s\nAGE\t%s\nTIMEOUT\t%v\nPRODUCER-ID\t%d\nPRODUCER-EPOCH\t%d\nCOORDINATOR\t%d\nCOMMITS-OFFSETS\t%t\n",
-		quote.Printable(d.ID), d.State, d.age(), d.timeout(), d.ProducerID, d.ProducerEpoch, d.CoordinatorNodeID, d.HasOffsets)
+		quote.Printable(d.ID), d.State, d.age(), d.timeout(), d.ProducerID, d.ProducerEpoch, d.CoordinatorNodeID, d.HasConsumerOffsets)
 	if len(d.Topics) > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITIONS")
 	}

@@ -20,7 +20,7 @@ const (
 	// its memory. If active sessions could be evicted, their clients would keep evicting each other.
 	idleTimeBeforeEviction = 2 * time.Minute
 	idleTimeMax            = 10 * time.Minute // a session that is unused for this long is closed
-	hostLimitDivisor       = 2                // the sessions of one host may use half of the cache
+	perHostShareDivisor    = 2                // the sessions of one host may use half of the cache
 )
 
 // Owner identifies the client of a session. No other client can use or close the session.
@@ -37,11 +37,11 @@ type Request struct {
 type Cache struct {
 	bytesMax int
 
-	mu          sync.Mutex
-	sessions    map[int32]*Session
-	idle        list.List // the sessions that no request holds, least recently used first
-	bytes       int       // memory in use, including closed sessions that a request still holds
-	bytesByHost map[string]int
+	mu           sync.Mutex
+	sessions     map[int32]*Session
+	idleSessions list.List // the sessions that no request holds, least recently used first
+	usedBytes    int       // memory in use, including closed sessions that a request still holds
+	bytesByHost  map[string]int
 }
 
 // NewCache returns an empty cache whose sessions use at most bytesMax bytes.
@@ -59,10 +59,10 @@ func (c *Cache) Acquire(r Request, now time.Time, update func(*Session)) (*Sessi
 	if r.Epoch == epochNewSession || r.Epoch == epochNoSession {
 		s := newSession(r)
 		update(s)
-		c.replace(r, s, now)
+		c.replaceSession(r, s, now)
 		return s, nil
 	}
-	s, err := c.resume(r)
+	s, err := c.resumeSession(r)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (c *Cache) Acquire(r Request, now time.Time, update func(*Session)) (*Sessi
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case !c.charge(s, now):
+	case !c.reserveMemory(s, now):
 		c.close(s)
 		return nil, ErrNotFound
 	case s.Len() == 0:
@@ -82,10 +82,10 @@ func (c *Cache) Acquire(r Request, now time.Time, update func(*Session)) (*Sessi
 	return s, nil
 }
 
-// replace handles a full (non-incremental) Fetch request. It closes the old session whose ID is in
-// the request. It then adds the new session s to the cache, if the request asks for a session and
-// there is space.
-func (c *Cache) replace(r Request, s *Session, now time.Time) {
+// replaceSession handles a full (non-incremental) Fetch request. It closes the old session whose ID
+// is in the request. It then adds the new session s to the cache, if the request asks for a session
+// and there is space.
+func (c *Cache) replaceSession(r Request, s *Session, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch old := c.sessions[r.ID]; {
@@ -95,7 +95,7 @@ func (c *Cache) replace(r Request, s *Session, now time.Time) {
 	default: // A request still holds the old session, so Release closes it later.
 		delete(c.sessions, old.id)
 	}
-	if r.Epoch == epochNoSession || !c.charge(s, now) {
+	if r.Epoch == epochNoSession || !c.reserveMemory(s, now) {
 		return
 	}
 	for s.id == 0 || c.sessions[s.id] != nil {
@@ -104,9 +104,9 @@ func (c *Cache) replace(r Request, s *Session, now time.Time) {
 	c.sessions[s.id], s.nextEpoch = s, 1
 }
 
-// resume validates an incremental Fetch request, and reserves the existing session for that
+// resumeSession validates an incremental Fetch request, and reserves the existing session for that
 // request.
-func (c *Cache) resume(r Request) (*Session, error) {
+func (c *Cache) resumeSession(r Request) (*Session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.sessions[r.ID]
@@ -118,7 +118,7 @@ func (c *Cache) resume(r Request) (*Session, error) {
 	case s.usesTopicIDs != r.UsesTopicIDs:
 		return nil, ErrTopicIDMismatch
 	}
-	c.idle.Remove(s.idleElement)
+	c.idleSessions.Remove(s.idleElement)
 	s.idleElement, s.nextEpoch = nil, s.nextEpoch%math.MaxInt32+1
 	return s, nil
 }
@@ -131,7 +131,7 @@ func (c *Cache) Release(s *Session, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.sessions[s.id] == s {
-		s.idleElement, s.releasedAt = c.idle.PushBack(s), now
+		s.idleElement, s.releasedAt = c.idleSessions.PushBack(s), now
 	} else if s.id != 0 {
 		c.close(s)
 	}
@@ -139,22 +139,22 @@ func (c *Cache) Release(s *Session, now time.Time) {
 	}
 }
 
-// charge counts the growth of s against the cache's memory limits, and reports whether the growth
-// fits. It evicts unused sessions if necessary. The caller must hold c.mu.
-func (c *Cache) charge(s *Session, now time.Time) bool {
-	growth, host := max(0, s.bytes-s.chargedBytes), s.owner.Host
-	for c.bytes+growth > c.bytesMax || c.bytesByHost[host]+growth > c.bytesMax/hostLimitDivisor {
+// reserveMemory counts the growth of s against the cache's memory limits, and reports whether the
+// growth fits. It evicts unused sessions if necessary. The caller must hold c.mu.
+func (c *Cache) reserveMemory(s *Session, now time.Time) bool {
+	growth, host := max(0, s.estimatedBytes-s.reservedBytes), s.owner.Host
+	for c.usedBytes+growth > c.bytesMax || c.bytesByHost[host]+growth > c.bytesMax/perHostShareDivisor {
 		if !c.closeOldestIfIdleFor(idleTimeBeforeEviction, now) {
 			return false
 		}
 	}
-	c.addCharge(s, growth)
+	c.addReservedBytes(s, growth)
 	return true
 }
 
-func (c *Cache) addCharge(s *Session, bytes int) {
-	s.chargedBytes += bytes
-	c.bytes += bytes
+func (c *Cache) addReservedBytes(s *Session, bytes int) {
+	s.reservedBytes += bytes
+	c.usedBytes += bytes
 	if c.bytesByHost[s.owner.Host] += bytes; c.bytesByHost[s.owner.Host] == 0 {
 		delete(c.bytesByHost, s.owner.Host)
 	}
@@ -163,7 +163,7 @@ func (c *Cache) addCharge(s *Session, bytes int) {
 // closeOldestIfIdleFor closes the least recently used session if it has been unused for at least d,
 // and reports whether it did. The caller must hold c.mu.
 func (c *Cache) closeOldestIfIdleFor(d time.Duration, now time.Time) bool {
-	oldest := c.idle.Front()
+	oldest := c.idleSessions.Front()
 	if oldest == nil || now.Sub(oldest.Value.(*Session).releasedAt) < d {
 		return false
 	}
@@ -178,8 +178,8 @@ func (c *Cache) close(s *Session) {
 		delete(c.sessions, s.id)
 	}
 	if s.idleElement != nil {
-		c.idle.Remove(s.idleElement)
+		c.idleSessions.Remove(s.idleElement)
 	}
-	c.addCharge(s, -s.chargedBytes)
+	c.addReservedBytes(s, -s.reservedBytes)
 	s.stopWatches()
 }

@@ -28,9 +28,9 @@ func sessionBytes(partitions int) int {
 	return bytesPerSession + bytesPerTopic + partitions*bytesPerPartition
 }
 
-// create sends a full (non-incremental) request that asks for a new session, and returns the
+// createSession sends a full (non-incremental) request that asks for a new session, and returns the
 // session's ID.
-func create(t *testing.T, c *Cache, owner Owner, partitions int, now time.Time) int32 {
+func createSession(t *testing.T, c *Cache, owner Owner, partitions int, now time.Time) int32 {
 	t.Helper()
 	s, err := c.Acquire(Request{Owner: owner}, now, putPartitions(partitions))
 	must(t, err)
@@ -38,8 +38,8 @@ func create(t *testing.T, c *Cache, owner Owner, partitions int, now time.Time) 
 	return s.ID()
 }
 
-// send simulates one Fetch request: it acquires the request's session and releases it.
-func send(c *Cache, r Request, now time.Time, update func(*Session)) error {
+// sendRequest simulates one Fetch request: it acquires the request's session and releases it.
+func sendRequest(c *Cache, r Request, now time.Time, update func(*Session)) error {
 	s, err := c.Acquire(r, now, update)
 	if err == nil {
 		c.Release(s, now)
@@ -49,14 +49,14 @@ func send(c *Cache, r Request, now time.Time, update func(*Session)) error {
 
 func requireEmpty(t *testing.T, c *Cache) {
 	t.Helper()
-	if c.bytes != 0 || len(c.sessions)+len(c.bytesByHost)+c.idle.Len() != 0 {
-		t.Fatalf("the cache still holds %d sessions and %d bytes", len(c.sessions), c.bytes)
+	if c.usedBytes != 0 || len(c.sessions)+len(c.bytesByHost)+c.idleSessions.Len() != 0 {
+		t.Fatalf("the cache still holds %d sessions and %d bytes", len(c.sessions), c.usedBytes)
 	}
 }
 
 func TestCacheValidatesRequests(t *testing.T) {
 	c := NewCache(1 << 20)
-	id := create(t, c, ada, 1, startTime)
+	id := createSession(t, c, ada, 1, startTime)
 	for i, step := range []struct {
 		request Request
 		want    error
@@ -75,7 +75,7 @@ func TestCacheValidatesRequests(t *testing.T) {
 		{Request{Owner: ada, ID: id, Epoch: epochNoSession}, nil},
 		{Request{Owner: ada, ID: id, Epoch: 3}, ErrNotFound},
 	} {
-		if err := send(c, step.request, startTime, putPartitions(0)); !errors.Is(err, step.want) {
+		if err := sendRequest(c, step.request, startTime, putPartitions(0)); !errors.Is(err, step.want) {
 			t.Errorf("step %d: %v, want %v", i, err, step.want)
 		}
 	}
@@ -84,25 +84,25 @@ func TestCacheValidatesRequests(t *testing.T) {
 
 func TestCacheEpochWrapsToOne(t *testing.T) {
 	c := NewCache(1 << 20)
-	id := create(t, c, ada, 1, startTime)
+	id := createSession(t, c, ada, 1, startTime)
 	c.sessions[id].nextEpoch = math.MaxInt32
 	for _, epoch := range []int32{math.MaxInt32, 1} {
-		must(t, send(c, Request{Owner: ada, ID: id, Epoch: epoch}, startTime, putPartitions(0)))
+		must(t, sendRequest(c, Request{Owner: ada, ID: id, Epoch: epoch}, startTime, putPartitions(0)))
 	}
 }
 
 // A session that is closed during a request keeps its memory reserved until that request ends.
 func TestCacheSessionServesOneRequest(t *testing.T) {
 	c := NewCache(1 << 20)
-	id := create(t, c, ada, 1, startTime)
+	id := createSession(t, c, ada, 1, startTime)
 	s, err := c.Acquire(Request{Owner: ada, ID: id, Epoch: 1}, startTime, putPartitions(0))
 	must(t, err)
-	if err := send(c, Request{Owner: ada, ID: id, Epoch: 2}, startTime, putPartitions(0)); !errors.Is(err, ErrInvalidEpoch) {
+	if err := sendRequest(c, Request{Owner: ada, ID: id, Epoch: 2}, startTime, putPartitions(0)); !errors.Is(err, ErrInvalidEpoch) {
 		t.Errorf("a concurrent request: %v", err)
 	}
-	must(t, send(c, Request{Owner: ada, ID: id, Epoch: epochNoSession}, startTime, putPartitions(0)))
-	if c.bytes != sessionBytes(1) {
-		t.Errorf("%d bytes are reserved", c.bytes)
+	must(t, sendRequest(c, Request{Owner: ada, ID: id, Epoch: epochNoSession}, startTime, putPartitions(0)))
+	if c.usedBytes != sessionBytes(1) {
+		t.Errorf("%d bytes are reserved", c.usedBytes)
 	}
 	c.Release(s, startTime)
 	requireEmpty(t, c)
@@ -111,31 +111,31 @@ func TestCacheSessionServesOneRequest(t *testing.T) {
 func TestCacheLimitsMemory(t *testing.T) {
 	c := NewCache(2 * sessionBytes(10))
 	second, third := Owner{Host: "second"}, Owner{Host: "third"}
-	first := create(t, c, ada, 10, startTime)
-	if first == 0 || create(t, c, ada, 1, startTime) != 0 {
+	first := createSession(t, c, ada, 10, startTime)
+	if first == 0 || createSession(t, c, ada, 1, startTime) != 0 {
 		t.Fatal("one host must get exactly half of the cache")
 	}
 	later := startTime.Add(idleTimeBeforeEviction)
-	kept := create(t, c, second, 10, later.Add(-1))
-	if kept == 0 || create(t, c, third, 1, later.Add(-1)) != 0 {
+	kept := createSession(t, c, second, 10, later.Add(-1))
+	if kept == 0 || createSession(t, c, third, 1, later.Add(-1)) != 0 {
 		t.Fatal("a full cache must keep its recently used sessions")
 	}
-	if create(t, c, third, 1, later) == 0 || c.sessions[first] != nil || c.sessions[kept] == nil {
+	if createSession(t, c, third, 1, later) == 0 || c.sessions[first] != nil || c.sessions[kept] == nil {
 		t.Fatal("a new session must replace the least recently used one")
 	}
-	if err := send(c, Request{Owner: second, ID: kept, Epoch: 1}, later, putPartitions(11)); !errors.Is(err, ErrNotFound) || c.sessions[kept] != nil {
+	if err := sendRequest(c, Request{Owner: second, ID: kept, Epoch: 1}, later, putPartitions(11)); !errors.Is(err, ErrNotFound) || c.sessions[kept] != nil {
 		t.Fatalf("a session grew beyond the limit: %v", err)
 	}
-	must(t, send(c, Request{Epoch: epochNoSession}, later.Add(idleTimeMax), putPartitions(1)))
+	must(t, sendRequest(c, Request{Epoch: epochNoSession}, later.Add(idleTimeMax), putPartitions(1)))
 	requireEmpty(t, c)
 }
 
 func TestCacheClosesSessionWithoutPartitions(t *testing.T) {
 	c := NewCache(1 << 20)
-	s, err := c.Acquire(Request{Owner: ada, ID: create(t, c, ada, 2, startTime), Epoch: 1}, startTime, func(s *Session) { s.Forget(testTopic, []int32{0, 1, 1, 7}) })
+	s, err := c.Acquire(Request{Owner: ada, ID: createSession(t, c, ada, 2, startTime), Epoch: 1}, startTime, func(s *Session) { s.Forget(testTopic, []int32{0, 1, 1, 7}) })
 	must(t, err)
-	if s.ID() != 0 || len(s.TakePending()) != 0 || s.bytes != bytesPerSession {
-		t.Errorf("session %d has %d bytes", s.ID(), s.bytes)
+	if s.ID() != 0 || len(s.TakePending()) != 0 || s.estimatedBytes != bytesPerSession {
+		t.Errorf("session %d has %d bytes", s.ID(), s.estimatedBytes)
 	}
 	c.Release(s, startTime)
 	requireEmpty(t, c)
@@ -157,7 +157,7 @@ func TestSessionSkipsIdlePartitions(t *testing.T) {
 			all[3].ReplicaChanged(false)
 			all[7].ReplicaChanged(true)
 			r.Epoch++
-			must(t, send(c, r, startTime, func(s *Session) {
+			must(t, sendRequest(c, r, startTime, func(s *Session) {
 				if len(s.Changed()) != 1 || !slices.Equal(s.TakePending(), want) || len(s.Changed()) != 0 {
 					t.Errorf("%d partitions: the pending partitions are wrong", count)
 				}

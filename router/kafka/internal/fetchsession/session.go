@@ -56,7 +56,7 @@ type Partition struct {
 
 	session *Session
 	// Place in the read order; lower ranks are read first.
-	rank                                            uint64
+	readOrder                                       uint64
 	sentLogStart, sentLastStable, sentHighWatermark int64 // offsets sent in the last response; -1 if none were sent
 	removed                                         bool
 	// The next read must visit the partition; guarded by session.mu.
@@ -64,7 +64,7 @@ type Partition struct {
 }
 
 // Compare is the sort function for the order in which a session's partitions are read and returned.
-func Compare(a, b *Partition) int { return cmp.Compare(a.rank, b.rank) }
+func Compare(a, b *Partition) int { return cmp.Compare(a.readOrder, b.readOrder) }
 
 // ReplicaChanged implements actors.Watcher. It is safe for concurrent use.
 func (p *Partition) ReplicaChanged(visible bool) {
@@ -82,7 +82,7 @@ func (p *Partition) markPending() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !p.pending {
-		p.pending, s.pending = true, append(s.pending, p)
+		p.pending, s.pendingPartitions = true, append(s.pendingPartitions, p)
 	}
 }
 
@@ -94,33 +94,33 @@ type partitionKey struct {
 // Session holds the partitions that one consumer fetches from this node. Only the request that has
 // acquired the session may call its methods.
 type Session struct {
-	id           int32 // 0 for a temporary session, which serves one request and is not cached
-	owner        Owner
-	usesTopicIDs bool
-	incremental  bool // the current request is not the session's first
-	topics       map[TopicKey]*Topic
-	partitions   map[partitionKey]*Partition
-	bytes        int // estimated memory use
-	lastRank     uint64
-	accessState  access.State
-	activity     broker.SessionActivity
-	changed      chan struct{}
+	id             int32 // 0 for a temporary session, which serves one request and is not cached
+	owner          Owner
+	usesTopicIDs   bool
+	incremental    bool // the current request is not the session's first
+	topics         map[TopicKey]*Topic
+	partitions     map[partitionKey]*Partition
+	estimatedBytes int // estimated memory use
+	lastReadOrder  uint64
+	accessState    access.State
+	activity       broker.SessionActivity
+	changed        chan struct{}
 
 	// Cache.mu guards these fields.
 	nextEpoch int32
-	// chargedBytes is the memory counted against the cache's limits. It is the highest value that
+	// reservedBytes is the memory counted against the cache's limits. It is the highest value that
 	// bytes has had, because Go's maps do not shrink.
-	chargedBytes int
-	idleElement  *list.Element // the element in Cache.idle; nil while a request holds the session
-	releasedAt   time.Time
+	reservedBytes int
+	idleElement   *list.Element // the element in Cache.idleSessions; nil while a request holds the session
+	releasedAt    time.Time
 
-	mu      sync.Mutex // guards pending, because replicas add to it from their own goroutines
-	pending []*Partition
+	mu                sync.Mutex // guards pending, because replicas add to it from their own goroutines
+	pendingPartitions []*Partition
 }
 
 func newSession(r Request) *Session {
 	return &Session{
-		owner: r.Owner, usesTopicIDs: r.UsesTopicIDs, bytes: bytesPerSession,
+		owner: r.Owner, usesTopicIDs: r.UsesTopicIDs, estimatedBytes: bytesPerSession,
 		topics: map[TopicKey]*Topic{}, partitions: map[partitionKey]*Partition{}, changed: make(chan struct{}, 1),
 	}
 }
@@ -151,17 +151,17 @@ func (s *Session) Put(key TopicKey, count int, partition func(i int) (index int3
 	if t == nil && count > 0 {
 		t = &Topic{TopicKey: key}
 		s.topics[key] = t
-		s.bytes += bytesPerTopic
+		s.estimatedBytes += bytesPerTopic
 	}
 	for i := range count {
 		index, at := partition(i)
 		p := s.partitions[partitionKey{t, index}]
 		if p == nil {
-			s.lastRank++
-			p = &Partition{Topic: t, Index: index, session: s, rank: s.lastRank, sentLogStart: -1, sentLastStable: -1, sentHighWatermark: -1}
+			s.lastReadOrder++
+			p = &Partition{Topic: t, Index: index, session: s, readOrder: s.lastReadOrder, sentLogStart: -1, sentLastStable: -1, sentHighWatermark: -1}
 			s.partitions[partitionKey{t, index}] = p
 			t.partitionCount++
-			s.bytes += partitionBytes(t)
+			s.estimatedBytes += partitionBytes(t)
 		}
 		p.Position = at
 		p.markPending()
@@ -184,12 +184,12 @@ func (s *Session) Forget(key TopicKey, indexes []int32) {
 			p.removed = true
 			delete(s.partitions, partitionKey{t, index})
 			t.partitionCount--
-			s.bytes -= partitionBytes(t)
+			s.estimatedBytes -= partitionBytes(t)
 		}
 	}
 	if t.partitionCount == 0 {
 		delete(s.topics, key)
-		s.bytes -= bytesPerTopic
+		s.estimatedBytes -= bytesPerTopic
 	}
 }
 
@@ -218,8 +218,8 @@ func (s *Session) TakePending() []*Partition {
 	default:
 	}
 	s.mu.Lock()
-	taken := s.pending
-	s.pending = nil
+	taken := s.pendingPartitions
+	s.pendingPartitions = nil
 	for _, p := range taken {
 		p.pending = false
 	}
@@ -248,8 +248,8 @@ func (s *Session) RecordOutcome(p *Partition, o Outcome) (include bool) {
 		p.markPending()
 	}
 	if o.HasRecords && s.incremental {
-		s.lastRank++
-		p.rank = s.lastRank
+		s.lastReadOrder++
+		p.readOrder = s.lastReadOrder
 	}
 	return include
 }

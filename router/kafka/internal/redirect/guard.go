@@ -8,24 +8,25 @@ import (
 
 const (
 	// A redirect to a follower counts as failed if the consumer returns to the leader at the same
-	// offset within returnWindow. The window is longer than the clients' connection timeouts. It is
-	// shorter than the 5 minutes after which clients routinely return to the leader.
-	returnWindow = 2 * time.Minute
+	// offset within failedRedirectWindow. The window is longer than the clients' connection
+	// timeouts. It is shorter than the 5 minutes after which clients routinely return to the
+	// leader.
+	failedRedirectWindow = 2 * time.Minute
 	// After a failed redirect to a follower, the leader pauses redirects and serves the consumer
-	// itself. The first pause lasts pauseMin, and each further failure multiplies it by
-	// pauseFactor. The first pause is short, because a seek or a consumer group rebalance looks
-	// like a failed redirect.
-	pauseMin    = 15 * time.Second
-	pauseFactor = 4
-	pauseMax    = 5 * time.Minute
-	// toLeaderInterval is the minimum time between two redirects to the leader. It slows down
-	// redirect loops: two nodes can each consider the other to be the leader, and clients follow a
-	// redirect without a backoff.
-	toLeaderInterval = time.Second
-	// entriesMax limits the total number of redirects that the Guards of a node remember, at about
-	// 100 bytes each. At the limit, a leader serves further consumers itself instead of redirecting
-	// them to followers.
-	entriesMax = 250_000
+	// itself. The first pause lasts redirectPauseMin, and each further failure multiplies it by
+	// redirectPauseFactor. The first pause is short, because a seek or a consumer group rebalance
+	// looks like a failed redirect.
+	redirectPauseMin    = 15 * time.Second
+	redirectPauseFactor = 4
+	redirectPauseMax    = 5 * time.Minute
+	// leaderRedirectIntervalMin is the minimum time between two redirects to the leader. It slows
+	// down redirect loops: two nodes can each consider the other to be the leader, and clients
+	// follow a redirect without a backoff.
+	leaderRedirectIntervalMin = time.Second
+	// trackedRedirectsMax limits the total number of redirects that the Guards of a node remember,
+	// at about 100 bytes each. At the limit, a leader serves further consumers itself instead of
+	// redirecting them to followers.
+	trackedRedirectsMax = 250_000
 )
 
 // Budget counts the redirects that all Guards of a node remember, so that their memory use can be
@@ -37,11 +38,11 @@ type Budget struct{ entries atomic.Int64 }
 type Guard struct {
 	Budget *Budget
 
-	entries map[uint64]entry
+	entries map[uint64]redirectEntry
 	sweptAt time.Time
 }
 
-type entry struct {
+type redirectEntry struct {
 	offset int64 // the fetch offset of the latest redirect to a follower
 	// Length of the latest pause in redirects; 0 if the consumer has made progress since then.
 	pause time.Duration
@@ -53,40 +54,40 @@ type entry struct {
 type destination uint8
 
 const (
-	none destination = iota // redirects are paused until the time in entry.at
+	noDestination destination = iota // redirects are paused until the time in entry.at
 	follower
 	leader
 )
 
-// AllowToFollower reports whether the leader may redirect a fetch at the given offset. If so, the
-// caller must redirect it.
-func (g *Guard) AllowToFollower(group uint64, offset int64, now time.Time) bool {
+// AllowRedirectToFollower reports whether the leader may redirect a fetch at the given offset. If
+// so, the caller must redirect it.
+func (g *Guard) AllowRedirectToFollower(group uint64, offset int64, now time.Time) bool {
 	e, ok := g.lookUp(group, now)
 	switch {
-	case !ok && !g.reserve(), ok && e.destination == none && now.Before(e.at):
+	case !ok && !g.reserveEntry(), ok && e.destination == noDestination && now.Before(e.at):
 		return false
-	case e.destination == follower && e.offset == offset && now.Sub(e.at) < returnWindow:
-		pause := min(max(pauseMin, pauseFactor*e.pause), pauseMax)
-		g.entries[group] = entry{pause: pause, at: now.Add(pause)}
+	case e.destination == follower && e.offset == offset && now.Sub(e.at) < failedRedirectWindow:
+		pause := min(max(redirectPauseMin, redirectPauseFactor*e.pause), redirectPauseMax)
+		g.entries[group] = redirectEntry{pause: pause, at: now.Add(pause)}
 		return false
-	case e.destination != none:
+	case e.destination != noDestination:
 		e.pause = 0
 	}
-	g.entries[group] = entry{offset: offset, pause: e.pause, at: now, destination: follower}
+	g.entries[group] = redirectEntry{offset: offset, pause: e.pause, at: now, destination: follower}
 	return true
 }
 
-// AllowToLeader reports whether a node that does not serve a partition may redirect a fetch to the
-// leader. If so, the caller must redirect it.
-func (g *Guard) AllowToLeader(group uint64, now time.Time) bool {
+// AllowRedirectToLeader reports whether a node that does not serve a partition may redirect a fetch
+// to the leader. If so, the caller must redirect it.
+func (g *Guard) AllowRedirectToLeader(group uint64, now time.Time) bool {
 	e, ok := g.lookUp(group, now)
-	if e.destination == leader && now.Sub(e.at) < toLeaderInterval {
+	if e.destination == leader && now.Sub(e.at) < leaderRedirectIntervalMin {
 		return false
 	}
 	// Allow the redirect even if the Budget has no space to remember it. Otherwise the consumer
 	// would be stuck on a node that does not serve the partition.
-	if ok || g.reserve() {
-		g.entries[group] = entry{at: now, destination: leader}
+	if ok || g.reserveEntry() {
+		g.entries[group] = redirectEntry{at: now, destination: leader}
 	}
 	return true
 }
@@ -98,13 +99,13 @@ func (g *Guard) Close() {
 }
 
 // lookUp returns the latest redirect that g remembers for a partition's Raft group. At most once
-// per returnWindow, it first deletes all expired entries.
-func (g *Guard) lookUp(group uint64, now time.Time) (entry, bool) {
-	if now.Sub(g.sweptAt) >= returnWindow {
+// per failedRedirectWindow, it first deletes all expired entries.
+func (g *Guard) lookUp(group uint64, now time.Time) (redirectEntry, bool) {
+	if now.Sub(g.sweptAt) >= failedRedirectWindow {
 		// Copy the entries, because Go's maps do not shrink.
-		kept := map[uint64]entry{}
-		maps.DeleteFunc(g.entries, func(_ uint64, e entry) bool {
-			expired := now.Sub(e.at) >= returnWindow
+		kept := map[uint64]redirectEntry{}
+		maps.DeleteFunc(g.entries, func(_ uint64, e redirectEntry) bool {
+			expired := now.Sub(e.at) >= failedRedirectWindow
 			if expired {
 				g.Budget.entries.Add(-1)
 			}
@@ -117,8 +118,8 @@ func (g *Guard) lookUp(group uint64, now time.Time) (entry, bool) {
 	return e, ok
 }
 
-func (g *Guard) reserve() bool {
-	if g.Budget.entries.Add(1) > entriesMax {
+func (g *Guard) reserveEntry() bool {
+	if g.Budget.entries.Add(1) > trackedRedirectsMax {
 		g.Budget.entries.Add(-1)
 		return false
 	}

@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// SilenceMax is how long a connection may go without a request before the server must call
-	// ObserveSilence.
-	SilenceMax = 30 * time.Second
-	// reachedReportInterval is the minimum time between two reports from a connection to the
+	// SilenceDurationMax is how long a connection may go without a request before the server must
+	// call ObserveSilence.
+	SilenceDurationMax = 30 * time.Second
+	// reachabilityReportInterval is the minimum time between two reports from a connection to the
 	// Watcher that its client has reached the advertised address. Most requests therefore do not
 	// take the Watcher's lock.
-	reachedReportInterval = time.Minute
-	javaSoftwareName      = "apache-kafka-java"
+	reachabilityReportInterval = time.Minute
+	javaSoftwareName           = "apache-kafka-java"
 )
 
 // Endpoints provides the two addresses of a connection. A net.Conn implements it.
@@ -35,19 +35,20 @@ type Conn struct {
 
 	mu       sync.Mutex
 	clientID string
-	// reachedReportedAt is when this connection last reported to the Watcher that its client has
-	// reached the advertised address. It is zero until a request shows that the client has.
-	reachedReportedAt time.Time
-	isJavaClient      bool
+	// reachabilityReportedAt is when this connection last reported to the Watcher that its client
+	// has reached the advertised address. It is zero until a request shows that the client has.
+	reachabilityReportedAt time.Time
+	isJavaClient           bool
 	// requestedProducerID is set once the client has sent InitProducerId. allowsAutoCreation is set
 	// if its latest Metadata request allowed topic auto-creation. Either one shows that the client
 	// intends to use the topics that it looks up. Admin clients do neither.
 	requestedProducerID, allowsAutoCreation bool
 	requestedAllTopics                      bool // the latest Metadata request named no topic
-	// leadsAll is set if the latest Metadata response named this node as the leader of every
-	// partition. coordinatesAll is set if the latest FindCoordinator response named only this node.
-	leadsAll, coordinatesAll bool
-	leaderLookups            retrySeries
+	// nodeLeadsAllPartitions is set if the latest Metadata response named this node as the leader
+	// of every partition. nodeCoordinatesAllGroups is set if the latest FindCoordinator response
+	// named only this node.
+	nodeLeadsAllPartitions, nodeCoordinatesAllGroups bool
+	leaderLookups                                    retrySeries
 }
 
 // Watch returns an observer for a new connection from a client on host.
@@ -60,7 +61,7 @@ func (c *Conn) ObserveRequest(req kmsg.Request, clientID string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.clientID = clientID
-	reached := !c.reachedReportedAt.IsZero()
+	reached := !c.reachabilityReportedAt.IsZero()
 	switch r := req.(type) {
 	case *kmsg.SASLHandshakeRequest, *kmsg.SASLAuthenticateRequest, *kmsg.FindCoordinatorRequest:
 	case *kmsg.ApiVersionsRequest:
@@ -79,9 +80,9 @@ func (c *Conn) ObserveRequest(req kmsg.Request, clientID string) {
 		// reached one.
 		reached = true
 	}
-	if now := c.watcher.now(); reached && now.Sub(c.reachedReportedAt) >= reachedReportInterval {
-		c.reachedReportedAt = now
-		c.watcher.recordReached(c.host, now)
+	if now := c.watcher.now(); reached && now.Sub(c.reachabilityReportedAt) >= reachabilityReportInterval {
+		c.reachabilityReportedAt = now
+		c.watcher.recordAdvertisedAddrReached(c.host, now)
 	}
 }
 
@@ -98,26 +99,26 @@ func (c *Conn) ObserveResponse(resp kmsg.Response) {
 		if c.requestedAllTopics || !c.allowsAutoCreation && !c.requestedProducerID {
 			return
 		}
-		if c.leadsAll = all; some && c.leaderLookups.add(c.watcher.now()) {
+		if c.nodeLeadsAllPartitions = all; some && c.leaderLookups.add(c.watcher.now()) {
 			c.warn()
 		}
 	case *kmsg.FindCoordinatorResponse:
 		some, all := coordinatesGroups(c.watcher.nodeID, r)
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.coordinatesAll = all; some && c.watcher.recordCoordinatorLookup(c.host, c.watcher.now()) {
+		if c.nodeCoordinatesAllGroups = all; some && c.watcher.recordCoordinatorLookup(c.host, c.watcher.now()) {
 			c.warn()
 		}
 	}
 }
 
-// ObserveSilence records that the client has sent nothing for SilenceMax. It logs a warning if a
-// Java client was directed to this node and has not followed up. A Java client looks up a leader or
-// coordinator just before using it, so its next request should have arrived by now.
+// ObserveSilence records that the client has sent nothing for SilenceDurationMax. It logs a warning
+// if a Java client was directed to this node and has not followed up. A Java client looks up a
+// leader or coordinator just before using it, so its next request should have arrived by now.
 func (c *Conn) ObserveSilence() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.isJavaClient && (c.coordinatesAll || c.requestedProducerID && c.leadsAll) {
+	if c.isJavaClient && (c.nodeCoordinatesAllGroups || c.requestedProducerID && c.nodeLeadsAllPartitions) {
 		c.warn()
 	}
 }
@@ -157,7 +158,7 @@ func coordinatesGroups(nodeID int32, resp *kmsg.FindCoordinatorResponse) (some, 
 // client's host has reached that address, or if a recent warning named the host. The caller must
 // hold c.mu.
 func (c *Conn) warn() {
-	if !c.reachedReportedAt.IsZero() {
+	if !c.reachabilityReportedAt.IsZero() {
 		return
 	}
 	advertised := c.watcher.advertisedAddrs()

@@ -42,7 +42,7 @@ func newFixture() *fixture {
 
 func (f *fixture) advance(d time.Duration) { f.clock = f.clock.Add(d) }
 
-func (f *fixture) warnings() int { return strings.Count(f.log.String(), "never connected") }
+func (f *fixture) warningCount() int { return strings.Count(f.log.String(), "never connected") }
 
 // connect opens a connection from host and sends the requests on it.
 func (f *fixture) connect(host string, requests ...kmsg.Request) *Conn {
@@ -103,8 +103,8 @@ type scenario struct {
 func checkWarnings(t *testing.T, want int, scenarios []scenario) {
 	for _, s := range scenarios {
 		f := newFixture()
-		if s.run(f); f.warnings() != want {
-			t.Errorf("%s: got %d warnings, want %d", s.name, f.warnings(), want)
+		if s.run(f); f.warningCount() != want {
+			t.Errorf("%s: got %d warnings, want %d", s.name, f.warningCount(), want)
 		}
 	}
 }
@@ -205,11 +205,11 @@ func TestWatcherLimitsTrackedHosts(t *testing.T) {
 	if len(f.hosts) != trackedHostsMax {
 		t.Errorf("%d hosts are tracked, want %d", len(f.hosts), trackedHostsMax)
 	}
-	if f.retryLikeProducer(f.connect("h")); f.warnings() != 0 {
+	if f.retryLikeProducer(f.connect("h")); f.warningCount() != 0 {
 		t.Error("got a warning about a host that could not be tracked")
 	}
 	f.advance(2 * muteDuration)
-	if f.retryLikeProducer(f.connect("h")); f.warnings() != 1 {
-		t.Errorf("got %d warnings after the hosts expired, want 1", f.warnings())
+	if f.retryLikeProducer(f.connect("h")); f.warningCount() != 1 {
+		t.Errorf("got %d warnings after the hosts expired, want 1", f.warningCount())
 	}
 }

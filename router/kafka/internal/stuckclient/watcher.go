@@ -81,9 +81,9 @@ func (w *Watcher) stateOf(host string, now time.Time) *hostState {
 	return w.hosts[host]
 }
 
-// recordReached records that a client on host has connected to this node's advertised address. It
-// suppresses warnings about the host for muteDuration.
-func (w *Watcher) recordReached(host string, now time.Time) {
+// recordAdvertisedAddrReached records that a client on host has connected to this node's advertised
+// address. It suppresses warnings about the host for muteDuration.
+func (w *Watcher) recordAdvertisedAddrReached(host string, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if s := w.stateOf(host, now); s != nil {

@@ -20,8 +20,8 @@ var codecsByName = map[string]kgo.CompressionCodec{
 	"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 }
 
-// createAndFill creates a topic that is compacted immediately, and writes the batches in input.
-func createAndFill(seeds []string, topic string, input io.Reader) error {
+// createAndFillTopic creates a topic that is compacted immediately, and writes the batches in input.
+func createAndFillTopic(seeds []string, topic string, input io.Reader) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...))
 	if err != nil {
 		return err

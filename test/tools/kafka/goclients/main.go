@@ -19,13 +19,13 @@ func main() {
 
 func run(args []string) error {
 	if len(args) == 3 && args[0] == "create" {
-		return createAndFill(strings.Split(args[1], ","), args[2], os.Stdin)
+		return createAndFillTopic(strings.Split(args[1], ","), args[2], os.Stdin)
 	}
 	if len(args) == 3 && args[0] == "transact" {
 		return transactWithSarama(strings.Split(args[1], ","), args[2])
 	}
 	if len(args) == 3 && args[0] == "count" {
-		return produceCounter(strings.Split(args[1], ","), args[2])
+		return produceNumberedRecords(strings.Split(args[1], ","), args[2])
 	}
 	if len(args) == 4 && args[0] == "follow" {
 		return followInRack(strings.Split(args[1], ","), args[2], args[3])

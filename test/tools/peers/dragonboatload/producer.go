@@ -40,7 +40,7 @@ func (c *cluster) Producer(_ context.Context, _ int, generator *load.Generator) 
 		p.pendingByPartition = append(p.pendingByPartition, group)
 		go func() {
 			for pending := range group {
-				p.generator.AckedOne(partition, pending.sequence, p.awaitResult(partition, pending))
+				p.generator.CompleteRecord(partition, pending.sequence, p.awaitResult(partition, pending))
 				p.inFlight.Done()
 			}
 		}()

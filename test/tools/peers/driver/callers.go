@@ -33,7 +33,7 @@ func NewWorkerPoolProducer(n int, generator *load.Generator, closeTimeout time.D
 	for range n {
 		c.workers.Go(func() {
 			for r := range c.records {
-				generator.AckedOne(r.partition, r.sequence, call(r.partition, r.sequence, r.value))
+				generator.CompleteRecord(r.partition, r.sequence, call(r.partition, r.sequence, r.value))
 				c.inFlight.Done()
 			}
 		})

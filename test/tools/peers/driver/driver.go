@@ -57,7 +57,7 @@ func (o *Options) InFlightPerClient() int { return o.InFlightMax / o.Clients }
 // System is a cluster that is ready for the load.
 type System interface {
 	// Producer returns the producer for one client. The producer reports each record's result to
-	// generator.AckedOne, possibly from other goroutines.
+	// generator.CompleteRecord, possibly from other goroutines.
 	Producer(ctx context.Context, client int, generator *load.Generator) (load.Producer, error)
 	// Close is called when all producers are closed.
 	Close() error
@@ -73,7 +73,7 @@ func Main(open func(context.Context, Options) (System, error)) {
 	flag.IntVar(&o.Partitions, "partitions", 1, "partitions")
 	flag.IntVar(&o.Clients, "clients", 1, "clients")
 	flag.IntVar(&o.InFlightMax, "window", 1, "records in flight, all clients together")
-	flag.IntVar(&o.ValueBytes, "size", load.StampBytes, "bytes of a record's value")
+	flag.IntVar(&o.ValueBytes, "size", load.ValueHeaderBytes, "bytes of a record's value")
 	flag.IntVar(&o.BytesPerPartitionVisit, "run-bytes", 256<<10, "bytes that a client appends to a partition before it takes the next one; as mrbench")
 	flag.DurationVar(&o.Duration, "duration", 10*time.Second, "how long to append")
 	flag.DurationVar(&o.Timeout, "timeout", time.Minute, "for all to be ready, and for the last acknowledgements")
@@ -92,8 +92,8 @@ func (o *Options) validate() error {
 	if o.Partitions < 1 || o.Clients < 1 || o.Clients > load.ClientsMax || o.InFlightMax < o.Clients {
 		return fmt.Errorf("want a partition, 1 to %d clients and a record in flight for each, not %d, %d and %d", load.ClientsMax, o.Partitions, o.Clients, o.InFlightMax)
 	}
-	if o.ValueBytes < load.StampBytes {
-		return fmt.Errorf("want -size %d at least, not %d", load.StampBytes, o.ValueBytes)
+	if o.ValueBytes < load.ValueHeaderBytes {
+		return fmt.Errorf("want -size %d at least, not %d", load.ValueHeaderBytes, o.ValueBytes)
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func run(ctx context.Context, o Options, open func(context.Context, Options) (Sy
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	l := load.New(load.Config{Partitions: o.Partitions, Clients: o.Clients, Window: o.InFlightMax, BatchBytes: o.BytesPerPartitionVisit, Linger: linger},
+	l := load.New(load.Config{Partitions: o.Partitions, Clients: o.Clients, InFlightRecordsMax: o.InFlightMax, BatchBytes: o.BytesPerPartitionVisit, Linger: linger},
 		load.NewPayload(rand.Uint32(), o.ValueBytes))
 	var producers []load.Producer
 	for id, g := range l.Clients() {
@@ -121,9 +121,9 @@ func run(ctx context.Context, o Options, open func(context.Context, Options) (Sy
 	}
 	res := l.Run(ctx, producers, o.Duration, nil, os.Stderr)
 	if res.Err != nil {
-		return fmt.Errorf("after %d records: %w", res.Acknowledged, res.Err)
+		return fmt.Errorf("after %d records: %w", res.AckedRecords, res.Err)
 	}
-	return json.NewEncoder(out).Encode(map[string]any{"append": res.Figures(o.ValueBytes)})
+	return json.NewEncoder(out).Encode(map[string]any{"append": res.Stats(o.ValueBytes)})
 }
 
 // InFlightRecords counts the records in flight.

@@ -40,7 +40,7 @@ func (m *fakeSystem) Close() error {
 	return nil
 }
 
-func runWithFakeSystem(t *testing.T, m *fakeSystem) (map[string]load.Figures, error) {
+func runWithFakeSystem(t *testing.T, m *fakeSystem) (map[string]load.Stats, error) {
 	t.Helper()
 	o := Options{Partitions: 4, Clients: 2, InFlightMax: 20, ValueBytes: 100, BytesPerPartitionVisit: 1, Duration: 50 * time.Millisecond, Timeout: time.Minute}
 	var out strings.Builder
@@ -48,7 +48,7 @@ func runWithFakeSystem(t *testing.T, m *fakeSystem) (map[string]load.Figures, er
 		m.options = o
 		return m, nil
 	}, &out)
-	var report map[string]load.Figures
+	var report map[string]load.Stats
 	if err == nil {
 		err = json.Unmarshal([]byte(out.String()), &report)
 	}
@@ -59,7 +59,7 @@ func TestRunReportsAcknowledgedRecords(t *testing.T) {
 	m := &fakeSystem{}
 	report, err := runWithFakeSystem(t, m)
 	f := report["append"]
-	if err != nil || f.Records == 0 || f.Records != uint64(m.appendCalls.Load()) || f.Errors != 0 || !m.closed {
+	if err != nil || f.Records == 0 || f.Records != uint64(m.appendCalls.Load()) || f.FailedRecords != 0 || !m.closed {
 		t.Errorf("%+v of %d, closed %v, %v", f, m.appendCalls.Load(), m.closed, err)
 	}
 	if inFlightMax := m.inFlightMax.Load(); inFlightMax > 20 {

@@ -34,7 +34,7 @@ func (p *producer) Append(_ context.Context, partition int, _ uint64, value []by
 
 // onProduceResult is the callback that receives a record's result.
 func (p *producer) onProduceResult(r *kgo.Record, err error) {
-	p.generator.AckedOne(int(r.Partition), load.Sequence(r.Value), err)
+	p.generator.CompleteRecord(int(r.Partition), load.SequenceFromValue(r.Value), err)
 	p.recordPool.Put(r)
 }
 

@@ -175,7 +175,7 @@ func (p *producer) onPublishResult(m *nats.Msg, err error) {
 	if bad != nil {
 		panic(bad) // cannot happen: this program created the subject
 	}
-	p.generator.AckedOne(partition, load.Sequence(m.Data), err)
+	p.generator.CompleteRecord(partition, load.SequenceFromValue(m.Data), err)
 }
 
 // Close implements load.Producer.

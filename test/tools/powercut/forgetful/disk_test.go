@@ -64,11 +64,11 @@ func TestPowerCutKeepsOnlyFsyncedData(t *testing.T) {
 func TestDiskInjectsFaults(t *testing.T) {
 	d := mountTestDisk(t)
 	path := filepath.Join(d.Dir, "file")
-	if err := writePartlySynced(path, strings.Repeat("a", 64<<10), ""); err != nil {
+	if err := writePartlySyncedFile(path, strings.Repeat("a", 64<<10), ""); err != nil {
 		t.Fatal(err)
 	}
 	again := func(fault, value string) error {
-		return errors.Join(d.sendCommand(fault), writePartlySynced(path, strings.Repeat(value, 64<<10), ""))
+		return errors.Join(d.sendCommand(fault), writePartlySyncedFile(path, strings.Repeat(value, 64<<10), ""))
 	}
 	if err := again(commandFailFsync, "b"); !errors.Is(err, syscall.EIO) {
 		t.Errorf("failing disk: got %v, want EIO", err)
@@ -93,17 +93,17 @@ func writeScenarioFiles(disk string) error {
 	subdir := filepath.Join(disk, "folder")
 	at := func(name string) string { return filepath.Join(subdir, name) }
 	return errors.Join(os.Mkdir(subdir, 0o755),
-		writePartlySynced(at("synced"), "one", "and more"),
-		writePartlySynced(at("before"), "two", ""), os.Rename(at("before"), at("renamed")),
-		writePartlySynced(at("never"), "", "three"),
-		writePartlySynced(at("overwritten"), "four", ""), os.WriteFile(at("overwritten"), []byte("nine lives"), 0o644),
-		writePartlySynced(at("shorter"), "five", ""), os.Truncate(at("shorter"), 2),
-		writePartlySynced(at("deleted"), "six", ""), os.Remove(at("deleted")))
+		writePartlySyncedFile(at("synced"), "one", "and more"),
+		writePartlySyncedFile(at("before"), "two", ""), os.Rename(at("before"), at("renamed")),
+		writePartlySyncedFile(at("never"), "", "three"),
+		writePartlySyncedFile(at("overwritten"), "four", ""), os.WriteFile(at("overwritten"), []byte("nine lives"), 0o644),
+		writePartlySyncedFile(at("shorter"), "five", ""), os.Truncate(at("shorter"), 2),
+		writePartlySyncedFile(at("deleted"), "six", ""), os.Remove(at("deleted")))
 }
 
-// writePartlySynced creates a file with two parts. It writes the first string and fsyncs it, unless
+// writePartlySyncedFile creates a file with two parts. It writes the first string and fsyncs it, unless
 // that string is empty. It then appends the second string without an fsync.
-func writePartlySynced(path, synced, unsynced string) error {
+func writePartlySyncedFile(path, synced, unsynced string) error {
 	f, err := os.Create(path)
 	if err != nil {
 		return err

@@ -32,10 +32,10 @@ func (n *node) livePath(name string) string {
 	return filepath.Join(n.tracker.liveDir, n.Path(n.Root()), name)
 }
 
-// mirrorIfOK takes the result of an operation on the live directory tree (the one that programs
+// mirrorToDurableTree takes the result of an operation on the live directory tree (the one that programs
 // see). If the operation succeeded, it calls repeat to apply it to the durable tree (the one that
 // survives a power cut).
-func mirrorIfOK(errno syscall.Errno, repeat func() error) syscall.Errno {
+func mirrorToDurableTree(errno syscall.Errno, repeat func() error) syscall.Errno {
 	if errno != 0 {
 		return errno
 	}
@@ -91,17 +91,17 @@ func (n *node) Setattr(ctx context.Context, handle fuse.FileHandle, in *wire.Set
 // Mkdir implements fuse.NodeMkdirer.
 func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *wire.EntryOut) (*fuse.Inode, syscall.Errno) {
 	inode, errno := n.LoopbackNode.Mkdir(ctx, name, mode, out)
-	return inode, mirrorIfOK(errno, func() error { return os.Mkdir(n.tracker.durablePath(n.livePath(name)), os.FileMode(mode)) })
+	return inode, mirrorToDurableTree(errno, func() error { return os.Mkdir(n.tracker.durablePath(n.livePath(name)), os.FileMode(mode)) })
 }
 
 // Rmdir implements fuse.NodeRmdirer.
 func (n *node) Rmdir(ctx context.Context, name string) syscall.Errno {
-	return mirrorIfOK(n.LoopbackNode.Rmdir(ctx, name), func() error { return os.Remove(n.tracker.durablePath(n.livePath(name))) })
+	return mirrorToDurableTree(n.LoopbackNode.Rmdir(ctx, name), func() error { return os.Remove(n.tracker.durablePath(n.livePath(name))) })
 }
 
 // Unlink implements fuse.NodeUnlinker.
 func (n *node) Unlink(ctx context.Context, name string) syscall.Errno {
-	return mirrorIfOK(n.LoopbackNode.Unlink(ctx, name), func() error { return os.Remove(n.tracker.durablePath(n.livePath(name))) })
+	return mirrorToDurableTree(n.LoopbackNode.Unlink(ctx, name), func() error { return os.Remove(n.tracker.durablePath(n.livePath(name))) })
 }
 
 // Rename implements fuse.NodeRenamer.
@@ -110,14 +110,14 @@ func (n *node) Rename(ctx context.Context, name string, parent fuse.InodeEmbedde
 		return syscall.EINVAL
 	}
 	from, to := n.livePath(name), parent.(*node).livePath(newName)
-	return mirrorIfOK(n.LoopbackNode.Rename(ctx, name, parent, newName, 0), func() error { return os.Rename(n.tracker.durablePath(from), n.tracker.durablePath(to)) })
+	return mirrorToDurableTree(n.LoopbackNode.Rename(ctx, name, parent, newName, 0), func() error { return os.Rename(n.tracker.durablePath(from), n.tracker.durablePath(to)) })
 }
 
 // Link implements fuse.NodeLinker.
 func (n *node) Link(ctx context.Context, target fuse.InodeEmbedder, name string, out *wire.EntryOut) (*fuse.Inode, syscall.Errno) {
 	from := target.(*node).livePath("")
 	inode, errno := n.LoopbackNode.Link(ctx, target, name, out)
-	return inode, mirrorIfOK(errno, func() error { return os.Link(n.tracker.durablePath(from), n.tracker.durablePath(n.livePath(name))) })
+	return inode, mirrorToDurableTree(errno, func() error { return os.Link(n.tracker.durablePath(from), n.tracker.durablePath(n.livePath(name))) })
 }
 
 // Symlink implements fuse.NodeSymlinker. It is unsupported, because the servers under test need no
