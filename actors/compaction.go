@@ -123,10 +123,10 @@ type compactionScheduler struct {
 	commandsAwaitingSettings *ProposeCompaction
 
 	commandsInFlight *ProposeCompaction // the compaction commands in progress, or nil
-	// completedCommandCount counts the commands in pending that have a result. accepted counts the
-	// commands that took effect.
+	// completedCommandCount counts the commands in commandsInFlight that have a result.
+	// acceptedCommandCount counts the commands that took effect.
 	completedCommandCount, acceptedCommandCount int
-	// Index of the last applied entry of the commands in pending, or 0.
+	// Index of the last applied entry of the commands in commandsInFlight, or 0.
 	lastCommandIndex raftcore.Index
 	// Applied index of the latest state that can be read from the store.
 	storedAppliedIndex raftcore.Index

@@ -59,8 +59,8 @@ type Transactor struct {
 	semaphore          chan struct{} // one slot; guards the fields below
 	producerIDAndEpoch *multiraftv1.ProducerEpoch
 	// needsInitProducer is set if the coordinator has not confirmed the end of the last
-	// transaction. The producer epoch in identity may then be out of date, so initProducer must run
-	// before the next transaction.
+	// transaction. The producer epoch in producerIDAndEpoch may then be out of date, so
+	// initProducer must run before the next transaction.
 	needsInitProducer bool
 	coordinatorNode   uint64               // the node to try first for coordinator requests
 	producers         map[string]*Producer // by topic
@@ -282,9 +282,9 @@ func (t *Transactor) discardProducers(byTopic map[string]*Producer) {
 	}
 }
 
-// acquireSemaphore takes t.semaphore. If the semaphore is free, acquire succeeds even if ctx has
-// ended. Do then still aborts the transaction, which rewinds the Consumers to their committed
-// offsets.
+// acquireSemaphore takes t.semaphore. If the semaphore is free, acquireSemaphore succeeds even if
+// ctx has ended. Do then still aborts the transaction, which rewinds the Consumers to their
+// committed offsets.
 func (t *Transactor) acquireSemaphore(ctx context.Context) error {
 	select {
 	case t.semaphore <- struct{}{}:
@@ -302,9 +302,10 @@ func (t *Transactor) acquireSemaphore(ctx context.Context) error {
 	return nil
 }
 
-// releaseSemaphore frees t.semaphore. If the last transaction may still be open, release starts a
-// goroutine that ends it. Leaving that to the next Do could block the program: the open transaction
-// stops the Consumers from returning records, so the program would have no reason to call Do.
+// releaseSemaphore frees t.semaphore. If the last transaction may still be open, releaseSemaphore
+// starts a goroutine that ends it. Leaving that to the next Do could block the program: the open
+// transaction stops the Consumers from returning records, so the program would have no reason to
+// call Do.
 func (t *Transactor) releaseSemaphore() {
 	if t.needsInitProducer && t.terminalErr == nil {
 		ctx, cancel := context.WithCancel(context.Background())

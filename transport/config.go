@@ -125,8 +125,8 @@ type Config struct {
 	SnapshotBytesPerSecond int
 	// SnapshotStallTimeout is how long a snapshot stream may make no progress before either side
 	// ends it; the default is 30 s. A transfer that has stalled for a sixth of this time can also
-	// be canceled to make space: that happens when SnapshotsMax is reached and a snapshot must be
-	// sent to a different node.
+	// be canceled to make space: that happens when ConcurrentSnapshotsMax is reached and a snapshot
+	// must be sent to a different node.
 	SnapshotStallTimeout time.Duration
 	// HandshakeTimeout limits the duration of a handshake on both sides; the default is 5 s.
 	HandshakeTimeout time.Duration

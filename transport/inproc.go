@@ -99,8 +99,8 @@ type inprocConn struct {
 	// sequence number that has arrived.
 	lastSentSeq, highestArrivedSeq uint64
 	// framesAwaitingReceiver holds the frames that have arrived but were not passed to the Receiver
-	// yet. delivering is true while a goroutine is passing them to the Receiver; only one goroutine
-	// at a time may do so.
+	// yet. deliveryInProgress is true while a goroutine is passing them to the Receiver; only one
+	// goroutine at a time may do so.
 	framesAwaitingReceiver fifo[[]byte]
 	deliveryInProgress     bool
 }

@@ -274,7 +274,7 @@ func (c *cleaner) onCompactionResult(m *actors.CompactionStored) {
 }
 
 // failJob ends a compaction job after an error. If the error shows that stored data is corrupt,
-// fail also notifies the replica that was being compacted.
+// failJob also notifies the replica that was being compacted.
 func (c *cleaner) failJob(ctx actor.Context, job queuedJob, err error) {
 	if job.Canceled() || errors.Is(err, compaction.ErrInterrupted) {
 		job.Finish(0)

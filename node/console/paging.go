@@ -51,9 +51,9 @@ type recordSource struct {
 	read      rangeReader
 	backward  bool
 	low, high int64           // the offsets in [low, high) have not been read yet
-	buffered  []displayRecord // read but not yet returned by take, in reading order
-	// position is the offset at the boundary between the records that take has returned and the
-	// remaining records.
+	buffered  []displayRecord // read but not yet returned by takeNextRecord, in reading order
+	// position is the offset at the boundary between the records that takeNextRecord has returned
+	// and the remaining records.
 	position  int64
 	readLimit int // maximum number of records per read
 	err       error
@@ -63,7 +63,7 @@ type recordSource struct {
 func (s *recordSource) hasMore() bool { return len(s.buffered) > 0 || s.low < s.high }
 
 // fillBuffer reads up to count records into the buffer, if the buffer is empty. After a read error,
-// fill does nothing.
+// fillBuffer does nothing.
 func (s *recordSource) fillBuffer(ctx context.Context, count int) {
 	if len(s.buffered) > 0 || s.low >= s.high || s.err != nil {
 		return

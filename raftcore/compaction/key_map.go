@@ -40,10 +40,10 @@ type keyMap struct {
 	keyCount, keysMax int
 	originOffset      raftcore.Offset // one less than the first offset that was added
 	highSeed, lowSeed maphash.Seed
-	// supersededBitset is a bitset for the first 8*len(superseded) offsets from origin. Bit i is
-	// set if the record at offset origin+i has a later record with the same key. A scan in offset
-	// order reads the bitset sequentially, whereas a lookup in slots would cost a cache miss per
-	// record.
+	// supersededBitset is a bitset for the first 8*len(supersededBitset) offsets from originOffset.
+	// Bit i is set if the record at offset originOffset+i has a later record with the same key. A
+	// scan in offset order reads the bitset sequentially, whereas a lookup in slots would cost a
+	// cache miss per record.
 	supersededBitset []uint8
 	// prefetchSink receives the sum of the prefetch loads in putAll, so that the compiler cannot
 	// optimize them away.

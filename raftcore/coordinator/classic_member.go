@@ -67,7 +67,7 @@ func (g *classicGroup) memberByInstanceID(name string) *classicMember {
 }
 
 // findMember returns the member that sent a request. It returns ErrFencedInstance if the request's
-// group.instance.transactionalID belongs to another member.
+// group.instance.id belongs to another member.
 func (g *classicGroup) findMember(id, instance string) (*classicMember, error) {
 	if instance != "" {
 		m := g.memberByInstanceID(instance)

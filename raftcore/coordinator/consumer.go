@@ -142,7 +142,7 @@ func (g *serverAssignedGroup) memberByInstanceID(name string) *serverAssignedMem
 }
 
 // findMember returns the member that sent a request. It returns ErrFencedInstance if the request's
-// group.instance.transactionalID belongs to another member.
+// group.instance.id belongs to another member.
 func (g *serverAssignedGroup) findMember(id, instance string) (*serverAssignedMember, error) {
 	m := g.members[id]
 	if instance != "" {

@@ -60,7 +60,7 @@ func (r *ConsumerHeartbeatRequest) updateMembers(g *serverAssignedGroup) (*serve
 }
 
 // handleStaticMemberLeave handles the temporary leave of a static member. The partitions of its
-// target assignment stay reserved for the next member with the same group.instance.transactionalID.
+// target assignment stay reserved for the next member with the same group.instance.id.
 func (g *serverAssignedGroup) handleStaticMemberLeave(m *serverAssignedMember) {
 	for _, p := range m.assignedAndRevokingPartitions().without(m.targetAssignment) {
 		delete(g.partitionOwners, p)

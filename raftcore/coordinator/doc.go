@@ -23,8 +23,8 @@
 //	Completing          --> Stable      the leader's assignment (SyncGroup) is stored
 //	Completing, Stable  --> Preparing   a member joins or leaves, or its session expires
 //
-// A static member (one with a group.instance.transactionalID) keeps its place until its session
-// expires. A member that joins with the same instance ID takes over that place.
+// A static member (one with a group.instance.id) keeps its place until its session expires. A
+// member that joins with the same instance ID takes over that place.
 //
 // # Offsets
 //

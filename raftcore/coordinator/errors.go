@@ -16,8 +16,7 @@ var (
 	ErrUnknownMember = errors.New("unknown member of the consumer group")
 	// ErrMemberIDRequired means that the member was given an ID and must join again with it.
 	ErrMemberIDRequired = errors.New("the consumer must rejoin the consumer group with its assigned member ID")
-	// ErrFencedInstance means that another member has taken over the
-	// group.instance.transactionalID.
+	// ErrFencedInstance means that another member has taken over the group.instance.id.
 	ErrFencedInstance = errors.New("another member has the same group.instance.id")
 	// ErrOldGeneration means that the request's generation is not the group's current one.
 	ErrOldGeneration = errors.New("the member's generation does not match the consumer group's current generation")
@@ -34,8 +33,7 @@ var (
 	// ErrStaleEpoch means that the member epoch in a request is not valid for the member's current
 	// assignment.
 	ErrStaleEpoch = errors.New("the consumer's member epoch is stale: its partition assignment has changed")
-	// ErrInstanceInUse means that another member with this group.instance.transactionalID has not
-	// left yet.
+	// ErrInstanceInUse means that another member with this group.instance.id has not left yet.
 	ErrInstanceInUse = errors.New("a consumer with the same group.instance.id has not left the consumer group")
 	// ErrUnsupportedAssignor means that the requested server-side assignor is not supported.
 	ErrUnsupportedAssignor = errors.New("unsupported assignor; use uniform or range")

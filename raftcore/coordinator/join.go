@@ -148,8 +148,8 @@ func (g *classicGroup) rejoin(m *classicMember, r *JoinRequest) {
 }
 
 // replaceStaticMember replaces static member m with a new member that has the same
-// group.instance.transactionalID, as happens when the consumer restarts. A stable consumer group
-// does not rebalance unless its selected protocol changes.
+// group.instance.id, as happens when the consumer restarts. A stable consumer group does not
+// rebalance unless its selected protocol changes.
 func (g *classicGroup) replaceStaticMember(m *classicMember, r *JoinRequest) {
 	m.failPendingRequests(ErrFencedInstance)
 	if g.leaderID == m.GetId() {

@@ -16,7 +16,7 @@ type Request interface {
 // JoinRequest is Kafka's JoinGroup request. It is answered once all members have joined.
 type JoinRequest struct {
 	Group string
-	// Member ID and group.instance.transactionalID; each is empty if the client has none.
+	// Member ID and group.instance.id; each is empty if the client has none.
 	MemberID, InstanceID string
 	// GeneratedMemberID is the member ID to assign if the client has none.
 	//
@@ -79,7 +79,7 @@ const (
 	// LeaveEpoch removes the member from the group.
 	LeaveEpoch = -1
 	// StaticLeaveEpoch means that a static member leaves temporarily. The next member that joins
-	// with the same group.instance.transactionalID gets its partitions.
+	// with the same group.instance.id gets its partitions.
 	StaticLeaveEpoch = -2
 )
 

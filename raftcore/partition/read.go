@@ -186,11 +186,11 @@ type readResultBuilder struct {
 	abortedFilter          abortedBatchFilter
 	hasAdvanced            bool  // a batch was added or skipped
 	lastOmittedLeaderEpoch int32 // leader epoch of the last batch skipped as aborted or as a marker
-	byteLimitReached       bool  // a batch did not fit or is beyond end, so no more are added
+	byteLimitReached       bool  // a batch did not fit or is beyond endOffset, so no more are added
 	entryExceededLimit     bool  // the batches of a Raft entry did not fit, so no more entries are read
 
 	// collectsStoredBatches is set by callers that need StoredBatch values, such as
-	// ReadStoredBatches. Batches are then also added to stored, and a Raft entry is added
+	// ReadStoredBatches. Batches are then also added to storedBatches, and a Raft entry is added
 	// completely even if it exceeds the byte limit.
 	collectsStoredBatches bool
 	storedBatches         []StoredBatch

@@ -133,7 +133,7 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 type gcSchedule struct {
 	earliestStart, regularStart time.Time
 	// Journal size at which garbage collection starts early, without waiting for the time in
-	// regular.
+	// regularStart.
 	earlyStartJournalBytes int64
 }
 

@@ -17,14 +17,14 @@ type Connection struct {
 }
 
 // historyMapEntriesMax limits the entries in each of the two maps of a connectionHistory.
-// When the recent map is full, it replaces the older map.
+// When recentRequests is full, it replaces olderRequests.
 const historyMapEntriesMax = 20_000
 
 // connectionHistory maps each recently used transactional ID to the client connection that its last
 // request arrived on. A Raft leader keeps it for one term. The zero value is ready to use.
 type connectionHistory struct {
 	recentRequests, olderRequests map[string]lastRequest
-	// newestConnIDAtRotation is the node's highest connection ID at the time when the recent map
+	// newestConnIDAtRotation is the node's highest connection ID at the time when recentRequests
 	// was created. For a transactional ID that is in neither map, it replaces the NewestID of the
 	// last request.
 	newestConnIDAtRotation uint64

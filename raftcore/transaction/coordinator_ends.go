@@ -27,14 +27,15 @@ type activeTxnState struct {
 	// unconfirmedEnds maps a participant's Raft group ID to the commit and abort commands that the
 	// participant has not confirmed yet, oldest first.
 	unconfirmedEnds map[uint64][]*pendingEndCommand
-	// lastEndedTxnNumber is the number of the last transaction that was added to the unconfirmed
-	// map.
+	// lastEndedTxnNumber is the number of the last transaction that was added to the
+	// unconfirmedEnds map.
 	lastEndedTxnNumber *coordinatorv1.TransactionNumber
-	// hasRunningParticipant is true if, at the last check, some participant in unconfirmed was in
-	// service. It is false if all of them were partitions of deleted topics.
+	// hasRunningParticipant is true if, at the last check, some participant in unconfirmedEnds was
+	// in service. It is false if all of them were partitions of deleted topics.
 	hasRunningParticipant bool
 	// unproposedConfirmations holds the participants' confirmations of end commands that have not
-	// been proposed to the Raft log yet. storing holds those that are proposed but not yet applied.
+	// been proposed to the Raft log yet. proposedConfirmations holds those that are proposed but
+	// not yet applied.
 	unproposedConfirmations, proposedConfirmations []*coordinatorv1.TransactionCommand_Confirmation
 	// waiters holds the waiting requests, keyed by the participant that each is currently waiting
 	// for.
@@ -57,7 +58,7 @@ type confirmationWaiter struct {
 
 // refreshActiveState updates the leader's in-memory state for a transactional ID from the
 // replicated state, and sends any new end commands. It returns nil if the ID has no unfinished
-// transaction and is not in c.active.
+// transaction and is not in c.activeByID.
 func (c *Coordinator) refreshActiveState(id string) *activeTxnState {
 	t, a := c.state.byID[id], c.activeByID[id]
 	if a == nil && allTransactionsFinished(t) {
@@ -203,8 +204,8 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 		then(c.shutdownErr)
 		return
 	}
-	// Call track instead of reading c.active. A command may have just ended a transaction, and its
-	// callback, which updates c.active, may not have run yet.
+	// Call refreshActiveState instead of reading c.activeByID. A command may have just ended a
+	// transaction, and its callback, which updates c.activeByID, may not have run yet.
 	a := c.refreshActiveState(id)
 	if a == nil {
 		then(nil)

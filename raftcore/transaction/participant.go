@@ -39,7 +39,7 @@ type Participant struct {
 // Later writes wait too, or their sequence numbers would be out of order.
 type writeQueue struct {
 	writes []queuedWrite
-	// The beginRequest to the coordinator for writes[0].
+	// The request to the coordinator for writes[0].
 	beginRequest *coordinatorv1.TransactionMessage_BeginRequest
 	// writesCoveredByRequest is the number of writes that were queued when the request was created.
 	// If the coordinator rejects the request, only those writes can fail. The transaction may have

@@ -24,8 +24,9 @@ func (r *routerState) sendToCleaner(ctx actor.Context, job *actors.CompactionJob
 	ctx.Send(r.logCleaner, job)
 }
 
-// hasDiskSpaceForCompaction reports whether this node and a majority of the voters are up and have
-// free disk space. It runs in the cleaner's goroutine, so it reads only published state.
+// hasDiskSpaceForCompaction reports whether this node and a majority of the voters have free disk
+// space. If any node's disk is full, voters that are down count as having no space. It runs in the
+// cleaner's goroutine, so it reads only published state.
 func (r *routerState) hasDiskSpaceForCompaction(voters []raftcore.NodeID) bool {
 	unusable := slices.Clone(r.cfg.Tables.Load().Full)
 	for _, n := range voters {

@@ -9,8 +9,8 @@ import (
 )
 
 // This file confirms that the local metadata is current. The Router asks the metadata leader for
-// its commit index, and waits until this node has applied that index. Queries and responses can be
-// lost, so the query is repeated at every tick.
+// its applied index, and waits until this node has applied entries up to that index. Queries and
+// responses can be lost, so the query is repeated at every tick.
 //
 // Partition leaders request this check to be sure that they have the latest topic settings
 // (actors.RetentionSettingsConfirmed). One query serves all waiting replicas. The node also runs the check
@@ -23,14 +23,14 @@ type topicSettingsCheckRequest struct {
 	requestID uint64
 }
 
-// metadataCaughtUpMsg reports that this node has applied the commit index that the metadata leader
+// metadataCaughtUpMsg reports that this node has reached the applied index that the metadata leader
 // returned. The Router sends this message to itself instead of acting immediately. The
 // MetadataApplied message with the new metadata is already in the Router's mailbox, and is thus
 // handled first.
 type metadataCaughtUpMsg struct{ queryID uint64 }
 
 // metadataFreshnessChecker confirms that the local metadata is current, by querying the metadata
-// leader for its commit index. If a replica requests a check while a query is in flight, the
+// leader for its applied index. If a replica requests a check while a query is in flight, the
 // replica waits for the next query. The leader may have responded to the current query before the
 // replica asked.
 type metadataFreshnessChecker struct {
@@ -41,7 +41,7 @@ type metadataFreshnessChecker struct {
 	queryInFlight                                           bool           // a query to the metadata leader has not completed yet
 	currentQueryID                                          uint64         // ID of the current or latest query; unique across restarts
 	queryStartedAtMillis                                    int64          // when the latest query began, by the monotonic clock
-	leaderCommitIndex                                       raftcore.Index // index that this node must apply; 0 until the response arrives
+	leaderAppliedIndex                                      raftcore.Index // index that this node must apply; 0 until the response arrives
 }
 
 // queryIDCounterBits is the number of low bits of a query ID that hold a counter. The high bits
@@ -59,7 +59,7 @@ func (q *metadataFreshnessChecker) startQueryIfNeeded() bool {
 	if len(q.requestsAwaitingNextQuery) == 0 && !q.refreshDue() {
 		return false
 	}
-	q.queryInFlight, q.requestsAwaitingCurrentQuery, q.requestsAwaitingNextQuery, q.leaderCommitIndex = true, q.requestsAwaitingNextQuery, nil, 0
+	q.queryInFlight, q.requestsAwaitingCurrentQuery, q.requestsAwaitingNextQuery, q.leaderAppliedIndex = true, q.requestsAwaitingNextQuery, nil, 0
 	q.currentQueryID++
 	if q.cfg.InformedMax > 0 {
 		q.queryStartedAtMillis = q.cfg.monotonicClock.SteadyMillis()
@@ -79,7 +79,7 @@ func (q *metadataFreshnessChecker) refreshDue() bool {
 const metadataRefreshesPerPeriod = 4
 
 // tick starts or resends the query to the metadata leader. Once the response has arrived, it checks
-// whether this node has applied the leader's commit index.
+// whether this node has reached the leader's applied index.
 func (q *metadataFreshnessChecker) tick(ctx actor.Context) {
 	if !q.queryInFlight && !q.startQueryIfNeeded() {
 		return
@@ -93,12 +93,12 @@ func (q *metadataFreshnessChecker) tick(ctx actor.Context) {
 		return
 	}
 	switch {
-	case q.leaderCommitIndex > 0 && st.Applied >= q.leaderCommitIndex, q.liveness.peerLacksMetadataQueries[st.Leader]:
+	case q.leaderAppliedIndex > 0 && st.Applied >= q.leaderAppliedIndex, q.liveness.peerLacksMetadataQueries[st.Leader]:
 		// The Router will have the new metadata before it receives this message. The metadata
 		// replica sends MetadataApplied first, and only then publishes the applied index that was
 		// checked above.
 		ctx.Send(ctx.Self(), metadataCaughtUpMsg{q.currentQueryID})
-	case q.leaderCommitIndex > 0:
+	case q.leaderAppliedIndex > 0:
 	case st.Leader == q.cfg.Replica.Node:
 		q.serveQuery(ctx, st.Leader, q.currentQueryID)
 	default:
@@ -138,11 +138,11 @@ func (c metadataQueryReply) OnAppliedIndex(applied raftcore.Index, err error) {
 	c.routerState.cfg.Sender.SendControl(c.requester, response)
 }
 
-// handleResponse records the commit index that the metadata leader returned. Responses to earlier
+// handleResponse records the applied index that the metadata leader returned. Responses to earlier
 // queries may be stale and are ignored.
 func (q *metadataFreshnessChecker) handleResponse(c *raftv1.Control) {
 	if c.GetQuestion() == q.currentQueryID {
-		q.leaderCommitIndex = raftcore.Index(c.GetCommit())
+		q.leaderAppliedIndex = raftcore.Index(c.GetCommit())
 	}
 }
 

@@ -70,7 +70,7 @@ type activeFetch struct {
 	electionDeadline   time.Time // zero unless a partition is waiting for an election
 
 	results                      []fetchResult
-	rejectedCount, electingCount int // number of results with rejected set, and with electing set
+	rejectedCount, electingCount int // results with rejected set, and with electionInProgress set
 	// Bytes of records found so far, including those released during a wait.
 	foundBytes     int
 	heldBytes      int // bytes of records that are currently in memory

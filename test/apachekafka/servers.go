@@ -31,7 +31,7 @@ func ToolCommand(ctx context.Context, lib, class string, args ...string) *exec.C
 	return exec.CommandContext(ctx, "java", slices.Concat(options, commonJVMOptions, []string{"org.apache.kafka.tools." + class}, args)...)
 }
 
-// Servers describes a Kafka cluster. Lib, Dir, DataDir, BrokerAddrs and ControllerAddrs are
+// Servers describes a Kafka cluster. JARDir, Dir, DataDir, BrokerAddrs and ControllerAddrs are
 // required.
 type Servers struct {
 	JARDir          string   // directory of the JAR files

@@ -65,17 +65,17 @@ func (e *batchEncoder) encode(header kmsg.RecordBatch) []byte {
 	return batch
 }
 
-// keyOrder generates key numbers from 0 to keys-1 in a fixed pseudorandom order, in constant
-// memory. The updates field is the number of times that each key occurs in one cycle of
-// keys*updates numbers.
+// keyOrder generates key numbers from 0 to keyCount-1 in a fixed pseudorandom order, in constant
+// memory. The updatesPerKey field is the number of times that each key occurs in one cycle of
+// keyCount*updatesPerKey numbers.
 type keyOrder struct {
 	keyCount, updatesPerKey uint64
 	counter                 uint64
 }
 
 // next returns the next key number. It maps a counter through a permutation of the numbers below a
-// power of two, and skips results that are not below keys*updates. The remaining results, modulo
-// keys, are the key numbers.
+// power of two, and skips results that are not below keyCount*updatesPerKey. The remaining results,
+// modulo keyCount, are the key numbers.
 func (o *keyOrder) next() uint64 {
 	length := o.keyCount * o.updatesPerKey
 	width := uint(bits.Len64(length))

@@ -65,7 +65,7 @@ func (r *results) bars() (bars []bar) {
 	return bars
 }
 
-// logAxis is a logarithmic chart axis that runs from 2^first to 2^last.
+// logAxis is a logarithmic chart axis that runs from 2^minExponent to 2^maxExponent.
 type logAxis struct{ minExponent, maxExponent float64 }
 
 // newLogAxis returns an axis that covers the ratios and goals of all bars. It also covers each

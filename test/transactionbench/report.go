@@ -32,13 +32,14 @@ const (
 // run has no samples.
 type report struct {
 	multiraftd, kafkaDefault, kafkaFsync systemResults
-	// Throughput of this build (index measured) and of the baseline build (index base).
+	// Throughput of this build (measuredIndex) and of the baseline build (baselineIndex).
 	throughputByBuild [2][]throughputSample
 }
 
 type systemResults struct {
 	latency [2][]latencySample // transaction protocol versions 1 and 2
-	// Throughput of transactional producers (index measured) and idempotent producers (index base).
+	// Throughput of transactional producers (measuredIndex) and idempotent producers
+	// (baselineIndex).
 	throughput      [2][]throughputSample
 	failoverSeconds []float64
 }

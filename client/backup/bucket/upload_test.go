@@ -55,7 +55,8 @@ func (l *requestLog) add(line string) {
 	l.lines = append(l.lines, line)
 }
 
-// wantLines checks that exactly the given lines have been logged since the previous call to want.
+// wantLines checks that exactly the given lines have been logged since the previous call to
+// wantLines.
 func (l *requestLog) wantLines(t *testing.T, lines ...string) {
 	t.Helper()
 	l.mu.Lock()

@@ -3,9 +3,10 @@
 // other systems (test/tools/peers).
 //
 // The load is closed-loop. Each client has a window, which is its limit on records in flight (the
-// Window setting divided by the number of clients), and waits while the window is full. With a
-// target rate, clients also follow a schedule, and the result reports how far they fell behind it.
-// That lag matters because the measured latency omits the time that a record waits to be sent.
+// InFlightRecordsMax setting divided by the number of clients), and waits while the window is full.
+// With a target rate, clients also follow a schedule, and the result reports how far they fell
+// behind it. That lag matters because the measured latency omits the time that a record waits to be
+// sent.
 //
 // A Generator (one per client) adds a record to its window and passes it to the Producer. When the
 // cluster responds, the Producer calls CompleteRecord, which removes the record from the window and

@@ -21,7 +21,7 @@ const (
 // are all at index 100.
 type fixture struct {
 	replicas                    map[raftcore.NodeID]*multiraftv1.ReplicaStatus
-	down, unresponsive, leaving []raftcore.NodeID // silent nodes run, but do not respond to node 1
+	down, unresponsive, leaving []raftcore.NodeID // unresponsive nodes run, but ignore node 1
 	onQuery                     func()
 }
 

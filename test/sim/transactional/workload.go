@@ -17,8 +17,8 @@ import (
 const (
 	inputTopicID    = 1 << 60 // larger than any real topic ID
 	firstProducerID = 1 << 41 // larger than any ID that the metadata group allocates
-	// instanceID is the group.instance.transactionalID of all consumers, so that each new consumer
-	// fences its predecessor.
+	// instanceID is the group.instance.id of all consumers, so that each new consumer fences its
+	// predecessor.
 	instanceID = "instance"
 )
 

@@ -23,7 +23,8 @@ type alterResult struct {
 	// them.
 	ReplicationFactor uint32 `json:"replicas,omitempty"`
 	Partitions        uint32 `json:"partitions,omitempty"`
-	// Settings and Compacting are omitted unless the command changed a setting or compaction.
+	// Settings and CompactionEnabled are omitted unless the command changed a setting or
+	// compaction.
 	Settings          topicSettings `json:"settings,omitempty"`
 	CompactionEnabled *bool         `json:"compacting,omitempty"`
 }

@@ -109,7 +109,7 @@ type Session struct {
 	// Cache.mu guards these fields.
 	nextEpoch int32
 	// reservedBytes is the memory counted against the cache's limits. It is the highest value that
-	// bytes has had, because Go's maps do not shrink.
+	// estimatedBytes has had, because Go's maps do not shrink.
 	reservedBytes int
 	idleElement   *list.Element // the element in Cache.idleSessions; nil while a request holds the session
 	releasedAt    time.Time

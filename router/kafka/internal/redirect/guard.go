@@ -54,7 +54,7 @@ type redirectEntry struct {
 type destination uint8
 
 const (
-	noDestination destination = iota // redirects are paused until the time in entry.at
+	noDestination destination = iota // redirects are paused until the time in redirectEntry.at
 	follower
 	leader
 )
