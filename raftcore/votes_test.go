@@ -123,8 +123,7 @@ func TestPiggybackedCommitRequiresMatchingEntry(t *testing.T) {
 			if hard := n.nodes[1].durableLog.hardState; hard.GetTerm() != st.Term || hard.GetVote() != st.Vote {
 				t.Errorf("on disk is %v, in force %+v", hard, st)
 			}
-			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit {
-				// Check log and not durableLog, because the commit index is not fsynced.
+			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit { // written, but not fsynced
 				t.Errorf("written is %v, in force %+v", hard, st)
 			}
 		})
