@@ -69,7 +69,7 @@ const (
 	compactionsMax        = 2
 	// When Pebble is the journal's index, it holds no large values, so its memtable size is divided
 	// by indexMemtableDivisor. A divisor of 16 would be too high: the more frequent flushes raise
-	// the p99 latency of small unbatched records by a fifth.
+	// the p99 latency of small unbatched records by 17%.
 	indexMemtableDivisor  = 8
 	indexMemtableBytesMin = 2 << 20
 	blobRewriteAge        = 5 * time.Minute
