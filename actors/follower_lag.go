@@ -22,7 +22,7 @@ import (
 // receives nothing from the follower. A Raft group without lag sends no extra messages.
 //
 // A quiesced follower can miss an election, if it is cut off from the new leader's node but not
-// from the old one's. A deposed leader therefore sends KIND_BEHIND with the new term.
+// from the old one's. A deposed leader therefore sends KIND_BEHIND with the next term.
 
 // newTermAnnouncementsMax is the number of times that a deposed leader announces the new term. It
 // repeats the announcement in case a message is lost.
@@ -161,15 +161,17 @@ func (t *followerLagTracker) notifyLaggingVoters(index raftcore.Index) {
 	}
 }
 
-// announceNewTerm sends the current term to the other voters, if this replica was recently deposed.
+// announceNewTerm notifies the other voters that this replica's term as leader is over, if it was
+// recently deposed. It announces the next term, which any later leader must reach. This replica's
+// current term may be too high: the others never reach it if this replica fails during a campaign.
 func (t *followerLagTracker) announceNewTerm() {
 	if t.newTermAnnouncementsLeft == 0 {
 		return
 	}
-	if term := t.raftCore.Status().Term; term > t.lastTermAsLeader {
+	if t.raftCore.Status().Term > t.lastTermAsLeader {
 		t.newTermAnnouncementsLeft--
 		for _, id := range t.appliedState.ConfState.GetVoters() {
-			t.sendLagNotice(raftcore.ReplicaID(id), FollowerLagNotice{Term: term})
+			t.sendLagNotice(raftcore.ReplicaID(id), FollowerLagNotice{Term: t.lastTermAsLeader + 1})
 		}
 	}
 }

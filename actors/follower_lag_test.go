@@ -118,6 +118,30 @@ func TestDeposedLeaderNotifiesQuiescedFollower(t *testing.T) {
 	g.wantInSync(true, false, false)
 }
 
+// A deposed leader may reach a term that the other replicas never learn, and then go down. They
+// elect a leader in a lower term, and its follower must still serve consumers.
+func TestFollowerInSyncAfterAbandonedTerm(t *testing.T) {
+	g := newFollowerFetchGroup(t, false)
+	for _, id := range []raftcore.NodeID{2, 3} {
+		g.nodes[id].dropsIncoming = func(e *raftv1.Envelope) bool { return e.GetFromReplica() == 1 }
+	}
+	abandonedTerm := g.nodes[1].status().Term + 10
+	g.nodes[1].queueForReplica(&InboundMessages{From: 2, Envelopes: []*raftv1.Envelope{{GroupId: uint64(testGroupID), FromReplica: 2, ToReplica: 1,
+		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: abandonedTerm}}})
+	g.runUntilIdle()
+	g.tick(1)
+	g.wantInSync(false, false, false) // both followers have received the deposed leader's notice
+
+	g.isolatedNodes[1] = true
+	isLeader := func(id raftcore.NodeID) bool { return g.nodes[id].status().Role == raftcore.Leader }
+	g.tickUntil("node 2 or 3 is the leader", func() bool { return isLeader(2) || isLeader(3) })
+	g.tick(lagDetectionTicksMax)
+	if term := g.nodes[2].status().Term; term >= abandonedTerm {
+		t.Fatalf("the new term is %d, want less than %d", term, abandonedTerm)
+	}
+	g.wantInSync(false, !isLeader(2), !isLeader(3))
+}
+
 type countingWatcher struct{ visibleChanges int }
 
 func (w *countingWatcher) ReplicaChanged(visible bool) {

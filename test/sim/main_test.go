@@ -200,6 +200,7 @@ var regressionSeeds = map[uint64]string{
 	6:    "actors: a receipt reported that no replica had fsynced the entry",
 	177:  "actors: a leader whose handover had failed went quiet without a look at the target that had come meanwhile",
 	216:  "actors: a leader with a stalled disk kept its followers quiet with appends",
+	649:  "actors: a follower waited forever for a term that a deposed leader had announced and then lost",
 	2333: "mrsim: a client asked the same paused node again and again",
 	2360: "mrsim: a leader whose disk has stalled was called healthy",
 	4254: "raftcore: two reigns in one term, by votes asked for before the candidate's own was synced",
