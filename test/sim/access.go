@@ -81,8 +81,8 @@ func (a *aclChecker) proposeACLChangesLoop() {
 		return
 	}
 	c := a.randomUserOrACLChange()
-	// In half of the cases, make the change conditional on the ACL revision (compare-and-swap). The
-	// expected revision comes from a random node.
+	// Half of the time, make the change a compare-and-swap: it applies only if the ACL revision has
+	// a given value. Take that value from a random node, which may be out of date.
 	if a.rnd.IntN(2) == 0 {
 		if n := a.sim.nodes[a.rnd.IntN(len(a.sim.nodes))]; n.up {
 			c.Revision = proto.Uint64(n.routerCore.Table().Meta.Access().Revision())
@@ -143,7 +143,7 @@ func (a *aclChecker) randomExistingACLs() (subset []*metav1.Rule) {
 }
 
 // proposeACLChange sends a change of users or ACLs to the metadata leader. It checks the result in
-// a later event, when the ACL model has applied the change too.
+// a later simulation event, so that the ACL model has applied the change by then.
 func (a *aclChecker) proposeACLChange(c *metav1.ChangeAccess) {
 	sim := a.sim
 	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}}, func(res actors.ProposeResult) {
@@ -202,8 +202,9 @@ func (a *aclChecker) compareWithModel(n *node, actual *metadata.Access, want *ac
 	}
 }
 
-// awaitACLPropagation waits up to aclStalenessMax until every node has the latest ACL revision and
-// has confirmed it with the metadata leader. A timeout is a violation.
+// awaitACLPropagation waits until every node has the latest ACLs, and has confirmed with the
+// metadata leader that they are current. The simulation fails if this takes longer than
+// aclStalenessMax.
 func (a *aclChecker) awaitACLPropagation() {
 	if a == nil || a.sim.violation != nil {
 		return
@@ -305,8 +306,8 @@ func (ac *authClient) authorize(n *node, op acl.Operation, resource acl.Resource
 	return err == nil
 }
 
-// connect logs in with the user's current password, unless the client has already logged in since
-// the node last started. It reports whether the client is connected.
+// connect logs in to node n with the user's current password. It skips the login if the client has
+// already logged in since n last started. It reports whether the client is connected.
 func (ac *authClient) connect(n *node) bool {
 	if l := ac.sessionByNode[n.id]; l != nil && l.incarnation == n.incarnation {
 		return true
@@ -357,9 +358,9 @@ func (ac *authClient) checkAuthzDecision(n *node, op acl.Operation, resource acl
 	}
 }
 
-// expectedACLsOn returns the users and ACLs that node n should have, given how much of the metadata
-// log it has applied. It returns nil if the node's metadata replica has not published its status
-// yet. The result is exact for a running node, because the node has processed all of its pending
+// expectedACLsOn returns the users and ACLs that node n should have at its applied index of the
+// metadata log. It returns nil if the node's metadata replica has not published its status yet. A
+// running node must match the result exactly, because the node has processed all of its queued
 // messages.
 func (a *aclChecker) expectedACLsOn(n *node) *aclState {
 	s := n.status(raftcore.MetadataGroup)
@@ -369,15 +370,15 @@ func (a *aclChecker) expectedACLsOn(n *node) *aclState {
 	return a.stateByLogIndex[s.Applied]
 }
 
-// aclStalenessMax returns how long the node may keep using superseded ACLs, in true simulated time.
-// It is aclChecker.aclStalenessMax, adjusted for the node's clock drift and for rounding to
-// milliseconds.
+// aclStalenessMax returns how long this node may keep using ACLs after they have changed. It
+// converts aclChecker.aclStalenessMax from the node's drifting clock to true time, and adds a
+// margin for rounding to milliseconds.
 func (n *node) aclStalenessMax() time.Duration {
 	return time.Duration(float64(n.sim.aclChecker.aclStalenessMax)/n.clock.drift) + 2*time.Millisecond
 }
 
-// describeNodeWithStaleACLs describes a node that lacks the latest ACL revision or has not
-// confirmed it with the metadata leader. It returns "" if there is no such node.
+// describeNodeWithStaleACLs describes a node that lacks the latest ACLs, or that has not confirmed
+// with the metadata leader that its ACLs are current. It returns "" if there is no such node.
 func (a *aclChecker) describeNodeWithStaleACLs() string {
 	l := a.sim.leaderOf(raftcore.MetadataGroup)
 	if l == nil {

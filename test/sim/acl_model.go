@@ -25,7 +25,8 @@ type aclState struct {
 	supersededAt time.Duration // when the next revision replaced this one; 0 if none has yet
 }
 
-// userAccount is a user. Deleting and recreating a user gives a different account.
+// userAccount is one user in the ACL model. Deleting and recreating a user gives a different
+// account.
 type userAccount struct {
 	createdRevision uint64 // revision at which the user was created
 	fakePassword    byte   // a single byte that stands in for the password
@@ -69,7 +70,8 @@ func (l *aclState) addUsersAndACLs(c *metav1.ChangeAccess) {
 	}
 }
 
-// isValid reports whether every deleted user exists and every new user name is valid.
+// isValid reports whether every user that c deletes exists, and every user that c adds has a valid
+// name.
 func (l *aclState) isValid(c *metav1.ChangeAccess) bool {
 	return !slices.ContainsFunc(c.GetGone(), func(name string) bool { _, known := l.accounts[name]; return !known }) &&
 		!slices.ContainsFunc(c.GetUsers(), func(u *metav1.User) bool { return u.GetName() == invalidUserName })

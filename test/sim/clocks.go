@@ -9,8 +9,8 @@ import (
 )
 
 // Most simulated clocks are accurate to within clockSkewMax, as under NTP. In some simulations one
-// node's clock is years off, from the start or for a while. In a Raft group of three, the two
-// correct clocks outvote it, so retention must not delete records early.
+// node's clock is years off, from the start or for a while. A Raft group of three then still has a
+// majority of correct clocks. Retention follows that majority, so it must not delete records early.
 
 // clockSkewMax is the largest error of a correct clock.
 const clockSkewMax = time.Second
@@ -64,9 +64,9 @@ func (c *wrongClockFault) isPlausibleTime(millis int64) bool {
 	return max(off, -off) < (year / 2).Milliseconds()
 }
 
-// checkEntryTimes checks the timestamps that a leader writes into log entries. A timestamp must not
-// be years off if the leader was able to identify the wrong clock. The leader can do so in a Raft
-// group of at least three voters, once it has received the time of every voter.
+// checkEntryTimes checks the timestamps that a leader writes into log entries. If one node's clock
+// is years off, the leader must not use that time once it can identify the wrong clock. It can do
+// so in a Raft group of at least three voters, after it has received the time of every voter.
 func (c *wrongClockFault) checkEntryTimes(n *node, env *raftv1.Envelope) {
 	l := c.sim.recordChecker.partitionByGroup[raftcore.GroupID(env.GetGroupId())]
 	if l == nil || c.nodeID == 0 || l.retention.hasFutureTimestamps {
@@ -86,9 +86,9 @@ func (c *wrongClockFault) checkEntryTimes(n *node, env *raftv1.Envelope) {
 	}
 }
 
-// eraseClockReadingsByRestart restarts nodes, so that they lose the correct clock readings that
-// they have received from their peers. This tests that they do not then trust the wrong clock. It
-// injects one of two faults:
+// eraseClockReadingsByRestart tests that nodes do not trust a wrong clock when they have few other
+// clocks to compare it with. It restarts nodes, so that they forget the correct clock readings from
+// their peers. It injects one of two faults:
 //   - All nodes restart, except the node with the wrong clock.
 //   - All nodes restart, and the outbound links of one node with a correct clock are cut.
 func (c *wrongClockFault) eraseClockReadingsByRestart() {
@@ -119,9 +119,9 @@ func (c *wrongClockFault) eraseClockReadingsByRestart() {
 	}
 }
 
-// clockFaultIsolationTime is how long eraseClockReadingsByRestart cuts a node's links. In that time
-// the other nodes can elect a leader, give up waiting for the isolated node's clock reading, and
-// enforce retention.
+// clockFaultIsolationTime is how long eraseClockReadingsByRestart isolates a node that has a
+// correct clock. It is long enough for the other nodes to elect a leader, stop waiting for that
+// node's clock reading, and delete expired records.
 const clockFaultIsolationTime = 4 * electionTimeout
 
 // nodeClock is a node's clock, with its drift and skew.
@@ -145,8 +145,8 @@ func (nc *nodeClock) SteadyMillis() int64 {
 	return int64(float64(nc.node.sim.eventLoop.now.Milliseconds()) * nc.drift)
 }
 
-// observePeerClock records whether a peer's clock is correct, based on the clock readings in a
-// frame from that peer. It updates peerClockCorrectSince.
+// observePeerClock reads the peer's clock values from frame f, and records in peerClockCorrectSince
+// whether that peer's clock is correct.
 func (nc *nodeClock) observePeerClock(from uint64, f *raftv1.Frame) {
 	for _, c := range f.GetControls() {
 		if c.GetTimeMs() == 0 {
@@ -161,8 +161,8 @@ func (nc *nodeClock) observePeerClock(from uint64, f *raftv1.Frame) {
 }
 
 // couldDetectWrongClock reports whether the node had enough information to detect a wrong clock at
-// the given time. The Raft group must have at least three voters, and the node must have received a
-// clock reading from every voter with a correct clock.
+// the given time, by comparing the voters' clocks. That takes at least three voters, and a clock
+// reading from every voter whose clock is correct.
 func (nc *nodeClock) couldDetectWrongClock(voters []raftcore.NodeID, at time.Duration) bool {
 	for _, v := range voters {
 		since, known := nc.peerClockCorrectSince[uint64(v)]

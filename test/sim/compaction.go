@@ -16,20 +16,20 @@ import (
 	"github.com/multiraftd/multiraftd/test/sim/compacted"
 )
 
-// compactionDriver runs a topic with keyed records, and keeps changing the topic's cleanup
-// settings. It passes the topic's log entries, reads and replicas to package compacted, which
-// checks them against a model. The topic is subject to the same faults as all other topics.
+// compactionDriver tests log compaction. It runs a topic with keyed records, and keeps changing the
+// topic's cleanup settings. Package compacted checks the topic's log entries, reads and replicas
+// against a model. The topic is subject to the same faults as all other topics.
 type compactionDriver struct {
 	sim       *simulation
 	rnd       *rand.Rand // nil if disabled
 	generator compacted.Generator
 
-	// keyMapBytes and compactedEntryBytesMax limit compaction's key map and the size of a pack (a
-	// Raft entry that holds compacted records). 0 means the production default.
+	// keyMapBytes limits the memory for compaction's map of record keys. compactedEntryBytesMax
+	// limits the size of a Raft entry that holds compacted records. 0 means the production default.
 	keyMapBytes, compactedEntryBytesMax int
 	cleanerBytesPerSecond               int64 // compaction's write rate limit; 0 means the production default
-	// writesOffsetGaps is true if a client appends batches that specify their own offsets and skip
-	// some, as a restore from a backup does.
+	// writesOffsetGaps is true if a simulated client appends batches with explicit offsets, and
+	// leaves gaps between these offsets. A restore from a backup appends such batches.
 	writesOffsetGaps   bool
 	lastSparseRecordID uint64
 	// cleanerBytesRead is the total number of bytes that compaction had read on all nodes at the
@@ -39,8 +39,9 @@ type compactionDriver struct {
 	topic        *trackedTopic // nil until the topic's creation is requested
 	model        *compacted.Topic
 	modelByGroup map[raftcore.GroupID]*compacted.Partition
-	// holdVersion7Until is the time until which shouldHoldClusterVersion7 holds a rolling upgrade
-	// at cluster version 7. It is 0 until that time has been chosen.
+	// holdVersion7Until is the time until which a rolling upgrade pauses at cluster version 7, the
+	// last version without compaction. It is 0 until shouldHoldClusterVersion7 has chosen that
+	// time.
 	holdVersion7Until time.Duration
 }
 
@@ -62,7 +63,7 @@ func newCompactionDriver(sim *simulation, seed uint64) compactionDriver {
 		d.compactedEntryBytesMax = min(d.compactedEntryBytesMax, sim.config.entryBytesMax)
 	}
 	if rnd.IntN(2) == 0 {
-		d.keyMapBytes = 1 + rnd.IntN(400) // enough for a key map of 1 to 20 keys
+		d.keyMapBytes = 1 + rnd.IntN(400) // memory for only 1 to 20 keys per compaction run
 	}
 	if rnd.IntN(3) == 0 {
 		d.cleanerBytesPerSecond = 2000 + rnd.Int64N(10_000)
@@ -79,7 +80,7 @@ func (d *compactionDriver) createTopicAndStartClients() {
 	}
 	var config *metav1.TopicConfig
 	if s := d.generator.Settings(); sim.upgrade.rnd != nil {
-		// The version before the upgrade has no topic settings.
+		// In a rolling upgrade the cluster starts on an old version, which has no topic settings.
 		d.model, config = compacted.NewTopic(nil, false)
 	} else {
 		d.model, config = compacted.NewTopic(&s, s.Policy != compacted.Delete && d.rnd.IntN(8) > 0)
@@ -156,9 +157,10 @@ func (d *compactionDriver) onEntryApplied(n *node, g raftcore.GroupID, a *compac
 	}
 }
 
-// leaderClockMillisMax returns an upper bound on the current time as any leader computes it from
-// the voters' clocks, in Unix milliseconds. The bound is higher if a node has a wrong clock. As
-// leader, that node must extrapolate its peers' clocks, which is less accurate.
+// leaderClockMillisMax returns the latest time that any leader can take for the current time, in
+// Unix milliseconds. A leader derives the current time from the clocks of all voters. The bound is
+// higher if one node has a wrong clock: as leader, that node must estimate its peers' clocks, which
+// is less accurate.
 func (d *compactionDriver) leaderClockMillisMax() int64 {
 	latest := d.sim.eventLoop.now + clockSkewMax
 	if d.sim.wrongClockFault.nodeID != 0 {
@@ -167,9 +169,10 @@ func (d *compactionDriver) leaderClockMillisMax() int64 {
 	return startUnixMillis + latest.Milliseconds()
 }
 
-// checkReplica checks a replica of the compacted topic, and ignores other topics. In the truncated
-// part of its Raft log, the replica must keep exactly the entries that hold compacted records. If
-// readsRecords is set, checkReplica also compares all of the replica's records with the model.
+// checkReplica checks a replica of the compacted topic, and ignores other topics. At Raft indexes
+// up to lastTruncated, the replica must still store the entries that hold compacted records, and no
+// others. If readsRecords is set, checkReplica also compares all of the replica's records with the
+// model.
 func (d *compactionDriver) checkReplica(n *node, v store.View, g raftcore.GroupID, generation uint64, lastTruncated raftcore.Index, readsRecords bool) {
 	model := d.modelByGroup[g]
 	if model == nil {
@@ -209,8 +212,8 @@ func (d *compactionDriver) checkRecovered(kv *store.MemKV, l *observedPartition,
 	}))
 }
 
-// withReplicaSource opens a read view of a store, and calls f with a compacted.ReplicaView that
-// reads the replica of Raft group g from that view.
+// withReplicaSource calls f with a view of the replica of Raft group g. The view reads from the
+// store view that openView returns.
 func withReplicaSource(openView func() (store.View, error), g raftcore.GroupID, f func(compacted.ReplicaView) error) error {
 	v, err := openView()
 	if err != nil {
@@ -223,9 +226,10 @@ func withReplicaSource(openView func() (store.View, error), g raftcore.GroupID, 
 	return errors.Join(err, v.Close())
 }
 
-// uncompactedLog returns a partition's log as it would be without compaction, taken from the model.
-// It also checks the acknowledged records against the model. isDense is false if the log may have
-// offset gaps, which package history cannot check.
+// uncompactedLog returns the start offset and the record IDs that a partition's log would have
+// without compaction. It takes them from the model, and also checks the acknowledged records
+// against the model. isDense is false if the log may have offset gaps. The checker in package
+// history cannot handle such a log.
 func (d *compactionDriver) uncompactedLog(l *observedPartition) (start raftcore.Offset, ids []uint64, isDense bool) {
 	s := l.compactionModel.Summary()
 	for offset, id := range l.compactionModel.RecordIDs() {
@@ -267,8 +271,9 @@ func (d *compactionDriver) alterSettings(c compacted.SettingsChange) {
 			return
 		}
 		d.topic.reloadConfigOnLeaders(func() {
-			// Acknowledge in a later event. The model learns of applied entries from the status
-			// that the leader publishes, and the leader responds before it publishes that status.
+			// Record the acknowledgment in a later simulation event, because the model does not
+			// know of this entry yet. The model learns of applied entries from the leader's
+			// published status, and the leader responds before it publishes.
 			sim.eventLoop.scheduleAfter(0, func() {
 				d.model.AcknowledgeChange(res.EntryPosition.Index)
 				sim.recordFault(cleanupSettingsAltered, "the settings of topic %d at index %d are acknowledged", d.topic.topicID, res.EntryPosition.Index)
@@ -277,9 +282,9 @@ func (d *compactionDriver) alterSettings(c compacted.SettingsChange) {
 	})
 }
 
-// shouldHoldClusterVersion7 reports whether a rolling upgrade must stay at cluster version 7, the
-// last version without compaction. While the upgrade waits, shouldHoldClusterVersion7 gives the
-// topic the compact policy. A policy that was set at version 7 must not start compaction, even
+// shouldHoldClusterVersion7 reports whether a rolling upgrade must pause at cluster version 7, the
+// last version without compaction. During the pause, it sets the topic's cleanup policy to
+// "compact". This tests that a policy that was set at version 7 does not start compaction, even
 // after the upgrade.
 func (d *compactionDriver) shouldHoldClusterVersion7(current raftcore.Version) bool {
 	if d.topic == nil {
@@ -298,10 +303,10 @@ func (d *compactionDriver) shouldHoldClusterVersion7(current raftcore.Version) b
 	return d.sim.eventLoop.now < d.holdVersion7Until
 }
 
-// maybeDisturbCompaction sometimes interferes with a compaction in progress. It is called each time
-// an actor on node n has run. If compaction has read data since the last call, it may repeat an old
-// compaction command or switch the topic to the delete policy. Either request races with the next
-// compaction command.
+// maybeDisturbCompaction sometimes sends a request that races with a compaction in progress. The
+// request either repeats an old compaction command or switches the topic to the delete policy. The
+// function is called each time an actor on node n has run, and acts only if compaction has read
+// data since the last call.
 func (d *compactionDriver) maybeDisturbCompaction(n *node) {
 	if d.topic == nil {
 		return
@@ -320,8 +325,8 @@ func (d *compactionDriver) maybeDisturbCompaction(n *node) {
 	}
 }
 
-// repeatOldCommand proposes an earlier compaction command again, if node n is the leader. This
-// simulates a delayed command from a former leader, which must have no effect.
+// repeatOldCommand proposes an already applied compaction command again, if node n leads the
+// partition. This simulates a delayed command from a former leader, which must have no effect.
 func (d *compactionDriver) repeatOldCommand(n *node) {
 	l := d.topic.partitions[d.rnd.IntN(len(d.topic.partitions))]
 	if old := l.compactionModel.AppliedCommands(); len(old) > 0 && n == d.sim.leaderOf(l.group) {
@@ -330,8 +335,8 @@ func (d *compactionDriver) repeatOldCommand(n *node) {
 	}
 }
 
-// appendSparseBatchLoop appends sparse batches until the fault phase ends. A sparse batch specifies
-// its own offsets and leaves gaps, as a restore from a backup does. The partition may refuse a
+// appendSparseBatchLoop repeatedly appends batches with explicit offsets and gaps between them, as
+// a restore from a backup does. It runs until fault injection ends. The partition may refuse a
 // batch, because another producer may have used those offsets first.
 func (d *compactionDriver) appendSparseBatchLoop(l *observedPartition) {
 	sim := d.sim
@@ -363,12 +368,13 @@ func (d *compactionDriver) appendSparseBatchLoop(l *observedPartition) {
 }
 
 const (
-	// compactionPassTimeout is how long a healthy cluster may take to complete the next compaction
-	// pass or to remove the last tombstones. It allows for the minute that a node waits after a
-	// compaction error.
+	// compactionPassTimeout is how long a healthy cluster may take to finish one compaction run, or
+	// to remove the last tombstones. It is longer than the one-minute backoff after a compaction
+	// error.
 	compactionPassTimeout = 120 * time.Second
-	// finalCompactionPassesMax limits how many compaction passes awaitCompacted waits for. A topic
-	// can need many passes if the cleaner's key map is configured to be tiny.
+	// finalCompactionPassesMax limits how many compaction runs awaitCompacted waits for. One run
+	// handles only as many keys as fit in its key map, so a topic needs many runs if that map is
+	// configured to be tiny.
 	finalCompactionPassesMax = 8
 )
 
@@ -381,13 +387,14 @@ func (d *compactionDriver) awaitCompacted() {
 	}
 	s, isCompacting := d.model.LatestSettings()
 	if s.Policy == compacted.Compact && !isCompacting {
-		// Compaction is off although the policy is "compact". Check that setting the same policy
-		// again does not turn compaction on.
+		// The cleanup policy is "compact", but compaction is switched off by a separate flag. Set
+		// the same policy again, to check that this alone does not switch compaction on.
 		d.awaitSettingsAltered(compacted.SettingsChange{Settings: d.generator.FastCompactionSettings()})
 		sim.eventLoop.runUntil(sim.eventLoop.now + 2*electionTimeout)
 	}
-	// New settings restart the cleaner, which compacts the topic. Sometimes keep the current
-	// settings, to check that the cleaner also resumes without a restart.
+	// Switch to settings that compact everything quickly. This also restarts the cleaner (the
+	// compaction worker). If the current settings already compact everything, keep them half of the
+	// time, to check that compaction also finishes without that restart.
 	if !isCompacting || !s.CompactsEverything() || d.rnd.IntN(2) == 0 {
 		s = d.generator.FastCompactionSettings()
 		d.awaitSettingsAltered(compacted.SettingsChange{Settings: s, Compacting: new(true)})
@@ -420,7 +427,7 @@ func (d *compactionDriver) hasFarFutureTimestamp() bool {
 	})
 }
 
-// awaitSettingsAltered proposes a change of the topic's settings repeatedly, until the change is
+// awaitSettingsAltered proposes the settings change c for the topic repeatedly, until it is
 // committed.
 func (d *compactionDriver) awaitSettingsAltered(c compacted.SettingsChange) {
 	for end := d.sim.eventLoop.now + convergeTimeout; d.sim.violation == nil; {

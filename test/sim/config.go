@@ -17,12 +17,12 @@ type simConfig struct {
 	frameLossPerMille, frameDuplicatePerMille  uint64
 	frameDelayMax                              time.Duration
 	lateFramePerMille                          uint64
-	// Chance that a duplicated frame arrives after a long delay.
+	// lateDuplicatePerMille is the chance that a duplicated frame arrives after a long delay.
 	lateDuplicatePerMille uint64
 	reorderFrames         bool
 	clockDrifts           []float64
 	clockSkews            []time.Duration
-	// Longest disk commit time of each node, without faults.
+	// diskLatencyMaxByNode is the longest disk commit time of each node, without faults.
 	diskLatencyMaxByNode           []time.Duration
 	entryCacheBytes, entryBytesMax int // 0 means the production default
 	snapshots                      snapshotConfig
@@ -87,7 +87,8 @@ func randomConfig(rnd *rand.Rand) simConfig {
 		s.faultWeights[leadershipTransferred] += 3
 	}
 	if s.nodes > s.replicationFactor && rnd.IntN(3) > 0 {
-		// A node is free to receive replicas, so move partitions more often.
+		// A partition move needs a node without a replica of that partition. There is such a node,
+		// so move partitions more often.
 		s.faultWeights[partitionMoved] += 4
 	}
 	return s
@@ -98,9 +99,10 @@ func randomConfig(rnd *rand.Rand) simConfig {
 type snapshotConfig struct {
 	// metadataLogRetention is the retention of the metadata log. It is so short that a lagging
 	// replica needs a snapshot.
-	metadataLogRetention                    actors.Keep
-	chunkBytes                              int    // small, so that a snapshot has many chunks
-	chunkLossPerMille, chunkCorruptPerMille uint64 // chance per chunk of a broken stream, or a bit flip
+	metadataLogRetention actors.Keep
+	chunkBytes           int // small, so that a snapshot has many chunks
+	// Chance per chunk of a broken stream, and of a flipped bit.
+	chunkLossPerMille, chunkCorruptPerMille uint64
 	metadataCommandIntervalMax              time.Duration
 }
 

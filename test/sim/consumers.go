@@ -14,9 +14,10 @@ import (
 // consumerGroup simulates one consumer group and checks its coordinator's responses. The members
 // share a fictitious topic, because only assignments and committed offsets matter, not records.
 type consumerGroup struct {
-	sim                  *simulation
-	rnd                  *rand.Rand
-	coordinatorRaftGroup raftcore.GroupID // the coordinator's Raft group; 0 until it is created
+	sim *simulation
+	rnd *rand.Rand
+	// The Raft group of this consumer group's coordinator; 0 until it is created.
+	coordinatorRaftGroup raftcore.GroupID
 	members              []*consumerMember
 	createdMemberCount   int
 	stopped              bool
@@ -211,10 +212,11 @@ type offsetCommit struct {
 	rejected        bool
 }
 
-// checkFetchedCommit checks the result of an OffsetFetch that was sent at sentAt. tag is the
-// metadata of the offset commit that the fetch returned. That commit must be the latest one
-// acknowledged before sentAt, or be concurrent with it. The result describes the violation, or is
-// "" if there is none.
+// checkFetchedCommit checks that an OffsetFetch request did not return a stale offset commit. It
+// returns a description of the violation, or "".
+//
+// The request was sent at sentAt, and tag is the metadata string of the commit that it returned.
+// That commit must be the latest one acknowledged before sentAt, or be concurrent with it.
 func (r *offsetCommitHistory) checkFetchedCommit(tag string, sentAt time.Duration) (problem string) {
 	i := slices.IndexFunc(r.commits, func(c *offsetCommit) bool { return c.uniqueMetadata == tag })
 	switch {

@@ -65,16 +65,17 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 		return
 	}
 	s := l.status(g)
-	// At most one voter, unavailableVoter, gets corruption that can stop its replica. 0 means that
-	// no voter does.
+	// unavailableVoter is the only voter that gets corruption severe enough to stop its replica. It
+	// is 0 if no voter gets such corruption.
 	unavailableVoter := raftcore.NodeID(0)
 	if !cr.hasCorruptReplica(g) && rnd.IntN(2) == 0 && !cr.jointQuorumNeedsAllVoters(g) {
 		unavailableVoter = s.Voters[rnd.IntN(len(s.Voters))]
 	}
 	sharedIndex := s.FirstIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstIndex+2)))
 	if packs := sim.compaction.compactedEntryIndexes(g); len(packs) > 0 && rnd.IntN(2) == 0 {
-		// Corrupt a pack (a Raft entry that holds compacted records). Packs usually precede the
-		// first index of the Raft log.
+		// Corrupt a Raft entry that holds compacted records (a pack). Such entries are kept when
+		// the Raft log is truncated, so they are usually below the range that sharedIndex was
+		// chosen from.
 		sharedIndex = packs[rnd.IntN(len(packs))]
 	}
 	if unavailableVoter != 0 && rnd.IntN(2) == 0 {
@@ -88,8 +89,8 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	}
 }
 
-// jointQuorumNeedsAllVoters reports whether any replica of g is still in a joint configuration with
-// fewer than three outgoing voters. Losing one of these voters would lose the quorum.
+// jointQuorumNeedsAllVoters reports whether any replica of g is in a joint configuration whose old
+// half has only one or two voters. That half has no quorum if it loses a single voter.
 func (cr *corruptionInjector) jointQuorumNeedsAllVoters(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(cr.sim.nodes, func(n *node) bool {
 		s, err := store.InspectReplica(n.memStore.SyncedView(), g)
@@ -111,10 +112,11 @@ type corruptionSpec struct {
 }
 
 // corruptAllButOneVoter tests that a replica is not deleted while it holds the last intact copy of
-// an entry. It corrupts the entry at sharedIndex on every voter except replacedNode. On
-// replacedNode it corrupts the next entry beyond repair, which forces a replacement of that
-// replica. The other voters detect their corruption late, usually after the replacement has
-// started.
+// an entry. It corrupts two entries:
+//   - The entry at sharedIndex, on every voter except replacedNode. These voters detect the
+//     corruption late, usually after the replacement below has started.
+//   - The next entry, on replacedNode only. This corruption cannot be repaired, so the cluster must
+//     replace the replica on replacedNode.
 func (cr *corruptionInjector) corruptAllButOneVoter(leader *actors.Status, sharedIndex raftcore.Index, replacedNode raftcore.NodeID) {
 	for _, id := range leader.Voters {
 		c := corruptionSpec{firstIndex: sharedIndex, lastIndex: sharedIndex, scrubDelay: 10 * electionTimeout}
@@ -127,9 +129,10 @@ func (cr *corruptionInjector) corruptAllButOneVoter(leader *actors.Status, share
 	}
 }
 
-// corruptRandomRange corrupts a few consecutive log entries on node n. About half of the time the
-// range starts at sharedIndex, so that the same entries are corrupt on several nodes. leader is the
-// status of the Raft group's leader.
+// corruptRandomRange corrupts a few consecutive log entries on node n. Unless mayStop is set, the
+// range starts at sharedIndex half of the time, so that the same entries are corrupt on several
+// nodes. mayStop allows corruption that stops the replica. leader is the status of the Raft group's
+// leader.
 func (cr *corruptionInjector) corruptRandomRange(n *node, leader *actors.Status, sharedIndex raftcore.Index, mayStop bool) {
 	rnd := cr.rnd
 	s, err := store.InspectReplica(n.memStore.SyncedView(), leader.Group)
@@ -156,8 +159,8 @@ func (cr *corruptionInjector) applyCorruption(n *node, leader *actors.Status, c 
 	if err != nil || !slices.Contains(leader.VoterIDs, s.Replica) {
 		return
 	}
-	// An entry must also exist in the view that includes unsynced writes, because such a write may
-	// already have deleted it.
+	// Corrupt only entries that exist both in the fsynced data and in this view, which includes
+	// unsynced writes. An unsynced write may already have deleted an entry.
 	live := n.corruptValues.viewIncludingUnsyncedWrites()
 	defer live.Close()
 	hit := 0
@@ -248,10 +251,10 @@ func (cr *corruptionInjector) hasCorruptReplica(g raftcore.GroupID) bool {
 	})
 }
 
-// recordReplicaReplaced removes a corrupt replica from replicasAwaitingReplacement once a majority
-// has durably stored a membership that excludes it. A committed membership change is not enough:
-// the commit index is not fsynced immediately, so the old membership can return if all nodes lose
-// power.
+// recordReplicaReplaced removes corrupt replicas that have left their Raft group from
+// replicasAwaitingReplacement. It does so only once a majority has durably stored the new
+// membership. A committed membership change is not enough: the commit index is not fsynced
+// immediately, so the old membership can return if all nodes lose power.
 func (cr *corruptionInjector) recordReplicaReplaced(s *actors.Status) {
 	if !s.Told || cr.sim.membershipChecker.latestStatus[s.Group] != s {
 		return
@@ -276,8 +279,8 @@ func (cr *corruptionInjector) wasEverCorruptOn(n *node, g raftcore.GroupID) bool
 // marked as corrupt.
 func (cr *corruptionInjector) checkCorruptReplicaStaysDown(n *node, s *actors.Status) {
 	key := replicaKey{s.Group, s.Replica}
-	// If the repair of a corrupt replica has stalled, the controller may replace the replica at any
-	// time.
+	// Once the repair of a corrupt replica has stalled, the cluster may replace that replica at any
+	// time. Count it as awaiting replacement from now on.
 	if s.Repair == actors.RepairStalled {
 		cr.replicasAwaitingReplacement[key] = true
 	}
@@ -292,8 +295,8 @@ func (cr *corruptionInjector) checkCorruptReplicaStaysDown(n *node, s *actors.St
 }
 
 // checkCorruptReplicasTombstoned checks that every replica that is marked corrupt on disk also has
-// a tombstone (a marker that the replica is deleted). Older builds ignore the corruption mark, so
-// only the tombstone keeps them from running the replica.
+// a deletion marker (tombstone). Older multiraftd versions ignore the corruption mark. After a
+// downgrade, only the tombstone would keep the replica from running.
 func (cr *corruptionInjector) checkCorruptReplicasTombstoned(n *node) {
 	v := n.memStore.SyncedView()
 	defer v.Close()
@@ -323,8 +326,9 @@ func (cr *corruptionInjector) maybeCrashBeforeReplacement(n *node) {
 	})
 }
 
-// handleReadError notifies the replica of corruption that a client read has found, as the gRPC
-// services do. It returns true if err was caused by injected corruption.
+// handleReadError handles an error from a client's read. If the read found corrupt data, it
+// notifies the replica, as the real gRPC services do. It returns true if err was caused by injected
+// corruption.
 func (cr *corruptionInjector) handleReadError(n *node, g raftcore.GroupID, err error) bool {
 	if errors.Is(err, store.ErrDamaged) && cr.wasEverCorruptOn(n, g) {
 		n.routerCore.Dispatch(dispatch.Routed{Group: g, Msg: &actors.CorruptionDetected{Err: err}})

@@ -19,13 +19,15 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// In the disaster scenario, most nodes permanently lose their disks. A network split comes first,
-// so the surviving disks may be stale. The scenario then applies the steps of "multiraftd recover"
-// to the survivors and restarts them. Finally the lost nodes return with their old disks. The
-// scenario checks that:
+// In the disaster scenario, most nodes permanently lose their disks. The steps are:
+//  1. The network splits, so that the surviving disks may be stale.
+//  2. The disks are lost.
+//  3. The survivors are recovered, as by "multiraftd recover", and restarted.
+//  4. The lost nodes unexpectedly return with their old disks.
 //
-//   - Every record that clients observed survives, if it is below the offset that the recovery
-//     report guarantees.
+// The scenario checks that:
+//   - Every record that clients observed survives, if it is below the offset that the recovery plan
+//     reports as safe.
 //   - A Raft group that kept a majority of its disks loses no observed record.
 //   - Every Raft group elects a leader in an unused term and accepts appends.
 //   - No survivor ever follows a lost node that has returned.
@@ -43,7 +45,8 @@ func seedRunsDisasterScenario(seed uint64) bool { return rand.New(rand.NewPCG(se
 func runDisasterScenario(seed uint64, logLine func(string)) sweep.Result {
 	sim := newSimulation(seed, logLine)
 	r := sweep.Result{Seed: seed}
-	// Skip rolling upgrade seeds: the previous build does not support recovery.
+	// Skip seeds that simulate a rolling upgrade, because the old version does not support disaster
+	// recovery.
 	if sim.upgrade.rnd == nil {
 		sim.config.faultPhaseDuration /= 2
 		sc := &standardScenario{sim: sim}
@@ -131,9 +134,11 @@ func (ds *disasterScenario) isolateSurvivors() (survivors []*node) {
 	return survivors
 }
 
-// planRecovery returns the disaster recovery plan, or nil if there is nothing to recover. It builds
-// the plan twice. The first plan only provides the list of lost nodes. That list must come from the
-// survivors' metadata, which may not include every simulated node.
+// planRecovery returns the disaster recovery plan, or nil if there is nothing to recover.
+//
+// BuildPlan needs the list of lost nodes as the survivors' metadata knows them, and that metadata
+// may not include every simulated node. planRecovery therefore builds a first plan only to get this
+// list, and then builds the real plan.
 func planRecovery(reports []*recovery.Report) (*recovery.Plan, error) {
 	plan, err := recovery.BuildPlan(reports, nil)
 	// There is nothing to recover if the surviving nodes joined too recently to have any metadata.
@@ -144,8 +149,8 @@ func planRecovery(reports []*recovery.Report) (*recovery.Plan, error) {
 		return nil, err
 	}
 	var lost []raftcore.NodeID
-	// NodesWithoutReport includes nodes that the metadata lists as joined, but that never received
-	// the response to their join request.
+	// Treat every node that sent no recovery report as lost. This includes a node that the metadata
+	// lists as joined, but that never received the response to its join request.
 	for _, n := range plan.NodesWithoutReport {
 		lost = append(lost, n.ID)
 	}

@@ -20,14 +20,14 @@ var (
 	errNodeDown = errors.New("the node is down")
 )
 
-// disk wraps a node's store from one node start to the next crash, and injects I/O faults. Fields
-// such as readsUntilError count down the operations before a fault; 0 means that no fault is
-// scheduled.
+// disk wraps a node's key-value store and injects I/O faults. Each start of the node creates a new
+// disk. Fields such as readsUntilError count down the operations before a fault; 0 means that no
+// fault is scheduled.
 type disk struct {
 	node        *node
 	incarnation int
 
-	commitsUntilError  int // -1 once the write error has been injected
+	commitsUntilError  int // countdown to a write error; -1 once that error has been injected
 	readsUntilError    int
 	commitsUntilCrash  int // the node loses power during the commit that brings this to 0
 	slowDiskLatencyMax time.Duration
@@ -149,8 +149,9 @@ func (d *disk) scheduleAfterLatency(f func()) {
 	sim.eventLoop.scheduleAfter(d.nextWriteLatency(), func() { d.dispatcher.Schedule(f) })
 }
 
-// nextWriteLatency returns the simulated disk delay before the log writer runs next. In the
-// overload scenario, the delay grows with the number of commits that the log writer made last time.
+// nextWriteLatency returns the simulated disk delay before the node's log writer runs again. In the
+// overload scenario, the delay grows with the number of disk commits in the log writer's previous
+// run.
 func (d *disk) nextWriteLatency() time.Duration {
 	sim := d.node.sim
 	if sim.processingCosts != nil {
@@ -183,8 +184,9 @@ func (d *disk) healthy() bool {
 	return d.slowDiskLatencyMax == 0 && d.stalledUntil <= d.node.sim.eventLoop.now && d.node.sim.eventLoop.now-d.healthySince >= faultFreeDurationMin
 }
 
-// In many simulations the nodes' disks use the journal, as in production. Each node then also
-// writes to a plain MemKV, and both stores must have the same contents after every restart.
+// In many simulations the nodes store Raft entries in a journal (append-only files), as in
+// production. Each node then also writes the same data to a plain in-memory store (store.MemKV).
+// Both stores must have the same contents after every restart.
 
 // seedUsesJournal decides whether the simulated disks store Raft entries in journal files.
 // Simulations of a rolling upgrade never do, because they start with a version that has no journal.
@@ -192,7 +194,8 @@ func seedUsesJournal(seed uint64, u *rollingUpgrade) bool {
 	return u.rnd == nil && rand.New(rand.NewPCG(seed, 15)).IntN(3) > 0
 }
 
-// Journal sizes, kept small so that there are many segments and many journaled values.
+// The journal is the set of append-only files that hold Raft entries. These sizes are small, so
+// that a simulation creates many segment files and stores even short values in the journal.
 const (
 	journalSegmentBytes    = 16 << 10
 	journaledValueBytesMin = 32
@@ -231,8 +234,8 @@ func (n *node) openJournal() {
 		n.journaledDisk = j
 		return
 	}
-	// If the process exited without a power loss, the journal files are intact, but the index loses
-	// its unflushed writes.
+	// Without a power loss, the journal files are intact after the process exits. The key-value
+	// store that indexes them still loses its unflushed writes.
 	if !j.crashed {
 		j.indexStore = j.indexStore.Crash(nil)
 		j.open()
@@ -268,8 +271,8 @@ func (j *journaledDisk) commit(b *store.Batch, sync bool) {
 	}
 }
 
-// runRandomBackgroundTask runs one of the journal's background tasks at random. The tasks are
-// recording on disk how far the journal is fsynced, flushing, and garbage collection.
+// runRandomBackgroundTask runs one of the journal's background tasks at random: a flush, a garbage
+// collection, or writing down the position up to which the journal is fsynced.
 func (j *journaledDisk) runRandomBackgroundTask() error {
 	switch j.rnd.IntN(4) {
 	case 0:
@@ -367,7 +370,8 @@ var errDiskFull = errors.New("the disk is nearly full")
 const fillMostDisksPerMille = 500
 
 // fillDisks fills either n's disk or the disks of all other nodes for a while. A node with a full
-// disk rejects client appends, and sometimes also the entries that its leaders replicate to it.
+// disk rejects client appends. Sometimes the disk is so full that the node also rejects replicated
+// entries.
 func (ds *diskFullInjector) fillDisks(n *node) {
 	sim := ds.sim
 	level, length := actors.SpaceLow, sim.randomDuration(100*time.Millisecond, 5*time.Second)
@@ -379,7 +383,7 @@ func (ds *diskFullInjector) fillDisks(n *node) {
 		return
 	}
 	length += diskFullReportDelayMax // Give n time to learn about all the full disks.
-	// Fill every disk except n's. If n is a leader, it then has free space while a majority of its
+	// Fill every disk except n's. This tests a leader that has free space while a majority of its
 	// voters has none.
 	for _, m := range sim.nodes {
 		if m != n {
@@ -406,9 +410,9 @@ func (ds *diskFullInjector) fillOneDisk(n *node, level actors.SpaceLevel, length
 // endDiskFullFault ends a full-disk fault.
 func (n *node) endDiskFullFault() { n.diskSpace.Set(actors.SpaceEnough) }
 
-// rejectsAppend mimics the gRPC service's disk space check: a leader rejects an append if its own
-// disk or a majority of the voters' disks is full. It returns false on a follower, which does not
-// forward appends in the simulation.
+// rejectsAppend reports whether node n rejects an append to g for lack of disk space. As in the
+// real gRPC service, a leader does so if its own disk or a majority of the voters' disks is full.
+// The result is false on a follower, because simulated followers do not forward appends.
 func (ds *diskFullInjector) rejectsAppend(n *node, g raftcore.GroupID) bool {
 	s := n.status(g)
 	if s == nil || s.Role != raftcore.Leader {

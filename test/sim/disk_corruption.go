@@ -77,7 +77,8 @@ func (v *corruptView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte
 	return errors.Join(damage, err)
 }
 
-// entryKey returns the key of a log entry; see the layout in package store.
+// entryKey returns the store key of log entry i of Raft group g. Package store defines the key
+// format.
 func entryKey(g raftcore.GroupID, generation uint64, i raftcore.Index) string {
 	prefix := store.StateMachineKeyPrefix(g, generation)
 	prefix[len(prefix)-1] = 'L'
@@ -108,8 +109,9 @@ func (cv *corruptValueTracker) checkIntact(key string) error {
 	if !l.unrepairable {
 		damage.Key = []byte(key)
 	} else if !cv.isKeyInCurrentGeneration(key) {
-		// The value belongs to a deleted replica of this Raft group. Skip the corruption callback:
-		// the error has no key, so the node would wrongly mark its current replica as corrupt.
+		// The value belongs to an earlier, deleted replica of this Raft group. Do not call the
+		// corruption callback. The error names only the Raft group and no key, so the node would
+		// wrongly mark its current replica as corrupt.
 		return damage
 	}
 	if cv.node.up && cv.node.disk.onCorruption != nil {

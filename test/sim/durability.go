@@ -14,8 +14,9 @@ import (
 // durabilityChecker checks that a node fsyncs its Raft votes and log entries before it acknowledges
 // them. It also validates the node's disk at every start.
 type durabilityChecker struct {
-	node                  *node
-	replicasOnDiskAtStart map[raftcore.GroupID]store.ReplicaSummary // the disk's state at node start
+	node *node
+	// The replicas that were on disk when the node started.
+	replicasOnDiskAtStart map[raftcore.GroupID]store.ReplicaSummary
 	// highestHostedReplicaID holds, per Raft group, the highest replica ID that this node has ever
 	// hosted.
 	highestHostedReplicaID map[raftcore.GroupID]raftcore.ReplicaID
@@ -93,9 +94,9 @@ func (dc *durabilityChecker) checkFsyncedBeforeResponse(env *raftv1.Envelope) {
 	}
 }
 
-// isSenderDeleted reports whether the replica that sent env has already been deleted from disk.
-// This happens when a single store commit holds both the deletion and the write that env
-// acknowledges.
+// isSenderDeleted reports whether the replica that sent the Raft response env has already been
+// deleted from disk. This happens when one store commit both writes the data that env acknowledges
+// and deletes the replica.
 func (dc *durabilityChecker) isSenderDeleted(env *raftv1.Envelope) bool {
 	return dc.isReplicaDeleted(raftcore.GroupID(env.GetGroupId()), raftcore.ReplicaID(env.GetFromReplica()))
 }
@@ -117,10 +118,11 @@ func (dc *durabilityChecker) checkOneVotePerTerm(env *raftv1.Envelope) {
 	n.sim.raftChecker.votes[at] = to
 }
 
-// checkStartNumberIncreases checks the identity that a node stores each time it starts. The start
-// number (a count of the node's starts) must increase, the boot ID must be new, and the previous
-// boot ID must be kept. Peers use these values to detect a disk that was restored from an older
-// copy.
+// checkStartNumberIncreases checks the values that a node stores each time it starts. Peers use
+// them to detect a disk that was restored from an older copy.
+//   - The start number (a count of the node's starts) must increase.
+//   - The boot ID, which identifies this start, must be new.
+//   - The previous boot ID must still be stored.
 func (dc *durabilityChecker) checkStartNumberIncreases(self store.Node) {
 	n := dc.node
 	last := n.storedIdentity
@@ -138,7 +140,7 @@ func (dc *durabilityChecker) checkStartNumberIncreases(self store.Node) {
 // checkNoReplicaVanished checks that no replica has vanished from the node's disk. For each replica
 // that the node ever hosted, the disk must hold one of these:
 //   - The replica itself, or a newer replica of the same Raft group.
-//   - A tombstone, if the replica was corrupt or its removal was requested.
+//   - A deletion marker (tombstone), if the replica was corrupt or its removal was requested.
 func (dc *durabilityChecker) checkNoReplicaVanished(groups []store.StoredReplica) {
 	for _, g := range slices.Sorted(maps.Keys(dc.highestHostedReplicaID)) {
 		hosted := metadata.Removal{Group: g, Replica: dc.highestHostedReplicaID[g]}

@@ -93,7 +93,7 @@ const (
 	sparseBatchAppended
 	keyedPartitionFullyRead
 	transactionMessageDelayed
-	firstTransactionEvent // starts a range with one faultKind per transactional.Event
+	firstTransactionEvent // first of a range of values, one for each transactional.Event
 	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventKindCount)
 	numFaultKinds         = firstRebalancingEvent + faultKind(rebalancing.EventKindCount)
 )
@@ -252,8 +252,8 @@ func (fi *faultInjector) inject(k faultKind) {
 	}
 }
 
-// Probabilities of the faults injected during elections: a candidate's disk stalls, or a new leader
-// loses power. A leader that has not yet fsynced its term is more likely to lose power.
+// These are the probabilities of faults during elections: a candidate's disk stalls, or a new
+// leader loses power. The third applies to a new leader that has not yet fsynced its term.
 const (
 	stallCandidatePerMille      = 100
 	crashNewLeaderPerMille      = 100

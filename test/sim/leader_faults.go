@@ -70,8 +70,8 @@ func (lf *leaderFaultInjector) stopGracefully(n *node) {
 	})
 }
 
-// leaderTransferDelay is the wait before a leadership transfer. It is long enough for some reads to
-// complete.
+// leaderTransferDelay is how long a fault waits before it transfers leadership. The wait is long
+// enough for some client reads to complete first.
 const leaderTransferDelay = 200 * time.Millisecond
 
 func (lf *leaderFaultInjector) transferLeadership(call *leaderTransferCall, g raftcore.GroupID) {
@@ -105,9 +105,9 @@ func (c *leaderTransferCall) Transferred(to raftcore.NodeID, err error) {
 // from a deposed leader.
 const staleLeaderFaultPerMille = 500
 
-// maybeReconnectStaleLeader is called when node n has been elected leader of g. If the old leader
-// still acts as leader, it sometimes tries to provoke a stale read. It reconnects the old leader to
-// every node except n, and makes readers ask the old leader for the end offset.
+// maybeReconnectStaleLeader sometimes tries to provoke a stale read, after node n has been elected
+// leader of g. If the old leader still acts as leader, it reconnects the old leader to every node
+// except n. It then makes readers ask the old leader for the end offset.
 func (lf *leaderFaultInjector) maybeReconnectStaleLeader(n *node, g raftcore.GroupID) {
 	sim := lf.sim
 	old := lf.findStaleLeader(n, g)
@@ -120,8 +120,8 @@ func (lf *leaderFaultInjector) maybeReconnectStaleLeader(n *node, g raftcore.Gro
 	sim.network.blockLink(n.id, old.id, reconnectAfter+electionTimeout)
 	epoch := sim.network.healAllFaultsCount
 	sim.eventLoop.scheduleAfter(reconnectAfter, func() {
-		// Do nothing if all faults were healed in the meantime. The scenario may since have
-		// isolated a node on purpose, and reconnecting would undo that.
+		// Do nothing if the scenario has healed all faults in the meantime. After that, the
+		// scenario may have isolated a node on purpose, and reconnecting would undo the isolation.
 		if epoch != sim.network.healAllFaultsCount {
 			return
 		}
@@ -242,10 +242,10 @@ func (lf *leaderFaultInjector) forceElection(old *node, g raftcore.GroupID, d ti
 	})
 }
 
-// partialLeaveJointFault hides the end of a Raft membership change from the new members. The change
-// ends when the leader commits the entry that leaves the joint configuration. Only the outgoing
-// members learn of that commit. The leader then becomes unavailable, so the new members must finish
-// the change on their own.
+// partialLeaveJointFault keeps the new members of a Raft group from learning that a membership
+// change has finished. A change finishes when the leader commits the entry that leaves the joint
+// configuration. The fault cuts links, so that only the outgoing members learn of that commit. The
+// leader then becomes unavailable, and the new members must finish the change on their own.
 type partialLeaveJointFault struct {
 	sim             *simulation
 	rnd             *rand.Rand // nil if disabled
@@ -253,11 +253,12 @@ type partialLeaveJointFault struct {
 	leader          *node
 	leaveJointIndex uint64 // log index of the entry that leaves the joint configuration; 0 if none
 	// leaveJointApplied is set shortly after the leader has applied the entry at leaveJointIndex.
-	// The scenario then ends the fault phase.
+	// Once it is set, the simulation stops injecting faults.
 	leaveJointApplied bool
 }
 
-// leaveJointTimeout is how long the leader has to commit the exit from the joint configuration.
+// leaveJointTimeout is how long partialLeaveJointFault waits for the leader to commit the entry
+// that ends a joint configuration.
 const leaveJointTimeout = 2 * electionTimeout
 
 // newPartialLeaveJointFault enables partialLeaveJointFault for a third of the seeds.
@@ -269,10 +270,10 @@ func newPartialLeaveJointFault(sim *simulation, seed uint64) partialLeaveJointFa
 	return partialLeaveJointFault{sim: sim, rnd: rnd}
 }
 
-// onRaftMessageSent inspects an outgoing Raft message, and watches for the entry that ends the
-// joint configuration. When a voter of the new configuration acknowledges that entry,
-// onRaftMessageSent cuts the link from the leader to that voter. As a result, only the outgoing
-// voters learn that the entry has committed.
+// onRaftMessageSent is called for each outgoing Raft message. It watches for a voter of the new
+// configuration to acknowledge the entry that ends the joint configuration. It then cuts the link
+// from the leader to that voter, so that only the outgoing voters learn that the entry has
+// committed.
 func (p *partialLeaveJointFault) onRaftMessageSent(n *node, to uint64, env *raftv1.Envelope) {
 	sim := p.sim
 	if p.rnd == nil || !sim.faultInjector.enabled {
@@ -281,8 +282,8 @@ func (p *partialLeaveJointFault) onRaftMessageSent(n *node, to uint64, env *raft
 	switch g := raftcore.GroupID(env.GetGroupId()); env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND:
 		index := uint64(leaveJointEntryIndex(n.status(g), env))
-		// Skip a Raft group with a corrupt replica: it would have no majority once its leader is
-		// down.
+		// Skip a Raft group with a corrupt replica. This fault takes the leader down, and that Raft
+		// group would then have no majority.
 		if index == 0 || p.leaveJointIndex > 0 || p.rnd.IntN(2) == 0 || sim.corruptionInjector.hasCorruptReplica(g) {
 			return
 		}
@@ -300,9 +301,9 @@ func (p *partialLeaveJointFault) onRaftMessageSent(n *node, to uint64, env *raft
 	}
 }
 
-// onReplicaStatusChange ends the fault phase shortly after the leader has left the joint
-// configuration. The delay lets the leader's messages arrive. In half of the cases the delay is
-// longer, so that the outgoing replicas can be deleted first.
+// onReplicaStatusChange watches for the leader to leave the joint configuration, and then stops
+// fault injection after a short delay. The delay lets the leader's messages arrive. Half of the
+// time the delay is longer, so that the outgoing replicas can be deleted first.
 func (p *partialLeaveJointFault) onReplicaStatusChange(n *node, last, s *actors.Status) {
 	sim := p.sim
 	if p.leaveJointIndex == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !sim.faultInjector.enabled {
@@ -316,9 +317,10 @@ func (p *partialLeaveJointFault) onReplicaStatusChange(n *node, last, s *actors.
 	sim.eventLoop.scheduleAfter(sim.config.frameDelayMax+time.Duration(p.rnd.Int64N(int64(more))), func() { p.leaveJointApplied = true })
 }
 
-// delayedLeaveJointFault prolongs the joint configurations of Raft groups. For a while, it drops
-// every message that carries the entry that would end the joint configuration. Without this fault a
-// joint configuration lasts one tick, so the controller would never observe one.
+// delayedLeaveJointFault keeps Raft groups in a joint configuration for longer. For a while, it
+// drops every message that carries the entry that would end the joint configuration. Without this
+// fault a joint configuration lasts one tick, which is too short for the controller (which places
+// replicas) to observe it.
 type delayedLeaveJointFault struct {
 	sim *simulation
 	// dropUntil maps each entry that ends a joint configuration to the time until which messages
@@ -327,8 +329,8 @@ type delayedLeaveJointFault struct {
 }
 
 // leaveJointDelay is how long delayedLeaveJointFault keeps a Raft group in a joint configuration.
-// That gives the controller time to receive a node's report, plan another membership change and
-// commit it.
+// The delay is long enough for the controller, which places replicas, to learn the Raft group's
+// state and to commit a second membership change for it.
 const leaveJointDelay = 2 * electionTimeout
 
 // newDelayedLeaveJointFault enables delayedLeaveJointFault for a third of the seeds.
@@ -355,9 +357,9 @@ func (l *delayedLeaveJointFault) shouldDrop(n *node, env *raftv1.Envelope) bool 
 	return sim.eventLoop.now < l.dropUntil[end]
 }
 
-// leaveJointEntryIndex looks in env for the entry that ends the leader's joint configuration. It
-// returns the entry's index, or 0 if env has no such entry. Raft allows only one configuration
-// change at a time, so any unapplied change must be that entry.
+// leaveJointEntryIndex returns the index of the entry in message env that ends the leader's joint
+// configuration, or 0 if there is none. Raft allows only one pending configuration change. While
+// the configuration is joint, an unapplied change is therefore always that entry.
 func leaveJointEntryIndex(leader *actors.Status, env *raftv1.Envelope) raftcore.Index {
 	if leader == nil || !leader.Joint {
 		return 0

@@ -29,7 +29,7 @@ type loweredLimits struct {
 	storeCommitBytesMax     int
 	messagesPerIterationMax int // messages per loop iteration of a replica or log writer
 	lowDiskAppendBytesMax   int
-	indexRowsPerReadMax     int // index rows that one read may scan in the store
+	indexRowsPerReadMax     int // rows of the store's index that one read may scan
 	concurrentSnapshotsMax  int // concurrent outgoing snapshots per node
 	peerSendDelayMillis     int // how long messages for a peer are buffered before they are sent
 	raftLimits              raftcore.Limits
@@ -38,9 +38,9 @@ type loweredLimits struct {
 	transportLimits         transport.OutboxLimits
 }
 
-// randomLimits returns the limits that a seed lowers. Each limit is lowered independently, with a
-// probability of one third. If all limits were lowered together, one limit would throttle the load,
-// and the load would never reach the others.
+// randomLimits picks random low values for some limits. Each limit is lowered independently, with a
+// probability of one third. Lowering all of them together would test less: the tightest limit would
+// throttle the load, so the other limits would never be hit.
 func randomLimits(seed uint64) (l loweredLimits) {
 	rnd := rand.New(rand.NewPCG(seed, 7))
 	lower := func(to *int, lo, hi int) {
@@ -60,17 +60,17 @@ func randomLimits(seed uint64) (l loweredLimits) {
 	bytes(&l.raftLimits.AppendBytesMax, 1, 1000)
 	lower(&l.raftLimits.AppendsInFlightMax, 1, 4)
 	if l.raftLimits.AppendBytesMax > 0 {
-		// Keep four appends in flight. With fewer, these small appends could not commit a backlog
-		// of hundreds of entries within progressTimeout.
+		// AppendBytesMax was lowered, so allow four appends in flight. With fewer, such small
+		// appends could not commit a backlog of hundreds of entries within progressTimeout.
 		if l.raftLimits.AppendsInFlightMax > 0 {
 			l.raftLimits.AppendsInFlightMax = 4
 		}
 		// InFlightBytesMax must be at least AppendBytesMax.
 		bytes(&l.raftLimits.InFlightBytesMax, 1000, 3000)
 	}
-	// Keep the peer's send queue large enough for one Raft group's in-flight appends, as it is by
-	// default. If it overflowed, every response would make the leader resend all of them, in an
-	// endless loop.
+	// Keep the send queue to a peer large enough for one Raft group's in-flight appends, as it is
+	// by default. Otherwise the queue would drop appends. Each response would then make the leader
+	// resend all in-flight appends, which would overflow the queue again, forever.
 	if l.raftLimits.InFlightBytesMax > 0 {
 		lower(&l.transportLimits.QueueBytesMax, 12_000, 24_000)
 	}
@@ -91,8 +91,8 @@ func randomLimits(seed uint64) (l loweredLimits) {
 	lower(&l.transportLimits.FrameTargetBytes, 1, 1000)
 	lower(&l.transportLimits.BulkEnvelopeBytesMin, 50, 500)
 	lower(&l.transportLimits.BytesAssumedLostOnDisconnect, 2000, 10_000)
-	// Leave room for about one queued control message per Raft group, because several Raft groups
-	// may quiesce (stop their heartbeats) at the same time.
+	// A Raft group sends a control message when it goes idle and stops its heartbeats. Several Raft
+	// groups may do so at the same time, so leave room for about one message per Raft group.
 	lower(&l.transportLimits.ControlMessagesMax, 5, 6)
 	lower(&l.concurrentSnapshotsMax, 1, 1)
 	lower(&l.peerSendDelayMillis, 1, 30)

@@ -238,8 +238,8 @@ func (n *node) describeLeftoverReplicaData() (description string) {
 			continue
 		}
 		lo, hi := store.StateMachineKeyPrefix(g.Group, 0), store.StateMachineKeyPrefix(g.Group+1, 0)
-		// Shorten the key to the prefix of the Raft group. Drop the key generation (8 bytes) and
-		// the key type (1 byte).
+		// Scan all keys of the Raft group. To get their common prefix, drop the last 9 bytes: the
+		// key generation (8 bytes) and the key type (1 byte).
 		prefix := len(lo) - 9
 		err = v.Scan(lo[:prefix], hi[:prefix], false, func(_, _ []byte) bool {
 			description = fmt.Sprintf("node %d has data of the deleted replica %d of group %d", n.id, g.Replica, g.Group)
@@ -281,8 +281,8 @@ func (lc *livenessChecker) describeUnquiescedReplica() string {
 				return fmt.Sprintf("group %d, led by node %d: node %d shows %+v", g, l.id, id, s)
 			}
 		}
-		// The leader must not be quiesced while it reports under-replication, because it would then
-		// report that forever.
+		// A quiesced (idle) leader no longer updates its status. It must not quiesce while it
+		// reports under-replication, because it would then report that forever.
 		if s := l.status(g); s.UnderReplicated() {
 			return fmt.Sprintf("group %d is quiet, and node %d, which leads it, shows a member as away: %+v", g, l.id, s.Progress)
 		}
@@ -290,9 +290,9 @@ func (lc *livenessChecker) describeUnquiescedReplica() string {
 	return ""
 }
 
-// awaitIdle waits up to progressTimeout for all pending work to finish. The timeout is suspended
-// while a Raft group cannot commit without a snapshot transfer, because the simulation's small
-// snapshot chunks make transfers slow.
+// awaitIdle waits up to progressTimeout for all pending work to finish, and reports whether it did.
+// Time during which a Raft group needs a snapshot transfer before it can commit does not count,
+// because the simulation's small snapshot chunks make transfers slow.
 func (lc *livenessChecker) awaitIdle() bool {
 	sim := lc.sim
 	end := sim.eventLoop.now + convergeTimeout
@@ -330,8 +330,8 @@ func (lc *livenessChecker) blockedOnSnapshot(g raftcore.GroupID) bool {
 	return caughtUp < quorum && caughtUp+needSnapshot >= quorum
 }
 
-// matchIndex returns the leader's match index for a node. If acknowledgements were lost, the match
-// index is lower than the node's last log index. The leader may then send a snapshot that the node
+// matchIndex returns the leader's Raft match index for node id. It can be lower than that node's
+// last log index, if acknowledgements were lost. The leader may then send a snapshot that the node
 // does not need.
 func matchIndex(status *actors.Status, id raftcore.NodeID) raftcore.Index {
 	i := slices.IndexFunc(status.Progress, func(p raftcore.Progress) bool { return p.Node == id })

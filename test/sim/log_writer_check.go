@@ -12,20 +12,21 @@ import (
 // This file checks that a busy log writer (the actor that writes all Raft logs of a node to disk)
 // does not delay elections. Delayed elections would time out and repeat, which adds more writes.
 // The invariants are:
-//   - The log writer commits everything that is queued, and commits votes first.
-//   - A response that needs no write does not wait for the log writer.
-//   - A replica does not start an election while the log writer lags.
+//   - The log writer stores all queued writes each time it runs, and stores votes first.
+//   - A Raft response that needs no disk write does not wait for the log writer.
+//   - A replica does not start an election while the log writer is far behind.
 
-// logWriterLagMax limits how long the log writer may have been waiting for the disk when its node
-// starts an election. The limit is one election timeout on the slowest clock, plus a margin for
-// tick rounding.
+// logWriterLagMax is the longest time that a node's log writes may have been waiting for the disk
+// when the node starts an election. It is one election timeout on the slowest clock, plus a margin
+// for tick rounding.
 const logWriterLagMax = 3 * electionTimeout / 2
 
 // logWriterState records the activity of a node's log writer, the actor that writes the Raft logs
 // of all replicas to disk. In one run, the log writer processes the messages that are queued for
 // it.
 type logWriterState struct {
-	// When the log writer began to wait for the disk; valid if waitingForDisk.
+	// waitingForDiskSince is when the log writer began to wait for the disk. It is valid only if
+	// waitingForDisk is true.
 	waitingForDiskSince time.Duration
 	waitingForDisk      bool
 	running             bool
@@ -33,8 +34,9 @@ type logWriterState struct {
 	// Raft groups that sent a pre-vote response during the log writer's current run.
 	groupsWithPreVoteResponse   []raftcore.GroupID
 	groupsWithUnsyncedHardState []raftcore.GroupID // Raft groups whose hard state is not fsynced yet
-	commitCount                 int                // store commits in the log writer's current run
-	lastCommitBytes             int
+	// Number of disk commits since the log writer actor was last scheduled.
+	commitCount     int
+	lastCommitBytes int
 }
 
 // raftGroupWrite records that a Raft group has data in one of the log writer's commits.
@@ -44,8 +46,9 @@ type raftGroupWrite struct {
 	hardStateOnly bool
 }
 
-// scheduleLogWriter calls f after the disk's latency. f runs the log writer on its queued messages.
-// Afterwards, scheduleLogWriter checks the pre-vote responses that f sent.
+// scheduleLogWriter runs the node's log writer (the actor that writes all Raft logs) by calling f
+// after the disk's latency. It then checks that this run did not needlessly delay a pre-vote
+// response.
 func (d *disk) scheduleLogWriter(f func()) {
 	d.logWriter.waitingForDiskSince, d.logWriter.waitingForDisk = d.node.sim.eventLoop.now, true
 	d.scheduleAfterLatency(func() {
@@ -67,8 +70,9 @@ func (d *disk) checkPreVotesNotDelayed() {
 	}
 }
 
-// checkWritesWereBatched records a store commit by the log writer. It fails the simulation if this
-// commit and the previous one should have been batched into a single commit.
+// checkWritesWereBatched is called for each batch that the node's log writer commits to disk, and
+// records that batch. It fails the simulation if the batch would have fitted into the previous
+// commit.
 func (d *disk) checkWritesWereBatched(b *store.Batch, sync bool) {
 	wr, l := &d.logWriter, &d.node.sim.limits
 	if !wr.running {
@@ -115,8 +119,9 @@ func (d *disk) commitBytesMax() int {
 	return 16 << 20
 }
 
-// checkCampaignAndVoteTiming checks that a node does not start an election while its log writer
-// lags. It also checks that a vote response does not wait for the writes of other Raft groups.
+// checkCampaignAndVoteTiming checks an outgoing Raft message against two rules:
+//   - A node must not start an election while its log writes have long been waiting for the disk.
+//   - A vote response must not wait for the log writes of other Raft groups.
 func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 	n := d.node
 	sim, wr, g := n.sim, &d.logWriter, raftcore.GroupID(env.GetGroupId())
@@ -125,8 +130,9 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		wr.countResponseAsWrite(g)
 	case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE:
-		// Exempt a node that was paused while its log writer waited, because a paused node cannot
-		// notice the lag.
+		// Fail if a node starts an election while its log writes have been waiting too long for the
+		// disk. A node that was paused during that wait is exempt, because it could not notice the
+		// delay.
 		if wr.waitingForDisk && sim.eventLoop.now-wr.waitingForDiskSince > logWriterLagMax && n.healthySince <= wr.waitingForDiskSince {
 			sim.failf("a campaign while the log is behind", "node %d, group %d: its log has taken nothing for %v", n.id, g, sim.eventLoop.now-wr.waitingForDiskSince)
 		}
@@ -144,9 +150,9 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 	}
 }
 
-// countResponseAsWrite records a Raft response of Raft group g as if it were a write. Later
-// responses of g may then wait for the log writer without failing the checks. This is needed
-// because a response can wait although it writes nothing: after a restart, the first response waits
+// countResponseAsWrite records a Raft response of Raft group g as if g had written to disk. The
+// checks for delayed votes allow a response to wait behind a write of its own Raft group. A
+// response that writes nothing may have to wait too: after a restart, the first response waits
 // until the previous process's writes are fsynced.
 func (wr *logWriterState) countResponseAsWrite(g raftcore.GroupID) {
 	if wr.running {
@@ -154,9 +160,9 @@ func (wr *logWriterState) countResponseAsWrite(g raftcore.GroupID) {
 	}
 }
 
-// voteWaitedForOtherGroups reports whether other Raft groups needlessly delayed the vote of Raft
-// group g. That is the case if the log writer committed their log entries before the vote, although
-// g had no earlier write of its own to wait for.
+// voteWaitedForOtherGroups reports whether the writes of other Raft groups needlessly delayed the
+// vote of Raft group g. That is the case if the log writer stored their log entries before it
+// stored the vote, and g had no earlier write of its own to wait for.
 func (wr *logWriterState) voteWaitedForOtherGroups(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(wr.writesInCurrentRun, func(t raftGroupWrite) bool { return t.commitNumber < wr.commitCount && !t.hardStateOnly }) &&
 		!slices.ContainsFunc(wr.writesInCurrentRun, func(t raftGroupWrite) bool {
@@ -164,8 +170,8 @@ func (wr *logWriterState) voteWaitedForOtherGroups(g raftcore.GroupID) bool {
 		})
 }
 
-// stalledLeaderTimeMax is how long a leader with a stalled disk may keep acting as leader: an
-// election timeout on the slowest clock, plus a few ticks.
+// stalledLeaderTimeMax is how long a leader with a stalled disk may keep acting as leader. It is
+// one election timeout on the slowest clock, plus a few ticks.
 const stalledLeaderTimeMax = 3 * electionTimeout / 2
 
 // checkStalledLeader checks that a leader stops sending appends and heartbeats when its disk
@@ -175,8 +181,8 @@ func (d *disk) checkStalledLeader(env *raftv1.Envelope) {
 	if t := env.GetType(); t != raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT && t != raftv1.MessageType_MESSAGE_TYPE_APPEND || d.stalledUntil <= n.sim.eventLoop.now {
 		return
 	}
-	// Restart the stall timers if the node has recently been paused, because a paused node misses
-	// its ticks and so cannot notice the stall.
+	// A paused node misses its ticks, so it cannot notice that its disk has stalled. If the node
+	// was paused recently, start measuring the stall again.
 	if n.sim.eventLoop.now-n.healthySince < stalledLeaderTimeMax {
 		clear(d.leaderWritesStalledSince)
 	}

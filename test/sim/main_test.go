@@ -37,9 +37,10 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// sweepSeedCount is the number of seeds that TestSweepFindsNoViolation runs. determinismSeedCount
-// is the number that TestSeedTraceIsDeterministic runs. Both are lower under the race detector,
-// which makes a seed five times slower and finds little in a single goroutine.
+// sweepSeedCount is the number of seeds that TestSweepFindsNoViolation runs, and
+// determinismSeedCount the number that TestSeedTraceIsDeterministic runs. Both are lower in the
+// quick test suite, which uses the race detector. The race detector makes a seed five times slower,
+// and finds little because the simulator has a single goroutine.
 var sweepSeedCount, determinismSeedCount = testkit.QuickOrLong[uint64](12, 200), testkit.QuickOrLong[uint64](2, 5)
 
 // mutatedBuildDir holds the output of buildWithMutations. It is empty until that has run.
@@ -68,8 +69,9 @@ func TestSweepFindsNoViolation(t *testing.T) {
 	t.Logf("%s", &out)
 }
 
-// The compaction checks pass trivially if nothing is compacted. This test therefore requires each
-// compaction event below to occur in at least one of the first seeds.
+// TestSeedsExerciseCompaction checks that each compaction event below occurs in at least one of the
+// first seedsMax seeds. Without these events, the simulator's compaction checks would pass
+// trivially.
 func TestSeedsExerciseCompaction(t *testing.T) {
 	const seedsMax = 30
 	missing := []faultKind{compactionPassCompleted, recordSuperseded, tombstoneExpired, topicFullyCompacted, cleanupSettingsAltered, keyedPartitionFullyRead}
@@ -88,8 +90,8 @@ func TestSeedsExerciseCompaction(t *testing.T) {
 	}
 }
 
-// The transaction checks pass trivially if no transaction commits, aborts or is fenced. This test
-// therefore requires each such event to occur in at least one of the first seeds.
+// TestSeedsExerciseTransactions checks that transactions commit, abort and are fenced in the first
+// seedsMax seeds. Without these events, the simulator's transaction checks would pass trivially.
 func TestSeedsExerciseTransactions(t *testing.T) {
 	const seedsMax = 30
 	var missing []faultKind
@@ -108,9 +110,9 @@ func TestSeedsExerciseTransactions(t *testing.T) {
 	}
 }
 
-// The rebalancing checks pass trivially if no replica moves. This test therefore requires every
-// rebalancing.Event to occur in at least one of the first seeds. A quick test run requires only the
-// frequent events.
+// TestSeedsExerciseRebalancing checks that every rebalancing.Event occurs in at least one of the
+// first seedsMax seeds. If no replica moved, the simulator's rebalancing checks would pass
+// trivially. The quick test suite requires only the frequent events.
 func TestSeedsExerciseRebalancing(t *testing.T) {
 	const seedsMax = 60
 	var missing []faultKind
@@ -137,16 +139,17 @@ func TestRackScenarioIsDeterministic(t *testing.T) {
 	}
 }
 
-// This is a regression test. With seed 111, pausing replica rebalancing used to add voters to the
-// metadata Raft group, which left three of its five voters in one rack.
+// TestPausedRebalancingAddsNoVoters is a regression test. With seed 111, pausing replica
+// rebalancing used to add voters to the metadata Raft group, which left three of its five voters in
+// one rack.
 func TestPausedRebalancingAddsNoVoters(t *testing.T) {
 	if r := runRackScenario(111, nil); r.Violation != "" {
 		t.Error(r.Violation)
 	}
 }
 
-// This is a regression test. With seed 1165, compaction used to loop forever while it built the key
-// map of a partition that has transactions.
+// TestCompactingTransactionsTerminates is a regression test. With seed 1165, compaction used to
+// loop forever while it built the key map of a partition that has transactions.
 func TestCompactingTransactionsTerminates(t *testing.T) {
 	if r := runTransactionScenario(1165, nil); r.Violation != "" {
 		t.Error(r.Violation)
@@ -327,8 +330,8 @@ func TestMutationsAreDetected(t *testing.T) {
 	}
 }
 
-// A mutation is a deliberate bug that replaces exact source text, so any edit to that source can
-// make it stop applying.
+// TestMutationsMatchSource checks that every mutation still applies to the source. A mutation is a
+// deliberate bug that replaces exact source text, so any edit to that text can break it.
 func TestMutationsMatchSource(t *testing.T) {
 	root, err := sweep.ProjectRoot()
 	if err != nil {

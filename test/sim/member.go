@@ -13,8 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// consumerMember is a consumer. This file implements Kafka's classic protocol: the member joins,
-// syncs, fetches its offsets, then commits and heartbeats, and rejoins on a rebalance.
+// consumerMember is a simulated member of a consumer group. This file implements Kafka's classic
+// rebalance protocol: the member joins, syncs and fetches its offsets. It then commits and
+// heartbeats, and rejoins on a rebalance.
 type consumerMember struct {
 	group                *consumerGroup
 	consumerNumber       int
@@ -150,8 +151,8 @@ func (m *consumerMember) joinGroup() {
 	})
 }
 
-// rejoinAfterError rejoins the consumer group. Sometimes it first sends a delayed offset commit,
-// which may arrive after the rebalance.
+// rejoinAfterError rejoins the consumer group. Sometimes it first sends an offset commit with a
+// long network delay, so that the commit may arrive after the rebalance.
 func (m *consumerMember) rejoinAfterError(err error) {
 	if m.hasCurrentAssignment && m.group.sim.faultInjector.enabled && m.group.rnd.IntN(2) == 0 {
 		m.delayNextRequest = true
@@ -284,7 +285,8 @@ func (m *consumerMember) handleHeartbeatOrCommitResponse(generation int32, err e
 	}
 }
 
-// commitLoop commits offsets at random intervals until the generation or the fault phase ends.
+// commitLoop commits offsets at random intervals. It stops when the consumer group's generation
+// changes or fault injection ends.
 func (m *consumerMember) commitLoop(generation int32) {
 	sim := m.group.sim
 	sim.workload.afterThinkTime(sim.randomDuration(10*time.Millisecond, 300*time.Millisecond), func() {

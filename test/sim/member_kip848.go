@@ -21,23 +21,26 @@ import (
 type kip848MemberState struct {
 	usesClassicProtocol bool  // this member uses the classic protocol instead of KIP-848
 	assignedPartitions  []int // partitions from the latest assignment
-	// ownershipNumberByPartition holds, for each partition that the member consumes, the member's
-	// position in the partition's sequence of owners (partitionOwner.ownershipNumber).
+	// ownershipNumberByPartition has an entry for each partition that the member consumes. The
+	// value k means that the member is the kth owner that the partition has had.
 	ownershipNumberByPartition map[int]int
 	lastSuccessfulSendAt       time.Duration // send time of the last successful request
-	// The next heartbeat must include all fields, for example after a lost response.
+	// needsFullHeartbeat is true if the next heartbeat must include all fields, for example after a
+	// lost response.
 	needsFullHeartbeat   bool
 	lastFullHeartbeatAt  time.Duration
 	fetchingOffsets      bool
-	assignmentReconciled bool // the coordinator has no partition handoff pending for this member
+	assignmentReconciled bool // true if no partition is still being moved to or from this member
 	// clientSideAssignment is true if a classic-protocol member computed the assignment, and false
 	// if the coordinator did.
 	clientSideAssignment bool
 }
 
 const (
-	addedPartitionCount   = 2    // how many of the consumedPartitionCount are added during the run
-	stableHeartbeatMillis = 1000 // heartbeat interval of a fully reconciled member
+	// Partitions added to the topic during the run; included in consumedPartitionCount.
+	addedPartitionCount = 2
+	// Heartbeat interval of a member whose assignment is no longer changing.
+	stableHeartbeatMillis = 1000
 )
 
 // consumedTopics is one node's view of the consumers' topic. It implements coordinator.Topics.
@@ -57,8 +60,9 @@ func (t consumedTopics) All() iter.Seq[coordinator.Topic] {
 	return slices.Values([]coordinator.Topic{t.topic()})
 }
 
-// topicLookup returns the function through which the coordinators on node n look up the consumed
-// topic. The topic gains partitions once, and each node sees that change at a different time.
+// topicLookup returns the function that the consumer group coordinators on node n call to look up
+// the consumed topic. The topic gains partitions once during the simulation, and each node sees the
+// new partitions at a different time.
 func (c *consumerGroup) topicLookup(n *node) func() coordinator.Topics {
 	return func() coordinator.Topics {
 		if c == nil || c.sim.eventLoop.now < c.partitionsAddedAt+time.Duration(n.id)*electionTimeout {
@@ -129,10 +133,10 @@ func (m *consumerMember) resetMembership() {
 
 func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeatRequest {
 	r := &coordinator.ConsumerHeartbeatRequest{Group: "readers", MemberID: m.memberID, MemberEpoch: m.generation}
-	// A real client acknowledges an assignment immediately, with a full heartbeat. This member may
-	// delay the acknowledgment, but must send it before the rebalance timeout evicts the member.
-	// After a rejoin, the coordinator releases the member's previous partitions only on that
-	// acknowledgment.
+	// A member acknowledges its assignment with a full heartbeat, which lists the partitions that
+	// it owns. Only then does the coordinator release the partitions that the member owned before
+	// it rejoined. A real client acknowledges immediately. This member may wait, but not so long
+	// that the rebalance timeout evicts it.
 	now := m.group.sim.eventLoop.now
 	isAckOverdue := !m.assignmentReconciled && now-m.lastFullHeartbeatAt > rebalanceTimeout/4
 	if m.generation == coordinator.JoinEpoch || m.needsFullHeartbeat || m.group.rnd.IntN(4) == 0 || isAckOverdue {
@@ -249,11 +253,12 @@ type partitionOwner struct {
 	generation      int32
 }
 
-// setOwner makes m the partition's owner, and returns m's ownershipNumber.
+// setOwner makes m the partition's owner. It returns m's ownershipNumber, which increases with each
+// new owner.
 //
 // With client-side assignment, a member that rejoins without a rebalance keeps its generation, as
-// in Kafka. The member then also keeps its ownershipNumber, because the coordinator cannot
-// distinguish the member's old offset commits from its new ones.
+// in Kafka. The coordinator then cannot distinguish the member's old offset commits from its new
+// ones. Such a member therefore does not count as a new owner.
 func (r *partitionOwner) setOwner(m *consumerMember) int {
 	if !m.clientSideAssignment || r.memberID != m.memberID || r.generation != m.generation {
 		r.ownershipNumber++
@@ -298,8 +303,9 @@ func (m *consumerMember) commitOwnedOffsets(onDone func(error)) {
 }
 
 // Some members of a KIP-848 consumer group use the classic protocol, as during a client migration.
-// Such a member stops reading when a rebalance starts, and resumes when it has its new assignment.
-// If only classic members remain, one of them computes the assignment.
+// A classic member stops reading when a rebalance starts, and resumes when it has its new
+// assignment. If only classic members remain, one of them computes the assignment instead of the
+// coordinator.
 
 // classicHeartbeatLoop sends one classic-protocol heartbeat and schedules the next. It rejoins
 // instead if the member has no generation or its session may have expired.
@@ -329,8 +335,9 @@ func (m *consumerMember) heartbeatIfAlive() {
 	}
 }
 
-// handleClassicProtocolError drops all partitions after a rebalance or eviction. Other errors only
-// clear the cached coordinator.
+// handleClassicProtocolError handles an error response in the classic rebalance protocol. After a
+// rebalance or an eviction, the member gives up all its partitions. After any other error, it only
+// forgets which node is the coordinator.
 func (m *consumerMember) handleClassicProtocolError(err error) {
 	switch {
 	case errors.Is(err, coordinator.ErrUnknownMember):

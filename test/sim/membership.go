@@ -46,8 +46,9 @@ func newMembershipChecker(sim *simulation) membershipChecker {
 	}
 }
 
-// recordMembership records the replica status s as the Raft group's latest membership, unless a
-// newer one is known. It tracks the latest non-joint membership in the same way.
+// recordMembership stores the replica status s in latestStatus, unless a status with a higher
+// applied index is already there. If s is not in a joint configuration, it updates
+// lastNonJointStatus in the same way.
 func (mc *membershipChecker) recordMembership(s *actors.Status) {
 	if known := mc.latestStatus[s.Group]; known == nil || known.Applied <= s.Applied {
 		mc.latestStatus[s.Group] = s
@@ -60,8 +61,8 @@ func (mc *membershipChecker) recordMembership(s *actors.Status) {
 }
 
 // checkMembershipChangeDurable checks that a leader does not report a membership change as complete
-// too early. A majority of the remaining voters must have fsynced a commit index beyond the joint
-// configuration, because the report makes the controller delete the removed replicas.
+// too early. The report causes the removed replicas to be deleted. By then, a majority of the
+// remaining voters must have fsynced a commit index that is past the joint configuration.
 func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) {
 	g, voters := raftcore.GroupID(led.GetGroupId()), led.GetConfState().GetVoters()
 	jointIndex, pending := mc.lastJointIndex[g]
@@ -70,8 +71,8 @@ func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) 
 		return
 	}
 	if !slices.EqualFunc(voters, latest.VoterIDs, func(a uint64, b raftcore.ReplicaID) bool { return a == uint64(b) }) {
-		// The report is from a deposed leader, and describes an earlier step of the same partition
-		// move.
+		// The reported voters are outdated. The report comes from a deposed leader, and describes
+		// an earlier membership change of the same partition move.
 		return
 	}
 	delete(mc.lastJointIndex, g)
@@ -85,8 +86,9 @@ func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) 
 			continue
 		}
 		stored, err := store.InspectReplica(n.memStore.SyncedView(), g)
-		// Count a replica that has ever been corrupt too, because the corruption may have destroyed
-		// its fsynced commit index.
+		// Count the voter if it has fsynced a commit index above jointIndex. Also count a voter
+		// whose replica was ever corrupt, because the corruption may have destroyed that commit
+		// index.
 		if err == nil && stored.CommitIndex > jointIndex || mc.sim.corruptionInjector.wasEverCorruptOn(n, g) {
 			informed++
 		}
@@ -112,9 +114,9 @@ func (mc *membershipChecker) checkReplicaIDNotReused(n *node, s *actors.Status) 
 	}
 }
 
-// checkPromotions checks that a replica has log entries on disk before it becomes a voter. Replicas
-// that were corrupt are exempt, because canceling a partition move can make such a replica a voter
-// again although it has lost its data.
+// checkPromotions checks that a learner has log entries on disk before it becomes a voter. A
+// replica that was ever corrupt is exempt. It may have lost its data, and canceling a partition
+// move can still make it a voter again.
 func (mc *membershipChecker) checkPromotions(s *actors.Status) {
 	sim := mc.sim
 	for _, p := range s.Progress {
@@ -139,7 +141,8 @@ func (mc *membershipChecker) checkPromotions(s *actors.Status) {
 }
 
 // checkDeletedReplicas checks that each replica that node n reports as deleted is durably deleted.
-// The synced disk must hold its tombstone, or a newer replica of the same Raft group.
+// The fsynced disk must hold the replica's deletion marker (tombstone), or a newer replica of the
+// same Raft group.
 func (mc *membershipChecker) checkDeletedReplicas(n *node, deleted []metadata.Removal) {
 	for _, d := range deleted {
 		key := replicaKey{d.Group, d.Replica}
@@ -171,9 +174,9 @@ func (mc *membershipChecker) checkOutgoingVotersKept(meta *metadata.State, g raf
 	}
 }
 
-// hasQuorumWithout reports whether every Raft group keeps a majority without node n. It checks
-// every membership that any node knows, and the replica set that the Raft group is moving to. Even
-// one node can be essential, because some Raft groups have only one or two voters.
+// hasQuorumWithout reports whether every Raft group keeps a majority without node n. That is not
+// guaranteed, because some Raft groups have only one or two voters. It checks every membership that
+// any node knows, and also the replica set that a Raft group is moving to.
 func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 	hasQuorum := func(voters []raftcore.NodeID) bool {
 		return !slices.Contains(voters, raftcore.NodeID(n.id)) || len(voters)-1 >= len(voters)/2+1
@@ -189,8 +192,9 @@ func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 			meta := m.routerCore.Table().Meta
 			topic, _, _ := meta.Partition(g)
 			if _, open := meta.Target(g); open && topic.GetReplicas() > 0 && topic.GetReplicas() < 3 {
-				// A pending move of a partition with fewer than three replicas may pass through a
-				// configuration of two voters. Its quorum then needs both.
+				// The partition has a replication factor below three and is being moved. During the
+				// move it may have exactly two voters, and then it has no quorum without either
+				// one.
 				return false
 			}
 			s := m.status(g)
@@ -248,7 +252,7 @@ func (ra *partitionReassigner) randomReassignmentLoop() {
 
 // changeReplicationFactor proposes a random replication factor for a topic, as the AlterTopic RPC
 // does. The factor is at least 3, so that a majority survives the loss of a node. If the simulation
-// will drain a node, the factor also leaves one node spare.
+// will drain a node, the factor is less than the number of nodes.
 func (ra *partitionReassigner) changeReplicationFactor(l *node, r *trackedTopic) {
 	sim := ra.sim
 	maxReplicas := len(sim.nodes)
@@ -296,8 +300,8 @@ func (ra *partitionReassigner) cancelMove(meta *metadata.State) {
 }
 
 // movePartition moves a random partition to random nodes. It does nothing unless there are more
-// nodes than replicas. The new replica set has the configured replication factor, so that the
-// partition keeps a majority if one node is down.
+// nodes than replicas. The number of target nodes is the configured replication factor, so the move
+// does not reduce the partition's fault tolerance.
 func (ra *partitionReassigner) movePartition() {
 	sim := ra.sim
 	groups := sim.activeRaftGroups()[1:]

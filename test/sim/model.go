@@ -28,9 +28,9 @@ type referenceStateMachine struct {
 	keyValueHashes  map[string]uint64 // hash of each key with its value
 	keyValueHashSum uint64            // sum of keyValueHashes
 	hashSumByIndex  []uint64          // the value of keyValueHashSum at each applied index
-	entryHashes     []uint64          // by log index
+	entryHashes     []uint64          // hash of each log entry, by log index
 	// nextProposalSeq holds the sequence number of the next expected proposal from each proposer. A
-	// proposer is one replica, from the start of its node's process until that process ends.
+	// proposer is a replica. It counts as a new proposer after each restart of its node.
 	nextProposalSeq              map[raftcore.Origin]uint64
 	duplicateProposalDescription string // describes a proposal that is in the log twice
 	// clusterVersion is the highest cluster version (the version of the storage and replication
@@ -115,9 +115,9 @@ func (m *referenceStateMachine) deleteKey(key string) {
 	delete(m.keyValueHashes, key)
 }
 
-// compareWithStoredState hashes each key and value of a replica's state, which is stored under
-// prefix, and returns the sum of the hashes. If the reference m is at the replica's applied index,
-// difference describes how the two states differ.
+// compareWithStoredState returns the sum of the hashes of all keys and values in a replica's state,
+// which is stored under prefix. If m is at the same applied index as the replica, difference
+// describes how the two states differ.
 func (m *referenceStateMachine) compareWithStoredState(v store.View, prefix []byte, applied raftcore.Index) (sum uint64, difference string, err error) {
 	found := 0
 	err = v.Scan(prefix, append(bytes.Clone(prefix), bytes.Repeat([]byte{0xff}, 32)...), false, func(key, value []byte) bool {
@@ -148,9 +148,8 @@ type stateMachineChecker struct {
 	referenceByGroup map[raftcore.GroupID]*referenceStateMachine
 }
 
-// initialStateWriter returns the function that writes a Raft group's initial state. That function
-// is nil if the initial state is empty. known is false if no node's metadata has the Raft group
-// yet.
+// initialStateWriter returns the function that writes a Raft group's initial state, or nil if that
+// state is empty. known is false if no node's metadata lists the Raft group yet.
 func (mc *stateMachineChecker) initialStateWriter(g raftcore.GroupID) (writeInitial func(*store.Batch, []byte), known bool) {
 	if g == raftcore.MetadataGroup {
 		return nil, true
@@ -175,8 +174,8 @@ func (mc *stateMachineChecker) initialStateWriter(g raftcore.GroupID) (writeInit
 }
 
 // advanceReferenceMachine brings a Raft group's reference state machine up to the applied index of
-// a replica. It reads the missing entries from that replica's store. The entries are still there,
-// because a replica stores its applied state before it truncates its log.
+// a replica. It reads the missing entries from that replica's store. The replica cannot have
+// truncated them yet, because it stores its applied state before it truncates its log.
 func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status) {
 	sim := mc.sim
 	m := mc.referenceByGroup[s.Group]
@@ -220,7 +219,8 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 	}
 }
 
-// checkStoredState compares a node's stored state for g with the model at the stored applied index.
+// checkStoredState checks the state machine of Raft group g on a node's disk. It must equal the
+// reference model's state at the same applied index.
 func (mc *stateMachineChecker) checkStoredState(n *node, g raftcore.GroupID) {
 	v, err := n.memStore.View()
 	if err != nil {
@@ -274,8 +274,8 @@ func (mc *stateMachineChecker) checkVotersStoredState(g raftcore.GroupID) {
 	}
 }
 
-// checkMetadataInMemory compares a node's in-memory metadata with the model, if both are at the
-// same index.
+// checkMetadataInMemory compares a node's in-memory cluster metadata with the reference state
+// machine, if both are at the same applied index.
 func (n *node) checkMetadataInMemory() {
 	s, m := n.status(raftcore.MetadataGroup), n.sim.stateMachineChecker.referenceByGroup[raftcore.MetadataGroup]
 	if !n.up || n.paused || s == nil || s.Applied != m.appliedIndex {
@@ -290,7 +290,8 @@ func (n *node) checkMetadataInMemory() {
 	}
 }
 
-// diffMetadata describes the first difference between two states, or returns "".
+// diffMetadata describes the first difference between two states of the cluster metadata, or
+// returns "".
 func diffMetadata(a, b *metadata.State) string {
 	switch {
 	case a.Allocators() != b.Allocators():

@@ -16,10 +16,11 @@ type network struct {
 	// reconnectCountByLink counts the reconnect calls for each {from, to} link. A timer that would
 	// end a link cut does nothing if this count has changed since the cut.
 	reconnectCountByLink map[[2]uint64]int
-	// healAllFaultsCount counts how often all faults were healed together. A timer that would end a
-	// link cut does nothing if this count has changed since the cut.
+	// healAllFaultsCount counts the calls of faultInjector.stop, which restores all links. The
+	// timer that ends a link cut does nothing if this count has changed since the cut began.
 	healAllFaultsCount int
-	lossy              bool // messages are being lost or delivered very late
+	// lossy is true while messages are being lost or delivered very late.
+	lossy bool
 	// lastReconnectAt is the most recent time at which a cut link was restored.
 	lastReconnectAt time.Duration
 }
@@ -80,7 +81,7 @@ func (nw *network) blockLink(from, to uint64, d time.Duration) {
 	}
 	epoch, linkEpoch := nw.healAllFaultsCount, nw.reconnectCountByLink[at]
 	nw.sim.eventLoop.scheduleAfter(d, func() {
-		// Do nothing if reconnect or faultInjector.stop has already restored the link.
+		// Do nothing if the link was restored early, by network.reconnect or faultInjector.stop.
 		if epoch != nw.healAllFaultsCount || linkEpoch != nw.reconnectCountByLink[at] {
 			return
 		}

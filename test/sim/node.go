@@ -130,8 +130,8 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	r := &c.Replica
 	r.CacheBytes, r.ChunkBytes, r.RetentionTicks = sim.config.entryCacheBytes, s.chunkBytes, retentionCheckIntervalTicks
 	if r.CacheBytes > 0 {
-		// The caches of all replicas share this budget, which is about enough for one topic's
-		// partitions.
+		// The entry caches of all replicas on the node share this memory budget. It is about enough
+		// for the partitions of one topic.
 		r.Recent = store.NewCacheBudget(4 * r.CacheBytes)
 	}
 	if sim.config.entryBytesMax > 0 {
@@ -233,8 +233,9 @@ func (n *node) tickLoop(incarnation int) {
 	})
 }
 
-// registerInMetadata proposes RegisterNode, as a real node does, until the metadata has the node's
-// current start number (the count of its starts).
+// registerInMetadata announces this start of the node to the metadata Raft group, as a real node
+// does. It proposes RegisterNode until the metadata has the node's current start number (the count
+// of its starts).
 func (n *node) registerInMetadata(incarnation int) {
 	if !n.stillRunning(incarnation) {
 		return
@@ -304,9 +305,9 @@ func (n *node) exit(err error) {
 	n.restartLater(2 * time.Second)
 }
 
-// pauseProcess suspends the node's process until resumeProcess is called. It returns the pause's
-// sequence number. The caller's timer compares that number with pauseCount, so that it does not end
-// a later pause.
+// pauseProcess suspends the node's process until resumeProcess is called. It returns the new
+// pauseCount. A timer that ends this pause must first check that pauseCount is unchanged, so that
+// it does not end a later pause.
 func (n *node) pauseProcess() int {
 	n.paused = true
 	n.pauseCount++
@@ -320,8 +321,8 @@ func (n *node) resumeProcess() {
 	n.pausedMailboxes = nil
 }
 
-// mailboxDispatcher queues a node's non-empty actor mailboxes on the event loop. They are dropped
-// if the node crashes first.
+// mailboxDispatcher schedules a node's actors on the event loop when they have messages. A
+// scheduled actor does not run if the node crashes first.
 type mailboxDispatcher struct {
 	node        *node
 	incarnation int
@@ -335,8 +336,8 @@ func (d mailboxDispatcher) Schedule(f func()) {
 // Throughput implements actor.Dispatcher.
 func (d mailboxDispatcher) Throughput() int { return 1 << 30 }
 
-// diskDispatcher is the actor.Dispatcher of the log writer. It delays each run of the log writer by
-// the simulated disk latency.
+// diskDispatcher schedules the log writer, the actor that writes a node's Raft logs. It delays each
+// run of that actor by the simulated disk latency.
 type diskDispatcher struct {
 	node        *node
 	incarnation int

@@ -21,16 +21,18 @@ type joinAndDrainDriver struct {
 	willDrainNode             bool
 	willCancelDrain           bool
 	replaceDeadNodeAfterTicks int // downtime before a node's replicas are replaced; 0 means never
-	ticksPerMinute            int // ticks that the controller counts as one minute
+	// Number of ticks that the cluster controller treats as one minute.
+	ticksPerMinute int
 
-	nodeIDByStoreID    map[string]uint64 // node ID by store ID
-	drainNodeID        uint64            // ID of the node to drain; 0 means none
+	nodeIDByStoreID    map[string]uint64
+	drainNodeID        uint64 // ID of the node to drain; 0 means none
 	lastMetadataByNode map[uint64]*metadata.State
 	drainRequested     bool // true from the start of the drain until it is canceled
 	drainAcked         bool // the drain command was acknowledged
 }
 
-// newJoinAndDrainDriver chooses which joins, drains and replacements the simulation has.
+// newJoinAndDrainDriver decides at random whether the simulation adds nodes, drains a node and
+// replaces the replicas of dead nodes.
 func newJoinAndDrainDriver(sim *simulation) joinAndDrainDriver {
 	lc := joinAndDrainDriver{sim: sim, nodeIDByStoreID: map[string]uint64{}, lastMetadataByNode: map[uint64]*metadata.State{}, ticksPerMinute: 20 + sim.rnd.IntN(100)}
 	if sim.config.nodes < 5 {
@@ -44,11 +46,13 @@ func newJoinAndDrainDriver(sim *simulation) joinAndDrainDriver {
 }
 
 func (lc *joinAndDrainDriver) controllerConfig() actors.ControllerConfig {
-	// Disable automatic creation of group coordinators: consumerGroup.start creates one itself.
+	// Disable automatic creation of consumer group coordinators, because consumerGroup.start
+	// creates one itself.
 	return actors.ControllerConfig{ReplaceAfterTicks: lc.replaceDeadNodeAfterTicks, RebalanceAfterTicks: lc.sim.rebalanceDriver.stableWaitTicks, MinuteTicks: lc.ticksPerMinute, Coordinators: -1}
 }
 
-// scheduleJoinsAndDrain schedules the joins and the drain at random times in the fault phase.
+// scheduleJoinsAndDrain schedules new nodes to join the cluster, and one node to be drained, at
+// random times while faults are being injected.
 func (lc *joinAndDrainDriver) scheduleJoinsAndDrain() {
 	sim := lc.sim
 	if lc.nodesToJoin > 0 {
@@ -83,8 +87,9 @@ func (lc *joinAndDrainDriver) joinNewNode() {
 	send()
 }
 
-// onJoined handles a JoinNode response. The store ID identifies the joining node's disk. Every
-// retry with the same store ID must get the same node ID, and no other node may have that node ID.
+// onJoined handles a JoinNode response that assigns node ID id. storeID identifies the joining
+// node's disk. Every retry with the same storeID must get the same node ID, and no other node may
+// have that node ID.
 func (lc *joinAndDrainDriver) onJoined(storeID string, id uint64) {
 	sim := lc.sim
 	known, seen := lc.nodeIDByStoreID[storeID]
@@ -133,7 +138,8 @@ func (lc *joinAndDrainDriver) drainRandomNode() {
 	}
 }
 
-// setDraining starts or cancels the drain, retrying until the command is acknowledged.
+// setDraining starts or cancels the drain of node drainNodeID. It retries until the command is
+// acknowledged.
 func (lc *joinAndDrainDriver) setDraining(on bool) {
 	sim := lc.sim
 	c := &metav1.SetNodeState{NodeId: lc.drainNodeID}
@@ -159,9 +165,9 @@ func (lc *joinAndDrainDriver) setDraining(on bool) {
 	send()
 }
 
-// checkReplicaPlacement compares a node's metadata with that of the previous check. No new replica
-// may be placed on a node that was already draining. No replica may be assigned to a node and
-// marked for deletion at the same time.
+// checkReplicaPlacement checks how a node's metadata has changed since the previous call. No new
+// replica may be placed on a node that was already draining. No replica may be assigned to a node
+// and marked for deletion at the same time.
 func (lc *joinAndDrainDriver) checkReplicaPlacement(n *node) {
 	sim := lc.sim
 	meta, before := n.routerCore.Table().Meta, lc.lastMetadataByNode[n.id]
@@ -183,9 +189,9 @@ func (lc *joinAndDrainDriver) checkReplicaPlacement(n *node) {
 	})
 }
 
-// wasPlacedOnDrainingNode reports whether replica m was placed on a draining node between two
-// metadata states: the older state `before` and the newer state `meta`. The node must be draining
-// in both states, because otherwise the placement may have preceded the drain.
+// wasPlacedOnDrainingNode reports whether replica m was placed on a node that was already draining.
+// It compares two metadata states; the first is older. The node must be draining in both states,
+// because otherwise m may have been placed before the drain began.
 func (lc *joinAndDrainDriver) wasPlacedOnDrainingNode(before, meta *metadata.State, g metadata.Group, m metadata.Member) bool {
 	previous, ok := before.Group(g.ID)
 	if !ok || !g.Moving || slices.Contains(previous.Placed(), m) || !slices.Contains(g.Open.Voters, m) {
@@ -196,7 +202,9 @@ func (lc *joinAndDrainDriver) wasPlacedOnDrainingNode(before, meta *metadata.Sta
 			return false
 		}
 	}
-	return !lc.willCancelDrain // after a canceled drain the placement may be legitimate
+	// The drain may have been canceled between the two states, which would make the placement
+	// legitimate.
+	return !lc.willCancelDrain
 }
 
 // awaitDrained waits until the drained node has no replicas. The drain must finish even if the
@@ -231,16 +239,17 @@ func (lc *joinAndDrainDriver) describeReplicaOnNode(id uint64) (description stri
 	return description
 }
 
-// awaitReplicaReplacement waits until the replicas of the unavailable node have been recreated on
-// other nodes. It returns immediately if replacement is disabled or there are too few nodes.
+// awaitReplicaReplacement waits until the replicas of the node that stays down
+// (simulation.unavailableNode) have been recreated on other nodes. It returns immediately if
+// automatic replacement is disabled or there are too few nodes.
 func (lc *joinAndDrainDriver) awaitReplicaReplacement() {
 	sim := lc.sim
 	if sim.violation != nil || lc.replaceDeadNodeAfterTicks == 0 || !lc.expectsReplicaReplacement() {
 		return
 	}
 	if !sim.eventLoop.await(convergeTimeout, func() bool { return lc.describeGroupOnUnavailableNode() == "" }) {
-		// Replacement may have become impossible or unnecessary during the wait: another node was
-		// drained, or the unavailable node restarted.
+		// The timeout is not a failure if, during the wait, another node was drained or the
+		// unavailable node restarted. Replacing the replicas is then impossible or unnecessary.
 		if !lc.expectsReplicaReplacement() {
 			return
 		}
@@ -257,8 +266,8 @@ func (lc *joinAndDrainDriver) expectsReplicaReplacement() bool {
 	return sim.unavailableNode != nil && (!sim.unavailableNode.up || sim.unavailableNode.paused || sim.network.isIsolated(sim.unavailableNode)) && lc.otherNodesCanHostReplicas()
 }
 
-// otherNodesCanHostReplicas reports whether the running, non-draining nodes could host all replicas
-// of every Raft group without the unavailable node.
+// otherNodesCanHostReplicas reports whether there are enough nodes to host all replicas of every
+// Raft group. It does not count nodes that are down or draining, or simulation.unavailableNode.
 func (lc *joinAndDrainDriver) otherNodesCanHostReplicas() bool {
 	l := lc.sim.leaderOf(raftcore.MetadataGroup)
 	if l == nil {
@@ -277,8 +286,8 @@ func (lc *joinAndDrainDriver) otherNodesCanHostReplicas() bool {
 	return eligible >= replicasMax
 }
 
-// describeGroupOnUnavailableNode describes a Raft group that still has a replica on the unavailable
-// node. It returns "" if there is none.
+// describeGroupOnUnavailableNode describes a Raft group that still has a replica on the node that
+// stays down (simulation.unavailableNode). It returns "" if there is none.
 func (lc *joinAndDrainDriver) describeGroupOnUnavailableNode() (description string) {
 	l := lc.sim.leaderOf(raftcore.MetadataGroup)
 	if l == nil {

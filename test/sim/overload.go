@@ -22,7 +22,7 @@ type processingCosts struct {
 	diskTimePerCommit  time.Duration // longest time for one log commit
 }
 
-// These costs were measured on real two-CPU nodes, when idle and when overloaded.
+// idleCosts and busyCosts were measured on real two-CPU nodes, when idle and when overloaded.
 var (
 	idleCosts = processingCosts{cpuTimePerActorRun: 20 * time.Microsecond, diskTimePerCommit: 10 * time.Millisecond}
 	busyCosts = processingCosts{cpuTimePerActorRun: 400 * time.Microsecond, diskTimePerCommit: 600 * time.Millisecond}
@@ -31,7 +31,7 @@ var (
 const (
 	overloadBootstrapTimeout = 2 * time.Minute
 	overloadDuration         = 30 * electionTimeout
-	// Time limit for all partitions to regain a leader.
+	// overloadRecoveryTimeout is the time limit for all partitions to regain a leader.
 	overloadRecoveryTimeout = 15 * electionTimeout
 	overloadCheckInterval   = electionTimeout / 4
 	overloadProducerCount   = 3

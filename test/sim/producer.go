@@ -15,7 +15,9 @@ import (
 
 // Limits of a simulated client.
 const (
-	batchesInFlightMax  = 5 // unacknowledged batches; a partition deduplicates this many
+	// batchesInFlightMax limits a producer's unacknowledged batches. It equals the number of recent
+	// batches per producer in which a partition detects duplicates.
+	batchesInFlightMax  = 5
 	batchRecordsMax     = 4
 	requestTimeout      = 2 * time.Second
 	clientDelayMax      = 15 * time.Millisecond
@@ -64,7 +66,7 @@ type recordBatch struct {
 	epoch         int16
 	latestAttempt int  // number of the latest attempt; responses to earlier ones are stale
 	inFlight      bool // the latest attempt has no response yet
-	pipelined     bool // sent while an earlier batch was unacknowledged, so a sequence gap is allowed
+	pipelined     bool // sent before an earlier batch was acknowledged, so it may arrive out of order
 	historyRef    history.OpRef
 
 	firstSentAt time.Duration
@@ -97,9 +99,9 @@ func (p *producer) produceLoop() {
 	p.sim.workload.afterThinkTime(p.sim.randomDuration(time.Millisecond, 30*time.Millisecond), p.produceLoop)
 }
 
-// belowInFlightLimit reports whether the producer may create another batch. An idempotent producer
-// counts all batches since its oldest unacknowledged one, including those that are already
-// acknowledged. The limit is batchesInFlightMax.
+// belowInFlightLimit reports whether the producer has fewer than batchesInFlightMax batches in
+// flight, and so may create another. An idempotent producer counts every batch since its oldest
+// unacknowledged one as in flight, even batches that are already acknowledged.
 func (p *producer) belowInFlightLimit() bool {
 	if !p.idempotent() || len(p.unackedBatches) == 0 {
 		return len(p.unackedBatches) < batchesInFlightMax
@@ -316,9 +318,10 @@ func (p *producer) dequeue(b *recordBatch) {
 }
 
 // pauseAfterFailure stops sending after a failed append, and checks that the rejection was
-// legitimate. The oldest unacknowledged batch may get a sequence gap error in only two cases: it
-// was sent while earlier batches were unacknowledged (pipelined), or the partition has expired the
-// producer's state.
+// legitimate. The oldest unacknowledged batch may be rejected for an out-of-order sequence number
+// in only two cases:
+//   - It was sent while earlier batches were still unacknowledged.
+//   - The partition has expired the producer's state.
 func (p *producer) pauseAfterFailure(b *recordBatch, res *actors.ProposeResult) {
 	p.pausedAfterFailure = true
 	if res == nil || res.Err != nil {
@@ -351,8 +354,8 @@ func (p *producer) updateLeader(res *actors.ProposeResult) {
 	}
 }
 
-// resume continues sending. If the producer is paused after a failure, resume instead schedules a
-// retry, provided that no batch is in flight.
+// resume continues sending. Normally it sends the new batches. After a failure, it instead
+// schedules a retry of all unacknowledged batches, but only once none of them is in flight.
 func (p *producer) resume() {
 	if !p.pausedAfterFailure {
 		p.sendNewBatches()
@@ -394,8 +397,8 @@ const sequenceResetPerMille = 30
 
 // maybeResetSequence sometimes makes the next batch start at sequence 0 in the same epoch, as
 // franz-go does after PurgeTopicsFromClient. The epoch's first batch also had sequence 0, so the
-// partition could mistake the new batch for a retry. The reset therefore happens only after that
-// first batch has left the partition's deduplication window.
+// partition could mistake the new batch for a retry. To avoid that, the reset happens only after so
+// many batches that the partition no longer remembers the first one.
 func (p *producer) maybeResetSequence() {
 	if p.idempotent() && p.sim.faultInjector.enabled && len(p.unackedBatches) == 0 && p.seq > batchRecordsMax*(batchesInFlightMax+1) && p.sim.randomBoolPerMille(sequenceResetPerMille) {
 		p.sim.recordFault(sequenceRestarted, "producer %d restarts its sequence at %d", p.clientID, p.seq)

@@ -19,7 +19,8 @@ type groupTermKey struct {
 type leaderInfo struct {
 	node        uint64
 	incarnation int
-	electedAt   time.Duration // left zero by code that only compares node and incarnation
+	// When the leader was elected; left zero where only node and incarnation are compared.
+	electedAt time.Duration
 }
 
 // groupIndexKey identifies a log index of a Raft group.
@@ -34,7 +35,8 @@ type raftChecker struct {
 	sim     *simulation
 	leaders map[groupTermKey]leaderInfo
 	votes   map[groupTermKey]raftcore.ReplicaID
-	// The first status that any replica published at each applied index.
+	// firstStatusByAppliedIndex holds the first status that any replica published at each applied
+	// index of each Raft group.
 	firstStatusByAppliedIndex map[groupIndexKey]*actors.Status
 	logTruncationCount        uint64 // number of times that a log's first index advanced
 }
@@ -58,8 +60,9 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 		h, _ := t.Hosted(g)
 		s := h.Board.Load()
 		if last := n.lastStatus[g]; s != nil && s != last {
-			// A different Board means that the replica was restarted because its topic was
-			// undeleted. Ignore the status from before that restart.
+			// Each running replica publishes its status through its own Board. A different Board
+			// means that the replica was restarted because its topic was undeleted. Ignore the
+			// status from before that restart.
 			if n.statusPublisherByGroup[g] != h.Board {
 				last = nil
 			}
@@ -186,8 +189,8 @@ func (rc *raftChecker) onElected(n *node, s *actors.Status) {
 	sim.logf("node %d leads group %d in term %d, from index %d", n.id, s.Group, s.Term, s.Last)
 	sim.leaderFaultInjector.maybeReconnectStaleLeader(n, s.Group)
 	if len(s.Voters) == 1 {
-		// Send reads immediately, so that one may arrive before the sole voter's first entry is on
-		// disk.
+		// Test reads during the window in which a sole voter is already leader, but its first entry
+		// is not on disk yet. Send them immediately, so that one may arrive in time.
 		sim.workload.scheduleEndOffsetReads(n, s.Group, clientDelayMax, 3)
 	}
 	sim.faultInjector.maybeCrashNewLeader(n, s)
