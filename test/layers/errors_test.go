@@ -90,7 +90,8 @@ func TestErrorDocsUseKnownReasonsAndCodes(t *testing.T) {
 		}
 	}
 	for name := range rows {
-		// LOGIN_FAILED is exempt, because docs/errors.md states that any RPC can return it.
+		// Every documented error reason must be listed for some RPC. LOGIN_FAILED is exempt,
+		// because docs/errors.md states that any RPC can return it.
 		if !strings.Contains(name, ".") && !used[name] && name != "LOGIN_FAILED" {
 			t.Errorf("no RPC names the reason %s", name)
 		}

@@ -18,7 +18,7 @@ const (
 var allowedRootEntries = splitWords(`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore bin dist
 	proto actors router raftcore transport node client cmd internal deploy docs test`)
 
-// bannedPackageNames lists forbidden package names, which do not describe a purpose.
+// bannedPackageNames lists package names that are forbidden because they do not describe a purpose.
 var bannedPackageNames = splitWords("util utils common base types helper helpers misc shared lib")
 
 // importRule restricts the imports of the packages that match packagePattern. The pattern "x/..."
@@ -43,7 +43,8 @@ var importRules = []importRule{
 	{packagePattern: "raftcore", allowedImports: "proto/...", allowedTestImports: "raftcore/..."},
 	{packagePattern: "raftcore/measure", allowedImports: ""},
 	{packagePattern: "raftcore/store", allowedImports: "raftcore raftcore/measure raftcore/store/journal proto/..."},
-	// The journal does not depend on the key layout or on Raft groups.
+	// The journal (append-only files of Raft entries) must not depend on the store's key format or
+	// on Raft groups.
 	{packagePattern: "raftcore/store/journal", allowedImports: ""},
 	{packagePattern: "raftcore/transaction", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "raftcore/partition", allowedImports: "raftcore raftcore/store raftcore/transaction proto/..."},
@@ -86,7 +87,8 @@ var importRules = []importRule{
 	{packagePattern: "router/broker", allowedImports: "router/internal/... router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard"},
 	{packagePattern: "router/api", allowedImports: "router/broker router/internal/audit router/internal/flow router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", allowedTestImports: "transport transport/guard/guardtest transport/tlsfiles/issue"},
 	{packagePattern: "router/kafka/internal/fetchsession", allowedImports: "router/access router/broker"},
-	// The tests import client/backup to check that consumers resume after a restore.
+	// The tests of router/kafka import client/backup, to check that consumers resume after a
+	// restore.
 	{packagePattern: "router/kafka", allowedImports: "actors router/kafka/internal/... router/internal/audit internal/topicdefaults router/access router/outgoing router/broker router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", allowedTestImports: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"},
 	{packagePattern: "router/kafka/internal/redirect", allowedImports: ""},
 	{packagePattern: "router/kafka/internal/stuckclient", allowedImports: ""},
@@ -97,8 +99,8 @@ var importRules = []importRule{
 	{packagePattern: "node/internal/hostcheck", allowedImports: ""},
 	{packagePattern: "node/tracing", allowedImports: "proto/..."},
 	{packagePattern: "node/httpapi", allowedImports: "proto/...", allowedTestImports: "node client raftcore test/testkit/nodes"},
-	// The tests may import node and raftcore, because an example starts a node, and a node's
-	// configuration uses raftcore's ID types.
+	// The tests of package client may import node and raftcore, because an example starts a node,
+	// and a node's configuration uses raftcore's ID types.
 	{packagePattern: "client", allowedImports: "proto/... transport/dial", allowedTestImports: "node raftcore raftcore/store client/clienttest test/testkit/nodes"},
 	{packagePattern: "client/backup", allowedImports: "client proto/...", allowedTestImports: "client/clienttest"},
 	{packagePattern: "client/backup/bucket", allowedImports: "client/backup"},
@@ -201,8 +203,8 @@ var dependencyRules = []dependencyRule{
 		reason: "the core and the actors know nothing of RPC"},
 }
 
-// determinismRule forbids go statements, the listed imports and the listed calls in the matching
-// files. Test files are exempt.
+// determinismRule keeps source files deterministic. It forbids go statements, bannedImports and
+// bannedCalls in the files that match appliesToPaths. Test files are exempt.
 type determinismRule struct {
 	appliesToPaths string // directories and file patterns, as in dependencyRule.allowedImporters
 	exemptFiles    string // file patterns that are exempt; a comment must give the reason
@@ -223,8 +225,8 @@ var determinismRules = []determinismRule{
 		bannedImports: "time os net/... log/... context math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
 		reason:        "key layout, log and in-memory store run in the simulator"},
-	// clock.go is exempt because it reads the process's monotonic clock. The simulator does not
-	// use that code: its clock supplies its own monotonic time.
+	// actors/clock.go is exempt from the ban on clocks, because it reads the process's monotonic
+	// clock. The simulator never runs that code, because it supplies its own monotonic time.
 	{appliesToPaths: "actors internal/cleaner internal/controller internal/repairer", exemptFiles: "actors/clock.go",
 		bannedImports: "os net/... math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
@@ -237,8 +239,8 @@ var determinismRules = []determinismRule{
 		bannedImports: "os net/... math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
 		reason:        "the envelope logic and the in-process network run in the simulator"},
-	// main.go is exempt: it runs outside the simulated cluster, and uses processes, files and wall
-	// time.
+	// test/sim/main.go is exempt. It runs outside the simulated cluster, and uses processes, files
+	// and wall time.
 	{appliesToPaths: "test/sim", exemptFiles: "test/sim/main.go",
 		bannedImports: "os net/...",
 		bannedCalls:   wallClockFunctions,

@@ -8,8 +8,8 @@ import (
 	"testing/fstest"
 )
 
-// findViolationsInFile checks a tree that has one source file and a valid doc.go, and returns the
-// violations.
+// findViolationsInFile returns the rule violations in a source tree that holds only the given file
+// and a valid doc.go.
 func findViolationsInFile(t *testing.T, filePath, source string) []string {
 	t.Helper()
 	dir := filePath[:strings.LastIndex(filePath, "/")]

@@ -10,16 +10,18 @@ import (
 	"testing"
 )
 
-// healthFindingPatterns scans the source for the findings that `mrctl cluster health` and `mrctl
-// node can-stop` can report, and returns a regular expression for each. The texts come from calls
-// of health.FindingList.Add and from the What field of struct literals.
+// healthFindingPatterns returns a regular expression for each problem message that `mrctl cluster
+// health` and `mrctl node can-stop` can print. It finds the messages in the source: in calls of
+// health.FindingList.Add, and in the What field of struct literals.
 func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 	t.Helper()
 	var all []string
 	take := func(f sourceFile, e ast.Expr) {
 		pattern, ok := formatToRegexp(e)
 		if !ok {
-			return // The argument is a variable. The scan finds its text where it is defined.
+			// The expression is a variable, not a literal. Its text is collected where the variable
+			// is defined.
+			return
 		}
 		if pattern == "" {
 			t.Errorf("%s: a reason whose text can't be read from the source", f.path)
@@ -75,8 +77,8 @@ func formatToRegexp(e ast.Expr) (pattern string, ok bool) {
 }
 
 var (
-	// healthFindingLinePattern matches a health finding as a section of docs/troubleshooting.md
-	// lists it.
+	// healthFindingLinePattern matches a line of docs/troubleshooting.md that quotes a problem
+	// message of `mrctl cluster health`.
 	healthFindingLinePattern = regexp.MustCompile("(?m)^- Finding: `([^`]+)`")
 	causeAndFixPattern       = regexp.MustCompile(`(?m)^\*\*Cause:\*\* .{20,}\n(?s:.*)^\*\*Fix:\*\* .{20,}`)
 )

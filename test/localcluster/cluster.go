@@ -212,7 +212,7 @@ func (c *Cluster) Close() error {
 func (c *Cluster) WaitHealthy(ctx context.Context) error {
 	tick := time.NewTicker(healthPollInterval)
 	defer tick.Stop()
-	var output []byte // output of the latest mrctl that ctx did not interrupt
+	var output []byte // output of the last mrctl command that was not interrupted by ctx
 	for {
 		out, err := c.MrctlCommand(ctx, "cluster", "health", "--timeout", "3s").CombinedOutput()
 		if err == nil {

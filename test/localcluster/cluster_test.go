@@ -146,7 +146,9 @@ func TestFreePortsBelowEphemeralRange(t *testing.T) {
 func TestFreePortsNeverRepeats(t *testing.T) {
 	const each = 100
 	given := map[int]bool{}
-	for range 50 { // 50 ranges of 100 ports cover about a quarter of the candidate ports.
+	// Together, the 50 ranges cover about a quarter of the ports that FreePorts chooses from, so an
+	// unchecked random choice would repeat a port.
+	for range 50 {
 		base, err := FreePorts(each)
 		if err != nil {
 			t.Fatal(err)

@@ -304,8 +304,8 @@ func (k kafkaClient) run(ctx context.Context, pod, stdin string, args ...string)
 	return runWithStdin(exec.CommandContext(ctx, "kcat", slices.Concat([]string{"-b", k.pods.addr(pod, k.port)}, k.flags, args)...), stdin)
 }
 
-// waitForTopic waits until the Kafka metadata from every running pod lists the topic "hello", and
-// lists every running pod as a broker on the client's listener.
+// waitForTopic waits until every running pod returns complete Kafka metadata. The metadata must
+// list the topic "hello", and every running pod as a broker with the address of listener k.port.
 func (k kafkaClient) waitForTopic(ctx context.Context) {
 	k.pods.t.Helper()
 	want := []string{`topic "hello"`}

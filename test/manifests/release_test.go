@@ -74,8 +74,8 @@ type helmRelease struct {
 
 func podName(ordinal int) string { return fmt.Sprint("multiraftd-", ordinal) }
 
-// newHelmRelease returns a Helm release with ports for podsMax pods. The address of the clients'
-// Kubernetes Service is mapped to the first pod.
+// newHelmRelease returns a Helm release with local ports for podsMax pods. Connections to the
+// Kubernetes Service for clients (multiraftd:7070) go to the first pod.
 func newHelmRelease(t *testing.T, podsMax int) *helmRelease {
 	t.Helper()
 	var names []string

@@ -15,7 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// runTimeout only catches hangs; it is not a performance limit.
+// runTimeout is the time limit of one test. It only catches hangs and is not a performance limit.
 const runTimeout = 3 * time.Minute
 
 func TestComposeServesHostAndContainers(t *testing.T) {
@@ -77,8 +77,8 @@ func TestChartScalingAndVolumeLoss(t *testing.T) {
 	r := newHelmRelease(t, 4)
 	kafka := kafkaClient{pods: r.localPods, port: "9092"}
 	r.renderChart(ctx)
-	// Create the cluster with fixed node IDs, as an earlier version of the manifests (with two
-	// StatefulSets) did.
+	// Create the cluster with fixed node IDs, to mimic a cluster that an earlier version of the
+	// Kubernetes manifests created.
 	for i := 1; i <= 3; i++ {
 		c := r.nodeContainer(i)
 		c.args[slices.Index(c.args, "--bootstrap-or-join")] = fmt.Sprint("--node-id=", i)
@@ -100,7 +100,8 @@ func TestChartScalingAndVolumeLoss(t *testing.T) {
 	r.mustRunMrctl(ctx, "node", "remove", "4")
 	r.waitHealthy(ctx)
 
-	// The pod that generated the cluster ID loses its volume. It must rejoin with a new node ID.
+	// Delete the volume of pod 1, which generated the cluster ID at bootstrap. The pod must rejoin
+	// the same cluster with a new node ID.
 	r.stop(podName(1))
 	must(t, os.RemoveAll(r.volumeDir("data-"+podName(1))))
 	r.startMissingPods(ctx)
@@ -111,7 +112,7 @@ func TestChartScalingAndVolumeLoss(t *testing.T) {
 	kafka.checkRecords(ctx, "one\n")
 }
 
-// replicaStatus holds fields of /debug/groups.
+// replicaStatus holds some fields of one replica's entry in the JSON response of /debug/groups.
 type replicaStatus struct {
 	GroupID    uint64 `json:"group_id,string"`
 	FirstIndex uint64 `json:"first_index,string"`
@@ -172,8 +173,9 @@ func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 	kafka.waitForTopic(ctx)
 	group := r.makePod3NeedSnapshot(ctx)
 
-	// Throttle pod 3 so that receiving the snapshot would take hours. The node passes /readyz, but
-	// the chart's readiness probe must fail, so that the rollout does not continue.
+	// Throttle pod 3, so that it would need hours to receive the snapshot and catch up. The pod
+	// passes the plain /readyz check. The Helm chart's readiness probe must still fail, so that a
+	// rolling update does not move on to the next pod.
 	slow := r.nodeContainer(3)
 	slow.env["MULTIRAFT_SNAPSHOT_RATE"] = "1KiB"
 	r.start(podName(3), slow)
@@ -189,8 +191,8 @@ func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 		return err
 	})
 
-	// Simulate Kubernetes deleting the next pod although pod 3 is not ready, as a second upgrade
-	// would cause. Pod 2 must delay its shutdown and keep serving.
+	// Delete pod 2 although pod 3 is not ready yet, as Kubernetes would if a second upgrade started
+	// now. Pod 2 must delay its shutdown and keep serving.
 	r.terminate(podName(2))
 	r.waitUntil("pod 2 delays its shutdown", func() error {
 		log := r.readLog(podName(2))

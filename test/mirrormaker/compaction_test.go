@@ -25,7 +25,8 @@ var internalTopics = []string{offsetsTopic, "mm2-configs.kafka.internal", "mm2-s
 // that the settings take effect in multiraftd.
 func (m *migration) testCompactedTopics(t *testing.T) {
 	topics := []topic{
-		// The compact policy alone ignores retention.ms, so no record may expire.
+		// With cleanup.policy=compact, retention.ms is ignored. No record may expire, although
+		// retention.ms is 1.
 		{"profiles", 2, settings{"cleanup.policy": "compact", "retention.ms": "1", "max.compaction.lag.ms": "2000",
 			"min.compaction.lag.ms": "500", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "172800000"}},
 		{"windows", 3, settings{"cleanup.policy": "compact,delete", "retention.ms": "259200000", "max.compaction.lag.ms": "2000",
@@ -74,8 +75,8 @@ func (m *migration) updateAndDeleteKeys(t *testing.T, topic topic) []*kgo.Record
 			updates = append(updates, record)
 		}
 	}
-	// Produce the updates after the tombstones, because compaction does not remove a tombstone that
-	// is the last record of its partition.
+	// Produce the tombstones first. Compaction keeps a tombstone that is the last record of its
+	// partition, so the updates must follow them.
 	testkit.Must(t, m.source.ProduceSync(testkit.Context(t), slices.Concat(tombstones, updates)...).FirstErr())
 	return slices.Concat(unchanged, tombstones, updates)
 }
@@ -105,16 +106,16 @@ func formatRecords(records []*kgo.Record) string {
 
 // testCompactedInternalTopics checks that multiraftd compacts MirrorMaker's own topics.
 func (m *migration) testCompactedInternalTopics(t *testing.T) {
-	// Compaction needs superseded records in each internal topic. The earlier test steps added
-	// topics, which superseded task configurations and statuses. The following calls supersede the
-	// stored offsets and the checkpoint of one topic.
+	// Compaction has work to do only if each internal topic has an overwritten record. The earlier
+	// test steps added topics, which overwrote MirrorMaker's task configurations and statuses. The
+	// following calls overwrite its stored offsets and its checkpoint for one topic.
 	m.waitForMirrorMakerOffsets(t, ordersTopic)
 	m.produceToAllPartitions(t, ordersTopic)
 	m.waitForMirrorMakerOffsets(t, ordersTopic)
 	m.testCommittedOffsets(t)
 
-	// Lower max.compaction.lag.ms, because by default the records of the last 10 minutes are not
-	// compacted.
+	// By default, multiraftd does not compact the records of the last 10 minutes. Lower
+	// max.compaction.lag.ms, so that it compacts them sooner.
 	for _, name := range internalTopics {
 		explicit, _, err := m.target.DescribeSettings(testkit.Context(t), name)
 		testkit.Must(t, err)
@@ -172,9 +173,9 @@ func parseMirrorMakerOffsets(t *testing.T, contents harness.TopicContents, name 
 	return offsets
 }
 
-// testRestart kills and restarts MirrorMaker, and checks that it resumes from its compacted
-// internal topics. If compaction had lost a stored offset, MirrorMaker would copy that partition
-// again from the start.
+// testRestart kills and restarts MirrorMaker, and checks that it resumes from the offsets in its
+// compacted internal topics. If compaction had lost the offset of a partition, MirrorMaker would
+// copy that partition again from the start.
 func (m *migration) testRestart(t *testing.T) {
 	m.mirrorMaker.Kill(t)
 	oldKeys := map[string]bool{}

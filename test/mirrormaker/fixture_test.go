@@ -47,7 +47,8 @@ func newFixture(t *testing.T, brokerLib, mirrorMakerLib string) *fixture {
 	bin := harness.BinDir(t)
 	f := &fixture{dir: t.ArtifactDir(), mirrorMakerLib: filepath.Join(bin, "kafka", mirrorMakerLib)}
 	broker := f.startKafka(t, filepath.Join(bin, "kafka", brokerLib))
-	// Topic auto-creation is enabled by default, so MirrorMaker's producer can trigger it.
+	// multiraftd auto-creates topics by default, so MirrorMaker's producer can create a topic just
+	// by writing to it.
 	f.cluster, f.target.Client = harness.StartCluster(t, f.dir)
 	broker.WaitUntil(t, "Kafka accepts requests", func() error { return f.source.Ping(t.Context()) })
 	return f
@@ -62,8 +63,8 @@ func (f *fixture) startKafka(t *testing.T, lib string) *harness.JVM {
 		ControllerAddrs: []string{fmt.Sprintf("127.0.0.1:%d", port+1)},
 		Settings: []string{"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
 			"log.cleaner.dedupe.buffer.size=2097152",
-			// MirrorMaker does not copy this broker-wide default to the topics in multiraftd, as
-			// docs/coming-from-kafka.md warns.
+			// This broker-wide default must not appear on the copied topics. MirrorMaker does not
+			// copy such defaults, as docs/coming-from-kafka.md warns.
 			"log.retention.hours=720"},
 	}
 	testkit.Must(t, servers.Format(testkit.Context(t)))
@@ -83,8 +84,8 @@ func (f *fixture) startMirrorMaker(t *testing.T) {
 	if documented == nil {
 		t.Fatal("docs/coming-from-kafka.md has no properties block")
 	}
-	// The documented configuration stops MirrorMaker from copying rejectedSetting. Remove that
-	// exclusion, because one test needs MirrorMaker to copy the setting.
+	// The documented configuration excludes rejectedSetting, a topic setting that multiraftd
+	// rejects. Remove that exclusion, because one test needs MirrorMaker to copy the setting.
 	properties := bytes.Replace(documented[1], []byte(", "+rejectedSetting), nil, 1)
 	properties = fmt.Appendf(properties, mirrorMakerConfigOverrides, strings.Join(f.source.Addrs, ","), strings.Join(f.target.Addrs, ","))
 	file := filepath.Join(f.dir, "mirrormaker.properties")

@@ -19,12 +19,14 @@ import (
 
 const (
 	recordsPerPartition = 20
-	// largeValueBytes is above Kafka's default max.message.bytes and below --record-bytes-max.
+	// largeValueBytes is above Kafka's default max.message.bytes and below multiraftd's limit,
+	// --record-bytes-max.
 	largeValueBytes = 2 << 20
 	consumerGroup   = "billing"
-	// Kafka accepts the value true for this setting, and multiraftd does not.
+	// rejectedSetting is a topic setting that may be true in Kafka, but not in multiraftd.
 	rejectedSetting = "unclean.leader.election.enable"
-	// These are the values of the codec and the timestamp type in a batch's attributes.
+	// codecLZ4 and logAppendTime are the values of the codec and of the timestamp type in a Kafka
+	// record batch's attributes.
 	codecLZ4      = 3
 	logAppendTime = 1
 )
@@ -41,10 +43,11 @@ var (
 	initialTopics = []topic{ordersTopic, noRetentionLimitTopic, compressedTopic, largeRecordTopic, logAppendTimeTopic}
 )
 
-// migration holds the running test processes and the records that the test has written to Kafka.
+// migration is the state of one migration from Kafka to multiraftd: the running processes, and the
+// records that the test has written to Kafka.
 type migration struct {
 	*fixture
-	producedByTopic map[string][]*kgo.Record // by topic
+	producedByTopic map[string][]*kgo.Record
 }
 
 func TestMirrorMaker(t *testing.T) {
@@ -89,8 +92,9 @@ func (m *migration) testRecords(t *testing.T) {
 	}
 }
 
-// testCommittedOffsets commits the end of a partition for a consumer group in Kafka. In multiraftd,
-// that consumer group must then resume after the last copied record.
+// testCommittedOffsets checks that committed offsets are migrated. In Kafka, it commits a
+// partition's end offset for a consumer group. In multiraftd, that consumer group must then resume
+// after the last copied record.
 func (m *migration) testCommittedOffsets(t *testing.T) {
 	m.source.commitOffset(t, consumerGroup, ordersTopic.name, m.sourceEndOffset(ordersTopic))
 	copies := m.target.consume(t, ordersTopic.name, len(m.producedByTopic[ordersTopic.name]))[0]
@@ -99,9 +103,9 @@ func (m *migration) testCommittedOffsets(t *testing.T) {
 	})
 }
 
-// testChangedSettings changes, adds and removes topic settings. With each change, MirrorMaker also
-// sends a delete operation for every setting that has its default value in Kafka. multiraftd must
-// therefore accept the names of all those settings.
+// testChangedSettings checks that changed, added and removed topic settings are copied. With each
+// change, MirrorMaker also asks multiraftd to delete every setting that has its default value in
+// Kafka. multiraftd must therefore accept the names of all those settings.
 func (m *migration) testChangedSettings(t *testing.T) {
 	changed := []topic{
 		{ordersTopic.name, ordersTopic.partitions, settings{"retention.ms": "-1", "compression.type": "lz4"}},
@@ -132,7 +136,7 @@ func (m *migration) testAddedPartitions(t *testing.T) {
 	m.checkRecords(t, grown)
 }
 
-// testRejectedSetting creates a Kafka topic with a setting that multiraftd rejects, so that
+// testRejectedSetting checks a Kafka topic that has a setting that multiraftd rejects, so that
 // MirrorMaker fails to create the copy. MirrorMaker's producer must not auto-create the topic
 // instead. Once the setting is removed, the topic must be copied.
 func (m *migration) testRejectedSetting(t *testing.T) {
@@ -166,8 +170,8 @@ func (m *migration) testNoAdvertisedAddrWarnings(t *testing.T) {
 	}
 }
 
-// sourceEndOffset returns the end offset of each partition of a topic in Kafka. It assumes that all
-// partitions have the same number of records.
+// sourceEndOffset returns the end offset that all partitions of a topic have in Kafka. It assumes
+// that they all hold the same number of records.
 func (m *migration) sourceEndOffset(topic topic) int64 {
 	return int64(len(m.producedByTopic[topic.name])) / int64(topic.partitions)
 }
@@ -200,7 +204,8 @@ func (m *migration) produce(t *testing.T, records ...*kgo.Record) {
 // waitForTopic waits until multiraftd has the topic with exactly the wanted partitions and settings.
 func (m *migration) waitForTopic(t *testing.T, want topic) {
 	t.Helper()
-	retention := settings{"retention.ms": "604800000", "retention.bytes": "-1"} // multiraftd's defaults
+	// Multiraftd's default retention settings.
+	retention := settings{"retention.ms": "604800000", "retention.bytes": "-1"}
 	maps.Copy(retention, want.settings)
 	m.mirrorMaker.WaitUntil(t, "topic "+want.name+" is copied", func() error {
 		partitions, err := m.target.DescribePartitions(t.Context(), want.name)
@@ -226,8 +231,8 @@ func (m *migration) waitForTopic(t *testing.T, want topic) {
 	})
 }
 
-// checkRecords checks that each partition in multiraftd has the produced records in their order,
-// stored as the topic's settings require.
+// checkRecords checks that each partition in multiraftd has the produced records in their original
+// order. It also checks that they are stored as the topic's settings require.
 func (m *migration) checkRecords(t *testing.T, topic topic) {
 	t.Helper()
 	copies := m.target.consume(t, topic.name, len(m.producedByTopic[topic.name]))

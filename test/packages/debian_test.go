@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// installToReadTimeout is the time limit from installing the package to reading the first record.
+// installToReadTimeout is the longest time allowed between installing the package and reading the
+// first record.
 const installToReadTimeout = 2 * time.Minute
 
 // fakeSSH is a script that replaces ssh on the first test machine. It runs the command in the
@@ -94,8 +95,8 @@ func growCluster(t *testing.T, first *chrootMachine, deb string) (others []*chro
 		m.assignUniquePorts(i)
 		others = append(others, m)
 	}
-	// Simulate systemd, which starts the node right after installation and so bootstraps a one-node
-	// cluster. The machine must still be able to join another cluster afterwards.
+	// Start the node once, as systemd does right after installation. The node bootstraps a cluster
+	// of its own. The machine must still be able to join another cluster afterwards.
 	others[0].startNode()
 	others[0].stopNode()
 	first.stopNode()

@@ -32,7 +32,7 @@ func newChrootMachine(t *testing.T, root string) *chrootMachine {
 
 func (m *chrootMachine) hostPath(name string) string { return filepath.Join(m.root, name) }
 
-// runShell runs a shell command as root on the machine.
+// runShell runs a shell command as root inside the chroot.
 func (m *chrootMachine) runShell(line string) string {
 	m.t.Helper()
 	return mustOutput(m.t, "chroot", m.root, "sh", "-ec", line)

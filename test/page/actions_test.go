@@ -15,7 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/partitioner"
 )
 
-// identityHeaders holds the HTTP headers that the browser adds to every request.
+// identityHeaders holds the HTTP headers that identify a user. The browser adds them to every
+// request.
 type identityHeaders map[string]string
 
 func loginAs(user, password string) identityHeaders {
@@ -45,8 +46,8 @@ func (r *fixture) click(label string) {
 }
 
 // fillFormFields expands the page's collapsed forms, and sets each visible field that is named in
-// values. For the name "partition" it sets the number input, not the record filter's drop-down list
-// of the same name.
+// values. A page can have two fields named "partition": a number input, and a drop-down list that
+// filters records. Only the number input is set.
 func (r *fixture) fillFormFields(values map[string]string) {
 	r.Helper()
 	r.eval(nil, `document.querySelectorAll("details:has(form)").forEach(d => d.open = true);
@@ -65,20 +66,20 @@ func (r *fixture) checkHTTPStatus(want int) {
 	}
 }
 
-// consoleAction is a change that a user makes in the console.
+// consoleAction is an operation that a user performs in the web console.
 type consoleAction struct {
 	name       string
 	path       string   // the page on which the user starts
-	links      []string // the links that lead to the form
+	links      []string // text of the links to click to reach the form
 	values     map[string]string
 	button     string
 	resultText string
-	hasEffect  func() bool // reports whether the change is visible in the cluster
+	hasEffect  func() bool // reports whether the action has taken effect in the cluster
 }
 
 // runAction submits the form of an action twice: first as the denied user, then as the allowed
-// user. The allowed user opens the form both times, so that the console must reject the submission
-// itself.
+// user. Both times, the form is opened as the allowed user. This tests that the console authorizes
+// the submission, and does not merely hide the form.
 func (r *fixture) runAction(a consoleAction, allowed, denied identityHeaders) {
 	for _, isAllowed := range []bool{false, true} {
 		r.actAs(allowed)
@@ -102,23 +103,25 @@ func (r *fixture) runAction(a consoleAction, allowed, denied identityHeaders) {
 	r.Log("denied and allowed:", a.name)
 }
 
-// With authorization disabled, the console must deny the actions to a client behind a proxy. The
-// forms are submitted with JavaScript turned off.
+// TestActionsWithoutAuthorization checks the web console's operations with authorization disabled.
+// They must be allowed for a client that connects directly, and denied for a client behind a proxy.
+// The test submits the forms with JavaScript turned off.
 func TestActionsWithoutAuthorization(t *testing.T) {
 	r := newFixture(t, false)
 	r.checkAllActions(identityHeaders{}, identityHeaders{"X-Forwarded-For": "192.0.2.1"}, false)
 }
 
-// With authorization enabled, the console must deny the actions to a user who may only describe
-// topics and consumer groups. It must allow them to a user who has the necessary ACLs but is not a
-// super user.
+// TestActionsWithACLs checks the web console's operations with authorization enabled. They must be
+// denied to a user who may only describe topics and consumer groups. They must be allowed to a user
+// who has the necessary ACLs but is not a super user.
 func TestActionsWithACLs(t *testing.T) {
 	r := newFixture(t, true)
 	must(t, r.client.CreateUser(r.ctx, "operator", "a", client.Allow("operator", "all", "topic:*"), client.Allow("operator", "all", "group:*"), client.Allow("operator", "all", "cluster")))
 	must(t, r.client.CreateUser(r.ctx, "viewer", "b", client.Allow("viewer", "describe", "topic:*"), client.Allow("viewer", "describe", "group:*")))
 	r.checkAllActions(loginAs("operator", "a"), loginAs("viewer", "b"), true)
 
-	// A user who may append, but may not see the append's trace, must still get a confirmation.
+	// The user "writer" may append, but may not view the append's trace. The console must still
+	// confirm the append.
 	must(t, r.client.CreateUser(r.ctx, "writer", "c", client.Allow("writer", "write", "topic:events")))
 	r.runAction(consoleAction{"append without the permission to read", "/topic?name=events", nil, map[string]string{"partition": "2"}, "Append", "The record was appended.",
 		func() bool { return r.describeTopic("events").GetPartitions()[2].GetHighWatermark() == 1 }}, loginAs("writer", "c"), loginAs("viewer", "b"))
@@ -242,8 +245,8 @@ func (r *fixture) userAndACLActions() []consoleAction {
 		must(r, err)
 		return len(rules) == 1 && rules[0].GetDeny() && rules[0].GetPrefixed() && rules[0].GetName() == "pay" && rules[0].GetHost() == "127.0.0.1"
 	}
-	// A cluster without authorization accepts any password, so logsIn also checks that the user has
-	// a stored password.
+	// logsIn reports whether the user can log in with the password. A cluster without authorization
+	// accepts any password, so logsIn also checks that the user has a stored password.
 	logsIn := func(user, password string) bool {
 		cfg := r.clientConfig
 		cfg.User, cfg.Password, cfg.Addrs = user, password, []string{r.cluster.ClientAddr(r.metadataLeader())}
@@ -264,17 +267,17 @@ func (r *fixture) userAndACLActions() []consoleAction {
 	}
 }
 
-// metadataLeader returns the ID of the node that leads the metadata Raft group. That node is the
-// first to apply a change to users.
+// metadataLeader returns the ID of the node that leads the metadata Raft group. When a user account
+// changes, that node applies the change first.
 func (r *fixture) metadataLeader() int {
 	status, err := r.client.ClusterStatus(r.ctx)
 	must(r, err)
 	return int(status.GetMetadataLeader())
 }
 
-// checkReadOnlyActions tests the console's read-only actions. For each action, the allowed user
-// must see the expected text. The page is then reloaded as the denied user, who must not see that
-// text.
+// checkReadOnlyActions checks authorization of the web console's read-only actions. For each
+// action, the allowed user must see the expected text. The page is then reloaded as the denied
+// user, who must not see that text.
 func (r *fixture) checkReadOnlyActions(allowed, denied identityHeaders) {
 	type values = map[string]string
 	for _, a := range []consoleAction{
@@ -301,7 +304,8 @@ func (r *fixture) checkReadOnlyActions(allowed, denied identityHeaders) {
 	}
 }
 
-// checkDownload requests the download of a record's value from within the browser.
+// checkDownload downloads a record's value in the browser as the given user. The download must
+// succeed if and only if isAllowed is set.
 func (r *fixture) checkDownload(who identityHeaders, isAllowed bool) {
 	r.actAs(who)
 	var body string
@@ -314,7 +318,8 @@ func (r *fixture) checkDownload(who identityHeaders, isAllowed bool) {
 // checkLiveTail checks that the live tail page shows new records without a reload. It also checks
 // that an open tail page stops working when its requests are no longer authorized.
 func (r *fixture) checkLiveTail(allowed, denied identityHeaders) {
-	// With one replica per partition, some partitions are not on the node that serves the page.
+	// Use one replica per partition, so that the node that serves the page must read some
+	// partitions from other nodes.
 	r.createTopic("stream", 3, 1)
 	r.actAs(allowed)
 	r.openPage(r.url(2, "/tail?name=stream"))

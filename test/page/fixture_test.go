@@ -78,7 +78,8 @@ func newFixture(t *testing.T, secure bool) *fixture {
 
 const rootPassword = "root-password"
 
-// enableSecurity creates certificates and a password file, and adds them to the configurations.
+// enableSecurity creates TLS certificates and a password file, and configures the cluster and the
+// client to use them.
 func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config) {
 	file := func(name string) string { return filepath.Join(cluster.Dir, "certs", name) }
 	issue := func(args ...string) {

@@ -101,7 +101,8 @@ func (r *fixture) checkHTMLEscaping() {
 			r.Errorf("%s has markup of others in it", path)
 		}
 	}
-	r.ignoreHTTPErrors(http.StatusBadRequest) // the last URL above names an unknown topic
+	// The last URL that this function opened names an unknown topic.
+	r.ignoreHTTPErrors(http.StatusBadRequest)
 	r.checkNoBrowserErrors()
 }
 

@@ -18,8 +18,8 @@ const (
 	readyTimeout     = "3m"        // Java can take a minute to start on a busy machine
 )
 
-// startServersFunc starts Kafka-protocol servers on the addresses of s, and passes their process
-// IDs to its callback.
+// startServersFunc starts Kafka-compatible servers on the addresses of s, and passes their process
+// IDs to the callback named then.
 type startServersFunc func(ctx context.Context, bin string, s *serverSet, then func(pids []int) error) error
 
 // newKafkaBenchmark returns a benchmark function for a Kafka-protocol system. That function starts

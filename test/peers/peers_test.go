@@ -51,7 +51,7 @@ func TestSendModeSetsBatchingFlags(t *testing.T) {
 	for _, c := range []struct {
 		mode sendMode
 		load runParams
-		want string // expected mrbench flags after the common topic flags
+		want string // the mrbench flags that must follow the flags shared by all modes
 	}{
 		{modeStream, many, ""}, {modeSingleRecord, many, "--batch-bytes 1 --linger 0"}, {modeUnary, many, "--batch-bytes 1 --linger 0 --mode unary"}, {modeStream, one, "--linger 0"},
 	} {
@@ -150,8 +150,8 @@ func TestCompareReportsMissingBinaries(t *testing.T) {
 	}
 }
 
-// This runs real three-process clusters of multiraftd, NATS and Kafka, which `make test-compare`
-// builds.
+// TestCompareRunsRealSystems benchmarks real three-process clusters of multiraftd, NATS and Kafka.
+// `make test-compare` builds the binaries.
 func TestCompareRunsRealSystems(t *testing.T) {
 	bin := os.Getenv("COMPARE_TEST_BIN")
 	if bin == "" {

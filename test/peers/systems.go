@@ -9,8 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// concurrentCallsMax limits the calls in flight for systems that take one record per call. etcd
-// rejects requests when more than 5,000 entries are committed but not applied.
+// concurrentCallsMax limits the calls in flight for systems that take one record per call. It is
+// below 5,000, because etcd rejects requests when more entries than that are committed but not
+// applied.
 const concurrentCallsMax = 4096
 
 // benchmarkedSystem is one benchmarked product in one configuration.
@@ -24,8 +25,9 @@ type benchmarkedSystem struct {
 	// workload for this system.
 	adaptWorkload func(workload) (adapted workload, skip bool)
 	run           func(context.Context, runParams) (trial.Results, error)
-	// requiredBinaries lists the binaries that the system needs from thirdPartyBinSubdir. Their
-	// module versions are printed with the results. It is empty for multiraftd's own binaries.
+	// requiredBinaries lists the third-party binaries that the system needs in thirdPartyBinSubdir.
+	// Their module versions are printed with the results. The list is empty if the system needs
+	// only multiraftd's own binaries.
 	requiredBinaries []string
 }
 
@@ -83,9 +85,9 @@ var kafkaSystems = []benchmarkedSystem{
 
 var natsBinaries = []string{"nats-server", "natsload"}
 
-// skipIfOneRecordInFlight is the adaptWorkload function of systems that run with batching disabled.
-// It skips a workload with only one record in flight. Such a workload never batches, so the result
-// would repeat that of the system's default configuration.
+// skipIfOneRecordInFlight skips a workload that has only one record in flight. It is used for
+// systems that run with batching disabled. One record in flight is never batched anyway, so the run
+// would only repeat the same system's run with batching enabled.
 func skipIfOneRecordInFlight(w workload) (workload, bool) { return w, w.recordsInFlight == 1 }
 
 func limitConcurrentCalls(w workload) (workload, bool) {

@@ -45,7 +45,7 @@ func newTable(w workload, systems []benchmarkedSystem) *resultTable {
 	return t
 }
 
-// columnValues returns one statistic, with one value for each successful round.
+// columnValues returns the result of statisticOf for each successful round.
 func (r *resultRow) columnValues(statisticOf func(*trial.Results) float64) (values []float64) {
 	for _, f := range r.results {
 		if f != nil {
@@ -116,7 +116,8 @@ func (t *resultTable) columns() []resultColumn {
 	return shown
 }
 
-// print writes the medians and the paired ratios as a Markdown table.
+// print writes a Markdown table with one row per system. A row shows the medians over all rounds,
+// and the first system's throughput relative to that row's system.
 func (t *resultTable) print(w io.Writer) {
 	base, shown := t.rows[0], t.columns()
 	fmt.Fprint(w, "| System | fsync before ack |")

@@ -19,7 +19,8 @@ func TestReserveIsExclusive(t *testing.T) {
 	testkit.Must(t, release())
 }
 
-// A server can start, stop and start again on the port, and clients are refused while it is down.
+// TestReservedPortSurvivesRestart checks that a server can start, stop and start again on a
+// reserved port. Connections must be refused while the server is down.
 func TestReservedPortSurvivesRestart(t *testing.T) {
 	addr := testkit.ReserveAddr(t)
 	for range 2 {
@@ -34,8 +35,9 @@ func TestReservedPortSurvivesRestart(t *testing.T) {
 	}
 }
 
-// The kernel must never assign a reserved port to a listener on port 0. Without reservations,
-// dozens of the 2,500 listeners below would get one of the 200 ports.
+// TestReservedPortIsNotAssigned checks that the kernel never assigns a reserved port to a listener
+// that asks for port 0. Without reservations, dozens of the test's 2,500 listeners would get one of
+// its 200 ports.
 func TestReservedPortIsNotAssigned(t *testing.T) {
 	reserved := map[string]bool{}
 	for range 200 {

@@ -13,7 +13,8 @@ import (
 
 const modulePath = "github.com/multiraftd/multiraftd"
 
-// The examples of the first release compile and pass without changes.
+// TestFirstReleaseExamplesStillPass checks that the examples of the first release compile and pass
+// without changes.
 func TestFirstReleaseExamplesStillPass(t *testing.T) {
 	w := newBuildWorkspace(t)
 	names := []string{"client", "node", "router"}
@@ -30,7 +31,8 @@ func TestFirstReleaseExamplesStillPass(t *testing.T) {
 	}
 }
 
-// The program in docs/go-client.md appends a record and reads it back.
+// TestGoClientDocExampleRuns runs the example program in docs/go-client.md, which appends a record
+// and reads it back.
 func TestGoClientDocExampleRuns(t *testing.T) {
 	_, text, _ := strings.Cut(readFile(t, "../../docs/go-client.md"), "```go\n")
 	text, _, _ = strings.Cut(text, "```\n")
@@ -47,9 +49,9 @@ func TestGoClientDocExampleRuns(t *testing.T) {
 	}
 }
 
-// buildWorkspace builds example programs against this checkout. Long test runs put the programs in
-// a separate module, as a user would. That recompiles the whole project, so quick runs build them
-// inside this module with go build -overlay.
+// buildWorkspace builds example programs against this checkout. The long test suite puts the
+// programs in a separate module, as a user would. That recompiles the whole project, so the quick
+// suite builds them inside this module with go build -overlay.
 type buildWorkspace struct {
 	t              *testing.T
 	srcDir, binDir string

@@ -188,8 +188,9 @@ func TestPromtoolChecksPass(t *testing.T) {
 	}
 }
 
-// This test replaces every alert expression with one that never fires. The promtool unit tests must
-// then fail for each alert.
+// TestAlertTestsFailIfAlertNeverFires checks that every alert has an effective promtool unit test.
+// It replaces every alert expression with one that never fires. The unit tests must then fail for
+// each alert.
 func TestAlertTestsFailIfAlertNeverFires(t *testing.T) {
 	requireTools(t, "promtool")
 	var r alertRuleFile

@@ -89,8 +89,8 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 	})
 	shown := readPartitionFromLeader(ctx, t, c)
 	createLaggingConsumerGroup(ctx, t, c)
-	// Check the NodeDown alert only for node 3. On a busy machine, a scrape of the other nodes may
-	// fail too.
+	// Check MultiraftdNodeDown only for node 3, which the test kills. On a busy machine, that alert
+	// can also fire for the other nodes, because their scrapes may fail.
 	watch := []struct{ name, instance string }{{"MultiraftdNodeDown", c.HTTPAddr(3)}, {"MultiraftdUnderReplicated", ""}}
 	for _, a := range watch {
 		prom.waitUntil(t, a.name+" is quiet before anything happens", func() bool { return prom.alertState(t, a.name, a.instance) == "" })

@@ -22,7 +22,7 @@ var errChecksum = errors.New("checksum mismatch")
 type KV struct {
 	store.KV
 	mu           sync.Mutex
-	corruptKeys  map[string]bool // set of corrupt keys
+	corruptKeys  map[string]bool
 	onCorruption func(*store.CorruptionError)
 
 	rejectRepairs bool

@@ -65,8 +65,8 @@ func Start(onEvent func(method string, params json.RawMessage)) (*Browser, error
 	return b, nil
 }
 
-// launch starts the browser with two pipes: it reads requests from file descriptor 3 and writes
-// responses to 4.
+// launch starts the browser with two pipes. The browser reads requests from file descriptor 3 and
+// writes responses to file descriptor 4.
 func (b *Browser) launch(cmd *exec.Cmd) error {
 	asked, to, err := os.Pipe()
 	if err != nil {
@@ -77,8 +77,9 @@ func (b *Browser) launch(cmd *exec.Cmd) error {
 		return errors.Join(err, asked.Close(), to.Close())
 	}
 	cmd.ExtraFiles = []*os.File{asked, answers}
-	// Setting Stderr makes exec create a pipe, which Chromium's child processes inherit. Wait
-	// therefore returns only after they have exited and stopped writing to the profile directory.
+	// Setting Stderr makes exec create a pipe, which Chromium's child processes inherit. cmd.Wait
+	// waits until that pipe is closed, and so until the children have exited. They then no longer
+	// write to the profile directory.
 	cmd.Stderr, cmd.WaitDelay = io.Discard, callTimeout
 	b.cmd, b.requestPipe = cmd, to
 	err = errors.Join(cmd.Start(), asked.Close(), answers.Close())
