@@ -16,8 +16,9 @@ type Connection struct {
 	NewestID uint64
 }
 
-// historyMapEntriesMax limits the entries in each of the two maps of a connectionHistory.
-// When recentRequests is full, it replaces olderRequests.
+// historyMapEntriesMax limits the entries in each of the two maps of a connectionHistory. When the
+// recentRequests map is full, it becomes olderRequests, and the previous olderRequests map is
+// discarded.
 const historyMapEntriesMax = 20_000
 
 // connectionHistory maps each recently used transactional ID to the client connection that its last
@@ -25,8 +26,8 @@ const historyMapEntriesMax = 20_000
 type connectionHistory struct {
 	recentRequests, olderRequests map[string]lastRequest
 	// newestConnIDAtRotation is the node's highest connection ID at the time when recentRequests
-	// was created. For a transactional ID that is in neither map, it replaces the NewestID of the
-	// last request.
+	// was created. If a transactional ID is in neither map, its last request is unknown, and any
+	// connection up to this ID counts as possibly old.
 	newestConnIDAtRotation uint64
 }
 
@@ -42,10 +43,11 @@ func (h *connectionHistory) recordRequest(id string, c Connection) {
 	}
 }
 
-// rejectIfDelayed returns ErrRepeatRequest if a request on connection c may be older than a request
-// that was already executed for the transactional ID. Otherwise it records the request.
+// rejectIfDelayed returns ErrRepeatRequest if a request on connection c may have been delayed in
+// the network, and overtaken by a later request for the same transactional ID. Otherwise it records
+// c as the ID's current connection.
 //
-// hadRequests is true if the ID may have had earlier requests that the history does not contain.
+// hadRequests is true if the ID may have had earlier requests that h does not contain.
 func (h *connectionHistory) rejectIfDelayed(id string, c Connection, hadRequests bool) error {
 	if c.ID == 0 {
 		return nil

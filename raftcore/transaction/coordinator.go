@@ -17,13 +17,14 @@ const expiredIDsPerCallMax = 2000
 // leader changes would keep an abandoned transaction open forever.
 const gracePeriodTermsMax = 10
 
-// Coordinator runs the transactions of one coordinator Raft group on its leader, for one term. It
-// holds the transaction timeouts and the waiting requests, and tracks which participants still need
-// the result of a transaction. The next leader rebuilds its Coordinator from the CoordinatorState.
+// Coordinator is the transaction coordinator logic that runs on the leader of a coordinator Raft
+// group, for one term. It times out transactions, holds waiting client requests, and sends each
+// commit or abort to the transaction's participants (such as partitions). The next leader builds a
+// new Coordinator from the replicated CoordinatorState.
 type Coordinator struct {
 	cfg         Config
 	state       *CoordinatorState
-	nowMillis   int64 // time since the term began, advanced by ticks
+	nowMillis   int64 // time since this replica became the leader; AdvanceClock increases it
 	connections connectionHistory
 	// activeByID holds the transactional IDs that have a transaction that is open or still ending.
 	// activeInOrder has the same elements, in the order in which they were added.
@@ -33,8 +34,8 @@ type Coordinator struct {
 	shutdownErr       error // set once the term has ended
 }
 
-// NewCoordinator returns the Coordinator for a new leader's term. unixMillis is the current time on
-// which the clocks of a majority of the replicas agree, or 0 if they disagree.
+// NewCoordinator returns the Coordinator for one term of a Raft leader. unixMillis is the current
+// time according to a majority of the replicas' clocks, or 0 if no majority agrees.
 func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordinator {
 	cfg.Limits = cfg.Limits.withDefaults()
 	c := &Coordinator{cfg: cfg, state: s, activeByID: map[string]*activeTxnState{}}
@@ -87,8 +88,9 @@ func (c *Coordinator) Shutdown(err error) {
 	}
 }
 
-// propose replicates a command. It attaches the participants' confirmations of ended transactions
-// that have not been proposed yet, so that they need no command of their own.
+// propose replicates a command through the coordinator's Raft log. Participants may have confirmed
+// a commit or abort since the last command. propose adds those confirmations to the command, which
+// saves a separate proposal.
 func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then func(Result, error)) {
 	a := c.activeByID[command.GetId()]
 	command.EpochLimit, command.Confirmations = c.cfg.Limits.Epoch, a.takeConfirmations()
@@ -154,9 +156,9 @@ func (c *Coordinator) proposeAddParticipants(id string, p *coordinatorv1.Produce
 	c.propose(&coordinatorv1.TransactionCommand{Id: id, Operation: op}, func(_ Result, err error) { then(err) })
 }
 
-// checkLimits returns an error if adding groups as participants would exceed the limit on
-// participants or on open transactions. It ignores commands that are proposed but not yet applied,
-// so concurrent requests can exceed a limit.
+// checkLimits returns an error if adding the given Raft groups to p's transaction would exceed
+// Limits.Participants or Limits.Open. It ignores commands that are proposed but not yet applied, so
+// concurrent requests can exceed a limit.
 func (c *Coordinator) checkLimits(id string, p *coordinatorv1.ProducerIdentity, groups []uint64) error {
 	t := c.state.byID[id]
 	count := len(t.GetOpen().GetParticipants())
@@ -202,7 +204,7 @@ func (c *Coordinator) forceAbort(t *coordinatorv1.TransactionalState, counter *a
 }
 
 // ExpireIDs deletes the transactional IDs that have been unused for too long. unixMillis is the
-// current time on which the clocks of a majority of the replicas agree.
+// current time according to a majority of the replicas' clocks.
 func (c *Coordinator) ExpireIDs(unixMillis int64) {
 	idleMillis, excess := c.cfg.Limits.IDIdleMillis, len(c.state.byID)-c.cfg.Limits.IDs/2
 	var candidates []*coordinatorv1.TransactionalState
@@ -221,7 +223,8 @@ func (c *Coordinator) ExpireIDs(unixMillis int64) {
 		op := &coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs{ExpireIfUpdatedByMs: t.GetUpdatedMs()}
 		c.propose(&coordinatorv1.TransactionCommand{Id: t.GetId(), Operation: op}, func(_ Result, err error) {
 			if err == nil {
-				// After an error, either the ID is in use again or the next ExpireIDs call retries.
+				// Count only successful deletions. After an error, either the transactional ID is
+				// in use again, or the next ExpireIDs call retries the deletion.
 				c.cfg.Counters.ExpiredIDs.Add(1)
 			}
 		})
@@ -238,7 +241,8 @@ func (c *Coordinator) Receive(from Address, m *coordinatorv1.TransactionMessage)
 	case *coordinatorv1.TransactionMessage_OrphanCheck:
 		c.afterConfirmingLeadership(func(err error) {
 			if err == nil {
-				// After an error, send no response. The participant repeats its check later.
+				// Respond only if leadership is confirmed. Without a response, the participant
+				// repeats its check later.
 				c.abortIfOrphaned(from, m.OrphanCheck)
 			}
 		})
@@ -287,9 +291,9 @@ func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMes
 	c.cfg.Cluster.Respond(to, &coordinatorv1.TransactionMessage{FromGroup: uint64(c.cfg.Group), Message: &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: response}})
 }
 
-// abortIfOrphaned handles a participant's query about an open transaction. If the coordinator has
-// no record of that transaction at that participant, the transaction would never end, so the
-// coordinator responds with an abort command.
+// abortIfOrphaned handles a participant's request to check a transaction that is open at that
+// participant. If the coordinator does not know the transaction, or does not list the participant
+// in it, the transaction would never end. The coordinator then responds with an abort command.
 func (c *Coordinator) abortIfOrphaned(participant Address, begin *coordinatorv1.ParticipantCommand) {
 	t := c.state.byID[begin.GetId()]
 	includesParticipant := func(known *coordinatorv1.Transaction) bool {

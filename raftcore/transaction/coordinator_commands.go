@@ -8,9 +8,10 @@ import (
 )
 
 // stateUpdate applies one command to the state of a transactional ID. The embedded state is nil if
-// the ID does not exist. A method that returns an error has changed nothing. Several fields of the
-// state can point to the same ProducerIdentity, so methods replace a ProducerIdentity and never
-// modify it.
+// the ID does not exist. A method that returns an error has changed nothing.
+//
+// Methods must not modify a ProducerIdentity in place, because several fields can point to the same
+// one.
 type stateUpdate struct {
 	*coordinatorv1.TransactionalState
 	command   *coordinatorv1.TransactionCommand
@@ -61,7 +62,8 @@ func allTransactionsFinished(t *coordinatorv1.TransactionalState) bool {
 	return t.GetOpen() == nil && len(t.GetEnding()) == 0
 }
 
-// applyInit gives a producer a new epoch, and aborts the open transaction.
+// applyInit applies an InitProducerId request. It gives the producer a new epoch, and aborts the
+// transactional ID's open transaction, if any.
 func (u *stateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) error {
 	if u.TransactionalState == nil {
 		// The transactional ID is new or has expired. As in Kafka, its producer gets a new producer
@@ -74,7 +76,8 @@ func (u *stateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) error 
 		return nil
 	}
 	if isSameProducer(c.GetProducer(), u.GetPreviousProducer()) {
-		// The request is a retry, or the producer's first request after its transaction timed out.
+		// The request has the producer's previous epoch, so the epoch was already raised: either
+		// this request is a retry, or the producer's transaction timed out.
 		return u.replaceReservedEpoch()
 	}
 	if c.GetProducer() != nil && u.checkProducer(c.GetProducer()) != nil {
@@ -94,9 +97,10 @@ func (u *stateUpdate) checkProducer(p *coordinatorv1.ProducerIdentity) error {
 	return checkCurrentProducer(u.TransactionalState, p, u.command.GetEpochLimit())
 }
 
-// producerForEpoch returns the current producer ID paired with the given epoch. If that epoch has
-// reached the epoch limit, it returns the command's spare (unused) producer ID with epoch 0
-// instead. The highest epoch is reserved for fencing.
+// producerForEpoch returns the producer ID and epoch to use when the transactional ID moves to the
+// given epoch. Normally the producer ID stays the same. If the epoch has reached its limit, the
+// result is the command's spare (unused) producer ID with epoch 0, because the highest epoch is
+// reserved for fencing.
 func (u *stateUpdate) producerForEpoch(epoch int32) (*coordinatorv1.ProducerIdentity, error) {
 	switch {
 	case epoch < cmp.Or(u.command.GetEpochLimit(), epochLimitDefault):
@@ -107,9 +111,9 @@ func (u *stateUpdate) producerForEpoch(epoch int32) (*coordinatorv1.ProducerIden
 	return &coordinatorv1.ProducerIdentity{Id: u.command.GetSpareProducerId()}, nil
 }
 
-// replaceReservedEpoch switches to the spare producer ID if the current epoch is the highest one,
-// which is reserved for fencing and must not be given to a producer. A forced abort can raise the
-// epoch to that value.
+// replaceReservedEpoch moves the transactional ID to a new (spare) producer ID if its epoch has
+// reached the highest value. An abort by the coordinator can raise the epoch that far. That epoch
+// is reserved for fencing, and must not be given to a producer.
 func (u *stateUpdate) replaceReservedEpoch() error {
 	next, err := u.producerForEpoch(u.GetProducer().GetEpoch())
 	if err == nil && !isSameProducer(next, u.GetProducer()) {
@@ -139,12 +143,11 @@ func (u *stateUpdate) applyAddParticipants(c *coordinatorv1.TransactionCommand_A
 	return nil
 }
 
-// mustAwaitPreviousEnd reports whether participant g must confirm the end of an earlier transaction
-// before it can be added to the current one.
+// mustAwaitPreviousEnd reports whether Raft group g cannot join the current transaction yet,
+// because it has not confirmed the commit or abort of an earlier one.
 //
-// g may have one unconfirmed transaction with a different producer epoch, so that the next
-// transaction can open while that one ends. This is safe because the epoch identifies the
-// transaction that a write belongs to.
+// There is no need to wait if only one transaction is unconfirmed and it has a different producer
+// epoch. The epoch of each write then shows which transaction the write belongs to.
 func (u *stateUpdate) mustAwaitPreviousEnd(g uint64) bool {
 	unconfirmed := 0
 	for _, t := range u.GetEnding() {
@@ -192,8 +195,9 @@ func (u *stateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error {
 func (u *stateUpdate) applyRepeatedEnd(result coordinatorv1.TransactionResult, returnsProducer bool) error {
 	switch last := u.GetLastResult(); {
 	case last == ForcedAbort && !returnsProducer:
-		// In version 1 of Kafka's transaction protocol, the response cannot carry the epoch that
-		// the forced abort assigned, so the producer is fenced.
+		// The coordinator aborted the transaction on its own and raised the epoch. In version 1 of
+		// Kafka's transaction protocol, the response cannot give the producer that new epoch, so
+		// the producer is fenced.
 		return ErrFenced
 	case (last == Committed) != (result == Committed):
 		return ErrInvalidState

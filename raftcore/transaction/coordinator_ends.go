@@ -15,11 +15,12 @@ import (
 // This file sends the commit or abort of each transaction to its participants. It also holds the
 // client requests that wait for the participants to confirm.
 
-// activeTxnState is the leader's state for a transactional ID that has an unfinished transaction.
+// activeTxnState is what the coordinator's leader keeps in memory for a transactional ID whose
+// transaction is open or still ending.
 type activeTxnState struct {
 	id string
 
-	// The number of the transaction that deadlineMillis applies to.
+	// deadlineTxnNumber identifies the transaction that times out at deadlineMillis.
 	deadlineTxnNumber *coordinatorv1.TransactionNumber
 	deadlineMillis    int64
 	isAborting        bool
@@ -27,18 +28,18 @@ type activeTxnState struct {
 	// unconfirmedEnds maps a participant's Raft group ID to the commit and abort commands that the
 	// participant has not confirmed yet, oldest first.
 	unconfirmedEnds map[uint64][]*pendingEndCommand
-	// lastEndedTxnNumber is the number of the last transaction that was added to the
-	// unconfirmedEnds map.
+	// lastEndedTxnNumber identifies the latest transaction whose commit or abort has been queued in
+	// unconfirmedEnds.
 	lastEndedTxnNumber *coordinatorv1.TransactionNumber
-	// hasRunningParticipant is true if, at the last check, some participant in unconfirmedEnds was
-	// in service. It is false if all of them were partitions of deleted topics.
+	// hasRunningParticipant is false if, at the last check, all participants in unconfirmedEnds
+	// were partitions of deleted topics. It is true if any of them was in service.
 	hasRunningParticipant bool
-	// unproposedConfirmations holds the participants' confirmations of end commands that have not
-	// been proposed to the Raft log yet. proposedConfirmations holds those that are proposed but
-	// not yet applied.
+	// unproposedConfirmations and proposedConfirmations record which participants have confirmed
+	// storing a commit or abort. The first list is not in the Raft log yet. The second is proposed
+	// but not yet applied.
 	unproposedConfirmations, proposedConfirmations []*coordinatorv1.TransactionCommand_Confirmation
-	// waiters holds the waiting requests, keyed by the participant that each is currently waiting
-	// for.
+	// waiters holds the client requests that wait for participants to confirm a commit or abort.
+	// The key is the Raft group ID of the participant that a request is currently waiting for.
 	waiters map[uint64][]confirmationWaiter
 }
 
@@ -56,9 +57,9 @@ type confirmationWaiter struct {
 	onDone                func(error)
 }
 
-// refreshActiveState updates the leader's in-memory state for a transactional ID from the
-// replicated state, and sends any new end commands. It returns nil if the ID has no unfinished
-// transaction and is not in c.activeByID.
+// refreshActiveState updates the leader's in-memory state of a transactional ID from the replicated
+// state. It sends any new commit or abort to the transaction's participants. It returns nil if the
+// ID has no unfinished transaction and no entry in c.activeByID.
 func (c *Coordinator) refreshActiveState(id string) *activeTxnState {
 	t, a := c.state.byID[id], c.activeByID[id]
 	if a == nil && allTransactionsFinished(t) {
@@ -120,8 +121,8 @@ func (c *Coordinator) newEndRequest(end *coordinatorv1.ParticipantCommand) *coor
 	return &coordinatorv1.TransactionMessage{FromGroup: uint64(c.cfg.Group), Message: &coordinatorv1.TransactionMessage_EndRequest{EndRequest: end}}
 }
 
-// recordConfirmation handles participant g's confirmation that it has stored the commit or abort of
-// a transaction.
+// recordConfirmation records that Raft group g, a participant of a transaction, has stored that
+// transaction's commit or abort.
 func (c *Coordinator) recordConfirmation(end *coordinatorv1.ParticipantCommand, g uint64) {
 	a := c.activeByID[end.GetId()]
 	if a == nil || len(a.unconfirmedEnds[g]) == 0 {
@@ -151,9 +152,9 @@ func (a *activeTxnState) confirmOldestEnd(g uint64) {
 	a.unproposedConfirmations[i].Participants = append(a.unproposedConfirmations[i].Participants, g)
 }
 
-// takeConfirmations returns the participants' confirmations that have not been proposed yet, and
-// marks them as in flight. Each confirmation is attached to only one command, because a transaction
-// can have thousands of commands in flight when it adds participants. The receiver may be nil.
+// takeConfirmations returns the participants' confirmations of a commit or abort that have not been
+// proposed yet, and marks them as proposed. Each confirmation thus goes into only one Raft command,
+// although a transaction can have thousands of commands in flight. The receiver may be nil.
 func (a *activeTxnState) takeConfirmations() (taken []*coordinatorv1.TransactionCommand_Confirmation) {
 	if a != nil {
 		taken, a.unproposedConfirmations, a.proposedConfirmations = a.unproposedConfirmations, nil, append(a.proposedConfirmations, a.unproposedConfirmations...)
@@ -161,9 +162,9 @@ func (a *activeTxnState) takeConfirmations() (taken []*coordinatorv1.Transaction
 	return taken
 }
 
-// finishConfirmationProposal handles the result of a proposed command that included the
-// confirmations in taken. If the command may not have been applied, the confirmations are queued to
-// be proposed again.
+// finishConfirmationProposal handles the result of a Raft proposal that carried participants'
+// confirmations of a commit or abort. If the proposal may not have been applied, it queues those
+// confirmations to be proposed again.
 func (a *activeTxnState) finishConfirmationProposal(taken []*coordinatorv1.TransactionCommand_Confirmation, err error) {
 	if len(taken) == 0 {
 		return
@@ -174,18 +175,18 @@ func (a *activeTxnState) finishConfirmationProposal(taken []*coordinatorv1.Trans
 	}
 }
 
-// proposeConfirmations proposes a command that only records which participants have confirmed the
-// end of a transaction. It does nothing if other commands already include all such confirmations.
+// proposeConfirmations writes to the Raft log which participants have confirmed storing a commit or
+// abort. It does nothing if all such confirmations have already been proposed.
 func (c *Coordinator) proposeConfirmations(a *activeTxnState) {
 	if len(a.unproposedConfirmations) > 0 {
-		// If the proposal fails, the next AdvanceClock call retries it.
+		// The result can be ignored. If the proposal fails, the next AdvanceClock call retries it.
 		c.propose(&coordinatorv1.TransactionCommand{Id: a.id}, func(Result, error) {})
 	}
 }
 
-// withConfirmationsApplied returns t without the participants that have already confirmed the end
-// of a transaction, even if their confirmations are not replicated yet. t is not modified, and may
-// be nil.
+// withConfirmationsApplied returns t as it will be once the confirmations that this leader has
+// received are replicated. The result omits each participant that has confirmed storing a
+// transaction's commit or abort. t is not modified, and may be nil.
 func (c *Coordinator) withConfirmationsApplied(t *coordinatorv1.TransactionalState) *coordinatorv1.TransactionalState {
 	a := c.activeByID[t.GetId()]
 	if a == nil || len(a.unproposedConfirmations)+len(a.proposedConfirmations) == 0 {
@@ -204,8 +205,8 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 		then(c.shutdownErr)
 		return
 	}
-	// Call refreshActiveState instead of reading c.activeByID. A command may have just ended a
-	// transaction, and its callback, which updates c.activeByID, may not have run yet.
+	// Do not read c.activeByID directly, because it may not reflect a transaction that has just
+	// ended. refreshActiveState updates it first.
 	a := c.refreshActiveState(id)
 	if a == nil {
 		then(nil)
@@ -236,8 +237,9 @@ func (c *Coordinator) completeOrRequeueWaiter(a *activeTxnState, w confirmationW
 	}
 }
 
-// recheckWaiters rechecks each request that waits for participants' confirmations. It completes the
-// requests that have all their confirmations, and fails those that have timed out.
+// recheckWaiters goes through the client requests that wait for participants to confirm a commit or
+// abort. It completes the requests that have all their confirmations, and fails those that have
+// timed out.
 func (c *Coordinator) recheckWaiters(a *activeTxnState) {
 	for _, g := range slices.Sorted(maps.Keys(a.waiters)) {
 		c.recheckParticipantWaiters(a, g)

@@ -80,8 +80,8 @@ func (s *CoordinatorState) Apply(c *coordinatorv1.TransactionCommand, term uint6
 	return raftcore.Outcome{Value: Result{ProducerOf(u.GetProducer()), u.endResult}}
 }
 
-// saveUpdate stores the result of u as the state of transactional ID id, and updates the count of
-// open transactions.
+// saveUpdate stores the updated state in u under the given transactional ID, and adjusts the count
+// of open transactions.
 func (s *CoordinatorState) saveUpdate(id string, u *stateUpdate, wasOpen bool) {
 	if !u.isChanged {
 		return
@@ -109,9 +109,9 @@ func (s *CoordinatorState) ApplyRecovery(c *coordinatorv1.RecoverTransactions, n
 			u.forceAbort()
 		}
 		if c.GetCoordinatorTruncated() {
-			// The coordinator's lost Raft entries may have issued any higher epoch, or ended a
-			// later transaction. Move to the highest epoch, which fences every producer, and clear
-			// the last result.
+			// The recovery lost some of the coordinator's Raft entries. Those entries may have
+			// issued higher epochs, so move to the highest epoch, which fences every producer. They
+			// may also have ended a later transaction, so clear the last transaction's result.
 			t.Producer, t.PreviousProducer = &coordinatorv1.ProducerIdentity{Id: t.GetProducer().GetId(), Epoch: epochLimitDefault}, nil
 			t.LastProducer, t.LastResult, u.isChanged = nil, NotEnded, true
 		}
@@ -124,8 +124,8 @@ func containsSorted(groups []uint64, g uint64) bool {
 	return found
 }
 
-// checkCurrentProducer returns an error unless p is the current producer of the transactional ID,
-// and its epoch is below the epoch limit. t is the ID's state, or nil if the ID does not exist.
+// checkCurrentProducer returns nil if p is the current producer of a transactional ID and p's epoch
+// is below epochLimit. t is the state of the transactional ID, or nil if the ID does not exist.
 func checkCurrentProducer(t *coordinatorv1.TransactionalState, p *coordinatorv1.ProducerIdentity, epochLimit int32) error {
 	switch {
 	case isSameProducer(t.GetProducer(), p) && p.GetEpoch() < cmp.Or(epochLimit, epochLimitDefault):

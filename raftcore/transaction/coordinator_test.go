@@ -180,9 +180,10 @@ func TestConfirmationSurvivesFailedCommand(t *testing.T) {
 	f.wantReplyError(f.addParticipants(p, groupA), nil)
 }
 
-// In version 2 of Kafka's transaction protocol, each participant is added by its own command. The
-// participants' confirmations of the previous transaction must be sent in only one of those
-// commands, or the total size would grow quadratically.
+// The total size of the coordinator's Raft commands must grow linearly with the number of
+// participants. In version 2 of Kafka's transaction protocol, each participant is added by its own
+// command. If every such command repeated all confirmations of the previous transaction, the size
+// would grow quadratically.
 func TestCommandsGrowLinearlyWithParticipants(t *testing.T) {
 	const participants = 300
 	f := newFixture(t, Limits{})
@@ -284,8 +285,8 @@ func TestDelayedEndTxnIsRejectedOnce(t *testing.T) {
 		return EndRequest{Commit: true, Connection: Connection{ID: id, NewestID: 2}}
 	}
 	f.wantReplyError(f.addParticipants(p, groupA), nil)
-	// The coordinator has recorded no connection for this producer yet, so it rejects the first
-	// request.
+	// The coordinator rejects the first EndTxn once. It does not know yet which connection the
+	// producer uses, so it cannot rule out a delayed request.
 	f.wantReplyError(f.endTransaction(p, on(2)), ErrRepeatRequest)
 	f.wantReplyError(f.endTransaction(p, on(2)), nil)
 	f.wantReplyError(f.addParticipants(p, groupA), nil)

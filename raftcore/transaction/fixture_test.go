@@ -32,8 +32,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// fixture connects one coordinator with its participants. Proposals and messages wait in a queue
-// until settle runs them.
+// fixture connects one coordinator with its participants (the Raft groups that transactions write
+// to). Proposals and messages wait in a queue until runPendingEvents runs them.
 type fixture struct {
 	t             testing.TB
 	kv            *store.MemKV
@@ -185,8 +185,8 @@ var (
 	commitV2, abortV2 = EndRequest{Commit: true, RaiseEpoch: true}, EndRequest{RaiseEpoch: true}
 )
 
-// startWrite submits a transactional write to participant g, but does not run f.queue. Once the
-// queue has run, the reply reports whether the write was accepted.
+// startWrite submits a transactional write to Raft group g, and returns without waiting. The reply
+// holds the write's result once runPendingEvents has run.
 func (f *fixture) startWrite(g raftcore.GroupID, p Producer, addsParticipant bool) *reply {
 	r := &reply{err: errNoReply}
 	f.participant(g).Admit(Writer{testID, p, addsParticipant}, func(err error) {

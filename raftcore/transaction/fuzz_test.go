@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// newFixtureWithOpenTxn returns a fixture in which producer 101 has an open transaction at groupA,
-// and a write that waits at groupB.
+// newFixtureWithOpenTxn returns a fixture in which producer 101 has an open transaction in Raft
+// group groupA. The producer also has a write to groupB that is still waiting to be admitted.
 func newFixtureWithOpenTxn(t testing.TB) *fixture {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()

@@ -9,7 +9,7 @@ import (
 // IDBytesMax is the maximum length of a transactional ID.
 const IDBytesMax = 1024
 
-// Defaults of Limits.
+// These are the default values of the fields of Limits.
 const (
 	// TimeoutMillisMax is the default limit on transaction timeouts. It is one hour, so that
 	// Flink's default timeout is accepted. Kafka's limit of 15 minutes rejects that timeout.
@@ -20,12 +20,12 @@ const (
 	IDIdleMillisMax  = 7 * 24 * 3600 * 1000
 )
 
-// epochLimitDefault is the default upper bound on producer epochs. No producer receives this epoch,
-// so the coordinator can always fence a producer by raising the epoch by one.
+// epochLimitDefault is the default upper bound on producer epochs. Producers only receive lower
+// epochs, so the coordinator can always fence a producer by raising its epoch by one.
 const epochLimitDefault = math.MaxInt16
 
-// endedTxnRetentionMillis is how long a participant remembers an ended transaction, so that it can
-// reject a delayed begin command. No such delay comes close to this time. The time is measured with
+// endedTxnRetentionMillis is how long a participant remembers an ended transaction, so that a
+// delayed begin command cannot reopen it. Real delays are far shorter. The time is measured with
 // the timestamps in the Raft log, and all replicas must use the same value.
 const endedTxnRetentionMillis = 3600 * 1000
 
@@ -45,8 +45,8 @@ type Limits struct {
 	// EndWaitMillis is how long a request waits for participants to confirm that they stored the
 	// result of an ended transaction. The default is 1 s.
 	EndWaitMillis int64
-	// BeginWaitMillis is how long a write waits for the coordinator to confirm that its transaction
-	// is open. The default is 5 s.
+	// BeginWaitMillis is how long a transactional write waits for the coordinator to confirm that
+	// the write's transaction is open. The default is 5 s.
 	BeginWaitMillis int64
 	// Epoch is the producer epoch limit. When a transactional ID reaches it, the ID gets a new
 	// producer ID. The default is 32767.
@@ -58,7 +58,8 @@ func (l Limits) withDefaults() Limits {
 		TimeoutMillis: cmp.Or(l.TimeoutMillis, TimeoutMillisMax), IDs: cmp.Or(l.IDs, IDsMax), Open: cmp.Or(l.Open, OpenMax),
 		Participants: cmp.Or(l.Participants, ParticipantsMax), IDIdleMillis: cmp.Or(l.IDIdleMillis, IDIdleMillisMax),
 		GraceMillis: cmp.Or(l.GraceMillis, 10_000), EndWaitMillis: cmp.Or(l.EndWaitMillis, 1000), BeginWaitMillis: cmp.Or(l.BeginWaitMillis, 5000),
-		// Leave 0 as it is. The state machine applies the default, so commands need not carry it.
+		// Epoch gets no default here. The state machine treats 0 as the default limit, so Raft
+		// commands can omit the field.
 		Epoch: l.Epoch,
 	}
 }

@@ -11,8 +11,8 @@ import (
 type Writer struct {
 	ID       string // the transactional ID
 	Producer Producer
-	// AddsParticipant is true in version 2 of Kafka's transaction protocol (KIP-890). In that
-	// version, a write implicitly adds its Raft group (such as a partition) to the transaction.
+	// AddsParticipant is true if the write itself adds its partition (or other Raft group) to the
+	// transaction, as in version 2 of Kafka's transaction protocol (KIP-890).
 	AddsParticipant bool
 }
 
@@ -21,17 +21,19 @@ type Writer struct {
 type Participant struct {
 	cfg           Config
 	state         *ParticipantState
-	nowMillis     int64 // time since the term began, advanced by ticks
+	nowMillis     int64 // time since this replica became the leader; AdvanceClock increases it
 	lastRequestID uint64
 	connections   connectionHistory
 	writeQueues   map[int64]*writeQueue // by producer ID
 	// pendingBeginCommands holds, by producer ID, the commands that begin a transaction and are
 	// proposed but not yet applied.
 	pendingBeginCommands map[int64]*coordinatorv1.ParticipantCommand
-	// openTxnNeedsRecheck holds the producer IDs whose open transaction began in an earlier Raft
-	// term. The next write of such a producer is checked with the coordinator again, because a
-	// disaster recovery may have lost the command that ended the transaction. In version 1 of
-	// Kafka's transaction protocol, the writes of the next transaction would then join the old one.
+	// openTxnNeedsRecheck holds the producer IDs whose next write must be checked with the
+	// coordinator, because their open transaction began in an earlier Raft term.
+	//
+	// Such a transaction may only appear open, if a disaster recovery lost its commit or abort.
+	// Without the check, the producer's next transaction would write into it, because version 1 of
+	// Kafka's transaction protocol gives both the same epoch.
 	openTxnNeedsRecheck map[int64]bool
 }
 
@@ -39,11 +41,11 @@ type Participant struct {
 // Later writes wait too, or their sequence numbers would be out of order.
 type writeQueue struct {
 	writes []queuedWrite
-	// The request to the coordinator for writes[0].
+	// beginRequest asks the coordinator whether writes[0] belongs to an open transaction.
 	beginRequest *coordinatorv1.TransactionMessage_BeginRequest
-	// writesCoveredByRequest is the number of writes that were queued when the request was created.
-	// If the coordinator rejects the request, only those writes can fail. The transaction may have
-	// been opened before the later writes arrived.
+	// writesCoveredByRequest is the number of writes that were queued when beginRequest was
+	// created. If the coordinator rejects beginRequest, only those writes can fail. Later writes
+	// need a new request, because the producer may have opened the transaction in the meantime.
 	writesCoveredByRequest int
 	resend                 resendTimer
 }
@@ -64,9 +66,10 @@ func NewParticipant(s *ParticipantState, cfg Config) *Participant {
 	return p
 }
 
-// CheckConnection returns ErrRepeatRequest if a write arrived on an older connection, and so may be
-// a delayed request from an earlier transaction. It is for offset commits, which have no sequence
-// number to reveal such a delay.
+// CheckConnection guards transactional offset commits against network delays. It returns
+// ErrRepeatRequest if the request arrived on an older connection of the client, because the request
+// may then belong to an earlier transaction. Record batches need no such check, because they have
+// sequence numbers.
 func (p *Participant) CheckConnection(w Writer, c Connection) error {
 	return p.connections.rejectIfDelayed(w.ID, c, p.state.Open(w.Producer.ID) != nil || p.state.endedTxns.find(w.Producer.ID) != nil)
 }
@@ -140,7 +143,7 @@ func (p *Participant) Receive(from Address, m *coordinatorv1.TransactionMessage)
 		}
 		p.propose(m.EndRequest, func(err error) {
 			if err == nil {
-				// After an error, send no response. The coordinator resends the request.
+				// Respond only on success. Without a response, the coordinator resends the request.
 				p.cfg.Cluster.Respond(from, &coordinatorv1.TransactionMessage{FromGroup: uint64(p.cfg.Group), Message: &coordinatorv1.TransactionMessage_EndResponse{EndResponse: m.EndRequest}})
 			}
 		})
@@ -171,7 +174,8 @@ func (p *Participant) handleBeginResponse(r *coordinatorv1.TransactionMessage_Be
 			q.completeFirstWrite(Error(r.GetError()))
 		}
 	case p.state.isOutdated(begin):
-		// Ignore the response. It is late, or comes from a deposed leader of the coordinator.
+		// Ignore a response for a transaction that has already ended or been superseded. The
+		// response was delayed, or came from a deposed leader of the coordinator.
 		return
 	default:
 		p.pendingBeginCommands[id] = begin
@@ -192,8 +196,8 @@ func (q *writeQueue) completeFirstWrite(err error) {
 	w.onDone(err)
 }
 
-// admitQueuedWrites admits the writes at the front of q whose transaction has begun. If writes
-// remain, it sends the coordinator a BeginRequest for the first of them.
+// admitQueuedWrites lets queued writes proceed, in order, as long as their transaction has begun in
+// this Raft group. If writes remain, it sends the coordinator a BeginRequest for the first of them.
 func (p *Participant) admitQueuedWrites(producerID int64, q *writeQueue) {
 	for len(q.writes) > 0 && p.transactionHasBegun(q.writes[0].Writer) {
 		q.completeFirstWrite(nil)
@@ -230,14 +234,15 @@ func (p *Participant) failQueue(producerID int64, err error) {
 	}
 }
 
-// CheckOrphanedTransactions asks the coordinator of each suspicious open transaction whether it
-// still knows that transaction. A transaction is suspicious if it has exceeded its timeout, or if
-// it began in an earlier Raft term and has had no write in this term.
+// CheckOrphanedTransactions finds open transactions that their coordinator may no longer know, and
+// asks the coordinator about each. It asks about a transaction in two cases:
+//   - The transaction has exceeded its timeout.
+//   - It began in an earlier Raft term, and has had no write in this term.
 func (p *Participant) CheckOrphanedTransactions(unixMillis int64) {
 	for _, t := range p.state.AllOpen() {
-		// The transaction's start time comes from the Raft log, and can be ahead of this clock.
-		// Also check a transaction that starts far in the future, because otherwise its check could
-		// be postponed indefinitely.
+		// A large negative age also triggers the check. The start time comes from the Raft log and
+		// can be far ahead of this node's clock, which would otherwise postpone the check
+		// indefinitely.
 		if age, timeout := unixMillis-t.GetTimeMs(), int64(t.GetCommand().GetTimeoutMs()); age > timeout || age < -timeout || p.openTxnNeedsRecheck[producerIDOf(t)] {
 			p.sendToCoordinator(t.GetCommand().GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_OrphanCheck{OrphanCheck: t.GetCommand()}}, true)
 		}

@@ -15,8 +15,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// expiredTxnsPerCommandMax limits how many expired records of ended transactions one command
-// deletes. A command adds at most one such record, so the deletions keep up.
+// expiredTxnsPerCommandMax limits how many expired transactions a participant deletes from its
+// state while it applies one command. A command ends at most one transaction, so expired
+// transactions cannot pile up.
 const expiredTxnsPerCommandMax = 16
 
 // ParticipantState is the replicated state of a Raft group that transactions write to, such as a
@@ -82,7 +83,8 @@ func (s *ParticipantState) OldestWithRecords() *coordinatorv1.ParticipantState {
 	return s.openTxnsWithRecords[0]
 }
 
-// Accepts reports whether p has an open transaction, and may therefore write.
+// Accepts reports whether producer p may write to this Raft group, which requires an open
+// transaction with p's ID and epoch.
 func (s *ParticipantState) Accepts(p Producer) bool {
 	t := s.openTxns[p.ID]
 	return t != nil && ProducerOf(t.GetCommand().GetProducer()) == p

@@ -94,8 +94,9 @@ func TestAdmitFailsWithoutCoordinator(t *testing.T) {
 	f.wantReplyError(third, errDeposed)
 }
 
-// loseEndCommand commits a transaction with version 1 of Kafka's transaction protocol. It then
-// rolls participant groupA back to before the commit, as a disaster recovery can.
+// loseEndCommand simulates a disaster recovery in which partition groupA loses a transaction's
+// commit. It commits the transaction with version 1 of Kafka's transaction protocol, and then
+// resets groupA to its state before the commit.
 func (f *fixture) loseEndCommand(p Producer) {
 	f.t.Helper()
 	f.wantReplyError(f.addParticipants(p, groupA), nil)
@@ -110,9 +111,9 @@ func (f *fixture) loseEndCommand(p Producer) {
 	clear(f.txnResultsByGroup)
 }
 
-// A disaster recovery loses the command that ended a transaction, so that transaction stays open in
-// the partition. The producer's next transaction has the same epoch, but its writes must not join
-// the old transaction.
+// A producer's writes must not join an old transaction that only appears open. In the test, a
+// disaster recovery loses the old transaction's commit in the partition. The producer's next
+// transaction has the same epoch as the old one.
 func TestWriteDoesNotJoinOrphanedTxn(t *testing.T) {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()

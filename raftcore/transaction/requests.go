@@ -65,7 +65,8 @@ type AbortRequest struct {
 	ID string
 	// Producer, unless it is NoProducer, restricts the abort to a transaction of this producer.
 	Producer Producer
-	// Sequence, if not 0, restricts the abort to the transaction with this sequence number.
+	// Sequence, if not 0, restricts the abort to one transaction of the transactional ID. It is the
+	// Sequence field of that transaction's TransactionNumber.
 	Sequence uint64
 	Reply    func(error)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// tracedTransactionsMax limits how many transactions one Raft leader traces at a time. The limit
-// applies separately to transactions that it coordinates and to transactions that write to it.
+// tracedTransactionsMax limits how many transactions one Raft leader traces at a time. A leader can
+// trace this many as a coordinator, and this many again as a participant.
 const tracedTransactionsMax = 256
 
 var errNotOpened = errors.New("the coordinator did not open the transaction")
@@ -40,14 +40,14 @@ type Traces struct {
 type tracedTransaction struct {
 	span             *trace.Span
 	commandsInFlight int
-	// endedTxnNumber is the transaction's number. It is nil until the coordinator has applied the
-	// commit or abort.
+	// endedTxnNumber identifies the transaction among those of its transactional ID. It is nil
+	// until the coordinator has applied the commit or abort.
 	endedTxnNumber *coordinatorv1.TransactionNumber
 }
 
-// NewTraces returns the Traces for a new leader's term. It also returns a Cluster that adds trace
-// contexts to messages, which the caller must use in place of cfg.Cluster. state is nil unless the
-// Raft group is a coordinator.
+// NewTraces returns the Traces for one term of a Raft leader. It also returns a wrapper of
+// cfg.Cluster that adds trace contexts to messages. The caller must send its messages through that
+// wrapper. state must be nil if the Raft group is not a coordinator.
 func NewTraces(cfg Config, state *CoordinatorState, startSpan func(name string, parent trace.Context) *trace.Span) (*Traces, Cluster) {
 	t := &Traces{cfg: cfg, state: state, startSpan: startSpan, coordinatedTxns: map[string]*tracedTransaction{}, openTxnContexts: map[string]trace.Context{}}
 	return t, tracedCluster{cfg.Cluster, t}
@@ -61,8 +61,8 @@ func (t *Traces) startTransactionSpan(name string, parent trace.Context, id stri
 	return span.Set(trace.Text(trace.AttrTransactionalID, id), trace.Number(trace.AttrGroup, uint64(t.cfg.Group)))
 }
 
-// BeforeAdmit saves the producer's trace context, if any, so that it can be sent to the
-// coordinator. Call it before Participant.Admit.
+// BeforeAdmit saves the trace context of a producer's write, if any, so that the BeginRequest for
+// that write carries the context to the coordinator. Call it before Participant.Admit.
 func (t *Traces) BeforeAdmit(w Writer, producerTrace trace.Context) {
 	if t != nil {
 		t.lastWriter, t.lastWriterTrace = w, producerTrace
@@ -79,8 +79,8 @@ func (t *Traces) BeforeParticipantReceive(m *coordinatorv1.TransactionMessage) {
 }
 
 // BeforeCoordinatorReceive starts tracing a transaction if m is a BeginRequest with a sampled trace
-// context. Call it immediately before Coordinator.Receive. If DropFinishedTransactions ran between
-// the two calls, it would drop the trace, because the transaction is not open yet.
+// context. Call it immediately before Coordinator.Receive. DropFinishedTransactions must not run
+// between the two calls: the transaction is not open yet, so its trace would be dropped.
 func (t *Traces) BeforeCoordinatorReceive(m *coordinatorv1.TransactionMessage) {
 	if r := m.GetBeginRequest(); t != nil && IsValidID(r.GetId()) {
 		if parent, _ := trace.Parse(m.GetTraceparent()); parent.Valid() {
@@ -107,8 +107,9 @@ func (t *Traces) undecidedTransaction(id string) *tracedTransaction {
 	return nil
 }
 
-// TraceCoordinatorCommand starts the span of a coordinator command. The span is nil if the command
-// is not traced. The caller must use the returned callback in place of the then argument.
+// TraceCoordinatorCommand starts the span of a command that a coordinator proposes. The span is nil
+// if the command is not traced. The returned callback ends the span and then calls the given
+// callback, so the caller must use it instead of the given one.
 func (t *Traces) TraceCoordinatorCommand(c *coordinatorv1.TransactionCommand, then func(Result, error)) (*trace.Span, func(Result, error)) {
 	if t == nil || c.GetOperation() == nil {
 		return nil, then
@@ -139,8 +140,8 @@ func (t *Traces) TraceCoordinatorCommand(c *coordinatorv1.TransactionCommand, th
 }
 
 // TraceParticipantCommand starts the span of a command that begins or ends a transaction at a
-// participant. The span is nil if the command is not traced. The caller must use the returned
-// callback in place of the then argument.
+// participant (such as a partition). The span is nil if the command is not traced. The returned
+// callback wraps the given callback, and the caller must use it instead of the given one.
 func (t *Traces) TraceParticipantCommand(c *coordinatorv1.ParticipantCommand, then func(Effect, error)) (*trace.Span, func(Effect, error)) {
 	if t == nil {
 		return nil, then
@@ -162,10 +163,12 @@ func (t *Traces) TraceParticipantCommand(c *coordinatorv1.ParticipantCommand, th
 	}
 }
 
-// StartWriteSpan starts a span for an admitted append in the trace of the append's transaction. id
-// is the transactional ID. appendSpan identifies the append's own span, if the append is sampled.
-// StartWriteSpan returns nil if the transaction is not sampled, or if appendSpan is already part of
-// the transaction's trace.
+// StartWriteSpan starts a span that shows an append in the trace of its transaction. id is the
+// transactional ID. The new span links to appendSpan, which is the append's own span, if it has
+// one.
+//
+// StartWriteSpan returns nil if the transaction is not sampled, or if appendSpan is already in the
+// transaction's trace.
 func (t *Traces) StartWriteSpan(id string, appendSpan trace.Context) *trace.Span {
 	if t == nil {
 		return nil
@@ -188,7 +191,8 @@ func (t *Traces) DropFinishedTransactions() {
 	for id, traced := range t.coordinatedTxns { // the entries are independent, so order does not matter
 		state := t.state.byID[id]
 		if traced.endedTxnNumber != nil && len(state.GetEnding()) == 0 || traced.endedTxnNumber == nil && traced.commandsInFlight == 0 && state.GetOpen() == nil {
-			// Fail has no effect if a commit or abort has already ended the span.
+			// Mark the span as failed in case the transaction never opened. If it committed or
+			// aborted, the span has already ended and Fail has no effect.
 			traced.span.Fail(errNotOpened)
 			traced.span.End()
 			delete(t.coordinatedTxns, id)

@@ -114,8 +114,8 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 				}
 			}
 			if synced > 0 && rnd.IntN(2) == 0 {
-				// Sometimes start the replay after the synced commits. The store does this once it
-				// has flushed its index to disk.
+				// Sometimes skip the fsynced frames in the next replay. The journal's real user,
+				// package store, skips the frames that its on-disk index already covers.
 				from, want, synced = want[synced-1].end, want[synced:], 0
 			}
 			if rnd.IntN(5) == 0 {
@@ -162,7 +162,8 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		// Open succeeded, so the flipped bit must have been in the sync marker and not in a commit.
+		// Open reported no corruption, so it must have replayed all data unchanged. This happens if
+		// the flipped bit was in the final sync marker, which holds no data.
 		if !slices.EqualFunc(replayed, want, func(a, b appendedFrame) bool { return a.equal(&b) }) {
 			t.Fatalf("seed %d: replayed %d of %d commits without an error", seed, len(replayed), len(want))
 		}

@@ -42,8 +42,8 @@ type ValueSpan struct {
 type Value struct {
 	Header, Data []byte
 	// SkipPageCache is a hint that the value will not be read soon, and so need not stay in the
-	// page cache. The journal honors the hint only for the trailing values of a Journal.Append
-	// call.
+	// page cache. The hint has an effect only if the values after this one in the same
+	// Journal.Append call set it too.
 	SkipPageCache bool
 }
 

@@ -29,8 +29,8 @@ func Open(o Options, start Position, replay func(*Frame) error) (*Journal, error
 	return j, nil
 }
 
-// replayFrames passes each frame from position start onward to the callback. It returns the number
-// of the next segment to create.
+// replayFrames passes each frame (one checksummed journal write) to the replay callback, beginning
+// at the start position. It returns the number of the next segment file to create.
 func (j *Journal) replayFrames(start Position, replay func(*Frame) error) (next uint32, err error) {
 	ids, err := j.discoverSegments()
 	if err != nil {

@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// Once WriteSyncMarker has run, Open must report the loss of the last disk block of data as
-// corruption. It must not treat the loss as an incomplete last write and discard the block.
+// Open must report corruption if the last disk block of the journal is lost after WriteSyncMarker
+// has recorded that block as fsynced. It must not mistake the loss for a torn write and discard the
+// block.
 func TestOpenDetectsLostLastBlock(t *testing.T) {
 	m := NewMemFS()
 	j, _, err := openAndReplay(Options{FS: m}, 0)

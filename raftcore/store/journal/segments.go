@@ -10,7 +10,8 @@ import (
 	"sync/atomic"
 )
 
-// openFilesMax limits the number of open segment files. A terabyte takes about 16,000 segments.
+// openFilesMax limits the number of open segment files. Without it, a 1 TB journal would need about
+// 16,000 file descriptors.
 const openFilesMax = 256
 
 // segment is one file of the journal.
@@ -35,9 +36,10 @@ type segmentRegistry struct {
 	newestPin     *SegmentPin
 }
 
-// SegmentPin keeps segments readable for a reader, even if Drop is called for them after the pin
-// was taken. Pins form a linked list from oldest to newest. Each Drop call adds a new SegmentPin to
-// the list, and all Pin calls return that pin until the next Drop call.
+// SegmentPin keeps segment files readable, even if Drop is called for them after the pin was taken.
+//
+// Pins form a linked list from oldest to newest. Readers share the newest pin. Each Drop call
+// starts a new one.
 type SegmentPin struct {
 	holderCount     int
 	droppedSegments []uint32 // segments dropped while this was the newest pin
