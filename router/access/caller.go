@@ -23,7 +23,8 @@ type Caller struct {
 	// authentication methods, such as a certificate. The login becomes invalid if the password is
 	// changed or removed.
 	Login *metav1.User
-	// PassedOn is set if another node has already authorized the request and forwarded it.
+	// PassedOn is set if the request was forwarded by another node, which has already authorized
+	// it.
 	PassedOn bool
 	// PassedOnPassword is set if the caller logged in with a password on the node that forwarded
 	// the request. Builds that predate cluster version 8 do not send this flag.

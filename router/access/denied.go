@@ -25,7 +25,8 @@ type DeniedError struct {
 	AuthenticationRequired bool
 }
 
-// deniedNameBytesMax is the length of the longest valid resource name.
+// deniedNameBytesMax limits how much of a resource name a denial message includes. No valid name is
+// longer.
 const deniedNameBytesMax = 1024
 
 // Error returns the denial message. It escapes control characters and truncates an overlong

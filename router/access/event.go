@@ -9,7 +9,7 @@ import (
 // Decision is the outcome of an audited action.
 type Decision string
 
-// The possible outcomes.
+// The possible outcomes of an audited action.
 const (
 	Allowed   Decision = "allowed" // authorized; the action itself may still fail
 	Refused   Decision = "refused"
@@ -54,9 +54,9 @@ func (g *Gate) Audits() bool { return g != nil && g.cfg.Noted != nil }
 
 type denialHandlerContextKey struct{}
 
-// ContextWithDenialHandler returns a context that intercepts the audit events of denials. The Gate
-// passes each such event to the handle callback instead of writing it. The callback's owner can add
-// the denied action to the event, and must write the event with Gate.Note.
+// ContextWithDenialHandler returns a context in which the Gate does not write denials to the audit
+// log, but passes them to the handle callback. This lets the caller add details, such as the denied
+// action. The caller must then write the event with Gate.Note.
 func ContextWithDenialHandler(ctx context.Context, handle func(acl.Resource, Event)) context.Context {
 	return context.WithValue(ctx, denialHandlerContextKey{}, handle)
 }

@@ -23,8 +23,8 @@ type Config struct {
 	// CaughtUp reports whether the node's metadata has been current at least once since the node
 	// started. A nil function counts as true.
 	//
-	// Authorization may have been enabled while the node was down. Until the node has caught up, it
-	// therefore enforces ACLs if its metadata is empty or lists any users.
+	// A node that has not caught up cannot know whether authorization was enabled while it was
+	// down. To be safe, it enforces ACLs if its metadata is empty or lists any users.
 	CaughtUp func() bool
 	// Noted, if not nil, receives audit events for denials and administrative operations. It must
 	// not block.

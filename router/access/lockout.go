@@ -9,13 +9,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// LocksOut reports whether a change to the users and ACLs would remove the last administrator who
-// can log in while authorization is enabled. The before argument is the state without the change.
-// An administrator is listed in Config.Admins or has the alter permission on the cluster.
+// LocksOut reports whether a change to the users and ACLs would leave no administrator who can log
+// in, while authorization is enabled. An administrator is listed in Config.Admins or has the alter
+// permission on the cluster. The before argument is the state without the change.
 //
-// The cluster does not know which certificates and tokens exist. An administrator therefore counts
-// only if it has a password, or if it is the caller in ctx and did not use a password. ACLs are
-// evaluated for the caller's IP address. A node is never locked out.
+// An administrator can log in if it has a password. The cluster keeps no list of certificates and
+// tokens, so the only other administrator that counts is the caller in ctx, if it logged in without
+// a password.
+//
+// ACLs are evaluated for the caller's IP address. A node is never locked out.
 func (g *Gate) LocksOut(ctx context.Context, before *metadata.Access, change *metav1.ChangeAccess) bool {
 	caller, hasCaller := CallerFromContext(ctx)
 	enabledBefore, enabledAfter := before.Authorization(), before.Authorization()
@@ -28,9 +30,9 @@ func (g *Gate) LocksOut(ctx context.Context, before *metadata.Access, change *me
 	if g.hasAdmin(caller, usersAfterChange(before, change), clusterACLsAfterChange(before, change)) {
 		return false
 	}
-	// The change leaves no administrator who can log in. That is a lockout only if the change
-	// enables authorization or there was such an administrator before. Otherwise, users must still
-	// be able to make changes, such as to their passwords.
+	// After the change, no administrator could log in. Report a lockout if the change enables
+	// authorization, or removes the last administrator. If there was already none, allow the
+	// change, so that users can still change their passwords, for example.
 	return enabledAfter && !enabledBefore || g.hasAdmin(caller, before.Users(), before.Rules())
 }
 
@@ -57,9 +59,9 @@ func usersAfterChange(before *metadata.Access, change *metav1.ChangeAccess) []*m
 	return append(kept, change.GetUsers()...)
 }
 
-// clusterACLsAfterChange returns the ACLs with the change applied to the cluster resource only.
-// ACLs on other resources stay as they were. Like the metadata state machine, it applies removals
-// before additions, and removes a deleted user's ACLs.
+// clusterACLsAfterChange predicts the ACLs on the cluster resource after a change to the users and
+// ACLs. ACLs on other resources, such as topics, are returned unchanged. Like the metadata state
+// machine, it applies removals before additions, and removes a deleted user's ACLs.
 func clusterACLsAfterChange(before *metadata.Access, change *metav1.ChangeAccess) *acl.Rules {
 	rules := before.Rules()
 	var removed []acl.Rule

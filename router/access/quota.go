@@ -22,12 +22,11 @@ const (
 	// The throttle delay plus the longest wait for the disk must stay below the client's request
 	// timeout.
 	ThrottleWaitMax = 4 * time.Second
-	// retrySpreadWindow is the period over which the suggested retry times of a user's rejected
-	// requests are staggered. The period starts shortly before the user's throttling ends, so that
-	// no quota goes unused. When the retry times reach the end of the period, they wrap around to
-	// its start.
+	// retrySpreadWindow keeps a throttled user's rejected requests from all retrying at once. Their
+	// suggested retry times are spread over a period of this length, and wrap around at its end.
+	// The period starts shortly before the throttling ends, so that no quota goes unused.
 	retrySpreadWindow = 3 * time.Second
-	// metersBeforeEvictionMin is the number of usage meters below which idle meters are not
+	// metersBeforeEvictionMin is how many per-user usage meters must exist before idle ones are
 	// evicted.
 	metersBeforeEvictionMin = 64
 )
@@ -35,7 +34,7 @@ const (
 // Use is the kind of traffic that a quota limits.
 type Use uint8
 
-// The kinds of traffic.
+// The kinds of traffic that a quota can limit.
 const (
 	Appends Use = iota
 	Reads
@@ -66,15 +65,16 @@ func (e *QuotaExceededError) Error() string {
 	return fmt.Sprintf("%s exceeded its %s quota of %d bytes per second on this node", metadata.PrincipalOf(e.User), e.TrafficKind, e.BytesPerSecond)
 }
 
-// Quotas enforces each user's byte rate on this node, across all of its clients and protocols.
+// Quotas enforces each user's byte rate on this node, across all of the user's clients and
+// protocols.
 //
-// A user's requests must wait until the user's throttledUntil time. Each request moves that time
-// forward by bytes / rate. The time can be up to burstAllowance in the past, which gives an idle
-// user some credit.
+// Each user has a throttledUntil time, and its requests wait until then. Each request moves that
+// time forward by bytes / rate. For an idle user, the time can lie up to burstAllowance in the
+// past, which allows a short burst.
 //
-// A request is never cut short. A user within its quota may transfer any amount, and then waits for
-// as long as that amount takes at its rate. As in Kafka, the rate holds in the long run, and a
-// batch larger than one second's quota still gets through.
+// A request is never cut short. A user within its quota may transfer any amount, and its next
+// request then waits longer. As in Kafka, the rate holds in the long run, and a batch larger than
+// one second's quota still gets through.
 //
 // Requests of users without a quota take no lock, and the check is nearly free while no user has a
 // quota.
@@ -101,8 +101,8 @@ type meterKey struct {
 	trafficKind Use
 }
 
-// usageMeter tracks how much of its quota one user has used. An idle meter can be deleted, because
-// it behaves like a new one.
+// usageMeter tracks how much of its quota one user has used. Deleting an idle user's meter loses
+// nothing, because a new meter has the same state.
 type usageMeter struct {
 	bytesPerSecond uint64
 	throttledUntil time.Time // when the user is within its quota again
@@ -181,9 +181,9 @@ func (q *Quotas) Owed(ctx context.Context, use Use) time.Duration {
 	return max(0, q.meterFor(meterKey{who, use}, rate, now).throttledUntil.Sub(now))
 }
 
-// AtOnce returns how many of the requested bytes one response may carry. It caps the size for a
-// caller that has a quota, because small responses let the clients of one user share the quota
-// fairly.
+// AtOnce returns the maximum size of one response for the caller, which is at most bytes. A caller
+// with a quota may get a lower limit, because small responses let the clients of one user share the
+// quota fairly.
 func (q *Quotas) AtOnce(ctx context.Context, use Use, bytes int) int {
 	_, rate := q.callerRateLimit(ctx, use)
 	if share := rate / uint64(time.Second/burstAllowance); rate > 0 && share < uint64(bytes) {
@@ -273,8 +273,9 @@ func (m *usageMeter) transferTimeAtQuota(bytes int) time.Duration {
 	return time.Duration(float64(bytes) / float64(m.bytesPerSecond) * float64(time.Second))
 }
 
-// reserveRetryDelay returns how long a rejected request should wait before retrying. Retries are
-// staggered, because simultaneous ones would be rejected again.
+// reserveRetryDelay returns how long a request that was rejected for exceeding the quota should
+// wait before it retries. Each request gets a different retry time, because simultaneous retries
+// would exceed the quota again.
 func (m *usageMeter) reserveRetryDelay(now time.Time, bytes int, maxWait time.Duration) time.Duration {
 	first := m.throttledUntil.Add(-maxWait / 2)
 	if m.nextRetryTime.Before(first) || m.nextRetryTime.After(first.Add(retrySpreadWindow)) {

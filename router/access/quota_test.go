@@ -105,7 +105,8 @@ func TestQuotaRejectsAndStaggersRetries(t *testing.T) {
 		t.Errorf("with no wait allowed: got %v and retry after %v, want OverQuota and 800ms", err, over.RetryAfter)
 	}
 	m.currentTime = m.currentTime.Add(back[0])
-	m.wantThrottleDelay(ctx, 1000, 2*time.Second) // the rejected bytes were not counted
+	// The rejected request did not count against the quota.
+	m.wantThrottleDelay(ctx, 1000, 2*time.Second)
 }
 
 func TestQuotaChangeAdjustsThrottleTime(t *testing.T) {

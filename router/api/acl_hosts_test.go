@@ -24,14 +24,14 @@ func TestACLHostRangeNeedsUpgradeAndFlag(t *testing.T) {
 
 	g.core.Raise(raftcore.Version8)
 	testkit.Eventually(t, "the cluster is at version 8", func() bool { return g.core.Version() >= raftcore.Version8 })
-	// Older builds stored CIDR ranges but never matched them. An older mrctl restores such an allow
-	// ACL without HostIsRange. The request must fail, so that it grants no access by accident.
+	// An allow ACL for a CIDR range must be rejected without HostIsRange. Such an ACL had no effect
+	// in older builds, and an older mrctl that restores it must not grant access by accident.
 	wantReason(t, add(false, false), reason.InvalidArgument)
 	must(t, add(false, true))
 	must(t, add(true, false))
 
-	// Older builds also never matched an address that is not in canonical form, so an allow ACL
-	// with such an address is rejected too.
+	// An allow ACL with a non-canonical address must be rejected. It had no effect in older builds,
+	// so restoring it would grant access by accident.
 	inactive := parseACL("read topic:orders", false)
 	inactive.Host = "::ffff:127.0.0.1"
 	_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{inactive}})

@@ -29,10 +29,14 @@ type forwardStream struct {
 	leaderNode   raftcore.NodeID
 	wakeSender   chan struct{}
 
-	mu                    sync.Mutex
-	unsentItems           []*multiraftv1.AppendItem     // unsent items, with new request IDs for this stream
-	pendingByRequestID    map[uint64]*pendingAppendItem // items without a result, by their new request ID
-	lastSentRequestID     uint64                        // the highest request ID that was passed to gRPC
+	mu sync.Mutex
+	// unsentItems holds the items that wait to be forwarded. Their request IDs were assigned by
+	// this forwardStream.
+	unsentItems []*multiraftv1.AppendItem
+	// pendingByRequestID holds the items that have no result yet. The key is the request ID that
+	// this forwardStream assigned, not the client's.
+	pendingByRequestID    map[uint64]*pendingAppendItem
+	lastSentRequestID     uint64 // the highest request ID that was passed to gRPC
 	lastAssignedRequestID uint64
 	streamFailed          bool
 }

@@ -21,7 +21,9 @@ import (
 )
 
 const (
-	streamItemsMax = 8192 // limit per Append stream on items whose result is not sent yet
+	// streamItemsMax limits how many appends on one Append stream may be waiting for their result
+	// to be sent.
+	streamItemsMax = 8192
 	// responseItemsMax limits the results in one AppendResponse. A larger response would make gRPC
 	// allocate a 1 MiB buffer.
 	responseItemsMax       = 128
@@ -80,13 +82,15 @@ type partitionKey struct {
 	partition uint32
 }
 
-// partitionQueue is a linked list of one partition's pending items, in arrival order.
+// partitionQueue is a linked list of the appends that one stream has in progress for one partition,
+// in arrival order.
 type partitionQueue struct {
 	key         partitionKey
 	first, last *pendingAppendItem
 }
 
-// pendingAppendItem tracks one item of an Append stream from its arrival until its result is ready.
+// pendingAppendItem tracks one append (an AppendItem) of an Append stream, from its arrival until
+// its result is ready.
 type pendingAppendItem struct {
 	broker.InFlightAppend
 	stream    *appendStream
@@ -122,8 +126,8 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 	return s.toRPCErrorOrNil(err)
 }
 
-// markClosed stops the stream from starting new forwardStreams, and ends the trace spans of results
-// that were not sent.
+// markClosed marks the stream as closed, so that it opens no new forwarding streams to other nodes.
+// It also ends the trace spans of results that were not sent.
 func (st *appendStream) markClosed() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -194,8 +198,8 @@ func (st *appendStream) waitBelowItemLimit() error {
 	}
 }
 
-// startAppends starts the append of each item in one request, in order. Items for replicas on this
-// node are dispatched as one batch.
+// startAppends starts appending the items (record batches) of one request, in order. The items
+// whose partitions this node leads are passed to their replicas together.
 func (st *appendStream) startAppends(items []*multiraftv1.AppendItem) {
 	st.pipeline.BeginRequest()
 	local := make([]*flow.Proposal, 0, len(items))
@@ -237,9 +241,9 @@ func (st *appendStream) addToPartitionQueue(it *multiraftv1.AppendItem) *pending
 	return pi
 }
 
-// validateAndRouteItem validates and routes one item. If this node leads the partition, it runs
-// admission control and sets pi.Hosted to the local replica. Otherwise it forwards the item to the
-// leader.
+// validateAndRouteItem validates one append and sends it toward its partition's leader. If this
+// node is the leader, it reserves in-flight capacity and sets pi.Replica to the local replica.
+// Otherwise it forwards the append.
 func (st *appendStream) validateAndRouteItem(pi *pendingAppendItem, it *multiraftv1.AppendItem) error {
 	r, err := st.pipeline.Route(it)
 	if err != nil {
@@ -261,15 +265,16 @@ func (pi *pendingAppendItem) OnResult(res actors.ProposeResult) {
 	pi.setResult(receipt, err)
 }
 
-// observeLatency records the time from the item's arrival to its acknowledgement.
+// observeLatency records the time from an append's arrival to its acknowledgement in the append
+// latency metric.
 func (pi *pendingAppendItem) observeLatency(completedAtNanos int64) {
 	if completedAtNanos != 0 {
 		pi.stream.service.cfg.Counters.Append.Observe(completedAtNanos - pi.Msg.AdmittedAtNanos)
 	}
 }
 
-// setResult sets the item's result. The result is queued for sending once all earlier items of the
-// same partition have results.
+// setResult sets the result of one append. The result is queued for sending once all earlier
+// appends to the same partition on this stream have results.
 func (pi *pendingAppendItem) setResult(receipt *multiraftv1.Receipt, err error) {
 	st := pi.stream
 	r := &multiraftv1.AppendResult{RequestId: pi.requestID}
@@ -329,7 +334,8 @@ func (st *appendStream) writeLoop() error {
 		case <-st.wakeWriter:
 		case <-checkAuthentication:
 		case <-draining:
-			draining = nil // from now on, the stream ends as soon as no item is pending
+			// The node is shutting down, so end the stream as soon as every append has a result.
+			draining = nil
 		case <-st.service.broker.CallTracker.DrainEndedCtx.Done():
 			return shuttingDownError()
 		case <-st.ctx.Done():
@@ -338,8 +344,8 @@ func (st *appendStream) writeLoop() error {
 	}
 }
 
-// sendResults sends results to the client. It then ends the trace spans of the sampled results,
-// which the caller passes in replies.
+// sendResults sends append results to the client. It then ends the trace spans in replies, which
+// belong to the traced appends among those results.
 func (st *appendStream) sendResults(results []*multiraftv1.AppendResult, replies []appendTraceSpans) (err error) {
 	for len(results) > 0 && err == nil {
 		n := min(len(results), responseItemsMax)
@@ -393,8 +399,8 @@ func (st *appendStream) takeReadyResults() (results []*multiraftv1.AppendResult,
 	case st.service.broker.CallTracker.DrainStartedCtx.Err() != nil:
 		return results, replies, true, shuttingDownError()
 	default:
-		// Check authentication only when no item is pending. If a stream ends with LOGIN_FAILED,
-		// clients assume that the items without a result were not stored.
+		// Check authentication only when every append has a result. A failed check ends the stream
+		// with LOGIN_FAILED, and clients then assume that appends without a result were not stored.
 		err = st.service.cfg.Gate.CheckAuthenticated(st.ctx)
 		return results, replies, err != nil, err
 	}

@@ -327,7 +327,8 @@ func TestTimedOutAppendStaysInFlight(t *testing.T) {
 	if n.inFlightProposalCount() != 1 {
 		t.Error("the replica still holds it, but its admission was given back")
 	}
-	// The client already has its error, so this late success must not produce a second result.
+	// The client has already received OUTCOME_UNKNOWN for the append. Let the append succeed now,
+	// and check that the client gets no second result.
 	k.completeHeldProposals(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
 	must(t, rpc.CloseSend())
 	if more := readAllAppendResults(t, rpc); len(more) != 0 {

@@ -54,9 +54,9 @@ func (n *testNode) enableAutoCreateBlocks() {
 	testkit.Eventually(n.t, "the version has risen", func() bool { return n.core.Version().Has(raftcore.FeatureAutoCreateBlocklist) })
 }
 
-// The metadata leader must reject the automatic creation of a blocked topic name, because the node
-// that sends the request may not know of the block yet. ListAutoCreateBlocks must return only the
-// names that the caller may describe.
+// The test checks the blocklist of topic names that must not be created automatically:
+//   - The metadata leader enforces the blocklist, because the requesting node's copy may be stale.
+//   - ListAutoCreateBlocks returns only the names that the caller may describe.
 func TestAutoCreateBlockRejectsAndFiltersList(t *testing.T) {
 	t.Parallel()
 	g := newAuthFixture(t)

@@ -10,7 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/lag"
 )
 
-// This file lets the rest of the node use the protocol-independent broker that [Services] owns.
+// This file gives the rest of the node access to the broker.Broker inside [Services]. That type
+// implements the operations that gRPC and Kafka clients share.
 
 // KafkaAddrsMax is the maximum number of Kafka listener addresses per node.
 const KafkaAddrsMax = broker.KafkaAddrsMax

@@ -199,7 +199,7 @@ func TestAppendStreamReachesAllLeaders(t *testing.T) {
 }
 
 // leaderChangeReasons lists the errors that an idempotent producer can get when a leader changes.
-// SEQUENCE_GAP and UNKNOWN_PRODUCER occur for the items that follow a lost item.
+// If the change loses one batch, the batches after it fail with SEQUENCE_GAP or UNKNOWN_PRODUCER.
 var leaderChangeReasons = map[string]bool{"NO_LEADER": true, "NOT_LEADER": true, "OUTCOME_UNKNOWN": true, "SEQUENCE_GAP": true, "UNKNOWN_PRODUCER": true}
 
 // readAllAppendResults reads an Append stream to its end and returns all results.

@@ -38,8 +38,8 @@ func (n *testNode) readBatches(req *multiraftv1.ReadRequest) (all [][]byte) {
 	}
 }
 
-// A client receives compressed batches only if it sets TakesCompressed. The topic has one replica,
-// so the test also covers two nodes that relay the read.
+// A client receives compressed batches only if it sets TakesCompressed. The test reads through all
+// three nodes. Only one has a replica, so the other two relay the read.
 func TestReadCompressedRequiresOptIn(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)

@@ -101,8 +101,9 @@ func wantCommittedOffset(ctx context.Context, t *testing.T, client multiraftv1.C
 	}
 }
 
-// addConsumerGroupCases adds the error cases for consumer groups. Its first case raises the cluster
-// version, so cases that need the old version must be added earlier.
+// addConsumerGroupCases adds the error cases for consumer groups. The first of them raises the
+// cluster version, so add any case that needs the initial cluster version before calling this
+// method.
 func (r *rpcErrorFixture) addConsumerGroupCases() {
 	const group = "g"
 	client := multiraftv1.NewConsumerServiceClient(r.clientConn)

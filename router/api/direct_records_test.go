@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// awaitPartitionLeadership waits until node n leads partition 0 of the topic named "t", and returns
-// the broker's handle for that partition.
+// awaitPartitionLeadership waits until node n leads partition 0 of the topic named "t". It returns
+// a handle for appending to and reading that partition.
 func (n *testNode) awaitPartitionLeadership(ctx context.Context) *broker.Led {
 	n.t.Helper()
 	var l *broker.Led

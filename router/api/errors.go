@@ -69,8 +69,9 @@ var statusByReason = [reason.Count]struct {
 	reason.RemovalPending:   {codes.Unavailable, 200 * time.Millisecond},
 	reason.NoSuccessor:      {codes.FailedPrecondition, 0},
 	reason.WrongCluster:     {codes.FailedPrecondition, 0},
-	// BuildTooOld must map to a retriable code. If a node that supports only cluster version 2
-	// received a permanent error, it would advise the operator to remove that node.
+	// BuildTooOld must map to a retriable code. It is sent to nodes on old builds. If a build that
+	// supports only cluster version 2 got a permanent error, it would wrongly advise the operator
+	// to remove its node.
 	reason.BuildTooOld:       {codes.Unavailable, time.Second},
 	reason.UpgradeIncomplete: {codes.FailedPrecondition, 0},
 
@@ -103,7 +104,8 @@ func rpcErrorf(r reason.Reason, format string, args ...any) *rpcError {
 
 func shuttingDownError() error { return toGRPCStatusError(flow.ErrStopping()) }
 
-// rpcErrorFromBroker converts a broker error to a gRPC error. No other function does this mapping.
+// rpcErrorFromBroker converts an error from package broker to a gRPC error. It is the only place
+// that does this conversion.
 func rpcErrorFromBroker(e *reason.Error) *rpcError {
 	if e.Cause != nil {
 		return rpcErrorFromStatus(e.Cause)
@@ -113,8 +115,8 @@ func rpcErrorFromBroker(e *reason.Error) *rpcError {
 
 func init() { reason.ToGRPCStatusError = func(e *reason.Error) error { return rpcErrorFromBroker(e) } }
 
-// toBrokerError wraps a gRPC error so that it can pass through the broker. rpcErrorFromBroker
-// restores the original status.
+// toBrokerError wraps a gRPC error in the error type of package broker, so that the gRPC status
+// survives a trip through that package. rpcErrorFromBroker unwraps it.
 func toBrokerError(err error) error {
 	if err == nil {
 		return nil

@@ -77,7 +77,7 @@ func TestErrorDocsMatchCodesAndRetries(t *testing.T) {
 	}
 }
 
-// errorCase makes one RPC fail for one reason.
+// errorCase is a test case: a call of one RPC that must fail with a given error reason.
 type errorCase struct {
 	rpcName    string
 	wantReason reason.Reason

@@ -54,8 +54,8 @@ type testNode struct {
 	actorCounters    actors.Counters
 	diskSpace        actors.Space
 	logWriterErr     atomic.Pointer[error]
-	// panicOnPropose makes a replica panic when it proposes an append. The panic is injected in
-	// NowMillis.
+	// panicOnPropose makes a replica panic when it proposes an append. The panic comes from
+	// testNode.NowMillis, which the replica calls to read the clock.
 	panicOnPropose atomic.Bool
 	clientConn     *grpc.ClientConn
 	logClient      multiraftv1.LogServiceClient
@@ -193,8 +193,8 @@ func newClusterWithWrappedKV(t *testing.T, n int, wrap func(raftcore.NodeID, sto
 		c.startNode(id+1, c.metadataMembers(n), own)
 	}
 	ctx := testkit.Context(t)
-	// Register the nodes concurrently. A follower's registration waits until the metadata leader
-	// has registered.
+	// Register the nodes in the cluster metadata concurrently. Registering them one by one could
+	// hang, because a follower can register only after the metadata leader has.
 	var all sync.WaitGroup
 	for _, node := range c.nodes {
 		all.Go(func() { node.registerInMetadata(ctx) })

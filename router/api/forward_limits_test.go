@@ -11,9 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A follower must return the same result as the leader for a list of records. This must hold even
-// if the list, forwarded on its own, would exceed the server's limit on nested protobuf messages
-// per request size.
+// A client that appends a list of records must get the same result from a follower as from the
+// leader. The test uses a list of very many empty records. If the follower forwarded that list as
+// it is, the leader would reject the request for having too many nested protobuf messages.
 func TestForwardedRecordListGetsSameResult(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
@@ -29,9 +29,9 @@ func TestForwardedRecordListGetsSameResult(t *testing.T) {
 		_, err := inProcess.AppendOnce(access.ContextWithCaller(ctx, access.Caller{Host: "127.0.0.1"}), &multiraftv1.AppendOnceRequest{Item: list(0, tooMany, 0)})
 		wantReason(t, err, reason.BatchTooLarge)
 
-		// The server limits the number of nested protobuf messages in a request, relative to the
-		// request's size. The large first item raises that limit enough for the second item's many
-		// records.
+		// A request may contain only a limited number of nested protobuf messages, and larger
+		// requests may contain more. The first item is large so that the server accepts the many
+		// records of the second item.
 		rpc, err := n.logClient.Append(ctx)
 		must(t, err)
 		sendItems(t, rpc, list(1, 1, forwardedRequestBytesMax), list(2, tooMany, 0), list(3, 0, 0), list(4, 100, 1))

@@ -62,12 +62,13 @@ func (n *testNode) alterReplicationFactor(ctx context.Context, topic string, rep
 	return err
 }
 
-// A partition move can leave fewer replicas than the topic's replication factor. The server accepts
-// such a move because older builds of mrctl send it.
+// The health report must show a partition that has fewer replicas than its topic's replication
+// factor. A partition move can cause this, and the server accepts such moves because older builds
+// of mrctl send them.
 //
-// Until the cluster upgrade is finalized, the health report must show this only as a note. The
-// operator cannot lower the replication factor before then, and a rolling upgrade waits for a
-// healthy cluster.
+// Until the cluster upgrade is finalized, the report must show only a note, and not a problem. A
+// problem would block the rolling upgrade, and the operator cannot lower the replication factor
+// yet.
 func TestHealthReportsTooFewReplicas(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)

@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// The table rpcPolicies defines the permissions that each RPC requires. An RPC without an entry is
-// denied to every caller.
+// The rpcPolicies map in this file defines the permissions that each RPC requires. An RPC without
+// an entry is denied to every caller.
 
 // authorizer checks the permissions of one call and filters its response.
 type authorizer struct {
@@ -120,9 +120,9 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	multiraftv1.AdminService_SetRebalancing_FullMethodName:      {authorizeRequest: requireClusterPermission(acl.Alter)},
 	multiraftv1.AdminService_UnpinPartitions_FullMethodName:     {authorizeRequest: requireClusterPermission(acl.Alter)},
 
-	// The broker itself removes the transactional IDs and topics that the caller may not see from
-	// these responses. It must do so before it truncates a list, so a filter here would be too
-	// late.
+	// These RPCs need no filterResponse, because package broker already omits the transactional IDs
+	// and topics that the caller may not see. It has to do that itself, before it cuts a list to
+	// the maximum length.
 	multiraftv1.TransactionAdminService_ListTransactions_FullMethodName: {authorizeRequest: allowAnyCaller},
 	multiraftv1.TransactionAdminService_DescribeTransaction_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.DescribeTransactionRequest) error {
 		return a.deps.cfg.Gate.May(a.ctx, acl.Describe, acl.Resource{Kind: acl.TransactionalID, Name: r.GetTransactionalId()})
@@ -262,7 +262,8 @@ func (a *authorizer) canDescribe(kind acl.Kind, name string) bool {
 
 func (a *authorizer) canDescribeTopic(name string) bool { return a.canDescribe(acl.Topic, name) }
 
-// authorizeCreateTopic requires the create permission on either the named topic or the cluster.
+// authorizeCreateTopic checks that the caller has the create permission on either the named topic
+// or the cluster.
 func (a *authorizer) authorizeCreateTopic(name string) error {
 	return a.deps.cfg.Gate.May(a.ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.ClusterResource)
 }

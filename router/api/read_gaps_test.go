@@ -47,12 +47,14 @@ func (r *rpcErrorFixture) addOffsetGapCases() {
 	r.addCase("LogService.AppendOnce", reason.OffsetInUse, func() error {
 		r.raiseVersionAndWait(raftcore.Version8)
 		item := newItemAtOffset(r.t, r.topicID, recordbatch.None, 0, "a")
-		// An earlier case restricted the timestamps that the topic accepts. Skip that check.
+		// An earlier test case restricted the timestamps that the topic accepts. KeepTimestamps
+		// bypasses that restriction.
 		item.KeepTimestamps = true
 		return r.appendUnaryAndStreamed(item)
 	})
 	r.addCase("LogService.Read", reason.OffsetGap, func() error {
-		// Use a separate node, because no case may store records on the fixture's shared node.
+		// This case stores a record, so it needs its own node. The test later checks that no error
+		// case has stored anything on the shared node.
 		n := newSingleNode(r.t)
 		n.raiseVersionAndWait(raftcore.Version8)
 		topic := n.createTopic(r.ctx, "t", 1, 1)
@@ -131,7 +133,8 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 		}
 	}
 	wantRejected(newItemAtOffset(t, topic, recordbatch.Producer{ID: 7, Sequence: 2}, 12, "c"), reason.OffsetInUse)
-	// Without keep_offsets, a client's base offset and leader epoch have no effect.
+	// The append must ignore the header fields that MarkToKeepOffsets sets (base offset and leader
+	// epoch), because the request does not set keep_offsets.
 	plain := encodeBatch(t, recordbatch.Producer{ID: 7, Sequence: 2}, "c")
 	partition.MarkToKeepOffsets(plain, 100)
 	if receipt, err := n.appendItem(ctx, newAppendItem(0, topic, 0, plain)); err != nil || receipt.GetFirstOffset() != 13 {
@@ -195,7 +198,8 @@ func (s *pausingSink) Send(resp *multiraftv1.ReadResponse, _ *outgoing.Memory, _
 	return nil
 }
 
-// Compaction replaces a value after a read has begun. The read must continue to the new value.
+// A read must not miss a key whose value is overwritten and compacted away while the read runs. The
+// read must move its end offset forward to include the new value.
 func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 	t.Parallel()
 	n, ctx := newSingleNode(t), testkit.Context(t)
@@ -208,7 +212,8 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 	sink := &pausingSink{afterFirstResponse: func() {
 		n.appendKeyedValues(ctx, topic, "b=new")
 		n.awaitCompactedUpTo(3)
-		// This read blocks until the compacted records are readable.
+		// The test ignores this read's records. It reads only to wait until the result of the
+		// compaction is readable.
 		_, err := n.readRecords(ctx, req)
 		must(t, err)
 	}}
@@ -226,9 +231,9 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 	}
 }
 
-// If a follower has compacted less of its log than the leader, it must not serve values that the
-// leader has removed. A node without a replica must relay offset gaps, and the OFFSET_GAP error,
-// unchanged.
+// The test reads a compacted topic through nodes other than the leader:
+//   - A follower whose compaction lags must not serve values that the leader has removed.
+//   - A node without a replica must relay offset gaps, and the OFFSET_GAP error, unchanged.
 func TestReadCompactedOnOtherNodes(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)

@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// trackedResponseBytesMin is the size below which a response stops counting against the node's
-	// response buffer limit as soon as it is sent. gRPC buffers such a small response without
-	// blocking the next Send, so the node cannot detect when the client has read it.
+	// trackedResponseBytesMin is the smallest response that counts against the node's response
+	// buffer limit until the client has read it. A smaller response stops counting as soon as it is
+	// sent. gRPC buffers it without blocking the next Send, so the node cannot detect when the
+	// client reads it.
 	trackedResponseBytesMin = 32 << 10
 	// relaySendTimeout limits how long a slow client may block a Send when this node proxies the
 	// client's read to another node.

@@ -177,7 +177,8 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 	for _, v := range []string{"b", "c"} {
 		c.nodes[1].appendValues(ctx, topic, 0, v)
 	}
-	// The end offset comes from the leader, although this replica cannot read those records yet.
+	// The read must get its end offset from the leader, although the lagging replica cannot read
+	// the last two records yet.
 	rpc, err := behind.logClient.Read(ctx, readRequestFromOffset(topic, 0))
 	must(t, err)
 	first, err := rpc.Recv()

@@ -149,7 +149,8 @@ func TestCaughtUpReaderHoldsNoBuffer(t *testing.T) {
 	if resp.GetNextOffset() != records {
 		t.Fatalf("the response ends at offset %d, want %d", resp.GetNextOffset(), records)
 	}
-	// The node then sends an empty response, to detect when the client has read the records.
+	// After the records, the node sends an empty response. That send blocks until the records are
+	// written out, which is how the node detects that the client has read them.
 	resp, err = rpc.Recv()
 	must(t, err)
 	if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != records || resp.GetHighWatermark() != records || resp.GetEndOffset() != -1 {

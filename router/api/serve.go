@@ -46,9 +46,9 @@ type ServerConfig struct {
 	// ConnectionsMax limits the number of client connections; 0 means 4096. One host may use at
 	// most three quarters of them.
 	ConnectionsMax int
-	// IsNode reports whether another node of the cluster runs on host, which has the format of
-	// guard.ClientHost. Calls forwarded from such a host are served even when the connection limit
-	// is reached. IsNode must not block. If it is nil, no host counts as a node.
+	// IsNode reports whether another node of the cluster runs on the given client host (as returned
+	// by guard.ClientHost). Calls forwarded from such a host are served even when the connection
+	// limit is reached. IsNode must not block. If it is nil, no host counts as a node.
 	IsNode func(host string) bool
 	// Logger logs rejected connections. nil disables logging.
 	Logger *slog.Logger

@@ -98,8 +98,9 @@ func (ai authInterceptor) identifyCaller(ctx context.Context) (access.Caller, er
 		break
 	}
 	caller, err := ai.verifyCredentials(shown)
-	// If authorization is disabled, trust the client identity in any forwarded call, because the
-	// forwarding node may have no certificate. The identity is then used only for quotas.
+	// Trust the client identity in a forwarded call if a verified node sent it. While authorization
+	// is disabled, trust it from any sender, because nodes may have no certificates. The identity
+	// is then used only for quotas.
 	if caller.Node != 0 || !ai.deps.cfg.Gate.On() && requestOriginOf(ctx).ForwardedHops > 0 {
 		return callerOfForwardedRequest(ctx, caller), nil
 	}

@@ -33,9 +33,9 @@ func IsWrongCluster(err error) bool {
 // disaster recovery. A request carries the highest number that the client has seen. A response
 // carries the node's own number. The key is absent if there was no recovery.
 //
-// A recovery rebuilds the cluster from a minority of its nodes. If the nodes that were left out
-// restart, they can form a majority of their own. They can detect that they are obsolete only from
-// this key in a client's request.
+// The key lets an obsolete node detect that it missed a recovery. A recovery rebuilds the cluster
+// from a minority of its nodes. If the other nodes restart, they can form a majority of their own,
+// and only a client's request can reveal the recovery to them.
 const recoveryNumberMetadataKey = "multiraft-recovery"
 
 // clusterIdentity holds a server's cluster ID and the number of its latest disaster recovery. Its

@@ -45,8 +45,9 @@ const (
 	streamResetsPerSecond       = 500
 	protocolViolationsMax       = 128 // burst limit for protocol violations per host
 	protocolViolationsPerSecond = 4
-	streamsPerConnMax           = 1000 // concurrent calls per connection, forwarded or not
-	streamsPerNodeMax           = 4096 // concurrent calls per node
+	// Concurrent calls per connection, including calls that other nodes forward.
+	streamsPerConnMax = 1000
+	streamsPerNodeMax = 4096 // concurrent calls per node
 	// guaranteedStreamsPerConn is the number of concurrent calls that each connection may still
 	// make when the node has reached streamsPerNodeMax.
 	guaranteedStreamsPerConn = 8

@@ -154,12 +154,13 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 2, 3)
-	again := c.nodes[3].createTopic(ctx, "t", 2, 3) // the same request ID returns the same topic
+	// createTopic sends the same request ID again, so this call must return the existing topic.
+	again := c.nodes[3].createTopic(ctx, "t", 2, 3)
 	if again != 1 {
 		t.Fatalf("a second topic %d", again)
 	}
-	// The test never creates this topic. It waits for leaders of partitions that will never have
-	// any.
+	// This request is never sent. The test uses it to build a topic that has no replicas, and whose
+	// partitions therefore never get leaders.
 	req := &multiraftv1.CreateTopicRequest{Name: "alone", Partitions: 2, Replicas: 3, RequestId: []byte("0123456789abcdef")}
 	var leader *testNode
 	testkit.Eventually(t, "the metadata leader is known", func() bool {

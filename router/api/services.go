@@ -83,9 +83,9 @@ type ServicesConfig struct {
 	LagInterval time.Duration
 }
 
-// Services implements a node's gRPC services for clients, such as LogService and AdminService, and
-// provides the Raft RPC handler for its transport. Each handler calls one operation of package
-// broker and converts its error to a gRPC status.
+// Services implements a node's gRPC services for clients, such as LogService and AdminService. It
+// also provides the handler for Raft RPCs from other nodes. The logic is in package broker: each
+// handler calls one operation there and converts its error to a gRPC status.
 type Services struct {
 	*serviceDeps
 	unimplementedServers

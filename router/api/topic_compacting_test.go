@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// Before cluster version 8, the broker must reject a CreateTopic with the Compacting field without
-// proposing it. Otherwise the replicas could diverge: this build's state machine would reject the
-// command, and an older build's would accept it.
+// Before cluster version 8, a node must reject a CreateTopic request that sets the Compacting
+// field, and must not propose it to Raft. Otherwise the metadata replicas could diverge: this build
+// would reject the command, and an older build would accept it.
 func TestCreateCompactedTopicNeedsUpgrade(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)

@@ -42,8 +42,10 @@ func (r *rpcErrorFixture) addTimestampCases() {
 	})
 }
 
-// Until the cluster is at version 8, it rejects the topic settings and batches that a version 7
-// node does not support. At version 8, a reader receives only the batch formats that it requests.
+// The test checks compatibility with older builds:
+//   - Before cluster version 8, the cluster rejects topic settings and batches that a version 7
+//     node does not support.
+//   - At version 8, a reader receives compressed or LogAppendTime batches only if it opts in.
 func TestTopicSettingsSupportOlderBuilds(t *testing.T) {
 	t.Parallel()
 	n, ctx := newSingleNode(t), testkit.Context(t)

@@ -169,8 +169,8 @@ func spanToProto(s *trace.Span) *multiraftv1.TraceSpan {
 	return w
 }
 
-// appendTraceSpans holds a traced append's overall span and its reply span. Both stay open until
-// the result is sent to the client.
+// appendTraceSpans holds two spans of a traced append: appendSpan covers the whole append, and
+// replySpan covers sending its result. Both stay open until the result is sent to the client.
 type appendTraceSpans struct{ appendSpan, replySpan *trace.Span }
 
 func (t appendTraceSpans) end(err error) {
@@ -193,7 +193,8 @@ func (pi *pendingAppendItem) traceResult(receipt *multiraftv1.Receipt, err error
 	pi.replySpan = pi.stream.service.cfg.Tracing.Tracer.Start(trace.SpanReply, pi.Span.At())
 }
 
-// traceForward starts the span for forwarding an item, and makes it the parent of node n's spans.
+// traceForward starts the span for forwarding an append to node n. The spans that node n records
+// for the append become its children.
 func (pi *pendingAppendItem) traceForward(n raftcore.NodeID, it *multiraftv1.AppendItem) {
 	pi.forwardSpan = pi.stream.service.cfg.Tracing.Tracer.Start(trace.SpanForward, pi.Span.At()).As(trace.Client).Set(trace.Number(trace.AttrTo, uint64(n)))
 	it.Traceparent = pi.forwardSpan.At().Traceparent()

@@ -99,8 +99,8 @@ func (r *rpcErrorFixture) addTransactionCases() {
 	r.addReplicaErrorCases(initTransactionsRPC, r.producerCall(initTransactionsRPC, nil))
 	r.addReplicaErrorCases(transactionOffsetRPC, r.producerCall(transactionOffsetRPC, nil))
 
-	// EndTransaction reports NOT_LEADER or NO_LEADER only if routing the request failed, because
-	// only then is it certain that the request had no effect.
+	// EndTransaction returns NOT_LEADER or NO_LEADER only if the request never reached the
+	// coordinator. Those errors promise that the request had no effect.
 	withError(endTransactionRPC, reason.NotLeader, reason.Errorf(reason.NotLeader, "routing"))
 	withError(endTransactionRPC, reason.NoLeader, reason.Errorf(reason.NoLeader, "routing"))
 	withError(endTransactionRPC, reason.OutcomeUnknown, transaction.ErrPreviousStillEnding)

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// undeleteCalls returns a call for each RPC that restores or retains deleted topics. These RPCs
+// undeleteCalls returns a call for each of the RPCs UndeleteTopic and KeepDeletedTopics. These RPCs
 // require cluster version 6.
 func (r *rpcErrorFixture) undeleteCalls() map[string]func() error {
 	return map[string]func() error{
@@ -68,8 +68,8 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 	old := n.createTopic(ctx, "t", 1, 1)
 	_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, old, 0, encodeBatch(t, recordbatch.None, "v"))})
 	must(t, err)
-	// DeleteTopic reads the topic's size from the replica's status, which is published after the
-	// append is acknowledged.
+	// Wait until the replica reports its new size, because DeleteTopic reads that size. The replica
+	// updates it only after it has acknowledged the append.
 	testkit.Eventually(t, "the replica's status includes the record", func() bool {
 		topic, _ := n.core.Table().Meta.Topic(old)
 		h, ok := n.core.Table().Hosted(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()))

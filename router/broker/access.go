@@ -36,8 +36,9 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 		if err != nil {
 			return nil, err
 		}
-		// A concurrent change cannot invalidate this check. The command carries the revision of the
-		// checked state, and is rejected if that revision has changed.
+		// A concurrent change to the users or ACLs cannot invalidate this lockout check. The
+		// proposed command carries the revision that was checked, and the state machine rejects the
+		// command if the revision has changed.
 		if s.cfg.AccessGate.LocksOut(ctx, before, c) {
 			return nil, errLastAdmin()
 		}
@@ -135,9 +136,10 @@ func (s *AccessAdmin) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRu
 }
 
 // normalizeNewACLs validates the ACLs that a request adds, and converts their hosts to canonical
-// form. It rejects an ACL that could never match, unless the ACL's Verbatim field is set. Call it
-// before forwarding the request, because a metadata leader that runs an older build would accept
-// such an ACL.
+// form. It rejects an ACL that could never match a client, unless the ACL's Verbatim field is set.
+//
+// Call it before forwarding the request. The metadata leader may run an older build that lacks this
+// check.
 func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*multiraftv1.AccessRule, err error) {
 	known, _ := backend.Table().Meta.KnownByAll()
 	for _, wanted := range list {
@@ -156,13 +158,13 @@ func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*m
 			return nil, errNeedsUpgrade(backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
 		case rule.HostRange.IsSet() && !known.Has(raftcore.FeatureACLHostRanges):
 			return nil, errNeedsUpgrade(backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
-		// Older builds stored CIDR ranges but never matched them. An older mrctl that restores such
-		// an ACL does not set host_is_range. Reject its request, so that the restore grants no
-		// access by accident.
+		// Older builds stored ACLs with CIDR ranges, but such ACLs had no effect. Restoring one
+		// from a backup would now grant access by accident. An older mrctl does not set
+		// host_is_range when it restores, so require that flag.
 		case rule.HostRange.IsSet() && !rule.Deny && !wanted.GetHostIsRange():
 			return nil, reason.InvalidField("host_is_range", "cannot add an allow ACL for the CIDR range %s: the request must set host_is_range; if you use mrctl or the Go client, upgrade it", rule.Host)
-		// Older builds also never matched an address that is not in canonical form. Reject it in an
-		// allow ACL, so that restoring such an ACL grants no access by accident. Current clients
+		// In older builds, an ACL with a non-canonical address had no effect. Reject such an allow
+		// ACL, so that restoring it from a backup grants no access by accident. Current clients
 		// send the canonical form.
 		case !rule.HostRange.IsSet() && !rule.Deny && rule.Host != parsed.GetHost():
 			return nil, reason.InvalidField("host", "cannot add an allow ACL for the host %.80q: write the address in its canonical form, %s", parsed.GetHost(), rule.Host)
@@ -191,8 +193,9 @@ func findACLsToRemove(a *metadata.Access, list []*multiraftv1.AccessRule) (found
 
 // buildACLChange returns the command that adds and removes ACLs.
 //
-// Older builds stored a CIDR range as plain text that matches no client. Such an inactive ACL looks
-// the same in listings as an ACL with a working range, so only the working ACL is kept.
+// An ACL for a CIDR range can exist in two forms: a working one, and an inactive one from an older
+// build that matches no client. Both look the same in listings. If both would exist, the command
+// keeps only the working one.
 func buildACLChange(a *metadata.Access, add, remove []*metav1.Rule) *metav1.ChangeAccess {
 	c, seen := &metav1.ChangeAccess{Lifted: slices.Clone(remove)}, map[acl.Rule]bool{}
 	for _, r := range add {
@@ -296,8 +299,9 @@ func (s *AccessAdmin) SetAuthorization(ctx context.Context, req *multiraftv1.Set
 // setAuthenticationRequired sets whether the cluster rejects unauthenticated clients.
 func (s *AccessAdmin) setAuthenticationRequired(ctx context.Context, req *multiraftv1.SetAuthorizationRequest) (*multiraftv1.SetAuthorizationResponse, error) {
 	const feature = raftcore.FeatureRequiredAuthentication
-	// Every node must support this feature. A metadata leader on an older build would ignore
-	// AuthenticationRequired, and would treat the request as one that switches authorization.
+	// Every node must support required authentication. A metadata leader on an older build would
+	// ignore the AuthenticationRequired field, and would read the request as one to turn
+	// authorization on or off.
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(feature) {
 		return nil, errNeedsUpgrade(s.backend, featureNameRequiredAuthentication, feature)
 	}
@@ -370,9 +374,10 @@ func (s *AccessAdmin) checkCanEnableAuthorization(ctx context.Context) error {
 }
 
 // nodesWithoutVerifiedCert returns the nodes that are not known to have a TLS certificate with
-// their node ID. With authorization enabled, other nodes would treat them as clients. A single-node
-// cluster needs no such certificate. The second result is the subset of those nodes that responded
-// to a status request.
+// their node ID. With authorization enabled, the other nodes would treat them as ordinary clients.
+// A single-node cluster needs no such certificate.
+//
+// all lists every such node. running lists only those that responded to a status request.
 func (s *AccessAdmin) nodesWithoutVerifiedCert(ctx context.Context) (all, running []raftcore.NodeID) {
 	nodes := s.backend.Table().Meta.Nodes()
 	if len(nodes) == 1 {

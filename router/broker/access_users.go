@@ -130,7 +130,8 @@ func (s *AccessAdmin) mayReadCredentials(ctx context.Context) bool {
 	return s.cfg.AccessGate.On() && s.cfg.AccessGate.IsAdmin(who)
 }
 
-// toMetadataCredentials converts SCRAM credentials to their metadata form, sorted by mechanism.
+// toMetadataCredentials converts SCRAM credentials from the API's type to the type that the cluster
+// metadata stores. The result is sorted by mechanism.
 func toMetadataCredentials(keys []*multiraftv1.PasswordKeys) (all []*metav1.Credential) {
 	for _, k := range keys {
 		all = append(all, &metav1.Credential{Mechanism: k.GetMechanism(), Salt: k.GetSalt(), Iterations: k.GetIterations(), StoredKey: k.GetStoredKey(), ServerKey: k.GetServerKey()})
@@ -153,7 +154,8 @@ func toAPIQuota(q *metav1.Quota) *multiraftv1.UserQuota {
 	return &multiraftv1.UserQuota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
 }
 
-// parseACLs validates ACLs from the API and converts them to their metadata form.
+// parseACLs validates ACLs from an API request, and converts them to the type that the cluster
+// metadata stores.
 func parseACLs(list []*multiraftv1.AccessRule) (all []*metav1.Rule, err error) {
 	for _, r := range list {
 		rule, err := parseACL(r)
@@ -209,8 +211,9 @@ func toAPIAccessRule(r acl.Rule) *multiraftv1.AccessRule {
 func buildUserUpsert(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.ChangeAccess, error) {
 	if req.GetName() == "" && len(req.GetKeys()) == 0 {
 		all := mergeQuota(a.QuotaOf(""), req.GetQuota())
-		// The default quota itself is being changed, so it cannot inherit from a default. Clear the
-		// two "use the default quota" flags; a limit that had the flag set becomes unlimited.
+		// An empty user name selects the default quota. The AsAll flags mean "use the default
+		// quota", which makes no sense for the default itself, so clear them. A limit that had its
+		// flag set becomes unlimited.
 		all.AppendsAsAll, all.ReadsAsAll = false, false
 		return &metav1.ChangeAccess{Quota: all}, nil
 	}
@@ -259,8 +262,8 @@ func putCredential(u *metav1.User, c *metav1.Credential) error {
 }
 
 // mergeQuota returns a copy of q with change applied. The append limit and the read limit are
-// merged separately. Each limit changes only if the change sets it to a positive value or to "use
-// the default quota".
+// independent. Each keeps its old value, unless change sets it to a positive value or to "use the
+// default quota".
 func mergeQuota(q *metav1.Quota, change *multiraftv1.UserQuota) *metav1.Quota {
 	next := &metav1.Quota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
 	if change.GetAppendsAsAll() || change.GetAppendBytes() > 0 {

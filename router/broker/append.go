@@ -30,9 +30,14 @@ type InFlightAppend struct {
 	flow.Proposal
 	Span *trace.Span // nil unless the append is sampled
 
-	admittedAtNanos int64 // start time for the latency metric; 0 for appends on a gRPC stream
-	oldestUnacked   bool  // see AppendOptions.OldestUnacked
-	// The state machine's extra result, such as the append time; set by BuildReceipt.
+	// admittedAtNanos is the start time for the append latency metric. It is 0 for appends on a
+	// gRPC stream, which use Msg.AdmittedAtNanos instead.
+	admittedAtNanos int64
+	// oldestUnacked is set if the batch is its producer's oldest unacknowledged one (see
+	// AppendOptions.OldestUnacked).
+	oldestUnacked bool
+	// outcomeValue is extra data that the partition's state machine returned for the append, such
+	// as the log append time. BuildReceipt sets it.
 	outcomeValue any
 }
 
@@ -47,23 +52,24 @@ const (
 	// queueWithoutQuota is the mode for the gRPC streams of users that have no quota. It skips the
 	// quota check. An overloaded node rejects the append.
 	queueWithoutQuota
-	// sleepIfOverQuota blocks the caller until the user's quota allows the append. An overloaded
-	// node rejects the append. Unary gRPC calls use this mode.
+	// sleepIfOverQuota blocks the caller until the user's quota allows the append. If the node is
+	// overloaded, the append is rejected. Unary gRPC calls use this mode.
 	sleepIfOverQuota
 	// blockIfOverloaded blocks the caller while the node or the partition is overloaded. Kafka
-	// requests use this mode: if an append were rejected, the client's later batches would be
-	// stored before its retry. The append counts against the quota, but is not delayed by it.
+	// requests use this mode, because rejecting one batch would reorder records: the client's later
+	// batches would be stored before the retry. The append counts against the user's quota, but is
+	// not delayed by it.
 	blockIfOverloaded
 )
 
-// validateAndAdmit checks free disk space, validates the item, applies the topic's settings,
-// charges the user's quota and reserves in-flight capacity. The caller must have set a.Replica and
-// a.ResultReceiver. For an append in a Kafka client's transaction, it must also have set
-// a.Msg.Transaction.
+// validateAndAdmit prepares one record batch for proposal. It checks free disk space, validates the
+// batch, applies the topic's settings, charges the user's quota and reserves in-flight capacity.
 //
-// If mode is queueIfOverQuota or queueWithoutQuota (used by gRPC streams), the caller must pass the
-// item's arrival time, and must send the append to the replica afterward. In the other modes,
-// validateAndAdmit sends the append.
+// The caller must first set a.Replica and a.ResultReceiver. For a Kafka client's transactional
+// append, it must also set a.Msg.Transaction.
+//
+// gRPC streams (modes queueIfOverQuota and queueWithoutQuota) must pass arrivedAt, and must send
+// the append to the replica themselves. In the other modes, validateAndAdmit sends the append.
 func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, arrivedAt time.Time) error {
 	if err := s.backend.RoomFor(a.Replica); err != nil {
 		return err
@@ -79,8 +85,9 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 		if err := s.checkMayKeepOffsets(ctx, item); err != nil {
 			return err
 		}
-		// An item that keeps its offsets is a restore of records that the topic accepted earlier,
-		// so the size and key checks are skipped. Recompression may have changed the batch's size.
+		// KeepOffsets marks a restore from backup. The topic has accepted these records before, so
+		// skip the size and key checks. The size check could fail now if the batch was
+		// recompressed.
 		rules.BatchBytesMax, rules.RequiresKeys = math.MaxInt, false
 	}
 	batch, err := s.validator.validateAppendItem(item, &rules)
@@ -104,8 +111,8 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 	}
 	s.proposer.setPayload(&a.Proposal, stored, millisSinceFirstSent(item))
 	if mode == blockIfOverloaded {
-		// Kafka clients put trace contexts in record headers, so the span can start only now that
-		// the batch is decompressed.
+		// This is a Kafka append, whose trace context is in the record headers. The span starts
+		// only here, because the headers are readable only after decompression.
 		a.Span = s.startBatchSpan(item, batch.decompressed)
 	}
 	a.Msg.ProducerTrace = a.Span.Above()
@@ -150,8 +157,8 @@ func (a *InFlightAppend) BuildReceipt(partition uint32, res actors.ProposeResult
 	return receipt, err
 }
 
-// AppendOnce stores one item at its partition's leader and waits for the result. The caller must
-// have registered the request with Broker.CallTracker.BeginCall.
+// AppendOnce stores one record batch at its partition's leader and waits for the result. The caller
+// must have registered the request with Broker.CallTracker.BeginCall.
 func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRequest) (*multiraftv1.AppendOnceResponse, error) {
 	it := req.GetItem()
 	if it == nil {
@@ -182,8 +189,9 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 		})
 }
 
-// millisSinceFirstSent returns how many milliseconds ago the client first sent a retried item. The
-// value is capped at about 50 days, because larger values make no difference to the replica.
+// millisSinceFirstSent returns how many milliseconds ago the client first sent an append that it is
+// now retrying. The value is capped at about 50 days, because the replica treats all larger values
+// the same.
 func millisSinceFirstSent(item *multiraftv1.AppendItem) int64 {
 	return int64(min(item.GetFirstSentMsAgo(), math.MaxUint32))
 }
@@ -196,8 +204,9 @@ func receiptFromResult(h *dispatch.Hosted, partitionNumber uint32, res actors.Pr
 		return nil, errorFromOutcome(res.Outcome)
 	}
 	fsynced := res.FsyncedReplicas
-	// A leader that was just deposed has lost its count of the replicas that fsynced the entry. The
-	// entry is committed, so at least a majority has fsynced it.
+	// Report that at least a majority of the replicas has fsynced the entry, which holds for any
+	// committed entry. res can have a lower count, because a leader loses its count when it is
+	// deposed.
 	if st := h.Board.Load(); st != nil {
 		fsynced = max(fsynced, len(st.Voters)/2+1)
 	}

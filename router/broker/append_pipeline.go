@@ -13,9 +13,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 )
 
-// AppendPipeline admits the appends of one client stream without blocking, and sends them to their
-// replicas in order. For each request message, the caller calls BeginRequest, then Route and Admit
-// for every item, then SendToReplicas. Only FlushThrottled may be called concurrently.
+// AppendPipeline validates the appends of one client stream and sends them to their replicas in
+// order, without blocking. For each request message, the caller must:
+//  1. Call BeginRequest.
+//  2. Call Route and Admit for each append in the message.
+//  3. Call SendToReplicas.
+//
+// Only FlushThrottled may be called concurrently with other methods.
 type AppendPipeline struct {
 	appender   *Appender
 	ctx        context.Context
@@ -35,8 +39,9 @@ func (s *Appender) NewPipeline(ctx context.Context) *AppendPipeline {
 	return &AppendPipeline{appender: s, ctx: ctx, origin: OriginFromContext(ctx), quotaQueue: s.admission.NewQuotaQueue()}
 }
 
-// BeginRequest must be called before the appends of each request message are admitted. It loads the
-// routing table, the arrival time and the user's quota once for the whole message.
+// BeginRequest prepares the pipeline for one request message, and must be called before that
+// message's appends. It records the arrival time, and loads the routing table and the user's quota
+// once for the whole message.
 func (p *AppendPipeline) BeginRequest() {
 	s := p.appender
 	p.routingTable, p.requestArrivedAt, p.requestArrivedAtNanos = s.backend.Table(), time.Now(), s.cfg.Counters.Now()
@@ -46,7 +51,8 @@ func (p *AppendPipeline) BeginRequest() {
 	}
 }
 
-// Route authorizes an item and finds the leader of its partition.
+// Route checks that the client may perform an append, and finds the leader of the append's
+// partition.
 func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 	s := p.appender
 	if s.callTracker.DrainStartedCtx.Err() != nil {
@@ -74,9 +80,9 @@ func (p *AppendPipeline) Admit(a *InFlightAppend, h *dispatch.Hosted, it *multir
 	return p.appender.validateAndAdmit(p.ctx, a, it, p.backpressure, p.requestArrivedAt)
 }
 
-// ReserveForForwarding counts a forwarded append against this node's limits on in-flight appends.
-// It first encodes the item's list of records, if any, as a record batch. The caller must call
-// a.Release when the other node has responded.
+// ReserveForForwarding counts an append that will be forwarded to another node against this node's
+// limits on in-flight appends. If the append holds a list of records, it first encodes them as a
+// record batch. The caller must call a.Release when the other node has responded.
 func (p *AppendPipeline) ReserveForForwarding(a *InFlightAppend, it *multiraftv1.AppendItem) error {
 	if err := p.appender.validator.encodeForForwarding(it); err != nil {
 		return err

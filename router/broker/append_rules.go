@@ -21,7 +21,7 @@ const reportedRecordsMax = 100
 // and returns the batch to store. The producer fields and the record count stay the same, so the
 // partition still recognizes a retry.
 //
-// The item is not modified, because it is forwarded if this node has just lost the leadership.
+// The AppendItem is not modified, because this node may still have to forward it to a new leader.
 func (s *Appender) applyTopicRules(ctx context.Context, it *multiraftv1.AppendItem, b *validatedBatch, rules *settings.AppendRules) ([]byte, error) {
 	if err := s.checkTimestamps(ctx, it, b, rules); err != nil {
 		return nil, err
@@ -56,8 +56,8 @@ func (s *Appender) checkMayKeepOffsets(ctx context.Context, it *multiraftv1.Appe
 }
 
 // authorizeRestoredBatch checks that the caller may perform the administrative operation op on a
-// topic. A restore from backup needs this check for every batch, so a granted permission is not
-// written to the audit log.
+// topic. It writes no audit event if the caller may. A restore from backup runs this check for
+// every batch, which would flood the audit log.
 func (s *Appender) authorizeRestoredBatch(ctx context.Context, op acl.Operation, topicID uint64) error {
 	t, _ := s.backend.Table().Meta.Topic(topicID)
 	if s.cfg.AccessGate.Allows(ctx, op, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
@@ -96,8 +96,8 @@ func (s *Appender) checkTimestamps(ctx context.Context, it *multiraftv1.AppendIt
 		if b.header.LogAppendTime && !s.backend.Version().Has(raftcore.FeatureLogAppendTime) {
 			return errNeedsUpgrade(s.backend, "appending a batch of the timestamp type LogAppendTime", raftcore.FeatureLogAppendTime)
 		}
-		// Skipping the timestamp checks requires the alter-configs permission, because a caller
-		// with that permission could also turn the topic's timestamp settings off.
+		// KeepTimestamps skips the timestamp checks, so it requires the alter-configs permission. A
+		// caller with that permission could turn the checks off in the topic's settings anyway.
 		return s.authorizeRestoredBatch(ctx, acl.AlterConfigs, it.GetTopicId())
 	case b.header.LogAppendTime:
 		r := reason.InvalidBatch
@@ -161,9 +161,9 @@ func (s *batchValidator) convertToTopicCodec(b *validatedBatch, rules *settings.
 	return nil, s.annotateSizeError(reason.Errorf(reason.BatchTooLarge, "the batch has %d bytes after conversion to the topic's compression.type", len(converted)), rules)
 }
 
-// fitsCompressedBatchLimits reports whether a valid, uncompressed batch is within the size limits
-// that apply only to compressed batches. A batch that exceeds them must stay uncompressed.
-// Otherwise a later restore from backup would reject it.
+// fitsCompressedBatchLimits reports whether a valid, uncompressed batch may be compressed for
+// storage. Compressed batches have extra limits on their decompressed size. If a stored batch
+// exceeded those limits, it could not be restored from a backup.
 func fitsCompressedBatchLimits(batch []byte, rules *settings.AppendRules) bool {
 	if len(batch) <= min(rules.DecompressedRecordBytesMax, recordbatch.InflatedBytesMax) {
 		return true
@@ -184,7 +184,8 @@ func (a *Appending) LogAppendTime(ctx context.Context, receipt *multiraftv1.Rece
 		return int64(millis)
 	}
 	original, ok, err := a.leaderPartition.appendTimeAt(ctx, raftcore.Offset(receipt.GetFirstOffset()))
-	if err != nil || !ok { // the batch is stored, so a failed lookup must not fail the append
+	if err != nil || !ok {
+		// The batch is already stored, so a failed timestamp lookup must not fail the append.
 		return recordbatch.NoTimestamp
 	}
 	return original

@@ -25,7 +25,8 @@ type Backend interface {
 	Dispatch(...dispatch.Routed)
 	View() (store.View, error)
 	RoomFor(*dispatch.Hosted) error
-	// LogPace returns the log's recent write rate in bytes per second, or 0 if it is unknown.
+	// LogPace returns the rate at which this node has recently written its Raft log, in bytes per
+	// second, or 0 if the rate is unknown.
 	LogPace() int64
 	// Liveness reports which nodes have sent messages recently.
 	Liveness() *dispatch.Liveness
@@ -42,8 +43,8 @@ type Backend interface {
 	Raise(raftcore.Version)
 }
 
-// Config holds the dependencies and settings of a [Broker]. Most fields are copied from
-// router.ServicesConfig, which documents them.
+// Config holds the dependencies and settings of a [Broker]. See router.ServicesConfig for the
+// documentation of most fields.
 type Config struct {
 	Backend        Backend
 	RemoteCaller   RemoteCaller // sends requests to other nodes
@@ -70,7 +71,8 @@ type Config struct {
 	ElectionTimeout, LagMeasurementInterval         time.Duration
 }
 
-// Broker holds the operations of one node, grouped by concern.
+// Broker implements a node's operations, such as appends, reads and topic administration,
+// independently of the client protocol. Each field covers one area.
 type Broker struct {
 	Appender            *Appender
 	Reader              *Reader
@@ -157,8 +159,9 @@ func (b *Broker) Close() {
 	b.backgroundLoops.Wait()
 }
 
-// OpenResponseBufferShare opens an account with the node's response buffer. A call or a connection
-// uses the account to reserve memory for its responses. ctx identifies the client.
+// OpenResponseBufferShare returns a handle through which one call or connection reserves memory for
+// its responses. The memory counts against the node's limit on responses that clients have not read
+// yet. ctx identifies the client.
 func (b *Broker) OpenResponseBufferShare(ctx context.Context) *flow.BufferReservation {
 	return openBufferShare(ctx, b.ResponseBuffer)
 }
