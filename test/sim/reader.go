@@ -147,9 +147,9 @@ func (r *readerClient) pollForNextRecord(n *node, incarnation int, replica raftc
 	select {
 	case err := <-reply:
 		if err == nil && !n.paused {
-			// Require records only if the node still hosts the replica that replied. Since the
-			// reply, the node may have found that replica corrupt and replaced it with an empty
-			// one.
+			// The node has replied that a new record exists, so the read must return it. The
+			// exception is a replica that was replaced since the reply: the node may have found it
+			// corrupt and created an empty one.
 			h, ok := n.routerCore.Table().Hosted(l.group)
 			r.readFromNode(n, l, next, !ok || h.Replica == replica)
 		}
@@ -158,7 +158,8 @@ func (r *readerClient) pollForNextRecord(n *node, incarnation int, replica raftc
 	}
 }
 
-// startTableReadersLoop starts tableReaders at random intervals until the fault phase ends.
+// startTableReadersLoop starts clients that each read keyed partition l from start to end (see
+// tableReader). It starts them at random intervals until fault injection ends.
 func (d *compactionDriver) startTableReadersLoop(l *observedPartition) {
 	sim := d.sim
 	if sim.faultPhaseOver {
@@ -180,8 +181,11 @@ type tableReader struct {
 	partition    *observedPartition
 	table        *compacted.Table
 	thinkTimeMax time.Duration
-	node         *node // receives the next request; starts as a partition leader
-	incarnation  int   // which start of the leader's process got the first request
+	// node is the target of the next request. The first request goes to a partition leader.
+	node *node
+	// incarnation identifies the process lifetime of the leader that got the first request. The
+	// reply is ignored if that process has crashed since.
+	incarnation int
 }
 
 // ReadEnd implements actors.EndOffsetReply.
@@ -202,8 +206,8 @@ func (r *tableReader) ReadEnd(start, high raftcore.Offset, _ uint64, err error) 
 			return
 		}
 		r.table.SetLeaderOffsets(start, high, leader.CleanEnd)
-		// Prefer a replica that is less compacted than the leader. It may still hold values of
-		// deleted keys.
+		// Prefer to read from a replica whose compaction lags behind the leader's. Such a replica
+		// is the harder case, because it may still hold values of deleted keys.
 		for _, n := range sim.nodes {
 			if s := n.status(g); s != nil && s.CleanEnd < leader.CleanEnd {
 				r.node = n
@@ -278,15 +282,16 @@ type followerReadCheck struct {
 func (sc *standardScenario) checkFollowerReads() {
 	sim := sc.sim
 	c := &followerReadCheck{sim, rand.New(rand.NewPCG(sim.seed, 392)), map[raftcore.GroupID][]raftcore.Offset{}}
-	// Skip the fault if the limit on queued control messages is lowered. The queue then drops
-	// messages, and this check needs a cluster that loses none.
+	// Skip the replication fault below if this simulation has shortened the queue for control
+	// messages between nodes. A short queue drops messages, and the check of stale followers needs
+	// a cluster that loses none.
 	if c.awaitFollowersServing(); sim.violation != nil || c.rnd.IntN(3) > 0 || sim.limits.transportLimits.ControlMessagesMax > 0 {
 		return
 	}
 	const length = followerStalenessMax + 4*electionTimeout
 	c.stopReplication(sim.nodes[c.rnd.IntN(len(sim.nodes))], length)
-	// Wait for a random time, so that the appends sometimes start after the Raft groups have
-	// quiesced. The appends may also end before the fault does.
+	// Wait for a random time before the appends below, so that they sometimes start after the Raft
+	// groups have quiesced. The appends may also end while replication is still blocked.
 	c.runFor(time.Duration(c.rnd.Int64N(int64(2 * electionTimeout))))
 	for _, p := range sim.workload.producers {
 		if slices.Contains(sim.activeRaftGroups(), p.partition.group) { // skip producers of deleted topics

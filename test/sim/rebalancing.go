@@ -16,7 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/sim/sweep"
 )
 
-// rebalanceDriver connects package rebalancing to a simulation. It implements rebalancing.Cluster.
+// rebalanceDriver runs the checker and the simulated operator of package rebalancing within a
+// simulation. It implements rebalancing.Cluster.
 type rebalanceDriver struct {
 	sim      *simulation
 	checker  *rebalancing.Checker // nil if no automatic move ever starts
@@ -36,22 +37,23 @@ var seedsWithoutRebalancing = []uint64{
 	6000005488, 7000006185, 8100003342, 468238226002,
 }
 
-// seedHasRebalancing selects a third of the seeds.
+// seedHasRebalancing reports whether this seed's simulation allows automatic replica moves. A third
+// of the seeds do.
 func seedHasRebalancing(seed uint64) bool {
 	return rand.New(rand.NewPCG(seed, 84)).IntN(3) == 0 && !slices.Contains(seedsWithoutRebalancing, seed)
 }
 
-// maybeEnable allows automatic replica moves if seedHasRebalancing selects this seed. The nodes
-// must be stable for only one election timeout before a move, so that moves can start between
-// faults.
+// maybeEnable allows automatic replica moves if seedHasRebalancing selects this seed. The
+// controller starts a move only after the nodes have been stable for some time. maybeEnable sets
+// that time to one election timeout, so that moves can start between faults.
 func (d *rebalanceDriver) maybeEnable() {
 	if seedHasRebalancing(d.sim.seed) {
 		d.enable(electionTimeout)
 	}
 }
 
-// enable allows automatic replica moves. It picks at random, up to waitMax, how long the nodes must
-// be stable before a move starts.
+// enable allows automatic replica moves. The controller waits for the nodes to be stable before it
+// starts a move. enable sets that wait to a random duration of up to waitMax.
 func (d *rebalanceDriver) enable(waitMax time.Duration) {
 	d.operator = rebalancing.Operator{Cluster: d, Rand: rand.New(rand.NewPCG(d.sim.seed, 71))}
 	d.stableWaitTicks, d.lastTickByNode = 1+d.operator.Rand.IntN(int(waitMax/tickInterval)), map[uint64]int{}
@@ -65,10 +67,12 @@ func (d *rebalanceDriver) rackOf(node uint64) string {
 	return d.racks[node-1]
 }
 
-// addEmptyNode adds a node to a small cluster before the fault phase, so that the controller has
-// replicas to move. No move starts until startOperator turns rebalancing on. Rebalancing is on by
-// default only if a cluster has no topic when its version is first recorded, and the simulation
-// creates its first topic earlier.
+// addEmptyNode adds a node to a small cluster before the fault phase, so that the cluster is
+// unbalanced and the controller has replicas to move.
+//
+// No move starts yet, because rebalancing is off until startOperator turns it on. Rebalancing
+// starts out on only in a cluster that has no topic when its cluster version is first recorded, and
+// the simulated cluster already has one by then.
 func (d *rebalanceDriver) addEmptyNode() {
 	sim, lc := d.sim, &d.sim.joinAndDrainDriver
 	if d.checker == nil || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion || len(sim.nodes) >= 5 {
@@ -213,9 +217,10 @@ func (d *rebalanceDriver) Failf(invariant, format string, args ...any) {
 	d.sim.failf(invariant, format, args...)
 }
 
-// rackScenario grows a cluster to five to seven nodes while racks fail and change their labels. It
-// then checks that the cluster balances itself, survives the loss of a rack, and balances itself
-// again. It has more partitions than the standard scenario, and far fewer writes.
+// rackScenario tests rack-aware replica placement. It grows a cluster to five to seven nodes, while
+// racks fail and nodes move between racks. It then checks that the cluster balances itself,
+// survives the loss of a rack, and balances itself again. It has more partitions than
+// standardScenario, and far fewer writes.
 type rackScenario struct {
 	standardScenario
 	driver *rebalanceDriver
@@ -233,7 +238,8 @@ var rackLayouts = []string{"abcabc", "abcabc", "aabbcc", "abcaabc", "abcab", "aa
 // percent of a disk.
 const simulatedDiskBytes = 40_000
 
-// seedRunsRackScenario selects one seed in twelve.
+// seedRunsRackScenario reports whether this seed runs the scenario that tests rack-aware replica
+// placement (rackScenario). One seed in twelve does.
 func seedRunsRackScenario(seed uint64) bool { return rand.New(rand.NewPCG(seed, 85)).IntN(12) == 0 }
 
 func runRackScenario(seed uint64, logLine func(string)) sweep.Result {
@@ -321,7 +327,8 @@ func (sc *rackScenario) measureDisks() rebalancing.DiskUsage {
 }
 
 // publishDiskSpaceLoop periodically reports each node's simulated disk usage, in place of the
-// node's disk monitor. The reported usage never causes a write to be rejected.
+// node's disk monitor. The reported usage only guides rebalancing. It never causes a write to be
+// rejected.
 func (sc *rackScenario) publishDiskSpaceLoop() {
 	if sc.nonReplicaBytes == nil {
 		return
@@ -439,17 +446,17 @@ func (sc *rackScenario) checkRackLossSurvived() {
 	if len(producers) == len(sim.workload.producers) {
 		sc.driver.Count(rebalancing.RackLossSurvived, "")
 	}
-	// Keep the rack down until the controller has replaced its replicas. Sometimes keep it down
-	// until the remaining racks have rebalanced too.
+	// Keep the rack down until the controller has moved the rack's replicas to other nodes.
+	// Sometimes keep it down until the remaining racks have rebalanced too.
 	if ticks := sim.joinAndDrainDriver.replaceDeadNodeAfterTicks; ticks > 0 {
 		sc.driver.Count(rebalancing.RackLostUntilReplaced, "")
 		sim.eventLoop.runUntil(began + time.Duration(ticks)*tickInterval + sim.randomDuration(3*electionTimeout, 12*electionTimeout))
 	}
 }
 
-// checkMovesStop waits until the cluster is balanced and automatic moves have stopped, and then
-// checks the final logs. Moves count as stopped if none starts within the controller's stability
-// wait plus one planning interval.
+// checkMovesStop waits until the cluster is balanced and automatic replica moves have stopped, and
+// then checks the partitions' final logs. Moves count as stopped if none starts for longer than the
+// controller needs to start one: stableWaitTicks plus one planning interval.
 func (sc *rackScenario) checkMovesStop() {
 	const replanInterval = 6 * electionTimeout
 	if sc.driver.awaitBalanced(time.Duration(sc.driver.stableWaitTicks)*tickInterval+replanInterval, sc.measureDisks); sc.sim.violation == nil {

@@ -67,7 +67,8 @@ func (rc *recordChecker) checkAck(n *node, l *observedPartition, res actors.Prop
 		rc.sim.failf("an acknowledgement from nowhere", "node %d has no replica of group %d", n.id, l.group)
 		return
 	}
-	// Skip the durability check: replicas may already have deleted the topic's data.
+	// If the topic is being deleted, skip the durability check below, because replicas may already
+	// have deleted their data.
 	if l.deleting {
 		rc.checkValuesUnchanged(l, "an acknowledgement", res.Outcome.Offset, values)
 		return
@@ -138,9 +139,9 @@ func (rc *recordChecker) checkFinalLogs() (windows int) {
 		if !ok {
 			continue
 		}
-		// Skip the linearizability check if a wrong clock affected a cluster that started below
-		// cluster version 3. In such a cluster, timestamps that jump ahead expire the state of
-		// idempotent producers, so duplicate records are expected.
+		// Skip the linearizability check if a wrong clock has produced future timestamps during a
+		// rolling upgrade. Before cluster version 3, such timestamps expire the state of idempotent
+		// producers. Retries are then stored twice, which the check would report.
 		if l.retention.hasFutureTimestamps && sim.upgrade.rnd != nil {
 			continue
 		}
@@ -258,8 +259,10 @@ type outOfRangeCheck struct {
 }
 
 // checkValidOffsetAccepted checks that node n does not reject a valid offset as out of range just
-// because its own log is behind. The node may need a quorum-confirmed high watermark to decide. If
-// so, and if n is the leader, the check requests that high watermark from n and runs again.
+// because its own log lags. stored is the out-of-range error from reading n's local log.
+//
+// The node may be unable to decide without a high watermark that a quorum has confirmed. If n is
+// the leader, the check then requests that high watermark from n and runs again.
 func (rc *recordChecker) checkValidOffsetAccepted(n *node, g raftcore.GroupID, stored *partition.OutOfRangeError) {
 	c := &outOfRangeCheck{n, n.incarnation, g, *stored}
 	if s := n.status(g); c.checkAgainstHighWatermark(partition.UnconfirmedHighWatermark) || s == nil || s.Role != raftcore.Leader {
@@ -280,10 +283,12 @@ func (c *outOfRangeCheck) ReadEnd(_, high raftcore.Offset, _ uint64, err error) 
 	}
 }
 
-// checkAgainstHighWatermark fails the simulation if the node would reject the valid offset as out
-// of range. confirmed is the high watermark that a quorum has confirmed, or
-// partition.UnconfirmedHighWatermark. The result is false if the node needs a confirmed high
-// watermark to decide.
+// checkAgainstHighWatermark fails the simulation if the node would reject the read's offset as out
+// of range. That offset is known to be valid.
+//
+// confirmed is the high watermark that a quorum has confirmed, or
+// partition.UnconfirmedHighWatermark if there is none. The result reports whether the node could
+// decide. If it is false, the node needs a confirmed high watermark.
 func (c *outOfRangeCheck) checkAgainstHighWatermark(confirmed raftcore.Offset) bool {
 	err := partition.CheckFetchOffset(c.errFromStore.Offset, c.errFromStore.LogStart, c.errFromStore.HighWatermark, confirmed)
 	if errors.Is(err, partition.ErrOutOfRange) {

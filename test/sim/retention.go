@@ -36,9 +36,9 @@ func randomRetention(rnd *rand.Rand) (c *metav1.TopicConfig) {
 	return c
 }
 
-// chooseRetention returns a random retention for a topic. In the overload scenario, retention is
-// always unlimited. That scenario inspects the logs rarely, so retention could remove entries
-// before they are checked.
+// chooseRetention returns random retention settings for a topic. It returns nil (unlimited) in the
+// scenario that tests overload. That scenario inspects the logs rarely, so retention could remove
+// entries before they are checked.
 func (ta *topicAdmin) chooseRetention() *metav1.TopicConfig {
 	if ta.sim.processingCosts != nil {
 		return nil
@@ -88,8 +88,9 @@ func (rc *recordChecker) checkLogAfterTruncation(n *node, g raftcore.GroupID) {
 		return
 	}
 	if rc.sim.transactions != nil {
-		// Transactions leave offsets without records (markers), which the check below does not
-		// expect. transactionScenario checks the log with its own reads.
+		// The check below expects a record at the log start offset, but with transactions that
+		// offset may hold a commit or abort marker. transactionScenario checks such logs with its
+		// own reads.
 		return
 	}
 	if rc.sim.compaction.modelByGroup[g] != nil {
@@ -116,7 +117,9 @@ const retentionClockSkewTolerance = 10 * time.Second
 // retentionSetting holds the retention time and size that a client has requested for a topic.
 type retentionSetting struct {
 	partition.Retention
-	metadataIndex raftcore.Index // index of the metadata entry that set it; 0 while unknown
+	// metadataIndex is the Raft index of the metadata entry that applied this setting, or 0 until
+	// that index is known.
+	metadataIndex raftcore.Index
 }
 
 func retentionOf(c *metav1.TopicConfig) partition.Retention {
@@ -151,8 +154,9 @@ func (r *trackedTopic) alterRetention(c *metav1.TopicConfig) {
 	})
 }
 
-// maybeCutLinkFromMetadataLeader sometimes cuts the link from the metadata leader to a partition
-// leader, which then keeps leading with stale settings.
+// maybeCutLinkFromMetadataLeader sometimes blocks messages from the metadata leader to a
+// partition's leader. The partition's leader then misses changes to the topic settings while it
+// keeps leading.
 func (r *trackedTopic) maybeCutLinkFromMetadataLeader() {
 	sim, rnd := r.sim, r.sim.wrongClockFault.rnd
 	from, to := sim.leaderOf(raftcore.MetadataGroup), sim.leaderOf(r.partitions[rnd.IntN(len(r.partitions))].group)
@@ -204,7 +208,9 @@ func (c *topicConfigReloadCall) send() {
 	sim.eventLoop.scheduleAfter(electionTimeout/2, c.send)
 }
 
-// topicConfigReloadAttempt receives the reply to one attempt of a topicConfigReloadCall.
+// topicConfigReloadAttempt receives the reply to one request that asks a partition leader to reload
+// its retention settings. call is the overall operation, which retries. attempt is a copy of call
+// that records which node received this request.
 type topicConfigReloadAttempt struct{ call, attempt *topicConfigReloadCall }
 
 // ReadEnd implements actors.EndOffsetReply.
@@ -226,19 +232,21 @@ func (r *trackedTopic) onRetentionChangeAcked(p *retentionSetting) {
 	r.retentionCandidates = slices.DeleteFunc(r.retentionCandidates, func(q *retentionSetting) bool { return q.metadataIndex > 0 && q.metadataIndex < p.metadataIndex })
 }
 
-// retentionState tracks the age of a partition's records.
+// retentionState holds what the simulator needs to check that a partition does not delete records
+// too early.
 type retentionState struct {
 	logStart raftcore.Offset // highest log start that any replica has reported
 	// requestedDeleteOffset is the highest offset in any client's request to delete records.
 	requestedDeleteOffset raftcore.Offset
-	// appendedAt is when each acknowledged batch reached the leader, keyed by its last offset.
+	// appendedAt holds the time at which each acknowledged batch reached the leader, keyed by the
+	// batch's last offset.
 	appendedAt map[raftcore.Offset]time.Duration
 	// onlyReplicaHadWrongClock is true if the partition ever had a single replica, and that replica
 	// was on the node with the injected clock error. No peer could then correct the time.
 	onlyReplicaHadWrongClock bool
-	// hasFutureTimestamps is true if the log has entry timestamps that are years in the future.
-	// Such timestamps expire the state of idempotent producers. A leader can write them if it knows
-	// only two nodes' clocks and they disagree, because it then uses the later clock.
+	// hasFutureTimestamps is true if a wrong clock has put timestamps in the log that are years in
+	// the future. Such timestamps expire the state of idempotent producers. They can occur when the
+	// leader knows the clocks of only two nodes, because it then trusts the clock that is ahead.
 	hasFutureTimestamps bool
 }
 
@@ -266,7 +274,8 @@ func (l *retentionState) advanceLogStart(start raftcore.Offset) (newest time.Dur
 func (rc *recordChecker) checkRetention(s *actors.Status) {
 	sim := rc.sim
 	l := rc.partitionByGroup[s.Group]
-	if l == nil || l.compactionModel != nil { // a compacted partition's model checks its log start instead
+	if l == nil || l.compactionModel != nil {
+		// Skip compacted partitions, because compactionModel checks their log start offset.
 		return
 	}
 	if len(s.Voters) == 1 && uint64(s.Voters[0]) == sim.wrongClockFault.nodeID {
@@ -291,20 +300,21 @@ func (r *trackedTopic) candidateRetentions() (all []partition.Retention) {
 	return all
 }
 
-// recordDeleter proposes two kinds of partition command. The first deletes the records before a
-// random offset. The second adds old records to the time index, which speeds up offset lookups by
-// timestamp. Like the gRPC services, recordDeleter builds both commands from the leader's stored
-// data.
+// recordDeleter proposes two kinds of partition command:
+//   - Delete the records before a random offset.
+//   - Add old records to the time index, which speeds up offset lookups by timestamp.
+//
+// It builds both commands from the leader's stored data, as the real server does.
 type recordDeleter struct {
 	sim *simulation
 	rnd *rand.Rand // nil if disabled
 }
 
-// recordsPerDeletionMax limits the records per deletion. It is low, so that most deletions remove
-// only part of a log entry's records.
+// recordsPerDeletionMax limits how many records one DeleteRecords request removes. It is low, so
+// that most requests remove only some of the records in a Raft entry.
 const recordsPerDeletionMax = 6
 
-// newRecordDeleter enables record deletion for two thirds of the seeds.
+// newRecordDeleter returns a recordDeleter, which is enabled for two thirds of the seeds.
 func newRecordDeleter(sim *simulation, seed uint64) recordDeleter {
 	if rnd := rand.New(rand.NewPCG(seed, 12)); rnd.IntN(3) > 0 {
 		return recordDeleter{sim: sim, rnd: rnd}
@@ -349,14 +359,17 @@ func (rd *recordDeleter) proposePartitionCommand(n *node, l *observedPartition) 
 // partitionCommandCall is an in-flight proposal from recordDeleter. It either deletes records or
 // updates the time index, which speeds up offset lookups by timestamp.
 type partitionCommandCall struct {
-	sim                *simulation
-	partition          *observedPartition
-	node               *node
-	incarnation        int
-	deleteBeforeOffset raftcore.Offset // 0 if the command updates the time index instead
+	sim         *simulation
+	partition   *observedPartition
+	node        *node
+	incarnation int
+	// deleteBeforeOffset is the offset below which the command deletes records. It is 0 for a
+	// command that only updates the partition's timestamp index.
+	deleteBeforeOffset raftcore.Offset
 }
 
-// buildPayload returns the encoded command, or nil if there is nothing to propose.
+// buildPayload returns an encoded command that either deletes a few of the partition's oldest
+// records or updates its time index. It returns nil if there is nothing to propose.
 func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 	v, err := c.node.routerCore.View()
 	if err != nil {

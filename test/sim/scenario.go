@@ -86,11 +86,12 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 	return r
 }
 
-// standardScenario runs the phases of the standard scenario: bootstrap, faults, healing and final
-// checks.
+// standardScenario is the simulation that every seed runs. It has four phases: bootstrap, fault
+// injection, healing and final checks.
 type standardScenario struct {
 	sim *simulation
-	// Scheduled end of the fault phase; partialLeaveJointFault may end it earlier.
+	// plannedFaultEnd is the simulated time at which fault injection is scheduled to stop. One
+	// fault (partialLeaveJointFault) can stop it earlier.
 	plannedFaultEnd time.Duration
 }
 
@@ -152,9 +153,9 @@ func (sc *standardScenario) maybeCreateLowReplicationTopic() {
 	r.readLoop()
 }
 
-// runFaultPhase injects faults while clients work, and creates another topic at a random time. The
-// phase ends early once the partialLeaveJointFault (a fault during a Raft membership change) has
-// taken effect.
+// runFaultPhase injects faults while the clients work, and creates another topic at a random time.
+// The phase ends early if one particular fault takes effect: the loss of a leader during a Raft
+// membership change (see partialLeaveJointFault).
 func (sc *standardScenario) runFaultPhase() {
 	sim := sc.sim
 	if sim.violation != nil {
@@ -215,8 +216,8 @@ func (sc *standardScenario) stopFaultsAndAwaitProgress() time.Duration {
 	return sim.eventLoop.now - began
 }
 
-// maybeMakeNodeUnavailable makes one node unavailable in half of the simulations, if the others
-// form a quorum without it. It returns the node, or nil.
+// maybeMakeNodeUnavailable makes one node unavailable in half of the simulations, provided that the
+// other nodes form a quorum without it. It returns the node, or nil.
 func (sc *standardScenario) maybeMakeNodeUnavailable() *node {
 	sim := sc.sim
 	if sim.randomBoolPerMille(500) && !sim.partialLeaveJointFault.leaveJointApplied {
@@ -311,8 +312,8 @@ const pauseLeaderPerMille = 200
 const quiescenceCheckPerMille = 400
 
 // quiesceTimeout is how long the Raft groups of a healthy cluster may take to quiesce (stop
-// heartbeats) after clients stop. It allows for the leaders' idle timeout, the slowest clock and
-// pending leader balancing.
+// heartbeats) after clients stop. It covers a leader's idle timeout on the slowest simulated clock,
+// plus any leadership transfers that leader balancing still makes.
 const quiesceTimeout = 12 * electionTimeout
 
 // checkQuiescence waits until all partitions have quiesced (stopped heartbeats while idle), and
@@ -404,12 +405,12 @@ func (sc *standardScenario) injectFaultWhileQuiesced() {
 const leaderBalanceCheckPerMille = 200
 
 // checkLeaderBalancing checks that the controller moves each Raft group's leadership at most once
-// per minute. The simulation configures a shortened minute, and observes a healthy cluster for
-// three such minutes.
+// per minute. To save time, the simulation configures the controller with fewer ticks per minute.
+// The check observes a healthy cluster for three of these short minutes.
 //
-// The check is skipped if the peer queue limit ControlMessagesMax is lowered. The queue then drops
-// control messages when several Raft groups quiesce together, and a follower that misses a message
-// starts an election.
+// The check is skipped if the simulation has lowered ControlMessagesMax, the size of the queue for
+// control messages to a peer. A short queue drops messages when several Raft groups quiesce
+// together. A follower that misses one starts an election, which would look like a leadership move.
 func (sc *standardScenario) checkLeaderBalancing() {
 	sim := sc.sim
 	if sim.violation != nil || !sim.randomBoolPerMille(leaderBalanceCheckPerMille) || sim.limits.transportLimits.ControlMessagesMax > 0 {
@@ -445,9 +446,9 @@ func (sc *standardScenario) checkLeaderBalancing() {
 // visible effect.
 const leaderTransferDelayTolerance = electionTimeout / 2
 
-// checkSnapshotLeftoversRemoved checks that no node keeps keys from before a snapshot installation
-// or from an abandoned snapshot. It also checks that each node's in-memory metadata matches the
-// log.
+// checkSnapshotLeftoversRemoved checks that the nodes have deleted two kinds of obsolete data from
+// their key-value stores: replica state that an installed snapshot has replaced, and partly
+// received snapshots. It also checks that each node's in-memory metadata matches the metadata log.
 func (sc *standardScenario) checkSnapshotLeftoversRemoved() {
 	sim := sc.sim
 	if sim.violation != nil {

@@ -30,10 +30,13 @@ type simulation struct {
 	network   network
 	nodes     []*node
 
-	config     simConfig
-	limits     loweredLimits
-	useJournal bool // the nodes' disks use the journal
-	// CPU and disk costs of the overload scenario; nil in other scenarios.
+	config simConfig
+	limits loweredLimits
+	// useJournal is true if the nodes store Raft entries in the journal (append-only files shared
+	// by all of a node's replicas).
+	useJournal bool
+	// processingCosts holds the simulated CPU and disk time of a node's work. It is nil except in
+	// the scenario that tests overload.
 	processingCosts *processingCosts
 
 	faultCounts  [numFaultKinds]uint64
@@ -42,7 +45,9 @@ type simulation struct {
 	violation    *violation
 	actorMetrics actors.Counters // actor metrics, shared by all nodes
 
-	unavailableNode *node // the node kept unavailable while the others must make progress
+	// unavailableNode is the node that stays down or unreachable while the simulator checks that
+	// the other nodes make progress. It may be nil.
+	unavailableNode *node
 	faultPhaseOver  bool
 
 	// Clients and operators.
@@ -89,8 +94,8 @@ func (v *violation) String() string {
 	return fmt.Sprintf("at %v: %s: %s", v.At, v.Invariant, v.Details)
 }
 
-// seededReader replaces crypto/rand.Reader, so that etcd/raft's election timeouts and the nodes'
-// boot IDs derive from the seed.
+// seededReader replaces crypto/rand.Reader, so that the simulation is deterministic. etcd/raft's
+// election timeouts, and the random ID that a node picks at each start, then derive from the seed.
 type seededReader struct{ *rand.Rand }
 
 // Read implements io.Reader.
@@ -238,8 +243,8 @@ func (sim *simulation) randomOtherNode(n *node) *node {
 	return sim.nodes[i]
 }
 
-// readOptions returns the options for one read: the given byte limit, and the simulation's limit on
-// index rows per scan.
+// readOptions returns the options for one read of at most the given number of bytes. The options
+// also limit how many rows of the partition's index one scan may visit.
 func (sim *simulation) readOptions(bytes int) partition.ReadOptions {
 	return partition.ReadOptions{MaxBytes: bytes, IndexRowsPerScan: sim.limits.indexRowsPerReadMax}
 }

@@ -13,9 +13,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Parameters of topic deletion. commandLifetimeMax is the longest time that a metadata command
-// stays in flight. The simulator waits at least that long between creating and deleting a topic, so
-// that a delayed CreateTopic retry cannot recreate the topic.
+// These constants control topic deletion. The PerMille constants are the chances, out of 1,000,
+// that a topic is deleted and that it is then created again.
+//
+// commandLifetimeMax is the longest time that a metadata command stays in flight. The simulator
+// waits at least that long between creating and deleting a topic, so that a delayed CreateTopic
+// retry cannot recreate the topic.
 const (
 	topicDeletionPerMille = 500
 	commandLifetimeMax    = 200 * time.Millisecond
@@ -45,7 +48,9 @@ func (r *trackedTopic) delete() {
 	if r.sim.violation != nil {
 		return
 	}
-	if r.softDeleted { // wait until the topic is undeleted
+	if r.softDeleted {
+		// A temporary deletion is in progress. Wait until the topic is undeleted, and then delete
+		// it permanently.
 		r.sim.eventLoop.scheduleAfter(electionTimeout, r.delete)
 		return
 	}
@@ -85,7 +90,7 @@ func (r *trackedTopic) sendDelete() {
 	sim.eventLoop.scheduleAfter(sim.randomDuration(200*time.Millisecond, electionTimeout), r.sendDelete)
 }
 
-// incarnationKey identifies one run of a node's process, from a start to a crash.
+// incarnationKey identifies one lifetime of a node's process, from its start to its crash.
 type incarnationKey struct {
 	node        uint64
 	incarnation int
@@ -121,12 +126,14 @@ type topicUndeleter struct {
 	sim                   *simulation
 	rnd                   *rand.Rand // nil if disabled
 	letsGracePeriodExpire bool
-	gracePeriodSet        bool // the cluster has accepted the short grace period
+	// gracePeriodSet is true once the cluster has accepted the command that shortens how long it
+	// keeps deleted topics.
+	gracePeriodSet bool
 }
 
-// newTopicUndeleter chooses the mode from the seed. A quarter of the seeds undelete topics, and
-// another quarter let the grace period of deleted topics expire. Neither happens if the simulation
-// tests a rolling upgrade.
+// newTopicUndeleter uses the seed to choose how the simulation tests topic deletion. A quarter of
+// the seeds undelete deleted topics. Another quarter keep deleted topics until the grace period for
+// undeleting them expires. Neither happens if the simulation tests a rolling upgrade.
 func newTopicUndeleter(sim *simulation, seed uint64) topicUndeleter {
 	rnd := rand.New(rand.NewPCG(seed, 17))
 	if kind := rnd.IntN(4); kind < 2 && sim.upgrade.initialVersion == raftcore.LatestSupportedVersion {
@@ -135,8 +142,9 @@ func newTopicUndeleter(sim *simulation, seed uint64) topicUndeleter {
 	return topicUndeleter{sim: sim}
 }
 
-// enabled reports whether the simulation undeletes topics. If so, the simulation never fills a
-// disk, because a node with a full disk purges deleted topics, which then cannot be undeleted.
+// enabled reports whether this simulation deletes topics and then undeletes them. Such a simulation
+// must not inject a full disk: the node would free space by purging deleted topics, and undeleting
+// them would fail.
 func (u *topicUndeleter) enabled() bool { return u.rnd != nil && !u.letsGracePeriodExpire }
 
 func (u *topicUndeleter) randomDuration(lo, hi time.Duration) time.Duration {
@@ -159,7 +167,10 @@ func (u *topicUndeleter) deleteUndeleteLoop() {
 		r.softDeleted, r.everSoftDeleted = true, true
 		r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: r.topicID, Waits: true}}}, func(once bool) {
 			sim.recordFault(topicSoftDeleted, "topic %d is deleted by mistake", r.topicID)
-			if once && u.rnd.IntN(2) == 0 { // undelete before the replicas have stopped
+			if once && u.rnd.IntN(2) == 0 {
+				// Undelete quickly, before the deleted topic's replicas have stopped. This is safe
+				// only if the deletion was sent once, because a delayed retry would delete the
+				// topic again.
 				sim.eventLoop.scheduleAfter(u.randomDuration(0, clientDelayMax), r.undelete)
 				return
 			}
@@ -186,8 +197,9 @@ func (r *trackedTopic) undelete() {
 	})
 }
 
-// proposeWithRetry proposes c until it is acknowledged, and then calls onAcked. sentOnce is false
-// if c was retried. A duplicate of c may then stay in flight for up to commandLifetimeMax.
+// proposeWithRetry proposes metadata command c until it is acknowledged, and then calls onAcked.
+// The argument sentOnce is false if c was retried. In that case a duplicate of c may still be in
+// flight, for up to commandLifetimeMax.
 func (r *trackedTopic) proposeWithRetry(c *metav1.Command, onAcked func(sentOnce bool)) {
 	sim, done, sent := r.sim, false, 0
 	var send func()
@@ -225,7 +237,8 @@ func (n *node) clusterTimeMillis() int64 {
 	return 0
 }
 
-// setShortGracePeriod sets how long deleted topics are kept, retrying until the cluster accepts it.
+// setShortGracePeriod shortens the time for which the cluster keeps deleted topics. It retries
+// until the cluster accepts the change.
 func (u *topicUndeleter) setShortGracePeriod() {
 	sim := u.sim
 	if u.gracePeriodSet || sim.violation != nil {
@@ -242,8 +255,9 @@ func (u *topicUndeleter) setShortGracePeriod() {
 	sim.eventLoop.scheduleAfter(electionTimeout, u.setShortGracePeriod)
 }
 
-// deleteCommand returns the command that deletes the topic permanently. The data is removed
-// immediately, unless this simulation tests the expiry of the grace period for undeleting a topic.
+// deleteCommand returns the metadata command that deletes the topic permanently. The command
+// normally removes the data immediately. If letsGracePeriodExpire is set, the data stays until the
+// grace period for undeleting the topic has expired.
 func (r *trackedTopic) deleteCommand() *metav1.Command {
 	d := &metav1.DeleteTopic{TopicId: r.topicID, Waits: r.sim.topicUndeleter.letsGracePeriodExpire}
 	if l := r.sim.leaderOf(raftcore.MetadataGroup); l != nil && d.GetWaits() {

@@ -71,7 +71,8 @@ func (r *trackedTopic) sendCreate() {
 	r.sim.eventLoop.scheduleAfter(r.sim.randomDuration(100*time.Millisecond, electionTimeout), r.sendCreate)
 }
 
-// handleCreated handles a CreateTopic response. Every retry must return the same topic.
+// handleCreated handles the response to a CreateTopic request. If the request was retried, it
+// checks that all responses describe the same topic.
 func (r *trackedTopic) handleCreated(t *metav1.Topic) {
 	sim := r.sim
 	if r.topicID != 0 {
@@ -129,8 +130,8 @@ type firstOffsetPicker struct {
 	rnd *rand.Rand // nil if disabled
 }
 
-// newFirstOffsetPicker enables nonzero starting offsets for three quarters of the seeds, unless the
-// simulation tests a rolling upgrade.
+// newFirstOffsetPicker returns a picker that makes new partitions start at nonzero offsets. The
+// picker is disabled for a quarter of the seeds, and in simulations that test a rolling upgrade.
 func newFirstOffsetPicker(seed uint64, u *rollingUpgrade) firstOffsetPicker {
 	if rnd := rand.New(rand.NewPCG(seed, 14)); rnd.IntN(4) > 0 && u.initialVersion == raftcore.LatestSupportedVersion {
 		return firstOffsetPicker{rnd}

@@ -45,7 +45,8 @@ type transactionScenario struct {
 	workload          *transactional.Workload
 }
 
-// seedRunsTransactionScenario selects a third of the seeds.
+// seedRunsTransactionScenario reports whether this seed runs transactionScenario. A third of the
+// seeds do.
 func seedRunsTransactionScenario(seed uint64) bool {
 	return rand.New(rand.NewPCG(seed, 43)).IntN(3) == 0
 }
@@ -73,7 +74,8 @@ func newTransactionScenario(seed uint64, logLine func(string)) *transactionScena
 	sc.model, sim.transactions = transactional.NewModel(transactionCluster{sc}), sc
 
 	sim.config, sim.limits, sim.upgrade.initialVersion = randomConfig(sim.rnd), randomLimits(seed), raftcore.LatestSupportedVersion
-	sim.config.faultWeights[producerEpochBumped] = 0 // applies only to the standard scenario's producers
+	// This fault affects only the non-transactional producers of standardScenario, so disable it.
+	sim.config.faultWeights[producerEpochBumped] = 0
 	// Usually make the network and the disks fast. A transaction takes many round trips, and on a
 	// slow cluster it would rarely overlap with the next transaction.
 	if rnd.IntN(4) > 0 {
@@ -245,8 +247,8 @@ func (sc *transactionScenario) read(n *node, l *observedPartition, from raftcore
 			err = model.CheckRead(from, opts, &chunk)
 		}
 	} else if n.hadIOError || errors.Is(err, partition.ErrOutOfRange) || errors.Is(err, store.ErrTombstone) {
-		// Skip this read. An injected I/O error made it fail, or the replica's store and its
-		// published state are briefly out of step.
+		// Skip this read, because the error is expected. Either an I/O error was injected, or the
+		// replica's data on disk briefly differs from the status that the replica has published.
 		return 0, false
 	}
 	if err != nil {
@@ -273,8 +275,9 @@ func (sc *transactionScenario) onEntryApplied(g raftcore.GroupID, a *compacted.A
 	if sc == nil || a == nil {
 		return
 	}
-	// Only a partition of a deleted topic may abort a transaction as orphaned. The coordinator
-	// writes no markers to a deleted topic, although its replicas may keep running for a while.
+	// A partition aborts a transaction by itself (as "orphaned") if the coordinator's marker never
+	// comes. Here, that is allowed only for a deleted topic: the coordinator writes no markers to
+	// it, although its replicas may keep running for a while.
 	isDeleted := sc.modelByGroup[g] != nil && sc.modelByGroup[g].IsDeleted
 	for _, o := range a.Outcomes {
 		if effect, ok := o.Value.(transaction.Effect); ok && effect.Orphaned && !isDeleted {

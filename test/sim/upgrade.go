@@ -163,9 +163,10 @@ func (m oldBuildPartitionMachine) Empty(last raftcore.Index) (partition.Truncati
 	return partition.Truncation{To: t.NewLogStart, Bytes: t.StartBytePosition, Discard: t.CompactableIndex}, ok
 }
 
-// oldBuildMetadataMachine runs the previous build's metadata state machine, which writes the stored
-// state. It also runs the current build's machine in memory, because the rest of the node needs the
-// current types. Both machines must reach the same result for every command.
+// oldBuildMetadataMachine simulates the metadata state machine of a node that has not been upgraded
+// yet. The previous build's machine writes the stored state. The current build's machine runs
+// beside it in memory, because the rest of the simulated node needs the current types. Both must
+// reach the same result for every command.
 type oldBuildMetadataMachine struct {
 	*metadata.StateMachine
 	oldMachine *oldmetadata.Machine

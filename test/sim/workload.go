@@ -50,8 +50,8 @@ func (wl *workload) allocateProducerID(onAllocated func(int64)) {
 	send()
 }
 
-// startProducer adds an idempotent producer that appends to l until the topic is deleted or the
-// fault phase ends.
+// startProducer adds an idempotent producer that appends to partition l until the topic is deleted
+// or fault injection ends.
 func (wl *workload) startProducer(l *observedPartition) {
 	if wl.sim.faultPhaseOver {
 		return
@@ -77,9 +77,9 @@ func (wl *workload) scheduleEndOffsetReads(n *node, g raftcore.GroupID, within t
 	}
 }
 
-// generateMetadataLoad proposes metadata commands throughout the fault phase, so that lagging
-// replicas need snapshots. It never retries, because retries would pile up while the metadata Raft
-// group is slow.
+// generateMetadataLoad proposes metadata commands throughout the fault phase. The metadata log then
+// grows and is truncated, so lagging replicas need snapshots. It never retries, because retries
+// would pile up while the metadata Raft group is slow.
 func (wl *workload) generateMetadataLoad() {
 	sim := wl.sim
 	if !sim.faultInjector.enabled || !sim.config.snapshots.enabled() {
@@ -91,13 +91,15 @@ func (wl *workload) generateMetadataLoad() {
 	sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.snapshots.metadataCommandIntervalMax), wl.generateMetadataLoad)
 }
 
-// metadataSnapshotChunksMax is the snapshot size, in chunks, at which generateMetadataLoad stops
-// proposing. A snapshot of this size can be sent within progressTimeout at 40 ms per chunk. Without
-// the limit, snapshots would keep growing while transfers fail, because they include the log, which
-// is not truncated during a transfer.
+// metadataSnapshotChunksMax limits how large generateMetadataLoad lets a snapshot of the metadata
+// Raft group grow, in chunks. At 40 ms per chunk, a snapshot of this size can be sent within
+// progressTimeout.
+//
+// The limit is needed because a snapshot includes the Raft log, which is not truncated during a
+// transfer. While transfers keep failing, each new snapshot would be larger.
 const (
 	metadataSnapshotChunksMax = 120
-	snapshotBytesPerEntry     = 32 // bytes that each proposed command adds to a snapshot
+	snapshotBytesPerEntry     = 32 // bytes that each metadata command adds to a snapshot
 )
 
 // estimateSnapshotChunks estimates the number of chunks in a snapshot of the metadata Raft group.
@@ -118,7 +120,8 @@ const (
 	idlePeriodMax = 6 * electionTimeout
 )
 
-// seedHasIdlePeriods enables idle periods for half of the seeds.
+// seedHasIdlePeriods reports whether the clients pause from time to time in this seed's simulation.
+// Half of the seeds have such idle periods.
 func seedHasIdlePeriods(seed uint64) bool { return rand.New(rand.NewPCG(seed, 4)).IntN(2) == 0 }
 
 // startIdlePeriod pauses all clients for a random time and schedules the next idle period.
@@ -142,26 +145,28 @@ func (wl *workload) afterThinkTime(think time.Duration, f func()) {
 // does. The partitions are configured to track only a few producers. Some producers delay a retry
 // until the partition has expired their state.
 type singleBatchProducers struct {
-	sim            *simulation
-	rnd            *rand.Rand // nil if disabled
-	limits         partition.Limits
-	producers      []*producer
-	lastProducerID int64 // higher than any producer ID that the cluster allocates
+	sim       *simulation
+	rnd       *rand.Rand // nil if disabled
+	limits    partition.Limits
+	producers []*producer
+	// lastProducerID is the ID of the newest producer. These IDs start very high, so that they
+	// never collide with IDs that the cluster allocates.
+	lastProducerID int64
 }
 
 const (
 	firstSingleBatchProducerID = 1 << 40
 	firstSingleBatchClientID   = 1000
 	producerExpiry             = 2 * time.Second
-	// unackedProducersMax limits the producers per partition that wait for an acknowledgment, so
-	// that all their retries can finish within progressTimeout.
+	// unackedProducersMax limits how many producers of one partition wait for an acknowledgment at
+	// the same time. The limit lets all their retries finish within progressTimeout.
 	unackedProducersMax = 16
 	longBackoffPerMille = 300
 )
 
-// newSingleBatchProducers enables the single-batch producers for a third of the seeds. It also
-// chooses the partition.Limits of the simulation, such as the number of producers that a partition
-// tracks.
+// newSingleBatchProducers returns the component that runs short-lived producers with one batch
+// each. The component is enabled for a third of the seeds. The function also chooses the
+// simulation's partition.Limits, such as the number of producers that a partition tracks.
 func newSingleBatchProducers(sim *simulation, seed uint64) singleBatchProducers {
 	rnd := rand.New(rand.NewPCG(seed, 10))
 	blocks := 1 + int(seed%4)
@@ -237,13 +242,14 @@ func (p *producer) resetIfStateExpired(v raftcore.Verdict) bool {
 		return false
 	}
 	idle := p.sim.eventLoop.now - p.lastAckedBatchFirstSentAt
-	// A partition has no state for a producer before the producer's first batch. For that batch,
-	// use its age as the idle time.
+	// The producer has no acknowledged batch from which to measure its idle time if this is its
+	// first batch (sequence 0). Use the age of this batch instead.
 	if b := p.unackedBatches[0]; b.seq == 0 {
 		idle = time.Duration(b.millisSinceFirstSent(p.sim.eventLoop.now))*time.Millisecond + producerExpiry/5
 	}
-	// A sequence gap can result from an earlier expiry, even if the producer has stored batches
-	// since then. Count the idle time from when the rejected batch was first sent.
+	// A SequenceGap rejection may stem from an expiry that happened before the producer's latest
+	// acknowledged batch. The time since that batch is then too short a measure, so count the idle
+	// time from when the rejected batch was first sent.
 	if v == raftcore.SequenceGap {
 		idle = max(idle, p.sim.eventLoop.now-p.unackedBatches[0].firstSentAt)
 	}

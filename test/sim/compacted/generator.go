@@ -100,5 +100,6 @@ func (g Generator) record(id uint64) recordbatch.Record {
 	return r
 }
 
-// timestampMax bounds the timestamps of the records, which are unordered.
+// timestampMax is the upper bound for the random timestamps of generated records. The timestamps do
+// not increase with the offset.
 const timestampMax = 1000

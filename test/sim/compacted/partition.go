@@ -19,12 +19,12 @@ type modelRecord struct {
 	record
 	appendTimeMillis int64        // timestamp of the Raft entry that holds the record
 	nextWithSameKey  *modelRecord // the next record with the same key, or nil
-	// compactedAtMillis is the log's latest entry timestamp at the moment when a completed
-	// compaction pass first covered the record. It is 0 until then.
+	// compactedAtMillis is when compaction first finished processing this record, or 0 if it has
+	// not yet. The time is the highest Raft entry timestamp at the end of that compaction pass.
 	compactedAtMillis int64
-	// removedAtRevision identifies the compaction command that removed the record, or is 0 if the
-	// record remains. A partition's revision is the number of compaction commands that it has
-	// applied.
+	// removedAtRevision is the number of the compaction command that removed the record, or 0 if
+	// the record remains. A partition numbers its compaction commands from 1, and calls the latest
+	// number its revision.
 	removedAtRevision uint64
 }
 
@@ -35,7 +35,7 @@ type Partition struct {
 	latestByKey        map[string]*modelRecord
 	state              partition.Summary
 	latestEntryMillis  int64
-	compactionCommands [][]byte // the accepted compaction commands
+	compactionCommands [][]byte
 	decodedBatches     batchCache
 
 	// kv holds the writes of the simulator's reference state machine, and entries holds the Raft
@@ -126,10 +126,12 @@ func (p *Partition) Apply(a *AppliedEntry, b RemovalLimits) (effects CompactionC
 	return effects, p.checkCompactionCommand(ReplicaView{View: v, entries: p.readEntry}, &before, b, &effects)
 }
 
-// addCommand checks the state machine's verdict on a compaction command, and records the command if
-// it was accepted. The state machine may refuse a stale command, but must not find a command
-// invalid. There is one exception: the simulator may repeat an applied command in an entry with
-// other payloads. A repeated command must never be accepted.
+// addCommand checks how the state machine responded to a compaction command, and records the
+// command if it was accepted. The rules are:
+//   - A command that was already applied must not be accepted again.
+//   - Any command may be refused as stale.
+//   - No command may be reported as invalid, except a repeated command that the simulator has put
+//     into one Raft entry with other payloads.
 func (p *Partition) addCommand(payload []byte, a *AppliedEntry, verdict raftcore.Verdict) error {
 	isRepeat := slices.ContainsFunc(p.compactionCommands, func(c []byte) bool { return bytes.Equal(c, payload) })
 	switch {
@@ -154,8 +156,8 @@ func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.O
 	}
 	want := p.state.HighWatermark
 	if info.LeaderEpoch > 0 {
-		// A nonzero leader epoch marks a batch that must keep its original offsets (see
-		// partition.MarkToKeepOffsets).
+		// The batch must be stored at the base offset in its header, which may leave a gap. The
+		// sender requests this by setting a nonzero leader epoch (see partition.MarkToKeepOffsets).
 		want = max(want, raftcore.Offset(info.BaseOffset))
 	}
 	if base != want || info.LeaderEpoch > 0 && int64(base) != info.BaseOffset {
@@ -177,8 +179,8 @@ func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.O
 	return err
 }
 
-// readEntry returns the position and data of Raft entry i. It is the partition.RaftEntrySource
-// through which the product's read code accesses the model's copy of the log.
+// readEntry returns the position and data of Raft entry i from the model's copy of the log. It
+// serves as a partition.RaftEntrySource, so that the production read code can read that copy.
 func (p *Partition) readEntry(i raftcore.Index) (raftcore.Position, []byte, error) {
 	e, ok := p.entries[i]
 	if !ok {
@@ -195,7 +197,8 @@ func (p *Partition) recordsIn(from, to raftcore.Offset) []*modelRecord {
 	return p.records[search(from):search(max(from, to))]
 }
 
-// retainedRecords returns the records that the partition serves at the model's applied index.
+// retainedRecords returns the records that neither compaction nor deletion has removed, as of the
+// last Raft entry that the model has applied.
 func (p *Partition) retainedRecords() (records []*modelRecord) {
 	for _, r := range p.recordsIn(p.state.LogStart, p.state.HighWatermark) {
 		if r.removedAtRevision == 0 {
@@ -205,7 +208,7 @@ func (p *Partition) retainedRecords() (records []*modelRecord) {
 	return records
 }
 
-// Summary returns the partition's state at the model's applied index.
+// Summary returns the partition's state as of the last Raft entry that the model has applied.
 func (p *Partition) Summary() partition.Summary { return p.state }
 
 // LatestEntryMillis returns the largest timestamp of any entry.

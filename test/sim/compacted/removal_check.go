@@ -102,12 +102,14 @@ func (p *Partition) findMissingRecords(s ReplicaView) (missing []*modelRecord, e
 	return missing, nil
 }
 
-// isSuperseded reports whether compaction may remove r because of the next record with the same
-// key. That next record must be old enough. It must also be below Horizon, which bounds the offsets
-// of the records that compaction has used to remove older records.
+// isSuperseded reports whether compaction may remove r because a newer record has the same key. The
+// next record with that key must meet two conditions:
+//   - Compaction has reached it: its offset is below p.state.Horizon.
+//   - It is old enough under the topic's settings.
 //
-// If the next record is below packedEnd, compaction has already processed it. Only
-// min.compaction.lag.ms then applies to its age, even if segment.ms has been raised since.
+// packedEnd is the offset up to which compaction had rewritten the log. A newer record below
+// packedEnd has already left the active segment. Only min.compaction.lag.ms then applies to its
+// age, even if segment.ms has been raised since.
 func (p *Partition) isSuperseded(r *modelRecord, packedEnd raftcore.Offset, b RemovalLimits) bool {
 	return r.nextWithSameKey != nil && r.nextWithSameKey.offset() < p.state.Horizon && p.topic.anySettingsVersion(func(v settingsVersion) bool {
 		age := v.supersedeAgeMillisMin()
@@ -118,18 +120,21 @@ func (p *Partition) isSuperseded(r *modelRecord, packedEnd raftcore.Offset, b Re
 	})
 }
 
-// isExpiredTombstone reports whether r is a tombstone whose delete.retention.ms has passed. r must
-// be in the fully compacted part of the log (before CleanEnd). checkKeysAreUnique has therefore
-// verified that no older value of r's key remains.
+// isExpiredTombstone reports whether r is a tombstone that compaction may remove, because its
+// delete.retention.ms has passed. The tombstone must also lie in the fully compacted part of the
+// log. In that part, checkKeysAreUnique has verified that no older value of the key remains.
 func (p *Partition) isExpiredTombstone(r *modelRecord, b RemovalLimits) bool {
 	return r.isTombstone() && r.offset() < p.state.PurgedEnd && p.topic.anySettingsVersion(func(v settingsVersion) bool {
 		return v.isCompacting && r.compactedAtMillis+v.DeleteRetentionMillis <= b.LeaderTimeMillisMax
 	})
 }
 
-// checkKeysAreUnique checks that no retained record has a later record with the same key in the
-// fully compacted part of the log (before CleanEnd). An abandoned compaction pass may have removed
-// such a later record because an even later one exists. The check then uses that even later record.
+// checkKeysAreUnique checks that each key occurs at most once in the fully compacted part of the
+// log (below CleanEnd).
+//
+// For each retained record, it looks at the next record with the same key. A compaction pass that
+// was later abandoned may have removed that next record in favor of a newer one. The check then
+// looks at the newer record instead.
 func (p *Partition) checkKeysAreUnique(retained []*modelRecord) error {
 	for _, r := range retained {
 		next := r.nextWithSameKey
@@ -150,8 +155,8 @@ func (p *Partition) checkOffsetLookups(s ReplicaView, retained []*modelRecord) e
 		return nil
 	}
 	probe := retained[p.state.Revision%uint64(len(retained))]
-	// The offset that a search returns need not hold a record. It is correct if a read from that
-	// offset begins with the first matching record.
+	// A lookup may return an offset whose record compaction has removed. The result is correct if a
+	// read from that offset begins with the first retained record that matches the lookup.
 	check := func(search string, got raftcore.Offset, err error, matches func(*modelRecord) bool) error {
 		if err != nil || slices.IndexFunc(retained, matches) != slices.IndexFunc(retained, func(r *modelRecord) bool { return r.offset() >= got }) {
 			return violationf("a search returns the wrong offset", "the search by %s for %+v returns offset %d, error %v; %+v", search, *probe, got, err, p.state)

@@ -18,8 +18,9 @@ type ReplicaView struct {
 	entries   partition.RaftEntrySource
 }
 
-// NewReplicaView returns a ReplicaView that reads the replica of Raft group g from store view v.
-// generation is the number in the replica's key prefix (see store.CurrentKeyGeneration).
+// NewReplicaView returns a ReplicaView that reads the replica of Raft group g from v, a view of a
+// node's key-value store. generation is a number that is part of the replica's key prefix;
+// store.CurrentKeyGeneration returns it.
 func NewReplicaView(v store.View, g raftcore.GroupID, generation uint64) ReplicaView {
 	return ReplicaView{v, store.StateMachineKeyPrefix(g, generation), partition.NewRaftEntrySource(v, g, generation)}
 }
@@ -82,9 +83,9 @@ func (p *Partition) read(s ReplicaView, from raftcore.Offset, opts partition.Rea
 	return c, served, nil
 }
 
-// isBehindReplica reports whether the model is behind the replica that served chunk c. The model
-// lacks some applied entries if the replica fails after it applies them and before it publishes its
-// state.
+// isBehindReplica reports whether the replica that served chunk c has applied entries that the
+// model has not seen. The model learns of entries when a replica publishes its status. It therefore
+// misses them if the replica fails between applying and publishing.
 func (p *Partition) isBehindReplica(c *partition.Chunk) bool {
 	return c.HighWatermark > p.state.HighWatermark || c.Compaction.Revision > p.state.Revision
 }
@@ -129,9 +130,10 @@ func (p *Partition) CompactedEntryIndexes() (indexes []raftcore.Index, err error
 	return indexes, err
 }
 
-// CheckRecoveredReplica checks a replica's records below offset end after a disaster recovery. The
-// model has not followed the log since the disaster, so it accepts any missing record that
-// compaction could have removed.
+// CheckRecoveredReplica checks a replica's records below offset `end` after the cluster has been
+// recovered from a disaster. The model stops following the log at the disaster, so it does not know
+// which compaction commands ran since. It therefore accepts any missing record that compaction
+// could have removed.
 func (p *Partition) CheckRecoveredReplica(s ReplicaView, end raftcore.Offset) error {
 	state, err := partition.LoadSummary(s.View, s.keyPrefix)
 	if err != nil {

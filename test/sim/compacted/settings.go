@@ -30,7 +30,7 @@ type Settings struct {
 // SettingsChange is a request to replace all settings of a topic.
 type SettingsChange struct {
 	Settings
-	Compacting *bool // turns compaction on or off explicitly; may be nil
+	Compacting *bool // if not nil, turns compaction on or off, overriding the cleanup policy
 }
 
 // kafkaSettings returns s as Kafka's topic settings, sorted by name.
@@ -47,21 +47,22 @@ func (s *Settings) kafkaSettings() []*metav1.TopicSetting {
 	}
 }
 
-// CompactsEverything reports whether the time limits in s are short enough for a simulation to
-// observe complete compaction. An idle partition is then compacted up to its end, and its
-// tombstones expire.
+// CompactsEverything reports whether an idle partition with these settings is fully compacted, and
+// loses its tombstones, before the simulation ends. That requires a short tombstone retention and
+// short compaction lags.
 func (s *Settings) CompactsEverything() bool {
 	return max(s.DeleteRetentionMillis, s.MinLagMillis, s.MaxLagMillis) < hourMillis
 }
 
-// supersedeAgeMillisMin returns how old a record must be before compaction may use it to remove
-// earlier records with the same key.
+// supersedeAgeMillisMin returns how old a record must be before compaction may remove the earlier
+// records that have the same key.
 func (s *Settings) supersedeAgeMillisMin() int64 {
 	if s.SegmentBytes < largeSegmentBytes {
 		return s.MinLagMillis
 	}
-	// Compaction skips the newest records, as Kafka skips the active segment. This partition never
-	// fills a segment, so its records become eligible only through their age.
+	// Compaction skips the newest records, as Kafka skips the active segment. With this large
+	// segment size, a simulated partition never fills a segment. Compaction therefore reaches a
+	// record only when the record is old enough.
 	return max(s.MinLagMillis, min(s.SegmentMillis, s.MaxLagMillis/2))
 }
 
@@ -83,8 +84,9 @@ type Topic struct {
 	requestedChanges map[string]SettingsChange
 }
 
-// NewTopic returns the model of a topic that is created with the given settings, and the topic's
-// config. If s is nil, the topic has no settings.
+// NewTopic returns the model of a new topic with settings s, and the TopicConfig with which to
+// create the real topic. If s is nil, the model uses the delete cleanup policy and the TopicConfig
+// is nil.
 func NewTopic(s *Settings, isCompacting bool) (*Topic, *metav1.TopicConfig) {
 	t := &Topic{versions: []settingsVersion{{Settings: Settings{Policy: Delete}}}, requestedChanges: map[string]SettingsChange{}}
 	if s == nil {
@@ -100,8 +102,8 @@ func (t *Topic) LatestSettings() (s Settings, isCompacting bool) {
 	return v.Settings, v.isCompacting
 }
 
-// AlterCommand returns the metadata command for a change. The caller must pass the command's
-// encoding to ExpectChange before it proposes the command.
+// AlterCommand returns the AlterTopic metadata command that applies settings change c. Before it
+// proposes the command, the caller must pass the encoded command to Topic.ExpectChange.
 func (c *SettingsChange) AlterCommand(topicID uint64) *metav1.Command {
 	return &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
 		TopicId: topicID, RetentionMs: new(c.RetentionMillis), RetentionBytes: new(c.RetentionBytes), Settings: c.kafkaSettings(), Compacting: c.Compacting,

@@ -24,7 +24,9 @@ func (p *Partition) NewTable() *Table {
 	return &Table{model: p, cleanEndAtRequest: p.state.CleanEnd, offsetByKey: map[string]raftcore.Offset{}}
 }
 
-// SetLeaderOffsets stores the leader's response. It must precede ReadChunk.
+// SetLeaderOffsets stores the offsets that the partition's leader has returned to the client.
+// cleanEnd is the offset up to which the leader's log is compacted. Call SetLeaderOffsets before
+// ReadChunk.
 func (t *Table) SetLeaderOffsets(logStart, highWatermark, cleanEnd raftcore.Offset) {
 	t.startOffset, t.nextOffset, t.endOffset, t.leaderCleanEnd = logStart, logStart, highWatermark, cleanEnd
 }
@@ -57,10 +59,11 @@ func (t *Table) ReadChunk(s ReplicaView, opts partition.ReadOptions) error {
 	return t.checkNoDeletedValue(served)
 }
 
-// checkNoDeletedValue checks that a replica has not served a value that compaction had already
-// deleted. That is the case if compaction had passed the key's tombstone (CleanEnd) before the
-// client sent its request. Other replicas may remove such a tombstone at any moment, so the client
-// might never see it.
+// checkNoDeletedValue checks that a replica has not served the old value of a deleted key, if
+// compaction had already processed the key's tombstone when the client began to read.
+//
+// Such a value is dangerous because other replicas may remove the tombstone at any moment. A client
+// that switches replicas could then see the value but never its deletion.
 func (t *Table) checkNoDeletedValue(served []record) error {
 	for i := range served {
 		r := t.model.recordsIn(served[i].offset(), served[i].offset()+1)[0]
@@ -71,12 +74,13 @@ func (t *Table) checkNoDeletedValue(served []record) error {
 	return nil
 }
 
-// Check compares a complete table with the model's table at the same end offset.
+// Check verifies that a client that has read to the end holds the latest value of every key, and no
+// deleted key.
 //
-// The client may keep a deleted key in one case only: compaction first reached the key's tombstone
-// after the client's request, and removed it before the client read it. The model has checked that
-// such a tombstone stayed for delete.retention.ms, so the client must have been slower than that
-// limit allows.
+// One exception allows a deleted key: compaction removed the key's tombstone while the client was
+// reading. This applies only if compaction first reached the tombstone after the read began. The
+// model has checked that the tombstone then stayed for delete.retention.ms, so the client was
+// slower than that setting allows.
 func (t *Table) Check() error {
 	for _, r := range t.model.recordsIn(t.startOffset, t.endOffset) {
 		if r.Key == nil || r.nextWithSameKey != nil && r.nextWithSameKey.offset() < t.endOffset {

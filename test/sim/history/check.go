@@ -150,7 +150,9 @@ func (lm *appendLogMatcher) isInsideBatch(offset int64) bool {
 func (lm *appendLogMatcher) checkProducerSequences() *Violation {
 	latest := make(map[int64]int32) // index of the latest stored batch, by producer ID
 	holes := lm.unobservedOffsets
-	hole := int64(noIndex) // highest unobserved offset below the current batch
+	// hole is the highest offset below the current batch that was truncated before any client
+	// observed it.
+	hole := int64(noIndex)
 	for i, o := range lm.storedBatches {
 		for len(holes) > 0 && holes[0] < o.baseOffset {
 			hole, holes = holes[0], holes[1:]
@@ -190,9 +192,9 @@ func (lm *appendLogMatcher) producerOfStoredBatch(o int32) (Producer, OpRef) {
 	return lm.history.ops[r].Producer, r
 }
 
-// checkBatchSequence checks that lm.storedBatches[o] has the producer epoch and sequence given in
-// want. The parameter previous is the append that stored the producer's preceding batch, or
-// noIndex.
+// checkBatchSequence checks that the stored batch with index o has the producer epoch and sequence
+// number in want. `previous` is the append that stored the same producer's preceding batch, or
+// noIndex if there is none.
 func (lm *appendLogMatcher) checkBatchSequence(o int32, want Producer, previous OpRef, allowGap bool) *Violation {
 	p, r := lm.producerOfStoredBatch(o)
 	wrongOrder := p.Epoch < want.Epoch || p.Sequence < want.Sequence

@@ -16,13 +16,15 @@ package history
 // A plain Read may be served by a lagging replica. It proves an end offset, but is never reported
 // as stale.
 func (lm *appendLogMatcher) checkRealTimeOrder() *Violation {
-	// By offset, the first operation whose response proved that the offset was stored.
+	// provenBy holds, for each offset, the first operation whose response showed that the offset
+	// was stored.
 	provenBy := make([]OpRef, len(lm.recordValueByOffset))
 	for o := range provenBy {
 		provenBy[o] = noIndex
 	}
-	// endProof is the operation that has proven the highest end offset so far. logStartProof is the
-	// operation that has returned the highest log start offset so far.
+	// A response proves that the log has reached some end offset. endProof is the operation that
+	// has proven the highest end offset so far. logStartProof is the operation that has returned
+	// the highest log start offset so far.
 	var endProof, logStartProof OpRef = noIndex, noIndex
 	provenEnd, logStart := int64(0), int64(0)
 	for _, e := range lm.history.callsAndResponses()[1:] {

@@ -9,7 +9,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// perturbHistory changes a history at random. The result may or may not be correct.
+// perturbHistory makes random changes to a recorded history of client operations. The changed
+// history may or may not be linearizable.
 func perturbHistory(h *History, rng *rand.Rand) {
 	for i := range h.ops {
 		h.ops[i].LogStart = 0 // the Porcupine model ignores log starts
@@ -45,8 +46,8 @@ func shiftEndOffset(h *History, rng *rand.Rand) {
 	}
 }
 
-// delayEvent moves an event later by up to the given number of events. A call never passes its own
-// response.
+// delayEvent moves the call or response at position seq later in the history, by up to `events`
+// positions. A call never moves past its own response.
 func delayEvent(h *History, seq, events int64) {
 	for ; events > 0 && seq < h.lastEventTime.Seq; events-- {
 		swapWithNextEvent(h, seq)
@@ -54,7 +55,8 @@ func delayEvent(h *History, seq, events int64) {
 	}
 }
 
-// swapWithNextEvent exchanges the event at seq with the next one.
+// swapWithNextEvent exchanges the call or response at position seq in the history with the one that
+// follows it.
 func swapWithNextEvent(h *History, seq int64) {
 	events := h.callsAndResponses()
 	a, b := events[seq], events[seq+1]
@@ -136,8 +138,9 @@ func checkWithNaiveModel(h *History, stepsMax int) (ok, decided bool) {
 		}
 		ops = append(ops, porcupine.Operation{Input: OpRef(i), Call: 2 * op.CallTime.Seq, Return: logicalTime(op.ReturnTime)})
 	}
-	// Add a read of the final log after all responses. The checker can then explain an unanswered
-	// append that was never stored, by ordering it after this read.
+	// Add a read of the final log after all responses. An unanswered append may never have been
+	// stored. Porcupine can order such an append after this read, where no other operation observes
+	// it.
 	ops = append(ops, porcupine.Operation{Input: OpRef(noIndex), Call: 2*h.lastEventTime.Seq + 1, Return: infiniteTime - 1})
 	taken := 0
 	ok = porcupine.CheckOperations(porcupine.Model{

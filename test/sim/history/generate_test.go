@@ -58,7 +58,7 @@ type generatedRequest struct {
 const (
 	genBatchRecordsMax    = 4
 	genInFlightMax        = 3 // requests in flight per idempotent client
-	genDedupWindowBatches = 2 // number of recent batches whose offsets are kept per producer
+	genDedupWindowBatches = 2 // recent batches per producer whose offsets the partition keeps
 )
 
 // generateHistory makes a history of about n operations by the given number of clients, half of
@@ -114,7 +114,8 @@ func (g *historyGenerator) simulateRandomEvent() {
 	}
 }
 
-// changeLeader ends every in-flight append with an unknown outcome or a definite failure.
+// changeLeader simulates a leader change. Every append in flight ends with an unknown outcome or a
+// definite failure.
 func (g *historyGenerator) changeLeader() {
 	g.eventCounts["leader"]++
 	for _, c := range g.clients {
@@ -140,9 +141,11 @@ func (g *historyGenerator) timeOutRequest(c *generatedClient, r *generatedReques
 	g.finishRequest(c, r, true)
 }
 
-// finishRequest removes r from the client's in-flight requests, and may queue a retry. An
-// idempotent client always retries if maybeUnstored is set. A non-idempotent client retries half of
-// the time, and occasionally resends a batch that was stored.
+// finishRequest removes r from the client's in-flight requests. If r is an append, the client may
+// queue it for a retry:
+//   - If the batch may not have been stored (maybeUnstored), an idempotent client always retries,
+//     and a non-idempotent client retries half of the time.
+//   - A non-idempotent client also occasionally resends a batch that was stored.
 func (g *historyGenerator) finishRequest(c *generatedClient, r *generatedRequest, maybeUnstored bool) {
 	c.inFlight = slices.DeleteFunc(c.inFlight, func(o *generatedRequest) bool { return o == r })
 	idempotent := c.producer.ID != 0

@@ -16,7 +16,9 @@ type History struct {
 	allRecordValues []uint64 // the records of all appends and reads, concatenated
 	lastEventTime   EventTime
 
-	finalLog    []uint64 // the final log, starting at logStart
+	// finalLog holds the record values that the partition has at the end of the run, starting at
+	// offset logStart.
+	finalLog    []uint64
 	logStart    int64
 	hasFinalLog bool
 
@@ -26,8 +28,8 @@ type History struct {
 // OpRef identifies an operation of a History, and links its response to its call.
 type OpRef int
 
-// RecordAppend records the call of an append. It copies values. Without a response, the outcome
-// stays Unknown.
+// RecordAppend records that a client has sent an append request. It copies the values slice. The
+// operation's outcome stays Unknown until a response is recorded.
 func (h *History) RecordAppend(at int64, client int, p Producer, values []uint64) OpRef {
 	if len(values) == 0 || p.ID < 0 || p.Sequence < 0 {
 		h.setRecordingError("append of %d values by producer %+v", len(values), p)
@@ -48,7 +50,9 @@ func (h *History) RecordRead(at int64, client int, offset int64) OpRef {
 	return h.recordCall(at, Op{Kind: Read, Client: client, Offset: offset})
 }
 
-// RecordReadToEnd records the call of a read from offset to the linearizable end.
+// RecordReadToEnd records the start of a read from offset up to the log's current end. Unlike a
+// plain read, this read must be linearizable: it must include all records acknowledged before it
+// began.
 func (h *History) RecordReadToEnd(at int64, client int, offset int64) OpRef {
 	return h.recordCall(at, Op{Kind: ReadToEnd, Client: client, Offset: offset})
 }
@@ -63,13 +67,14 @@ func (h *History) RecordAck(r OpRef, at, offset int64) {
 // attempt may have stored it.
 func (h *History) RecordFailure(r OpRef, at int64) { h.recordResponse(r, at, Failed, 1<<Append) }
 
-// RecordDuplicate records a response without an offset, which means that an earlier attempt stored
-// the batch.
+// RecordDuplicate records that append r was answered as a duplicate, without an offset. That
+// response means that an earlier attempt stored the batch.
 func (h *History) RecordDuplicate(r OpRef, at int64) { h.recordResponse(r, at, Duplicate, 1<<Append) }
 
-// RecordOffsetsResponse records the response to a GetOffsets operation: the log start offset and
-// the high watermark. r may also be a ReadToEnd that failed with OUT_OF_RANGE, which is then
-// treated as a GetOffsets.
+// RecordOffsetsResponse records that operation r has returned a log start offset and a high
+// watermark. r is normally a GetOffsets operation. A ReadToEnd operation that fails with
+// OUT_OF_RANGE returns the same two offsets, so it is also accepted and becomes a GetOffsets
+// operation.
 func (h *History) RecordOffsetsResponse(r OpRef, at, logStart, highWatermark int64) {
 	op := h.recordResponse(r, at, Done, 1<<GetOffsets|1<<ReadToEnd)
 	op.Kind, op.LogStart, op.HighWatermark = GetOffsets, logStart, highWatermark
@@ -81,8 +86,9 @@ func (h *History) RecordReadResponse(r OpRef, at int64, values []uint64) {
 	h.storeRecordValues(r, values)
 }
 
-// SetFinalLog sets the final log: values[i] is at offset logStart+i. It retains values. The caller
-// must check that the replicas agree on this log.
+// SetFinalLog sets the partition's contents at the end of the run: values[i] is the record at
+// offset logStart+i. It keeps the values slice without copying it. The caller must check that the
+// replicas agree on this log.
 func (h *History) SetFinalLog(logStart int64, values []uint64) {
 	if logStart < 0 {
 		h.setRecordingError("the final log starts at %d", logStart)

@@ -12,8 +12,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// expectViolation expects Check to report the given rule and Porcupine to report any violation. An
-// empty rule means that both must pass.
+// expectViolation checks that both checkers reject h: Check must report a violation of the given
+// rule, and CheckWithPorcupine must report any violation. If rule is empty, both must accept h.
 func expectViolation(t *testing.T, h *History, rule string) {
 	t.Helper()
 	err := Check(h)
@@ -167,7 +167,9 @@ func TestCheckIgnoresHolesBelowLogStart(t *testing.T) {
 	h := new(History)
 	p := Producer{ID: 3}
 	h.RecordAck(h.RecordAppend(0, 1, p, []uint64{1}), 1, 0)
-	h.RecordAppend(2, 1, Producer{ID: 3, Sequence: 1}, []uint64{2, 3}) // possibly stored at [1, 3)
+	// This append gets no response. It may be stored at offsets 1 and 2, which are truncated before
+	// any client reads them.
+	h.RecordAppend(2, 1, Producer{ID: 3, Sequence: 1}, []uint64{2, 3})
 	h.RecordAck(h.RecordAppend(4, 1, Producer{ID: 3, Sequence: 3}, []uint64{4}), 5, 3)
 	h.RecordOffsetsResponse(h.RecordOffsetsRequest(6, 1), 7, 2, 4)
 	h.RecordDuplicate(h.RecordAppend(8, 1, Producer{ID: 3, Sequence: 1}, []uint64{2, 3}), 9)

@@ -21,10 +21,12 @@ type appendLogMatcher struct {
 	history *History
 	// Record value by offset; 0 if the record was truncated before any client observed it.
 	recordValueByOffset []uint64
-	// For each offset below the final log start, the operation whose response revealed the record
-	// at that offset.
-	observingOpByOffset  []OpRef
-	unobservedOffsets    []int64 // truncated offsets whose batch is unknown
+	// observingOpByOffset covers the truncated offsets, which the final log no longer holds. For
+	// each, it holds the operation whose response showed which record was at that offset.
+	observingOpByOffset []OpRef
+	// unobservedOffsets lists the truncated offsets that cannot be assigned to a batch, because no
+	// client observed their records.
+	unobservedOffsets    []int64
 	distinctBatches      []distinctBatch
 	batchPositionByValue map[uint64]recordPositionInBatch
 	logicalAppends       []appendWithRetries
@@ -32,7 +34,9 @@ type appendLogMatcher struct {
 	storedBatches        []storedBatchRange
 	storedBatchByOffset  []int32 // index into storedBatches, by offset; noIndex outside any batch
 
-	batchSplitViolation *Violation // first part of the log that is not a valid batch; may be nil
+	// batchSplitViolation describes the first part of the log that does not form a whole batch. It
+	// is nil if the whole log splits into batches.
+	batchSplitViolation *Violation
 }
 
 type recordPositionInBatch struct{ distinctBatchIndex, indexInBatch int32 }
@@ -72,8 +76,8 @@ func newAppendLogMatcher(h *History) (*appendLogMatcher, error) {
 	return lm, nil
 }
 
-// groupAppendsByContent groups the appends by their record values (lm.distinctBatches), and groups
-// the retries of each idempotent batch (lm.logicalAppends).
+// groupAppendsByContent fills two tables. lm.distinctBatches groups the appends that have the same
+// record values. lm.logicalAppends groups each idempotent append with its retries.
 func (lm *appendLogMatcher) groupAppendsByContent() error {
 	lm.appendIndexByOp = make([]int32, len(lm.history.ops))
 	ofProducer := make(map[Producer]int32)
@@ -197,9 +201,11 @@ func (lm *appendLogMatcher) setBatchSplitViolation(v *Violation) {
 	}
 }
 
-// checkBatchIsWhole returns a violation unless all of lm.distinctBatches[c] is stored at offset
-// base. Offset o is the first offset known to hold one of the batch's values. The batch must not
-// start below firstUnmatched, because the lower offsets are already matched.
+// checkBatchIsWhole checks that the log holds every record of batch lm.distinctBatches[c], starting
+// at offset base.
+//
+// o is the first offset known to hold one of the batch's values. Offsets below firstUnmatched are
+// already matched, so the batch must not start there.
 func (lm *appendLogMatcher) checkBatchIsWhole(c int32, base, o, firstUnmatched int64) *Violation {
 	values := lm.distinctBatches[c].recordValues
 	first := lm.logicalAppends[lm.distinctBatches[c].appendIndexes[0]].attempts[0]
@@ -235,8 +241,8 @@ func (lm *appendLogMatcher) addStoredBatch(c int32, base int64) int64 {
 	return end
 }
 
-// describeObservingOp names the operation that observed a truncated offset. It returns "" for
-// offsets still in the log.
+// describeObservingOp describes the client operation that saw the record at offset o before that
+// record was truncated. It returns "" if o is still in the log.
 func (lm *appendLogMatcher) describeObservingOp(o int64) string {
 	if o >= lm.history.logStart {
 		return ""
@@ -246,8 +252,8 @@ func (lm *appendLogMatcher) describeObservingOp(o int64) string {
 
 // matchAppendsToBatches determines which append stored each batch in the log. An acknowledged
 // append is matched to the batch at its acknowledged offset. The other batches are matched to
-// unacknowledged appends of the same records, in call order. Call order is the most lenient choice,
-// so it cannot cause a false violation.
+// unacknowledged appends of the same records, earliest call first. An earlier call is consistent
+// with more histories, so this choice cannot cause a false violation.
 func (lm *appendLogMatcher) matchAppendsToBatches() {
 	for i := range lm.distinctBatches {
 		c := &lm.distinctBatches[i]
@@ -349,8 +355,8 @@ func (lm *appendLogMatcher) earliestStoreTime(s int32) EventTime {
 	return NoResponseTime
 }
 
-// provenEndOffset returns the end offset that the log must have reached when the response to r was
-// sent. It returns 0 if the response proves nothing.
+// provenEndOffset returns the lowest end offset that the log can have had when operation r got its
+// response. It returns 0 if the response reveals nothing about the end offset.
 func (lm *appendLogMatcher) provenEndOffset(r OpRef) int64 {
 	op := &lm.history.ops[r]
 	switch {

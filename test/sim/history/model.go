@@ -8,21 +8,22 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// stepKind is the effect of an operation in Porcupine's model.
+// stepKind is what a modelStep does to the modeled log: append to it or check it.
 type stepKind uint8
 
 const (
-	// Appends the step's records at its offset, which must be the log's end.
+	// stepAppend appends the step's records. The step's offset must equal the log's end offset.
 	stepAppend stepKind = iota
-	// Requires that the log ends exactly at the step's endOffset, and holds the step's recordValues
-	// at its offset.
+	// stepCheckExactEnd checks that the log ends exactly at the step's endOffset, and holds the
+	// step's recordValues at the step's offset.
 	stepCheckExactEnd
-	// Requires that the log ends at or after the step's endOffset, and holds the step's
-	// recordValues at its offset.
+	// stepCheckMinEnd checks that the log has reached at least the step's endOffset, and holds the
+	// step's recordValues at the step's offset.
 	stepCheckMinEnd
 )
 
-// modelStep is an operation in Porcupine's model.
+// modelStep is one operation in the sequential model of a partition that the Porcupine
+// linearizability checker uses.
 type modelStep struct {
 	kind stepKind
 	// op is the client operation behind this step. It is noIndex for a step that checks the final
@@ -31,8 +32,8 @@ type modelStep struct {
 	offset, endOffset    int64
 	recordValues         []uint64 // a value of 0 matches any record
 	callTime, returnTime int64    // results of logicalTime; infiniteTime if there is no response
-	// windowAssignmentOffset is the log offset that decides which time window of the history gets
-	// this step (see windowIndexOf).
+	// windowAssignmentOffset decides in which time window this step is checked. The step counts as
+	// having taken effect once the log is known to have reached this offset (see windowIndexOf).
 	windowAssignmentOffset int64
 }
 
@@ -40,7 +41,8 @@ type modelStep struct {
 // fails.
 const unreachableEndOffset = math.MaxInt64
 
-// modelStepBuilder turns the operations of a history into the steps of Porcupine's model.
+// modelStepBuilder converts recorded client operations into the steps that the Porcupine
+// linearizability checker tries to order.
 type modelStepBuilder struct {
 	lm *appendLogMatcher
 	// For each offset, the time of the first response that showed it as stored; computed lazily.
@@ -76,8 +78,9 @@ func (b *modelStepBuilder) buildSteps() []modelStep {
 	return steps
 }
 
-// addStepsForAppend adds the Porcupine steps for lm.logicalAppends[n]. One step stores the batch.
-// Each response that reported the batch as stored may add a step that checks the log.
+// addStepsForAppend adds the steps that represent append lm.logicalAppends[n] in the Porcupine
+// model. One step stores the batch. If a retry was acknowledged or reported as a duplicate, a
+// further step checks that the batch was in the log by then.
 func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []modelStep {
 	lm := b.lm
 	s := &lm.logicalAppends[n]
@@ -113,11 +116,12 @@ func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []model
 	return steps
 }
 
-// latestStoreTime returns the latest time at which lm.logicalAppends[n] can have been stored.
-// Normally that is the time of its first successful response.
+// latestStoreTime returns the latest time at which append lm.logicalAppends[n] can have been
+// stored. Normally that is the time of its first successful response. Without such a response, it
+// is the time at which another operation first saw the records.
 //
-// Without such a response, it is the first time that another operation saw the records. If that was
-// before the append's call, the result is infiniteTime, and the other operation fails the check.
+// If that operation saw the records before the append was even called, the result is infiniteTime.
+// The linearizability check then fails on that operation.
 func (b *modelStepBuilder) latestStoreTime(n int32) int64 {
 	lm := b.lm
 	s := &lm.logicalAppends[n]
@@ -137,7 +141,8 @@ func (b *modelStepBuilder) latestStoreTime(n int32) int64 {
 	return infiniteTime
 }
 
-// firstObservedTime returns the time of the first response that proved offset to be stored.
+// firstObservedTime returns the time of the first response that showed that the given offset was
+// stored.
 func (b *modelStepBuilder) firstObservedTime(offset int64) int64 {
 	lm := b.lm
 	if b.observedTimeByOffset == nil {
@@ -165,9 +170,9 @@ func logicalTime(m EventTime) int64 {
 	return 2 * m.Seq
 }
 
-// trimRecordsBelow removes the records below the given offset from step s, so that the search need
-// not check them. It compares the removed records with the final log instead. If they differ, it
-// changes s so that s always fails.
+// trimRecordsBelow checks the records of step s that lie below offset `from`, and then removes them
+// from s, so that the linearizability search need not check them. It compares those records with
+// the final log. If they differ, it changes s so that s always fails.
 func (lm *appendLogMatcher) trimRecordsBelow(s *modelStep, from int64) {
 	switch {
 	case s.kind == stepAppend || s.offset >= from:
@@ -186,8 +191,9 @@ func (lm *appendLogMatcher) trimRecordsBelow(s *modelStep, from int64) {
 	s.offset, s.recordValues = s.offset+int64(len(below)), s.recordValues[len(below):]
 }
 
-// logState is a state of the Porcupine model: the batches appended so far in this window of the
-// history. It is an immutable linked list, newest first, so that states can share older batches.
+// logState is the partition's log as the Porcupine linearizability search sees it: the batches
+// appended so far in the current time window. It is an immutable linked list, newest first, so that
+// states can share older batches.
 type logState struct {
 	previous        *logState
 	endOffset       int64
@@ -195,8 +201,9 @@ type logState struct {
 	hash            uint64
 }
 
-// newPorcupineModel returns Porcupine's model of one window of the history, and a counter of the
-// steps tried. After stepsMax tries every step fails, which ends the search.
+// newPorcupineModel returns the partition model with which the Porcupine linearizability checker
+// searches one time window. It also returns a counter of the steps that the search has tried. After
+// stepsMax tries, the model rejects every step, which ends the search.
 func newPorcupineModel(win *historyWindow, stepsMax int) (*int, porcupine.Model) {
 	taken := new(int)
 	return taken, porcupine.Model{
@@ -227,8 +234,9 @@ func (t *logState) apply(s *modelStep) (bool, any) {
 // collisions.
 func mixHash(hash, v uint64) uint64 { return bits.RotateLeft64((hash^v)*0x9E3779B97F4A7C15, 29) }
 
-// contains reports whether the log holds the given values at offset. Records from before this
-// window of the history are skipped, because trimRecordsBelow has checked them.
+// contains reports whether the log holds the given values, starting at offset. It compares only the
+// records appended in the current time window. trimRecordsBelow has already checked the older
+// records.
 func (t *logState) contains(offset int64, values []uint64) bool {
 	for ; t.previous != nil && t.endOffset > offset; t = t.previous {
 		base := t.endOffset - int64(len(t.lastBatchValues))

@@ -2,12 +2,14 @@ package history
 
 import "slices"
 
-// historyMutations lists the violations to inject. apply returns false if the history has no
-// suitable operation.
+// historyMutations lists the consistency violations that the tests inject into correct histories.
+// An entry's apply function returns false if the history has no operation that it can change.
 var historyMutations = []struct {
-	name      string
-	rules     []string // Check must report one of these rules
-	checkOnly string   // why Porcupine cannot detect this violation; empty if it can
+	name  string
+	rules []string // Check must report one of these rules
+	// checkOnly explains why only Check, and not CheckWithPorcupine, can detect this violation. It
+	// is empty if both can.
+	checkOnly string
 	apply     func(m *historyMutator) bool
 }{
 	{"the log loses its end from an acknowledged batch on", []string{RuleLostRecord, RuleWrongOffset}, "", func(m *historyMutator) bool {
@@ -339,8 +341,8 @@ func (m *historyMutator) setProducer(o *storedBatchRange, p Producer) {
 	}
 }
 
-// lastBatchOffsetBefore returns the base offset of the last batch that was known to be stored when
-// op was called, or -1. A batch is known to be stored once any response proves it.
+// lastBatchOffsetBefore returns the base offset of the last batch that some response had shown to
+// be stored before op was called. It returns -1 if there is no such batch.
 func (m *historyMutator) lastBatchOffsetBefore(op *Op) int64 {
 	known := m.provenEndOffsetBefore(op.CallTime)
 	if known == 0 || m.lm.storedBatchByOffset[known-1] == noIndex {
@@ -360,7 +362,8 @@ func (m *historyMutator) firstBatchSentAfter(op *Op) *storedBatchRange {
 	return nil
 }
 
-// logStartBefore returns the highest log start returned before op's call.
+// logStartBefore returns the highest log start offset in any response that arrived before op was
+// called.
 func (m *historyMutator) logStartBefore(op *Op) int64 {
 	start := int64(0)
 	for i := range m.ops {

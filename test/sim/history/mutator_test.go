@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// historyMutator holds a correct history, into which a test injects one violation.
+// historyMutator injects one consistency violation into a correct history of client operations, so
+// that a test can verify that the checkers detect it.
 type historyMutator struct {
 	*History
 	lm  *appendLogMatcher
@@ -69,8 +70,8 @@ func (m *historyMutator) isAckedAndInLog(r OpRef, op *Op) bool {
 	return op.Kind == Append && op.Outcome == Done && op.Offset >= m.logStart && m.sentOnce(r)
 }
 
-// provenEndOffsetBefore returns the highest end offset that responses had proven before the given
-// time.
+// provenEndOffsetBefore returns the end offset that the log must have reached by the given time,
+// according to the responses received until then.
 func (m *historyMutator) provenEndOffsetBefore(at EventTime) int64 {
 	known := int64(0)
 	for i := range m.ops {

@@ -14,7 +14,7 @@ const (
 	Append     OpKind = iota // append a batch
 	GetOffsets               // get the linearizable log start and high watermark
 	Read                     // read from an offset on any replica, which may lag
-	ReadToEnd                // read from an offset to the linearizable end
+	ReadToEnd                // read from an offset to the current end of the log; linearizable
 )
 
 // Outcome is the result of an operation as its client knows it.
@@ -69,7 +69,8 @@ type Op struct {
 	valuesStart, valuesEnd int
 }
 
-// endOffset returns the offset after the last record that a Done operation covers.
+// endOffset returns the offset after the last record that a successful operation wrote or read. For
+// GetOffsets, it returns the high watermark.
 func (op *Op) endOffset() int64 {
 	if op.Kind == GetOffsets {
 		return op.HighWatermark
@@ -77,8 +78,8 @@ func (op *Op) endOffset() int64 {
 	return op.Offset + int64(op.valuesEnd-op.valuesStart)
 }
 
-// returnedExactEndOffset reports whether op has completed with a linearizable end offset of the
-// log.
+// returnedExactEndOffset reports whether op has succeeded and returned the log's current end
+// offset. A plain Read never does, because a lagging replica may serve it.
 func (op *Op) returnedExactEndOffset() bool {
 	return op.Outcome == Done && (op.Kind == GetOffsets || op.Kind == ReadToEnd)
 }

@@ -15,21 +15,23 @@ const (
 	defaultWindowResponses = 20
 	defaultSearchStepsMax  = 200_000
 	blockedStepsShownMax   = 6
-	// A window of the history normally ends when no operation is in flight. At the latest, it ends
-	// after windowResponsesFactorMax * PorcupineLimits.WindowResponsesMin responses.
+	// windowResponsesFactorMax caps the size of a time window that is checked as one unit, as a
+	// multiple of PorcupineLimits.WindowResponsesMin. A window normally ends earlier, at a moment
+	// when no operation is in flight.
 	windowResponsesFactorMax = 2
 )
 
 // PorcupineLimits bounds Porcupine's search. Zero values mean the defaults.
 type PorcupineLimits struct {
-	// WindowResponsesMin is the minimum number of responses per window (default 20). A window is
-	// the part of a history that one search covers. Once a window has that many responses, it ends
-	// as soon as no operation is in flight. It always ends at twice that many responses. The window
-	// size does not affect which violations are found.
+	// WindowResponsesMin is the minimum number of responses per window (default 20). The checker
+	// splits the recorded operations into time windows and searches each separately.
+	//
+	// After this many responses, a window ends as soon as no operation is in flight. After twice as
+	// many, it ends regardless. The window size does not affect which violations are found.
 	WindowResponsesMin int
-	// SearchStepsMax limits the steps tried per window of the history (default 200,000). A window
-	// that reaches the limit counts as undecided. The limit is in steps, not seconds, so that runs
-	// are repeatable.
+	// SearchStepsMax limits how many steps the search may try in one time window (default 200,000).
+	// If the search reaches the limit, it gives up and counts the window as undecided. The limit is
+	// in steps, not seconds, so that runs are repeatable.
 	//
 	// Windows have needed up to 3,000 steps with 8 concurrent operations, and up to 20,000 with 16.
 	// With 32, some stay undecided.
@@ -46,28 +48,30 @@ func (l PorcupineLimits) orDefaults() PorcupineLimits {
 	return l
 }
 
-// PorcupineStats holds the statistics of a Porcupine run, which searches the history one window at
-// a time. A window is undecided (not known to be correct) if its search reached the step limit.
+// PorcupineStats holds the statistics of one run of the Porcupine linearizability checker. The run
+// splits the history of client operations into time windows, and searches each window for a valid
+// order. A window is undecided if its search gave up at PorcupineLimits.SearchStepsMax.
 type PorcupineStats struct {
 	Windows            int // windows searched, including undecided ones
 	UndecidedWindows   int
-	Operations         int // total over all windows
+	Operations         int // operations in all windows together
 	PeakConcurrentOps  int // highest number of concurrent operations
 	MostStepsPerWindow int // most steps tried in one window
 	UnobservedRecords  int // truncated records that no client observed; they match any value
 	SkippedWindows     int // windows skipped after a violation
 }
 
-// CheckWithPorcupine searches for an order of the operations that explains all responses and
-// produces the final log. It includes appends without a response, but ignores producer sequences.
-// It returns nil, a *Violation with RuleLinearizability, or an error that wraps
-// ErrInvalidRecording.
+// CheckWithPorcupine checks linearizability with the Porcupine library. It searches for an order of
+// the operations that explains all responses and produces the final log. It includes appends
+// without a response, but ignores producer sequence numbers. It returns nil, a *Violation with
+// RuleLinearizability, or an error that wraps ErrInvalidRecording.
 //
-// To keep the search small, the history is cut into time windows that are checked separately. Each
-// boundary between two windows has a "stored end": the highest offset that responses had proven to
-// be stored by that time. An operation in flight at a boundary belongs to the earlier window only
-// if its offsets are below the stored end. The next window starts from the final log, cut off at
-// the stored end.
+// To keep the search small, it cuts the history into time windows and checks each separately:
+//   - Each boundary between two windows has a "stored end". That is the end offset that the log is
+//     known to have reached by then, according to the responses.
+//   - An operation in flight at a boundary belongs to the earlier window only if its offsets are
+//     below the stored end.
+//   - The later window starts from the final log, cut off at the stored end.
 //
 // The windows cause no false violations, because each window has all appends between its two stored
 // ends. They also hide no violations. If two operations in different windows contradict each other,
@@ -91,16 +95,20 @@ func CheckWithPorcupine(h *History, limits PorcupineLimits) (PorcupineStats, err
 	return stats, nil
 }
 
-// windowBoundary separates two windows of the history. Events have even logical times and
-// boundaries have odd ones, so a boundary always falls between two events.
+// windowBoundary is a point at which the history of operations is split into two time windows that
+// are checked separately. Calls and responses have even logical times and boundaries have odd ones,
+// so a boundary never coincides with a call or response.
 type windowBoundary struct {
-	logicalTime     int64
-	storedEndOffset int64 // highest offset known to be stored by then, rounded up to a batch end
+	logicalTime int64
+	// storedEndOffset is the end offset that the log is known to have reached at logicalTime,
+	// rounded up to the end of a batch.
+	storedEndOffset int64
 }
 
 const infiniteTime = math.MaxInt64
 
-// windowedChecker cuts a history into windows and runs Porcupine on each.
+// windowedChecker splits the recorded client operations into time windows, and runs the Porcupine
+// linearizability checker on each window.
 type windowedChecker struct{ lm *appendLogMatcher }
 
 func (ws *windowedChecker) findWindowBoundaries(responses int) []windowBoundary {
@@ -138,7 +146,9 @@ func (lm *appendLogMatcher) roundUpToBatchEnd(end int64) int64 {
 }
 
 type historyWindow struct {
-	startOffset, endOffset int64 // log end offsets known at the start and at the end of the window
+	// startOffset and endOffset are the end offsets that the log is known to have reached when the
+	// window begins and when it ends.
+	startOffset, endOffset int64
 	endTime                int64 // logical time at which the window ends
 	steps                  []modelStep
 }
@@ -169,9 +179,12 @@ func (ws *windowedChecker) buildWindows(responses int) []historyWindow {
 	return windows
 }
 
-// windowIndexOf returns the index of the time window that step s belongs to. Normally that is the
-// window in which s returned. s moves to an earlier window if, at the end of that window, s had
-// been called and its offset was known to be stored.
+// windowIndexOf returns the index of the time window in which step s is checked. cuts holds the
+// boundaries between the windows.
+//
+// A step normally belongs to the window in which it returned. It belongs to an earlier window if it
+// had already taken effect by then: it had been called, and the log was known to have reached
+// s.windowAssignmentOffset.
 func windowIndexOf(cuts []windowBoundary, s modelStep) int {
 	first := func(of func(c windowBoundary) bool) int {
 		return min(sort.Search(len(cuts), func(i int) bool { return of(cuts[i]) }), len(cuts)-1)
@@ -182,7 +195,8 @@ func windowIndexOf(cuts []windowBoundary, s modelStep) int {
 	return min(returned, max(called, within))
 }
 
-// checkWindowLinearizable runs Porcupine on one window.
+// checkWindowLinearizable runs the Porcupine linearizability checker on the operations of one time
+// window.
 func (ws *windowedChecker) checkWindowLinearizable(win *historyWindow, stepsMax int, stats *PorcupineStats) *Violation {
 	ops := make([]porcupine.Operation, len(win.steps))
 	for i := range win.steps {
@@ -242,7 +256,8 @@ func (ws *windowedChecker) describeFailure(win *historyWindow, partial [][][]int
 			end = win.steps[i].endOffset
 		}
 	}
-	first := int64(infiniteTime) // earliest return time among the steps not yet ordered
+	// first is the earliest return time of any step that the search could not order.
+	first := int64(infiniteTime)
 	for i, s := range win.steps {
 		if !ordered[i] {
 			first = min(first, s.returnTime)

@@ -8,9 +8,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// The controller delays all automatic moves while a node has been silent for at least
-// unreachableAfterTicks. After downAfterTicks of silence, the node counts as down, and the
-// controller balances the other nodes without it. An election timeout is ten ticks.
+// These thresholds count the ticks since the controller's node last received a message from another
+// node. An election timeout is ten ticks.
+//   - From unreachableAfterTicks, the other node is unreachable, and the controller starts no
+//     automatic replica moves.
+//   - From downAfterTicks, the other node is down, and the controller balances the remaining nodes
+//     without it.
 const (
 	unreachableAfterTicks = 15
 	downAfterTicks        = 100
@@ -24,7 +27,7 @@ type Checker struct {
 
 	controllers map[raftcore.NodeID]*controllerHistory
 
-	// These fields are derived from the committed commands.
+	// The following fields are derived from the committed metadata commands.
 	rebalancingEnabled    bool
 	hasRaftGroups         bool // true once any topic or the coordinators have been created
 	pinnedGroups          map[raftcore.GroupID]bool
@@ -45,30 +48,32 @@ type View struct {
 	Tick     int // number of ticks since the node started
 	Term     uint64
 	Metadata *metadata.State
+	// SilentTicks returns the number of ticks since this node last received a message from the
+	// given node.
+	SilentTicks func(raftcore.NodeID) int
 	// JustResumed is true if the node's process has just resumed from a pause. Its controller may
 	// then still act on the view of an earlier tick.
-	SilentTicks func(raftcore.NodeID) int
-	// JustResumed is true if the node has just resumed. Its controller may then act on earlier
-	// ticks.
 	JustResumed bool
 }
 
-// controllerHistory holds the latest View of one node's controller, and the tick at which the state
-// of any node in that View last changed.
+// controllerHistory holds what the Checker knows about one node's controller: its latest view of
+// the cluster, and the tick at which it last saw a node's state change.
 type controllerHistory struct {
 	View
 	nodes              []nodeState
 	nodesChangedAtTick int
 }
 
-// nodeState holds the properties of a node that must be stable before an automatic move.
+// nodeState holds the properties of a node that must stay unchanged for a while before the
+// controller may start an automatic replica move.
 type nodeState struct {
 	id, startNumber  uint64
 	rack             string
 	isDraining, down bool
 }
 
-// ObserveTick records the View of a node that leads the metadata group.
+// ObserveTick records how the cluster looks, at one tick, to a node that leads the metadata Raft
+// group.
 func (c *Checker) ObserveTick(leader raftcore.NodeID, v View) {
 	h := c.controllers[leader]
 	if h == nil || h.Term != v.Term {
@@ -117,9 +122,10 @@ func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (au
 }
 
 // checkMetadataVoters checks a proposed change to the voters of the metadata Raft group, and
-// reports whether the change is an automatic rebalancing move. The command does not state its
-// reason. The change therefore counts as automatic if it removes a voter although all voters are
-// healthy and their number is odd.
+// reports whether the change is an automatic rebalancing move.
+//
+// The proposal carries no reason, so checkMetadataVoters infers one. An odd number of healthy
+// voters needs no repair. A change that removes one of them must therefore come from rebalancing.
 func (c *Checker) checkMetadataVoters(h *controllerHistory, next []raftcore.NodeID) (automatic bool) {
 	target, recorded := h.Metadata.Target(raftcore.MetadataGroup)
 	l, current := newRackLayout(h.Metadata), target.Nodes()

@@ -40,7 +40,8 @@ func (c *Checker) applyAccepted(command *metav1.Command, version raftcore.Versio
 	case *metav1.Command_CreateTopic, *metav1.Command_CreateCoordinators:
 		c.hasRaftGroups = true
 	case *metav1.Command_RaiseVersion:
-		// The version raise turns rebalancing on only in an empty cluster.
+		// Raising the cluster version also turns rebalancing on, but only if the cluster has no
+		// topics or coordinators yet.
 		c.rebalancingEnabled = c.rebalancingEnabled || !c.hasRaftGroups
 	case *metav1.Command_SetTarget:
 		if version.Has(raftcore.FeatureRebalancing) {
@@ -94,9 +95,9 @@ func (c *Checker) applyMove(t *metav1.SetTarget) {
 // RunningMoveCount returns the number of automatic moves that have started and not ended.
 func (c *Checker) RunningMoveCount() int { return len(c.groupsInAutomaticMove) }
 
-// ProposalHandler is a callback that acts as a slog.Handler. It is called with each command that a
-// controller logs as proposed. The controller logs at the moment of its decision, so the product
-// needs no test hook.
+// ProposalHandler is a slog.Handler that calls itself, as a function, with each metadata command
+// that a controller logs as proposed. The controller logs a command at the moment when it decides
+// on it, so the simulator can observe decisions without a test hook in production code.
 type ProposalHandler func(*metav1.Command)
 
 // Enabled implements slog.Handler.

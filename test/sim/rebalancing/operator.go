@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Operator pauses and resumes rebalancing, unpins partitions and overrides automatic moves while
-// the cluster injects faults.
+// Operator simulates a human operator during fault injection. It pauses and resumes rebalancing,
+// overrides automatic replica moves, and unpins partitions (allows rebalancing to move them again).
 type Operator struct {
 	Cluster Cluster
 	Rand    *rand.Rand
@@ -26,8 +26,8 @@ func (o Operator) afterRandomDelay(d time.Duration, f func(*metadata.State)) {
 	})
 }
 
-// Start makes the operator act at random intervals until the faults stop. The operator turns
-// rebalancing on whenever it is off.
+// Start makes the operator act at random intervals until the faults stop. If rebalancing is off,
+// the operator turns it on. Otherwise it either turns rebalancing off or unpins partitions.
 func (o Operator) Start() {
 	o.afterRandomDelay(2*time.Second, func(meta *metadata.State) {
 		switch {
@@ -53,9 +53,9 @@ func (o Operator) SetRebalancing(enabled bool) {
 	o.Cluster.Propose(&metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}}})
 }
 
-// MaybeInterfere sometimes reacts to a proposed automatic move, as an operator might. It either
-// pauses rebalancing, or reassigns the same Raft group to random nodes. The reassignment does not
-// set the flag that supersedes a move in progress.
+// MaybeInterfere sometimes reacts to a proposed automatic replica move, as an operator might. It
+// either pauses rebalancing, or reassigns the same Raft group to random nodes. The reassignment is
+// an ordinary one, without the flag that forces it to replace a move in progress.
 func (o Operator) MaybeInterfere(automatic *metav1.SetTarget) {
 	if raftcore.GroupID(automatic.GetGroupId()) == raftcore.MetadataGroup || o.Rand.IntN(5) > 0 {
 		return

@@ -51,8 +51,9 @@ func (l rackLayout) dependsOnOneRack(voters []raftcore.NodeID) bool {
 	return len(voters)-fullest <= len(voters)/2
 }
 
-// canPickRackSafeVoters reports whether chosen can be extended with candidates to count voters that
-// keep a majority after the loss of any one rack.
+// canPickRackSafeVoters reports whether a set of `count` voters exists that keeps a majority after
+// the loss of any one rack. The set must contain all nodes in chosen, and take the rest from
+// candidates.
 func (l rackLayout) canPickRackSafeVoters(count int, chosen, candidates []raftcore.NodeID) bool {
 	if len(chosen) == count {
 		return !l.dependsOnOneRack(chosen)
@@ -73,8 +74,8 @@ func subtract(a, b []raftcore.NodeID) []raftcore.NodeID {
 // candidateMove is a possible move of one replica between two nodes.
 type candidateMove struct {
 	from, to raftcore.NodeID
-	// reducesRackDependence is true if the loss of one rack would cost the Raft group its majority,
-	// and the move spreads the replicas better over the racks.
+	// reducesRackDependence is true if the move reduces a risk: the Raft group would now lose its
+	// majority with one rack, and the move spreads its replicas better over the racks.
 	reducesRackDependence bool
 }
 
@@ -102,9 +103,14 @@ type DiskUsage struct {
 	ReplicaBytes map[raftcore.GroupID]uint64 // size of one replica
 }
 
-// These disk usages, as fractions of the disk size, decide when the checker expects a replica move.
-// They are the documented thresholds with a margin, because the controller's measurements can be
-// slightly out of date.
+// These thresholds decide when the checker expects the controller to move a replica. Each is a
+// fraction of the disk size:
+//   - A move that balances disk usage needs a source this full, and this large a gap between source
+//     and target.
+//   - A move that balances replica counts or racks needs a target that is at most this full.
+//
+// They differ from the documented thresholds by a margin, because the controller's measurements can
+// be slightly out of date.
 const (
 	diskMoveSourceUsageMin  = 0.72
 	diskMoveUsageGapMin     = 0.22

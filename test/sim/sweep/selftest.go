@@ -68,8 +68,9 @@ func selectMutations(all []planted.Bug, names string) (selected []planted.Bug, e
 	return selected, nil
 }
 
-// verifyUnmutatedSeedsPass checks that the seeds up to lastSeed pass when no mutation (deliberate
-// bug) is active. It then prints how many mutations the self-test has detected.
+// verifyUnmutatedSeedsPass is the last step of the simulator's self-test, which checks that the
+// simulator detects deliberate bugs (mutations). It checks that the seeds up to lastSeed pass when
+// no mutation is active, and then prints how many mutations were detected.
 func verifyUnmutatedSeedsPass(o Options, out io.Writer, binary string, bugCount int, seedsToDetect []uint64, lastSeed uint64) error {
 	clean := o
 	clean.WorkerBinary, clean.MutationName, clean.SeedCount = binary, "", lastSeed-o.FirstSeed+1

@@ -19,11 +19,11 @@ type Options struct {
 	FaultNames           []string      // names of the fault kinds, indexed like Result.FaultCounts
 }
 
-// Run runs a range of seeds in worker processes and reports progress periodically. It stops early
+// Run runs the simulations for a range of seeds and reports progress periodically. It stops early
 // after failedSeedsMax failures or when ctx is done.
 //
-// It needs processes because etcd/raft takes its timeouts from a global random source, so a process
-// can run only one simulation at a time.
+// Run uses worker processes, not goroutines. etcd/raft takes its timeouts from a global random
+// source, so one process can run only one deterministic simulation at a time.
 func Run(ctx context.Context, o Options, out, progress io.Writer) error {
 	began := time.Now()
 	lastProgress := began

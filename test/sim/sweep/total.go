@@ -19,11 +19,13 @@ type Result struct {
 	// FaultCounts is the number of injected faults, indexed by fault kind.
 	FaultCounts []uint64 `json:"Fired"`
 	// RecoveryTime is how long pending requests took to finish after a quorum was restored.
-	RecoveryTime     time.Duration `json:"Calm"`
-	PorcupineWindows int           `json:"Windows"` // history segments checked for linearizability
-	LogTruncations   uint64        `json:"Truncated"`
-	QuiesceCount     uint64        `json:"Quiet"` // times that a replica quiesced
-	Violation        string        `json:",omitempty"`
+	RecoveryTime time.Duration `json:"Calm"`
+	// Time windows that the linearizability checker searched.
+	PorcupineWindows int    `json:"Windows"`
+	LogTruncations   uint64 `json:"Truncated"`
+	// Number of times a replica went idle and stopped heartbeats.
+	QuiesceCount uint64 `json:"Quiet"`
+	Violation    string `json:",omitempty"`
 }
 
 // ResultTotals accumulates the results of many seeds.
@@ -38,8 +40,10 @@ type ResultTotals struct {
 	porcupineWindows   uint64
 	logTruncationCount uint64
 	quiesceCount       uint64 // times that a replica quiesced
-	traceDigest        uint64 // combined hash of all seeds' event traces, independent of order
-	failedResults      []Result
+	// traceDigest combines the hashes of all seeds' event traces. It does not depend on the order
+	// in which the seeds finish.
+	traceDigest   uint64
+	failedResults []Result
 }
 
 // NewResultTotals returns an empty ResultTotals for the seeds and fault kinds of o.

@@ -38,7 +38,7 @@ func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 	out := json.NewDecoder(bufio.NewReader(outPipe))
 	for s := range seeds {
 		limit := cmp.Or(o.SeedTimeout, SeedTimeoutDefault)
-		// Kill fails only if the worker has already exited.
+		// Ignore Kill's error, because Kill fails only if the worker has already exited.
 		watchdog := time.AfterFunc(limit, func() { _ = cmd.Process.Kill() })
 		r, err := runSeedOnWorker(in, out, s)
 		if !watchdog.Stop() {

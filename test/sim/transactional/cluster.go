@@ -11,7 +11,8 @@ type Cluster interface {
 	Now() time.Duration
 	// After schedules f. It never calls f directly.
 	After(d time.Duration, f func())
-	// Leader returns a node that claims to lead Raft group g, or nil. It may have been deposed.
+	// Leader returns a node that considers itself leader of Raft group g, or nil. That node may be
+	// a deposed leader.
 	Leader(g raftcore.GroupID) Node
 	// CoordinatorOf returns the Raft group that coordinates a transactional ID or a consumer group.
 	CoordinatorOf(id string) raftcore.GroupID
@@ -24,14 +25,16 @@ type Cluster interface {
 	Failf(invariant, format string, args ...any)
 }
 
-// Node is one run of a node's process, from a start to a crash. Values must be comparable.
+// Node is one lifetime of a node's process, from its start to its crash. Implementations must be
+// comparable, because Node is used as a map key.
 type Node interface {
 	IsRunning() bool
 	// Dispatch passes a message to the node's replica of Raft group g.
 	Dispatch(g raftcore.GroupID, msg any)
 }
 
-// Event is an occurrence that the simulator counts, to show that the checks are not vacuous.
+// Event is a kind of occurrence that the simulator counts, to show that simulations reach the cases
+// being checked.
 type Event int
 
 // The events that the simulator counts.

@@ -14,8 +14,9 @@ const (
 	requestTimeout      = 2 * time.Second
 	networkDelayMax     = 10 * time.Millisecond
 	lateRequestDelayMax = 1500 * time.Millisecond
-	// connectionResetDelayMax is how soon a client abandons a connection on which a request is
-	// stuck. It is short, so that the request often arrives during the client's next transaction.
+	// connectionResetDelayMax is the longest time that a client waits before it abandons a
+	// connection with a delayed request. It is short, so that the delayed request often arrives
+	// during the client's next transaction.
 	connectionResetDelayMax = 100 * time.Millisecond
 	backoffMax              = 100 * time.Millisecond
 )
@@ -93,7 +94,8 @@ func (c *client) connect(g raftcore.GroupID) *connection {
 	return c.connections[g]
 }
 
-// messageBuilder returns the actor message for one delivery of a request.
+// messageBuilder builds the message that carries a client request to a node's actor. It is called
+// each time the simulated network delivers the request.
 type messageBuilder[T any] func(conn transaction.Connection, reply func(T, error)) any
 
 // call sends one request to the leader of Raft group g. It calls done once, unless the client has

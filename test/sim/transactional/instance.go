@@ -22,7 +22,7 @@ type instance struct {
 	model           *Model
 	pipeline        *pipeline
 	number          int
-	transactionalID string // the transactional ID
+	transactionalID string
 	timeout         time.Duration
 	step            string // the current step, for failure messages
 
@@ -37,7 +37,8 @@ type instance struct {
 type membership struct {
 	memberID, instanceID string
 	generation           int32
-	isReplaced           bool // true once a later member has received its assignment
+	// True once a newer consumer has taken this consumer's place in the group.
+	isReplaced bool
 }
 
 func (in *instance) String() string {
@@ -64,7 +65,8 @@ func (in *instance) setStep(step string) {
 
 func (in *instance) isZombie() bool { return in != in.pipeline.newestInstance() }
 
-// exit ends the instance's simulated process. A new instance replaces it, unless it was a zombie.
+// exit ends the instance's simulated process. A new instance starts in its place, unless a newer
+// one has already replaced it.
 func (in *instance) exit() {
 	in.setStep("exit")
 	in.hasExited = true
@@ -91,8 +93,9 @@ func (in *instance) exitIfUnneeded() bool {
 	return in.hasExited
 }
 
-// maybeReplace sometimes starts a new instance while this one still runs, like a supervisor that
-// wrongly considers this instance dead.
+// maybeReplace sometimes starts a new instance of the client application while this instance still
+// runs. It imitates a supervisor that wrongly considers this instance dead. perMille is the chance,
+// out of 1,000.
 func (in *instance) maybeReplace(perMille int) {
 	if in.InjectsFaults() && !in.isZombie() && in.chance(perMille) {
 		in.workload.startInstance(in.pipeline)
@@ -137,8 +140,8 @@ func (in *instance) joinGroup() {
 	})
 }
 
-// syncGroup sends the SyncGroup request that completes m's join of the consumer group. On success,
-// it marks the earlier memberships as replaced.
+// syncGroup sends the SyncGroup request with which member m finishes joining its consumer group.
+// earlier lists the group's previous members. On success, syncGroup marks them as replaced.
 func (in *instance) syncGroup(m *membership, earlier []*membership) {
 	p := in.pipeline
 	callWithRetries(in.client, in.CoordinatorOf(p.name), func(_ transaction.Connection, reply func(coordinator.SyncResponse, error)) any {

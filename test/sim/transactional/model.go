@@ -50,13 +50,17 @@ type clientTransaction struct {
 	member                           *membership
 	firstInputOffset, endInputOffset int64
 	outputs                          []*record // one output record for each input record
-	initCountAtBegin                 int       // value of coordinatorView.initProducerCount when the transaction began
-	beganAfterFaults                 bool
-	isWriting                        bool // the producer is still waiting for acknowledgments of its writes
-	isCommitRequested                bool
+	// initCountAtBegin is the number of InitProducerId commands that the coordinator had accepted
+	// for the transactional ID when the transaction began.
+	initCountAtBegin  int
+	beganAfterFaults  bool
+	isWriting         bool // the producer is still waiting for acknowledgments of its writes
+	isCommitRequested bool
 
-	result         result
-	resultEvidence string // the first observation that showed the result
+	result result
+	// resultEvidence describes what first showed that the transaction had committed or aborted,
+	// such as a response or a marker.
+	resultEvidence string
 }
 
 func (m *Model) newTransaction(in *instance, inputs int64) *clientTransaction {
@@ -123,15 +127,17 @@ func (p *pipeline) committedInputOffset() (end int64) {
 	return end
 }
 
-// checkExactlyOnce checks that each input before the pipeline's final offset has one committed
-// output, and that no later input has any.
+// checkExactlyOnce checks the exactly-once guarantee for the consume-transform-produce application
+// p. finalOffset is its last committed input offset. Each input record below that offset must have
+// one committed output record, and no later input record may have any.
 func (m *Model) checkExactlyOnce(p *pipeline, finalOffset int64) {
 	all := slices.DeleteFunc(slices.Clone(p.transactions), func(t *clientTransaction) bool { return t.result != committed })
 	slices.SortStableFunc(all, func(a, b *clientTransaction) int { return cmp.Compare(a.firstInputOffset, b.firstInputOffset) })
 	next := int64(0)
 	for _, t := range all {
-		// A gap before t is allowed if an earlier transaction may have committed unnoticed. That
-		// happens if it wrote only to a topic that was deleted before the commit marker arrived.
+		// Input records before t may seem to have no output. That is allowed if the model may have
+		// missed the commit of their transaction. It misses a commit if the transaction wrote only
+		// to a topic that was deleted before the commit marker arrived.
 		if t.firstInputOffset < next || t.firstInputOffset > next && !p.mayHaveCommittedUnseen(next) {
 			m.cluster.Failf("an input does not have exactly one output", "%s: %s starts at input %d, but the transactions before it end at %d", p.name, t.name, t.firstInputOffset, next)
 		}
@@ -163,7 +169,7 @@ type coordinatorView struct {
 	timeout           time.Duration
 	operatorMayAbort  bool
 
-	openedInTerm uint64 // 0 unless a transaction is open
+	openedInTerm uint64 // Raft term in which the open transaction began; 0 if none is open
 	openedAt     time.Duration
 }
 
@@ -216,10 +222,11 @@ func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.Transactio
 		v.openedInTerm, v.openedAt = term, now
 	case c.GetForceAbort() != nil:
 		m.cluster.Count(ForciblyAborted)
-		// Fail if the transaction is aborted well before its timeout. The margin of a third allows
-		// for a leader with a fast clock. Skip the check if an operator may have requested the
-		// abort. Also skip it after a process pause, which delays ticks, and after a leader change,
-		// because a new leader only estimates the elapsed time.
+		// Fail if the coordinator aborts the transaction well before its timeout. The margin of one
+		// third allows for a leader with a fast clock. An early abort is legitimate in three cases:
+		//   - The leader has changed. A new leader only estimates the elapsed time.
+		//   - An operator may have requested the abort.
+		//   - A node's process was paused, which delays its ticks.
 		if age := now - v.openedAt; age < v.timeout*2/3 && term == v.openedInTerm && !v.operatorMayAbort && !m.cluster.AnyNodeWasPaused() {
 			m.cluster.Failf("a transaction times out early", "%s: after %v of %v", c.GetId(), age, v.timeout)
 		}
@@ -235,9 +242,9 @@ func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.Transactio
 	}
 }
 
-// checkEndMatchesDecision checks a command that ends a transaction in a partition or consumer
-// group. The transaction coordinator's committed log must already hold the same decision. The check
-// does nothing if c is nil or begins a transaction.
+// checkEndMatchesDecision checks that a partition or consumer group commits or aborts a transaction
+// only after the transaction coordinator has committed the same decision to its own log. It does
+// nothing unless command c ends a transaction.
 func (m *Model) checkEndMatchesDecision(c *coordinatorv1.ParticipantCommand) {
 	if c.GetResult() == transaction.NotEnded {
 		return

@@ -75,9 +75,9 @@ func (p *Partition) applyCommand(encoded []byte, isMarker bool) error {
 	if err := proto.Unmarshal(encoded, c); err != nil {
 		return err
 	}
-	// If a topic is deleted permanently, the coordinator writes no markers to it. A replica that is
-	// still running later aborts its open transaction as orphaned, even if the transaction has
-	// committed. Such an abort is therefore no evidence of the result.
+	// Ignore a misleading abort in a permanently deleted topic. The coordinator writes no markers
+	// to such a topic, so a replica that still runs eventually aborts the open transaction by
+	// itself (as "orphaned"). It does so even if the transaction has committed elsewhere.
 	showsResult := !p.IsDeleted || !c.GetOrphaned()
 	if showsResult {
 		p.model.checkEndMatchesDecision(c)
@@ -138,7 +138,8 @@ func (p *Partition) CheckOffsets(logStart, lastStable, highWatermark, deleteBefo
 	}
 }
 
-// CheckRead checks the result of partition.Read. The caller must check the chunk's offsets first.
+// CheckRead checks that chunk holds exactly the records that partition.Read should return for the
+// given offset and options. The caller must first pass the chunk's offsets to CheckOffsets.
 func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, chunk *partition.Chunk) error {
 	end := chunk.HighWatermark
 	if opts.CommittedOnly {

@@ -16,8 +16,8 @@ import (
 // This file holds the steps of one transaction: write the outputs, commit the offset, and end.
 
 const (
-	// inputsPerTransactionMax limits the size of a transaction, so that each partition can still
-	// deduplicate a retry of any of its batches.
+	// inputsPerTransactionMax limits the records in a transaction. A partition deduplicates only a
+	// producer's most recent batches, and all batches of a transaction must be among them.
 	inputsPerTransactionMax = 5
 	writeAttemptsMax        = 10
 )
@@ -40,9 +40,9 @@ func (in *instance) beginTransaction() {
 	in.addParticipants(groups, func() { in.writeOutputs(t, groups, recordsByGroup) })
 }
 
-// addParticipants registers the given Raft groups with the transaction's coordinator, like
-// AddPartitionsToTxn, and then calls next. Transaction protocol version 2 skips the request,
-// because the first write registers the Raft group.
+// addParticipants registers the given Raft groups with the transaction coordinator, like
+// AddPartitionsToTxn, and then calls next. With transaction protocol version 2, it sends no
+// request, because the transaction's first write to a Raft group registers that Raft group.
 func (in *instance) addParticipants(groups []raftcore.GroupID, next func()) {
 	if in.usesTransactionsV2 {
 		next()
@@ -60,9 +60,9 @@ func (in *instance) addParticipants(groups []raftcore.GroupID, next func()) {
 	})
 }
 
-// callWithLimitedRetries is like callWithRetries, but stops after the given number of
-// attempts. A request could otherwise repeat forever, because a topic in the transaction may have
-// been deleted. The function also checks that any rejection is justified.
+// callWithLimitedRetries is like callWithRetries, but stops after the given number of attempts.
+// Without the limit, a request to a deleted topic would repeat forever. The function also checks
+// that the producer is rejected only if its ID or epoch has been replaced.
 func callWithLimitedRetries(in *instance, g raftcore.GroupID, attempts int, build messageBuilder[struct{}], done func(error)) {
 	call(in.client, g, build, func(_ struct{}, err error) {
 		if in.model.checkRejection(in, err); err == nil || attempts == 1 || isProducerRejected(err) || isMemberRejected(err) {
@@ -157,7 +157,9 @@ func (in *instance) commitOffset(t *clientTransaction) {
 	g, writer, m := in.CoordinatorOf(in.pipeline.name), in.writer(), in.member
 	in.addParticipants([]raftcore.GroupID{g}, func() {
 		if in.pipeline.fencesByMembership {
-			in.maybeReplace(150) // the new instance's JoinGroup races with this offset commit
+			// Sometimes start a replacement instance now, so that its JoinGroup request races with
+			// this offset commit.
+			in.maybeReplace(150)
 		}
 		callWithLimitedRetries(in, g, writeAttemptsMax, func(conn transaction.Connection, reply func(struct{}, error)) any {
 			return &actors.TransactionalOffsetCommit{Writer: writer, Connection: conn, Request: &coordinator.OffsetCommitRequest{
@@ -167,7 +169,9 @@ func (in *instance) commitOffset(t *clientTransaction) {
 		}, func(err error) {
 			switch {
 			case isMemberRejected(err):
-				in.exitAsFenced() // the open transaction is left to time out
+				// The consumer group has rejected this member, so exit without aborting. The open
+				// transaction is left to time out.
+				in.exitAsFenced()
 			case err != nil:
 				in.abortWithNewEpoch(t)
 			case in.InjectsFaults() && in.chance(250):
@@ -193,10 +197,11 @@ func (in *instance) endTransaction(t *clientTransaction, wanted result) {
 		return &actors.TransactionRequest{Request: &attempt}
 	}, func(next transaction.Producer, err error) {
 		if err != nil {
-			// A rejection does not always prove an abort, because an earlier copy of this request
-			// may have committed t. The coordinator loses track of that commit when a producer
-			// calls InitProducerId. In transaction protocol version 1, it also does so when a
-			// delayed request opens a new transaction.
+			// The coordinator rejected the request, which normally means that t is aborted.
+			// However, an earlier delivery of this request may have committed t, and the
+			// coordinator may have forgotten that commit. It forgets when a producer calls
+			// InitProducerId. In transaction protocol version 1, it also forgets when a delayed
+			// request opens a new transaction.
 			mayBeForgotten := in.model.coordinatorView(in.transactionalID).initProducerCount > t.initCountAtBegin || !in.usesTransactionsV2 && errors.Is(err, transaction.ErrFenced)
 			if in.model.checkRejection(in, err); deliveries == 1 || !mayBeForgotten {
 				in.model.recordResult(t, aborted, "the response "+err.Error())

@@ -44,7 +44,9 @@ type pipeline struct {
 	instances          []*instance
 	memberships        []*membership
 	transactions       []*clientTransaction
-	isFinished         bool // a transaction that began after the faults has committed
+	// isFinished is true once the application has committed a transaction that began after fault
+	// injection stopped.
+	isFinished bool
 }
 
 func (p *pipeline) newestInstance() *instance { return p.instances[len(p.instances)-1] }
@@ -121,8 +123,8 @@ func (w *Workload) encodeBatch(p recordbatch.Producer, records []*record) []byte
 	return payload
 }
 
-// proposeReply receives the partition's decision on a proposed batch, or an error if there is no
-// decision.
+// proposeReply receives the result of proposing a batch: whether the partition accepted or rejected
+// it, or an error.
 type proposeReply func(raftcore.Verdict, error)
 
 // Proposed implements actors.ProposeReply.
@@ -174,9 +176,12 @@ func (w *Workload) DescribeUnansweredRequest() string {
 	return ""
 }
 
-// CheckOutputsAndLeave starts to check that each consumed input has exactly one output, and then
-// removes the members from the consumer groups. All transactions must have ended. The returned
-// function reports whether this work has finished.
+// CheckOutputsAndLeave starts two asynchronous steps for each client application. The first checks
+// that each consumed input record has exactly one output record. The second removes the
+// application's consumer from its consumer group.
+//
+// All transactions must have ended before the call. The returned function reports whether both
+// steps have finished for all applications.
 func (w *Workload) CheckOutputsAndLeave() (isDone func() bool) {
 	left := len(w.pipelines)
 	for _, p := range w.pipelines {
