@@ -33,7 +33,8 @@ type consumer struct {
 	checker sequenceChecker
 }
 
-// createConsumers returns when the consumer group has assigned the partitions.
+// createConsumers creates a read_committed consumer and a member of a consumer group. It returns
+// once the member has been assigned its partitions.
 func (w *workload) createConsumers(ctx context.Context) (err error) {
 	if w.readCommittedConsumer, err = w.newConsumer(&w.ordersTopic, kgo.FetchIsolationLevel(kgo.ReadCommitted())); err != nil {
 		return err
@@ -43,7 +44,8 @@ func (w *workload) createConsumers(ctx context.Context) (err error) {
 	w.groupConsumer, err = w.newConsumer(&w.eventsTopic, kgo.ConsumerGroup(consumerGroup), kgo.AutoCommitInterval(offsetCommitInterval),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { closeAssigned() }),
 		kgo.AutoCommitCallback(func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
-			// The client cancels a periodic commit when the final commit replaces it.
+			// Ignore context.Canceled: the client cancels a periodic offset commit when it makes
+			// its final commit.
 			if err := offsetCommitError(resp, err); err != nil && !errors.Is(err, context.Canceled) {
 				w.fail(fmt.Errorf("committing offsets: %w", err))
 			}
@@ -117,8 +119,9 @@ func (w *workload) awaitConsumers(ctx context.Context) error {
 	return nil
 }
 
-// verifyFinalState compares what the producers wrote with what the consumers read, the committed
-// offsets and the compacted topic. The producers and consumers must have finished.
+// verifyFinalState checks three things against what the producers wrote: the records that the
+// consumers read, the consumer group's committed offsets, and the contents of the compacted topic.
+// The producers and consumers must have finished.
 func (w *workload) verifyFinalState(ctx context.Context) (err error) {
 	for _, p := range w.producers {
 		for _, c := range []*consumer{w.groupConsumer, w.readCommittedConsumer} {
@@ -188,7 +191,8 @@ func (w *workload) verifyKeys(ctx context.Context) error {
 	return versions.compare(w.keys.versions)
 }
 
-// listOffsets returns the earliestTimestamp or the latestTimestamp of each partition.
+// listOffsets returns one offset for each partition of t. It is the log start offset if timestamp
+// is earliestTimestamp, and the log end offset if timestamp is latestTimestamp.
 func (w *workload) listOffsets(ctx context.Context, t *topic, timestamp int64) ([]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: t.name}}

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// Bucket i holds latencies of up to bucketGrowth^i microseconds. The last one ends after an hour.
+	// Bucket i holds latencies of up to bucketGrowth^i microseconds. The last bucket ends at about
+	// one hour.
 	bucketGrowth = 1.01
 	bucketCount  = 2220
 )
@@ -53,7 +54,7 @@ func (r *latencyRecorder) record(latency time.Duration) {
 	r.window[min(bucket, bucketCount-1)]++
 }
 
-// takeWindow returns the latencies since the previous call.
+// takeWindow returns the latencies recorded since the previous call, and starts a new histogram.
 func (r *latencyRecorder) takeWindow() *histogram {
 	r.mu.Lock()
 	defer r.mu.Unlock()

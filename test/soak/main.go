@@ -17,17 +17,19 @@ import (
 const (
 	recordsPerSecondMin = 100
 	recordsPerSecondMax = 10_000_000
-	// steadySamplesMin is the fewest samples that a run must take after the warm-up. Each third of
-	// the samples then spans more than the 10 s between two deletions by retention.
+	// steadySamplesMin is the fewest samples that a run must take after the warm-up. The summary
+	// compares the first and last third of the samples, and each third must include a deletion by
+	// retention. Retention runs every 10 s, and a third of this many samples spans more than that.
 	steadySamplesMin = 12
-	// warmupMin is the shortest allowed warm-up. The retention size is proportional to the warm-up,
-	// and must hold enough records for a consumer that lags by a few seconds.
+	// warmupMin is the shortest allowed warm-up. The topics' retention size is proportional to the
+	// warm-up. With a shorter warm-up, retention could delete records that a consumer with a few
+	// seconds of lag has not read.
 	warmupMin = 30 * time.Second
 	// retainedBytesMax caps the retention size, so that the three nodes stay well below
 	// diskBytesMax at any produce rate.
 	retainedBytesMax = 2 << 30
-	// retentionFillsPerWarmup is the amount of data that the warm-up writes, as a multiple of the
-	// retention size.
+	// retentionFillsPerWarmup determines the retention size. The size is chosen so that the warm-up
+	// writes this many times as much data.
 	retentionFillsPerWarmup = 5
 
 	peakWarmup        = 5 * time.Second

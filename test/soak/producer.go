@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// linger and recordsPerPartitionVisit imitate the Java producer's defaults: it waits for 5 ms,
-	// and moves to another partition after 16 KiB.
+	// linger and recordsPerPartitionVisit imitate the Java producer's defaults. That producer waits
+	// up to 5 ms to fill a batch, and moves to another partition after 16 KiB of records.
 	linger                   = 5 * time.Millisecond
 	recordsPerPartitionVisit = 16
 
@@ -21,15 +21,18 @@ const (
 	transactionsPerAbort = 10
 )
 
-// producer writes an equal part of one topic's records.
+// producer is one of several Kafka clients that write to a topic. Each writes the same fraction of
+// the topic's records.
 type producer struct {
 	workload *workload
 	topic    *topic
 	client   *kgo.Client
 	index    int // position among the topic's producers
 
-	sentRecords   int64
-	nextSequences []uint64 // by partition; aborted records do not advance them
+	sentRecords int64
+	// nextSequences holds the sequence number of the next record value, by partition. Records of
+	// aborted transactions do not advance it.
+	nextSequences []uint64
 }
 
 func (w *workload) createProducers(ctx context.Context) error {
@@ -114,9 +117,9 @@ func (p *producer) nextRecord(aborted bool) *kgo.Record {
 	return &kgo.Record{Partition: int32(partition), Value: value}
 }
 
-// send produces a record. The record was scheduled for the time at which workload.recordsDue
-// reaches the count dueAt. Its latency is measured from that time, so it includes any time for
-// which this producer was blocked.
+// send produces a record and measures its latency. dueAt is the record's position in the workload's
+// fixed-rate schedule: the record is due dueAt/rate seconds after the start. The latency counts
+// from that due time, so it includes any time for which this producer was blocked.
 func (p *producer) send(ctx context.Context, record *kgo.Record, dueAt float64) {
 	w, latencies := p.workload, &p.workload.latencies
 	if p.topic == &w.ordersTopic {

@@ -14,7 +14,8 @@ const (
 	valueBytes  = 1024
 	headerBytes = 10
 	keyBytes    = 4
-	// fillerVariants is the number of different byte strings that follow a value's header.
+	// fillerVariants is the number of different byte strings that pad a record value after its
+	// header.
 	fillerVariants = 4096
 )
 
@@ -27,7 +28,9 @@ var filler = func() []byte {
 
 // payload is the content of a record's value.
 type payload struct {
-	sequence uint64 // counts per producer and partition; in the compacted topic, per key
+	// sequence numbers the records of one producer in one partition. In the compacted topic, it
+	// numbers the records of one key.
+	sequence uint64
 	producer uint8
 	aborted  bool // the producer will abort the record's transaction
 }
@@ -56,7 +59,8 @@ func decodePayload(value []byte) (payload, error) {
 	return p, nil
 }
 
-// sequenceChecker holds the next expected sequence number, by producer and then by partition.
+// sequenceChecker checks that records arrive in order. It holds the next expected sequence number,
+// indexed by producer and then by partition.
 type sequenceChecker [][]uint64
 
 func newSequenceChecker(producers, partitions int) sequenceChecker {
@@ -110,7 +114,8 @@ func (v keyVersions) add(r *kgo.Record) error {
 	return nil
 }
 
-// compare returns an error for the first key whose version differs from the written one.
+// compare checks that each key has the same version in v as in written. It returns an error for the
+// first key that differs.
 func (v keyVersions) compare(written keyVersions) error {
 	for key, version := range written {
 		if v[key] != version {

@@ -35,7 +35,7 @@ const (
 	p50Millis
 	p99Millis
 	transactionalP99Millis
-	// These columns hold the highest value of any node.
+	// Each of these columns holds the maximum over all nodes.
 	memoryMiB
 	diskMiB
 	goroutines
@@ -43,7 +43,7 @@ const (
 	// These columns hold the lag of the two consumers, in records.
 	groupLag
 	readCommittedLag
-	// These columns are totals of all nodes since their start.
+	// These columns are cumulative counters, summed over the whole cluster.
 	acknowledgedRecords
 	cpuSeconds
 	electionsWon

@@ -126,7 +126,8 @@ multiraft_transactions_ended_total{result="aborted_by_operator"} 5
 	}
 }
 
-// steadySamples returns nine samples, three for each third of a run, at a constant 1,000 records/s.
+// steadySamples returns nine samples of a run at a constant 1,000 records/s. The summary compares
+// thirds of a run, so each third has three samples.
 func steadySamples() []sample {
 	samples := make([]sample, 9)
 	for i := range samples {
@@ -147,7 +148,7 @@ func TestSummaryAppliesRules(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		column   column
-		from, to int // the samples in [from, to) are set to value
+		from, to int // the test sets the column to value in the samples [from, to)
 		value    float64
 		want     string
 	}{

@@ -13,10 +13,12 @@ import (
 // achievedRateFractionMin is the share of the target rate that the cluster must acknowledge.
 const achievedRateFractionMin = 0.98
 
-// growthLimits check that a metric does not grow after the warm-up. Each rule limits the ratio of
-// the metric in the last third of the samples to the metric in the first third, for the median and
-// for the maximum. A limit of 0 means that the ratio is only reported, because a single slow fsync
-// can determine such a maximum.
+// growthLimits lists the metrics that must not grow after the warm-up. A metric's growth is a
+// ratio: its value in the last third of the samples, divided by its value in the first third. Each
+// entry limits the growth of the median and the growth of the maximum.
+//
+// A limit of 0 means that the ratio is reported but not enforced. That suits maximums that a single
+// slow fsync can determine.
 var growthLimits = []struct {
 	name                            string
 	column                          column
@@ -51,9 +53,9 @@ type summary struct {
 	unmetRequirements     []string // names of the requirements that are not met
 }
 
-// summarize returns Markdown tables for the samples taken after the warm-up, and an error that
-// names any failed requirements. It compares the first third of the samples with the last third,
-// and needs at least two samples in each.
+// summarize checks that resource use and latency stay flat after the warm-up. It compares the first
+// third of the samples with the last third, and needs at least two samples in each. It returns the
+// comparison as Markdown tables, and an error that names any unmet requirements.
 func summarize(steady []sample, targetRate float64) (string, error) {
 	third := len(steady) / 3
 	s := summary{firstThird: steady[:third], lastThird: steady[len(steady)-third:]}

@@ -15,11 +15,12 @@ import (
 
 const (
 	compactedKeyCount = 30_000
-	// uncompactedHeadBytes is how many of a partition's newest bytes compaction skips, like Kafka's
-	// active segment. It is below the default, so that compaction starts within seconds.
+	// uncompactedHeadBytes is the amount of a partition's newest data that compaction skips, as
+	// Kafka skips the active segment. It is below the default, so that compaction starts within
+	// seconds.
 	uncompactedHeadBytes = 4 << 20
-	// peakInFlightRecordsMax limits how many records the producers may send ahead of the slowest
-	// topic while the peak throughput is measured.
+	// peakInFlightRecordsMax limits the producers while the soak test measures peak throughput.
+	// They may send at most this many records beyond what the slowest topic's progress allows.
 	peakInFlightRecordsMax = 40_000
 	// setupAndVerifyTimeMax limits the time for the setup and the final verification together.
 	setupAndVerifyTimeMax = 3 * time.Minute
@@ -32,7 +33,8 @@ type topic struct {
 	producers      int
 	recordFraction float64 // this topic's fraction of all produced records
 
-	// These fields count records.
+	// These fields count the records that were acknowledged, were in aborted transactions, and were
+	// consumed.
 	acknowledged, aborted, consumed atomic.Int64
 }
 
@@ -46,8 +48,8 @@ type workloadConfig struct {
 	name, binDir  string
 	duration      time.Duration
 	rate          float64       // records per second; 0 runs as fast as the cluster allows
-	retainedBytes float64       // retention keeps each topic's share of this size
-	compactionLag time.Duration // total retention.bytes, split among the topics by their traffic
+	retainedBytes float64       // total retention.bytes, split among the topics by their traffic
+	compactionLag time.Duration // max.compaction.lag.ms of the compacted topic
 }
 
 // workload is a cluster together with its topics and clients.
@@ -63,11 +65,11 @@ type workload struct {
 	keys                                 *keyWriter
 
 	start    time.Time
-	stopping atomic.Bool             // set when the producers must finish
+	stopping atomic.Bool             // set to make the producers finish
 	fail     context.CancelCauseFunc // ends the run with the first error that it receives
 
-	// Transactional records have their own latency recorder. They also wait for the previous
-	// transaction to end, so they would dominate a shared p99.
+	// Transactional records have a separate latency recorder. Their latency includes the wait for
+	// the previous transaction to end, so they would dominate a combined p99.
 	latencies, transactionalLatencies latencyRecorder
 }
 
@@ -130,9 +132,10 @@ func (w *workload) run(ctx context.Context, observe func(context.Context, *workl
 	return context.Cause(ctx)
 }
 
-// connect returns a client that is closed at the end of the run.
+// connect returns a Kafka client that is closed at the end of the soak test.
 func (w *workload) connect(opts ...kgo.Opt) (*kgo.Client, error) {
-	// By default, franz-go waits for up to 5 s before it looks up a new leader.
+	// Lower MetadataMinAge, because by default franz-go waits for up to 5 s before it looks up a
+	// new leader.
 	client, err := w.cluster.Connect(append(opts, kgo.MetadataMinAge(100*time.Millisecond))...)
 	if err == nil {
 		w.clients = append(w.clients, client)
@@ -162,9 +165,10 @@ func (w *workload) acknowledgedRecordCount() int64 {
 	return w.eventsTopic.acknowledged.Load() + w.stateTopic.acknowledged.Load() + w.ordersTopic.acknowledged.Load()
 }
 
-// recordsDue returns how many records all producers together should have sent by now. While the
-// peak rate is measured, there is no fixed rate, and the slowest topic sets the pace. The topics
-// then keep the same proportions as at a fixed rate, and the consumers can keep up.
+// recordsDue returns how many records all producers together should have sent by now.
+//
+// A run that measures peak throughput has no fixed rate. The count then follows the progress of the
+// slowest topic. That keeps the topics in their usual proportions, and lets the consumers keep up.
 func (w *workload) recordsDue() float64 {
 	if w.rate > 0 {
 		return time.Since(w.start).Seconds() * w.rate
