@@ -19,9 +19,9 @@ import (
 
 const sampleConfigFileName = "multiraftd.yaml"
 
-// loopbackCluster runs the cluster from "Three machines with systemd" in docs/deploy.md as
-// processes on loopback. Each process uses the sample configuration, edited by the command on that
-// page.
+// loopbackCluster runs the cluster from "Three machines with systemd" in docs/deploy.md as local
+// processes. Each process uses the sample configuration file, adapted with the shell command that
+// docs/deploy.md gives.
 type loopbackCluster struct {
 	binDir, dir string
 	basePort    int // client port of the first machine
@@ -54,8 +54,9 @@ func (m *loopbackCluster) machineDir(i int) string {
 	return filepath.Join(m.dir, fmt.Sprint("machine-", i))
 }
 
-// addr returns the loopback address that machine i uses in place of the given port of the sample
-// configuration (7071, 7081 or 7091).
+// addr returns the loopback address on which node i listens. The sample configuration uses the same
+// three ports on every machine (7071, 7081 and 7091). All nodes share one host here, so addr maps
+// each of those ports to a different port per node.
 func (m *loopbackCluster) addr(i int, port string) string {
 	return fmt.Sprintf("127.0.0.1:%d", m.basePort+3*(i-1)+strings.Index("789", port[2:3]))
 }

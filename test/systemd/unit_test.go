@@ -24,8 +24,8 @@ const (
 	unitDaemonPath = "/usr/local/bin/multiraftd" // the daemon's path in the unit
 )
 
-// requireTools skips the test unless it runs under `make test-deploy`. If it does, a missing tool
-// fails the test.
+// requireTools skips the test unless it runs under `make test-deploy`. Under that target, it fails
+// the test if one of the tools is not installed.
 func requireTools(t *testing.T, tools ...string) {
 	t.Helper()
 	if os.Getenv("TEST_DEPLOY") == "" {

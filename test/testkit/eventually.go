@@ -12,8 +12,9 @@ const (
 	pollIntervalMax = 50 * time.Millisecond
 )
 
-// Condition reports success by returning true or nil. An error describes the current state, and the
-// last one is printed if the wait fails.
+// Condition is a function that Eventually polls. It reports success by returning true or a nil
+// error. A non-nil error describes the current state, and the last one is printed if the wait times
+// out.
 type Condition interface{ func() bool | func() error }
 
 // WaitTimeout is an option of Eventually that sets its time limit, in place of the default Timeout.
@@ -34,7 +35,8 @@ func Eventually[C Condition](t testing.TB, what string, cond C, within ...WaitTi
 		timeout = time.Duration(w)
 	}
 	for start := time.Now(); ; {
-		// Measure before the check, so that the last check starts after the deadline.
+		// Read the clock before evaluating cond. The test then fails only if cond is false in an
+		// evaluation that began after the deadline.
 		waited := time.Since(start)
 		err := evalCondition(cond)
 		if err == nil {

@@ -1,6 +1,7 @@
 // Package nodes starts clusters of real nodes in the test's process.
 //
-// Each node has reserved loopback addresses for all four protocols, an in-memory store and the
-// production election timeout of 1 s. A shorter timeout makes leaders change on a busy machine. A
-// test that is about the disk passes WithDiskStore; any other setting is changed with an Option.
+// Each node has an in-memory store and a reserved loopback address for each of its four listeners.
+// It uses the production election timeout of 1 s, because a shorter one causes spurious elections
+// on a busy machine. Pass WithDiskStore to store data on disk, or an Option to change any other
+// setting.
 package nodes

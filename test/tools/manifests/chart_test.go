@@ -116,7 +116,8 @@ func TestChartRendersOptionalObjects(t *testing.T) {
 	}
 }
 
-// A changed setting must restart the pods, and scaling up must not.
+// Changing a node setting in the chart's values must restart the pods. Adding pods must not restart
+// the existing ones.
 func TestChartRestartsPodsOnlyWhenNeeded(t *testing.T) {
 	podTemplate := func(value string) string {
 		return renderChart(t, "log", chartDir, "--set", value).statefulSets[0].Spec.Template.String()

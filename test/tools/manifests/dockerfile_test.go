@@ -160,7 +160,8 @@ func copyFile(from, to string) error {
 	return os.WriteFile(to, data, info.Mode().Perm())
 }
 
-// buildImageRoot executes the Dockerfile and returns the image's root directory and environment.
+// buildImageRoot executes the Dockerfile and returns the image's root directory and environment
+// variables.
 func buildImageRoot(t *testing.T) (dir string, env []string) {
 	t.Helper()
 	build, image := parseDockerfileStages(t)
@@ -182,7 +183,9 @@ func buildImageRoot(t *testing.T) (dir string, env []string) {
 		}
 		for _, src := range c.SourcePaths {
 			from := filepath.Join(o.root, src)
-			if !strings.HasPrefix(src, "/out/") { // files of the base image are taken from the host
+			if !strings.HasPrefix(src, "/out/") {
+				// The build stage writes to /out/. Any other path belongs to the base image, which
+				// this test does not have, so the host's file stands in for it.
 				from = src
 			}
 			info, err := os.Stat(from)
@@ -286,8 +289,8 @@ func freeDevBasePort(t *testing.T) int {
 	return 0
 }
 
-// freeAddrs returns n free loopback addresses below the ephemeral port range (see
-// test/localcluster).
+// freeAddrs returns n free loopback addresses. Their ports are below the ephemeral port range, so
+// that outgoing connections cannot take them.
 func freeAddrs(t *testing.T, n int) (addrs []string) {
 	t.Helper()
 	for tries := 0; len(addrs) < n; tries++ {

@@ -81,8 +81,8 @@ func (c *manifestObjects) decodeObject(doc []byte) error {
 	return fmt.Errorf("no type for %+v", kind.TypeMeta)
 }
 
-// decodeAndAppend decodes as the API server does: field names are case-sensitive, and a number or
-// boolean is not converted to a string.
+// decodeAndAppend decodes one Kubernetes object and appends it to all. It is as strict as the API
+// server: field names are case-sensitive, and a number or boolean is not converted to a string.
 func decodeAndAppend[T any](doc []byte, all *[]*T) error {
 	v := new(T)
 	*all = append(*all, v)
@@ -145,7 +145,8 @@ func TestManifestsMatchKubernetesSchema(t *testing.T) {
 	}
 }
 
-// Kubernetes rejects a change to these fields, so they must stay as in the first release.
+// Kubernetes rejects changes to some fields of a StatefulSet, such as its selector and volume claim
+// templates. Those fields must keep the values of the first release.
 func TestManifestsKeepImmutableFields(t *testing.T) {
 	set := loadManifests(t).statefulSets[0]
 	want := appsv1.StatefulSetSpec{}
@@ -177,7 +178,8 @@ func parseSelector(t *testing.T, s *metav1.LabelSelector) labels.Selector {
 	return sel
 }
 
-// check verifies that the objects' references resolve, and that a rollout is safe.
+// check verifies that the Kubernetes objects refer only to objects that exist, and that a rolling
+// update of the pods is safe.
 func (c *manifestObjects) check(t *testing.T) {
 	t.Helper()
 	// The nodes must be in one StatefulSet, because Kubernetes would restart the pods of several
@@ -257,7 +259,7 @@ func checkNamedPortExists(t *testing.T, ports map[string]bool, p intstr.IntOrStr
 	}
 }
 
-// flagValue returns the value of one of the nodes' flags.
+// flagValue returns the value of a command-line flag of the StatefulSet's first container.
 func flagValue(set *appsv1.StatefulSet, flag string) string {
 	for _, arg := range set.Spec.Template.Spec.Containers[0].Args {
 		if value, ok := strings.CutPrefix(arg, flag+"="); ok {
@@ -285,7 +287,8 @@ func (c *manifestObjects) checkShutdown(t *testing.T, set *appsv1.StatefulSet) {
 	pod := set.Spec.Template.Spec
 	wait, err := time.ParseDuration(flagValue(set, "--shutdown-wait"))
 	must(t, err)
-	// docs/configuration.md asks for 30 seconds beyond --shutdown-wait.
+	// The pod's grace period must cover the preStop sleep, --shutdown-wait, and the 30 further
+	// seconds that docs/configuration.md asks for.
 	if grace := *pod.TerminationGracePeriodSeconds; grace < pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds+int64(wait.Seconds())+30 {
 		t.Errorf("a grace period of %d s is too short", grace)
 	}
@@ -297,7 +300,8 @@ func (c *manifestObjects) checkShutdown(t *testing.T, set *appsv1.StatefulSet) {
 	}
 }
 
-// checkPod verifies a pod's security settings, and that its mounts name its volumes or claims.
+// checkPod verifies a pod's security settings. It also verifies that each volume mount refers to a
+// volume of the pod or to one of the given persistent volume claims.
 func checkPod(t *testing.T, pod corev1.PodSpec, claims ...string) {
 	t.Helper()
 	for _, container := range slices.Concat(pod.InitContainers, pod.Containers) {

@@ -39,7 +39,8 @@ func runPowerCutRound(ctx context.Context, o options, s systemUnderTest) (got re
 	return runLoadAndCutPower(ctx, c, disk, layout.clientAddrs, o.loadDurationMax/2+rand.N(o.loadDurationMax/2))
 }
 
-// startDiskServer starts another instance of this program to serve the simulated disk.
+// startDiskServer starts a second process of this program. That process serves a file system that
+// can discard unsynced writes, to simulate a power cut.
 func startDiskServer(dir string) (*forgetful.Process, error) {
 	self, err := os.Executable()
 	if err != nil {

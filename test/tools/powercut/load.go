@@ -19,7 +19,7 @@ const (
 	valueBytes           = 100
 	inFlightRecordsMax   = 1000
 	retryDelay           = 200 * time.Millisecond
-	recordsMax           = 20_000_000 // per run
+	recordsMax           = 20_000_000 // limit for one power cut
 	sentinelRecordNumber = 1<<64 - 1  // record number that marks the end of a partition
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// imageBuilder builds the image. Its fields are the same for all platforms.
+// imageBuilder builds the container image. Its fields hold the settings that all platforms share.
 type imageBuilder struct {
 	version   string
 	timestamp time.Time // creation time of the image and all its files

@@ -20,7 +20,8 @@ var codecsByName = map[string]kgo.CompressionCodec{
 	"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 }
 
-// createAndFillTopic creates a topic that is compacted immediately, and writes the batches in input.
+// createAndFillTopic creates a compacted topic whose records are eligible for compaction
+// immediately. It then writes one batch for each line of input.
 func createAndFillTopic(seeds []string, topic string, input io.Reader) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...))
 	if err != nil {

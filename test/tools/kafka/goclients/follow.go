@@ -9,8 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// produceNumberedRecords appends about 100 records of 1 KiB per second to partition 0 until it is killed.
-// The keys count from 0. It prints each record's offset and key once the record is acknowledged.
+// produceNumberedRecords appends about 100 records of 1 KiB per second to partition 0 until the
+// process is killed. The keys count from 0. It prints each record's offset and key once the record
+// is acknowledged.
 func produceNumberedRecords(seeds []string, topic string) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MetadataMinAge(100*time.Millisecond))

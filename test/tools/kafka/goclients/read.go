@@ -11,18 +11,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// fetchWait is short because some clients wait for their last fetch when they close.
+// fetchWait is how long a broker may hold a fetch request. It is short because some clients wait
+// for their last fetch when they close.
 const fetchWait = 100 * time.Millisecond
 
-// readers holds, by client, a function that prints the records of partition 0 in [start, end).
+// readers maps the name of each Kafka client library to a function that uses that library to print
+// the records of partition 0 in [start, end).
 var readers = map[string]func(seeds []string, topic string, start, end int64) error{
 	"franz-go": readWithFranzGo, "sarama": readWithSarama, "kafka-go": readWithKafkaGo,
 }
 
 func printRecord(offset int64, key, value []byte) { fmt.Printf("%d %s %s\n", offset, key, value) }
 
-// readWithFranzGo also checks that compaction has kept each batch's codec. Otherwise the other
-// clients would not be tested with every codec.
+// readWithFranzGo prints the records of partition 0 in [start, end), using franz-go. It also checks
+// that compaction has kept each batch's compression codec. The tests of the other clients rely on
+// that to cover every codec.
 func readWithFranzGo(seeds []string, topic string, start, end int64) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(start)}}))

@@ -13,8 +13,8 @@ import (
 
 const transactionPartitions = 2
 
-// saramaTransactions runs the transactions that test/kafka/transactions.go describes. It logs to
-// standard error.
+// saramaTransactions uses the sarama client to run the sequence of transactions that
+// test/kafka/transactions.go describes. It logs to standard error.
 type saramaTransactions struct {
 	seeds  []string
 	topic  string // also the transactional ID and the consumer group
@@ -73,8 +73,9 @@ func (s saramaTransactions) produce() error {
 	})
 }
 
-// run runs one transaction. It writes value to each partition, adds offset as the consumer group's
-// committed offset unless it is 0, and calls end to commit or abort.
+// run runs one transaction. It writes value to each partition. If offset is not 0, it also commits
+// that offset for the consumer group within the transaction. It then calls end, which commits or
+// aborts.
 func (s saramaTransactions) run(p sarama.SyncProducer, value string, offset int64, end func() error) error {
 	err := p.BeginTxn()
 	for partition := int32(0); partition < transactionPartitions && err == nil; partition++ {

@@ -71,8 +71,9 @@ func (c *cluster) startReplicas(partition int, members map[uint64]dragonboat.Tar
 	return nil
 }
 
-// findLeader finds a partition's leader, checks it with one proposal, and appends it to c.leaders.
-// If leadership changes later, that host forwards proposals to the new leader.
+// findLeader finds the NodeHost that leads a partition, tests it with one proposal, and appends it
+// to c.leaders. The entry never needs an update, because a host that loses leadership forwards
+// proposals to the new leader.
 func (c *cluster) findLeader(ctx context.Context, partition int) error {
 	id := uint64(partition + 1)
 	leader, known, err := c.hosts[0].GetLeaderID(id)

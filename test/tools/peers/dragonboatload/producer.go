@@ -59,8 +59,8 @@ func (p *producer) Append(_ context.Context, partition int, sequence uint64, val
 	return nil
 }
 
-// propose proposes a record to its group's leader. It retries while dragonboat's queue is full, as
-// dragonboat's documentation recommends.
+// propose proposes a record to the leader of the partition's Raft group. It retries while
+// dragonboat's queue is full, as dragonboat's documentation recommends.
 func (p *producer) propose(partition int, value []byte) (*dragonboat.RequestState, error) {
 	for {
 		state, err := p.cluster.leaders[partition].Propose(p.cluster.sessions[partition], value, p.cluster.options.Timeout)
@@ -71,8 +71,8 @@ func (p *producer) propose(partition int, value []byte) (*dragonboat.RequestStat
 	}
 }
 
-// awaitResult waits until the leader has applied the record. A dropped proposal appended nothing
-// and is retried.
+// awaitResult waits until the leader has applied the record. If dragonboat drops the proposal, the
+// record was not appended, so awaitResult proposes it again.
 func (p *producer) awaitResult(partition int, pending proposal) error {
 	for {
 		r := <-pending.state.ResultC()

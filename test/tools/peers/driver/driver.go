@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// gcPercent is high, as in the mrbench benchmark tool. The load generator then uses more
-	// memory, but leaves more CPU for the servers.
+	// gcPercent is the GOGC value of the load generator, the same as in the mrbench benchmark tool.
+	// A high value uses more memory, but leaves more CPU for the servers.
 	gcPercent = 400
 	// linger is the longest time that a client appends to one partition before it moves to the
 	// next. The value is the default of the mrbench benchmark tool.
@@ -129,7 +129,7 @@ func run(ctx context.Context, o Options, open func(context.Context, Options) (Sy
 // InFlightRecords counts the records in flight.
 type InFlightRecords struct{ records sync.WaitGroup }
 
-// Add counts one more record. It must be called from the goroutine that calls Wait.
+// Add counts one more record as in flight. It must be called from the goroutine that calls Wait.
 func (f *InFlightRecords) Add() { f.records.Add(1) }
 
 // Done marks one record as completed.

@@ -16,7 +16,8 @@ import (
 // isReadMode reports whether the first argument selects read mode, which has its own flags.
 func isReadMode() bool { return len(os.Args) > 1 && os.Args[1] == "read" }
 
-// runReadMode runs read mode. It prints one line of JSON, or exits with status 1.
+// runReadMode implements the "read" subcommand, which measures reading the whole topic. It prints
+// the results as one line of JSON, or exits with status 1.
 func runReadMode() {
 	f := flag.NewFlagSet("read", flag.ExitOnError)
 	addrs := f.String("addr", "", "addresses, separated by commas")
@@ -34,7 +35,7 @@ func runReadMode() {
 	}
 }
 
-// readReport is the result of read mode. One MB is 10^6 bytes of record values.
+// readReport is the result of the "read" subcommand. One MB is 10^6 bytes of record values.
 type readReport struct {
 	Records     int64   `json:"records"`
 	RecordsPerS float64 `json:"records_per_s"`

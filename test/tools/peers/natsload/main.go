@@ -50,7 +50,8 @@ func openCluster(ctx context.Context, o driver.Options) (driver.System, error) {
 		if err != nil {
 			return nil, err
 		}
-		// A request sent before the servers have formed a cluster never gets a response.
+		// Wait until JetStream is ready on this server. Each probe needs a short timeout, because a
+		// request sent before the servers have formed a cluster never gets a response.
 		if err := driver.RetryUntilSuccess(ctx, func() error {
 			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()

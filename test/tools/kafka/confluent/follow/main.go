@@ -34,7 +34,9 @@ func follow(seeds, topic, rack string) error {
 			}
 			fmt.Println(int64(e.TopicPartition.Offset), string(e.Key))
 		case kafka.Error:
-			if e.Code() != kafka.ErrTransport { // librdkafka reports each lost connection, and reconnects
+			if e.Code() != kafka.ErrTransport {
+				// Ignore transport errors: librdkafka reports each lost connection, but reconnects
+				// by itself.
 				return e
 			}
 		}

@@ -5,13 +5,14 @@ package compose
 
 import "errors"
 
-// ExecError is the result of a command.
+// ExecError holds the error, if any, of a Docker Compose command.
 type ExecError struct{ Error error }
 
 // LocalDockerCompose is a stub that starts nothing.
 type LocalDockerCompose struct{}
 
-// NewLocalDockerCompose is called only if the tests are configured to start Kafka themselves.
+// NewLocalDockerCompose returns a stub. The Confluent client's tests call it only if they are
+// configured to start Kafka themselves.
 func NewLocalDockerCompose([]string, string) *LocalDockerCompose { return &LocalDockerCompose{} }
 
 // WithCommand ignores the command and returns c.
