@@ -16,25 +16,27 @@ const indexRowsPerScan = 32
 // ReadOptions holds the limits and options of one Read.
 type ReadOptions struct {
 	MaxBytes         int // approximate limit on batch bytes; the first batch is always returned
-	IndexRowsPerScan int // index rows to load per scan; 0 means 32
+	IndexRowsPerScan int // rows of the offset index to load at a time; 0 means 32
 	// WithAppendTimes replaces each batch's leader epoch with its append time in Unix seconds.
 	WithAppendTimes bool
 	// CommittedOnly stops at the last stable offset, and omits the batches of aborted transactions.
 	CommittedOnly bool
-	// WithMarkers includes transaction markers in the result. A read may skip offsets, such as
-	// aborted records, and find no batch to return. With this option it then returns a synthetic
-	// commit marker at the last skipped offset, so that a Kafka client advances.
+	// WithMarkers includes transaction markers in the result. It also handles a read that only
+	// skips offsets, such as aborted records. Such a read then returns a synthetic commit marker at
+	// the last skipped offset, so that a Kafka client moves past those offsets.
 	WithMarkers bool
 	// BeforeRead, if set, is called before Raft entries are read. It receives the approximate size
 	// of their batches.
 	BeforeRead func(bytes int)
-	// Prefetch, if set, is called with the range of the Raft entries that are read next. It is not
-	// called for a single entry, or for the end of the log, which is normally cached.
+	// Prefetch, if set, is called with the first and last index of the Raft entries that are about
+	// to be read. It is not called if only one entry is read, or if the read is at the end of the
+	// log, which is normally cached.
 	Prefetch func(first, last raftcore.Index) error
 }
 
-// RaftEntrySource returns the position and data of a Raft entry. It must read from the same
-// store.View as the offset index lookup. The caller owns the data and may modify it.
+// RaftEntrySource returns the log position and data of the Raft entry at index i. It must read from
+// the store.View that is passed along with it, so that the entries match the offset index. The
+// caller owns the data and may modify it.
 type RaftEntrySource func(i raftcore.Index) (raftcore.Position, []byte, error)
 
 // NewRaftEntrySource returns a RaftEntrySource that reads the entries of Raft group g from v.
@@ -46,7 +48,7 @@ func NewRaftEntrySource(v store.View, g raftcore.GroupID, generation uint64) Raf
 
 // Chunk is the result of a Read: consecutive record batches and the partition's bounds.
 type Chunk struct {
-	Batches [][]byte // with base offset and leader epoch set; owned by the caller
+	Batches [][]byte // record batches with base offset and leader epoch set; owned by the caller
 	// Next is the offset at which to continue. Batches holds every record from the requested offset
 	// up to Next that the options select. If a partition has transactions, Next can advance although
 	// there are no batches.
@@ -81,8 +83,8 @@ func Read(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset
 }
 
 // ReadStoredBatches is like Read, but also returns the header and append time of each batch. It
-// returns the rest of the last Raft entry even if that exceeds maxBytes, so that no entry is read
-// twice. It stops at the last stable offset, and includes markers and aborted batches.
+// stops at the last stable offset, and includes transaction markers and aborted batches. It may
+// exceed maxBytes to finish a Raft entry, so that the next call need not read that entry again.
 func ReadStoredBatches(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, maxBytes int) ([]StoredBatch, error) {
 	f := readResultBuilder{entrySource: src, bytesLeft: maxBytes, collectsStoredBatches: true}
 	if err := f.read(v, prefix, from, &ReadOptions{CommittedOnly: true}); err != nil {
@@ -179,27 +181,28 @@ type readResultBuilder struct {
 	result          Chunk
 	entrySource     RaftEntrySource
 	bytesLeft       int
-	withAppendTimes bool // put each batch's append time in its leader epoch field
+	withAppendTimes bool // put each batch's append time in its leader epoch field (see ReadOptions)
 	withMarkers     bool
 	endOffset       raftcore.Offset // batches from this offset on are not read
 	// Identifies aborted batches to skip; the zero value skips none.
 	abortedFilter          abortedBatchFilter
 	hasAdvanced            bool  // a batch was added or skipped
 	lastOmittedLeaderEpoch int32 // leader epoch of the last batch skipped as aborted or as a marker
-	byteLimitReached       bool  // a batch did not fit or is beyond endOffset, so no more are added
-	entryExceededLimit     bool  // the batches of a Raft entry did not fit, so no more entries are read
+	// No more batches are added: one did not fit, or the read reached endOffset.
+	byteLimitReached   bool
+	entryExceededLimit bool // the batches of a Raft entry did not fit, so no more entries are read
 
-	// collectsStoredBatches is set by callers that need StoredBatch values, such as
-	// ReadStoredBatches. Batches are then also added to storedBatches, and a Raft entry is added
-	// completely even if it exceeds the byte limit.
+	// collectsStoredBatches makes the read also return each batch with its header and append time,
+	// in storedBatches. Such a read always finishes a Raft entry, even beyond the byte limit.
 	collectsStoredBatches bool
 	storedBatches         []StoredBatch
 }
 
 func (f *readResultBuilder) isFull() bool { return f.byteLimitReached || f.entryExceededLimit }
 
-// addNextPack adds the batches of the next pack (Raft entry of compacted records) to the result. If
-// no pack is left, it advances the read to the first uncompacted offset.
+// addNextPack adds the next batches of the compacted part of the log to the result. Those batches
+// are stored in Raft entries called packs, and each call reads one. If no pack is left, it advances
+// the read to the first uncompacted offset.
 func (f *readResultBuilder) addNextPack(v store.View, prefix []byte, beforeRead func(int)) error {
 	p, found, err := FindPack(v, prefix, f.result.Next, nil)
 	if err != nil || !found {
@@ -219,10 +222,10 @@ func (f *readResultBuilder) addNextPack(v store.View, prefix []byte, beforeRead 
 	return err
 }
 
-// indexRowsWithinByteLimit returns the longest prefix of rows whose batches fit completely within
-// the read's byte limit. Each row describes one Raft entry. If the read has no batches yet, the
-// result has at least one row. An entry that fits only partly is left out, because the next read
-// would have to fetch it again.
+// indexRowsWithinByteLimit selects the Raft entries to read next. Each offset index row describes
+// one entry. The function returns the leading rows whose entries fit completely within the read's
+// byte limit. It leaves out an entry that fits only partly, because the next read would have to
+// load it again. If the read has no batches yet, it returns at least one row.
 func (f *readResultBuilder) indexRowsWithinByteLimit(rows []offsetIndexRow, b *partitionState, beforeRead func(int)) []offsetIndexRow {
 	bytes := 0
 	for i := range rows {
@@ -239,9 +242,9 @@ func (f *readResultBuilder) indexRowsWithinByteLimit(rows []offsetIndexRow, b *p
 	return rows
 }
 
-// batchBytesOfFirstRow returns the total size of the batches that the offset index row rows[0]
-// covers. It computes the size from the cumulative byte count of the next row. It therefore returns
-// 0 if the index has a next row but rows does not include it.
+// batchBytesOfFirstRow returns the total size of the batches in the Raft entry that rows[0]
+// describes. Offset index rows store cumulative sizes, so the calculation needs the following row
+// too. The result is 0 if that row exists in the index but is not in rows.
 func batchBytesOfFirstRow(rows []offsetIndexRow, b *partitionState) int {
 	end := rows[0].cumulativeBytesBefore
 	if len(rows) > 1 {
@@ -252,8 +255,8 @@ func batchBytesOfFirstRow(rows []offsetIndexRow, b *partitionState) int {
 	return int(max(end, rows[0].cumulativeBytesBefore) - rows[0].cumulativeBytesBefore)
 }
 
-// addBatchesOfIndexRow reads the Raft entry that the index row r points to, and adds its accepted
-// batches to the chunk.
+// addBatchesOfIndexRow reads the Raft entry that the offset index row r points to, and adds its
+// batches to the result. It skips batches that the state machine rejected, such as duplicates.
 func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 	if f.result.Next < r.firstOffset || f.result.Next >= r.endOffset() || r.endOffset() > f.result.HighWatermark {
 		return corruptErrorf("the offset index returned the wrong offset range, [%d, %d), for a read at offset %d", r.firstOffset, r.endOffset(), f.result.Next)
@@ -298,9 +301,9 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 	return nil
 }
 
-// addOrOmitBatch adds an uncompacted batch to the result. It skips the batch if it is aborted or
-// is a transaction marker and the read options exclude those. A skipped batch counts against the
-// byte limit, which bounds the work of a read.
+// addOrOmitBatch adds an uncompacted batch to the result. Depending on the read options, it skips
+// aborted batches and transaction markers. A skipped batch still counts against the byte limit, so
+// that a read does a bounded amount of work.
 func (f *readResultBuilder) addOrOmitBatch(b *StoredBatch) (err error) {
 	if f.byteLimitReached = b.BaseOffset() >= f.endOffset; f.byteLimitReached || b.EndOffset() <= f.result.Next {
 		return nil

@@ -7,10 +7,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// replacementMagic is the prefix of an encoded Replacement command. A client must not be able to
-// send a record batch that looks like this command. It cannot, because byte 16 of a record batch
-// (Kafka's magic byte) must be 2, and byte 16 of this prefix is not. The length is no protection
-// here: a Replacement can be longer than a batch header.
+// replacementMagic is the prefix of an encoded Replacement, the command that replaces records with
+// their compacted form. A client must not be able to forge this command by sending a record batch.
+// Byte 16 prevents that: it is 2 in every valid record batch (Kafka's magic byte), but not in this
+// prefix.
 const (
 	replacementMagic      = "mrreplace-records"
 	replacementVersion    = 1
@@ -28,9 +28,9 @@ const ReplacementOverheadMax = len(replacementMagic) + 1 + (replacementFieldCoun
 // A Replacement must be the only payload of its Raft entry, because that entry stays in the store
 // for as long as its batches are needed.
 type Replacement struct {
-	// Revision and LogStart are the partition's CompactionState.Revision and log start offset when
-	// the command was computed. If either has changed by the time it is applied, the command has no
-	// effect.
+	// Revision and LogStart detect a stale command. They hold the partition's compaction revision
+	// (CompactionState.Revision) and log start offset from when the command was computed. If either
+	// has changed by the time the command is applied, the command has no effect.
 	Revision uint64
 	LogStart raftcore.Offset
 
@@ -39,19 +39,22 @@ type Replacement struct {
 	From, To raftcore.Offset
 	Batches  PackBuilder
 
-	// Horizon, PurgedEnd and CleanEnd are new values for the CompactionState fields of the same
-	// names, which never decrease. A compaction run can take several commands, and CleanEnd is 0 in
-	// all but the last.
+	// Horizon, PurgedEnd and CleanEnd record how far log compaction has progressed. They update the
+	// CompactionState fields of the same names, which never decrease. One compaction run may need
+	// several Replacement commands; only the last one sets CleanEnd, and the others leave it 0.
 	Horizon, PurgedEnd, CleanEnd raftcore.Offset
 
-	// offsetIndexTruncation describes where the offset index (the uncompacted records) starts after
-	// the command is applied.
+	// offsetIndexTruncation removes the newly compacted records from the start of the offset index.
+	// That index covers only uncompacted records.
 	offsetIndexTruncation Truncation
 }
 
-// Encode returns r as the payload of a Raft entry. r must have been computed from the view v, and
-// appliedIndex is the applied index in v. s is the partition's Summary as it will be just before r
-// is applied. It must reflect any earlier Replacements that v does not include yet.
+// Encode returns r as the payload of a Raft entry.
+//
+//   - v is the store view from which r was computed, and appliedIndex is the applied index in that
+//     view.
+//   - s summarizes the partition as it will be just before r is applied. It must include the effect
+//     of earlier Replacement commands, even if v does not show them yet.
 func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.Index, s *Summary) ([]byte, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil {
@@ -59,9 +62,9 @@ func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.
 	}
 	r.Revision, r.LogStart = s.Revision, s.LogStart
 	r.offsetIndexTruncation = Truncation{To: max(r.To, s.RowsStart()), Bytes: b.totalBytesWritten, Discard: appliedIndex}
-	// If uncompacted records remain, the Raft log may be discarded only up to the entry before the
-	// first of them. The Raft index of a pack (an entry of compacted records) is no guide: a pack
-	// is appended after uncompacted entries with higher offsets.
+	// If uncompacted records remain, keep the Raft log from the entry that holds the first of them.
+	// The index of a Raft entry with compacted records cannot serve as that limit, because such an
+	// entry is appended after uncompacted entries with higher offsets.
 	if r.offsetIndexTruncation.To < b.highWatermark {
 		r.offsetIndexTruncation, err = b.newUncompactedTruncation(v, prefix, r.offsetIndexTruncation.To)
 	}
@@ -106,8 +109,9 @@ func decodeReplacement(payload []byte) (Replacement, bool) {
 	return r, !f.malformed
 }
 
-// applyReplacement applies the Replacement in the Raft entry at the given index. An inconsistent
-// command is Invalid on every replica and changes nothing.
+// applyReplacement applies a Replacement command, which replaces records with their compacted form.
+// The command is in the Raft entry at the given index. If it is inconsistent with the partition's
+// state, every replica reports it as Invalid and changes nothing.
 func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, writes *store.Batch) raftcore.Outcome {
 	r, ok := decodeReplacement(payload)
 	b, c := &m.state, &m.state.compaction
@@ -133,7 +137,7 @@ func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, write
 }
 
 // isValidOffsetIndexStart reports whether r is consistent with the partition's state. It checks the
-// offsets of r, and r.rows, which gives the start of the offset index after r is applied.
+// offsets of r, and the offset at which r makes the offset index start (r.offsetIndexTruncation).
 func (m *StateMachine) isValidOffsetIndexStart(r *Replacement, at raftcore.Index) bool {
 	b, t := &m.state, &r.offsetIndexTruncation
 	switch {
@@ -146,8 +150,9 @@ func (m *StateMachine) isValidOffsetIndexStart(r *Replacement, at raftcore.Index
 	return true
 }
 
-// isValidPackRange reports whether the offset range of r is valid. The pack (Raft entry of
-// compacted records) that r adds must not overlap the packs that r leaves in place.
+// isValidPackRange reports whether the offset range that r replaces is valid. r stores its
+// compacted records in a Raft entry called a pack. That new pack must not overlap any existing pack
+// that remains.
 func (m *StateMachine) isValidPackRange(r *Replacement) bool {
 	if r.From > r.To || r.From > m.state.firstIndexedOffset() {
 		return false

@@ -32,8 +32,8 @@ func (w *fixture) withView(f func(store.View) error) {
 	}
 }
 
-// encodeReplacement adds the records at the offsets in keep to r, and returns r encoded. It treats
-// the first record of each batch as a tombstone.
+// encodeReplacement encodes r as a compaction command that keeps only the records at the given
+// offsets. It treats the first record of each batch as a tombstone.
 func (w *fixture) encodeReplacement(r Replacement, keep ...int64) (payload []byte) {
 	w.t.Helper()
 	w.withView(func(v store.View) error {
@@ -152,8 +152,8 @@ func TestRejectedReplacementChangesNothing(t *testing.T) {
 	expectOutcomes(t, v7.applyRaftEntry(900, v7.encodeReplacement(Replacement{To: 3}, 2)), "invalid -1")
 }
 
-// A partition that was never compacted keeps stateFormat4, the state encoding of cluster version 7.
-// Its first compaction switches it to stateFormat5.
+// The stored partition state must keep the older encoding (stateFormat4) until the partition is
+// first compacted. Only then may it switch to stateFormat5.
 func TestStateFormat5OnlyAfterCompaction(t *testing.T) {
 	w := newCompactableFixture(t)
 	before := appendPartitionState(nil, w.machine.state)[0]
@@ -189,9 +189,9 @@ func TestPassHistoryKeptOnlyForTombstones(t *testing.T) {
 	}
 }
 
-// A full CompactionHistory drops the records of some compaction passes, which can delay the expiry
-// of tombstones. The remaining records must be evenly spaced in time, so that the delay stays
-// small.
+// The compaction history must stay evenly spaced in time when it is full and has to forget some
+// compaction runs. Tombstones expire based on that history, so a large gap in it would delay their
+// expiry.
 func TestPassHistoryStaysEvenlySpaced(t *testing.T) {
 	const passes = 1000
 	var h CompactionHistory
@@ -255,8 +255,9 @@ func FuzzReplacement(f *testing.F) {
 			_, err := correct.Encode(v, testKeyPrefix, w.lastRaftIndex, new(w.machine.Summary()))
 			return err
 		})
-		// Apply cannot read the offset index, so it cannot detect a wrong r.rows and trusts the
-		// leader. Skip the checks if it accepted such a command.
+		// The state machine trusts the leader to compute offsetIndexTruncation, because Apply
+		// cannot read the offset index. If it accepted a fuzzed command with a wrong value, the
+		// checks below do not hold.
 		if w.applyRaftEntry(900, payload)[0].Verdict == raftcore.Accepted && r.offsetIndexTruncation != correct.offsetIndexTruncation {
 			return
 		}

@@ -6,10 +6,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// This file decides the responses that make a client take an irreversible step. They report whether
-// an append succeeded, whether a consumer's offset is out of range, and whether a read of a
-// compacted partition is complete. The Kafka listener, the gRPC services and the simulator share
-// this code.
+// This file holds the checks for responses that make a client take an irreversible step:
+//
+//   - whether an append succeeded
+//   - whether a consumer's offset is out of range
+//   - whether a read of a compacted partition is complete
+//
+// The Kafka listener, the gRPC services and the simulator share these checks.
 
 // OutcomeForProducer returns the outcome to report to the producer of a batch. It turns a Duplicate
 // whose offset is unknown into a SequenceGap.
@@ -28,8 +31,8 @@ func OutcomeForProducer(o raftcore.Outcome) raftcore.Outcome {
 	return o
 }
 
-// UnconfirmedHighWatermark is passed to CheckFetchOffset by a caller that has not asked the leader
-// to confirm the high watermark.
+// UnconfirmedHighWatermark is a placeholder for the high watermark argument of CheckFetchOffset.
+// Pass it if the leader has not confirmed the high watermark yet.
 const UnconfirmedHighWatermark raftcore.Offset = -1
 
 // ErrOffsetUnconfirmed means that an offset is beyond the end of this replica's log. The offset may
@@ -39,8 +42,9 @@ var ErrOffsetUnconfirmed = errors.New("partition: the offset is beyond this repl
 
 // CheckFetchOffset returns nil if a consumer may read from offset.
 //
-// logStart and high are the bounds stored by any replica. confirmed is a high watermark that the
-// leader confirmed by ReadIndex after the request arrived, or UnconfirmedHighWatermark.
+//   - logStart and high are the log start offset and high watermark stored by any replica.
+//   - confirmed is the high watermark that the leader confirmed (by Raft's ReadIndex) after the
+//     request arrived. It is UnconfirmedHighWatermark if the leader was not asked.
 //
 // The error is ErrOffsetUnconfirmed or an *OutOfRangeError. The latter makes consumers reset their
 // position.
@@ -69,23 +73,23 @@ func CheckFollowerFetchOffset(offset, logStart, high raftcore.Offset) error {
 	return nil
 }
 
-// IsCompactionCaughtUp reports whether this replica may serve a read of a compacted partition.
-// Each argument is the offset up to which a replica has completed log compaction. The leader must
-// have reported leaderCleanEnd after the request arrived.
+// IsCompactionCaughtUp reports whether this replica may serve a read of a compacted partition. The
+// arguments are the offsets up to which this replica and the leader have completed log compaction.
+// The leader's value must have been obtained after the read request arrived.
 //
-// A replica whose compaction is behind the leader's could serve a key's old value. While catching
-// up, it could then remove the key's tombstone before the client reads it. The client would never
-// learn of the deletion.
+// A replica that is behind could serve the old value of a deleted key. It could then catch up and
+// remove the key's tombstone before the client has read it. The client would never learn of the
+// deletion.
 func IsCompactionCaughtUp(localCleanEnd, leaderCleanEnd raftcore.Offset) bool {
 	return localCleanEnd >= leaderCleanEnd
 }
 
-// ExtendReadEndOffset returns the new end offset for a client that is reading a partition to its
-// end. end is the client's current end offset, and c is the compaction state that came with the
-// last chunk it read.
+// ExtendReadEndOffset returns the offset at which a client must stop if it wants to read a whole
+// compacted partition. end is the offset at which the client planned to stop, and c is the
+// compaction state returned by its last read.
 //
-// The end may have to advance, because log compaction may have removed a key's old value while the
-// key's new value lies beyond end. The client would otherwise miss that key.
+// The client may have to read further than planned. Compaction may have removed a key's old value
+// while the key's new value lies beyond the planned end. The client would then miss that key.
 func ExtendReadEndOffset(end raftcore.Offset, c CompactionState) raftcore.Offset {
 	return max(end, c.Horizon)
 }

@@ -33,10 +33,12 @@ func (r Retention) At(nowMillis int64) Retention {
 	return r
 }
 
-// Oldest describes the first retained record. It stays valid until the log start moves.
+// Oldest describes the first record that a partition still retains. It stays valid until the log
+// start offset changes.
 type Oldest struct {
 	Offset raftcore.Offset // the log start offset
-	// The record's Raft entry; 0 if the partition is empty or the record is compacted.
+	// Index of the Raft entry that holds the record; 0 if the partition is empty or the record is
+	// compacted.
 	Index      raftcore.Index
 	TimeMillis int64 // the entry's append time; math.MaxInt64 if the partition is empty
 }
@@ -50,8 +52,8 @@ func LoadOldestRecord(v store.View, prefix []byte, src RaftEntrySource) (Oldest,
 	if b.hasPackedRange() {
 		millis, found, err := b.appendTimeAtOffset(v, prefix, src, b.logStart)
 		if !found {
-			// Log compaction has removed every record, because all were transaction markers or
-			// aborted records.
+			// No record is left: the partition held only transaction markers and aborted records,
+			// and compaction removed them. Treat it as empty.
 			millis = math.MaxInt64
 		}
 		return Oldest{Offset: b.logStart, TimeMillis: millis}, err
@@ -60,14 +62,14 @@ func LoadOldestRecord(v store.View, prefix []byte, src RaftEntrySource) (Oldest,
 	return Oldest{b.logStart, r.raftIndex, r.logAppendTimeMillis}, err
 }
 
-// limitOvershootDivisor sets the margin, 1/32, by which a partition may exceed a limit on retention
-// or producer sessions before the limit is enforced. Without a margin, every append would trigger a
-// Raft command to delete a little data, which would cost more than it frees.
+// limitOvershootDivisor lets a partition exceed its retention limit or its producer session limit
+// by 1/32 before the limit is enforced. Without that margin, every append would trigger a Raft
+// command to delete a little data, which would cost more than it frees.
 const limitOvershootDivisor = 32
 
-// Due reports whether a truncation is needed: the oldest record's age or the partition's size
-// exceeds its limit by more than 1/32. It does no I/O. The margin only delays the truncation, which
-// then enforces the exact limit.
+// Due reports whether retention needs to delete records now. That is the case if the oldest
+// record's age or the partition's size exceeds its limit by more than 1/32. The truncation that
+// follows enforces the exact limit. Due does no I/O.
 func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
 	old := r.Millis > 0 && o.TimeMillis < nowMillis && nowMillis-o.TimeMillis-r.Millis > r.Millis/limitOvershootDivisor
 	return old || r.Bytes > 0 && bytes-r.Bytes > r.Bytes/limitOvershootDivisor
@@ -77,9 +79,9 @@ func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
 // time nowMillis. It returns false if no command is needed. The command never deletes records at or
 // after the last stable offset.
 //
-// The result depends only on the view and the time, and takes a few seeks to compute. In a
-// compacted partition, Truncation also reads the keys of the packs (Raft entries of compacted
-// records) to delete, and the data of at most one pack.
+// The result depends only on the view and the time. It normally costs a few seeks. In a compacted
+// partition, Truncation also reads one key for each compacted Raft entry that it deletes, and the
+// data of at most one such entry.
 func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, nowMillis int64) (Truncation, bool, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
@@ -105,9 +107,9 @@ func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, 
 	return t, err == nil, err
 }
 
-// logStartToRetainBytes returns the offset from which the partition must be kept to retain at least
-// the given number of bytes. The offset is on the boundary of a Raft entry, compacted or not. The
-// partition must be larger than the given size.
+// logStartToRetainBytes returns the new log start offset for size-based retention. Deleting the
+// records before that offset leaves at least the given number of bytes. The offset is always on the
+// boundary of a Raft entry. The partition must currently be larger than the given size.
 func (b *partitionState) logStartToRetainBytes(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
 	if b.uncompactedBytes() < bytes {
 		start, excess := b.logStart, b.retainedBytes()-bytes
@@ -119,8 +121,8 @@ func (b *partitionState) logStartToRetainBytes(v store.View, prefix []byte, byte
 		})
 		return start, err
 	}
-	// Find the first offset index row such that deleting all earlier rows would leave too few
-	// bytes. Return the first offset of the row before it.
+	// Find the first Raft entry that would leave too few bytes if the log started there. The log
+	// must then start at the entry before it.
 	keep := int64(b.totalBytesWritten) - bytes
 	after, err := b.searchIndexRows(v, prefix, func(r *offsetIndexRow, keep int64) bool { return int64(r.cumulativeBytesBefore) > keep }, keep)
 	if err != nil {
@@ -130,9 +132,8 @@ func (b *partitionState) logStartToRetainBytes(v store.View, prefix []byte, byte
 	return max(last.firstOffset, b.firstIndexedOffset()), err
 }
 
-// UncompactedTailStart returns the offset at which the partition's last bytes begin. It takes as
-// many of the newest Raft entries as fit in the given size, and returns their first offset. It
-// considers only entries that have not been compacted.
+// UncompactedTailStart returns the first offset of the newest Raft entries that together fit in the
+// given number of bytes. It considers only entries that have not been compacted.
 func UncompactedTailStart(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.uncompactedBytes() <= bytes {
@@ -155,9 +156,11 @@ func UncompactedBytesBefore(v store.View, prefix []byte, o raftcore.Offset) (int
 	}
 }
 
-// NewTruncationToOffset returns the command that deletes the records before an arbitrary offset.
-// The command requires raftcore.Version4. It returns false if the records are already deleted, and
-// an *OutOfRangeError if the offset is beyond the view's high watermark.
+// NewTruncationToOffset returns the command that deletes all records before the given offset, which
+// may be in the middle of a batch. The command requires cluster version 4.
+//
+// The boolean result is false if those records are already deleted. The error is an
+// *OutOfRangeError if the offset is beyond the high watermark stored in v.
 func NewTruncationToOffset(v store.View, prefix []byte, to raftcore.Offset) (Truncation, bool, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err == nil && to > b.highWatermark {
@@ -182,16 +185,18 @@ func (b *partitionState) newTruncationToOffset(v store.View, prefix []byte, to r
 	return Truncation{To: to, Bytes: b.totalBytesWritten, Discard: r.raftIndex}, err
 }
 
-// newUncompactedTruncation builds the Truncation that moves the log start to the given offset. The
-// offset must be in the offset index, that is, uncompacted and below the high watermark.
+// newUncompactedTruncation builds the Truncation that moves the log start to the given offset. That
+// offset must be in the uncompacted part of the log, and below the high watermark.
 func (b *partitionState) newUncompactedTruncation(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
 	r, err := indexRowAt(v, prefix, to, b.highWatermark)
 	return Truncation{To: to, Bytes: r.cumulativeBytesBefore, Discard: r.raftIndex - 1, Into: int64(to - r.firstOffset)}, err
 }
 
-// searchIndexRows finds the first offset index row for which matches(row, limit) is true, and
-// returns its first offset. It returns the high watermark if there is none. It is a binary search,
-// so matches must also be true for all later rows. Each probe costs one seek.
+// searchIndexRows does a binary search of the offset index, like sort.Search. It returns the first
+// offset of the first row for which matches returns true, or the high watermark if no row matches.
+// Once a row matches, all later rows must match too.
+//
+// limit is passed to matches as its second argument. Each probe costs one seek.
 func (b *partitionState) searchIndexRows(v store.View, prefix []byte, matches func(*offsetIndexRow, int64) bool, limit int64) (raftcore.Offset, error) {
 	// Invariant: matches is false for the rows before offset lo, and true for those at or after
 	// offset hi.

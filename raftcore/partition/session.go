@@ -42,9 +42,11 @@ type producerSession struct {
 	recordsWritten uint64
 	lastUsedMillis int64 // append time of the last batch
 	epoch          int16
-	dedupWindowLen int8 // number of remembered batches before lastBatch
+	// Number of batches before lastBatch that are remembered to detect duplicates.
+	dedupWindowLen int8
 	dirty          bool // modified since it was last stored
-	// Slot in producerSessionTable.dedupWindowSlab that holds the batches before lastBatch; 0 if
+	// dedupWindowSlot locates the producer's batches before lastBatch, which are remembered to
+	// detect duplicates. It is a slot in producerSessionTable.dedupWindowSlab, or 0 if there are
 	// none.
 	dedupWindowSlot slabRef
 	lruPrev         slabRef // lruPrev and lruNext link the sessions from least to most recently used
@@ -106,8 +108,9 @@ func (s *producerSession) sequencesBehindExpected(base int32) int64 {
 	return int64((uint32(s.nextSequence()) - uint32(base)) & math.MaxInt32)
 }
 
-// oldestUnackedMark is the value that MarkAsOldestUnacked writes to a batch's base offset field. It
-// is positive because MarkAsRetry writes negative values to the same field.
+// oldestUnackedMark flags a batch as its producer's oldest unacknowledged batch.
+// MarkAsOldestUnacked writes it to the batch's base offset field. It is positive because
+// MarkAsRetry uses the negative values of that field.
 const oldestUnackedMark = 1
 
 // MarkAsOldestUnacked marks an encoded batch, in place, as its producer's oldest unacknowledged

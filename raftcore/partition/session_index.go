@@ -50,8 +50,9 @@ func (x *sessionHashTable) add(sessions *slab[producerSession], id int64, p slab
 	x.insertWithoutGrowing(id, p)
 }
 
-// insertWithoutGrowing stores p in the first free slot for id. It does not compare the keys of
-// occupied slots, because loading them from the sessions would dominate the cost.
+// insertWithoutGrowing stores session p in the first free slot for producer id. It does not check
+// whether id is already present. That check would load the session of each occupied slot, which
+// would dominate the cost.
 func (x *sessionHashTable) insertWithoutGrowing(id int64, p slabRef) {
 	i := x.firstProbeSlot(id)
 	for x.slots[i] != 0 {
@@ -61,9 +62,9 @@ func (x *sessionHashTable) insertWithoutGrowing(id int64, p slabRef) {
 	x.usedSlots++
 }
 
-// rebuild allocates a new table with capacity for count sessions, and reinserts every session that
-// has an accepted batch. It runs whenever the number of sessions doubles, and takes tens of
-// milliseconds for a million sessions.
+// rebuild allocates a new hash table with capacity for count producer sessions, and reinserts all
+// sessions. It runs whenever the number of sessions doubles, and takes tens of milliseconds for a
+// million sessions. It skips a session that has no accepted batch.
 func (x *sessionHashTable) rebuild(sessions *slab[producerSession], count int) {
 	size := hashSlotsMin
 	for 4*count > 3*size {
@@ -78,8 +79,8 @@ func (x *sessionHashTable) rebuild(sessions *slab[producerSession], count int) {
 	}
 }
 
-// remove deletes id, which must be present, and shifts later slots back so that probing still finds
-// them.
+// remove deletes the session of producer id, which must be present. It moves later entries into the
+// freed slot where necessary, so that linear probing still finds them.
 func (x *sessionHashTable) remove(sessions *slab[producerSession], id int64) {
 	gap := x.findSlot(sessions, id)
 	for i := x.nextSlot(gap); x.slots[i] != 0; i = x.nextSlot(i) {

@@ -16,10 +16,10 @@ type producerSessionTable struct {
 	dedupWindowSlab      slab[dedupWindow]
 	lruOldest, lruNewest slabRef
 	dirtySessions        []*producerSession // sessions modified since they were last stored
-	// A session whose last batch precedes the offset dedupWindowTrimCutoff remembers only that
-	// batch. The memory of its earlier batches is freed gradually, by a scan of sessionSlab from
-	// the highest slot down. dedupWindowTrimCursor is the next slot to scan, or 0 if the scan is
-	// finished.
+	// These two fields save memory for idle producers. If a producer's last batch is before the
+	// offset dedupWindowTrimCutoff, its session forgets all earlier batches. A scan of sessionSlab,
+	// from the highest slot down, frees their memory gradually. dedupWindowTrimCursor is the next
+	// slot to scan, or 0 if the scan is finished.
 	dedupWindowTrimCutoff raftcore.Offset
 	dedupWindowTrimCursor slabRef
 }
@@ -155,15 +155,15 @@ func (l *producerSessionTable) nextInLRU(s *producerSession) *producerSession {
 	return l.sessionSlab.at(s.lruNext)
 }
 
-// trimDedupWindows makes idle producer sessions remember only their last batch. It affects the
-// sessions whose last batch precedes the given offset. freeTrimmedDedupWindows frees the memory
+// trimDedupWindows saves memory for idle producers. If a producer's last batch precedes the given
+// offset, its session forgets all earlier batches. freeTrimmedDedupWindows frees their memory
 // later.
 func (l *producerSessionTable) trimDedupWindows(before raftcore.Offset) {
 	l.dedupWindowTrimCutoff, l.dedupWindowTrimCursor = before, l.sessionSlab.highestSlot
 }
 
-// freeTrimmedDedupWindows frees the memory of the batches that trimDedupWindows has dropped. Each
-// call checks up to n more sessions. Until the batches are freed, dedupWindowOf ignores them.
+// freeTrimmedDedupWindows frees the memory of the old batches that idle producer sessions no longer
+// remember (see trimDedupWindows). To spread out the work, each call checks at most n sessions.
 func (l *producerSessionTable) freeTrimmedDedupWindows(n int) {
 	for ; n > 0 && l.dedupWindowTrimCursor > 0; n-- {
 		if s := l.sessionSlab.at(l.dedupWindowTrimCursor); s.lastBatch.offset < l.dedupWindowTrimCutoff {
@@ -185,8 +185,8 @@ type loadedSession struct {
 	slabRef
 }
 
-// add adds a session that was loaded from the store. window holds the session's recent batches
-// other than its last.
+// add adds a producer session that was loaded from the store. window holds the earlier batches that
+// the session remembers to detect duplicates; the last batch is in s itself.
 func (l *sessionLoader) add(s producerSession, window dedupWindow) {
 	if s.lastBatch.offset < l.dedupWindowTrimCutoff {
 		s.dedupWindowLen = 0
@@ -199,9 +199,9 @@ func (l *sessionLoader) add(s producerSession, window dedupWindow) {
 	l.loadedSessions = append(l.loadedSessions, loadedSession{s.lastBatch.offset, l.producerSessionTable.allocSession(s)})
 }
 
-// buildLRUList builds the hash table and the LRU list of the loaded sessions. It returns the end
-// offset of the newest batch. The list is ordered by the offset of each session's last batch, so it
-// returns ErrCorrupt if two such batches overlap.
+// buildLRUList builds the hash table and the LRU list for the producer sessions loaded from the
+// store. It orders the list by the offset of each session's last batch, and returns the end offset
+// of the newest batch. It returns ErrCorrupt if the batches of two sessions overlap.
 func (l *sessionLoader) buildLRUList() (end raftcore.Offset, err error) {
 	if len(l.loadedSessions) > 0 {
 		l.byProducerID.rebuild(&l.sessionSlab, len(l.loadedSessions))

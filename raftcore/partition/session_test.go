@@ -15,7 +15,8 @@ func TestRecentDuplicateReturnsOriginalOffset(t *testing.T) {
 	w := newFixture(t)
 	w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 11, 2), producerBatch(1, 13, 1), producerBatch(1, 14, 1))
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 11, 2), producerBatch(1, 14, 1)), "duplicate 0", "duplicate 11", "duplicate 14")
-	// The producer's first batch is no longer among its last five.
+	// After a sixth batch, the partition forgets the producer's first one. A retry of it is still a
+	// duplicate, but its offset is unknown (-1).
 	w.applyRaftEntry(1, producerBatch(1, 15, 1))
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1)), "duplicate -1", "duplicate 10")
 	w.reopenStateMachine()

@@ -8,21 +8,21 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// rowsPerTimeBlockDefault is the number of offset index rows that one time index block covers. A
-// search by timestamp scans all blocks and then the rows of one block. With a million rows, this
-// value makes both scans equally long.
+// rowsPerTimeBlockDefault is the number of offset index rows that one block of the time index
+// covers. A search by timestamp first scans the blocks, and then the rows of one block. For a
+// partition with a million rows, both scans have about 1,000 steps.
 const rowsPerTimeBlockDefault = 1024
 
-// timeIndexBlock is one entry of the time index. It holds the maximum record timestamp of
-// offsetIndexRowCount consecutive offset index rows.
+// timeIndexBlock is one entry of the time index. It covers a run of consecutive rows of the offset
+// index, and holds the maximum record timestamp in those rows.
 type timeIndexBlock struct {
 	offsetIndexRowCount uint64
 	maxTimestamp        int64
 }
 
-// addOffsetIndexRow adds the offset index row r to the time index block, unless r has no timestamp.
-// If the block then has rowsMax rows, it is full. addOffsetIndexRow then resets the block and
-// returns its maximum timestamp, which the caller must store.
+// addOffsetIndexRow extends the time index block to cover the offset index row r. It ignores a row
+// without a timestamp. Once the block covers rowsMax rows, the method returns full = true and the
+// block's maximum timestamp, which the caller must store. It then starts a new block.
 func (o *timeIndexBlock) addOffsetIndexRow(r *offsetIndexRow, rowsMax int) (blockMaxTimestamp int64, full bool) {
 	if !r.hasTimestamp {
 		return 0, false
@@ -70,8 +70,9 @@ func decodeTimeIndexBackfill(payload []byte) (TimeIndexBackfill, bool) {
 	return s, f.fullyDecoded()
 }
 
-// applyTimeIndexBackfill stores the time index block that s describes. The in-memory state is
-// unchanged. entryStart is the high watermark before the Raft entry that holds the command.
+// applyTimeIndexBackfill stores the time index block that s describes, without changing any
+// in-memory state. The block must not end after entryStart, the high watermark just before the Raft
+// entry that holds the command.
 func (m *StateMachine) applyTimeIndexBackfill(s TimeIndexBackfill, entryStart raftcore.Offset, b *store.Batch) raftcore.Outcome {
 	switch {
 	case s.EndOffset > entryStart:

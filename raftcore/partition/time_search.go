@@ -44,7 +44,8 @@ func FindMaxTimestamp(v store.View, prefix []byte, src RaftEntrySource) (Timed, 
 	end := s.highWatermark
 	complete, err := s.forEachTimeIndexBlock(s.offsetIndexStart, func(begin, e raftcore.Offset, l int64) bool {
 		if begin == s.offsetIndexStart {
-			// Rescan the first block below, because its maximum may be from a deleted record.
+			// The first block's stored maximum may belong to a deleted record. Ignore it here; the
+			// code below scans that block's records instead.
 			end = e
 		} else {
 			latest = max(latest, l)
@@ -71,7 +72,8 @@ type timeSearch struct {
 	keyPrefix        []byte
 	entrySource      RaftEntrySource
 	offsetIndexStart raftcore.Offset // offset at which the offset index's first row begins
-	// firstTimeIndexedOffset is the first offset whose index row stores a record timestamp.
+	// firstTimeIndexedOffset is the offset from which rows of the offset index include a record
+	// timestamp. Rows written before cluster version 4 have none.
 	firstTimeIndexedOffset raftcore.Offset
 }
 
@@ -89,9 +91,10 @@ func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource) (*timeSearc
 }
 
 // forEachTimeIndexBlock calls f for each time index block after the given offset, until f returns
-// false. The last call is for the block that is still being filled. complete is false if the scan
-// reaches records that are not in the time index yet, because they were written before cluster
-// version 4.
+// false. The last call is for the block that is still being filled.
+//
+// Records written before cluster version 4 may not be in the time index yet. If the scan reaches
+// such records, complete is false.
 func (s *timeSearch) forEachTimeIndexBlock(from raftcore.Offset, f func(begin, end raftcore.Offset, latest int64) bool) (complete bool, err error) {
 	begin, more := from, true
 	var undecodable error
@@ -136,7 +139,8 @@ func (s *timeSearch) findAtOrAfterTimestamp(millis int64) (Timed, bool, error) {
 		if ok || err != nil {
 			return found, ok, err
 		}
-		// No match, because the block's matching records have been deleted. Try the next block.
+		// This block had no match, because its records with a late enough timestamp have been
+		// deleted. Try the next block.
 		from = end
 	}
 	return Timed{}, false, nil
@@ -206,8 +210,8 @@ func (s *timeSearch) findInCompactedRecords(millis int64) (found Timed, ok bool,
 			found, ok = t, t.TimeMillis >= millis
 			return !ok
 		})
-		// Try the next pack if this one had no match, which happens when its matching records were
-		// deleted.
+		// Continue with the next Raft entry of compacted records. This one has no match if its
+		// records with a late enough timestamp have been deleted.
 		from = p.EndOffset
 	}
 	return found, ok, err
@@ -240,16 +244,15 @@ func (s *timeSearch) maxCompactedTimestamp() (int64, error) {
 }
 
 // batchesOfRow returns the batches of the Raft entry that the offset index row r points to. It
-// omits batches that have been deleted or compacted, that is, those that end before
-// firstIndexedOffset.
+// omits batches that have since been deleted or compacted.
 func (s *timeSearch) batchesOfRow(r *offsetIndexRow) ([]StoredBatch, error) {
 	fill := readResultBuilder{result: Chunk{Next: max(r.firstOffset, s.firstIndexedOffset()), HighWatermark: s.highWatermark}, entrySource: s.entrySource, endOffset: s.highWatermark, collectsStoredBatches: true}
 	err := fill.addBatchesOfIndexRow(r)
 	return fill.storedBatches, err
 }
 
-// forEachRecordInRow calls f for each retained record in the Raft entry that r points to, until f
-// returns false. It skips batches whose maximum timestamp is below millis.
+// forEachRecordInRow calls f for each retained record in the Raft entry that the offset index row r
+// points to, until f returns false. It skips batches whose maximum timestamp is below millis.
 func (s *timeSearch) forEachRecordInRow(r *offsetIndexRow, millis int64, f func(Timed) bool) error {
 	batches, err := s.batchesOfRow(r)
 	if err != nil {

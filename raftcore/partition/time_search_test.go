@@ -46,8 +46,8 @@ func gzipBatch(b []byte) []byte {
 	return b
 }
 
-// applyNextTimeIndexBackfill applies the result of NextTimeIndexBackfill, as the leader's node
-// would, and reports whether there was one.
+// applyNextTimeIndexBackfill applies the next command that adds old records to the time index. It
+// returns false if the time index is already complete.
 func (w *fixture) applyNextTimeIndexBackfill(shouldStop func() bool) bool {
 	w.t.Helper()
 	v := w.newStoreView()
@@ -124,8 +124,9 @@ type modelRecord struct {
 	term            uint64
 }
 
-// Searches by timestamp and term match a linear scan, across upgrades, truncations, restarts and
-// compression, for arbitrary timestamps.
+// Searching by timestamp or by Raft term must give the same result as a linear scan. The test
+// writes records with random timestamps, some compressed, between random upgrades, truncations and
+// restarts.
 func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newFixtureWith(t, Limits{BlockRows: rapid.IntRange(1, 4).Draw(t, "rows of a block")}, raftcore.Version2)
@@ -206,7 +207,7 @@ func checkTimeAndEpochSearches(t *rapid.T, w *fixture, all []modelRecord, millis
 
 func checkSearchResult(t *rapid.T, what string, start raftcore.Offset, kept []modelRecord, want int, got Timed, ok bool, err error) {
 	if errors.Is(err, ErrTimeIndexIncomplete) {
-		return // the time index may still be incomplete; the test completes it at the end
+		return // Not a failure: the time index is completed only at the end of the test.
 	}
 	if err != nil || ok != (want >= 0) || ok && got != (Timed{start + raftcore.Offset(want), kept[want].timestampMillis, int32(kept[want].term)}) {
 		t.Fatalf("%s: %+v, %v, %v; want %d of %v from %d on", what, got, ok, err, want, kept, start)

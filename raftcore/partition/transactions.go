@@ -35,9 +35,8 @@ func decodeTransactionCommand(payload []byte) (*coordinatorv1.ParticipantCommand
 	return c, proto.Unmarshal(encoded, c) == nil
 }
 
-// transactionOffsets holds the offsets that readers need to handle transactions. It is part of
-// partitionState. It is zero if the partition has never aborted a transaction and has no records in
-// an open one.
+// transactionOffsets holds the offsets that a read_committed read needs. It is the zero value until
+// the partition has records in an open transaction or has aborted a transaction.
 type transactionOffsets struct {
 	hasUnstableRecords  bool
 	firstUnstableOffset raftcore.Offset // first offset of the oldest open transaction, if hasUnstableRecords
@@ -111,8 +110,8 @@ func (m *StateMachine) checkTransaction(info *recordbatch.Info) error {
 	return nil
 }
 
-// applyTransactionCommand begins or ends a transaction. Ending a transaction that has records uses
-// up one offset for its marker, and the outcome then has a Count of 1.
+// applyTransactionCommand begins or ends a transaction. If the transaction that ends has records in
+// this partition, its marker takes one offset, and the returned outcome has a Count of 1.
 func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantCommand, b *store.Batch) raftcore.Outcome {
 	o, effect := m.transactions.Apply(c, m.state.logAppendTimeMillis, b)
 	closed, state := effect.Closed, &m.state
@@ -127,8 +126,9 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 		aborted.put(m.keyPrefix, b)
 		state.transactions.abortedEndOffset = aborted.end
 	}
-	// Only a transaction's own end command writes a marker. If the numbers differ, c belongs to a
-	// newer transaction and has aborted an older one that was left open.
+	// Write a marker only if c belongs to the transaction that just ended. If the transaction
+	// numbers differ, c belongs to a newer transaction. It has then implicitly aborted an older one
+	// that was left open, which gets no marker.
 	if proto.Equal(c.GetNumber(), closed.GetCommand().GetNumber()) {
 		o.Offset, o.Count = state.highWatermark, 1
 		state.highWatermark++

@@ -32,20 +32,22 @@ type Truncation struct {
 	// Discard is the index of the last Raft entry that the truncation makes deletable. No entry up
 	// to it has a record at or after the new log start offset.
 	Discard raftcore.Index
-	// Into is the number of records that precede offset To within the same Raft entry. It is 0 if
-	// To is the entry's first offset. Those records stay on disk until the whole entry is deleted.
-	// Retention always truncates at entry boundaries.
+	// Into is how far into its Raft entry the new log start offset (the To field) lies, counted in
+	// records. The records before that offset stay on disk until the whole entry is deleted. Into
+	// is always 0 for retention, which deletes only whole entries.
 	Into int64
 }
 
-// recordlessRaftEntriesMax is how many Raft entries without records may precede the first record
-// before a truncation removes them. It must allow several, because each election and each
-// truncation adds such an entry. Otherwise each truncation would trigger another one.
+// recordlessRaftEntriesMax is the number of Raft entries without records that are tolerated at the
+// start of a partition's log. If there are more, a truncation removes them. The limit must be above
+// a few, because each election and each truncation adds such an entry. With a lower limit, each
+// truncation would trigger another one.
 const recordlessRaftEntriesMax = 8
 
-// Empty returns a Truncation that deletes no records, but lets the Raft log drop its entries up to
-// the given index. The caller must ensure that those entries hold no accepted records. Empty
-// returns false unless the Truncation would drop more than recordlessRaftEntriesMax entries.
+// Empty returns a Truncation command that shortens the Raft log without deleting any records. The
+// command drops the Raft entries up to the given index, which must hold no accepted records. The
+// boolean result reports whether the command is worth proposing: it must drop more than
+// recordlessRaftEntriesMax entries.
 func (m *StateMachine) Empty(last raftcore.Index) (Truncation, bool) {
 	b := &m.state
 	return Truncation{To: b.logStart, Bytes: b.bytesBeforeLogStart, Discard: last}, last > b.lastDeletableRaftIndex+recordlessRaftEntriesMax
@@ -85,8 +87,8 @@ func decodeTruncation(payload []byte) (Truncation, bool) {
 // starts there or later, for example when a deposed leader's command arrives late. An inconsistent
 // command is Invalid on every replica and changes nothing.
 //
-// entryStart is the high watermark before the Raft entry that holds the command. A truncation
-// cannot delete records that are in the same Raft entry as the command.
+// A truncation cannot delete records that are in the same Raft entry as the command itself.
+// entryStart gives that limit: it is the high watermark just before that entry.
 func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entryStart raftcore.Offset, writes *store.Batch) raftcore.Outcome {
 	b := &m.state
 	if b.hasPackedRange() && t.To <= b.compaction.PackedEnd {
@@ -97,7 +99,8 @@ func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entrySta
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: b.logStart}
 	case t.To < b.logStart || t.To > entryStart || t.Discard < b.lastDeletableRaftIndex || t.Discard >= at || t.Bytes < b.bytesBeforeLogStart || t.Bytes > b.totalBytesWritten,
 		t.To == b.logStart && t.Bytes != b.bytesBeforeLogStart,
-		// A truncation within an entry must leave at least one of the entry's records.
+		// A truncation in the middle of a Raft entry (Into > 0) must keep at least one of that
+		// entry's records.
 		t.Into > 0 && (t.To == entryStart || t.Into > int64(t.To)):
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
@@ -109,9 +112,10 @@ func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entrySta
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: t.To}
 }
 
-// truncatePacks advances the log start to an offset in the compacted part of the log. It needs only
-// Truncation.To. The command's other fields describe the offset index, which does not change here.
-// They may also be stale, if they were computed before the compaction.
+// truncatePacks advances the log start to an offset in the compacted part of the log. It takes only
+// the offset, not the whole Truncation. The command's other fields describe the uncompacted part,
+// which does not change here. Those fields may also be stale, if they were computed before the
+// compaction.
 func (m *StateMachine) truncatePacks(to raftcore.Offset, writes *store.Batch) raftcore.Outcome {
 	if to <= m.state.logStart {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: m.state.logStart}

@@ -169,7 +169,8 @@ func TestClientBatchCannotForgeTruncation(t *testing.T) {
 	w := newFixture(t)
 	w.applyRaftEntry(1, nonIdempotentBatch(1))
 	b := nonIdempotentBatch(1)
-	// The first 12 bytes of a batch are not covered by its CRC.
+	// A client can put anything in the first 12 bytes of a batch, because the CRC does not cover
+	// them.
 	copy(b, Truncation{To: 1, Bytes: 1, Discard: 3}.AppendTo(nil)[:12])
 	if _, err := recordbatch.Validate(b, recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000}); err == nil {
 		t.Fatal("the length in it is wrong")
@@ -341,8 +342,8 @@ func TestRetentionAfterPartialTruncation(t *testing.T) {
 	for i := range int64(4) {
 		w.applyRaftEntry(10*i, nonIdempotentBatch(5))
 	}
-	// Retention would truncate to offset 5. Before that command is applied, a client deletes the
-	// records before offset 7.
+	// Build a retention command that truncates to offset 5. Before that command is applied, a
+	// client deletes the records before offset 7, so the command must have no effect.
 	old, _ := w.retentionTruncation(Retention{Millis: 25}, 30)
 	w.deleteRecordsBefore(7)
 	expectOutcomes(t, w.applyRaftEntry(30, old.AppendTo(nil)), "duplicate 7")
