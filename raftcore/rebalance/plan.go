@@ -15,12 +15,12 @@ const (
 	// diskMoveUsageGapMin emptier.
 	diskMoveUsageMin    = 0.70
 	diskMoveUsageGapMin = 0.20
-	// A move that balances replica counts may fill its destination disk up to countMoveUsageMax. It
-	// may also fill it up to the usage of the emptiest disk plus countMoveUsageGapMax, if that is
-	// higher.
+	// These constants limit how full a disk may get through a move that only balances replica
+	// counts. The limit is the higher of two values: countMoveUsageMax, and the usage of the
+	// emptiest disk plus countMoveUsageGapMax.
 	countMoveUsageMax    = 0.60
 	countMoveUsageGapMax = 0.10
-	// No move fills a disk beyond diskUsageMax.
+	// No replica move may fill a disk beyond this fraction of its size.
 	diskUsageMax = 0.90
 )
 
@@ -135,8 +135,8 @@ func (p *planner) addGroup(g *Group) bool {
 	return movable
 }
 
-// canMove reports whether a replica of g may move between the two nodes. It checks the conditions
-// shared by all kinds of move: for rack spread, disk usage and replica count.
+// canMove reports whether a replica of Raft group g may move between the two nodes. It checks only
+// the conditions that every move must meet, whatever the reason for the move.
 func (p *planner) canMove(g *Group, from, to *plannedNode) bool {
 	return !to.RefusesReplicas && slices.Contains(g.Nodes, from.ID) && !slices.Contains(g.Nodes, to.ID) &&
 		to.diskUsageAfterAdding(g.ReplicaBytes) <= diskUsageMax && p.racks.RackSpreadGain(g.Nodes, from.ID, to.ID) >= 0
@@ -149,10 +149,11 @@ func (p *planner) addMove(g *Group, from, to *plannedNode, reason metav1.MoveRea
 	p.moves = append(p.moves, Move{g.ID, from.ID, to.ID, g.ReplicaBytes, reason})
 }
 
-// planRackMove moves one replica of g out of a rack whose failure would cost g its majority, and
-// reports whether it did. Within that rack, it picks the node with the most replicas, which saves a
-// later move to balance replica counts. The destination is in the rack with the fewest replicas of
-// g.
+// planRackMove plans a move for Raft group g if the failure of one rack would leave g without a
+// majority. It reports whether it planned one.
+//
+// The source is the node in that rack with the most replicas, which saves a later move to balance
+// replica counts. The destination is in the rack with the fewest replicas of g.
 func (p *planner) planRackMove(g *Group) bool {
 	if !p.racks.CanRelieveCriticalRack(g.Nodes) {
 		return false
@@ -201,8 +202,8 @@ func (p *planner) planDiskMoves() {
 	}
 }
 
-// emptiestDiskFor returns the node with the emptiest disk that can take the replica of g from a
-// full disk. It returns nil if no disk is empty enough.
+// emptiestDiskFor chooses the destination for a replica of g that must leave a full disk. It
+// returns the eligible node with the emptiest disk, or nil if no disk is empty enough.
 func (p *planner) emptiestDiskFor(g *Group, from *plannedNode) (best *plannedNode) {
 	for _, n := range p.nodes {
 		emptyEnough := n.DiskBytes > 0 && n.diskUsageAfterAdding(0)+diskMoveUsageGapMin <= from.diskUsageAfterFreeing(0) && n.diskUsageAfterAdding(g.ReplicaBytes) <= from.diskUsageAfterFreeing(g.ReplicaBytes)
@@ -219,16 +220,16 @@ func (p *planner) planReplicaCountMoves() {
 	for _, n := range p.nodes {
 		slices.SortFunc(n.movableGroups, func(a, b *Group) int { return cmp.Compare(shuffleKey(a.ID, n.ID), shuffleKey(b.ID, n.ID)) })
 	}
-	// For each pair of source and destination nodes, examined counts the source's candidates that
-	// were already considered. No candidate is considered twice for the same pair, which bounds the
-	// cost of a plan.
+	// examined maps each (source, destination) pair of nodes to the number of the source's replicas
+	// that were already considered for that move. No replica is considered twice for the same pair,
+	// which bounds the cost of planning.
 	examined := map[[2]raftcore.NodeID]int{}
 	for p.planOneReplicaCountMove(examined) {
 	}
 }
 
-// planOneReplicaCountMove plans one move from a node with more replicas to a node with fewer, and
-// reports whether it found one.
+// planOneReplicaCountMove plans one replica move that evens out the number of replicas per node. It
+// reports whether it found such a move.
 func (p *planner) planOneReplicaCountMove(examined map[[2]raftcore.NodeID]int) bool {
 	slices.SortFunc(p.nodes, compareReplicaCounts)
 	emptiest := p.lowestDiskUsage()

@@ -24,7 +24,9 @@ type testCluster struct {
 	nonReplicaBytesByNode map[raftcore.NodeID]uint64
 }
 
-// newTestCluster returns one node per letter of racks, numbered from 1. A hyphen means no rack.
+// newTestCluster returns a cluster with one node per character of racks. The character is the
+// node's rack, or a hyphen for no rack. For example, "aab" puts nodes 1 and 2 in rack a and node 3
+// in rack b.
 func newTestCluster(racks string, diskBytes uint64) *testCluster {
 	c := &testCluster{nonReplicaBytesByNode: map[raftcore.NodeID]uint64{}}
 	var registered []*metav1.Node
@@ -152,8 +154,8 @@ func TestFullDiskShedsLargestReplica(t *testing.T) {
 	}
 }
 
-// Replica counts must be balanced even if all disks are equally and nearly full. That is the
-// situation of nodes that share one file system.
+// Replica counts must be balanced even if every disk is nearly full and all disks report the same
+// usage. That happens when the nodes share one file system.
 func TestEquallyFullDisksStillBalanceCounts(t *testing.T) {
 	c := newTestCluster("--", 1e6)
 	c.addGroups(10, 1, 1)

@@ -13,8 +13,9 @@ type Status struct {
 	WaitingFor []raftcore.NodeID
 	Running    []Move
 	Planned    []Move // in the order in which they will start
-	// CompletedMoves and CompletedBytes count the moves that this controller has completed since
-	// the cluster was last balanced. They keep their values until the next move starts.
+	// CompletedMoves and CompletedBytes report the progress of the current rebalancing: the number
+	// and total size of the moves that this controller has completed. Once the cluster is balanced,
+	// they keep their values until the next move starts.
 	CompletedMoves int
 	CompletedBytes uint64
 }
