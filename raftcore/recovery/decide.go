@@ -48,7 +48,7 @@ type Plan struct {
 	GroupRecoveries      []GroupRecovery // Raft groups to recover, sorted by ID (metadata group first)
 	HealthyGroupCount    int             // number of Raft groups that need no recovery
 	ConsumerOffsetResets []OffsetReset   // committed consumer offsets to reset, sorted by coordinator
-	// The previous recovery, which all surviving nodes took part in.
+	// Number of the previous disaster recovery. All surviving nodes took part in that recovery.
 	previousRecoveryNumber RecoveryNumber
 }
 
@@ -64,7 +64,8 @@ type GroupRecovery struct {
 	// CorruptReplicaNode is a node that holds a corrupt replica of the Raft group, or 0 if there is
 	// none. The corrupt replica never runs again, but records can be salvaged from it.
 	CorruptReplicaNode raftcore.NodeID
-	// MajoritySurvived means that the Raft group has lost no data.
+	// MajoritySurvived is true if a majority of the replicas survived, so the Raft group has lost
+	// no data.
 	MajoritySurvived bool
 	// These offsets bound the partition's data loss:
 	//   - SurvivingEndOffset: all records below this offset are known to have survived.
@@ -198,7 +199,8 @@ func (d *recoveryPlanner) mostUpToDateReplica(g raftcore.GroupID) *survivingRepl
 	return &same[uint64(g)%uint64(len(same))]
 }
 
-// termAfterRecovery returns a term above any that was in use, even on the lost nodes.
+// termAfterRecovery returns the Raft term for the recovered Raft groups. It adds a large margin to
+// the highest reported term, so that the result also exceeds any term used on the lost nodes.
 func (d *recoveryPlanner) termAfterRecovery() uint64 {
 	top := uint64(0)
 	for _, r := range d.reports {
@@ -357,16 +359,17 @@ func (d *recoveryPlanner) mayHaveLostEntries(g raftcore.GroupID) bool {
 // planTransactionAborts plans the abort of each open transaction that may have lost data. That is
 // the case if its coordinator, or a Raft group that it wrote to, may have lost entries.
 //
-// It skips a coordinator whose newest replica has no transactional IDs. A cluster that lacks
-// raftcore.FeatureTransactions therefore never gets an abort command.
+// It skips a coordinator whose newest replica stores no transactional IDs. This keeps the abort
+// command away from a cluster that is too old to support transactions.
 func (d *recoveryPlanner) planTransactionAborts(meta *Metadata) {
 	for _, p := range meta.Partitions {
 		if newest := d.mostUpToDateReplica(p.Group); newest == nil || newest.TransactionalIDCount == 0 {
 			continue
 		}
 		c := &coordinatorv1.RecoverTransactions{CoordinatorTruncated: d.mayHaveLostEntries(p.Group)}
-		// Collect the transactions' partitions from every replica of the coordinator. If the plan
-		// omits this coordinator, it holds a normal election, which any of its replicas may win.
+		// Any replica of the coordinator may become its next leader, so check the open transactions
+		// that each replica knows of. Collect the Raft groups in those transactions that may have
+		// lost entries.
 		for _, r := range d.replicasByGroup[p.Group] {
 			for _, g := range r.TransactionParticipants {
 				if d.mayHaveLostEntries(g) {

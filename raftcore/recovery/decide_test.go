@@ -179,7 +179,8 @@ func TestPlanSkipsAndListsCorruptReplica(t *testing.T) {
 func TestPlanAbortsAffectedTransactions(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		// Raft groups in open transactions, according to the coordinator's older replica.
+		// Raft groups written to by open transactions, as reported by the less up-to-date replica
+		// of the coordinator.
 		participants []raftcore.GroupID
 		want         []uint64
 	}{{"healthy participant", []raftcore.GroupID{4}, nil}, {"truncated participant", []raftcore.GroupID{3, 4}, []uint64{3}}} {

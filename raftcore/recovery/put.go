@@ -39,8 +39,8 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 			p.recreateEmptyGroup(g, b)
 		case g.SoleVoterNode == self.NodeID:
 			err = p.makeReplicaSoleVoter(kv, g, nowMillis, b)
-		// Every other node rejoins the metadata Raft group with an empty replica. In that Raft
-		// group, a replica's ID equals its node's ID.
+		// In the metadata Raft group, every node except the sole voter rejoins with an empty
+		// replica. A metadata replica's ID equals its node's ID.
 		case g.Group == raftcore.MetadataGroup:
 			store.ResetToJoining(b, g.Group, raftcore.ReplicaID(self.NodeID))
 		}
@@ -63,7 +63,8 @@ func (p *Plan) recreateEmptyGroup(g *GroupRecovery, b *store.Batch) {
 	} else if g.EndOffsetAfterRecovery > 0 {
 		birth.InitStateMachine = func(b *store.Batch, prefix []byte) { partition.PutInitialState(b, prefix, g.EndOffsetAfterRecovery) }
 	}
-	// Write a tombstone first, to discard any corrupt or deleted replica that this node still has.
+	// Discard any corrupt or deleted replica of this Raft group that the node still has.
+	// PutTombstone deletes that replica's data.
 	store.PutTombstone(b, g.Group, g.SoleVoterReplica)
 	store.DeleteCorruptMark(b, g.Group)
 	store.PutBirthInTerm(b, birth, p.NewTerm)

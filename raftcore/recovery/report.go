@@ -19,9 +19,9 @@ type Report struct {
 	CorruptReplicas []Replica `json:"damaged,omitempty"`
 	// Metadata is this node's copy of the cluster metadata, or nil if it never had one.
 	Metadata *Metadata `json:"metadata,omitempty"`
-	// ConsumerOffsets lists the committed consumer offsets that may be beyond the end of their
-	// partition's surviving log. An offset is omitted if this node's replica of the partition has
-	// committed records up to that offset.
+	// ConsumerOffsets lists the committed consumer offsets that the recovery may have to reset,
+	// because they may be beyond the end of their partition's surviving log. It omits an offset if
+	// this node's replica of the partition has committed records up to that offset.
 	ConsumerOffsets []CommittedOffset `json:"positions,omitempty"`
 }
 
@@ -40,9 +40,9 @@ type Replica struct {
 	// Records below CommittedEndOffset are known to be committed.
 	CommittedEndOffset raftcore.Offset `json:"sure"`
 	EndOffset          raftcore.Offset `json:"end"` // offset after the last record in the log
-	// TransactionalIDCount is the number of transactional IDs that this replica stores, if it
-	// belongs to a coordinator. TransactionParticipants lists the Raft groups that take part in the
-	// coordinator's open transactions, in ascending order.
+	// These two fields are set only for a replica of a coordinator. TransactionalIDCount is the
+	// number of transactional IDs that it stores. TransactionParticipants lists, in ascending
+	// order, the Raft groups that take part in its open transactions.
 	TransactionalIDCount    int                `json:"transactional_ids,omitempty"`
 	TransactionParticipants []raftcore.GroupID `json:"transaction_participants,omitempty"`
 }

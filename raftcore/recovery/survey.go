@@ -78,7 +78,8 @@ func (s *reportBuilder) build() error {
 			continue
 		}
 		err := s.addReplica(g)
-		if store.AsCorruptionError(g.Group, err) != nil { // newly detected corruption
+		if store.AsCorruptionError(g.Group, err) != nil {
+			// The replica is corrupt, but was not yet marked as such.
 			s.report.CorruptReplicas = append(s.report.CorruptReplicas, Replica{Group: g.Group, ReplicaID: g.Replica})
 		} else if err != nil {
 			return fmt.Errorf("inspect Raft group %d: %w", g.Group, err)
@@ -231,12 +232,12 @@ func summarizeMetadata(s *metadata.State) *Metadata {
 	return m
 }
 
-// addConsumerOffsets adds consumer offsets to the report, both committed ones and those pending in
-// an open transaction. It omits an offset that cannot need a reset, because this node's replica of
-// the partition has committed records up to it.
+// addConsumerOffsets adds the consumer offsets that the recovery may have to reset to the report.
+// It includes offsets that are pending in an open transaction. It omits an offset if this node's
+// replica of the partition has committed records up to it.
 //
-// Pending offsets come last, so that they are reset last. Resetting a committed offset discards the
-// pending offsets of the same partition.
+// The order matters, because the offsets are reset in the same order. Resetting a committed offset
+// discards the pending offsets of that partition, so pending offsets must come last.
 func (s *reportBuilder) addConsumerOffsets() {
 	if s.clusterMetadata == nil {
 		return

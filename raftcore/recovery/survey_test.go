@@ -23,8 +23,8 @@ import (
 const (
 	coordinatorGroup raftcore.GroupID = 2
 	topicGroup       raftcore.GroupID = 3
-	// Topic IDs start at 1 here. A RaiseVersion command can set another starting ID, but the test
-	// applies none.
+	// Topic IDs start at 1, because the test applies no RaiseVersion command, which could set a
+	// different first ID.
 	firstTopicID = 1
 )
 
@@ -191,8 +191,8 @@ func (v corruptView) Get(key []byte) ([]byte, error) {
 	return v.View.Get(key)
 }
 
-// A replica that is about to be replaced must not count toward a quorum, because its node discards
-// it on startup.
+// A recovery report must not count a replica that is about to be replaced. The node discards that
+// replica on startup, so it cannot be part of a quorum.
 func TestReportOmitsReplicaBeingReplaced(t *testing.T) {
 	replace := &metav1.ReplaceReplica{GroupId: uint64(topicGroup), ReplicaId: 1, Damage: "bad checksum"}
 	r := newPopulatedDisk(t, &metav1.Command{Command: &metav1.Command_ReplaceReplica{ReplaceReplica: replace}}).buildReport()
