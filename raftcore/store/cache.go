@@ -113,8 +113,8 @@ func (c *entryCache) appendEntries(ents []*raftpb.Entry, nextIndex raftcore.Inde
 	}
 }
 
-// chargeSharedBudget charges the cache's current size to the shared budget, and returns by how much
-// the budget is exceeded.
+// chargeSharedBudget updates this cache's usage in the memory budget that all Raft logs of the node
+// share. It returns the number of bytes by which that budget is exceeded.
 func (c *entryCache) chargeSharedBudget() (excessBytes int) {
 	more := c.cachedBytes + c.unfreedEvictedBytes - c.bytesCountedInBudget
 	c.bytesCountedInBudget += more

@@ -26,8 +26,8 @@ func (c *Counters) EachHistogram(f func(name, label, value, help string, r measu
 	f("store_fsync_duration_seconds", "", "", "Duration of each fsync of the files that hold this node's Raft logs.", c.FsyncLatency.Read())
 }
 
-// Each calls f for each counter. The metric names lack the exporter's prefix. The counters have no
-// labels, so label and value are empty.
+// Each calls f for each counter. The names do not include the prefix that the metrics exporter
+// adds. These counters have no labels, so f's label and value arguments are empty.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	for _, m := range []struct {
 		name, help string

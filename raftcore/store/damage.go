@@ -48,13 +48,12 @@ type CorruptionNotifier interface {
 	OnCorruption(f func(*CorruptionError))
 }
 
-// Mark is a stored record that a replica is corrupt and has lost data that it acknowledged. The
-// replica must never run again, because it would vote as if it still had that data.
+// Mark records on disk that a replica is corrupt and has lost data that it acknowledged. The
+// replica must never run again, because it would vote as if it still had that data. Older builds do
+// not read marks, so storing a Mark also writes a tombstone that shows the replica as deleted.
 //
-// Storing a Mark also tombstones the replica's identity record, so that older builds do not run the
-// replica either. The replica's data may hold the only intact copy of some entries. The data is
-// therefore kept until the replacement replica is a voter, or until the cluster orders its
-// deletion.
+// The replica's data is not deleted yet, because it may hold the only intact copy of some entries.
+// It is kept until the replacement replica is a voter, or until the cluster orders its deletion.
 type Mark struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID
@@ -62,8 +61,8 @@ type Mark struct {
 	Reason  string
 }
 
-// keyKindCorruptMark is the key byte that identifies a corrupt-replica marker (see Mark). The Raft
-// group ID follows it in the key.
+// keyKindCorruptMark is the byte that identifies the key of a Mark, the record that a replica is
+// corrupt. In the key, the Raft group ID follows this byte.
 const keyKindCorruptMark byte = 'D'
 
 // corruptMarkTextBytesMax limits the stored length of Mark.File and Mark.Reason, in bytes.

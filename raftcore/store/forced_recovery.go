@@ -45,8 +45,9 @@ func (l *Log) ForceSoleVoter(b *Batch, node raftcore.NodeID, term uint64, finalE
 		b.SetParts(l.entryKeyAt(end), appendEntryHeader(nil, e), finalEntryData)
 	}
 	s := l.appliedState.Clone()
-	// Reset the ID of the last replica assignment that this Raft group applied. The recovered
-	// cluster metadata may be older than this replica, so it may issue lower assignment IDs again.
+	// Forget the ID of the last replica assignment (the desired set of replicas) that this Raft
+	// group applied. The recovered cluster metadata may be older than this replica, so it may reuse
+	// lower assignment IDs.
 	s.LastAppliedAssignmentID = 0
 	s.ConfState = &raftpb.ConfState{Voters: []uint64{uint64(l.replica)}, AutoLeave: new(false)}
 	s.Members = map[raftcore.ReplicaID]raftcore.NodeID{l.replica: node}

@@ -45,8 +45,8 @@ var roundTripByRecordType = map[string]func(value []byte) (again []byte, err err
 	"node": func(value []byte) ([]byte, error) { return roundTripNodeRecord(keyKindNode, value) },
 	"starts": func(value []byte) ([]byte, error) {
 		again, err := roundTripNodeRecord(keyKindBootIDs, value)
-		// This is not a failure: LoadNodeRecord ignores boot IDs that were written for an earlier
-		// start of the node.
+		// errNotStored is expected if the boot IDs belong to an earlier start of the node, because
+		// LoadNodeRecord ignores those.
 		if errors.Is(err, errNotStored) {
 			return value, nil
 		}
@@ -77,7 +77,9 @@ func roundTripNodeRecord(kind byte, value []byte) ([]byte, error) {
 		return nil, err
 	}
 	n, _, err := LoadNodeRecord(v)
-	if err != nil || n.Format == 0 { // format 0 cannot round-trip: PutNodeRecord writes FormatVersion
+	if err != nil || n.Format == 0 {
+		// Skip format 0. It cannot round-trip, because PutNodeRecord replaces it with
+		// FormatVersion.
 		return value, errors.Join(err, v.Close())
 	}
 	b := new(Batch)

@@ -128,7 +128,8 @@ func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 
 // PutJoiningReplica adds to b the records of a new replica that joins an existing Raft group. The
 // replica has an empty log and no membership, and does not campaign until it receives a snapshot.
-// It always needs a snapshot, because even a new Raft group's log starts after a compacted entry.
+// The leader always has to send a snapshot, because no Raft log contains entry 1: it counts as
+// compacted from the start.
 //
 // Commit b with an fsync. The store must have no record of the Raft group, not even a tombstone.
 func PutJoiningReplica(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
@@ -139,8 +140,8 @@ func PutJoiningReplica(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 // this store. The corrupt replica must have stopped. Its data is kept as a source for repairs until
 // the new replica is a voter.
 //
-// The new replica writes its keys under a generation number derived from its replica ID. Replica
-// IDs only grow, so that number is higher than all earlier ones.
+// The two replicas' keys must not collide, so the new replica puts a higher generation number in
+// its keys. It derives that number from its replica ID, which is higher than all earlier IDs.
 func PutReplacementReplica(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	DeleteCorruptMark(b, g)
 	putJoiningReplicaKeys(b, g, r, uint64(r)<<32)

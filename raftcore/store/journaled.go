@@ -10,11 +10,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// JournalIndex is the key-value store in which a JournaledKV keeps its keys. A crash may lose all
-// commits since the last Flush.
+// JournalIndex is the key-value store in which a JournaledKV keeps its keys, with pointers to the
+// large values in the journal. A crash may lose all commits since the last Flush.
 //
-// A commit must be fsynced in the journal before it becomes durable in the index. The code that
-// opens both must therefore give the index a way to fsync the journal.
+// The index must never be ahead of the journal on disk. It therefore needs a callback that fsyncs
+// the journal before the index makes a commit durable.
 type JournalIndex interface {
 	KV
 	// Apply commits b without an fsync and without updating Counters, because the JournaledKV
@@ -118,8 +118,8 @@ func (k *JournaledKV) View() (View, error) {
 	return k.newView()
 }
 
-// newView returns a view of the store. It pins the journal's segments before it reads the index, so
-// garbage collection cannot delete a value that the view points to.
+// newView returns a read view of the store. It pins the journal's segment files before it opens the
+// index view, so that garbage collection cannot delete a value that the view points to.
 func (k *JournaledKV) newView() (*journaledView, error) {
 	pin := k.journal.Pin()
 	v, err := k.index.View()

@@ -7,16 +7,16 @@ import (
 	"sync"
 )
 
-// indexBufferBytesMax limits the total size of the keys and values in an indexBuffer. It
-// corresponds to about 4,000 operations, which Pebble applies in a few milliseconds.
+// indexBufferBytesMax limits the total size of the keys and values in an indexBuffer. A full buffer
+// holds about 4,000 operations, which Pebble applies in a few milliseconds.
 const indexBufferBytesMax = 256 << 10
 
-// indexBuffer buffers commits to a JournalIndex until the index is read or the buffer is full. This
-// is safe because durability comes from the journal, so only readers need the index to be current.
+// indexBuffer delays writes to a JournalIndex until the index is read or the buffer is full. The
+// delay is safe, because the journal already makes commits durable.
 //
-// The buffer writes only the last value of each key, in key order. This saves CPU time, because
-// each write costs Pebble a skiplist search, and most keys are overwritten soon. Of the seven keys
-// that one Raft entry sets, five are overwritten again.
+// The purpose is to save CPU time. Each write costs Pebble a skiplist search, and most keys are
+// soon overwritten: five of the seven keys that one Raft entry sets. The buffer writes only the
+// last value of each key, in key order.
 //
 // Invariant: the index receives whole commits, in commit order.
 type indexBuffer struct {
@@ -69,7 +69,8 @@ func (g *indexBuffer) applyBufferedOpsAndBatch(next *Batch) error {
 	return g.failure
 }
 
-// buildSortedBatch adds the last buffered operation on each key to g.sortedBatch, in key order.
+// buildSortedBatch adds the buffered operations to g.sortedBatch in key order. If a key has several
+// operations, it adds only the last one.
 func (g *indexBuffer) buildSortedBatch() {
 	slices.SortFunc(g.ops, func(a, b bufferedOp) int {
 		return cmp.Or(bytes.Compare(g.keyOf(a), g.keyOf(b)), b.keyOffset-a.keyOffset)

@@ -19,24 +19,25 @@ const (
 	journalPointerBytes = 1 + 8 + 4 + 4
 )
 
-// replayPositionKey is the index key that holds the journal position from which replay starts.
-// Scans of the KV skip this key.
+// replayPositionKey is the index key that stores the journal position at which crash recovery
+// starts to replay. The key is internal, so View.Scan skips it.
 var replayPositionKey = nodeRecordKey('J')
 
-// These operation kinds appear only in journal frames. Each is a Set whose value is stored in the
-// frame body instead of next to its key.
+// These operation kinds appear only in journal frames (a frame stores one commit). Both mean Set,
+// but the value is stored in the frame's body, apart from its key.
 //
-// Values of opSetLarge fill the body from the front. Values of opSetUncached, which may bypass the
-// page cache, fill it from the back. This keeps the uncached values contiguous without reordering
-// the operations.
+// opSetUncached is for values that may bypass the page cache, and opSetLarge is for the others.
+// opSetLarge values fill the body from the front, and opSetUncached values fill it from the back.
+// The uncached values thus form one contiguous range, and the operations keep their order.
 const (
 	opSetLarge    Kind = 3
 	opSetUncached Kind = 4
 )
 
-// takeNextValueSpan returns the journal location of a frame's next large value, and the locations
-// that remain. A frame stores values that may bypass the page cache last, in reverse order. So if
-// uncached is set, the location is taken from the end of spans, and otherwise from the front.
+// takeNextValueSpan returns the journal location of the next large value of a commit, and the
+// locations that remain. Values that may bypass the page cache are stored last, in reverse order.
+// The function therefore takes from the end of spans if uncached is set, and from the front
+// otherwise.
 func takeNextValueSpan(spans []journal.ValueSpan, uncached bool) (journal.ValueSpan, []journal.ValueSpan) {
 	if last := len(spans) - 1; uncached {
 		return spans[last], spans[:last]
@@ -97,8 +98,9 @@ func (e *frameEncoder) releaseBuffers() {
 
 const reusedOpsBufferBytesMax = 1 << 20
 
-// indexBatchBuilder converts a commit into the batch for the index. It replaces each large value
-// with a pointer into the journal, and adds the position at which the next replay must start.
+// indexBatchBuilder converts a commit into a batch for the index, the key-value store that locates
+// values in the journal. It replaces each large value with a pointer into the journal. It also
+// records the journal position at which crash recovery must start to replay.
 type indexBatchBuilder struct {
 	largeValueBytesMin int
 	batch              Batch
@@ -110,7 +112,9 @@ func (p *indexBatchBuilder) reset(valueCount int) {
 	if need := valueCount*journalPointerBytes + 8; cap(p.encodedPointers) < need {
 		p.encodedPointers = make([]byte, 0, need+need/2)
 	}
-	p.encodedPointers = p.encodedPointers[:0] // must not be reallocated: the batch points into it
+	// The capacity reserved above must be enough for the whole batch, because the batch holds
+	// slices of this buffer.
+	p.encodedPointers = p.encodedPointers[:0]
 }
 
 func (p *indexBatchBuilder) buildFromCommit(b *Batch, spans []journal.ValueSpan, end journal.Position) {
@@ -151,8 +155,8 @@ func (p *indexBatchBuilder) buildFromFrame(f *journal.Frame) error {
 	return nil
 }
 
-// addJournalPointer takes the next value location from spans and stores a pointer to it under key.
-// It returns the remaining locations.
+// addJournalPointer adds an index write that maps key to the location of its value in the journal.
+// It takes that location from spans, and returns the locations that remain.
 func (p *indexBatchBuilder) addJournalPointer(key []byte, spans []journal.ValueSpan, uncached bool) []journal.ValueSpan {
 	s, left := takeNextValueSpan(spans, uncached)
 	from := len(p.encodedPointers)

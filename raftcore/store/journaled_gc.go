@@ -21,7 +21,7 @@ const (
 // gcScanResult is the result of one garbage collection scan of the index.
 type gcScanResult struct {
 	deleteCommitCount  uint64
-	activeSegment      uint32 // the segment that was being appended to
+	activeSegment      uint32 // the segment that was being appended to during the scan
 	liveBytesBySegment map[uint32]int64
 	// hasSparseSegment is true if some segment holds little live data. Freeing that segment takes
 	// two more scans: one to copy its live values out, and one to drop it.
@@ -36,7 +36,8 @@ func (k *JournaledKV) UnflushedBytes() uint64 {
 	return k.bytesSinceIndexFlush
 }
 
-// Flush syncs the journal and flushes the index, which shortens the next replay.
+// Flush fsyncs the journal and flushes the index to disk, so that crash recovery has less of the
+// journal to replay.
 func (k *JournaledKV) Flush() error {
 	k.writeMu.Lock()
 	k.bytesSinceIndexFlush = 0
@@ -96,9 +97,9 @@ func (k *JournaledKV) CollectGarbage(throttle func(bytes int) bool) error {
 	return k.reclaimSegmentSpace(sparse, throttle)
 }
 
-// dropUnusedSegments scans the index and drops the journal segments that hold no live values. It
-// returns the sparse (mostly empty) segments, whose live values should be copied to the end of the
-// journal.
+// dropUnusedSegments scans the index and marks the journal segments without live values for
+// deletion. It returns the sparse (mostly empty) segments. The caller should copy their live values
+// to the end of the journal, so that they can be deleted later.
 func (k *JournaledKV) dropUnusedSegments() (sparse []uint32, err error) {
 	seen := gcScanResult{deleteCommitCount: k.deleteCommitCount.Load()}
 	end, err := k.advanceReplayPosition()
@@ -107,15 +108,15 @@ func (k *JournaledKV) dropUnusedSegments() (sparse []uint32, err error) {
 	}
 	seen.activeSegment = end.Segment()
 	if err := k.Flush(); err != nil {
-		// Flush first, so that crash recovery does not need to replay any segment that is dropped
-		// below.
+		// The flush must succeed before any segment is dropped. Otherwise crash recovery might need
+		// to replay that segment.
 		return nil, err
 	}
 	if seen.liveBytesBySegment, err = k.liveBytesBySegment(); err != nil {
 		return nil, k.markFailed("read the journal index: %w", err)
 	}
-	// Sync before dropping segments. Otherwise a crash could undo the deletions that made those
-	// segments unused.
+	// Fsync the journal before dropping segments. Otherwise a crash could undo the commits that
+	// deleted those segments' values, and the values would be needed again.
 	if err := k.journal.Sync(); err != nil {
 		return nil, k.markFailed("sync the journal: %w", err)
 	}
@@ -125,10 +126,11 @@ func (k *JournaledKV) dropUnusedSegments() (sparse []uint32, err error) {
 	return sparse, nil
 }
 
-// advanceReplayPosition stores the current end of the journal in the index, as the position at
-// which crash recovery starts. It returns that position. Normally only a commit advances the stored
-// position. A restart or WriteSyncMarker can start a new segment without a commit, which leaves the
-// position in an earlier segment.
+// advanceReplayPosition makes crash recovery start at the current end of the journal. It stores
+// that position in the index and returns it.
+//
+// Every commit does the same. But a restart or WriteSyncMarker can start a new segment without a
+// commit, and the stored position then stays in an old segment.
 func (k *JournaledKV) advanceReplayPosition() (journal.Position, error) {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
@@ -140,8 +142,9 @@ func (k *JournaledKV) advanceReplayPosition() (journal.Position, error) {
 	return end, nil
 }
 
-// reclaimSegmentSpace deletes the dropped segments, and then copies the live values out of
-// the sparse (mostly empty) segments. Deleting comes first, because copying needs free disk space.
+// reclaimSegmentSpace frees disk space in two steps. It deletes the journal segments that are
+// marked for deletion, and then copies the live values out of the sparse (mostly empty) segments.
+// Deleting comes first, because copying needs free disk space.
 func (k *JournaledKV) reclaimSegmentSpace(sparse []uint32, throttle func(bytes int) bool) error {
 	if err := k.DeleteDroppedSegments(); err != nil {
 		return err
@@ -149,8 +152,10 @@ func (k *JournaledKV) reclaimSegmentSpace(sparse []uint32, throttle func(bytes i
 	return k.relocateLiveValues(sparse, throttle)
 }
 
-// findDeadAndSparseSegments returns two lists. dead lists the segments without live values. sparse
-// lists the mostly empty segments whose live data has not shrunk since the previous scan.
+// findDeadAndSparseSegments finds the journal segments that garbage collection can free:
+//
+//   - dead segments hold no live values.
+//   - sparse segments hold few live values, and have lost none since the previous scan.
 func (k *JournaledKV) findDeadAndSparseSegments(scan *gcScanResult) (dead, sparse []uint32) {
 	for _, s := range k.journal.Segments() {
 		switch live := scan.liveBytesBySegment[s.ID]; {
@@ -187,8 +192,9 @@ func (k *JournaledKV) eachJournalPointer(f func(key []byte, s journal.ValueSpan)
 	}))
 }
 
-// smallValueScanner is a View that can skip large values without reading them. This matters for a
-// store that was created without a journal, whose old large values are still in the index.
+// smallValueScanner is a View whose scan can skip large values without reading them. Large values
+// are normally in the journal. But a store that predates its journal still has old ones in the
+// index, and reading them would slow down garbage collection.
 type smallValueScanner interface {
 	scanSmallValues(bytesMax int, f func(key, value []byte) bool) error
 }

@@ -20,7 +20,8 @@ type journaledFixture struct {
 	fs    *journal.MemFS
 	index *MemKV
 	kv    *JournaledKV
-	// The contents as of the last synced commit, and as of each later commit.
+	// After a crash, the store must hold one of these: its contents at the last synced commit, or
+	// at any later commit.
 	validContentsAfterCrash [][]string
 	model                   *kvModel
 }
@@ -68,7 +69,8 @@ func (r *journaledFixture) runRandomMaintenance() {
 		r.validContentsAfterCrash = r.validContentsAfterCrash[len(r.validContentsAfterCrash)-1:]
 	case 2, 3:
 		must(r.t, r.kv.CollectGarbage(func(int) bool { return r.rnd.IntN(5) > 0 }))
-		r.validContentsAfterCrash = r.validContentsAfterCrash[len(r.validContentsAfterCrash)-1:] // CollectGarbage syncs
+		// CollectGarbage fsyncs, so a crash can no longer return the store to earlier contents.
+		r.validContentsAfterCrash = r.validContentsAfterCrash[len(r.validContentsAfterCrash)-1:]
 	}
 }
 
@@ -281,9 +283,9 @@ func TestGCDoesNotCopyChangedValues(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
-// Garbage collection must keep the journal segment in which crash recovery would start to replay.
-// That need not be the newest segment: each restart opens a new segment, but leaves the replay
-// position in the old one.
+// Garbage collection must keep the journal segment in which crash recovery starts to replay. This
+// may be an old segment, because a restart opens a new segment without advancing the replay
+// position.
 func TestGCKeepsSegmentNeededForReplay(t *testing.T) {
 	r := newJournaledFixture(t, 1)
 	b := new(Batch)

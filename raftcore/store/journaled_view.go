@@ -95,8 +95,8 @@ func (v *journaledView) Close() error {
 	return v.View.Close()
 }
 
-// copyLiveValue adds to b a write of the value that m identifies. Committing b then moves the value
-// to the end of the journal. copyLiveValue skips a value that is corrupt, overwritten or deleted.
+// copyLiveValue moves the value that m identifies to the end of the journal, by adding a write of
+// the same value to b. It skips a value that is corrupt, overwritten or deleted.
 func (v *journaledView) copyLiveValue(b *Batch, m valueToRelocate) error {
 	value, err := v.View.Get(m.key)
 	if errors.Is(err, ErrNotFound) {

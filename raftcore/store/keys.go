@@ -23,14 +23,15 @@ const (
 	// This kind and the next are in keySpaceGroups, and follow the Raft group ID in the key.
 	keyKindHardState byte = 'H'
 	keyKindIdentity  byte = 'I'
-	// Kinds in keySpaceData, stored after the Raft group ID and the generation number.
+	// These kinds are in keySpaceData. In a key, they follow the Raft group ID and the generation
+	// (the number of a copy of the replica's data).
 	keyKindAppliedState byte = 'A'
 	keyKindEntry        byte = 'L'
 	keyKindStateMachine byte = 'M'
 )
 
 const (
-	groupKeyBytes = 1 + 8 + 1        // key space, Raft group ID, kind
+	groupKeyBytes = 1 + 8 + 1        // length of a keySpaceGroups key: key space, Raft group ID, kind
 	dataKeyBytes  = 1 + 8 + 8 + 1    // key space, Raft group ID, generation, kind
 	entryKeyBytes = dataKeyBytes + 8 // data key followed by the entry index
 	// Byte offset of the generation number in a keySpaceData key.
@@ -86,7 +87,8 @@ func entryKeysUpperBound(prefix []byte) []byte {
 }
 
 // groupDataRange returns the key range that holds the log, applied state and state machine data of
-// Raft group g, across all generations.
+// Raft group g. It covers every stored copy of that data, such as a snapshot that is being
+// received.
 func groupDataRange(g raftcore.GroupID) (lo, hi []byte) {
 	lo = generationDataKey(g, 0, 0)[:generationOffset]
 	return lo, prefixUpperBound(lo)

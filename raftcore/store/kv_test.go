@@ -40,7 +40,8 @@ func newCrashablePebbleKV(t rapid.TB, fs *vfs.MemFS) *crashableKV {
 }
 
 func newCrashableJournalKV(t rapid.TB, index *MemKV, fs *journal.MemFS) *crashableKV {
-	// Use large segments, because starting a new segment would fsync the journal.
+	// Use large segments. Starting a new segment fsyncs the journal, which would make unsynced
+	// commits survive the simulated crash.
 	kv, err := OpenJournaled(MemIndex{index}, JournalOptions{SegmentDir: fs, SegmentBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
@@ -80,8 +81,9 @@ func viewOf(t rapid.TB, kv KV) View {
 	return v
 }
 
-// dumpRange returns the pairs in [lo, hi) as "key=value". lo must sort after the storage format
-// key, because only Pebble stores have that key.
+// dumpRange returns the pairs in [lo, hi) as "key=value". The range must exclude the key that
+// stores the format version. Only Pebble stores have that key, so results would differ between
+// implementations.
 func dumpRange(t rapid.TB, v View, lo, hi string, reverse bool) (kvs []string) {
 	t.Helper()
 	must(t, v.Scan([]byte(lo), []byte(hi), reverse, func(key, value []byte) bool {

@@ -45,7 +45,8 @@ type Log struct {
 	// hasPartialSnapshot is true if the store held a partly received snapshot when the log was
 	// opened.
 	hasPartialSnapshot bool
-	// The store still holds data of a corrupt replica that this replica replaces.
+	// hasReplacedReplicaData is true if this replica replaces a corrupt one whose data is still in
+	// the store.
 	hasReplacedReplicaData bool
 
 	hardStateKey, appliedStateKey, entryKeyPrefix []byte
@@ -225,8 +226,8 @@ func (l *Log) Term(i uint64) (uint64, error) {
 		return false, err
 	})
 	if at == l.appliedState.AppliedIndex && errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNoEntry) {
-		// The entry is corrupt, but the applied state records its term too. Use that, so that an
-		// idle replica can still be opened.
+		// The last applied entry is corrupt, but the applied state holds a second copy of its term.
+		// Use that copy, so that the corruption does not prevent an idle replica from opening.
 		term, err = l.appliedState.AppliedTerm, nil
 	}
 	if err == nil {

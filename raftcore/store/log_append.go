@@ -85,19 +85,21 @@ func (l *Log) PutAppliedState(b *Batch, s State) {
 	l.PutAppliedStateKeepingEntries(b, s, HeldEntries{})
 }
 
-// HeldEntries lists the Raft entries that a state machine needs even after the log is truncated
-// past them, such as entries of compacted records. Raft no longer sees such an entry. It stays in
-// the store under the same key, so reads, repair and snapshots treat it like any other entry.
+// HeldEntries lists Raft entries that must not be deleted when the Raft log is truncated, because
+// the state machine still needs them. For example, compacted records are stored in such entries.
+//
+// Raft no longer sees a held entry. The entry keeps its key in the store, so reads, repair and
+// snapshots treat it like any other entry.
 type HeldEntries struct {
 	Held []raftcore.Index // entries that must be kept, in ascending order
-	// Released lists the entries that the state machine has stopped needing since the applied state
-	// was last stored.
+	// Released lists the entries that the state machine no longer needs. It covers only those
+	// released since the applied state was last stored.
 	Released []raftcore.Index
 }
 
-// PutAppliedStateKeepingEntries is like PutAppliedState, but log truncation skips entries.Held,
-// which the state machine still needs. It also deletes those of entries.Released that an earlier
-// truncation skipped.
+// PutAppliedStateKeepingEntries is like PutAppliedState, but does not delete the Raft entries that
+// the state machine still needs (entries.Held). It also deletes the entries that were kept earlier
+// and are no longer needed (entries.Released), if the log is already truncated past them.
 //
 // Replicas truncate their logs at different times, so these deletions must not be included in
 // State.StateMachineHash.

@@ -13,9 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// FormatVersion is the storage format of a new store. A store keeps this format up to cluster
-// version 2. From version 3 on, the format number is the cluster version that a build must support
-// to read the store. A build refuses to open a format that it does not support.
+// FormatVersion is the format version of a new store. The store keeps it through cluster version 2.
+// From cluster version 3 on, the format version equals the cluster version that a build must
+// support to read the store. A build refuses to open a format that it does not support.
 const FormatVersion uint32 = 1
 
 // formatMagic is the prefix of the format record. It identifies a multiraftd store.
@@ -35,17 +35,19 @@ type Node struct {
 	// cluster metadata. Contacts is empty on a node that bootstrapped the cluster.
 	Contacts string
 	// BootID is a random ID that the node generates each time it starts. EarlierBootIDs holds the
-	// boot IDs of its previous startups. Package lineage explains how they are used.
+	// boot IDs of its previous startups. Peers use these IDs to detect a node that runs from an old
+	// copy of its data directory (see package lineage).
 	BootID         []byte
 	EarlierBootIDs [][]byte
-	Known          Known // the highest cluster version that the node's binary supports
+	// The highest cluster version that the node's binary supports, and since when.
+	Known Known
 	// Recovery is the number of the last disaster recovery that this store took part in; 0 means
 	// none.
 	Recovery uint64
 }
 
-// Known records the highest cluster version that the node's build supports. Every build that the
-// node has run since the time in the Since field has supported that version.
+// Known records the highest cluster version that the node's binary supports, and since when the
+// node has continuously run binaries that support it.
 type Known struct {
 	Version raftcore.Version
 	Since   int64 // Unix time in seconds; 0 means unknown
@@ -82,9 +84,9 @@ func PutNodeRecord(b *Batch, n Node) {
 		ids := slices.Concat(append([][]byte{n.BootID}, n.EarlierBootIDs...)...)
 		b.Set(nodeRecordKey(keyKindBootIDs), appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(len(ids)+2*binary.MaxVarintLen64), n.Start), string(ids)))
 	}
-	// Store the supported cluster version together with the node's start count. An older build
-	// increments the start count but does not update this record. If LoadNodeRecord finds that the
-	// two counts differ, an older build has run, so it ignores the record.
+	// This record is valid only while no older build has run, because an older build does not
+	// update it. To detect that case, the record includes the node's start count, which every build
+	// increments. LoadNodeRecord ignores the record if its start count is out of date.
 	if n.Known.Since > 0 {
 		v := binary.AppendUvarint(newBufferWithVersion(4*binary.MaxVarintLen64), n.Start)
 		v = binary.AppendUvarint(v, uint64(n.Known.Version))
@@ -116,7 +118,9 @@ func LoadNodeRecord(v View) (Node, bool, error) {
 	}
 	if len(d.remaining) > 0 {
 		n.Contacts = string(d.readBytes())
-		d.invalid = d.invalid || n.Contacts == "" // PutNodeRecord never writes an empty list
+		// The field is optional, and PutNodeRecord omits it when it is empty. An empty field
+		// therefore indicates corruption.
+		d.invalid = d.invalid || n.Contacts == ""
 	}
 	if err := d.err(); err != nil {
 		return Node{}, false, err
@@ -134,7 +138,8 @@ func (n *Node) loadRecoveryNumber(v View) error {
 	}
 	d := newDecoder("recovery", value)
 	n.Recovery = d.readUvarint()
-	d.invalid = d.invalid || n.Recovery == 0 // PutNodeRecord never writes 0
+	// PutNodeRecord never stores 0, so 0 indicates corruption.
+	d.invalid = d.invalid || n.Recovery == 0
 	return d.err()
 }
 
@@ -182,15 +187,16 @@ func (n *Node) loadBootIDs(v View) error {
 	return nil
 }
 
-// PutFormatVersion adds a write to b that sets the store's format number to v. v must be cluster
-// version 3 or later.
+// PutFormatVersion adds a write to b that sets the store's format version to the cluster version v,
+// which must be 3 or later.
 func PutFormatVersion(b *Batch, v raftcore.Version) { putFormatVersion(b, uint32(v)) }
 
 func putFormatVersion(b *Batch, format uint32) {
 	b.Set(nodeRecordKey(keyKindFormat), binary.BigEndian.AppendUint32([]byte(formatMagic), format))
 }
 
-// Version returns the highest cluster version whose data the store may contain.
+// Version returns the store's format as a cluster version. The store holds no data that needs a
+// later version.
 func (n *Node) Version() raftcore.Version { return max(raftcore.Version2, raftcore.Version(n.Format)) }
 
 // loadFormatVersion returns the store's format number, or 0 if the store has no format record.

@@ -82,7 +82,8 @@ func TestOpenRejectsNewerFormat(t *testing.T) {
 	}
 	must(t, kv.Close())
 	says := fmt.Sprintf("format %d, but this build supports formats up to %d", raftcore.LatestSupportedVersion+1, raftcore.LatestSupportedVersion)
-	for range 2 { // the second attempt shows that the first released the lock
+	// The second attempt checks that the failed first attempt released the directory lock.
+	for range 2 {
 		_, err = OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 		if !errors.Is(err, ErrNewerFormat) || !strings.Contains(err.Error(), says) {
 			t.Fatalf("OpenPebble: %v", err)

@@ -85,8 +85,8 @@ func openPebble(o PebbleOptions) (*pebbleKV, error) {
 	return k, nil
 }
 
-// compact compacts a deleted range to reclaim its disk space. It stops waiting when ctx is
-// canceled. A store failure cancels ctx too, because the compaction may then never finish.
+// compact compacts a deleted key range to reclaim its disk space. It returns early if ctx is
+// canceled. A store failure also cancels ctx, because the compaction might otherwise block forever.
 func (k *pebbleKV) compact(ctx context.Context, r keyRange) error {
 	err := k.db.Compact(ctx, r.lo, r.hi, false)
 	if err != nil && ctx.Err() == nil {

@@ -13,10 +13,10 @@ import (
 const (
 	maintenanceInterval = time.Second
 	gcInterval          = 20 * time.Second
-	// Garbage collection starts before gcInterval has passed if data was deleted and the journal
-	// has grown enough. It must have grown by 1/gcGrowthDivisor and by at least gcGrowthBytesMin.
-	// Otherwise a small partition with heavy writes could accumulate many times its own size in
-	// garbage.
+	// These constants let garbage collection start before gcInterval has passed. It starts early if
+	// data was deleted and the journal has grown by both 1/gcGrowthDivisor of its size and
+	// gcGrowthBytesMin. Without the early start, a small partition with heavy writes could
+	// accumulate many times its own size in garbage.
 	gcGrowthDivisor  = 8
 	gcGrowthBytesMin = 32 << 20
 	// Garbage collection may spend at most 1/gcScanTimeDivisor of the time on scanning the index.
@@ -26,8 +26,9 @@ const (
 	// maintenance waits meanwhile.
 	relocateTimeMax = 15 * time.Second
 	// The index is flushed once crash recovery would have to replay more than this many bytes.
-	unflushedBytesMax     = 256 << 20
-	scrubBytesPerInterval = 4 << 20 // at this rate, verifying one terabyte takes about three days
+	unflushedBytesMax = 256 << 20
+	// Bytes verified per maintenance interval; one terabyte takes about three days.
+	scrubBytesPerInterval = 4 << 20
 )
 
 // journaledPebble is an on-disk JournaledKV that uses Pebble as its index. It runs the store's
@@ -47,14 +48,17 @@ func openJournaledPebble(o PebbleOptions) (*journaledPebble, error) {
 	return startMaintenance(k, index), nil
 }
 
-// openIndexAndJournal opens the Pebble index and the journal without starting maintenance.
+// openIndexAndJournal opens the Pebble index and the journal. It does not start background
+// maintenance, such as garbage collection.
 func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 	var opened atomic.Pointer[JournaledKV]
 	onFatal := o.OnFatal
 	o.OnFatal = func(err error) {
-		// k is nil while the store is opening. Failures are then returned to the caller instead.
+		// k is nil while the store is still opening. A failure at that stage needs no callback,
+		// because opening the store returns the error.
 		if k := opened.Load(); k != nil {
-			// The result can be ignored: markFailed has recorded it and called onFatal.
+			// markFailed records the failure and calls onFatal, so its returned error is not
+			// needed.
 			_ = k.markFailed("the Pebble database that indexes the Raft log files failed: %w", err)
 		}
 	}
@@ -62,8 +66,8 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 		if k := opened.Load(); k != nil {
 			return k.journal.Sync()
 		}
-		// The store is still opening, so the index holds only replayed journal frames, which are
-		// already durable.
+		// No fsync is needed while the store is opening. The index then holds only commits that
+		// were replayed from the journal, so they are already on disk.
 		return nil
 	}
 	index, err := openPebble(o)
@@ -132,13 +136,12 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 // gcSchedule determines when the next garbage collection starts.
 type gcSchedule struct {
 	earliestStart, regularStart time.Time
-	// Journal size at which garbage collection starts early, without waiting for the time in
-	// regularStart.
+	// Garbage collection may start before regularStart once the journal has grown to this size.
 	earlyStartJournalBytes int64
 }
 
-// newGCSchedule returns the schedule after a collection that began at the given time, scanned the
-// index for scanTime, and left a journal of journalBytes.
+// newGCSchedule returns the schedule for the next garbage collection. The arguments describe the
+// previous one: its start time, the duration of its index scan, and the journal's size afterwards.
 func newGCSchedule(began time.Time, scanTime time.Duration, journalBytes int64) gcSchedule {
 	return gcSchedule{began.Add(gcScanTimeDivisor * scanTime), began.Add(gcInterval), journalBytes + max(gcGrowthBytesMin, journalBytes/gcGrowthDivisor)}
 }
@@ -150,11 +153,11 @@ func (s gcSchedule) isDue(now time.Time, journalBytes int64, hasNewDeletes bool)
 // collectGarbage garbage collects the journal, with limits on how fast and how long it copies live
 // values. It returns the schedule for the next collection.
 //
-// A slow index scan postpones the next collection. Time spent deleting and copying does not,
-// because that work is slow exactly when there is much space to reclaim.
+// A slow index scan postpones the next collection. Slow deleting and copying does not: it means
+// that there is much garbage, so the next collection should not wait.
 func (p *journaledPebble) collectGarbage(ctx context.Context) (next gcSchedule, err error) {
-	// Flush the index before timing the scan. The delay until the next collection is a multiple of
-	// the scan time, so a slow flush must not count toward it.
+	// Flush the index now, so that the flush is not timed as part of the scan. The delay until the
+	// next garbage collection is a multiple of the measured scan time.
 	if err := p.Flush(); err != nil {
 		return next, err
 	}

@@ -177,8 +177,8 @@ func (h hookedFS) MkdirAll(dir string, perm os.FileMode) error {
 	return h.FS.MkdirAll(dir, perm)
 }
 
-// The index must fsync the journal before it flushes. Otherwise a crash could keep a key in the
-// index but lose its value in the journal.
+// Before the index flushes its keys to disk, it must fsync the journal. Otherwise a crash could
+// keep a key in the index but lose its value in the journal.
 func TestIndexFlushSyncsJournalFirst(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	c := newCrashableDiskKV(t, fs)

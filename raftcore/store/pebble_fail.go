@@ -57,8 +57,9 @@ func (k *pebbleKV) handleBackgroundError(err error) {
 	runtime.Goexit()
 }
 
-// runOnWriterGoroutine runs f on the store's writer goroutine, so that the caller can return an
-// error if a failure blocks that goroutine forever.
+// runOnWriterGoroutine runs f on the store's writer goroutine and waits for the result. A failed
+// disk write blocks the goroutine inside Pebble forever. Because that is not the caller's
+// goroutine, the caller can still return an error.
 func (k *pebbleKV) runOnWriterGoroutine(f func() error) error {
 	done := make(chan error, 1)
 	run := func() {

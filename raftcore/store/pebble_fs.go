@@ -8,10 +8,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// blockOnErrorFS wraps the file system that Pebble uses. If a write to a WAL file or a directory
-// fails, it blocks the goroutine forever, because Pebble cannot handle the error (see
-// pebble_fail.go). It also tracks how far the WAL is fsynced, which later commits record in a
-// walSyncMarker.
+// blockOnErrorFS wraps the file system that Pebble uses, for two purposes:
+//
+//   - If a write to a WAL file or a directory fails, it blocks the calling goroutine forever,
+//     because Pebble cannot handle the error (see pebble_fail.go).
+//   - It tracks how far the WAL is fsynced. Later commits store that offset, so that corruption can
+//     be detected after a restart.
 type blockOnErrorFS struct {
 	vfs.FS
 	kv *pebbleKV
@@ -69,9 +71,9 @@ func (f *manifestFile) Write(p []byte) (int, error) {
 	return f.File.Write(p)
 }
 
-// tableFile wraps any Pebble file that needs no special handling, mainly the output of flushes and
-// compactions. Pebble syncs these files incrementally, and each sync advances the store's progress
-// counter.
+// tableFile wraps the Pebble files other than the WAL, mainly the SSTables written by flushes and
+// compactions. It counts each sync of such a file, which lets Progress report that this background
+// work is advancing.
 type tableFile struct {
 	vfs.File
 	kv *pebbleKV

@@ -10,7 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// segmentFS implements journal.FS on a directory of a vfs.FS, either real or in memory.
+// segmentFS implements journal.FS, the directory of the journal's segment files, on top of a Pebble
+// vfs.FS. The vfs.FS may be the real disk or in memory.
 type segmentFS struct {
 	vfs.FS
 	dir         string

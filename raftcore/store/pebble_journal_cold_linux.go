@@ -88,7 +88,7 @@ func (f *segmentFS) directIOBuffer() ([]byte, error) {
 	// Best effort: with huge pages the disk gets a few large transfers instead of one per page.
 	_ = unix.Madvise(b, unix.MADV_HUGEPAGE)
 	f.directIOBuf = b
-	// Munmap fails only for memory that is not mapped.
+	// The Munmap error can be ignored: Munmap fails only for memory that is not mapped.
 	runtime.AddCleanup(f, func(b []byte) { _ = unix.Munmap(b) }, b)
 	return b, nil
 }

@@ -22,7 +22,8 @@ func TestDirectAndBufferedWritesMix(t *testing.T) {
 				// space.
 				must(t, f.WriteParts([][]byte{make([]byte, 8*page)}, at))
 				must(t, f.WriteUncached([][]byte{want[:warm]}, [][]byte{nil, want[warm : warm+3], nil, want[warm+3:]}, at))
-				defer wantBytesAt(t, f, at, want) // deferred, to detect damage by later writes
+				// The check is deferred, so that it also detects corruption by later writes.
+				defer wantBytesAt(t, f, at, want)
 				at += int64(len(want))
 			}
 			must(t, f.Sync())

@@ -23,8 +23,9 @@ const (
 // Open opens or creates the store in o.Dir and o.JournalDir. It returns the same errors as
 // OpenPebble.
 //
-// A store of an older cluster version uses only Pebble and its WAL. It is migrated once its format
-// allows the journal. Migration copies nothing: values in Pebble stay there until they are deleted.
+// At older cluster versions, a store keeps everything in Pebble and has no journal. The store adds
+// the journal once its format version allows one. That migration copies no data: existing values
+// stay in Pebble until they are deleted.
 func Open(o PebbleOptions) (KV, error) {
 	o.setDefaults()
 	hasJournal, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
@@ -64,16 +65,17 @@ type diskKV interface {
 	DiskBytes() uint64
 }
 
-// journalMigratingKV is a store that starts with Pebble alone and later adds a journal. It migrates
-// as soon as its storage format allows a journal, provided that it is small and has no open views.
+// journalMigratingKV is a store that keeps everything in Pebble at first, and adds a journal while
+// it is running. It migrates once three conditions hold: its format version allows a journal, it is
+// small, and it has no open views.
 type journalMigratingKV struct {
 	opts           PebbleOptions
 	preMigrationKV *pebbleKV
 	activeKV       diskKV // the store in use; guarded by mu
-	wasSmallAtOpen bool   // the store was below onlineMigrationBytesMax when it was opened
+	wasSmallAtOpen bool   // at open, the store was below onlineMigrationBytesMax
 
 	committedBytes    int  // bytes committed since opening; used only by Commit
-	journalAllowed    bool // the format has been raised to journalVersion or later
+	journalAllowed    bool // the storage format version is now journalVersion or later
 	migratedToJournal atomic.Bool
 
 	onCorruption func(*CorruptionError) // guarded by mu
@@ -120,7 +122,8 @@ func (m *journalMigratingKV) Commit(b *Batch, sync bool) error {
 	return nil
 }
 
-// batchEnablesJournal reports whether b raises the format to one that allows a journal.
+// batchEnablesJournal reports whether b raises the store's format version to one that allows a
+// journal.
 func batchEnablesJournal(b *Batch) bool {
 	for _, op := range b.Ops() {
 		if op.Kind != Set || !bytes.Equal(op.Key, nodeRecordKey(keyKindFormat)) {
@@ -169,9 +172,9 @@ func (m *journalMigratingKV) migrateToJournal() error {
 	return nil
 }
 
-// OnCorruption implements CorruptionNotifier. f is never called before the migration to the
-// journal. Until then, corruption cannot be attributed to one Raft group, so it fails the whole
-// store.
+// OnCorruption implements CorruptionNotifier. f is called only after the store has migrated to the
+// journal. Before that, corruption cannot be attributed to one Raft group, so it fails the whole
+// store instead.
 func (m *journalMigratingKV) OnCorruption(f func(*CorruptionError)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -44,9 +44,9 @@ type PebbleOptions struct {
 	SegmentBytes int64
 
 	reclaimDelay time.Duration // delay before a deleted range is compacted; 0 means 20 s
-	// syncJournal must fsync the journal. If it is set, this store is the index of that journal:
-	// Pebble's WAL is disabled, and syncJournal is called before any commit becomes durable in
-	// Pebble.
+	// syncJournal, if set, makes this Pebble store the index of a journal. Pebble's own WAL is then
+	// disabled. The function must fsync the journal, and is called before any commit becomes
+	// durable in Pebble.
 	syncJournal   func() error
 	noCompactions bool // disables automatic compactions, for read-only inspection
 }
@@ -56,20 +56,20 @@ const (
 	blockCacheBytes = 64 << 20
 	// Values of this size or more go to blob files, which compaction does not rewrite.
 	blobValueBytesMin = 512
-	// The pebble.Batch of a commit is kept for the next commit if its size is at most
-	// 1/batchReuseSizeDivisor of a memtable. Reuse avoids growing a new buffer, which copies the
-	// data repeatedly.
+	// batchReuseSizeDivisor limits the size of a pebble.Batch that is kept for the next commit, to
+	// 1/batchReuseSizeDivisor of a memtable. Reusing the batch avoids the repeated copying of a
+	// growing buffer.
 	batchReuseSizeDivisor = 2
 	memtablesMax          = 4 // with this many memtables, writes stall until one is flushed
-	// With this many L0 sublevels, writes stall until compaction catches up. The limit is high
-	// because blob files keep the tables small.
+	// With this many L0 sublevels, Pebble stalls writes until compaction catches up. The limit can
+	// be high because the SSTables are small: large values are in separate blob files.
 	l0SublevelsMax        = 1000
 	blobReferenceDepthMax = 10
 	blobGarbageRatio      = 0.20
 	compactionsMax        = 2
-	// When Pebble is the journal's index, it holds no large values, so its memtable size is divided
-	// by indexMemtableDivisor. A divisor of 16 would be too high: the more frequent flushes raise
-	// the p99 latency of small unbatched records by 17%.
+	// indexMemtableDivisor shrinks Pebble's memtables when the store has a journal, because Pebble
+	// then holds no large values. Do not raise it to 16: the more frequent flushes raise the p99
+	// latency of small unbatched records by 17%.
 	indexMemtableDivisor  = 8
 	indexMemtableBytesMin = 2 << 20
 	blobRewriteAge        = 5 * time.Minute

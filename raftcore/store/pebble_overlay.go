@@ -62,7 +62,8 @@ func notExistError(op, name string) error {
 	return &fs.PathError{Op: op, Path: name, Err: fs.ErrNotExist}
 }
 
-// hideDiskFile masks the named file on disk and creates its parent directory in memory.
+// hideDiskFile makes the overlay ignore the on-disk copy of the named file. It also creates the
+// file's parent directory in memory.
 func (f *overlayFS) hideDiskFile(name string) error {
 	f.hiddenDiskFiles[name] = true
 	return f.memoryLayer.MkdirAll(f.PathDir(name), 0o700)
@@ -263,8 +264,8 @@ func (f *copyOnWriteFile) WriteAt(p []byte, at int64) (int, error) {
 	return f.File.WriteAt(p, at)
 }
 
-// copyToMemory switches f to an in-memory copy of the file. This happens only to the journal
-// segment that is being appended to.
+// copyToMemory switches f to an in-memory copy of the file. Only the journal's current segment
+// needs this, because it is the only existing file that is written to.
 func (f *copyOnWriteFile) copyToMemory() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()

@@ -124,9 +124,9 @@ func TestReclaimSpaceInSharedSSTables(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Allow 50% more than the live data, because blob files shrink slowly. Pebble deletes a blob
-	// file only when all its values are dead. It rewrites one only after five minutes, and only if
-	// a fifth of its values are dead.
+	// Allow 50% more than the live data, because Pebble is slow to free its blob files (the files
+	// that hold large values). It deletes a blob file only when all its values are dead. It
+	// rewrites one only after five minutes, and only if a fifth of its values are dead.
 	awaitTableBytesAtMost(t, dir, before, groups*entries*entryBytes/4*15/10)
 	if n := counters.ReclaimedKeyRanges.Load(); n == 0 || n > groups {
 		t.Errorf("%d ranges compacted", n)
@@ -187,7 +187,7 @@ func TestReclaimTruncatedAndDeletedLogs(t *testing.T) {
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
-	// Allow the live data plus 20%, because a partly deleted table is freed only when it is
+	// Allow 20% more than the live data, because a partly deleted SSTable is freed only when it is
 	// rewritten.
 	const want = (fillGroupBytes + fillGroupBytes/10) * 12 / 10
 	awaitTableBytesAtMost(t, dir, before, want)

@@ -216,7 +216,8 @@ func TestOpenDiscardsTornWALTail(t *testing.T) {
 	commitKeyValues(t, kv, true, "a", "1")
 	commitKeyValues(t, kv, false, "b", "damage-me")
 	commitKeyValues(t, kv, false, "c", "3")
-	// Fsync the WAL directly, so that no commit records that the data was synced.
+	// Fsync the WAL through Pebble directly. The store then has no record that b and c were synced,
+	// so it must treat corruption in them as a torn tail.
 	must(t, kv.(*pebbleKV).db.LogData(nil, pebble.Sync))
 	after := fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, kv.Close())
@@ -233,7 +234,8 @@ func TestOpenDiscardsTornWALTail(t *testing.T) {
 	}
 }
 
-// Pebble handles a batch larger than half a memtable separately, as a table of its own.
+// A very large batch must survive a reopen. Pebble uses a separate code path for a batch that is
+// larger than half a memtable.
 func TestPebbleStoresOversizedBatch(t *testing.T) {
 	fs := vfs.NewMem()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})

@@ -13,8 +13,8 @@ import (
 // ValueRestorer is a KV that can replace a corrupt value with an intact copy.
 type ValueRestorer interface {
 	// Restore durably writes value under key, and reports whether it did. It writes only if value
-	// matches the length and checksum of the original value. It therefore cannot change the store's
-	// logical contents, and any goroutine may call it concurrently with Commit.
+	// has the length and checksum that were recorded for the original value. A restore thus never
+	// changes the store's logical contents, so it is safe to call concurrently with Commit.
 	Restore(key, value []byte) (bool, error)
 }
 
@@ -67,9 +67,9 @@ func EntryIsCorrupt(v View, ref EntryRef) (bool, error) {
 	}
 }
 
-// ReadIntactEntryCopies returns every readable copy of entry i of Raft group g in this store. It
-// also searches the leftover data of a replica that no longer runs. The copies may have different
-// terms.
+// ReadIntactEntryCopies returns every readable copy of entry i of Raft group g in this store. There
+// can be several copies, because the store may still hold the data of an earlier replica of g. The
+// copies may have different terms.
 func ReadIntactEntryCopies(v View, g raftcore.GroupID, i raftcore.Index) (entries []*raftpb.Entry, err error) {
 	for lo, hi := groupDataRange(g); ; {
 		first, err := findFirstOrLastKey(v, lo, hi, false)

@@ -23,8 +23,9 @@ import (
 
 // Size limits for one record in a snapshot.
 const (
-	snapshotKeyBytesMax   = 1 << 10
-	snapshotValueBytesMax = 16 << 20 // the transport's size limit, so no Raft entry is larger
+	snapshotKeyBytesMax = 1 << 10
+	// A Raft entry cannot be larger, because this is the network transport's limit.
+	snapshotValueBytesMax = 16 << 20
 )
 
 // Snapshot reads the data of one Raft group from a View, in chunks to send to another replica. The
@@ -72,8 +73,8 @@ func (s *Snapshot) ReadChunk(at SnapshotCursor, bytesMax int) (data []byte, next
 	if at.keySuffix == nil {
 		f.cursor.keySuffix = []byte{keyKindAppliedState}
 	}
-	// Scan two ranges to skip the unapplied entries, which are not part of the snapshot and may be
-	// numerous.
+	// Scan the keys before and after the unapplied log entries as two separate ranges. Those
+	// entries are not part of the snapshot, and there may be many of them.
 	for _, part := range [...][2][]byte{
 		{{keyKindAppliedState}, binary.BigEndian.AppendUint64([]byte{keyKindEntry}, uint64(s.State.AppliedIndex)+1)},
 		{{keyKindStateMachine}, {keyKindStateMachine + 1}},
@@ -140,12 +141,14 @@ func snapshotRecordHeader(suffix []byte, valueBytes int) []byte {
 	return binary.AppendUvarint(head, uint64(valueBytes))
 }
 
-// Snapshot implements raft.Storage. It returns only the index, term and membership of the applied
-// state, without data. The snapshot sender reads the data later, from its own view of the store.
-// That view may have a different applied index, so the sender gives the follower the view's index
-// instead of this one.
+// Snapshot implements raft.Storage. It returns only metadata: the index, term and membership of the
+// applied state. The code that sends the snapshot reads the data later, from a newer view of the
+// store. More entries may have been applied by then, so that code replaces the index with the one
+// in its view.
 func (l *Log) Snapshot() (*raftpb.Snapshot, error) {
-	if l.appliedState.AppliedIndex == 0 { // no data yet; any other error would make etcd/raft panic
+	if l.appliedState.AppliedIndex == 0 {
+		// The replica has no data yet. This is the only error that etcd/raft accepts here without
+		// panicking.
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{

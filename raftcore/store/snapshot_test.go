@@ -124,7 +124,7 @@ func TestSnapshotHasOnlyAppliedData(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		for _, bytesMax := range []int{1, 7, 100, 1 << 20} {
 			from, to := open(t), open(t)
-			src := createLogForSnapshot(t, from, 40, 30, 12, 64) // ten entries are not applied
+			src := createLogForSnapshot(t, from, 40, 30, 12, 64) // entries 31 to 40 are not applied
 			s, chunks := readSnapshotChunks(t, from, bytesMax)
 			l := openJoiningReplica(t, to)
 			receiveSnapshot(t, to, l, s, chunks)
@@ -351,7 +351,7 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 			must(t, list.Commit(b, false))
 			b = new(Batch)
 		}
-		l.DropStagedSnapshot(b) // abandon the first attempt
+		l.DropStagedSnapshot(b) // abandon the snapshot received so far
 		must(t, list.Commit(b, false))
 		receiveSnapshot(t, list, l, s, chunks)
 		activation := len(list.commits)
@@ -360,7 +360,7 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 		kv := open(t)
 		for n, ops := range list.commits {
 			must(t, kv.Commit(&Batch{ops: ops}, true))
-			if n < 2 { // skip the bootstrap and the first append
+			if n < 2 { // The first two commits only set up the replica's old state.
 				continue
 			}
 			log := openLog(t, kv, 0)

@@ -88,8 +88,8 @@ func findOtherGenerations(v View, g raftcore.GroupID, gen uint64) (before, after
 	lo, hi = newerGenerationsRange(g, gen)
 	later, errAfter := findFirstOrLastKey(v, lo, hi, false)
 	if AsCorruptionError(g, errBefore) != nil {
-		// The older generations hold data that a snapshot has replaced, so corruption in them is
-		// harmless.
+		// Corruption in an older generation is not an error: a snapshot has replaced that data.
+		// Report only that the data exists.
 		return true, later != nil, errAfter
 	}
 	return earlier != nil, later != nil, errors.Join(errBefore, errAfter)
@@ -262,8 +262,9 @@ func (s *StagedSnapshot) IsComplete() bool { return s.complete }
 // Position returns the snapshot position that was passed to StageSnapshot.
 func (s *StagedSnapshot) Position() raftcore.Position { return s.position }
 
-// activateSnapshot replaces the log and state with the staged snapshot. The switch is atomic with
-// b, because the staged data is in earlier batches, which are committed first.
+// activateSnapshot replaces the log and state with the snapshot that was received and staged on
+// disk. Earlier batches have already written the snapshot's data, so b only has to switch to that
+// data, which makes the replacement atomic.
 func (l *Log) activateSnapshot(b *Batch, at raftcore.Position) {
 	s := l.stagedSnapshot
 	if s == nil || !s.complete || s.position != at || at.Index <= l.appliedState.AppliedIndex {

@@ -111,8 +111,8 @@ func decodeState(value []byte) (State, error) {
 	s.Members = d.readMembers()
 	if !d.invalid && len(d.remaining) > 0 {
 		s.LastAppliedAssignmentID = d.readUvarint()
-		// encode never writes a zero LastAppliedAssignmentID as the last field, so finding one
-		// means that the value is corrupt.
+		// Trailing fields are optional: encode omits a zero LastAppliedAssignmentID if no field
+		// follows it. A zero at the end of the value therefore indicates corruption.
 		d.invalid = d.invalid || s.LastAppliedAssignmentID == 0 && len(d.remaining) == 0
 	}
 	if !d.invalid && len(d.remaining) > 0 {
@@ -121,8 +121,8 @@ func decodeState(value []byte) (State, error) {
 			return State{}, &raftcore.NewerVersionError{Operation: "reading this Raft group's stored state", RequiredVersion: s.ClusterVersion}
 		}
 		s.StateMachineHash = d.readUint64()
-		// encode writes ClusterVersion only if that version has FeatureVersionedState. An earlier
-		// version here means that the value is corrupt.
+		// encode omits ClusterVersion for versions that predate FeatureVersionedState. Finding such
+		// a version here therefore indicates corruption.
 		d.invalid = d.invalid || !s.ClusterVersion.Has(raftcore.FeatureVersionedState)
 	}
 	if err := d.err(); err != nil {
@@ -181,8 +181,8 @@ func LoadAppliedState(v View, g raftcore.GroupID, gen uint64) (State, error) {
 }
 
 // ExtendStateMachineHash extends a running hash with the writes that a state machine produced for
-// one entry. It removes prefix from each key first. The prefix contains the generation number,
-// which differs between replicas once one of them has received a snapshot.
+// one entry. Replicas must get equal hashes, so it first removes prefix from each key. That prefix
+// can differ between replicas, because it changes whenever a replica installs a snapshot.
 func ExtendStateMachineHash(hash uint64, ops []Op, prefix []byte) uint64 {
 	if len(ops) == 0 {
 		return hash

@@ -12,9 +12,9 @@ const (
 	// trackedUncachedRangesMax is the number of recent uncached writes that the journal remembers,
 	// so that it can detect reads of their data.
 	trackedUncachedRangesMax = 64
-	// If data is read soon after it bypassed the page cache, the bypass is paused. For each byte
-	// read, the next bypassPauseFactor bytes are written through the cache. A pause lasts for at
-	// most bypassPauseBytesMax bytes.
+	// These constants set how long the journal stops bypassing the page cache after recently
+	// bypassed data was read. Each byte read sends the next bypassPauseFactor bytes through the
+	// cache, up to bypassPauseBytesMax bytes in total.
 	bypassPauseFactor   = 64
 	bypassPauseBytesMax = 1 << 30
 )
@@ -26,9 +26,9 @@ type UncachedWriter interface {
 	WriteUncached(cached, uncached [][]byte, at int64) error
 }
 
-// pageCacheBypassPolicy decides whether values with the SkipPageCache hint really bypass the page
-// cache. If such values turn out to be read soon after they are written, it sends nearly all later
-// ones through the cache.
+// pageCacheBypassPolicy decides whether to honor the SkipPageCache hint when the journal writes a
+// value. Skipping the page cache is wasteful if the value is read soon afterwards. When the policy
+// sees such reads, it ignores the hint for most of the following writes.
 type pageCacheBypassPolicy struct {
 	mu                     sync.Mutex
 	recentUncachedRanges   [trackedUncachedRangesMax]uncachedRange
@@ -39,7 +39,8 @@ type pageCacheBypassPolicy struct {
 // uncachedRange is the part of one journal frame that is written without the page cache.
 type uncachedRange struct{ from, to Position }
 
-// shouldBypass reports whether r should bypass the page cache and, if so, starts tracking it.
+// shouldBypass reports whether the write of range r should bypass the page cache. If so, it
+// remembers r, so that it can detect a read of that data soon afterwards.
 func (b *pageCacheBypassPolicy) shouldBypass(r uncachedRange) bool {
 	bytes := int(r.to - r.from)
 	if bytes < cacheBypassBytesMin {
@@ -66,8 +67,9 @@ func (b *pageCacheBypassPolicy) recordRead(s ValueSpan) {
 	}
 }
 
-// countUncachedBuffers returns how many buffers at the end of j.frameBuffers should bypass the page
-// cache. values must be the values of the frame in j.frameBuffers.
+// countUncachedBuffers returns how many of the buffers that are about to be written should bypass
+// the page cache. They are the last ones in j.frameBuffers. values lists the values that those
+// buffers encode, and end is the journal position after the write.
 func (j *Journal) countUncachedBuffers(values []Value, end Position) int {
 	first := len(values)
 	for first > 0 && values[first-1].SkipPageCache {

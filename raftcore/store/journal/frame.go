@@ -9,15 +9,17 @@ const (
 	frameMagic       = 0x316a726d // "mrj1" in little-endian ASCII
 	frameHeaderBytes = 4 + 4 + 4 + 4 + 8 + 8
 	valueHeaderBytes = 4 + 4
-	sealValueCount   = 1<<32 - 1 // stored as the value count of a seal, the last frame of a segment
+	// Special value count that marks a seal, the frame that ends a segment.
+	sealValueCount = 1<<32 - 1
 )
 
 var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
 // Frame is one journal record, as read during replay. It holds one committed batch.
 type Frame struct {
-	EncodedOps  []byte      // valid only during the replay callback
-	ValueSpans  []ValueSpan // valid only during the replay callback
+	EncodedOps []byte // the batch's operations; valid only during the replay callback
+	// Locations of the frame's values; valid only during the replay callback.
+	ValueSpans  []ValueSpan
 	EndPosition Position
 
 	headerBytes    int // length of the frame header, including EncodedOps
@@ -25,8 +27,8 @@ type Frame struct {
 	endsSegment    bool
 }
 
-// appendFrameHeader appends a frame header to dst. It does not append ops (the encoded operations),
-// which the caller must write next, but the header checksum covers them.
+// appendFrameHeader appends the header of a journal frame to dst. The header's checksum also covers
+// ops, the frame's encoded operations. The caller must write ops directly after the header.
 func appendFrameHeader(dst, ops []byte, values []Value, at, synced Position) []byte {
 	var head [frameHeaderBytes]byte
 	binary.LittleEndian.PutUint32(head[:], frameMagic)

@@ -12,12 +12,14 @@ import (
 
 const (
 	segmentBytesDefault = 64 << 20
-	// framesToPreallocate sets how much file space the journal fills with zeros after a small
-	// frame: enough for this many more frames of the same size. Those frames then overwrite
-	// allocated blocks, so their fsyncs need not write file system metadata.
+	// framesToPreallocate sets how much file space the journal fills with zeros after it writes a
+	// small frame (one commit): enough for this many more frames of that size. Later frames then
+	// overwrite blocks that are already allocated, so their fsyncs need not write file system
+	// metadata.
 	//
-	// Zero-filling writes each byte twice. It is therefore done only while the average frame fits
-	// in one disk block, because an fsync writes at least a whole block anyway.
+	// The cost is that each byte is written twice. The journal therefore preallocates only while
+	// the average frame is no larger than a disk block. The extra cost is small then, because every
+	// fsync writes a whole block anyway.
 	framesToPreallocate = 32
 	// frameSizeAverageWindow is roughly the number of recent frames in the moving average of the
 	// frame size.
@@ -95,9 +97,9 @@ func (j *Journal) Append(ops []byte, values []Value) ([]ValueSpan, error) {
 	return j.valueSpans, j.writeFrame(end.Offset(), j.countUncachedBuffers(values, end))
 }
 
-// preallocateZeros allocates file space by adding zeros to the pending write, after the current
-// frame. The end argument is the file offset at which that frame ends. Zeros are added only after
-// small frames, and only if the space is not allocated yet.
+// preallocateZeros extends the segment file with zeros, so that later fsyncs need not write file
+// system metadata. It adds the zeros to the write of the current frame, which ends at the given
+// file offset. It does so only after a small frame, and only if the space is not allocated yet.
 func (j *Journal) preallocateZeros(end int64) {
 	bytes := end - j.writeOffset
 	j.avgFrameBytes += (bytes - j.avgFrameBytes) / frameSizeAverageWindow
@@ -123,13 +125,13 @@ func (j *Journal) writeFrame(end int64, uncachedParts int) error {
 
 var zeroFillBuffer = make([]byte, framesToPreallocate*smallFrameBytes+blockBytes)
 
-// WriteSyncMarker records on disk how far the journal is fsynced. A later Open can then distinguish
-// the loss of fsynced frames from an incomplete last write. Like Append, WriteSyncMarker must be
-// called by one goroutine at a time.
+// WriteSyncMarker records on disk how far the journal is fsynced. After a crash, Open uses that
+// record to distinguish lost fsynced data from an incomplete last write. Like Append,
+// WriteSyncMarker must be called by one goroutine at a time.
 //
-// The marker is an empty frame at the start of the next disk block. A disk loses or tears whole
-// blocks, so a marker that shared a block with the last frames would be lost together with them.
-// Later frames overwrite the marker.
+// The marker is an empty frame (journal record), which later frames overwrite. It goes at the start
+// of the next disk block, because a disk loses whole blocks. A marker in the same block as the last
+// frames would be lost together with them.
 func (j *Journal) WriteSyncMarker() error {
 	if j.endAtLastSyncMarker >= j.EndPosition() {
 		return j.loadFailure()
