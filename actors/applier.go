@@ -11,9 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// storeOpsPerEntry is the number of store writes for applying an entry from one producer. It is
-// used to preallocate the batch. The keys are the offset index, the producer state, the partition's
-// offset range and the applied state.
+// storeOpsPerEntry is the expected number of keys written when a Raft entry is applied. It is used
+// to preallocate the write batch. An entry from a single producer writes four keys: the offset
+// index, the producer state, the partition's offset range and the applied state.
 const storeOpsPerEntry = 4
 
 // applier applies committed entries to the state machine and truncates the Raft log.
@@ -123,8 +123,10 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 }
 
 // applyAtClusterVersion applies an entry to the state machine, and adds the resulting writes to the
-// state machine's hash. The state machine follows the rules of the highest cluster version that any
-// applied entry of this Raft group has carried.
+// state machine's hash.
+//
+// The state machine's behavior depends on the cluster version. Each entry carries a version, and
+// the state machine uses the highest one that it has applied so far.
 func (a *applier) applyAtClusterVersion(e *raftcore.Entry, at raftcore.Position, b *store.Batch) []raftcore.Outcome {
 	if e.Version > a.appliedState.ClusterVersion {
 		a.appliedState.ClusterVersion, a.appliedState.StateMachineHash = e.Version, 0

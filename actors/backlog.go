@@ -15,8 +15,8 @@ type Backlog struct {
 	nowTicks      atomic.Int64 // current time, in ticks
 	pendingWrites atomic.Int64 // number of writes that are queued or being committed
 	// oldestQueuedTick is the tick at which the oldest pending write was queued. lastProgressTick
-	// is the tick at which the disk last made progress, or the queue last became non-empty. Both
-	// are valid only while pendingWrites is above 0.
+	// is the tick at which the disk last made progress, or at which a write entered an empty queue,
+	// whichever is later. Both are valid only while pendingWrites is above 0.
 	oldestQueuedTick, lastProgressTick atomic.Int64
 	bytesPerSecond                     atomic.Int64
 	lateReplicaCount                   atomic.Int64
@@ -35,8 +35,8 @@ const (
 	// throughputWindowMillisMin is how much write time must accumulate before the disk throughput
 	// is computed again.
 	throughputWindowMillisMin = 100
-	// overloadLateReplicasMin is the number of late replicas at which a node counts as overloaded. A
-	// few late replicas may only be waiting for the disk.
+	// overloadLateReplicasMin is the number of replicas that must be behind on processing their
+	// ticks for the node to count as overloaded. A smaller number may only be waiting for the disk.
 	overloadLateReplicasMin = 64
 )
 
@@ -55,9 +55,9 @@ func (b *Backlog) Tick() {
 	}
 }
 
-// Log returns the number of ticks that the oldest pending log write has waited. This estimates how
-// long it would take to persist a vote. Time spent waiting for earlier LogWriter batches does not
-// count, because the LogWriter moves votes ahead of the writes that did not fit into those batches.
+// Log estimates how many ticks it would take to persist a vote. It returns how long the oldest
+// pending log write has waited since the LogWriter finished its previous batch. Any earlier wait
+// does not count, because a vote skips ahead of the writes that are left over from earlier batches.
 func (b *Backlog) Log() int {
 	if b == nil || b.pendingWrites.Load() == 0 {
 		return 0
@@ -85,7 +85,8 @@ func (b *Backlog) recordLateReplicas(count int) {
 	}
 }
 
-// Pace returns the recent log throughput in bytes per second of write time, or 0 if unknown.
+// Pace returns the disk's recent write throughput in bytes per second, or 0 if it is unknown. Only
+// the time spent writing counts.
 func (b *Backlog) Pace() int64 {
 	if b == nil {
 		return 0
@@ -123,12 +124,13 @@ func (b *Backlog) recordWritesFinished(writes int) {
 	now := b.nowTicks.Load()
 	b.oldestQueuedTick.Store(now)
 	b.lastProgressTick.Store(now)
-	// Decrement the count last. Once the count is 0, a concurrent recordWriteQueued sets the two
-	// timestamps, and the Store calls above must not overwrite its values.
+	// Decrement pendingWrites last. Once it is 0, a concurrent recordWriteQueued call sets
+	// oldestQueuedTick and lastProgressTick. The Store calls above must not overwrite those values.
 	b.pendingWrites.Add(-int64(writes))
 }
 
-// nowMillis returns the monotonic time to pass to recordThroughput.
+// nowMillis returns the monotonic time in milliseconds, or 0 if there is no clock. It is used to
+// measure the disk's throughput.
 func (b *Backlog) nowMillis() int64 {
 	if b == nil || b.Clock == nil {
 		return 0

@@ -62,7 +62,8 @@ func TestResponseWaitsForEarlierSyncedWrite(t *testing.T) {
 	r.diskStalled = true
 	r.queueForReplica(newInboundMessages(2, voteRequest(voteMsgType, 2, 7)))
 	first := r.runUntilIdle()
-	// A repeated request, while the vote is not durable yet.
+	// Node 2 repeats its vote request and node 3 sends one too. Neither may get a response until
+	// the vote for node 2 is durable.
 	r.queueForReplica(newInboundMessages(2, voteRequest(voteMsgType, 2, 7)))
 	r.queueForReplica(newInboundMessages(3, voteRequest(voteMsgType, 3, 7)))
 	if out := slices.Concat(first, r.runUntilIdle()); countMessagesOfType(out, voteRespMsgType) != 0 || len(r.heldWrites) != 1 {

@@ -26,9 +26,12 @@ type campaigner struct {
 	*sharedState
 	campaignAttemptsLeft int // attempts left before the election timeout
 	ticksUntilCampaign   int // ticks until the next attempt
-	// The exited leader that this replica campaigns to replace, or 0.
-	exitedLeader           raftcore.ReplicaID
-	ticksIgnoredInOverload int // ticks withheld from Raft since the last tick that it received
+	// exitedLeader is the previous leader if this replica is campaigning because that leader's
+	// process has exited. Otherwise it is 0.
+	exitedLeader raftcore.ReplicaID
+	// ticksIgnoredInOverload counts the ticks that were not passed to Raft because the node is
+	// overloaded. It restarts at 0 whenever Raft is ticked.
+	ticksIgnoredInOverload int
 }
 
 // advanceTicks ticks Raft, which may start an election, and then starts a scheduled campaign if one
@@ -43,16 +46,17 @@ func (c *campaigner) advanceTicks(ticks int) {
 	}
 }
 
-// ticksToPassToRaft returns how many of the ticks in one loop iteration are passed to Raft, which
-// uses them for heartbeats and election timeouts.
+// ticksToPassToRaft returns how many of the pending ticks Raft should receive. Raft uses ticks for
+// heartbeats and election timeouts.
 //
-// At most one tick is passed. Several ticks mean that the replica had to wait for a CPU. Its peers'
-// messages are then probably late too, so timeouts must grow with the delay.
+// Raft receives at most one tick per event loop iteration. Several pending ticks mean that the
+// replica had to wait for a CPU. Its peers' messages are then probably late too, so timeouts must
+// stretch with the delay.
 //
-// On an overloaded node, only one in overloadTickDivisor ticks is passed, because a round trip
-// includes several such waits. Heartbeats and repeated campaigns would otherwise use the CPU time
-// that the elections in progress need. The leader of the metadata Raft group is exempt, and keeps
-// its heartbeat interval.
+// On an overloaded node, Raft receives only one in overloadTickDivisor ticks, because one network
+// round trip includes several waits for a CPU. At the normal rate, heartbeats and repeated
+// campaigns would take CPU time from the elections in progress. The leader of the metadata Raft
+// group is exempt, and keeps its heartbeat interval.
 func (c *campaigner) ticksToPassToRaft(ticks int) int {
 	isMetadataLeader := c.cfg.Group == raftcore.MetadataGroup && c.leaderTerm != 0
 	if ticks == 0 || !c.cfg.Backlog.Overloaded() || isMetadataLeader {
@@ -69,9 +73,9 @@ func (c *campaigner) hasPendingWork() bool { return c.campaignAttemptsLeft > 0 }
 
 func (c *campaigner) shutdown() {}
 
-// isEarlyCampaignPending reports whether the replica is waiting for a scheduled campaign or for
-// pre-vote responses. Its election timeout is paused meanwhile, so that the voters campaign one
-// after another as scheduled.
+// isEarlyCampaignPending reports whether the replica has scheduled a campaign ahead of its election
+// timeout, and is waiting for it to start or for pre-vote responses. The election timeout is paused
+// meanwhile. Otherwise it could fire out of turn, while another voter is campaigning.
 func (c *campaigner) isEarlyCampaignPending() bool {
 	if c.campaignAttemptsLeft == 0 {
 		return false
@@ -80,10 +84,10 @@ func (c *campaigner) isEarlyCampaignPending() bool {
 	return st.Leader == 0 && st.Role != raftcore.Candidate
 }
 
-// isDiskBacklogged reports whether this replica is not the leader and the node's log writes lag by
-// more than an election timeout. The replica's own vote, and its first entry as leader, would
-// become durable too late to be useful. The replica therefore pauses its election timeout and does
-// not campaign, even for a leadership transfer.
+// isDiskBacklogged reports whether this replica should avoid campaigning because the node's disk is
+// too slow. That is the case for a non-leader whose node's log writes wait longer than an election
+// timeout. Its own vote, and its first entry as leader, would become durable too late to be useful.
+// Such a replica pauses its election timeout and does not campaign, even for a leadership transfer.
 func (c *campaigner) isDiskBacklogged() bool {
 	return c.leaderTerm == 0 && c.cfg.Backlog.Log() > c.cfg.ElectionTicks
 }
@@ -114,14 +118,14 @@ func (c *campaigner) campaignIfDue(ticks int) {
 // onVoteRequest adjusts this replica's scheduled campaign when a vote or pre-vote request arrives
 // and there is no leader.
 //
-// If this replica's log is more up to date than the candidate's, this replica has rejected the
-// candidate and campaigns instead. When a node fails under load, that happens in about half of the
-// Raft groups. It also happens after a full cluster restart, if the first voter to campaign was
-// down before the restart.
+// If this replica's log is more up to date than the candidate's, it rejects the candidate and
+// campaigns itself. When a node fails under load, that happens in about half of the Raft groups. It
+// also happens after a full cluster restart, if the first candidate was down before the restart.
 //
 // Otherwise this replica postpones its own campaign, so that the candidate can finish. With
-// thousands of concurrent elections, an election can take longer than campaignStaggerTicks. A
-// second candidate would then split the vote until the election timeouts expire.
+// thousands of concurrent elections, an election can take longer than the planned gap between two
+// voters' campaigns (campaignStaggerTicks). A second candidate would split the vote, and the Raft
+// group would have no leader until the election timeouts expire.
 func (c *campaigner) onVoteRequest(m *raftpb.Message) {
 	if t := m.GetType(); t != raftpb.MsgPreVote && t != raftpb.MsgVote || c.raftCore.Status().Leader != 0 {
 		return
@@ -149,8 +153,8 @@ func (c *campaigner) onVoteRequest(m *raftpb.Message) {
 // candidate whose log is too old to win. Other voters may do the same, so each voter uses a
 // different delay to avoid repeated split votes (simulator seed 340013316).
 //
-// Each repeated vote request shortens the delay by one tick. The delay might otherwise never
-// expire, because a replica may not receive ticks yet while its node is starting.
+// Each further vote request counts as one tick of the delay. A replica may receive no real ticks
+// while its node is starting, and would otherwise never campaign.
 func (c *campaigner) campaignInsteadOfCandidate(candidate uint64) {
 	lost := uint64(c.exitedLeader)
 	if c.campaignAttemptsLeft == 0 {
@@ -169,8 +173,9 @@ func (c *campaigner) campaignInsteadOfCandidate(candidate uint64) {
 // onNodeGone handles a report that node n's process has exited. If the leader was on node n, this
 // replica schedules a campaign without waiting for the election timeout.
 //
-// The remaining voters campaign in turn, in case the first one's log is too short. The first waits
-// delayTicks. The order differs between Raft groups, so that leaders spread over the nodes.
+// The remaining voters campaign one after another, because the first may have too short a log to
+// win. The first voter waits delayTicks. The order differs between Raft groups, so that the new
+// leaders are spread over the nodes.
 //
 // A false report is safe: a live leader keeps its term unless a majority stops following it.
 func (c *campaigner) onNodeGone(n raftcore.NodeID, delayTicks int) {

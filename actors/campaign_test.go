@@ -8,8 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// A new leader must be elected without any tick, even if the first voter to campaign lacks an
-// entry. In that case the second voter must campaign immediately, not after campaignStaggerTicks.
+// A new leader must be elected without any tick, even if the first voter to campaign lacks an entry
+// and cannot win. The second voter must then campaign immediately, without its usual delay
+// (campaignStaggerTicks).
 func TestFailoverElectsLeaderWithoutTicks(t *testing.T) {
 	for name, behind := range map[string]raftcore.NodeID{"the first has all": 3, "the first lacks an entry": 2, "none lacks one": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -80,9 +81,9 @@ func TestCampaignDeferredAfterGrantingPreVote(t *testing.T) {
 	}
 }
 
-// After a full cluster restart, the first voter to campaign lacks an entry because its node was
-// down. A voter that has the entry must become leader instead, although that voter has no campaign
-// scheduled and receives no ticks yet.
+// If the first candidate after a full cluster restart lacks an entry, a voter that has the entry
+// must become leader instead. That voter must campaign although it has no campaign scheduled and
+// receives no ticks yet.
 func TestElectionSucceedsIfFirstCandidateLags(t *testing.T) {
 	for _, c := range []struct {
 		away raftcore.NodeID // node that stays down, or 0
@@ -109,9 +110,8 @@ func TestElectionSucceedsIfFirstCandidateLags(t *testing.T) {
 	}
 }
 
-// Ticks that a follower processes late must not make it time out sooner. A follower that receives
-// five ticks per loop iteration needs as many iterations to time out as a follower that receives
-// one.
+// A follower that processes its ticks late must not time out sooner. Raft counts at most one tick
+// per event loop iteration, so five ticks in one iteration must count as one.
 func TestLateTicksStretchElectionTimeout(t *testing.T) {
 	r := newFollowerFixture(t, nil)
 	for iteration := 1; iteration <= 2*ElectionTicksDefault; iteration++ {

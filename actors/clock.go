@@ -34,8 +34,9 @@ func (t *TickCount) takePendingTicks() int { return int(t.pendingTicks.Swap(0)) 
 // returns the old count.
 func (t *TickCount) setNotifyThreshold(ticks int32) (pendingTicks int) {
 	t.notifyThresholdTicks.Store(ticks)
-	// Reset the count after storing the new threshold. Otherwise a concurrent tick could raise the
-	// count past the threshold unnoticed, and the replica would never be notified again.
+	// Store the new threshold first, and only then reset the tick count. The replica is notified
+	// only when the count reaches the threshold exactly. In the other order, a concurrent tick
+	// could push the count past the new threshold, and the replica would never be notified again.
 	return t.takePendingTicks()
 }
 
@@ -79,7 +80,7 @@ type Time struct {
 	Millis int64 // Unix time in milliseconds
 	Known  bool  // a majority of the voters have reported their clocks
 	Agreed bool  // the clocks of a majority are close together
-	Final  bool  // all voters have reported, so waiting longer does not help
+	Final  bool  // all voters have reported their clocks; the estimate will not improve
 }
 
 // timeFromVoterClocks returns the wall-clock time derived from the clocks of the Raft group's

@@ -17,15 +17,17 @@ type CompactedStateMachine interface {
 	Machine
 	Summary() partition.Summary
 	HasTombstonesToExpire() bool
-	// TakeHeldEntries returns the Raft entries that log truncation must keep, because they hold
-	// compacted records. It also returns the entries that the state machine has stopped needing
+	// TakeHeldEntries returns the Raft entries that hold compacted records. Log truncation must not
+	// delete those entries. The result also lists the entries that the state machine has released
 	// since the previous call.
 	TakeHeldEntries() store.HeldEntries
 }
 
-// CompactionJob asks the node's cleaner (internal/cleaner) to run one compaction pass over a
-// partition, if a pass is due. The cleaner reports the end of the job through atomic flags instead
-// of a message. A message would wake a quiesced Raft group even when there was nothing to compact.
+// CompactionJob asks the cleaner (the node's compaction actor, in internal/cleaner) to compact a
+// partition once, if compaction is due.
+//
+// The cleaner reports the end of the job through atomic flags. A message would wake a quiesced
+// (idle) Raft group, even when there was nothing to compact.
 type CompactionJob struct {
 	Group     raftcore.GroupID
 	Replica   *actor.PID
@@ -57,7 +59,8 @@ func (j *CompactionJob) Fail(retryAtMillis int64) {
 	j.Finish(retryAtMillis)
 }
 
-// Result reports whether the job has ended, and returns the time that was passed to Finish.
+// Result reports whether the compaction job has ended. If it has, recheckAtMillis is the time at
+// which the replica should create its next job.
 func (j *CompactionJob) Result() (recheckAtMillis int64, finished bool) {
 	finished = j.finished.Load()
 	return j.recheckAtMillis.Load(), finished
@@ -76,9 +79,9 @@ type ProposeCompaction struct {
 // finished, and that their results can be read from the store.
 type CompactionStored struct {
 	Job *CompactionJob
-	// AcceptedCommands is the number of commands that took effect, counted from the first. The
-	// remaining commands were rejected, because the partition had changed or the leader was
-	// overloaded.
+	// AcceptedCommands is the number of commands that took effect. These are always the first
+	// commands in the request. The rest were rejected, because the partition had changed or the
+	// leader was overloaded.
 	AcceptedCommands int
 }
 
@@ -111,30 +114,32 @@ type compactionScheduler struct {
 	job                        *CompactionJob // the latest compaction job, or nil if it was canceled
 	uncompactedBytesAtJobStart int64          // the partition's uncompacted bytes when job was created
 
-	// passInProgress is set while a compaction pass is in progress: from the job's first command
-	// until advanceTicks finds that the job has ended. It keeps the Raft group awake, so that a
-	// pass that follows immediately does not have to wait for a quiesced leader.
+	// passInProgress is set while the partition is being compacted, from the job's first command
+	// until advanceTicks finds that the job has ended. It prevents the Raft group from quiescing. A
+	// quiesced leader ticks rarely, so it would start the next compaction late.
 	passInProgress bool
 
-	// commandsAwaitingSettings holds compaction commands that wait until the leader has confirmed
-	// that its topic settings are current. The compaction pass pauses for the confirmation instead
-	// of ending. Otherwise it might never complete, because a tool such as MirrorMaker can resend
-	// unchanged settings periodically.
+	// commandsAwaitingSettings holds compaction commands until the leader has confirmed that its
+	// topic settings are current. Compaction pauses during that check instead of being canceled.
+	// MirrorMaker, for example, periodically resends unchanged settings, and canceling each time
+	// could prevent a long compaction from ever finishing.
 	commandsAwaitingSettings *ProposeCompaction
 
 	commandsInFlight *ProposeCompaction // the compaction commands in progress, or nil
 	// completedCommandCount counts the commands in commandsInFlight that have a result.
 	// acceptedCommandCount counts the commands that took effect.
 	completedCommandCount, acceptedCommandCount int
-	// Index of the last applied entry of the commands in commandsInFlight, or 0.
+	// lastCommandIndex is the Raft index of the most recently applied command in commandsInFlight,
+	// or 0 if none has been applied.
 	lastCommandIndex raftcore.Index
-	// Applied index of the latest state that can be read from the store.
+	// storedAppliedIndex is the index of the last applied entry whose writes can be read from the
+	// store.
 	storedAppliedIndex raftcore.Index
 }
 
-// advanceTicks creates a compaction job if the partition may need a compaction pass. It checks once
-// per election timeout. The retention check interval would be too long, because a busy partition
-// can grow by hundreds of megabytes in that time.
+// advanceTicks creates a compaction job if the partition may need compaction. It checks once per
+// election timeout, which is more often than retention is checked. A busy partition can grow by
+// hundreds of megabytes between two retention checks.
 func (c *compactionScheduler) advanceTicks(ticks int) {
 	if c.ticksUntilJobCheck -= ticks; c.ticksUntilJobCheck > 0 {
 		return
@@ -198,8 +203,9 @@ func (c *compactionScheduler) proposeIfSettingsConfirmed() {
 	if m == nil || !c.settingsChecker.checkOrRequestConfirmation() {
 		return
 	}
-	// Compaction needs a reliable time, because tombstone retention is measured from the timestamp
-	// of the pass's last entry. Cancel the job if the voters' clocks disagree.
+	// Cancel the job if the voters' clocks disagree. Tombstone retention is measured from the
+	// timestamp of the compaction's last Raft entry, so a wrong time could remove tombstones too
+	// early.
 	if !c.timeFromVoterClocks().Agreed {
 		c.cancelJob()
 		return
@@ -230,9 +236,9 @@ func (c *compactionScheduler) Proposed(res ProposeResult) {
 	c.onAppliedStateStored(c.storedAppliedIndex)
 }
 
-// onAppliedStateStored records the applied index that has been written to the store. Once the store
-// holds the results of all pending compaction commands, it notifies the cleaner, which then
-// continues its pass.
+// onAppliedStateStored records that the state machine's writes up to appliedIndex are in the store.
+// Once the store holds the results of all compaction commands in flight, it notifies the cleaner
+// (the compaction actor), which then continues compacting.
 func (c *compactionScheduler) onAppliedStateStored(appliedIndex raftcore.Index) {
 	c.storedAppliedIndex = appliedIndex
 	if c.commandsInFlight != nil && c.completedCommandCount == len(c.commandsInFlight.Payloads) && appliedIndex >= c.lastCommandIndex {

@@ -111,9 +111,9 @@ type ReplicaConfig struct {
 	// TopicDeleted reports whether a topic was deleted, so that its committed offsets can be
 	// dropped. If TopicDeleted is nil, no consumer group state expires.
 	//
-	// TopicMissedTo returns the time until which a topic was unreadable, for a topic that was
-	// deleted and later undeleted. The time in which consumers could not read the topic does not
-	// count toward offset expiry.
+	// TopicMissedTo returns the time at which a deleted topic became readable again after it was
+	// undeleted. Consumers could not read the topic while it was deleted, so that period does not
+	// count toward the expiry of their offsets.
 	Coordinator   coordinator.Limits
 	TopicDeleted  func(topic uint64) bool
 	TopicMissedTo func(topic uint64) int64

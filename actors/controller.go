@@ -9,8 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 )
 
-// This file holds the configuration and the findings of the Controller, which internal/controller
-// implements. They are defined here because the public APIs of node and router expose them.
+// This file defines the configuration of the cluster controller, and the problems that it reports
+// (findings). The controller itself is in internal/controller. The types are defined here because
+// the public APIs of the node and router packages expose them.
 
 // PlanLimits limits the actions that the cluster controller takes in one planning round. Remaining
 // work waits for later rounds. A zero field selects the default.
@@ -26,9 +27,9 @@ type PlanLimits struct {
 
 // ControllerConfig configures the cluster controller.
 type ControllerConfig struct {
-	// ReplaceAfterTicks is how long a node must be unreachable, or a replica failed, before its
-	// replicas are moved to other nodes. A shorter time restores the replication factor sooner, but
-	// copies data for nodes that would have returned. 0 disables replacement.
+	// ReplaceAfterTicks is how long the controller waits before it replaces a failed replica, or
+	// the replicas on an unreachable node. A shorter wait restores the replication factor sooner,
+	// but may copy data needlessly if the node returns. 0 disables replacement.
 	ReplaceAfterTicks int
 	// RebalanceAfterTicks is how long the set of running nodes must be unchanged before automatic
 	// replica moves start. The default is five times MinuteTicks.
@@ -47,8 +48,9 @@ type ControllerConfig struct {
 	Coordinators int
 	Plan         PlanLimits
 
-	// LedPerReportMax limits how many of the Raft groups that a node leads are listed in one status
-	// report from that node. Later reports list the rest. The default is 1000.
+	// LedPerReportMax limits the size of a node's status report to the controller. The report lists
+	// the Raft groups that the node leads, up to this number. Later reports list the rest. The
+	// default is 1000.
 	LedPerReportMax int
 
 	Node          raftcore.NodeID

@@ -33,24 +33,27 @@ func (m *sharedState) recordCorruption(err error) {
 	if damage == nil || m.corruption != nil {
 		return
 	}
-	if damage.Group == 0 { // corruption in data that all Raft groups share stops the node
+	if damage.Group == 0 {
+		// Group 0 means that all Raft groups share the corrupt data, so stop the whole node.
 		panic(damage)
 	}
 	if _, repairable := damage.CorruptEntryRef(); repairable {
 		return
 	}
 	if generation, known := damage.KeyGeneration(); known && generation != m.log.KeyGeneration() {
-		// The corrupt data belongs to a replaced replica, or to a snapshot that is not installed.
+		// The corrupt data is not part of this replica's current data, so ignore it. It belongs to
+		// a replaced replica, or to a snapshot that is not installed.
 		return
 	}
 	m.cfg.Logger.Error("replica is corrupt and keeps running until the controller can safely replace it", "group", m.cfg.Group, "file", damage.File, "err", damage)
 	m.corruption = damage
 }
 
-// repairStatus returns the state of the repair of this replica's corrupt log entries. It ignores a
-// report about an earlier replica of the same Raft group on this node, because such a report must
-// not cause this replica to be replaced. The earlier replica's data has a different generation (key
-// prefix in the store).
+// repairStatus returns the state of the repair of this replica's corrupt log entries.
+//
+// The latest report may be about an earlier replica of the same Raft group on this node. Such a
+// report is ignored, so that it cannot cause this replica to be replaced. It is recognized by its
+// generation, a number in the replica's store keys that differs between replicas.
 func (m *sharedState) repairStatus() RepairStatus {
 	if m.latestRepairStatus.State == NoRepair || m.latestRepairStatus.Generation != m.log.KeyGeneration() {
 		return RepairStatus{}
@@ -61,11 +64,12 @@ func (m *sharedState) repairStatus() RepairStatus {
 // stopAfterDiskRollback permanently stops a replica whose disk was rolled back to an earlier state.
 // The replica has lost entries that it acknowledged, so it must not vote after a restart.
 //
-// The replica is also marked as corrupt, so that it is replaced. In two cases it is only stopped:
+// The replica is normally also marked as corrupt, so that it is replaced. It is not marked in two
+// cases:
 //
 //   - It belongs to the metadata Raft group. Marking it would stop the whole node.
-//   - Its Raft group has two voters. The other voter has every committed entry, but lacks the
-//     quorum that is needed to replace this replica.
+//   - Its Raft group has two voters. The other voter has every committed entry, but is not a quorum
+//     by itself, so it could not replace this replica.
 func (r *Replica) stopAfterDiskRollback() {
 	if r.cfg.Group == raftcore.MetadataGroup || len(r.appliedState.ConfState.GetVoters()) == 2 {
 		r.fail(ErrQuarantined)
@@ -92,8 +96,9 @@ type raftStorage struct {
 // etcd/raft.
 func (l *raftStorage) toRaftError(i uint64, err error) error {
 	damage := store.AsCorruptionError(l.replicaState.cfg.Group, err)
-	// A missing entry is not corruption while writes are pending, because a vote message can
-	// advance the commit index to an entry that is not on disk yet.
+	// While writes are pending, a missing entry may simply not be on disk yet, so it is not
+	// corruption. Raft can ask for such an entry after a vote message has advanced the commit
+	// index.
 	if damage == nil || errors.Is(err, store.ErrNoEntry) && l.disk.hasPendingWork() {
 		return err
 	}
@@ -124,8 +129,8 @@ func (l *raftStorage) Term(i uint64) (uint64, error) {
 	return term, nil
 }
 
-// Snapshot implements raft.Storage. It is unavailable while an entry is corrupt, because a snapshot
-// contains the whole log and would fail at that entry.
+// Snapshot implements raft.Storage. While a log entry is corrupt, it reports that no snapshot is
+// available. A snapshot contains the whole log, so sending it would fail at that entry.
 func (l *raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	if l.lastReadCorrupt || l.replicaState.repairStatus().State != NoRepair {
 		l.lastReadCorrupt = false
@@ -134,7 +139,7 @@ func (l *raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	return l.Log.Snapshot()
 }
 
-// Mark publishes that the replica is corrupt and will never run again.
+// Mark publishes a Status for a replica that is marked as corrupt on disk and will never run again.
 func (b *Board) Mark(m store.Mark, n raftcore.NodeID) {
 	b.Fail(m.Group, m.Replica, n, fmt.Sprintf("%s is corrupt: %s", m.File, m.Reason))
 	s := *b.latestStatus.Load()
@@ -169,9 +174,9 @@ const (
 type RepairStatus struct {
 	Group raftcore.GroupID
 	State RepairState
-	// File is the name of the file with the corrupt entry. Generation identifies the key prefix
-	// under which the entry is stored. The prefix changes when the replica is replaced or installs
-	// a snapshot. Both fields are zero if State is NoRepair.
+	// File is the name of the file that contains the corrupt entry. Generation is a number in the
+	// entry's store key, which identifies one copy of the replica's data. It changes when the
+	// replica is replaced or installs a snapshot. Both fields are zero if State is NoRepair.
 	File       string
 	Generation uint64
 }

@@ -47,7 +47,8 @@ func TestCorruptLeaderKeepsLeading(t *testing.T) {
 	wantAppendSucceeds(t, r)
 }
 
-// A corrupt replica keeps running even if all its peers are up, because they may be corrupt too.
+// A corrupt replica must keep running even if all its peers are up. The peers may be corrupt too,
+// so the replica cannot assume that the Raft group would survive without it.
 func TestCorruptReplicaKeepsRunning(t *testing.T) {
 	r := newCorruptLeader(t, func(*ReplicaConfig) {})
 	r.queueForReplica(heartbeatResponse(r, 2), heartbeatResponse(r, 3), &CorruptionDetected{&store.CorruptionError{Group: testGroupID, File: rot.CorruptFileName}})

@@ -21,8 +21,8 @@ type diskWriteTracker struct {
 	traces           *traces
 
 	// pendingWrites counts this replica's writes that the LogWriter has not completed yet.
-	// stallTicks is how long they have waited without any disk progress on the node. A leader
-	// transfers leadership when stallTicks reaches leaderTransferThresholdTicks.
+	// stallTicks is how long those writes have waited while the node's disk made no progress. A
+	// leader transfers leadership when stallTicks reaches leaderTransferThresholdTicks.
 	pendingWrites, stallTicks, leaderTransferThresholdTicks int
 	fsyncBarrier                                            fsyncBarrier
 	responseSender                                          heldResponseSender
@@ -32,8 +32,8 @@ type diskWriteTracker struct {
 }
 
 // submitStorageAppend submits Raft's MsgStorageAppend to the LogWriter, along with the responses to
-// send after the write is durable. answered reports whether one of those responses is for the RPC
-// u.
+// send once the write is durable. u is an RPC that was just passed to Raft, or nil. answered
+// reports whether the responses include the one for that RPC.
 func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *UnaryRPC) (answered bool) {
 	m := effects.StorageAppend
 	w := d.newWrite()
@@ -78,20 +78,22 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Una
 	return answered
 }
 
-// isRedundantAck reports whether the append response resp can be dropped, and remembers resp for
-// the next call. A response is redundant if it repeats the previous response and the write only
-// advances the commit index. Such duplicates would make up a quarter of the messages sent for each
-// entry.
+// isRedundantAck reports whether a follower can drop the append response resp. A response is
+// redundant if it repeats the previous response and its disk write only advances the commit index.
+// Such duplicates would make up a quarter of the messages sent for each entry. isRedundantAck
+// remembers resp for the next call.
 //
 // Dropping is safe even if the previous response was lost. The leader resends its append after the
-// next heartbeat. That append does not change the commit index, so its response is sent.
+// next heartbeat. The resent append does not change the commit index, so its response is not
+// dropped.
 func (d *diskWriteTracker) isRedundantAck(write, resp *raftpb.Message) bool {
 	if resp.GetType() != raftpb.MsgAppResp || resp.GetReject() {
 		return false
 	}
 	before := d.lastAckedPosition
 	d.lastAckedPosition = raftcore.Position{Index: raftcore.Index(resp.GetIndex()), Term: resp.GetTerm()}
-	// The write's commit index is nonzero only if the hard state has changed.
+	// Raft sets the write's commit index only if the hard state has changed. So if the commit index
+	// is 0, the write does not advance it, and the response must be sent.
 	return d.lastAckedPosition == before && write.GetCommit() != 0
 }
 
@@ -107,8 +109,9 @@ func (d *diskWriteTracker) submitOrSkipWrite(w *WriteRequest, done *WriteComplet
 	d.submitWrite(w)
 }
 
-// advanceTicks checks for a disk stall. It must run before Raft is ticked. A Raft tick can clear
-// the followers' RecentActive flags, which are needed to choose the next leader.
+// advanceTicks checks for a disk stall, after which a leader transfers leadership to a recently
+// active follower. It must run before Raft is ticked, because a Raft tick can clear the followers'
+// RecentActive flags.
 func (d *diskWriteTracker) advanceTicks(ticks int) {
 	if d.pendingWrites > 0 {
 		d.updateStallTicks(ticks)
@@ -121,9 +124,11 @@ func (d *diskWriteTracker) hasPendingWork() bool { return d.pendingWrites > 0 }
 func (d *diskWriteTracker) shutdown() {}
 
 // updateStallTicks counts how long a pending write has waited while the disk made no progress at
-// all. Time spent queued behind other Raft groups' writes does not count. A disk that is merely
-// busy is no reason to transfer leadership, and the next leader would have to write everything
-// again.
+// all.
+//
+// Time spent queued behind other Raft groups' writes does not count. A stall triggers a leadership
+// transfer, which would not help if the disk is merely busy: the next leader would have to write
+// the same data.
 func (d *diskWriteTracker) updateStallTicks(ticks int) {
 	before := d.stallTicks
 	if d.stallTicks += ticks; d.cfg.Backlog != nil {
@@ -135,13 +140,14 @@ func (d *diskWriteTracker) updateStallTicks(ticks int) {
 }
 
 // isStalled reports whether a write is pending and the disk has made no progress for an election
-// timeout. State machine writes count as well as log writes. Until they are stored, Raft counts
-// their entries toward its limit on uncommitted data, which can block new appends.
+// timeout. The write can be a log write or a state machine write. A stuck state machine write can
+// block new appends too, because Raft counts its entries toward the limit on uncommitted data.
 func (d *diskWriteTracker) isStalled() bool { return d.stallTicks >= d.cfg.ElectionTicks }
 
-// transferLeadershipIfStalled transfers leadership after each election timeout without disk
+// transferLeadershipIfStalled starts a leadership transfer after each election timeout without disk
 // progress. The transfer succeeds only if a follower has stored everything that this replica sent.
-// Otherwise the followers elect a new leader, because a stalled leader sends no heartbeats.
+// If it fails, the followers still time out and elect a new leader, because a stalled leader sends
+// no heartbeats.
 func (d *diskWriteTracker) transferLeadershipIfStalled() {
 	if d.leaderTerm == 0 || d.stallTicks < d.leaderTransferThresholdTicks || d.leaderTransfer.hasPendingWork() {
 		return
@@ -154,7 +160,8 @@ func (d *diskWriteTracker) transferLeadershipIfStalled() {
 	d.cfg.Counters.StallHandovers.Add(1)
 	d.cfg.Logger.Warn("disk stalled; transferring leadership to another node", "group", d.cfg.Group, "ticks", d.stallTicks, "to", d.appliedState.Members[to])
 	d.leaderTransfer.beginTransfer(&TransferLeadership{ToReplica: to})
-	// Do not wait for pending appends before the transfer, because the stalled disk blocks them.
+	// A leadership transfer normally waits for pending appends to commit first. Skip that wait,
+	// because the stalled disk blocks them.
 	d.leaderTransfer.leaderTransferState.ticksUntilTimeout = 0
 	d.leaderTransfer.advancePhase()
 }
@@ -173,18 +180,18 @@ func (d *diskWriteTracker) lacksSpaceFor(m *raftpb.Message) bool {
 	return bytes > d.cfg.ShortEntriesBytesMax
 }
 
-// fsyncBarrier holds back Raft responses that need no disk write until this replica's earlier
-// writes are durable. Examples are pre-vote responses, rejections and repeated acknowledgments.
-// Passing them through the LogWriter would make them wait for all other Raft groups too, and a
-// candidate could time out.
+// fsyncBarrier holds back a Raft response that needs no disk write, until this replica's earlier
+// writes are durable. etcd/raft requires that order. Examples are pre-vote responses, rejections
+// and repeated acknowledgments. Sending them through the LogWriter would also keep the order, but
+// they would wait for the writes of all other Raft groups, and a candidate could time out.
 //
-// etcd/raft requires that all earlier appends are complete before the responses of a
-// MsgStorageAppend are sent. Only writes that need an fsync are counted. Any other write holds a
-// commit index or a term. A commit index may safely be lost, and a term is fsynced before the next
-// response (see mustSync in raftcore).
+// The barrier waits only for writes that need an fsync. The other writes hold only a commit index
+// or a term. A commit index may safely be lost, and a term is fsynced before the next response (see
+// mustSync in raftcore).
 type fsyncBarrier struct {
 	mu sync.Mutex
-	// Both count only this replica's writes that need an fsync.
+	// submittedWriteCount counts this replica's writes that need an fsync. durableWriteCount counts
+	// how many of them have been fsynced.
 	submittedWriteCount, durableWriteCount uint64
 	heldWrites                             []*WriteRequest
 }
@@ -211,10 +218,12 @@ func (a *fsyncBarrier) registerPendingFsync(w *WriteRequest) {
 	w.fsyncBarrier, w.fsyncBarrierSeq = a, a.submittedWriteCount
 }
 
-// popUnblockedWrite is called after the write w has become durable. It returns the next held write
-// whose responses may now be sent, or nil. The caller must send those responses before calling
-// again. To keep responses in order, the barrier holds back new ones until popUnblockedWrite has
-// returned nil.
+// popUnblockedWrite is called after the write w has become durable. It returns the next request
+// whose responses were waiting for w, or nil if there is none. The caller must send those responses
+// and then call again.
+//
+// Until a call returns nil, the barrier also holds back new responses, so that they cannot overtake
+// the earlier ones.
 func (a *fsyncBarrier) popUnblockedWrite(w *WriteRequest) *WriteRequest {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -9,8 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// A blocked state machine write must count as a disk stall. While it is pending, Raft may reject
-// new appends, so there may be no log write to reveal the stall (simulator seed 6000000081).
+// A blocked state machine write must count as a disk stall. Watching only log writes is not enough:
+// Raft may reject new appends while the state machine write is blocked, and then no log write is
+// pending (simulator seed 6000000081).
 func TestBlockedApplyWriteIsDiskStall(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()
@@ -36,7 +37,7 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 	log := new(Backlog)
 	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Backlog = log })
 	r.electAsLeader()
-	r.diskStalled = true // only this replica's writes are held
+	r.diskStalled = true // block this replica's writes, but not those of other replicas
 	ms, _ := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	r.runUntilIdle()
@@ -50,7 +51,8 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 		}
 		return n
 	}
-	// One heartbeat per tick to each of two followers, for five timeouts.
+	// The leader should send one heartbeat per tick to each of its two followers, for five election
+	// timeouts.
 	const both = 2 * 5 * ElectionTicksDefault
 	if n := beats(5*ElectionTicksDefault, true); n != both || r.status().Stalled || r.counters.StallHandovers.Load() != 0 {
 		t.Fatalf("%d heartbeats in %d ticks, %d handovers, stalled: %v", n, both/2, r.counters.StallHandovers.Load(), r.status().Stalled)

@@ -22,7 +22,7 @@
 //	applier                   applies committed entries and truncates the Raft log
 //	readIndexQueue            serves linearizable reads with ReadIndex
 //	readWaiters               holds long polls that wait for the next record
-//	diskWriteTracker               submits writes to the LogWriter and detects disk stalls
+//	diskWriteTracker          submits writes to the LogWriter and detects disk stalls
 //	followerLagTracker        decides whether a follower is in sync and may serve consumers
 //	campaigner                starts elections before the election timeout
 //	leaderTransfer            transfers leadership to another replica

@@ -169,8 +169,8 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 	return r
 }
 
-// queueForReplica queues messages without running the replica, so that one iteration handles them
-// all.
+// queueForReplica queues messages without running the replica. The replica later handles them all
+// as one batch.
 func (r *fixture) queueForReplica(ms ...any) {
 	for _, m := range ms {
 		r.system.Root.Send(r.replicaPID, m)

@@ -10,32 +10,35 @@ import (
 )
 
 // A follower may serve consumers without contacting the leader, but only while it is in sync
-// (Status.InSync). Otherwise its consumers would see an idle partition. A ReadIndex per fetch would
-// prove that the follower is current, but it would keep every idle Raft group awake.
+// (Status.InSync). Consumers of a lagging follower would see no new records. A ReadIndex per fetch
+// would prove that the follower is current, but it would keep every idle Raft group awake.
 //
-// A follower detects a lost leader by itself: an awake follower counts the ticks since the leader's
-// last message, and a quiesced follower is woken by SuspectNode. It cannot detect that it lacks
-// entries, because a heartbeat's commit index is capped at what the follower has acknowledged. The
-// leader therefore sends KIND_BEHIND with its commit index, once per election timeout, to each
-// voter that lacks an entry that was committed an election timeout ago. The follower is out of sync
-// until it has applied that index. The message needs no response, so it also works if the leader
-// receives nothing from the follower. A Raft group without lag sends no extra messages.
+// A follower can fall out of sync in three ways:
 //
-// A quiesced follower can miss an election, if it is cut off from the new leader's node but not
-// from the old one's. A deposed leader therefore sends KIND_BEHIND with the next term.
+//  1. It loses contact with the leader. The follower detects this by itself. An awake follower
+//     counts the ticks since the leader's last message, and a quiesced (idle) follower is woken by
+//     SuspectNode.
+//  2. It lacks entries. The follower cannot detect this, because a heartbeat's commit index is
+//     capped at what the follower has acknowledged. So once per election timeout, the leader sends
+//     a lag notice (KIND_BEHIND) to each voter that lacks an entry committed an election timeout
+//     ago. The follower is out of sync until it has applied the commit index in the notice. The
+//     notice needs no response, so it also works if the leader receives nothing from the follower.
+//     A Raft group without lag sends no notices.
+//  3. It misses an election while quiesced, because it can reach the old leader's node but not the
+//     new leader's. So a deposed leader sends a lag notice with the next term.
 
 // newTermAnnouncementsMax is the number of times that a deposed leader announces the new term. It
 // repeats the announcement in case a message is lost.
 const newTermAnnouncementsMax = 3
 
-// reconnectWaitElectionTimeouts is the number of election timeouts for which a follower stays out
-// of sync after it regains contact with the leader, unless it learns the leader's commit index
-// sooner. A lagging follower would receive a lag notice (KIND_BEHIND) within that time.
+// reconnectWaitElectionTimeouts is how long a follower stays out of sync after it regains contact
+// with the leader, in election timeouts. The wait gives the leader time to notify the follower if
+// it lags. The wait ends early if the follower learns the leader's commit index.
 const reconnectWaitElectionTimeouts = 2
 
-// FollowerLagNotice notifies a follower that it may be out of sync, because the Raft group has
-// reached Term. If Commit is not 0, it is the commit index of that term's leader, and the follower
-// has not caught up to it.
+// FollowerLagNotice warns a follower that it may be out of sync with its Raft group. Term is a term
+// that the Raft group has reached. Commit is the leader's commit index in that term, which the
+// follower has not reached. Commit is 0 if the notice reports only the term.
 type FollowerLagNotice struct {
 	Term   uint64
 	Commit raftcore.Index
@@ -47,9 +50,9 @@ type followerLagTracker struct {
 	*sharedState
 	membershipChanger *membershipChanger
 
-	// A lag check runs once per election timeout. commitAtLastCheck is the commit index at the
-	// latest check. commitAtPreviousCheck is the commit index at the previous check, and a follower
-	// that has not reached it is lagging.
+	// A replica checks for follower lag once per election timeout. commitAtLastCheck is the commit
+	// index at the latest check, and commitAtPreviousCheck is the commit index one check earlier. A
+	// follower lags if it has not reached commitAtPreviousCheck.
 	ticksSinceLagCheck                       int
 	commitAtLastCheck, commitAtPreviousCheck raftcore.Index
 
@@ -98,10 +101,10 @@ func (t *followerLagTracker) onLagNotice(m FollowerLagNotice) {
 	}
 }
 
-// onLeaderQuiesced updates the follower's in-sync state when the leader quiesces. The leader does
-// not wait for a follower on an unresponsive node before it quiesces, so this follower may lack
-// entries. A follower that has all entries stays in sync, even if the final commit index update is
-// still in flight.
+// onLeaderQuiesced updates whether this follower is in sync, after the leader has quiesced (become
+// idle). The follower may lack entries, because a leader quiesces without waiting for followers on
+// unresponsive nodes. A follower that has all entries stays in sync, even if it has not yet learned
+// that the last one is committed.
 func (t *followerLagTracker) onLeaderQuiesced(m *LeaderQuiesced) {
 	if m.Term == t.lastLeaderMessageTerm {
 		t.ticksSinceLeaderMessage = 0
@@ -114,9 +117,9 @@ func (t *followerLagTracker) onLeaderQuiesced(m *LeaderQuiesced) {
 // isInSync reports whether this replica is a voting follower that is in contact with the leader and
 // is not known to lag (Status.InSync). It runs at the end of every loop iteration.
 func (t *followerLagTracker) isInSync(st raftcore.Status, quiesced bool) bool {
-	// A quiesced follower has the leader's whole log, so clear any earlier loss of contact. The
-	// follower receives no heartbeats and counts no ticks, so these counters would never reset by
-	// themselves.
+	// A quiesced (idle) follower has the leader's whole log, so it is in contact with the leader.
+	// Reset the counters that track lost contact. Heartbeats and ticks normally reset them, but a
+	// quiesced follower gets neither.
 	if quiesced {
 		t.ticksSinceLeaderMessage, t.reconnectWaitTicksLeft = 0, 0
 	}
@@ -146,7 +149,8 @@ func (t *followerLagTracker) advanceTicks(ticks int) {
 		return
 	}
 	t.announceNewTerm()
-	if st.Applied < t.commitAtPreviousCheck { // the follower has the entries, but is slow to apply them
+	if st.Applied < t.commitAtPreviousCheck {
+		// The follower has committed entries that it is slow to apply.
 		t.inSyncAppliedIndexMin = max(t.inSyncAppliedIndexMin, st.Commit)
 	}
 }
@@ -161,9 +165,12 @@ func (t *followerLagTracker) notifyLaggingVoters(index raftcore.Index) {
 	}
 }
 
-// announceNewTerm notifies the other voters that this replica's term as leader is over, if it was
-// recently deposed. It announces the next term, which any later leader must reach. This replica's
-// current term may be too high: the others never reach it if this replica fails during a campaign.
+// announceNewTerm lets a recently deposed leader notify the other voters that a newer term has
+// begun.
+//
+// It announces its last term as leader plus one, because every later leader has at least that term.
+// It does not announce its current term, which a failed campaign may have raised to a value that
+// the other voters never reach.
 func (t *followerLagTracker) announceNewTerm() {
 	if t.newTermAnnouncementsLeft == 0 {
 		return
@@ -187,9 +194,9 @@ func (t *followerLagTracker) hasPendingWork() bool { return false }
 
 func (t *followerLagTracker) shutdown() {}
 
-// IsInSyncVoter reports whether the leader with the status s considers the member p an in-sync
-// voter. Such a voter responds to the leader, and has every entry that was committed more than two
-// election timeouts ago.
+// IsInSyncVoter reports whether the member with the progress p is an in-sync voter. s must be the
+// leader's Status. An in-sync voter responds to the leader, and has every entry that was committed
+// more than two election timeouts ago.
 func (s *Status) IsInSyncVoter(p raftcore.Progress) bool {
 	return p.Active && p.Match > 0 && p.Match >= s.inSyncMatchIndexMin && slices.Contains(s.VoterIDs, p.Replica)
 }

@@ -56,7 +56,8 @@ func TestLagNoticeRequiresClusterVersion(t *testing.T) {
 	g.nodes[3].dropsIncoming = isAppend
 	g.propose("two")
 	g.tick(lagDetectionTicksMax)
-	// Node 3 stays in sync, because no lag notice (KIND_BEHIND) is sent.
+	// Node 3 lags but still counts as in sync. At cluster version 7, the leader cannot send it a
+	// lag notice.
 	g.wantInSync(false, true, true)
 }
 
@@ -84,8 +85,8 @@ func TestRestartedFollowerWaitsForCommitIndex(t *testing.T) {
 	}
 }
 
-// A follower must be out of sync if the leader quiesces without it. Here the leader receives
-// nothing from node 3, and so does not wait for it.
+// A follower that lacks entries must be out of sync after the leader quiesces. Here the leader
+// receives nothing from node 3, so it quiesces without waiting for node 3 to catch up.
 func TestQuiescedFollowerOnOneWayLinkIsOutOfSync(t *testing.T) {
 	for _, quiesceLost := range []bool{false, true} {
 		g := newFollowerFetchGroup(t, true)
@@ -118,8 +119,8 @@ func TestDeposedLeaderNotifiesQuiescedFollower(t *testing.T) {
 	g.wantInSync(true, false, false)
 }
 
-// A deposed leader may reach a term that the other replicas never learn, and then go down. They
-// elect a leader in a lower term, and its follower must still serve consumers.
+// A follower must count as in sync again even if a deposed leader once had a higher term. Node 1 is
+// deposed, reaches a high term and goes down. Nodes 2 and 3 then elect a leader in a lower term.
 func TestFollowerInSyncAfterAbandonedTerm(t *testing.T) {
 	g := newFollowerFetchGroup(t, false)
 	for _, id := range []raftcore.NodeID{2, 3} {
@@ -130,7 +131,7 @@ func TestFollowerInSyncAfterAbandonedTerm(t *testing.T) {
 		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: abandonedTerm}}})
 	g.runUntilIdle()
 	g.tick(1)
-	g.wantInSync(false, false, false) // both followers have received the deposed leader's notice
+	g.wantInSync(false, false, false) // nodes 2 and 3 have learned that node 1 was deposed
 
 	g.isolatedNodes[1] = true
 	isLeader := func(id raftcore.NodeID) bool { return g.nodes[id].status().Role == raftcore.Leader }
@@ -179,7 +180,7 @@ func TestFollowerIsInSyncAfterLateQuiescing(t *testing.T) {
 		deliver()
 	}
 	g.nodes[3].ticks.addTick()
-	g.dispatcher.runOne() // node 3 submits the write of the last entry
+	g.dispatcher.runOne() // node 3 applies the last entry; its write stays pending
 	for range ElectionTicksDefault - 1 {
 		g.nodes[3].ticks.addTick()
 	}

@@ -25,7 +25,7 @@ func storedVersion(t *testing.T, kv store.KV) raftcore.Version {
 }
 
 // newClusterVersion2Fixture returns a fixture whose store is at cluster version 2, and the Gate
-// that holds the version. blockOlderBuilds becomes the Gate's Close function.
+// that holds that version. The Gate calls blockOlderBuilds before it raises the version.
 func newClusterVersion2Fixture(t *testing.T, blockOlderBuilds func(raftcore.Version) error) (*fixture, *Gate) {
 	t.Helper()
 	gate := NewGate(raftcore.Version2, blockOlderBuilds)
@@ -38,8 +38,8 @@ func newClusterVersion2Fixture(t *testing.T, blockOlderBuilds func(raftcore.Vers
 	return r, gate
 }
 
-// appendFromLeader returns an append message from node 2, the leader in term 5. The message adds
-// the entry e behind the given log position, and commits it.
+// appendFromLeader returns an append message from node 2, the leader in term 5. The message appends
+// the entry e directly after the given log position, and commits it.
 func appendFromLeader(after raftcore.Position, e *raftcore.Entry) *InboundMessages {
 	next := uint64(after.Index) + 1
 	return newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: uint64(after.Index), LogTerm: after.Term,

@@ -10,8 +10,9 @@ import (
 // runs on another goroutine if the message cannot be delivered.
 type ConsumerGroupRequest struct{ Request coordinator.Request }
 
-// isInternalOffsetPoll reports whether the request is the periodic internal poll for committed
-// offsets. That poll must not wake a quiesced (idle) Raft group.
+// isInternalOffsetPoll reports whether the request comes from the cluster's own monitoring, which
+// periodically reads all committed offsets. Such a request must not wake a quiesced (idle) Raft
+// group.
 func (c *ConsumerGroupRequest) isInternalOffsetPoll() bool {
 	_, ok := c.Request.(*coordinator.GroupOffsetsRequest)
 	return ok
@@ -44,9 +45,8 @@ type groupCoordinator struct {
 	processResumedAtMillis int64
 }
 
-// coordinatorLogLimits limits the size of a coordinator's Raft log. The limit is needed because
-// retention truncates only the logs of partitions, and transactions can add thousands of
-// coordinator entries per second.
+// coordinatorLogLimits limits the size of a coordinator's Raft log. Transactions can add thousands
+// of entries per second to that log. Unlike a partition's log, it is never truncated by retention.
 var coordinatorLogLimits = Keep{Entries: 65536, Bytes: 8 << 20}
 
 const offsetExpiryCheckMinutes = 10
@@ -57,8 +57,9 @@ type coordinatorCommandResult struct {
 	err      error
 }
 
-// handleRequest handles a consumer group request as soon as it is dequeued, before pending ticks
-// are processed. Otherwise those ticks could expire a session whose heartbeat has already arrived.
+// handleRequest handles a consumer group request as soon as it leaves the mailbox, without waiting
+// for the end of the batch. Pending ticks are processed later, so they cannot expire a session
+// whose heartbeat has already arrived.
 func (c *groupCoordinator) handleRequest(m *ConsumerGroupRequest) {
 	r := m.Request
 	if _, ok := c.stateMachine.(*coordinator.StateMachine); !ok || c.leaderTerm == 0 || c.fatalErr != nil {
@@ -70,8 +71,8 @@ func (c *groupCoordinator) handleRequest(m *ConsumerGroupRequest) {
 		return
 	}
 	c.detectProcessPause()
-	// An offset fetch confirms leadership first, because a stale offset would make the consumer
-	// read records twice.
+	// Confirm leadership before serving an offset fetch. A deposed leader could return a stale
+	// offset, and the consumer would then read records twice.
 	_, fetches := r.(*coordinator.OffsetFetchRequest)
 	if fetches || c.processResumedAtMillis != 0 && !m.isInternalOffsetPoll() {
 		c.linearizableReads.pendingReads = append(c.linearizableReads.pendingReads, requestAwaitingReadIndex{c, r, c.processResumedAtMillis})
@@ -81,8 +82,8 @@ func (c *groupCoordinator) handleRequest(m *ConsumerGroupRequest) {
 }
 
 // detectProcessPause checks whether the process was paused for more than an election timeout since
-// the last call. If so, another replica may have become leader unnoticed. Consumer requests then
-// wait until a quorum has confirmed this leader.
+// the last call. If so, this replica may have lost leadership without noticing. Consumer group
+// requests then wait until a quorum has confirmed that it is still the leader.
 func (c *groupCoordinator) detectProcessPause() {
 	now := c.clock.SteadyMillis()
 	if now-c.lastPauseCheckMillis > int64(c.cfg.ElectionTicks)*60_000/int64(c.cfg.MinuteTicks) {
@@ -91,7 +92,8 @@ func (c *groupCoordinator) detectProcessPause() {
 	c.lastPauseCheckMillis = now
 }
 
-// mayHaveBeenDeposed reports whether the process has been paused since leadership was last confirmed.
+// mayHaveBeenDeposed reports whether this replica may have lost leadership without noticing. That
+// is possible if the process has been paused since a quorum last confirmed this leader.
 func (c *groupCoordinator) mayHaveBeenDeposed() bool {
 	c.detectProcessPause()
 	return c.processResumedAtMillis != 0
@@ -108,9 +110,11 @@ func (c *groupCoordinator) onLeadershipConfirmed(processResumedAtMillis int64) {
 
 // requestAwaitingReadIndex is a request that waits for a ReadIndex round to confirm leadership.
 type requestAwaitingReadIndex struct {
-	coordinator            *groupCoordinator
-	request                coordinator.Request
-	processResumedAtMillis int64 // groupCoordinator.processResumedAtMillis when the request arrived
+	coordinator *groupCoordinator
+	request     coordinator.Request
+	// processResumedAtMillis identifies the latest process pause before the request arrived, or is
+	// 0. It is a copy of groupCoordinator.processResumedAtMillis.
+	processResumedAtMillis int64
 }
 
 // ReadEnd implements EndOffsetReply.

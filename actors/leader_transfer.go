@@ -26,7 +26,7 @@ type leaderTransfer struct {
 type leaderTransferState struct {
 	newLeader           raftcore.ReplicaID // the intended leader; 0 if no transfer is in progress
 	term                uint64             // this leader's term
-	raftTransferStarted bool               // TransferLeader was called
+	raftTransferStarted bool               // phase 2: Raft's TransferLeader was called
 	ticksUntilTimeout   int                // ticks until the current phase times out
 	replies             []TransferReply
 }

@@ -16,20 +16,22 @@ type Keep struct {
 	Bytes   int
 }
 
-// appliedEntrySizes tracks the sizes of the newest applied entries, to enforce the log size limit
-// Keep.Bytes. Entries applied before a restart or a snapshot have unknown sizes, so only
-// Keep.Entries limits them.
+// appliedEntrySizes tracks the sizes of the newest applied entries, so that the Raft log can be
+// truncated to its byte limit (Keep.Bytes). The sizes of entries applied before a restart or a
+// snapshot are unknown. Only the limit on the number of entries (Keep.Entries) applies to them.
 type appliedEntrySizes struct {
 	lastIndex  raftcore.Index
 	entrySizes []int // sizes of consecutive entries, ending at lastIndex
 	totalBytes int
-	// trimmedToLogLimits is set once entrySizes has been trimmed to the limits in Keep. The entries
-	// that precede entrySizes may then be truncated from the Raft log.
+	// trimmedToLogLimits is set once old entries have been dropped from entrySizes because the Raft
+	// log exceeded its configured limits. All entries older than those in entrySizes may then be
+	// truncated from the log.
 	trimmedToLogLimits bool
 }
 
-// recordAppliedEntries records the sizes of newly applied entries. When the tracked entries exceed
-// the limits in keep by 25%, it drops the oldest until they are within the limits.
+// recordAppliedEntries records the sizes of newly applied entries. The keep parameter holds the
+// limits on the Raft log's size. Once the recorded entries exceed a limit by 25%, the oldest are
+// dropped until the rest are within the limits.
 func (t *appliedEntrySizes) recordAppliedEntries(keep Keep, applied []*raftpb.Entry) {
 	if keep.Entries == 0 || len(applied) == 0 {
 		return
@@ -52,9 +54,9 @@ func (t *appliedEntrySizes) recordAppliedEntries(keep Keep, applied []*raftpb.En
 	t.entrySizes, t.trimmedToLogLimits = t.entrySizes[n:], true
 }
 
-// highestTruncatableIndex returns the highest index up to which the limits in keep allow the Raft
-// log to be truncated. It returns 0 if no entry can be truncated. truncatedIndex is the last index
-// truncated so far.
+// highestTruncatableIndex returns the highest index up to which the Raft log may be truncated,
+// given the size limits in the keep parameter. It returns 0 if no entry can be truncated.
+// truncatedIndex is the last index truncated so far.
 func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex raftcore.Index) raftcore.Index {
 	switch {
 	case keep.Entries == 0:
@@ -69,15 +71,17 @@ func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex ra
 }
 
 // truncateLog advances the start of the Raft log as far as is safe, and reports whether the start
-// moved. The entries are deleted by the next batch that stores the applied state. Truncation keeps:
+// moved. The next batch that stores the applied state deletes the truncated entries. Truncation
+// keeps:
 //
-//   - Entries that hold records which retention has not deleted. If ReplicaConfig.Keep is set,
-//     truncation keeps the entries within the limits in Keep.
+//   - Entries whose records retention has not deleted. If ReplicaConfig.Keep is set, it limits how
+//     many of these entries stay.
 //   - Entries after Raft's own applied index. Raft scans them before it campaigns, and panics if
 //     they are missing.
 //   - Entries after a snapshot that is being sent, because the follower needs them next. On a
 //     nearly full disk they are truncated anyway, and the follower needs another snapshot.
-//   - In a compacted partition, entries that a member has missed recently (see catchUpWindow).
+//   - In a compacted partition, entries that a lagging member has missed recently (see
+//     catchUpWindow).
 func (a *applier) truncateLog() bool {
 	if a.reloadingSnapshot {
 		return false
@@ -97,7 +101,8 @@ func (a *applier) truncateLog() bool {
 		return false
 	}
 	term, err := a.termOfLastTruncated(to)
-	// The entry is corrupt, or the store has failed or closed and the node is stopping.
+	// Skip the truncation if the entry's term cannot be read. Either the entry is corrupt, or the
+	// store has failed or closed and the node is stopping.
 	if err != nil {
 		a.recordCorruption(err)
 		return false
@@ -109,35 +114,36 @@ func (a *applier) truncateLog() bool {
 	return true
 }
 
-// The leader of a compacted partition postpones log truncation for a lagging member, within two
-// limits. It waits for at most catchUpMinutesMax. It also stops waiting once it has applied more
-// bytes than the partition's size or catchUpBytesMin, whichever is larger.
+// The leader of a compacted partition postpones Raft log truncation for a lagging member. It stops
+// waiting in either of two cases:
+//
+//   - It has waited for catchUpMinutesMax.
+//   - The entries applied during the wait are larger than both the partition and catchUpBytesMin.
 const (
 	catchUpMinutesMax = 10
 	catchUpBytesMin   = 1 << 20
 )
 
-// catchUpWindow tracks how long a leader has postponed Raft log truncation for a lagging member.
-// Retention truncates entries that are days old, but compaction makes entries obsolete within
-// seconds. Without this delay, a restarted node would need a snapshot of each compacted partition.
+// catchUpWindow tracks how long a leader has postponed Raft log truncation so that a lagging member
+// can catch up. The delay matters for compacted partitions, whose entries become obsolete within
+// seconds. Without the delay, a restarted node would need a snapshot of each compacted partition.
 type catchUpWindow struct {
 	nowTicks, appliedBytes int64 // elapsed ticks and applied bytes since the replica started
 
-	// catchUpTargetIndex is the entry that all members must have before the leader stops waiting.
-	// It is the index up to which the log could have been truncated when the wait began.
-	// waitStartTick and appliedBytesAtWaitStart are the values of nowTicks and appliedBytes at that
-	// time.
+	// catchUpTargetIndex is the log index that the lagging member must reach to end the wait.
+	// Without the wait, the log would have been truncated up to this index. waitStartTick and
+	// appliedBytesAtWaitStart hold the values of nowTicks and appliedBytes when the wait began.
 	catchUpTargetIndex                     raftcore.Index
 	waitStartTick, appliedBytesAtWaitStart int64
 }
 
-// capTruncationForLag lowers the given truncation index so that the log keeps the entries which
-// a lagging member still needs. The leader stops waiting for a member once a snapshot is cheaper
-// than the missed entries.
+// capTruncationForLag lowers the given truncation index, so that the log keeps the entries that a
+// lagging member still needs. The leader stops waiting for the member once sending a snapshot is
+// cheaper than sending the missed entries.
 //
-// The leader also does not wait while one of its own entries is corrupt. The followers may have
-// truncated that entry already, so it could not be repaired. Keeping the entry would then block
-// both appends and snapshots.
+// A leader with a corrupt log entry does not wait either. The entry may be beyond repair, because
+// the followers may have truncated their copies. While it stayed in the log, the leader could send
+// the lagging member neither entries nor a snapshot.
 func (a *applier) capTruncationForLag(to raftcore.Index) raftcore.Index {
 	records, ok := a.stateMachine.(CompactedStateMachine)
 	if !ok || a.leaderTerm == 0 {
@@ -162,13 +168,14 @@ func (a *applier) capTruncationForLag(to raftcore.Index) raftcore.Index {
 
 // termOfLastTruncated returns the term to store for entry i, the last truncated entry.
 //
-// If entry i is corrupt, it returns the term of entry i+1 instead. Entry i cannot be repaired,
-// because the peers have truncated it too. The substitute term is safe:
+// If entry i is corrupt, its term cannot be recovered, because the peers have truncated the entry
+// too. termOfLastTruncated then returns the term of entry i+1, which is safe in both possible
+// cases:
 //
-//   - If a follower's entry i has that term, the leader that wrote entry i+1 also wrote the
-//     follower's entry. The follower's log therefore matches this log.
-//   - If the substitute term is too high, no follower's entry matches, and the leader sends a
-//     snapshot.
+//   - A follower's entry i has that term. The same leader then wrote that entry and this log's
+//     entry i+1, so the two logs match up to i.
+//   - No follower's entry i has that term, because the term is too high. The log match then fails,
+//     and the leader sends a snapshot.
 func (a *applier) termOfLastTruncated(i raftcore.Index) (uint64, error) {
 	term, err := a.log.Term(uint64(i))
 	if errors.Is(err, store.ErrDamaged) && i < a.appliedState.AppliedIndex {

@@ -193,8 +193,8 @@ func (l *LogWriter) commitAndRecordMetrics(ws []*WriteRequest) (err error) {
 }
 
 // commitBatchToStore commits the batch to the store. If the batch requires a higher cluster
-// version, it first blocks older builds from using the store. It then adds the new format number to
-// the same commit.
+// version, it first prevents older builds from opening the store. It then commits the store's new
+// format version together with the batch.
 func (l *LogWriter) commitBatchToStore(sync bool) error {
 	v := l.batch.Requires()
 	if v <= l.cfg.Gate.Version() {
@@ -211,8 +211,9 @@ func (l *LogWriter) commitBatchToStore(sync bool) error {
 	return nil
 }
 
-// sendResponses sends the responses of the committed writes. After each write, it also sends the
-// later responses of the same replica that were waiting for that write to be durable.
+// sendResponses sends the Raft responses of the committed writes. A replica may also have later
+// responses that need no write of their own, and that were held back until one of these writes was
+// durable. sendResponses sends them right after that write's responses.
 func (l *LogWriter) sendResponses(ctx actor.Context, ws []*WriteRequest) {
 	for _, w := range ws {
 		l.cfg.Counters.updateQueueGauges(w, -1)

@@ -42,8 +42,8 @@ func (r *Replica) runLoopIteration() {
 }
 
 // processPendingTicks passes the pending ticks to the replica's components. It passes at most
-// ElectionTicks-1 ticks, so that a single delay cannot expire a whole timeout. Raft itself receives
-// at most one of these ticks (see campaigner.advanceTicks).
+// ElectionTicks-1 ticks, so that one scheduling delay cannot use up a whole election timeout. Raft
+// itself receives at most one of these ticks.
 func (r *Replica) processPendingTicks() {
 	n := r.cfg.Ticks.takePendingTicks()
 	if r.quiescence.quiesced {
@@ -73,8 +73,8 @@ func (r *Replica) processPendingTicks() {
 // It runs the retention and expiry checks, and wakes the Raft group if a check proposes a command.
 func (r *Replica) tickWhileQuiesced(ticks int) {
 	if ticks >= r.cfg.RetentionTicks {
-		// Notify the voters that lack entries. A follower on an unresponsive node may have missed
-		// the quiesce message (KIND_QUIESCE), and so may not know that it lags.
+		// Warn the lagging voters again. A follower that was unreachable when the Raft group
+		// quiesced gets no heartbeats, so it may not know that it lags.
 		r.followerLag.notifyLaggingVoters(r.appliedState.AppliedIndex)
 	}
 	if r.advanceExpiryTimers(ticks); len(r.proposer.queuedProposals) > 0 || r.transactions.hasPendingWork() {
@@ -105,9 +105,9 @@ func (r *Replica) hasPendingWork() bool {
 	return false
 }
 
-// processRaftReady processes Raft's Ready structs until none is left. If u is not nil, Raft's
-// response to the RPC u goes to u.Reply instead of the network. answered reports whether Raft
-// responded to u.
+// processRaftReady processes Raft's Ready structs until none is left. u is an RPC that was just
+// passed to Raft, or nil. Raft's response to that RPC goes to u.Reply instead of the network.
+// answered reports whether Raft produced such a response.
 func (r *Replica) processRaftReady(u *UnaryRPC) (answered bool) {
 	for {
 		eff, ok := r.raftCore.Effects()
@@ -121,9 +121,9 @@ func (r *Replica) processRaftReady(u *UnaryRPC) (answered bool) {
 		if r.traces.pendingProposals != nil || r.traces.confChangeSpan != nil {
 			r.traces.matchProposalsToEntries(eff.StorageAppend)
 		}
-		// Submit the disk write first and send to peers last. Replication takes longer than the
-		// local write, so it should start first, and the Go scheduler runs the most recently woken
-		// goroutine first.
+		// The local disk write is submitted before the messages to peers, so that replication
+		// starts first. The Go scheduler runs the most recently woken goroutine first. Replication
+		// should start first because it takes longer than the local write.
 		if eff.StorageAppend != nil {
 			if r.disk.submitStorageAppend(&eff, u) {
 				u, answered = nil, true

@@ -37,13 +37,13 @@ type batchingMailbox struct {
 	// deliveredSinceLastDrain.
 	currentBatch            []any
 	nextIndexInBatch        int
-	deliveredSinceLastDrain int // messages since the last mailboxDrained
+	deliveredSinceLastDrain int // messages delivered since the actor last processed its queued work
 	suspended               atomic.Bool
 	stopped                 atomic.Bool // once set, requests fail with ErrStopped
 
-	batchMessagesMax    int       // maximum number of messages before mailboxDrained is delivered
+	batchMessagesMax    int       // maximum number of messages that the actor handles as one batch
 	onUserMessagePosted func(any) // if set, sees each user message before it is queued
-	runUntilEmptyFunc   func()    // runUntilEmpty, bound once to avoid allocations
+	runUntilEmptyFunc   func()    // cached method value of runUntilEmpty; avoids allocations
 	invoker             actor.MessageInvoker
 	dispatcher          actor.Dispatcher
 }

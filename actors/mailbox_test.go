@@ -17,7 +17,8 @@ func TestMailboxFailsMessagePostedDuringStop(t *testing.T) {
 	disp.runUntilIdle()
 	system.Root.Stop(pid)
 	disp.runUntilIdle()
-	// Simulate a sender that passed the stopped check just before the actor stopped.
+	// Simulate a race: a sender saw that the actor was running, but enqueues its message only after
+	// the actor has stopped.
 	box.mu.Lock()
 	box.userQueue = append(box.userQueue, &Propose{Reply: late})
 	box.mu.Unlock()

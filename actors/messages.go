@@ -31,8 +31,8 @@ type Propose struct {
 	// Transaction identifies the sender of a transactional batch, and is nil for other payloads. Err
 	// in the result can then also be a transaction.Error.
 	Transaction *transaction.Writer
-	// ProducerTrace is the sampled trace context that the producer sent with a transactional batch,
-	// if any. The transaction joins that trace.
+	// Transaction identifies the producer of a transactional batch, and is nil for other payloads.
+	// If it is set, ProposeResult.Err can be a transaction.Error.
 	ProducerTrace trace.Context
 	// MailboxSpan is the trace span for the time in the mailbox, or nil if the append is not
 	// sampled.
@@ -76,9 +76,9 @@ func (m *InboundMessages) notifyProcessed() {
 	}
 }
 
-// IncomingTracedEntry identifies an incoming Raft entry that is sampled for tracing. If Index is 0,
-// the whole message is traced instead. MailboxSpan covers the time spent in the mailbox, and is a
-// child of the sender's span.
+// IncomingTracedEntry identifies an incoming Raft entry that is sampled for tracing. Index is 0 if
+// the trace belongs to a whole Raft message instead of one entry. MailboxSpan measures the time in
+// the replica's mailbox, and is a child of the sender's span.
 type IncomingTracedEntry struct {
 	Index       raftcore.Index
 	MailboxSpan *trace.Span
@@ -135,8 +135,8 @@ type WriteCompleted struct {
 
 	submittedAtNanos int64 // monotonic time at which the write was sent to the LogWriter
 	proposalCount    int   // number of this leader's proposals in the write, for latency metrics
-	// wasEmptyWrite means that the write was empty, so its completion does not prove that the disk
-	// works.
+	// wasEmptyWrite is set if the write had nothing to store. Its completion then does not prove
+	// that the disk works.
 	wasEmptyWrite bool
 }
 
@@ -262,10 +262,12 @@ type WriteRequest struct {
 	entryCount       int // number of Raft entries in the batch
 	heldRPCResponses []heldRPCResponse
 	traceState       *writeRequestTrace // nil if no part of the write is traced
-	queuedAtTick     int64              // value of the Backlog's tick count when the write was queued
-	hardStateOnly    bool               // holds only a term, a vote or a commit index
+	// queuedAtTick is the node's tick count (see Backlog) at the time when the write was queued.
+	queuedAtTick  int64
+	hardStateOnly bool // holds only a term, a vote or a commit index
 	// fsyncBarrier, if set, holds back the replica's later Raft responses until this write is
-	// durable. fsyncBarrierSeq orders this write among the replica's other writes.
+	// durable. fsyncBarrierSeq is this write's sequence number among the replica's writes that need
+	// an fsync.
 	fsyncBarrier    *fsyncBarrier
 	fsyncBarrierSeq uint64
 }

@@ -12,15 +12,17 @@ type ProducerStateMachine interface {
 	Machine
 	// IdleMillis is how long a producer must be idle before its state may expire.
 	IdleMillis() int64
-	// BuildProducerExpiry returns the command that expires the state of idle producers. It returns
-	// false if the partition is within its limit on producers. oldHighWatermark is the high
-	// watermark as it was at least IdleMillis ago, so a producer whose last write is below it
-	// counts as idle.
+	// BuildProducerExpiry returns a command that expires the state of idle producers. It returns
+	// false if the partition does not have too many producers.
+	//
+	// A producer counts as idle if its last write is below oldHighWatermark. The caller passes the
+	// high watermark from at least IdleMillis ago.
 	BuildProducerExpiry(oldHighWatermark raftcore.Offset) (partition.ProducerExpiry, bool)
 }
 
-// retryDelayMarginDivisor sets a safety margin for the time that a retried batch needs to reach the
-// leader. The margin is the producer idle timeout (IdleMillis) divided by this value.
+// retryDelayMarginDivisor sets how much time is allowed for a retried batch to travel from the
+// client to the leader. The allowance is the producer idle timeout divided by this value. The
+// leader adds it to the age that the client reports for the batch.
 const retryDelayMarginDivisor = 5
 
 // producerExpiry proposes to expire the state of idle producers when a partition has too many.
@@ -64,8 +66,8 @@ func (p *producerExpiry) hasPendingWork() bool { return p.expiryInFlight }
 
 func (p *producerExpiry) shutdown() {}
 
-// producerExpiryReply receives the result of a command that expires idle producers. If the command
-// was lost, the current leader proposes it again.
+// producerExpiryReply receives the result of a command that expires the state of idle producers.
+// After any result, including a failure, the leader may propose another such command.
 type producerExpiryReply struct{ expiry *producerExpiry }
 
 // Proposed implements ProposeReply.
@@ -76,10 +78,13 @@ func (e producerExpiryReply) Proposed(res ProposeResult) {
 	}
 }
 
-// markRetryWithMinOffset marks a retried batch with the lowest offset at which its first attempt
-// could have been stored. From that offset, the partition can detect that it may have stored the
-// first attempt and then expired the producer's state. A retry within IdleMillis is left unchanged,
-// because no producer expires that soon.
+// markRetryWithMinOffset helps the partition detect a duplicate from a producer whose state has
+// expired. It marks a retried batch with the lowest offset at which the first attempt could have
+// been stored. The partition can then check whether it has expired any producer that wrote at or
+// after that offset.
+//
+// A retry within IdleMillis of the first attempt is left unchanged, because no producer expires
+// that soon.
 func (p *producerExpiry) markRetryWithMinOffset(m *Propose) {
 	producers, ok := p.stateMachine.(ProducerStateMachine)
 	if !ok {
@@ -92,8 +97,8 @@ func (p *producerExpiry) markRetryWithMinOffset(m *Propose) {
 }
 
 // watermarkHistory records past values of the high watermark. It measures time in ticks, because
-// record timestamps can stand still or jump. Ticks can be late but never early, so the history
-// never overestimates a sample's age.
+// record timestamps can stand still or jump. Ticks can arrive late but never early, so a sample is
+// always at least as old as its tick count suggests.
 type watermarkHistory struct {
 	nowTicks int64             // ticks since the replica started
 	samples  []watermarkSample // oldest first
@@ -104,13 +109,13 @@ type watermarkSample struct {
 	highWatermark raftcore.Offset
 }
 
-// sampleAgeToGapRatio controls how many old high watermark samples are kept. Older samples may be
-// further apart: the time between two samples may reach their age divided by this value. A few
-// dozen samples therefore cover a week.
+// sampleAgeToGapRatio sets how far apart old samples of the high watermark may be. The time between
+// two samples may reach their age divided by this value. For example, samples that are 8 hours old
+// may be 1 hour apart. A few dozen samples therefore cover a week.
 const sampleAgeToGapRatio = 8
 
-// record adds a sample if the high watermark has changed. It also drops old samples that are too
-// close together.
+// record adds a sample if the high watermark has changed. To limit memory use, it also drops old
+// samples that are close in time to their neighbors.
 func (w *watermarkHistory) record(high raftcore.Offset) {
 	if n := len(w.samples); n > 0 && w.samples[n-1].highWatermark == high {
 		return

@@ -59,7 +59,7 @@ func TestProducerExpiryIgnoresClockJumps(t *testing.T) {
 	r.tickWithFollowerAcks(testProducerIdleTicks - 1)
 	r.wantFirstBatchResult(0, 0, raftcore.Duplicate)
 	r.tickWithFollowerAcks(2 * testRetentionCheckTicks)
-	// Applying this batch removes the expired producers.
+	// Expired producers are removed only when the next batch is applied, so append one.
 	r.wantFirstBatchResult(99, 0, raftcore.Accepted)
 	r.wantFirstBatchResult(0, testProducerIdleTicks+2*testRetentionCheckTicks, raftcore.UnknownProducer)
 	r.wantFirstBatchResult(99, 0, raftcore.Duplicate)
@@ -72,8 +72,9 @@ func TestProducerExpiryAcceptsRecentRetry(t *testing.T) {
 	}
 	r.tickWithFollowerAcks(2 * testProducerIdleTicks)
 	r.wantFirstBatchResult(10, 1, raftcore.Accepted)
-	// Producer 11's retry is accepted. Its first attempt cannot have been stored and then expired,
-	// because that attempt is more recent than the last write of every expired producer.
+	// Producer 11's retry must be accepted, because it cannot be a duplicate. Its first attempt was
+	// sent after the last write of every expired producer. If that attempt had been stored,
+	// producer 11's state would still exist.
 	r.wantFirstBatchResult(11, testProducerIdleTicks, raftcore.Accepted)
 	r.wantFirstBatchResult(12, 3*testProducerIdleTicks, raftcore.UnknownProducer)
 }

@@ -27,8 +27,10 @@ type proposer struct {
 }
 
 // proposeQueued merges the queued proposals into as few Raft entries as EntryBytesMax allows, and
-// proposes the entries together. A proposal leaves the queue only after it is rejected or added to
-// waiters. It therefore still gets a reply if the replica panics.
+// proposes the entries together.
+//
+// A proposal stays in the queue until it is rejected or is registered in a.waiters. If the replica
+// panics in between, shutdown still finds the proposal and replies to it.
 func (a *proposer) proposeQueued() {
 	// Proposals stay queued during a leadership transfer.
 	if len(a.queuedProposals) == 0 || a.leaderTransfer.hasPendingWork() {
@@ -224,9 +226,9 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 	return entries
 }
 
-// proposalWaiterQueue holds the replies of proposals that are in the log but not yet applied,
-// ordered by sequence number. The numbers are contiguous, because one leader assigns them within
-// one term.
+// proposalWaiterQueue holds the reply callbacks of proposals that are in the Raft log but not yet
+// applied. They are ordered by the proposals' sequence numbers. The numbers have no gaps, because
+// one leader assigns them within one term.
 type proposalWaiterQueue struct {
 	firstSeq  uint64 // sequence number of waiters[headIndex]
 	waiters   []proposalWaiter
@@ -247,9 +249,9 @@ func (q *proposalWaiterQueue) push(seq uint64, r proposalWaiter) {
 	q.waiters = append(q.waiters, r)
 }
 
-// popAndFailEarlier removes and returns the waiter with the sequence number seq, if there is one.
-// It fails all waiters with lower numbers with ErrOutcomeUnknown. Their proposals did not appear in
-// the log in sequence, so they may have been lost.
+// popAndFailEarlier removes and returns the waiter for the proposal with the sequence number seq,
+// if there is one. Proposals are applied in sequence, so any earlier proposal that is still waiting
+// was skipped and may have been lost. Those waiters fail with ErrOutcomeUnknown.
 func (q *proposalWaiterQueue) popAndFailEarlier(seq uint64) (w proposalWaiter, ok bool) {
 	if seq < q.firstSeq {
 		return w, false

@@ -14,26 +14,26 @@ import (
 // election timeout runs. CockroachDB also calls this quiescence, and TiKV calls it hibernation.
 //
 //   - The leader quiesces on a tick if it has no work in progress and all members have its whole
-//     log. It sends KIND_QUIESCE to all of them.
+//     log. It sends the control message KIND_QUIESCE to all of them.
 //   - A follower that receives KIND_QUIESCE quiesces once it has applied the leader's whole log. If
-//     its log differs, it sends KIND_WAKE to the leader.
+//     its log differs, it wakes the leader with the control message KIND_WAKE.
 //   - Any message other than a tick or a status query wakes a replica. A follower then sends
 //     KIND_WAKE, unless the leader is already waiting for its response.
 //
-// A group quiesces without delay, even if a client may soon send more. Quiescing costs one message
-// per member, and waking costs none. An awake group costs two messages per member on every tick.
-// With thousands of partitions that each get one record per second, heartbeats would be nearly all
-// of a node's work.
+// A Raft group quiesces without delay, even if a client may soon send more. Quiescing costs one
+// message per member, and waking costs none. Staying awake costs two messages per member on every
+// tick. With thousands of partitions that each get one record per second, heartbeats would be
+// nearly all of a node's work.
 //
 // The leader does not wait for members on a node that has been silent for an election timeout.
-// Otherwise one dead node would keep all its groups awake. When the node returns, the Router sends
-// NodeReachable to every leader, and the leader replicates the missed entries.
+// Otherwise one dead node would keep all its Raft groups awake. When the node returns, the Router
+// sends NodeReachable to every leader, and the leader replicates the missed entries.
 //
 // Quiescence is safe because nodes monitor each other. The Router sends SuspectNode to every
 // replica when a node is silent or has restarted. A lost KIND_QUIESCE or KIND_WAKE is harmless: a
 // replica that stays awake reaches its election timeout, and its vote requests wake the others.
 //
-// The metadata group never quiesces.
+// The metadata Raft group never quiesces.
 
 // quiescence decides when an idle replica stops ticking and when it wakes.
 type quiescence struct {
@@ -50,14 +50,14 @@ type quiescence struct {
 	ticksSkippedWhileQuiesced int // ticks that passed while quiesced and are not processed yet
 	// mustTickBeforeQuiescing prevents quiescing until the next tick. It is set after an event that
 	// the replica must process first, such as a leader change. lastStateChangeTick is Raft's tick
-	// count when mustTickBeforeQuiescing was last cleared.
+	// count at the first tick after the latest such event.
 	mustTickBeforeQuiescing bool
 	lastStateChangeTick     int
 }
 
-// tryQuiesceLeader quiesces the leader if the Raft group is idle, and sends the members a request
-// to quiesce (KIND_QUIESCE). It must run before Raft is ticked, because a heartbeat sent after that
-// request would wake the members again.
+// tryQuiesceLeader quiesces the leader (stops its ticks) if the Raft group is idle, and asks the
+// other members to quiesce too. It must run before Raft is ticked. The tick would send a heartbeat,
+// which would arrive after the request and wake the members again.
 func (q *quiescence) tryQuiesceLeader(hasPendingWork func() bool) bool {
 	if !q.cfg.GoesQuiet || q.leaderTerm == 0 || q.mustTickBeforeQuiescing || hasPendingWork() || q.membershipChanger.isLearnerPromotionPending() || !q.raftCore.CanQuiesceLeader(q.lastStateChangeTick, q.cfg.Gone) {
 		return false
@@ -69,17 +69,18 @@ func (q *quiescence) tryQuiesceLeader(hasPendingWork func() bool) bool {
 				Kind: raftv1.Control_KIND_QUIESCE, GroupId: uint64(q.cfg.Group), ReplicaId: id, Term: st.Term, Commit: uint64(st.Commit)})
 		}
 	}
-	// Refresh the followers' progress for the published status. A follower may have reconnected
-	// since the last tick, and no more ticks will run.
+	// Update the followers' replication progress in the published Status one last time. A follower
+	// may have reconnected since the last tick, and a quiesced leader does not update the progress.
 	q.membershipChanger.updateMemberProgress()
 	q.quiesce(int32(q.cfg.RetentionTicks))
 	return true
 }
 
 // quiesceCommitTimeoutTicks is how long a follower that was asked to quiesce waits for the leader's
-// final commit index. After that it wakes the leader. The commit index update may have been lost,
-// and a quiesced leader does not resend it. Without this limit, the follower would start an
-// election.
+// final commit index. After this time, the follower wakes the leader.
+//
+// The limit is needed because a quiesced leader does not resend a lost commit index update. The
+// follower would stay awake without heartbeats, and would start an election.
 const quiesceCommitTimeoutTicks = 3
 
 // tryQuiesceFollower handles the leader's pending request to quiesce (KIND_QUIESCE). The follower
@@ -92,7 +93,8 @@ func (q *quiescence) tryQuiesceFollower(hasPendingWork func() bool) {
 	}
 	st := q.raftCore.Status()
 	switch {
-	// Drop the request: the replica has failed or quiesced, or its leader or log has changed.
+	// Ignore the request to quiesce if the replica has failed or is already quiesced, or if its
+	// leader or log has changed since the request was sent.
 	case q.fatalErr != nil || q.quiesced || q.nodeOf(st.Leader) != m.From || st.Term == m.Term && st.LastIndex > m.Commit:
 	case !hasPendingWork() && q.raftCore.CanQuiesceFollower(m.Term, m.Commit):
 		q.quiesce(math.MaxInt32)
@@ -115,8 +117,8 @@ func (q *quiescence) quiesce(notifyAfterTicks int32) {
 // requests that wait for new records do not wake it.
 //
 // PeerUnreachable, which reports a lost append, does not wake it either. One broken connection
-// causes that message in thousands of Raft groups, so the Router wakes their leaders in batches
-// instead.
+// sends that message to thousands of Raft groups, and they would all wake together. The Router
+// wakes their leaders in batches instead.
 func wakesReplica(msg any) bool {
 	switch m := msg.(type) {
 	case *ConsumerGroupRequest:
@@ -127,12 +129,11 @@ func wakesReplica(msg any) bool {
 	return true
 }
 
-// isLateResponse reports whether msg is a late response, which must not wake the quiesced leader. A
-// late response comes from a follower that has the whole log, and only responds to messages that
-// the leader sent before it quiesced.
+// isLateResponse reports whether msg is a follower's response to messages that the leader sent
+// before it quiesced. If that follower has the whole log, the response must not wake the leader.
 //
-// Late responses are common, because a read waits only for a majority, and one loop iteration can
-// send several heartbeats.
+// Late responses are common. A linearizable read waits only for a majority of the heartbeat
+// responses, and one event loop iteration can send several heartbeats.
 func (q *quiescence) isLateResponse(msg any) bool {
 	in, ok := msg.(*InboundMessages)
 	if !ok || q.leaderTerm == 0 {
@@ -220,7 +221,8 @@ func (q *quiescence) wake() {
 	q.cfg.Counters.QuietEnds.Add(1)
 }
 
-// allowQuiescingAfterTick records that a tick has run, which allows the replica to quiesce again.
+// allowQuiescingAfterTick is called after a tick. If the replica had to stay awake until that tick,
+// it may now quiesce again.
 func (q *quiescence) allowQuiescingAfterTick() {
 	if q.mustTickBeforeQuiescing {
 		q.mustTickBeforeQuiescing, q.lastStateChangeTick = false, q.raftCore.TickCount()

@@ -186,7 +186,8 @@ func TestQuiescedFollowersReplaceDeadLeader(t *testing.T) {
 	g := newQuiescedGroup(t)
 	g.isolatedNodes[1] = true
 	for _, id := range []raftcore.NodeID{2, 3} {
-		g.nodes[id].queueForReplica(&SuspectNode{Node: 5 - id}) // 5-id is the other follower
+		// Wrongly suspect the other follower.
+		g.nodes[id].queueForReplica(&SuspectNode{Node: 5 - id})
 		g.nodes[id].queueForReplica(&SuspectNode{Node: 1})
 	}
 	g.runUntilIdle()
@@ -214,7 +215,8 @@ func TestQuiesceCanceledIfLeaderMayBeDown(t *testing.T) {
 func TestQuiescedLeaderWakesIfMemberIsDown(t *testing.T) {
 	g := newQuiescedGroup(t)
 	g.isolatedNodes[3] = true
-	g.nodes[1].queueForReplica(&SuspectNode{Node: 9}) // node 9 is not a member
+	// A node that hosts no member must not wake the leader.
+	g.nodes[1].queueForReplica(&SuspectNode{Node: 9})
 	g.runUntilIdle()
 	if !g.nodes[1].status().Quiet {
 		t.Error("a message from an unknown peer woke the group")
@@ -332,7 +334,9 @@ func TestQuiescedLeaderWakesForRetention(t *testing.T) {
 func TestQuiesceCyclesDoNotDelayRetention(t *testing.T) {
 	r := newQuiescedPartition(t)
 	for range 5 {
-		r.tickLikeClockActor(2 * testRetentionCheckTicks) // a fifth of the retention check interval
+		// Stay idle for a fifth of the retention check interval, then wake the replica with a
+		// write.
+		r.tickLikeClockActor(2 * testRetentionCheckTicks)
 		r.commitPayload(encodeTestBatch(1))
 	}
 	if n := r.counters.Truncations.Load(); n != 1 || r.status().LogStart != 2 {

@@ -29,9 +29,9 @@ func (c *compactedOffsetRecorder) ReadSummary(s partition.Summary, _ uint64) {
 	c.cleanEnd = s.CleanEnd
 }
 
-// A linearizable read must return the current CleanEnd (the offset up to which compaction is
-// complete). In this test, an entry advances CleanEnd in the same loop iteration that completes the
-// read.
+// A linearizable read must return the latest offset up to which the partition is compacted
+// (CleanEnd). This must hold even if an entry advances that offset in the same event loop iteration
+// that completes the read.
 func TestLinearizableReadHasCompactedOffset(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()

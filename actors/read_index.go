@@ -11,7 +11,8 @@ import (
 // fail. Each attempt uses a new request context.
 const readAttemptsMax = 3
 
-// readIndexQueue serves linearizable reads. All reads of one loop iteration share one ReadIndex.
+// readIndexQueue serves linearizable reads. All reads that arrive in one iteration of the replica's
+// event loop share one ReadIndex request.
 type readIndexQueue struct {
 	*sharedState
 	pendingReads    []EndOffsetReply // reads that arrived in this loop iteration
@@ -29,7 +30,7 @@ type readIndexRound struct {
 	replies             []EndOffsetReply
 }
 
-// startRound starts one ReadIndex round for all pending reads.
+// startRound sends one ReadIndex request on behalf of all pending reads.
 func (r *readIndexQueue) startRound() {
 	if len(r.pendingReads) == 0 {
 		return
@@ -42,8 +43,8 @@ func (r *readIndexQueue) startRound() {
 		return
 	}
 	last := len(r.rounds)
-	// Store the round before calling requestReadIndex, which can panic on corrupt data. After a
-	// panic, shutdown can then still find these reads and fail them.
+	// Add the reads to r.rounds before calling requestReadIndex, which can panic on corrupt data.
+	// After a panic, shutdown can then still find the reads and fail them.
 	r.rounds = append(r.rounds, readIndexRound{replies: replies})
 	if err := r.requestReadIndex(&r.rounds[last]); err != nil {
 		failReads(replies, r.notLeaderError())
@@ -51,8 +52,8 @@ func (r *readIndexQueue) startRound() {
 	}
 }
 
-// requestReadIndex sends a ReadIndex request for the round, with a new request context. If a
-// context were reused, a late response to an earlier attempt could cause a stale read.
+// requestReadIndex sends or resends the ReadIndex request for a batch of reads. Every attempt uses
+// a new request context. Otherwise a late response to an earlier attempt could cause a stale read.
 func (r *readIndexQueue) requestReadIndex(round *readIndexRound) error {
 	r.lastReadContext++
 	round.readContext, round.ticksSinceAttempt = r.lastReadContext, 0
@@ -73,15 +74,18 @@ func (r *readIndexQueue) confirmRounds(states []raftcore.ReadState) {
 	}
 }
 
-// SummaryReply is an EndOffsetReply that needs all offsets of the partition (a partition.Summary).
-// After a successful read, the replica calls ReadSummary instead of ReadEnd. The caller cannot take
-// the offsets from the replica's Status, because the Status is updated only after the reply.
+// SummaryReply is an EndOffsetReply that receives all of the partition's offsets (a
+// partition.Summary). After a successful read, the replica calls ReadSummary instead of ReadEnd.
+//
+// The published Status is no substitute for the summary, because it is updated only after the
+// reply.
 type SummaryReply interface {
 	EndOffsetReply
 	ReadSummary(s partition.Summary, term uint64)
 }
 
-// completeAppliedRounds completes the confirmed rounds whose index has been applied.
+// completeAppliedRounds replies to the linearizable reads that are ready. A read is ready once a
+// quorum has confirmed its ReadIndex request and this replica has applied the read index.
 func (r *readIndexQueue) completeAppliedRounds() {
 	s := r.partitionSummary()
 	r.rounds = slices.DeleteFunc(r.rounds, func(round readIndexRound) bool {
@@ -99,8 +103,8 @@ func (r *readIndexQueue) completeAppliedRounds() {
 	})
 }
 
-// advanceTicks retries rounds that are unconfirmed after an election timeout, and fails them after
-// readAttemptsMax attempts.
+// advanceTicks resends each ReadIndex request that a quorum has not confirmed within an election
+// timeout. After readAttemptsMax attempts, it fails the reads that wait for that request.
 func (r *readIndexQueue) advanceTicks(ticks int) {
 	r.rounds = slices.DeleteFunc(r.rounds, func(round readIndexRound) bool { return round.attempts == 0 })
 	for i := range r.rounds {
@@ -113,7 +117,8 @@ func (r *readIndexQueue) advanceTicks(ticks int) {
 		}
 		if round.attempts == readAttemptsMax {
 			failReads(round.replies, ErrReadTimeout)
-			round.attempts = 0 // the next call of advanceTicks removes the round
+			// Mark the failed reads as finished. The next call of advanceTicks removes them.
+			round.attempts = 0
 			round.replies = nil
 			continue
 		}

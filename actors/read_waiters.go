@@ -44,8 +44,8 @@ func (r *readWaiters) setReadableBounds(b StoredBounds) {
 // advanceTicks does nothing. Readers enforce their own deadlines by sending CancelWaitReadable.
 func (r *readWaiters) advanceTicks(int) {}
 
-// hasPendingWork returns false, because a Raft group may quiesce while readers wait for its next
-// record.
+// hasPendingWork always returns false. Readers that wait for the next record do not prevent the
+// Raft group from quiescing.
 func (r *readWaiters) hasPendingWork() bool { return false }
 
 func (r *readWaiters) shutdown() {
@@ -60,19 +60,20 @@ type Watcher interface {
 	// ReplicaChanged notifies the watcher of a change. It runs on the goroutine that changed the
 	// replica. It must not block or call methods of the Board.
 	//
-	// If visible is false, the replica is about to apply entries, and may acknowledge them before
-	// they can be read from the store. If visible is true, a reader can now observe the change, and
-	// the watch has ended.
+	// visible reports whether readers can already observe the change. If it is true, the watch has
+	// ended. If it is false, the replica is about to apply entries. It may acknowledge their
+	// records to producers before the records can be read from the store.
 	ReplicaChanged(visible bool)
 }
 
-// Watch is a subscription to the next change of a replica that matters to a consumer: a write to
-// the state machine, a change of leadership or of Status.InSync, a failure or a stop. Unlike
-// WaitReadable, it needs no message to the replica, so a consumer can watch thousands of idle
+// Watch is a subscription to the next change of a replica that matters to a consumer. Such a change
+// is a write to the state machine, a change of leadership or of Status.InSync, a failure or a stop.
+// Registering a watch sends no message to the replica, so a consumer can watch thousands of idle
 // replicas cheaply.
 //
-// A watch ends with the first visible change. An abandoned watch therefore costs the replica one
-// notification. A Watch must be registered with at most one Board at a time.
+// A watch ends as soon as one change can be observed by readers, so an abandoned watch costs the
+// replica at most one change's notifications. A Watch must be registered with at most one Board at
+// a time.
 type Watch struct {
 	Watcher Watcher
 
@@ -91,12 +92,13 @@ type StoredBounds struct {
 // StoreVersion identifies one state of a replica's stored records. It changes with every write, and
 // no two replicas on a node have the same value.
 type StoreVersion struct {
-	incarnation uint64 // see ReplicaConfig.Incarnation
+	incarnation uint64 // unique ID of the replica's actor within this process
 	changeCount uint64
 }
 
-// watchList holds the watches (change subscriptions) on a replica. It also holds the watched state
-// that Status lacks, such as the offsets that can be read from the store.
+// watchList holds the subscriptions to changes of a replica. It also holds the state that
+// subscribers need and that is not part of Status, such as the offsets that can be read from the
+// store.
 type watchList struct {
 	mu             sync.Mutex
 	first          *Watch
@@ -164,8 +166,8 @@ func (l *watchList) count() int {
 	return l.length
 }
 
-// beginWrite records that the replica is about to apply entries. Call it before replying to the
-// proposals in those entries.
+// beginWrite records that a state machine write is starting, and notifies the watchers. Call it
+// before replying to the proposals that the write applies.
 func (l *watchList) beginWrite() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -22,9 +22,11 @@ type membershipChanger struct {
 	progressScratch     []raftcore.Progress
 }
 
-// advanceTicks proposes at most one membership change toward the replica set in the cluster
-// metadata. If the metadata requests no change, the only change that it proposes is to exit a joint
-// configuration. It acts only on the leader, after a tick, and not during a leadership transfer.
+// advanceTicks proposes the next membership change that is needed to reach the membership in the
+// cluster metadata. It proposes at most one change per call. If the metadata requests no change, it
+// only leaves a joint configuration.
+//
+// It acts only on the leader, only if ticks is not 0, and never during a leadership transfer.
 func (s *membershipChanger) advanceTicks(ticks int) {
 	if ticks == 0 {
 		return

@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// tickAndCollectMessages runs one iteration per tick and returns the messages sent. Node 2 responds
-// to heartbeats and appends.
+// tickAndCollectMessages delivers the ticks one at a time, and returns the messages that the
+// replica sent. Node 2 responds to heartbeats and appends.
 func (r *fixture) tickAndCollectMessages(ticks int) (all []sentMessage) {
 	r.t.Helper()
 	for range ticks {
@@ -180,7 +180,7 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 
 func TestTransferAvoidsStoppingNodeByDefault(t *testing.T) {
 	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Leaving = func(n raftcore.NodeID) bool { return n == 2 } })
-	r.electAsLeader() // node 3 never responds
+	r.electAsLeader() // only node 2 responds, and it is stopping
 	best := r.requestLeaderTransfer(TransferLeadership{})
 	r.runUntilIdle()
 	if !errors.Is(best.err, ErrNoEligibleNewLeader) {
@@ -361,8 +361,8 @@ func TestResponseReachesNonMemberLeader(t *testing.T) {
 	}
 }
 
-// Each CheckQuorum clears Raft's RecentActive flags. The published status must still show healthy
-// followers as active.
+// The published Status must keep showing healthy followers as active, although Raft clears their
+// RecentActive flags at every CheckQuorum.
 func TestCheckQuorumKeepsFollowersActive(t *testing.T) {
 	g := newTestRaftGroup(t, Keep{})
 	g.propose("a")

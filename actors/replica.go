@@ -284,17 +284,21 @@ type replicaComponent interface {
 	shutdown()
 }
 
-// components returns the replica's components in the order in which they receive ticks:
+// components returns the replica's components in the order in which they receive ticks. The order
+// matters:
 //
-//   - diskWriteTracker is first. After a disk stall it transfers leadership to a recently active
-//     follower, and a Raft tick can clear the followers' RecentActive flags.
-//   - campaigner is next. It ticks Raft, and the later components need the resulting leader.
-//   - leaderTransfer precedes membershipChanger. If the latter starts a transfer, these ticks
-//     then do not count against the transfer's timeout.
-//   - followerLagTracker follows membershipChanger, which updates the members' progress.
-//   - Retention, producer expiry, transactions and the group coordinator are last. Their commands
-//     are proposed in the same loop iteration. At shutdown, the group coordinator runs the
-//     callbacks of all commands.
+//   - diskWriteTracker is first. After a disk stall, it transfers leadership to a recently active
+//     follower. It must do so before the Raft tick, which can clear the followers' RecentActive
+//     flags.
+//   - campaigner is next. It ticks Raft, which can change the leader, and the later components must
+//     see that change.
+//   - leaderTransfer precedes membershipChanger, which can start a leadership transfer. Ticks from
+//     before the start of a transfer then do not count against its timeout.
+//   - followerLagTracker follows membershipChanger, which updates the members' replication
+//     progress.
+//   - Retention, producer expiry, transactions and the consumer group coordinator are last. Their
+//     commands are proposed in the same event loop iteration. At shutdown, the consumer group
+//     coordinator runs the callbacks of all commands.
 func (r *Replica) components() [17]replicaComponent {
 	return [...]replicaComponent{
 		&r.disk, &r.campaigner, &r.proposer, &r.leaderTransfer, &r.linearizableReads, &r.settingsChecker, &r.readWaiters,
@@ -309,8 +313,8 @@ type stopAndReportSupervisor struct {
 	report func(child *actor.PID, reason any)
 }
 
-// NewStopAndReportSupervisor returns the supervisor for a parent of replicas. It replaces
-// protoactor's default, which restarts a failed child.
+// NewStopAndReportSupervisor returns a supervisor strategy that stops a failed replica actor and
+// calls report. protoactor's default strategy would restart the actor instead.
 func NewStopAndReportSupervisor(report func(child *actor.PID, reason any)) actor.SupervisorStrategy {
 	return &stopAndReportSupervisor{report}
 }

@@ -243,7 +243,8 @@ func TestNodeGoneStartsElectionImmediately(t *testing.T) {
 	if ask.Term != term+1 {
 		t.Fatalf("asks for term %d, want %d", ask.Term, term+1)
 	}
-	// The NodeGone message was wrong and the leader is alive. Its next heartbeat ends the campaign.
+	// The leader is alive after all, although NodeGone reported that its process had exited. Its
+	// next heartbeat must end the campaign.
 	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
 	r.runUntilIdle()
 	for range 5 {
@@ -288,7 +289,8 @@ func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 	if n := beats(30); n < 8 || n > 11 {
 		t.Fatalf("%d heartbeats in 30 ticks of a stalled disk, want those of one election timeout", n)
 	}
-	// Appends must be dropped too, because they reset election timeouts as heartbeats do.
+	// The stalled leader must not send appends either. Like a heartbeat, an append would reset the
+	// followers' election timeouts.
 	ms, ends := newProposals(t, "b")
 	r.queueForReplica(ms...)
 	for _, s := range r.runUntilIdle() {

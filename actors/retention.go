@@ -12,12 +12,12 @@ import (
 type RecordStateMachine interface {
 	Machine
 	Bytes() int64 // size of the stored records
-	// Discarded returns the index of the last Raft entry whose records a committed truncation has
-	// deleted.
+	// Discarded returns the index of the last Raft entry whose records have been deleted. Records
+	// are deleted by a committed truncation command.
 	Discarded() raftcore.Index
-	// Empty returns a command that truncates the Raft log up to the given index. The caller
-	// guarantees that the truncated entries hold no records. Empty returns false if there are too
-	// few entries to be worth a command.
+	// Empty returns a command that truncates the Raft log up to the given index without deleting
+	// any record. The caller must ensure that those entries hold no records. Empty returns false if
+	// there are too few entries to be worth a command.
 	Empty(raftcore.Index) (partition.Truncation, bool)
 }
 
@@ -103,14 +103,16 @@ func (r *retentionEnforcer) buildTruncationIfDue(records RecordStateMachine) (t 
 		return t, false, err
 	}
 	if r.oldestRecord.Offset != start || !keep.Due(r.oldestRecord, records.Bytes(), now) {
-		// Nothing is due, or the previous truncation has not been written to the store yet.
+		// Either no record is due for deletion, or the store still holds records from before the
+		// log start offset, because the previous truncation has not been written yet.
 		return t, false, nil
 	}
 	return keep.Truncation(v, prefix, entries, now)
 }
 
-// effectiveRetention returns the policy to enforce and the current time. Time-based retention is
-// suspended while the voters' clocks disagree.
+// effectiveRetention returns the retention policy to enforce, and the current time. It disables
+// time-based retention while the voters' clocks disagree, because a wrong time could delete records
+// too early.
 func (r *retentionEnforcer) effectiveRetention() (retention partition.Retention, nowMillis int64) {
 	t := r.timeFromVoterClocks()
 	if retention = r.cfg.Retention.At(t.Millis); !t.Agreed {
@@ -133,8 +135,8 @@ func (r *retentionEnforcer) indexBeforeOldestRecord(records RecordStateMachine) 
 	}
 }
 
-// truncationReply receives the result of a truncation command. If the command was lost, the current
-// leader proposes it again.
+// truncationReply receives the result of a command that deletes old records. If the command failed,
+// a later retention check proposes it again.
 type truncationReply struct{ retention *retentionEnforcer }
 
 // Proposed implements ProposeReply.

@@ -130,8 +130,9 @@ func TestRetentionTruncatesExpiredRecords(t *testing.T) {
 	}
 }
 
-// Raft entries that hold only rejected batches are truncated even if no record expires. Otherwise a
-// producer whose state has expired could fill the disks by retrying forever.
+// Raft entries that hold only rejected batches must be truncated, even if no record expires. A
+// rejected batch still takes up space in the Raft log, so a producer that retries one forever could
+// otherwise fill the disks.
 func TestRetentionTruncatesRejectedBatches(t *testing.T) {
 	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Retention = partition.Retention{Millis: 1000} })
 	r.electAsLeader()
@@ -198,8 +199,8 @@ func TestRetentionIsNotProposedByFollower(t *testing.T) {
 	}
 }
 
-// replicateFromNode2 makes node 2, as leader in the given term, append and commit entries from
-// index 2.
+// replicateFromNode2 delivers an append from node 2, which acts as the leader in the given term.
+// The append stores the entries starting at index 2, and commits them.
 func (r *fixture) replicateFromNode2(term uint64, entries ...[]byte) {
 	app := &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term, Index: 1, LogTerm: 1, Commit: 1 + uint64(len(entries))}
 	for i, data := range entries {
@@ -315,7 +316,9 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 }
 
 func TestDiskStallTransfersLeadership(t *testing.T) {
-	for phase := range 11 { // start the stall at each tick of the CheckQuorum cycle in turn
+	// Start the stall at a different tick in each run, to cover every point between two of Raft's
+	// CheckQuorum checks.
+	for phase := range 11 {
 		r := newFixture(t, nil)
 		r.electAsLeader()
 		asked := 0
@@ -325,7 +328,8 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 				r.queueForReplica(ticksPending{})
 				for _, s := range r.runUntilIdle() {
 					switch s.env.Type {
-					// Heartbeats stop once the disk has stalled.
+					// Node 2 responds to every heartbeat. The leader sends none once its disk has
+					// stalled.
 					case raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT:
 						if s.to == 2 {
 							r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term}))
@@ -366,7 +370,8 @@ func (m *fixedTruncationMachine) Empty(raftcore.Index) (partition.Truncation, bo
 }
 
 func TestOpenRejectsTruncationPastAppliedIndex(t *testing.T) {
-	// A new Raft group starts with entry 1 applied, so a truncation up to entry 2 is invalid.
+	// The applied index of a new Raft group is 1. The replica must open if its log is truncated up
+	// to entry 1, and must fail to open if it is truncated up to entry 2.
 	for to, opens := range map[raftcore.Index]bool{1: true, 2: false} {
 		r := newFixtureWith(t, nil, func(c *ReplicaConfig) {
 			c.OpenMachine = func(store.View, []byte) (Machine, error) { return &fixedTruncationMachine{truncatedIndex: to}, nil }

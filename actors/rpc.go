@@ -60,9 +60,9 @@ func (r *Replica) stepRaftMessage(from raftcore.NodeID, m *raftpb.Message) {
 	}
 }
 
-// stepUnaryRPCs passes the queued unary RPCs to Raft. It passes at most one per peer in each loop
-// iteration, so that each Raft response can be matched to its request. The caller must first call
-// processRaftReady, so that Raft has no earlier output pending.
+// stepUnaryRPCs passes the queued Raft RPCs to Raft. In each event loop iteration, it passes at
+// most one RPC per peer, so that Raft's response can be matched to the request. The caller must
+// first call processRaftReady, so that Raft has no earlier output pending.
 func (r *Replica) stepUnaryRPCs() {
 	if len(r.unaryRPCs.queuedRPCs) == 0 {
 		return
@@ -203,8 +203,8 @@ func (r *Replica) logRPC(from raftcore.NodeID, m *raftpb.Message, err error) {
 	r.cfg.Logger.Debug(name, append(args, r.traces.traceIDLogArgs(m)...)...)
 }
 
-// unaryRPCQueue holds the unary RPCs (AppendEntries, RequestVote, InstallSnapshot) that have not
-// been passed to Raft yet.
+// unaryRPCQueue holds the AppendEntries, RequestVote and InstallSnapshot gRPC requests that have
+// not been passed to Raft yet.
 type unaryRPCQueue struct {
 	*sharedState
 	queuedRPCs []*UnaryRPC

@@ -3,18 +3,20 @@ package actors
 import "github.com/multiraftd/multiraftd/raftcore"
 
 // Retention settings are stored in the metadata Raft group, and nodes apply a change at different
-// times. A partition leader that has missed an increase would delete records too early, on all
-// replicas. In each term, a leader therefore confirms its settings before it first deletes records:
+// times. A partition leader that has missed an increase in retention would delete records too
+// early, on all replicas. So in each term, a leader confirms its settings before it first deletes
+// records:
 //
-//	1. Retention wants to delete records, so the leader calls AskSettings.
-//	2. The Router asks the metadata leader for its commit index, and waits until this node has
-//	   applied that index.
-//	3. The Router sends RetentionSettingsConfirmed, and the leader deletes records by its current settings.
+//  1. Records are due for deletion, so the leader calls ReplicaConfig.AskSettings.
+//  2. The Router asks the metadata leader for its commit index, and waits until this node has
+//     applied that index.
+//  3. The Router sends RetentionSettingsConfirmed. The leader's settings are now current, and it
+//     deletes the records that exceed them.
 //
-// When a topic is altered, its partition leaders receive RecheckRetentionSettings and must confirm
-// again. They can reply before they know the new settings, because they stop deleting by the old
-// ones. A leader elected after the change does not need the message: it confirms in its new term
-// anyway.
+// When a topic is altered, its partition leaders receive RecheckRetentionSettings. They stop
+// deleting records until they have confirmed their settings again. It is therefore safe for them to
+// reply before they know the new settings. A leader elected after the change does not need the
+// message, because it confirms its settings in its new term anyway.
 //
 // The same applies to the compaction settings, and to the commands that compact records.
 
@@ -36,9 +38,9 @@ type retentionSettingsChecker struct {
 // replica's topic settings include every metadata change that was committed before the request.
 type RetentionSettingsConfirmed struct{ RequestID uint64 }
 
-// RecheckRetentionSettings makes a leader confirm its topic's retention settings again before it
-// deletes more records. Reply is called after any truncation in flight has finished and a ReadIndex
-// request has confirmed leadership.
+// RecheckRetentionSettings makes a leader compare its retention settings with the cluster metadata
+// again before it deletes more records. The leader calls Reply once it has finished any truncation
+// in flight and has confirmed its leadership with ReadIndex.
 type RecheckRetentionSettings struct{ Reply EndOffsetReply }
 
 // ReadAppliedIndex asks a leader for its applied index, with a linearizable read. The result covers
@@ -62,8 +64,8 @@ func (c appliedIndexReplyAdapter) ReadEnd(_, _ raftcore.Offset, _ uint64, err er
 	c.reply.OnAppliedIndex(c.replicaState.appliedState.AppliedIndex, err)
 }
 
-// checkOrRequestConfirmation reports whether the local retention settings are confirmed. If they
-// are not, it requests confirmation, unless a request is in flight.
+// checkOrRequestConfirmation reports whether the replica's retention settings are known to match
+// the cluster metadata. If they are not, it starts that check. At most one check is in flight.
 func (s *retentionSettingsChecker) checkOrRequestConfirmation() bool {
 	if s.settingsConfirmed || s.cfg.AskSettings == nil {
 		return true
@@ -80,8 +82,8 @@ func (s *retentionSettingsChecker) invalidate() {
 	s.settingsConfirmed, s.requestInFlight = false, false
 }
 
-// onSettingsConfirmed handles RetentionSettingsConfirmed. It marks the retention settings as
-// current, and makes the postponed retention check run immediately.
+// onSettingsConfirmed marks the retention settings as current. A retention check may have been
+// waiting for them, so it also schedules such a check immediately.
 func (s *retentionSettingsChecker) onSettingsConfirmed(requestID uint64) {
 	if s.requestInFlight && requestID == s.requestID {
 		s.settingsConfirmed, s.requestInFlight, s.retention.ticksUntilRetentionCheck = true, false, 0
@@ -92,16 +94,16 @@ func (s *retentionSettingsChecker) onSettingsConfirmed(requestID uint64) {
 func (s *retentionSettingsChecker) requestRecheck(reply EndOffsetReply) {
 	s.invalidate()
 	s.pendingRechecks = append(s.pendingRechecks, reply)
-	// If compaction commands are waiting for confirmed settings, this call requests a new
-	// confirmation.
+	// invalidate has abandoned any check of the settings that was in flight. If compaction commands
+	// were waiting for that check, this call starts a new one.
 	s.compaction.proposeIfSettingsConfirmed()
 }
 
-// queueRechecksAsReads queues the pending RecheckRetentionSettings requests as linearizable
-// reads. It does nothing while a truncation or a compaction command is in flight.
+// queueRechecksAsReads turns the pending RecheckRetentionSettings requests into linearizable reads,
+// so that they get a reply only if this replica is still the leader. A newer leader would not have
+// received the request, and could still be using the old settings.
 //
-// The read confirms that this replica is still the leader. Otherwise a newer leader, which never
-// received the request, could still be using the old settings.
+// It does nothing while a truncation or a compaction command is in flight.
 func (s *retentionSettingsChecker) queueRechecksAsReads() {
 	if !s.retention.truncationInFlight && s.compaction.commandsInFlight == nil {
 		s.linearizableReads.pendingReads = append(s.linearizableReads.pendingReads, s.pendingRechecks...)
@@ -109,8 +111,8 @@ func (s *retentionSettingsChecker) queueRechecksAsReads() {
 	}
 }
 
-// advanceTicks does nothing. RecheckRetentionSettings requests need no timeout, because they wait
-// only for a proposed command, which always succeeds or fails.
+// advanceTicks does nothing, because RecheckRetentionSettings requests need no timeout. They wait
+// only for a truncation or compaction command in flight, and such a command always gets a result.
 func (s *retentionSettingsChecker) advanceTicks(int) {}
 
 func (s *retentionSettingsChecker) hasPendingWork() bool { return len(s.pendingRechecks) > 0 }

@@ -90,8 +90,9 @@ func TestSettingsRecheckWaitsForTruncation(t *testing.T) {
 	}
 }
 
-// MirrorMaker resends a topic's settings periodically. A compaction pass must pause for each such
-// request, and must be canceled only if the settings have changed.
+// A compaction must pause while the leader rechecks its topic settings, and must be canceled only
+// if the settings have changed. This matters because MirrorMaker periodically resends unchanged
+// settings.
 func TestSettingsRecheckPausesCompaction(t *testing.T) {
 	for _, changed := range []bool{false, true} {
 		var requestID uint64

@@ -20,7 +20,7 @@ type sharedState struct {
 	raftCore       *raftcore.Core
 	log            *store.Log
 	stateMachine   Machine
-	appliedState   store.State // applied state; the copy in the store is updated asynchronously
+	appliedState   store.State // state after the last applied entry; stored asynchronously
 	proposalOrigin raftcore.Origin
 	// reloadingSnapshot is set after a snapshot has replaced the log, until the state machine is
 	// reloaded from that snapshot.
@@ -39,10 +39,10 @@ type sharedState struct {
 	// membersChanged is set if the lists of voters and learners in the published Status must be
 	// recomputed.
 	membersChanged bool
-	// nonMemberPeers maps replica IDs to nodes, for replicas that sent messages but are missing
-	// from the local Raft configuration. ReplicaConfig.Vouch has confirmed that the cluster
-	// metadata lists these replicas. The map lets a lagging follower respond to a leader that
-	// joined the Raft group later. Each membership change clears the map, so it stays small.
+	// nonMemberPeers lets a lagging follower respond to a leader that is not in the follower's Raft
+	// configuration yet. It maps the replica IDs of such senders to their nodes. A sender is added
+	// only if the cluster metadata lists it (see ReplicaConfig.Vouch). Each membership change
+	// clears the map, so it stays small.
 	nonMemberPeers map[raftcore.ReplicaID]raftcore.NodeID
 }
 
@@ -97,7 +97,8 @@ func (m *sharedState) hasMemberOnNode(n raftcore.NodeID) bool {
 func (m *sharedState) notLeaderError() error {
 	st := m.raftCore.Status()
 	leader := m.nodeOf(st.Leader)
-	// This replica has just been elected but is not serving yet. Do not redirect the client to it.
+	// If Raft names this replica as the leader, it has just been elected and is not serving yet.
+	// Report no leader, so that the client is not redirected to this same replica.
 	if st.Leader == m.log.Replica() {
 		leader = 0
 	}

@@ -24,7 +24,7 @@ func TestElectionWinKeepsNewSnapshotTransfer(t *testing.T) {
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE, Term: ask.Term}))
 	term := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_VOTE, 2).Term
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term}),
-		// Both responses arrive in one iteration.
+		// The vote and the append response arrive in the same event loop iteration.
 		newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term}))
 	r.runUntilIdle()
 	if st := r.status(); st.Role != raftcore.Leader || len(sent) != 1 {

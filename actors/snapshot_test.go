@@ -34,7 +34,7 @@ func newGroupNeedingSnapshot(t *testing.T, paddingBytes int) *testRaftGroup {
 	g.propose(makePayloads("before", 3, 0)...)
 	g.isolatedNodes[3] = true
 	g.propose(makePayloads("after", 30, paddingBytes)...)
-	g.tick(30) // node 1 notices that node 3 is down and starts probing
+	g.tick(30) // node 1 notices that node 3 is down and stops streaming entries to it
 	if n := len(g.snapshotStreams); n != 0 {
 		t.Fatalf("%d snapshots were announced to a node that is away", n)
 	}
@@ -57,9 +57,9 @@ func (g *testRaftGroup) wantCaughtUp(id raftcore.NodeID) {
 	}
 }
 
-// wantSingleStoreGeneration checks the replica's generation, the number in its key prefix that each
-// installed snapshot increments. The generation must equal want, and no keys of the previous or
-// next generation may remain.
+// wantSingleStoreGeneration checks that the node stores only one copy of the replica's data. The
+// replica's keys contain a generation number, which each installed snapshot increments. The
+// generation must equal want, and no keys of the previous or next generation may remain.
 func (m *testNode) wantSingleStoreGeneration(want uint64) {
 	m.group.t.Helper()
 	v, err := m.kv.View()
@@ -279,8 +279,8 @@ func TestSnapshotFromStaleLeaderIsRejected(t *testing.T) {
 	}
 }
 
-// Raft ignores a snapshot if a leader with a higher term appears while the last chunk is being
-// written.
+// A fully received snapshot must be dropped if Raft ignores it. Raft ignores it here because the
+// receiver moves to a higher term while the last chunk is being written.
 func TestSnapshotIgnoredByRaftIsDropped(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 10)
 	c := g.awaitSnapshot()
@@ -337,7 +337,7 @@ func TestSnapshotTimesOutOnSenderAndReceiver(t *testing.T) {
 	if !errors.Is(a.Err, ErrSnapshotCancelled) {
 		t.Fatalf("%+v", a)
 	}
-	c.endTransfer(a) // a late result, after the failure was already reported
+	c.endTransfer(a) // report a late result for the transfer that timed out
 	if resp := g.awaitSnapshot().sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("%v", resp)
 	}
@@ -407,7 +407,7 @@ func TestTruncationKeepsConfiguredEntries(t *testing.T) {
 		want int
 	}{
 		{Keep{Entries: 8, Bytes: 1 << 20}, 100, 10, 8},
-		// An entry is slightly larger than its payload.
+		// Only 9 entries fit in 10,000 bytes, as an entry is larger than its 1,000-byte payload.
 		{Keep{Entries: 1000, Bytes: 10_000}, 100, 1000, 9},
 	} {
 		g := newTestRaftGroup(t, row.keep)
@@ -433,7 +433,7 @@ func TestTruncationKeepsConfiguredEntries(t *testing.T) {
 	}
 }
 
-// A MsgSnap that arrives as an ordinary Raft message, without staged data, is rejected.
+// A follower must reject a MsgSnap sent as an ordinary Raft message, without the snapshot's data.
 func TestSnapshotMessageWithoutDataIsRejected(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 10)
 	c := g.awaitSnapshot()

@@ -17,8 +17,10 @@ type snapshotReceiver struct {
 	*sharedState
 	traces *traces
 
-	incoming       *incomingSnapshot // nil if no snapshot is being received
-	readyToInstall []*UnaryRPC       // last chunks of the snapshots completed in this loop iteration
+	incoming *incomingSnapshot // nil if no snapshot is being received
+	// readyToInstall holds the final chunk request of each snapshot that was fully received in this
+	// event loop iteration.
+	readyToInstall []*UnaryRPC
 }
 
 // incomingSnapshot is a snapshot that is being received. Its data goes under a new key prefix in
@@ -66,9 +68,9 @@ func snapshotKeyOf(from raftcore.NodeID, req *raftv1.InstallSnapshotRequest) sna
 	}
 }
 
-// receiveChunk stores one snapshot chunk, or responds with the reason for rejecting it. It returns
-// false, without responding, if Raft does not need the snapshot. The caller must then step the
-// MsgSnap to get Raft's response.
+// receiveChunk stores one snapshot chunk, or responds with the reason for rejecting it. If Raft
+// does not need the snapshot, receiveChunk returns false without responding. The caller must then
+// pass the snapshot's MsgSnap to Raft, which produces the response.
 func (s *snapshotReceiver) receiveChunk(u *UnaryRPC) (needed bool) {
 	req := u.Snapshot
 	var err error
@@ -134,7 +136,8 @@ func (s *snapshotReceiver) startReceiving(b *store.Batch, u *UnaryRPC) {
 }
 
 // addChunk adds the writes for one snapshot chunk to b. Once the snapshot is complete, only empty
-// chunks are accepted. The leader sends an empty chunk to request the final response again.
+// chunks are accepted. The leader sends an empty chunk if it has missed the response to the last
+// chunk.
 func (in *incomingSnapshot) addChunk(b *store.Batch, req *raftv1.InstallSnapshotRequest) error {
 	in.idleTicks = 0
 	if in.staging.IsComplete() && len(req.GetData()) == 0 {
@@ -164,7 +167,8 @@ func (s *snapshotReceiver) onChunkStored(m *snapshotChunkStored) {
 		m.request.Reply.Answered(UnaryResponse{Err: ErrStopped})
 	case !m.isLastChunk:
 		m.request.Reply.Answered(UnaryResponse{})
-	// The snapshot was dropped or replaced while its last chunk was being written.
+	// The snapshot was dropped or replaced while its last chunk was being written, but Raft still
+	// needs a snapshot. Respond with the offset from which the leader must resend it.
 	case m.snapshot != s.incoming && s.raftCore.NeedsSnapshot(m.request.raftMessage):
 		m.request.Reply.Answered(UnaryResponse{Snapshot: s.buildResumeResponse(m.request)})
 	default:
@@ -182,8 +186,8 @@ func (s *snapshotReceiver) discardIncomingSnapshot() {
 	s.submitWrite(w)
 }
 
-// isStaged reports whether all chunks of the snapshot at the given position have been received.
-// raftcore.Core checks this before it steps a MsgSnap.
+// isStaged reports whether all chunks of the snapshot with the given last index and term have been
+// received. raftcore.Core passes a MsgSnap to Raft only if they have.
 func (s *snapshotReceiver) isStaged(at raftcore.Position) bool {
 	return s.incoming != nil && s.incoming.staging.IsComplete() && s.incoming.key.lastIncluded == at
 }

@@ -79,8 +79,10 @@ type SnapshotSource struct {
 	content      *store.Snapshot
 	chunkCursors []store.SnapshotCursor // store position at which each chunk starts
 
-	highestTruncatableIndex atomic.Uint64 // the log must not be truncated beyond this index
-	chunksRead              atomic.Int64  // chunks read so far; the leader watches it for progress
+	// highestTruncatableIndex is the limit for Raft log truncation during this transfer. The
+	// follower needs the entries after the snapshot.
+	highestTruncatableIndex atomic.Uint64
+	chunksRead              atomic.Int64 // chunks read so far; the leader watches it for progress
 	cancelled               atomic.Bool
 	ended                   atomic.Bool
 }
@@ -92,8 +94,10 @@ type snapshotTransferEnded struct {
 	err    error
 }
 
-// Open creates a consistent view of the store, and returns a request with the fields that all
-// chunks share. The caller sets offset, data, done, checksum, and the header's cluster and node.
+// Open creates a consistent view of the store, and returns a template for the request that carries
+// each chunk. The caller fills in the chunk's offset, data, done flag and checksum, and the cluster
+// and node in the request header.
+//
 // The snapshot's index and term come from the view, and can differ from those in Raft's MsgSnap.
 func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 	var err error
@@ -166,7 +170,8 @@ func (s *SnapshotSource) Ended(resp *raftv1.InstallSnapshotResponse, err error) 
 const (
 	// Election timeouts without a chunk before a transfer is abandoned.
 	snapshotIdleElectionTimeouts = 30
-	// Delay before a failed transfer is reported to Raft, which retries.
+	// snapshotRetryTicks is how long the leader waits before it reports a failed snapshot transfer
+	// to Raft. Raft then retries the transfer.
 	snapshotRetryTicks = 5
 )
 
@@ -184,18 +189,18 @@ type outgoingSnapshot struct {
 	source            *SnapshotSource
 	node              raftcore.NodeID
 	startedAtNanos    int64 // monotonic time at which the transfer started
-	chunksAtLastCheck int64 // chunks that the source had read at the last progress check
+	chunksAtLastCheck int64 // chunks read for sending, as of the last timeout check
 	idleTicks         int   // ticks since the last chunk
 	span              *trace.Span
 	ticksUntilRetry   int // ticks until a failed transfer is reported to Raft, which then retries
 }
 
-// startSnapshotTransfer starts the snapshot transfer that Raft's MsgSnap requests. The MsgSnap
-// itself is not sent. The follower builds its own MsgSnap once it has received the data.
+// startSnapshotTransfer starts the snapshot transfer that Raft requests with the MsgSnap m. The
+// MsgSnap itself is not sent. The follower builds its own once it has received the data.
 //
-// Each transfer of the current term stays in o.transfers until its result is reported to Raft,
-// which happens exactly once. An earlier transfer to the same follower is dropped without a report,
-// because Raft has already abandoned it.
+// A transfer of the current term stays in o.transfers until its result is reported to Raft, exactly
+// once. The exception is an earlier transfer to the same follower. Raft has already abandoned that
+// transfer, so it is dropped without a report.
 func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 	to := raftcore.ReplicaID(m.GetTo())
 	o.transfers = slices.DeleteFunc(o.transfers, func(s *outgoingSnapshot) bool {
@@ -270,9 +275,9 @@ func (o *outgoingSnapshots) shutdown() { o.cancelTransfersOfOtherTerms(0) }
 // cancelTransfersOfOtherTerms cancels the snapshot transfers of all terms except the given one,
 // because Raft no longer tracks them.
 //
-// A newly elected leader can already have a transfer in its new term, which must be kept. If a
-// voter acknowledges a delayed heartbeat with index 0, Raft requests a snapshot in the same Ready
-// that reports the election win.
+// The given term is excluded because a leader can already have a transfer when it learns that it
+// was elected. Raft can report the election win and request a snapshot in the same Ready. This
+// happens if a voter acknowledges a delayed heartbeat with index 0.
 func (o *outgoingSnapshots) cancelTransfersOfOtherTerms(term uint64) {
 	o.transfers = slices.DeleteFunc(o.transfers, func(s *outgoingSnapshot) bool {
 		if s.source.term == term {
@@ -284,9 +289,9 @@ func (o *outgoingSnapshots) cancelTransfersOfOtherTerms(term uint64) {
 	})
 }
 
-// highestTruncatableIndex returns the lowest index of the snapshots that are being sent, or false
-// if there are none. The Raft log must not be truncated past it, because the follower needs the
-// later entries next.
+// highestTruncatableIndex returns the index up to which the Raft log may be truncated while
+// snapshots are being sent. That is the index of the oldest of those snapshots, because its
+// follower needs the later entries next. It returns false if no snapshot is being sent.
 func (o *outgoingSnapshots) highestTruncatableIndex() (raftcore.Index, bool) {
 	if len(o.transfers) == 0 {
 		return 0, false

@@ -25,12 +25,13 @@ type Status struct {
 	// Version is the cluster version that the state machine uses. It is 0 if that version is lower
 	// than Version3.
 	Version       raftcore.Version
-	MachineHash   uint64 // hash of the state machine's writes; see store.State
+	MachineHash   uint64 // hash of the state machine's writes, for comparing replicas
 	LogStart      raftcore.Offset
 	HighWatermark raftcore.Offset
-	// Last stable offset; the high watermark if OldestTransaction is nil.
+	// LastStable is the last stable offset. It equals the high watermark if no open transaction has
+	// written records.
 	LastStable raftcore.Offset
-	CleanEnd   raftcore.Offset   // compaction is complete before this offset: no key occurs twice
+	CleanEnd   raftcore.Offset   // no key occurs twice in the compacted log below this offset
 	Bytes      int64             // size of the stored records; 0 if the state machine has none
 	FirstIndex raftcore.Index    // first index of the Raft log
 	Stalled    bool              // a pending write has made no progress for an election timeout
@@ -40,8 +41,9 @@ type Status struct {
 	Failure    string            // why the replica has stopped; empty while it runs
 	// Damage names the file in which the replica has corrupt data, or is empty.
 	Damage string
-	// Repair is the state of the repair of corrupt log entries from peers. It is NoRepair if there
-	// is no corruption, or if the replica must be replaced instead.
+	// Repair is the progress of fetching this replica's corrupt log entries from its peers. It is
+	// NoRepair if there is no corruption, or if the corruption can be fixed only by replacing the
+	// replica.
 	Repair RepairState
 
 	// Joint is set during a joint configuration. VoterIDs then lists the incoming voters, and
@@ -49,19 +51,19 @@ type Status struct {
 	// order.
 	Joint                             bool
 	VoterIDs, LearnerIDs, OutgoingIDs []raftcore.ReplicaID
-	// FollowedTarget is the ID of the desired replica set (see SetTargetMembership) that caused the
-	// last applied membership change. A replica move is complete when FollowedTarget is the move's
-	// ID and the members match the desired set.
+	// FollowedTarget is the ID of the replica move that caused the last applied membership change.
+	// A SetTargetMembership message gives each move an ID and a desired set of members. A move is
+	// complete when FollowedTarget is its ID and the members match its desired set.
 	FollowedTarget uint64
 	// Told is set on the leader once a majority of the members have durably recorded that the
-	// current membership is in effect.
+	// latest membership change is committed.
 	Told bool
 	// Progress is the replication progress of all members, including the leader, at the leader's
 	// last tick. It is nil on followers.
 	Progress []raftcore.Progress
 	// Transfer is the target node of a leadership transfer in progress, or 0.
 	Transfer raftcore.NodeID
-	// Target is the ID of the desired replica set in the latest SetTargetMembership message.
+	// Target is the ID of the latest requested replica move (see SetTargetMembership).
 	Target uint64
 	// Waits is the reason why the leader cannot make its next membership change yet. WaitsFor is
 	// the learner that the leader is waiting for, if any.
@@ -78,13 +80,14 @@ type Status struct {
 	OldestTransaction *coordinatorv1.ParticipantState
 	// InSync is set on a voting follower that is in contact with the leader and is not known to
 	// lag. A follower that starts to lag clears InSync within four election timeouts (see
-	// follower_lag.go). InSync is reliable only if the cluster version has
-	// raftcore.FeatureFollowerFetch.
+	// follower_lag.go). InSync is reliable only at cluster versions that support fetching from
+	// followers (raftcore.FeatureFollowerFetch).
 	InSync bool
 	// LastLeader is the latest value of Leader that was not 0.
 	LastLeader raftcore.NodeID
 
-	// On a leader, the commit index as it was 1 to 2 election timeouts ago.
+	// inSyncMatchIndexMin is the log index that a follower must have stored to count as in sync. It
+	// is the leader's commit index from 1 to 2 election timeouts ago, and is set only on a leader.
 	inSyncMatchIndexMin raftcore.Index
 }
 
@@ -123,8 +126,8 @@ func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeI
 	if last := b.latestStatus.Load(); last != nil {
 		s = *last
 	}
-	// Clear the corruption fields. Board.Mark sets them again once the replica is durably recorded
-	// as corrupt.
+	// Clear the corruption fields, because a Status with both Failure and Damage means that the
+	// replica is permanently disabled. Board.Mark sets Damage again once that is recorded on disk.
 	s.Leader, s.Failure, s.Damage, s.Repair = 0, reason, "", NoRepair
 	s.InSync = false
 	b.publish(&s)
@@ -262,10 +265,11 @@ type Standing struct {
 	Leads   uint64 // the term in which the replica is leader, or 0
 	Failed  bool
 	Stalled bool
-	Corrupt bool // the replica has corrupt data but has not been stopped permanently
+	Corrupt bool // the replica has corrupt data, and still runs or may be repaired
 }
 
-// Standing returns the summary of s, or the zero value if the replica has not opened and s is nil.
+// Standing returns a summary of s. It returns the zero value if s is nil, as it is before the
+// replica has opened.
 func (s *Status) Standing() Standing {
 	if s == nil {
 		return Standing{}
@@ -286,8 +290,8 @@ type Changes struct {
 	groups []raftcore.GroupID
 }
 
-// Take returns the IDs of the changed Raft groups, possibly with duplicates, and clears the list.
-// The published Status of each returned Raft group already includes the change.
+// Take returns the IDs of the changed Raft groups, possibly with duplicates, and clears the list. A
+// replica publishes its new Status before it adds its ID, so the caller always sees the new Status.
 func (c *Changes) Take() []raftcore.GroupID {
 	c.mu.Lock()
 	defer c.mu.Unlock()

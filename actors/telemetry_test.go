@@ -40,8 +40,8 @@ func TestMetricsCountMessageToUnknownMember(t *testing.T) {
 	}
 }
 
-// tickAndAckAll posts ticks and messages, and makes both followers respond until the replica sends
-// no more.
+// tickAndAckAll delivers the given ticks and messages to the replica. Both followers then respond
+// to the replica's Raft messages until it sends no more.
 func (r *fixture) tickAndAckAll(ticks int, ms ...any) {
 	for range ticks {
 		r.ticks.addTick()

@@ -72,7 +72,9 @@ func (t *eventTraces) updateElectionTrace(effects *raftcore.Effects) {
 		t.wonElectionTraceID = ""
 		var parent trace.Context
 		if i := slices.IndexFunc(t.writes.incomingWrites, func(a incomingWriteTrace) bool { return a.index == 0 }); i >= 0 && st.Role == raftcore.Candidate {
-			parent = t.writes.incomingWrites[i].parent // a leadership transfer caused the election
+			// A traced message, not a timeout, has started this election. That is a leadership
+			// transfer, so continue the transfer's trace.
+			parent = t.writes.incomingWrites[i].parent
 		}
 		if s := t.cfg.Tracing.startSpan(trace.SpanElection, parent); s != nil {
 			t.election = &electionTrace{span: s.Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)))}
@@ -128,16 +130,16 @@ func (t *eventTraces) addVoteWriteSpans(m *raftpb.Message, w *writeRequestTrace)
 	}
 }
 
-// replicaMoveTrace traces a replica move, which changes a Raft group's members to a new replica
-// set. The trace and span IDs are derived from the ID of that set, so successive leaders add to the
+// replicaMoveTrace traces a replica move, which changes the members of a Raft group in several
+// steps. The trace and span IDs are derived from the move's ID, so successive leaders add to the
 // same trace. The leader that completes the move reports the root span.
 type replicaMoveTrace struct {
 	targetMembershipID uint64
 	span               *trace.Span
 }
 
-// replicaMoveRootContext returns the context of a replica move's root span. targetID is the ID of
-// the move's new replica set.
+// replicaMoveRootContext returns the trace context of the root span of a replica move. targetID is
+// the move's ID. Every node derives the same context from it.
 func (t *eventTraces) replicaMoveRootContext(targetID uint64) trace.Context {
 	return trace.Derive(t.cfg.Tracing.Seed, uint64(t.cfg.Group), targetID)
 }
@@ -174,8 +176,8 @@ func (t *eventTraces) endConfChangeSpan(cs *raftpb.ConfState) {
 	t.confChangeSpan = nil
 }
 
-// endFinishedReplicaMoveSpan ends the replica move's span if the members match the new replica set,
-// or if a newer move has replaced this one.
+// endFinishedReplicaMoveSpan ends the span of the current replica move if the Raft group has
+// reached the move's target membership, or if a newer move has replaced it.
 func (t *eventTraces) endFinishedReplicaMoveSpan() {
 	m := t.replicaMove
 	if m.targetMembershipID == t.membershipChanger.targetMembership.ID && t.raftCore.MembershipTargetID() >= m.targetMembershipID && t.membershipChanger.targetMembership.MatchesConfState(t.appliedState.ConfState) {
@@ -186,9 +188,9 @@ func (t *eventTraces) endFinishedReplicaMoveSpan() {
 	}
 }
 
-// endReplicaMoveSpan stops tracing the current replica move, if any, and fails its span with cause.
-// If the cause is a leadership change, the span is not exported, because the next leader will
-// export it.
+// endReplicaMoveSpan stops tracing the current replica move, if any, and marks its span as failed
+// with the error cause. If the error is a leadership change, the span is not exported. The next
+// leader continues the move and exports the span.
 func (t *eventTraces) endReplicaMoveSpan(cause error) {
 	if t.replicaMove == nil {
 		return
@@ -257,7 +259,8 @@ func (in *incomingSnapshot) failSpan(cause error) {
 	}
 }
 
-// startSnapshotInstallSpan ends the receive span and starts the install span.
+// startSnapshotInstallSpan ends the span for receiving a snapshot, and starts the span for
+// installing it.
 func (t *eventTraces) startSnapshotInstallSpan(in *incomingSnapshot) {
 	if in == nil || in.span == nil {
 		return
@@ -266,8 +269,8 @@ func (t *eventTraces) startSnapshotInstallSpan(in *incomingSnapshot) {
 	in.span.End()
 }
 
-// withElectionTraceID appends the trace ID of the election that this leader won to the log
-// arguments. It appends nothing if the election was not sampled.
+// withElectionTraceID appends a trace ID to the arguments of a log call. The ID is that of the
+// election that made this replica leader. Nothing is appended if that election was not traced.
 func (t *eventTraces) withElectionTraceID(args ...any) []any {
 	if t.wonElectionTraceID == "" {
 		return args

@@ -15,10 +15,11 @@ import (
 // Limits on one replica's tracing state. Writes beyond them proceed untraced.
 const (
 	tracedEntriesMax = 256 // maximum number of traced entries that wait for an acknowledgment
-	// tracedWritesMax limits the traced writes in one entry. On a follower, it also limits the
-	// traced writes received in one loop iteration.
+	// tracedWritesMax limits the traced writes in one Raft entry. It also limits the traced writes
+	// that a follower accepts in one iteration of its event loop.
 	tracedWritesMax = 64
-	// Election timeouts for which a committed entry's spans wait for acks.
+	// traceExpiryElectionTimeouts is how long the spans of a committed entry stay open while some
+	// member has not acknowledged it, in election timeouts.
 	traceExpiryElectionTimeouts = 2
 )
 
@@ -37,11 +38,13 @@ var (
 // While nothing is sampled, all fields are empty and callers skip the tracing work.
 type writeTraces struct {
 	*sharedState
-	// Proposed in this loop iteration; log index not yet known.
-	pendingProposals      []pendingProposalTrace
-	tracedEntries         []*tracedEntry       // ascending by index; nil if empty
-	incomingWrites        []incomingWriteTrace // received from the leader in this loop iteration
-	spansEndingAfterReady []*trace.Span        // propose spans that end with the current Raft Ready
+	// pendingProposals holds the traced proposals of this event loop iteration. Their log index is
+	// not known yet.
+	pendingProposals []pendingProposalTrace
+	tracedEntries    []*tracedEntry // ascending by index; nil if empty
+	// Traced writes that the leader sent in this event loop iteration.
+	incomingWrites        []incomingWriteTrace
+	spansEndingAfterReady []*trace.Span // spans to end once the current Raft Ready is processed
 }
 
 type pendingProposalTrace struct {
@@ -51,7 +54,7 @@ type pendingProposalTrace struct {
 
 type incomingWriteTrace struct {
 	index  raftcore.Index
-	parent trace.Context // the leader's span, parent of all spans on this replica
+	parent trace.Context // the leader's span; parent of this write's local spans
 }
 
 // tracedEntry is a Raft entry that this leader proposed and that contains writes sampled for
@@ -77,7 +80,8 @@ type followerSpan struct {
 	span *trace.Span
 }
 
-// startProposeSpan ends a proposal's mailbox span and starts its propose span.
+// startProposeSpan ends the span for a proposal's wait in the mailbox, and starts the span for
+// proposing it to Raft.
 func (t *writeTraces) startProposeSpan(m *Propose) {
 	m.MailboxSpan.End()
 	m.proposeSpan = t.cfg.Tracing.startSpan(trace.SpanPropose, m.MailboxSpan.Above())
@@ -97,7 +101,8 @@ func (t *writeTraces) traceEntry(e *raftpb.Entry, parent trace.Context) {
 	}
 }
 
-// traceAppend adds a sampled write to an entry and starts its commit span.
+// traceAppend starts tracing a sampled write as part of the entry e. It starts the span that
+// measures the time until the entry commits.
 func (t *writeTraces) traceAppend(e *tracedEntry, parent trace.Context) {
 	if len(e.tracedAppends) < tracedWritesMax {
 		commit := t.cfg.Tracing.startSpan(trace.SpanCommit, parent)
@@ -170,8 +175,9 @@ func (w *tracedAppend) spanForFollower(to raftcore.ReplicaID) *trace.Span {
 	return nil
 }
 
-// recordIncomingWriteTraces handles sampled writes received from the leader. It ends their mailbox
-// spans, and remembers the leader's spans as parents until the end of this loop iteration.
+// recordIncomingWriteTraces continues the traces of sampled writes that the leader has replicated
+// to this follower. It ends the spans that measure their time in the mailbox. It keeps the leader's
+// spans until the end of this event loop iteration, as parents for the follower's spans.
 func (t *writeTraces) recordIncomingWriteTraces(all []IncomingTracedEntry) {
 	for _, a := range all {
 		a.MailboxSpan.End()
@@ -181,8 +187,9 @@ func (t *writeTraces) recordIncomingWriteTraces(all []IncomingTracedEntry) {
 	}
 }
 
-// recordUnaryRPCTrace remembers the trace context of a unary RPC, once for each of its entries. A
-// vote request has no entries, and is recorded under index 0.
+// recordUnaryRPCTrace remembers the trace context of an incoming RPC, as the parent for this
+// replica's spans. The context is recorded under the log index of each entry in the RPC. A vote
+// request has no entries, so its context is recorded under index 0.
 func (t *writeTraces) recordUnaryRPCTrace(u *UnaryRPC) {
 	if u.Append == nil {
 		t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{parent: u.Trace})
@@ -298,8 +305,8 @@ func (t *writeTraces) removeEntries(match func(*tracedEntry) bool) {
 	}
 }
 
-// endSpans ends the entry's open spans. The spans of unfinished steps are marked as failed with
-// cause.
+// endSpans ends all open spans of the entry. A span whose operation has not finished is marked as
+// failed with the error cause.
 func (e *tracedEntry) endSpans(cause error) {
 	for i := range e.tracedAppends {
 		w := &e.tracedAppends[i]

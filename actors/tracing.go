@@ -28,7 +28,8 @@ type Carrier interface {
 type Tracing struct {
 	Tracer  Tracer
 	Carrier Carrier
-	// Seed is mixed into the trace IDs of replica moves, so that they differ between clusters.
+	// Seed makes the trace IDs of replica moves differ between clusters. Those IDs are derived from
+	// Seed, the Raft group's ID and the move's ID.
 	Seed string
 }
 
@@ -39,19 +40,19 @@ func (t Tracing) startSpan(name string, parent trace.Context) *trace.Span {
 	return t.Tracer.Start(name, parent)
 }
 
-// writeRequestTrace is the tracing state of a WriteRequest. The spans in spans end when the write
-// is durable. responseSpanParents holds the parent context for the span of each response, in
-// ascending order of log index.
+// writeRequestTrace is the tracing state of a WriteRequest. The spans field holds the spans that
+// end when the write is durable. Each Raft response sent after the write gets a span too.
+// responseSpanParents holds the parents of those spans, in ascending order of log index.
 type writeRequestTrace struct {
 	spans               []*trace.Span
 	responseSpanParents []incomingWriteTrace
 }
 
-// startFsyncSpan returns the span for the fsync of a store commit. It starts that span if fsync is
-// nil.
+// startFsyncSpan returns the span for the fsync of a store commit. It starts a new span if the
+// fsync argument is nil.
 //
-// The fsync span is a sibling of the first traced write's span, not its child. The fsync span links
-// to the write's span, and Jaeger would show a span that links to its own parent as having no
+// The new span is a sibling of the first traced write's span. It cannot be a child, because it also
+// links to the write's span, and Jaeger shows a span that links to its own parent as having no
 // parent.
 func (l *LogWriter) startFsyncSpan(fsync *trace.Span, w *writeRequestTrace) *trace.Span {
 	if fsync == nil {
@@ -60,9 +61,9 @@ func (l *LogWriter) startFsyncSpan(fsync *trace.Span, w *writeRequestTrace) *tra
 	return fsync
 }
 
-// endFsyncSpan ends the fsync span and the spans of the sampled writes in the commit. It first
-// links each write's span with the fsync span, so that every write's trace leads to the shared
-// fsync.
+// endFsyncSpan ends the span of an fsync, and the spans of the sampled writes that the fsync made
+// durable. It first links each write's span with the fsync span, so that the fsync can be found
+// from every write's trace.
 func endFsyncSpan(fsync *trace.Span, ws []*WriteRequest, appends uint64) {
 	for _, w := range ws {
 		if w.traceState == nil {
@@ -82,10 +83,12 @@ func endFsyncSpan(fsync *trace.Span, ws []*WriteRequest, appends uint64) {
 	}
 }
 
-// startResponseSpans starts a response span for each traced write or vote that the outgoing
-// response env acknowledges. It skips the writes that an earlier response has acknowledged.
+// startResponseSpans starts the spans that trace the sending of the Raft response env. It starts
+// one span for each traced write or vote that env acknowledges for the first time.
 func (t Tracing) startResponseSpans(w *writeRequestTrace, env *raftv1.Envelope) (contexts []trace.Carried) {
-	upTo := uint64(0) // a vote has no log index, so its span parent is stored with index 0
+	// upTo is the highest log index that env acknowledges. A vote has no log index, and its trace
+	// is recorded under index 0.
+	upTo := uint64(0)
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		if upTo = env.GetIndex(); env.GetReject() {
@@ -121,9 +124,9 @@ func (t *traces) hasOpenTraces() bool {
 	return t.tracedEntries != nil || t.election != nil || t.leaderTransferSpan != nil
 }
 
-// matchProposalsToEntries finds the Raft entry into which each traced proposal was merged, and
-// starts tracing that entry. It searches the MsgStorageAppend m, because that message is the first
-// to carry an entry's log index.
+// matchProposalsToEntries finds the Raft entry that contains each traced proposal, and starts
+// tracing that entry. m is Raft's MsgStorageAppend, the earliest message in which a new entry has
+// its log index.
 func (t *traces) matchProposalsToEntries(m *raftpb.Message) {
 	for _, e := range m.GetEntries() {
 		if e.GetType() != raftpb.EntryNormal && t.confChangeSpan != nil {
@@ -170,8 +173,8 @@ func (t *traces) traceContextsFor(m *raftpb.Message) []trace.Carried {
 	return nil
 }
 
-// startWriteSpans starts a write span for each sampled write or vote in a log append. It returns
-// nil if there is none.
+// startWriteSpans starts a span for the disk write of each traced append or vote in Raft's
+// MsgStorageAppend m. It returns nil if m contains nothing that is traced.
 func (t *traces) startWriteSpans(m *raftpb.Message) *writeRequestTrace {
 	var w writeRequestTrace
 	write := func(at trace.Context, e *raftpb.Entry) {

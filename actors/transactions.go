@@ -42,8 +42,8 @@ type TransactionMessage struct {
 type CoordinatorWaitObserver interface {
 	// BeginCoordinatorWait returns an error if the append must fail instead of waiting.
 	BeginCoordinatorWait() error
-	// EndCoordinatorWait is called before the append is proposed. It is not called if the append
-	// fails while it waits.
+	// EndCoordinatorWait is called when the append stops waiting for its transaction coordinator,
+	// just before the append is proposed. It is not called if the append fails while it waits.
 	EndCoordinatorWait()
 }
 
@@ -53,24 +53,27 @@ type TransactionalStateMachine interface {
 	Transactions() *transaction.ParticipantState
 }
 
-// transactionLeader handles Kafka transactions on a Raft leader, in up to two roles. The
-// coordinator role decides the outcome of transactions. The participant role accepts a
-// transaction's writes.
+// transactionLeader handles Kafka transactions on a Raft leader, in up to two roles:
 //
-// A partition has only the participant role. A coordinator's Raft group has both roles, because
+//   - As transaction coordinator, it decides whether transactions commit or abort.
+//   - As participant, it accepts a transaction's writes.
+//
+// A partition is only a participant. A coordinator's Raft group has both roles, because
 // transactions also write consumer group offsets to it. A role starts on first use, after all
 // entries of earlier terms are applied.
 type transactionLeader struct {
 	*sharedState
 	proposer          *proposer
 	linearizableReads *readIndexQueue
-	// groupCoordinator runs the callbacks of finished transaction commands, and detects pauses of
-	// the process.
+	// groupCoordinator is the consumer group coordinator. Transactions reuse its queue of callbacks
+	// for finished commands, and its detection of process pauses.
 	groupCoordinator *groupCoordinator
 
-	coordinator                *transaction.Coordinator // nil until the transaction coordinator role starts
-	participant                *transaction.Participant // nil until the transaction participant role starts
-	traces                     *transaction.Traces      // nil until a role starts, and if tracing is disabled
+	coordinator *transaction.Coordinator // nil until the transaction coordinator role starts
+	participant *transaction.Participant // nil until the transaction participant role starts
+	// traces is nil until the coordinator or participant has started. It stays nil if tracing is
+	// disabled.
+	traces                     *transaction.Traces
 	messagesAwaitingActivation []any
 
 	ticksUntilOrphanCheck, ticksUntilIDExpiry int
@@ -165,9 +168,11 @@ func (t *transactionLeader) admitAppend(m *Propose) {
 	})
 }
 
-// commitOffsets commits a consumer group's offsets in a transaction. It first waits until the
-// transaction has begun in this Raft group, and only then checks that the consumer is a member. In
-// the opposite order, the consumer group could rebalance between the check and the proposal.
+// commitOffsets commits a consumer group's offsets as part of a transaction.
+//
+// It first waits until this Raft group has joined the transaction. Only then does it check that the
+// consumer is a member of the consumer group. If it checked first, a rebalance during the wait
+// could make the check stale.
 func (t *transactionLeader) commitOffsets(m *TransactionalOffsetCommit) {
 	if err := t.participant.CheckConnection(m.Writer, m.Connection); err != nil {
 		m.Request.Refuse(err)
@@ -183,12 +188,13 @@ func (t *transactionLeader) commitOffsets(m *TransactionalOffsetCommit) {
 	})
 }
 
-// deliverToCoordinator passes a participant's message to the transaction coordinator.
+// deliverToCoordinator passes a message to the transaction coordinator. The sender is a
+// participant, which is a Raft group that the transaction writes to.
 //
-// If the process has been paused, a request to begin a transaction first waits until a quorum
-// confirms this leader. A deposed coordinator could otherwise approve a transaction that has
-// already ended. If it ended long ago, the participant has no record of it and cannot detect the
-// mistake.
+// After a pause of this process, this replica may have been deposed without noticing. It could then
+// approve the start of a transaction that has already ended, and the participant may no longer have
+// the state to detect that. So after a pause, a request to begin a transaction waits until a quorum
+// confirms this leader.
 func (t *transactionLeader) deliverToCoordinator(m *TransactionMessage) {
 	c := t.coordinator
 	if c == nil {
@@ -344,9 +350,11 @@ func (t *transactionLeader) advanceTicks(ticks int) {
 	t.advanceExpiryTimers(ticks)
 }
 
-// advanceExpiryTimers advances the transaction timers that keep running while the Raft group is
-// quiesced. It does not advance the timeouts of waiting writes. A write that wakes the Raft group
-// has only just arrived, so the ticks that passed earlier must not count against it.
+// advanceExpiryTimers advances the timers that expire transactions and transactional IDs. These
+// timers keep running while the Raft group is quiesced (idle).
+//
+// The timeouts of waiting writes are not advanced here. The ticks may cover an idle period before a
+// write arrived, and that time must not count against the write.
 func (t *transactionLeader) advanceExpiryTimers(ticks int) {
 	if ticks == 0 || t.leaderTerm == 0 || t.appliedState.AppliedTerm != t.leaderTerm || t.cfg.TransactionCluster == nil {
 		return

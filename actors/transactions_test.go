@@ -11,7 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// fakeTransactionCluster records the messages that a participant sends to its coordinator.
+// fakeTransactionCluster records the messages that a partition sends to its transaction
+// coordinator.
 type fakeTransactionCluster struct {
 	transaction.Cluster
 	sentMessages []*coordinatorv1.TransactionMessage

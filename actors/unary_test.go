@@ -154,7 +154,9 @@ func TestPanicFailsQueuedRequests(t *testing.T) {
 	if !queued[0].completed || !errors.Is(queued[0].Err, ErrStopped) {
 		t.Fatalf("never in the log: %+v", queued[0])
 	}
-	if later[0].completed { // in production, the router fails requests to a stopped actor
+	// A request sent after the actor has stopped gets no result in this test. In production, the
+	// router fails such requests.
+	if later[0].completed {
 		t.Fatalf("request ended although the actor is gone: %+v", later[0])
 	}
 }

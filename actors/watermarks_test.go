@@ -9,7 +9,7 @@ import (
 func TestWatermarkHistoryStaysAccurateAndSmall(t *testing.T) {
 	var w watermarkHistory
 	const minute, year = 600, 365 * 24 * 60
-	for m := range raftcore.Offset(year) { // offset m is written in minute m
+	for m := range raftcore.Offset(year) { // the high watermark grows by 1 per minute
 		w.nowTicks = int64(m) * minute
 		w.record(m)
 		if m%9973 != 0 {
