@@ -168,9 +168,9 @@ func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsers
 // added and removed. Build ACLs with [Allow] and [Deny]. To limit an ACL to some clients, set its
 // Host to an IP address or a CIDR range.
 //
-// The error is [InvalidArgument] if an ACL to add could never match, for example because its host
-// is a host name. It is [UpgradeIncomplete] for a CIDR range or a transactional ID before cluster
-// version 8.
+// The error is [InvalidArgument] if a new ACL could never match, for example because its Host is a
+// host name. It is [UpgradeIncomplete] if an ACL names a CIDR range or a transactional ID and the
+// cluster version is below 8.
 func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.AccessRule) (resp *multiraftv1.ChangeRulesResponse, err error) {
 	if add, err = markHostRanges(ctx, c, "change ACLs", add); err != nil {
 		return nil, err
@@ -182,8 +182,9 @@ func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.Acc
 	return resp, err
 }
 
-// markHostRanges returns the ACLs to add, with HostIsRange set where the host is a CIDR range, and
-// with single addresses in canonical form. It does not modify rules.
+// markHostRanges returns a copy of the given ACLs, prepared for sending to the cluster. It sets
+// HostIsRange if an ACL's host is a CIDR range, and converts a single IP address to its canonical
+// form.
 func markHostRanges(ctx context.Context, c *Client, op string, rules []*multiraftv1.AccessRule) ([]*multiraftv1.AccessRule, error) {
 	rules = slices.Clone(rules)
 	for i, r := range rules {
@@ -268,8 +269,8 @@ func (c *Client) SetAuthenticationRequired(ctx context.Context, required bool) e
 		return err
 	}
 	return c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-		// Current builds ignore On when AuthenticationRequired is set. An earlier build reads only
-		// On, and would disable authorization if On were false.
+		// Set On for the sake of older builds. They read only On, and would disable authorization
+		// if it were false. Current builds ignore On when AuthenticationRequired is set.
 		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: true, AuthenticationRequired: &required})
 		return err
 	})
