@@ -48,7 +48,8 @@ type fakeCollectors struct {
 	coltrace.UnimplementedTraceServiceServer
 	grpcAddr, httpAddr string // host:port
 	httpsURL           string
-	// Paths of the server's certificate and key, which clients can use too.
+	// certFile and keyFile are the paths of the HTTPS server's certificate and key. Tests also use
+	// them as client credentials.
 	certFile, keyFile   string
 	mu                  sync.Mutex
 	requests            []exportRequest
@@ -216,7 +217,7 @@ func hasServiceName(want string) func(exportRequest) bool {
 var envVarTestCases = map[string]struct {
 	base map[string]string
 	more map[string]string
-	// Checks the first export request; nil if the test expects no export.
+	// ok checks the first export request. It is nil if the test case expects no export.
 	ok func(exportRequest) bool
 }{
 	"ENDPOINT":                       {grpcEnv, nil, wasReceivedVia("grpc")},

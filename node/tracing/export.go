@@ -40,8 +40,8 @@ const (
 
 func newExporter(ctx context.Context, c Config) (*exporter, error) {
 	e := new(otelEnvReader)
-	// Read the OTEL_TRACES_SAMPLER variables only to warn about invalid values. The Ratio function
-	// applies them, but cannot report warnings.
+	// Read the OTEL_TRACES_SAMPLER variables here only to warn about invalid values. The exported
+	// function Ratio is what uses their values, but it has no way to report warnings.
 	_ = e.samplingRatio(c.Endpoint)
 	defer e.reportInvalidVars()
 	to := c.Exporter
@@ -117,8 +117,9 @@ func LogErrors(l *slog.Logger) {
 }
 
 // sdkLogFilter is the log handler for the OpenTelemetry SDK's own messages. It drops messages about
-// invalid URLs and durations, which this package already reports. From the other messages it
-// removes the offending configuration value, because that may be an OTLP header with a secret.
+// invalid URLs and durations, because this package already reports those. It also removes
+// configuration values from the other messages, because a value may be an OTLP header that contains
+// a secret.
 type sdkLogFilter struct{ slog.Handler }
 
 // Handle implements slog.Handler.

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// ringSpansMax is the default capacity of the ring, about 10 MiB.
+	// ringSpansMax is the number of spans that a Ring holds by default. They take about 10 MiB.
 	ringSpansMax = 16_384
 	// traceSpansMax limits the spans kept for one trace, so that one trace cannot evict all other
 	// traces.
@@ -19,9 +19,10 @@ const (
 type Ring struct {
 	spansMax int
 
-	mu                  sync.Mutex
-	traces              map[[16]byte][]*trace.Span
-	traceIDsOldestFirst [][16]byte // trace IDs, oldest first; those before oldestTraceIndex are evicted
+	mu     sync.Mutex
+	traces map[[16]byte][]*trace.Span
+	// Trace IDs, oldest first; the IDs before oldestTraceIndex belong to evicted traces.
+	traceIDsOldestFirst [][16]byte
 	oldestTraceIndex    int
 	spanCount           int // total number of spans in traces
 }

@@ -33,8 +33,8 @@ type Config struct {
 	Node uint64
 	// Ratio is the sampling ratio, from 0 to 1, for appends that have no trace context.
 	Ratio float64
-	// Headers makes the node look for trace contexts in record headers even if Ratio is 0 and no
-	// exporter is configured.
+	// Headers makes the node look for trace contexts in record headers. The node does that anyway
+	// if Ratio is above 0 or an exporter is configured.
 	Headers bool
 	// Endpoint is the OTLP collector: a URL, or host:port for plaintext. The default comes from
 	// OTEL_EXPORTER_OTLP_TRACES_ENDPOINT or OTEL_EXPORTER_OTLP_ENDPOINT. Without an endpoint,
@@ -48,16 +48,16 @@ type Config struct {
 	RingSpansMax int
 }
 
-// Tracer samples, stores and exports spans. It implements the Tracer interface that each
-// instrumented package declares. It is safe for concurrent use.
+// Tracer samples, stores and exports spans. Every package that creates spans declares its own
+// Tracer interface, and this type implements them all. It is safe for concurrent use.
 type Tracer struct {
 	sampleThreshold    uint64 // a trace is sampled if a random uint64 is below this value
 	sampleAll          bool
 	readsRecordHeaders bool
 	recentTraces       *Ring
 	exporter           *exporter // nil if export is disabled
-	// rareOpsThisSecond counts the rare operations, such as elections, during the Unix second in
-	// rareOpsUnixSecond.
+	// These fields rate-limit the tracing of rare operations, such as elections. rareOpsUnixSecond
+	// is the current one-second window, and rareOpsThisSecond counts the operations in it.
 	rareOpsUnixSecond, rareOpsThisSecond atomic.Int64
 }
 
@@ -136,8 +136,8 @@ func (t *Tracer) Ended(s *trace.Span) {
 	}
 }
 
-// Samples reports whether tracing is in use. If it is not, the caller can skip looking for trace
-// contexts in record headers.
+// Samples reports whether any form of tracing is enabled. If none is, the caller need not look for
+// trace contexts in record headers.
 func (t *Tracer) Samples() bool {
 	return t.readsRecordHeaders || t.exporter != nil || t.sampleAll || t.sampleThreshold > 0
 }

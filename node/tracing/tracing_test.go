@@ -100,7 +100,8 @@ func TestRingEvictsOldestWholeTrace(t *testing.T) {
 	if tr.recentTraces.spanCount != 9 || len(tr.recentTraces.traces) != 3 {
 		t.Errorf("%d spans of %d traces", tr.recentTraces.spanCount, len(tr.recentTraces.traces))
 	}
-	for range 2 * traceSpansMax { // a trace with more spans than the ring holds is itself evicted
+	// The ring must stay within its capacity even if a single trace exceeds it.
+	for range 2 * traceSpansMax {
 		tr.Start(trace.SpanVote, testParentSpanContext).End()
 	}
 	if tr.recentTraces.spanCount > 10 {
@@ -188,7 +189,7 @@ func TestHungCollectorDoesNotBlockTracer(t *testing.T) {
 		t.Fatal(err)
 	}
 	begun := time.Now()
-	for range 10_000 { // far more than the exporter's queue
+	for range 10_000 { // far more spans than the exporter's queue can hold
 		tr.Start(trace.SpanAppend, trace.Context{}).End()
 	}
 	if took := time.Since(begun); took > 5*time.Second {

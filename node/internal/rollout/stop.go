@@ -16,17 +16,17 @@ var errLocalStatusUnknown = errors.New("cannot read the status of this node's re
 // Check repeatedly on the same StopChecker. The zero value is ready to use.
 type StopChecker struct {
 	// previousCommits holds each Raft group's commit index at the previous call to Check. A voter
-	// counts as in sync only if its log has reached that index.
+	// counts as caught up only if its log has reached that index. Two simpler tests do not work:
 	//
-	// The leader's list of lagging followers is not enough, because it can omit a follower that
-	// needs a snapshot. Requiring the current commit index would be too strict, because under load
-	// some follower always trails it.
+	//   - The leader's list of lagging followers can omit a follower that needs a snapshot.
+	//   - The current commit index is too strict, because under load some follower always trails
+	//     it.
 	previousCommits map[raftcore.GroupID]uint64
 }
 
-// Check returns an error if the local node should wait before it stops. That is the case if a Raft
-// group would lose its quorum now, but would keep it after its other voters have returned and
-// caught up.
+// Check returns an error if the local node should wait before it stops. The node should wait if
+// stopping now would cost some Raft group its quorum, and that Raft group's other voters can still
+// come back and catch up.
 func (p *StopChecker) Check(ctx context.Context, c *ClusterView) error {
 	s := c.queryStatuses(ctx, c.LocalRaftGroups)
 	if !s.respondingNodes[c.SelfID] {
@@ -47,16 +47,17 @@ func (p *StopChecker) Check(ctx context.Context, c *ClusterView) error {
 	return nil
 }
 
-// isNeededForQuorum reports whether Raft group g needs the local node for its quorum, because too
-// few other voters have caught up to the log index target.
+// isNeededForQuorum reports whether Raft group g would lose its quorum if the local node stopped
+// now. Another voter counts toward the quorum only if its log has reached index target. The result
+// is false if waiting for other voters would not save the quorum either.
 func (c *ClusterView) isNeededForQuorum(s *statusResponses, g raftcore.GroupID, target uint64) bool {
 	local := s.runningReplicas[replicaKey{g, c.SelfID}]
 	voters := local.GetVoters()
 	if leader := s.leaders[g]; leader != nil {
 		voters = leader.GetVoters()
 	}
-	// A Raft group with one or two voters loses its quorum whenever a voter stops, so waiting would
-	// not help it.
+	// A Raft group with one or two voters needs all of them for a quorum. The node never waits for
+	// such a Raft group, because it loses its quorum no matter when the node stops.
 	quorum := quorumSize(voters)
 	if local == nil || !slices.Contains(voters, uint64(c.SelfID)) || quorum == len(voters) {
 		return false
@@ -72,7 +73,8 @@ func (c *ClusterView) isNeededForQuorum(s *statusResponses, g raftcore.GroupID, 
 			inSync++
 		}
 	}
-	// Report true only if waiting can help, that is, if this node and the voters that are not gone
-	// form a quorum. They do not when the whole cluster is stopping, for example.
+	// Report true only if waiting can help. It cannot if too many voters are down or about to stop,
+	// for example when the whole cluster is stopping. The remaining voters and this node must
+	// together form a quorum.
 	return inSync < quorum && staying+1 >= quorum
 }

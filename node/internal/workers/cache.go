@@ -76,13 +76,13 @@ func (h *GoroutineCache) Close() {
 	h.idleGoroutines = nil
 }
 
-// YieldingDispatcher is the dispatcher for the log writer, the actor that writes the Raft logs to
-// disk. It yields the CPU before each run, so that entries are sent to followers before the local
+// YieldingDispatcher is the dispatcher for the actor that writes the Raft logs to disk. It yields
+// the CPU before it runs that actor, so that new entries are sent to followers before the local
 // fsync starts.
 //
-// Without the yield, the goroutines that send the entries could wait for a CPU, because Go takes a
-// while to reclaim one from a blocking fsync. Sending should come first, because an entry takes
-// longer to reach a follower's disk than the local one.
+// An fsync holds on to its CPU until the Go runtime notices the blocked system call. Without the
+// yield, the goroutines that send the entries might have to wait that long. Sending should come
+// first, because an entry takes longer to reach a follower's disk than the local disk.
 type YieldingDispatcher struct{ *GoroutineCache }
 
 // Schedule implements actor.Dispatcher.

@@ -30,7 +30,8 @@ func TestCacheReusesGoroutines(t *testing.T) {
 			}
 		}
 		waiting := h.idleGoroutines[0]
-		// The cache must reuse the two goroutines that became idle most recently.
+		// These two calls must reuse the most recently idle goroutines, and leave the longest-idle
+		// one alone.
 		h.Schedule(func() { h.Schedule(func() {}) })
 		synctest.Wait()
 		if len(h.idleGoroutines) != idleGoroutinesMax || h.idleGoroutines[0] != waiting {

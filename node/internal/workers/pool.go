@@ -16,8 +16,9 @@ import (
 // than they elect them.
 type Pool struct {
 	goroutineCache *GoroutineCache
-	workerLimit    int           // exceeded only when all workers are stalled
-	stallTimeout   time.Duration // time without progress after which a worker is added
+	workerLimit    int // maximum number of workers; exceeded only when all workers are blocked
+	// time that the queue may stand still before the pool adds a worker.
+	stallTimeout time.Duration
 
 	mu                 sync.Mutex
 	activeWorkers      int
@@ -26,22 +27,24 @@ type Pool struct {
 	olderTasks         []func() // oldest queued functions; nextOlderTaskIndex is the next to run
 	nextOlderTaskIndex int
 	watchingForStall   bool
-	// stallCount is the number of times that a worker was added because of a stall.
+	// stallCount is the number of times that the pool added a worker because all workers were
+	// blocked.
 	stallCount uint64
 }
 
 const (
 	workersPerCPU       = 4
 	stallTimeoutDefault = 20 * time.Millisecond // a fifth of a Raft tick
-	workersMax          = 1000                  // well below Go's limit of 10,000 threads
-	// timeSliceNanos is how long a worker runs before it yields the CPU. The Go runtime would
-	// preempt it only after 10 ms. With a much shorter time slice, the goroutine that writes the
-	// Raft logs to disk would run too often and write small batches.
+	// Hard limit, even after stalls; well below Go's limit of 10,000 threads.
+	workersMax = 1000
+	// timeSliceNanos is how long a worker runs before it yields the CPU to other goroutines. The Go
+	// runtime would preempt the worker only after 10 ms. The value must not be much lower, or the
+	// goroutine that writes the Raft logs to disk would run too often and write small batches.
 	timeSliceNanos = 1e6
 )
 
-// processStart is the origin for measuring time slices. time.Since reads only the monotonic clock,
-// so it is cheaper than time.Now.
+// processStart is the reference time from which workers measure how long they have run. They call
+// time.Since(processStart), which reads only the monotonic clock and is cheaper than time.Now.
 var processStart = time.Now()
 
 // NewPool returns a pool that takes its goroutines from h.
@@ -74,8 +77,9 @@ func (c *Pool) startWorker(f func()) {
 	c.goroutineCache.Schedule(func() { c.runWorker(f, stallCount) })
 }
 
-// runWorker runs f, and then runs queued functions until the worker retires. stallCount is the
-// value that c.stallCount had when f was dequeued.
+// runWorker runs f, and then runs queued functions until dequeueOrRetireWorker returns nil.
+// stallCount is the value of c.stallCount when f was dequeued. It lets the worker detect later
+// stalls of the pool.
 func (c *Pool) runWorker(f func(), stallCount uint64) {
 	for began := time.Since(processStart); f != nil; f, stallCount = c.dequeueOrRetireWorker(stallCount) {
 		f()
@@ -86,13 +90,16 @@ func (c *Pool) runWorker(f func(), stallCount uint64) {
 	}
 }
 
-// dequeueOrRetireWorker returns the next queued function. If the queue is empty, it removes the
-// calling worker from the pool and returns nil.
+// dequeueOrRetireWorker returns the next queued function for the calling worker. In two cases, it
+// instead removes the worker from the pool and returns nil:
 //
-// It also removes the worker if the pool is over its limit and a stall added a worker since this
-// worker's last dequeue. Waiting for an empty queue is not enough: on a node that gets too little
-// CPU time, the pool stalls repeatedly and its queue never empties. The pool would grow to hundreds
-// of workers, which would starve the actor that writes the Raft logs.
+//   - The queue is empty.
+//   - The pool is over its worker limit, and has added a worker since the calling worker last
+//     dequeued a function. The added worker replaces this one.
+//
+// The second case is needed on a node that gets too little CPU time. There the pool stalls
+// repeatedly, and its queue never empties. It would grow to hundreds of workers, which would starve
+// the actor that writes the Raft logs.
 func (c *Pool) dequeueOrRetireWorker(stallCountAtLastDequeue uint64) (f func(), stallCount uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -120,9 +127,9 @@ func (c *Pool) dequeue() func() {
 	return f
 }
 
-// addWorkerIfStalled adds a worker whenever no function has left the queue for stallTimeout. It
-// returns when the queue is empty. Without extra workers, a slow disk could block all workers, and
-// the replicas in the queue would miss their heartbeats.
+// addWorkerIfStalled watches the queue until it is empty. Whenever no function has left the queue
+// for stallTimeout, it adds a worker. Without extra workers, a slow disk could block all workers,
+// and the queued Raft replicas would miss their heartbeats.
 func (c *Pool) addWorkerIfStalled() {
 	t := time.NewTicker(c.stallTimeout)
 	defer t.Stop()

@@ -39,7 +39,8 @@ func TestPoolLimitsConcurrency(t *testing.T) {
 
 func TestPoolRunsQueueInOrder(t *testing.T) {
 	c := &Pool{goroutineCache: newTestCache(t), workerLimit: 1, stallTimeout: time.Hour}
-	for round := range 100 { // the previous round's worker may or may not have exited yet
+	// The single worker may or may not still be running when a round begins.
+	for round := range 100 {
 		var order []int
 		ended := make(chan struct{})
 		c.Schedule(func() {
@@ -74,7 +75,8 @@ func TestPoolGrowsWhenAllWorkersBlock(t *testing.T) {
 	back.Wait()
 }
 
-// The queue never becomes empty in this test, as on an overloaded node.
+// The pool must shrink back to its worker limit after a stall, even if its queue never becomes
+// empty, as on an overloaded node.
 func TestPoolShrinksAfterStallWhileBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &Pool{goroutineCache: newTestCache(t), workerLimit: 2, stallTimeout: time.Second}
@@ -105,7 +107,7 @@ func TestPoolShrinksAfterStallWhileBusy(t *testing.T) {
 		if n := activeWorkers(); n != 0 {
 			t.Errorf("%d workers without work", n)
 		}
-		// Advance the fake clock, so that addWorkerIfStalled returns.
+		// Advance synctest's fake clock, so that the pool's addWorkerIfStalled goroutine exits.
 		<-time.After(2 * c.stallTimeout)
 	})
 }
