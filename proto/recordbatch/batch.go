@@ -186,8 +186,8 @@ func (i *Info) checkCountAndProducer(size int, allowGaps bool) error {
 }
 
 // Check verifies the header and checksum of the batch b. It does not parse the records, so it also
-// accepts compressed batches. Use it for a batch that has passed Validate before. It allocates only
-// on error.
+// accepts compressed batches. Use it to detect corruption in a batch whose records have already
+// passed Validate. It allocates only on error.
 func Check(b []byte) (Info, error) { return check(b, false) }
 
 // CheckStored is like Check, but for batches read from a partition. Like ParseStoredHeader, it also
@@ -235,9 +235,10 @@ func SetMaxTimestamp(b []byte, millis int64) {
 	binary.BigEndian.PutUint32(b[crcAt:], crc32.Checksum(b[attributesAt:], crc32cTable))
 }
 
-// SetProducer sets the producer fields of b in place and updates the checksum, so that a different
-// producer can append a stored batch again. The records are untouched and may be compressed. b must
-// have passed Check, and p must be valid for Encode.
+// SetProducer replaces the producer ID, epoch and base sequence of the batch b in place, and
+// updates the checksum. This lets a different producer append a stored batch again. Only the header
+// changes, so the records may be compressed. b must have passed Check, and p must be a Producer
+// that Encode accepts.
 func SetProducer(b []byte, p Producer) {
 	binary.BigEndian.PutUint64(b[producerIDAt:], uint64(p.ID))
 	binary.BigEndian.PutUint16(b[producerEpochAt:], uint16(p.Epoch))

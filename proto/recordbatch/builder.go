@@ -37,8 +37,8 @@ func (b *Builder) Add(r *Record) {
 // Len returns the size of the batch so far in bytes, or 0 if no record was added.
 func (b *Builder) Len() int { return len(b.encodedBatch) }
 
-// Batch returns the added records as a batch from producer p, with the same limits and header as
-// Encode. The Builder must not be used afterwards.
+// Batch returns the added records as a batch from producer p. It applies the same size and count
+// checks as Encode, and writes the same header. The Builder must not be used afterwards.
 func (b *Builder) Batch(p Producer) ([]byte, error) {
 	if err := checkProducerAndCount(p, b.recordCount); err != nil {
 		return nil, err

@@ -6,7 +6,8 @@ import (
 	"math"
 )
 
-// Limits holds the size limits that Validate enforces. A limit of 0 does not mean unlimited.
+// Limits holds the size limits that Validate enforces. Both must be set, because 0 is taken
+// literally and does not disable a limit.
 type Limits struct {
 	RecordBytesMax int // maximum size of one record's key, value and headers
 	BatchBytesMax  int // maximum size of the encoded batch
@@ -19,9 +20,9 @@ type Limits struct {
 // does it use the value in the header.
 func Validate(b []byte, lim Limits) (Info, error) { return validate(b, lim, false) }
 
-// ValidateStored is like Validate, but for batches read from a partition. Like ParseStoredHeader,
-// it also accepts compacted batches, transactional batches and transaction markers. The last offset
-// of the batch must have a record.
+// ValidateStored is like Validate, but for batches read from a partition. It also accepts compacted
+// batches, transactional batches and transaction markers. A compacted batch may skip offsets, but
+// its last record must be at the last offset given in the header.
 func ValidateStored(b []byte, lim Limits) (Info, error) { return validate(b, lim, true) }
 
 func validate(b []byte, lim Limits, isStored bool) (Info, error) {
@@ -164,8 +165,8 @@ type partlyDecodedRecord struct {
 	headerCount                 int64
 }
 
-// readRecord decodes the next record into rec, which must be a zero value. It fills a pointer
-// because returning the struct would cost as much as decoding a small record.
+// readRecord decodes the next record into rec, which must be a zero value. rec is an output
+// parameter because copying a returned struct would cost as much as decoding a small record.
 func (r *fieldReader) readRecord(rec *partlyDecodedRecord) {
 	rec.bodyReader.remainingBytes = r.readBytes(r.readVarint())
 	if len(rec.bodyReader.readBytes(1)) == 0 { // skip the attributes byte
@@ -214,9 +215,12 @@ func newRecordReader(b []byte, info *Info) recordReader {
 	return recordReader{fieldReader{remainingBytes: b[HeaderBytes:]}, -1, int64(info.LastOffsetDelta) + 1 - int64(info.Count)}
 }
 
-// checkRecord verifies that the fields of record i exactly fill its declared length. It also
-// verifies that the record's offset delta is above the previous one, and leaves enough offsets for
-// the batch's remaining records. The caller must have read or skipped the record's headers.
+// checkRecord verifies record i of the batch. The caller must have read or skipped the record's
+// headers. The checks are:
+//
+//   - The record's fields exactly fill its declared length.
+//   - Its offset delta is above that of the previous record.
+//   - Its offset delta leaves enough offsets in the batch for the remaining records.
 func (r *recordReader) checkRecord(rec *partlyDecodedRecord, i int) error {
 	if r.failed || rec.bodyReader.failed || len(rec.bodyReader.remainingBytes) != 0 {
 		return malformedError("records", "the size of record %d does not match its length field", i)

@@ -46,7 +46,9 @@ func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var out []byte // stays nil until a record is kept after a removed one
+	// Allocated only when a kept record follows a removed one; until then, the kept records are a
+	// prefix of b.
+	var out []byte
 	prefixBytes, count, lastDelta, latest := HeaderBytes, 0, int64(0), int64(math.MinInt64)
 	r := newRecordReader(b, &info)
 	for i := range info.Count {

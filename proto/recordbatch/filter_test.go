@@ -88,7 +88,8 @@ func TestBatchWithGapsPassesOnlyStoredChecks(t *testing.T) {
 			t.Errorf("%v: %+v, %v", codec, info, err)
 		}
 	}
-	// The last record has offset delta 3, so a header with any other last offset delta is invalid.
+	// ValidateStored must reject a header whose last offset delta is not that of the last record,
+	// which is 3.
 	for _, lastDelta := range []int32{-1, 0, 2, 4, math.MaxInt32} {
 		binary.BigEndian.PutUint32(b[lastOffsetDeltaAt:], uint32(lastDelta))
 		updateChecksum(b)

@@ -15,7 +15,7 @@ import (
 )
 
 // allocBytesPerInputByte is how many bytes decoding may allocate per input byte. The limit is high
-// because a record header can take 2 bytes when encoded, but takes 40 bytes when decoded.
+// because a record header can take as little as 2 bytes in the input, but takes 40 bytes in memory.
 const allocBytesPerInputByte = 64
 
 // FuzzDecode checks that no input panics and that Validate, Decode and ParseHeader agree. Encoding
@@ -80,8 +80,9 @@ func checkWrapsOneSentinelError(t *testing.T, err error) {
 	}
 }
 
-// checkReencodeRoundTrip checks that the records survive another round trip. The bytes may differ
-// from the input, because varint lengths and delta bases allow many encodings of one batch.
+// checkReencodeRoundTrip encodes the decoded records again and checks that they decode to the same
+// values. It does not compare the bytes with the fuzz input, because one batch has many valid
+// encodings. For example, a varint may be padded.
 func checkReencodeRoundTrip(t *testing.T, info Info, records []Record) {
 	p := Producer{info.ProducerID, info.Epoch, info.BaseSequence}
 	b, err := Encode(nil, p, records)

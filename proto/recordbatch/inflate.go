@@ -86,7 +86,7 @@ func errInflatedTooLarge() error {
 
 // zstdDecodeWindowBytesMax is the largest zstd window that the decoder accepts. The highest
 // compression levels use a window of this size. The large limit costs no memory, because the
-// decoder writes directly into a buffer from zstdBuffers.
+// decoder uses its output buffer (from zstdBuffers) as the window.
 const zstdDecodeWindowBytesMax = 128 << 20
 
 var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
@@ -96,8 +96,8 @@ var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
 // zstdBlockBytesMax is the maximum size of a block in a zstd frame (RFC 8878, 3.1.1.2.4).
 const zstdBlockBytesMax = 128 << 10
 
-// zstdBuffers pools the decoder's output buffers. The decoder stops before any block that could
-// overflow its buffer, so each buffer holds InflatedBytesMax plus one zstd block.
+// zstdBuffers pools the zstd decoder's output buffers. Each buffer is one zstd block larger than
+// InflatedBytesMax, because the decoder stops early if a maximum-size block would no longer fit.
 var zstdBuffers = sync.Pool{New: func() any { return new([InflatedBytesMax + zstdBlockBytesMax]byte) }}
 
 func decompressZstd(out *bytes.Buffer, b []byte) error {

@@ -111,7 +111,8 @@ func TestInflateEnforcesSizeLimit(t *testing.T) {
 			bytes int
 			want  error
 		}{{InflatedBytesMax, nil}, {InflatedBytesMax + 1, ErrBatchTooLarge}, {100 << 20, ErrBatchTooLarge}} {
-			b := make([]byte, x.bytes) // Inflate does not parse the records
+			// The records can be all zeros, because Inflate does not parse them.
+			b := make([]byte, x.bytes)
 			copy(b, mustEncode(t, None, Record{}))
 			packed := compressLikeKafkaClient(t, b, codec)
 			if _, err := Inflate(packed); !errors.Is(err, x.want) {

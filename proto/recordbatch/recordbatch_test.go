@@ -181,7 +181,8 @@ func TestParseHeaderNamesInvalidField(t *testing.T) {
 			if !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), c.field) {
 				t.Fatalf("got %v, want a malformed %s", err, c.field)
 			}
-			// Decode also reads stored batches, which may be transactional.
+			// Decode must reject the same batches, except the transactional one. It accepts that
+			// because it also reads batches stored in a partition.
 			if _, err := Decode(b); c.name != "transactional" && !errors.Is(err, ErrMalformed) {
 				t.Fatalf("Decode: %v", err)
 			}

@@ -17,9 +17,9 @@ func (i *Info) recordTimestamp(delta int64) int64 {
 	return i.FirstTimestamp + delta
 }
 
-// SetLogAppendTime gives b the timestamp type LogAppendTime in place, so that every record has the
-// timestamp millis, and updates the checksum. The records are untouched and may be compressed. b
-// must have passed Check.
+// SetLogAppendTime changes the batch b in place so that every record has the timestamp millis. It
+// sets the timestamp type LogAppendTime and updates the checksum. Only the header changes, so the
+// records may be compressed. b must have passed Check.
 func SetLogAppendTime(b []byte, millis int64) {
 	b[attributesAt+1] |= logAppendTimeFlag
 	binary.BigEndian.PutUint64(b[maxTimestampAt:], uint64(millis))
@@ -53,7 +53,7 @@ func ToCreateTime(b []byte) ([]byte, error) {
 			return nil, malformedError("records", "record %d is truncated", i)
 		}
 		out = appendVarint(out, int64(2+len(record.remainingBytes)))
-		out = append(out, attributes[0], 0) // 0 is the new timestamp delta
+		out = append(out, attributes[0], 0) // each record gets timestamp delta 0
 		out = append(out, record.remainingBytes...)
 	}
 	if err := r.checkNoTrailingBytes(); err != nil {

@@ -13,7 +13,7 @@ func SetTransactional(b []byte, transactional bool) {
 }
 
 // NewMarker returns the control batch that commits or aborts a producer's transaction. The batch
-// has one record. Its base offset and leader epoch have the same initial values as Encode sets.
+// has one record. Its base offset is 0 and its leader epoch is -1 until SetBase is called.
 func NewMarker(producerID int64, epoch int16, commit bool, millis int64) []byte {
 	// The key is a 16-bit version and a 16-bit type. The value is a 16-bit version and the 32-bit
 	// epoch of the coordinator, which clients ignore.

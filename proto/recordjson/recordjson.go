@@ -34,8 +34,9 @@ type jsonHeader struct {
 // omitempty would drop a nil interface.
 var jsonNull *string
 
-// encodeField returns two alternative JSON values for b, and sets only one. The first is for the
-// plain field, and is set if b is nil or valid UTF-8. The second is for the base64 field.
+// encodeField converts a record's key or value to JSON. If b is nil or valid UTF-8, it returns JSON
+// null or a string as its first result. Otherwise it returns the base64 encoding of b as its second
+// result. The unused result is the zero value.
 func encodeField(b []byte) (any, string) {
 	switch {
 	case b == nil:

@@ -79,7 +79,8 @@ func (x *Exchange) checkGS2Header(binding, authzID string) error {
 	return nil
 }
 
-// unescapeUserName decodes a user name, in which "," is written as "=2C" and "=" as "=3D".
+// unescapeUserName decodes a SCRAM user name. SCRAM escapes a comma as "=2C" and an equals sign as
+// "=3D".
 func unescapeUserName(name string) (string, error) {
 	plain := strings.NewReplacer("=2C", ",", "=3D", "").Replace(name)
 	if name == "" || strings.Contains(plain, "=") {

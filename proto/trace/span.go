@@ -136,11 +136,13 @@ func (s *Span) End() {
 	}
 }
 
-// Carried is a trace context that is sent to another node along with a Raft message.
+// Carried is a trace context that travels to another node with a Raft message. Besides the context,
+// it has these fields:
 //
-// Index is the log index of the traced Raft entry, or 0 if the message itself is traced. Sending is
-// the span that measures the message's time in the send queue. It ends when the message is written
-// to the connection or dropped.
+//   - Index is the log index of the traced Raft entry. It is 0 if the trace follows the message
+//     itself.
+//   - Sending is a span that measures the message's time in the send queue. The span ends when the
+//     message is written to the connection or dropped.
 type Carried struct {
 	Index   uint64
 	Context Context
