@@ -30,8 +30,8 @@ const (
 	// repeatedly until it reached the largest uint64, where a campaign panics.
 	termMax              = 1 << 62
 	entriesPerMessageMax = 1 << 16 // entries per message
-	// readIndexContextBytes is the size of the counter that matches heartbeats to ReadIndex
-	// requests.
+	// readIndexContextBytes is the size of a heartbeat's Context field. etcd/raft puts a counter
+	// there to match heartbeat responses to ReadIndex requests.
 	readIndexContextBytes = 8
 	// votersMax limits each of the two voter sets (incoming and outgoing) in a snapshot's
 	// membership.
@@ -64,9 +64,8 @@ type Config struct {
 	// Members maps each replica of the Raft group, including learners, to its node. It may be empty
 	// only for a new replica that has applied nothing and is waiting for a snapshot.
 	Members map[ReplicaID]NodeID
-	// MembershipTargetID is the ID of the newest TargetMembership (desired membership) that
-	// the Raft group has started to adopt. Pass the last persisted result of
-	// Core.MembershipTargetID.
+	// MembershipTargetID identifies the desired membership (TargetMembership.ID) that the Raft
+	// group has most recently acted on. Pass the last persisted result of Core.MembershipTargetID.
 	MembershipTargetID uint64
 	// IsReplicaInMetadata reports whether the cluster metadata lists r as a replica of this Raft
 	// group on node n. It is called only for requests from replicas that are not in Members, such
@@ -115,8 +114,8 @@ func (l Limits) withDefaults() Limits {
 	}
 }
 
-// messageBytesMax returns the limit on entry bytes in one peer message, which holds either a batch
-// of small entries or a single large one.
+// messageBytesMax returns the limit on the total size of the entries in one peer message. A message
+// holds either several entries within AppendBytesMax, or a single entry within EntryBytesMax.
 func (c *Config) messageBytesMax() int { return max(c.EntryBytesMax, int(c.AppendBytesMax)) }
 
 // Validate checks c and returns all problems, each wrapping ErrInvalidConfig.
@@ -174,8 +173,8 @@ func (c *Config) raftConfig() *raft.Config {
 // isReservedID reports whether r is zero or the ID of one of etcd/raft's local storage threads.
 func isReservedID(r ReplicaID) bool { return r == noReplica || r == localAppendID || r == localApplyID }
 
-// discardLogger drops etcd/raft's log output. Fatal and Panic still panic, and the replica's
-// supervisor must recover.
+// discardLogger drops etcd/raft's log output. Its Fatal and Panic methods still panic, and the code
+// that runs the Core must recover from that.
 type discardLogger struct{}
 
 func (discardLogger) Debug(...any)            {}

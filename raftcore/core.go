@@ -32,12 +32,13 @@ type Core struct {
 	membershipChanger
 	statusObserver
 
-	// emittedTermAndVote is the latest term and vote that Effects has returned for the caller to
-	// write. syncedTermAndVote is the latest term and vote that Effects has returned with MustSync
-	// set.
+	// emittedTermAndVote is the latest term and vote that Effects has asked the caller to write.
+	// syncedTermAndVote is the latest that Effects has also asked the caller to fsync. If the two
+	// differ, an fsync is still outstanding.
 	emittedTermAndVote, syncedTermAndVote termAndVote
-	// termStartIndex is the index at which the log ended when this replica became leader. No entry
-	// that was acknowledged in an earlier term has a higher index.
+	// termStartIndex is the last log index at the time when this replica became leader. Every write
+	// acknowledged in an earlier term is at or below it, so it is the lowest safe index for a
+	// linearizable read.
 	termStartIndex Index
 }
 
@@ -48,12 +49,13 @@ type coreState struct {
 	members   map[ReplicaID]NodeID
 	confState *raftpb.ConfState
 	// lastIndexAsOfEffects and commitIndexAsOfEffects are the last log index and the commit index
-	// as of the latest call to Effects. Storage does not hold any later entries yet. The Core
-	// tracks the last index because etcd/raft does not expose it.
+	// as of the latest call to Effects. Entries that arrived after that call are not in Storage
+	// yet. The Core tracks the last index itself, because etcd/raft does not expose it.
 	lastIndexAsOfEffects, commitIndexAsOfEffects Index
-	// lastIndexLowerBound is a lower bound on etcd/raft's last log index, used to validate
-	// messages. Each call to Effects resets it to lastIndexAsOfEffects. Step lowers it for a MsgApp
-	// or MsgSnap, because either may truncate the log. FuzzStep checks the bound.
+	// lastIndexLowerBound is an index that etcd/raft's log is certain to reach. Message validation
+	// needs it, because the exact last index is known only at each call to Effects. That call
+	// resets the bound to lastIndexAsOfEffects. Until the next call, Step lowers the bound for each
+	// MsgApp or MsgSnap that may truncate the log. FuzzStep checks the bound.
 	lastIndexLowerBound Index
 	// lastApplied is the position of the last entry returned in Effects.StorageApply. That entry is
 	// committed and stored.
@@ -61,8 +63,9 @@ type coreState struct {
 	// commitPositionByCandidate holds the commit index and term that each candidate sent in its
 	// vote request since the last call to Effects (see votes.go).
 	//
-	// confChangeScanIndex is how far the uncommitted entries have been scanned for a membership
-	// change without finding one.
+	// A replica adopts such a commit index only if that commits a membership change.
+	// confChangeScanIndex avoids repeated searches for one: the uncommitted entries up to this
+	// index are known to contain none.
 	commitPositionByCandidate map[ReplicaID]Position
 	confChangeScanIndex       Index
 	// lastReadIndexSeq is the highest ReadIndex sequence number that this leader has sent in a
@@ -108,9 +111,9 @@ type termAndVote struct{ term, vote uint64 }
 type Effects struct {
 	// Messages may be sent to peers without waiting for the disk.
 	Messages []*raftpb.Message
-	// StorageAppend is a MsgStorageAppend with the entries, hard state and snapshot to write to the
-	// log, or nil. Its Responses include this replica's vote requests, so that they are sent only
-	// after the write.
+	// StorageAppend is the next write to the Raft log: a MsgStorageAppend with entries, hard state
+	// and a snapshot, or nil. Its Responses are the messages that must wait for the write. They
+	// include this replica's vote requests.
 	StorageAppend *raftpb.Message
 	// MustSync is true if the caller must fsync StorageAppend and all earlier appends before it
 	// delivers StorageAppend.Responses.
@@ -170,8 +173,8 @@ func (c *Core) loadFromStorage() (err error) {
 	}
 	c.confState = raftpb.EnsureConfState(conf)
 	c.lastIndexAsOfEffects, c.lastIndexLowerBound, c.commitIndexAsOfEffects = Index(last), Index(last), Index(hard.GetCommit())
-	// Leave syncedTermAndVote zero, so that the stored term and vote are fsynced again. Before the
-	// restart, the node may have written them without an fsync.
+	// Leave syncedTermAndVote zero, so that the stored term and vote count as not yet fsynced.
+	// Before the restart, the node may have written them without an fsync.
 	c.emittedTermAndVote = termAndVote{hard.GetTerm(), hard.GetVote()}
 	if c.rawNode, err = raft.NewRawNode(c.cfg.raftConfig()); err != nil {
 		return err
@@ -199,9 +202,9 @@ func (r *coreState) Propose(entries [][]byte) error {
 	return err
 }
 
-// ReadIndex asks a majority to confirm that this replica is still the leader. The argument context
-// identifies the request, and must be unique. The confirmation appears in Effects.ReadStates with
-// that context, unless leadership is lost first.
+// ReadIndex starts a linearizable read: it asks a majority to confirm that this replica is still
+// the leader. The context argument must be a unique ID for the request. The confirmation appears in
+// Effects.ReadStates with that ID. It never appears if the replica loses leadership first.
 func (c *Core) ReadIndex(context uint64) error {
 	if err := c.requireLeader(); err != nil {
 		return err
@@ -231,8 +234,8 @@ func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 	}
 	c.lowerLastIndexBound(m, st)
 	err := c.rawNode.Step(m)
-	// The sender is no longer a member: a snapshot removed it from etcd/raft's membership, but the
-	// caller has not called SetMembers yet.
+	// etcd/raft may not know a sender that passed validation. This happens when a snapshot has
+	// removed the sender from etcd/raft's membership, but the caller has not called SetMembers yet.
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
 		c.cfg.Counters.Refuse(ReasonSenderNotMember)
 		return rejectionErrorFor(ReasonSenderNotMember)
@@ -255,8 +258,8 @@ func (c *Core) StepLocal(m *raftpb.Message) error {
 	}
 	err := c.rawNode.Step(m)
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
-		// This replica acknowledged its own log write, but has since been removed from the Raft
-		// group.
+		// m is this replica's acknowledgement of its own log write. The replica has since been
+		// removed from the Raft group, so the acknowledgement no longer matters.
 		return nil
 	}
 	return err
@@ -309,8 +312,9 @@ func (c *Core) AbortLeaderTransfer() {
 	}
 }
 
-// ReportUnreachable notifies the leader that an append message to r was lost. Do not call it for
-// other message types, because it makes the leader fall back to probing one message at a time.
+// ReportUnreachable notifies the leader that an append message to r was lost. The leader then stops
+// pipelining and sends r one append at a time. Do not call it for other lost message types, because
+// it would slow replication needlessly.
 func (c *Core) ReportUnreachable(r ReplicaID) {
 	if !c.quarantinedForLogLoss {
 		c.rawNode.ReportUnreachable(uint64(r))
@@ -347,10 +351,10 @@ func (c *Core) Effects() (Effects, bool) {
 	e.MustSync = c.mustSync(e.StorageAppend)
 	refused := c.piggybackCommitOnVotes(&e)
 	c.updateCachedLogPositions(&e)
-	// With a single voter, etcd/raft confirms a read before the leader has committed an entry of
-	// its term. The commit index can be too low at that point, because a crash may have lost its
-	// latest value. So raise the read index to at least termStartIndex, which covers the entries of
-	// all earlier terms.
+	// Raise each read index to at least termStartIndex, which covers the entries of all earlier
+	// terms. This matters for a Raft group with a single voter. There, etcd/raft confirms a read
+	// before the leader has committed an entry of its own term. After a crash, the commit index can
+	// be stale at that point, and the read would miss acknowledged writes.
 	for _, r := range rd.ReadStates {
 		e.ReadStates = append(e.ReadStates, ReadState{binary.BigEndian.Uint64(r.RequestCtx), max(Index(r.Index), c.termStartIndex)})
 	}
@@ -361,12 +365,12 @@ func (c *Core) Effects() (Effects, bool) {
 }
 
 // mustSync reports whether the log write m (a MsgStorageAppend) must be fsynced before its
-// responses are delivered.
+// responses are delivered. Two kinds of write need no fsync:
 //
-// No fsync is needed if m carries only a commit index and the current term and vote are already
-// durable. A follower therefore fsyncs once per entry, and not again when it learns of the commit.
-// Pre-vote responses never need an fsync, because neither they nor their term have to survive a
-// crash.
+//   - m carries only a commit index, and the current term and vote are already durable. A follower
+//     thus fsyncs when it stores an entry, and not again when it learns of the commit.
+//   - m has no responses other than pre-vote responses. A pre-vote promises nothing that has to
+//     survive a crash.
 func (c *Core) mustSync(m *raftpb.Message) bool {
 	if m.GetTerm() != 0 { // term 0 means that m carries no HardState
 		c.emittedTermAndVote = termAndVote{m.GetTerm(), m.GetVote()}
@@ -430,9 +434,10 @@ func (c *Core) deferVoteRequestsUntilFsync(all []*raftpb.Message, e *Effects) []
 	return peers
 }
 
-// updateCachedLogPositions sets the Core's cached log positions to the values that Storage will
-// have after the caller has handled e. etcd/raft returns all new entries together, so the last
-// entry in e.StorageAppend is the end of the log.
+// updateCachedLogPositions updates the log indexes that the Core caches, such as
+// lastIndexAsOfEffects. It sets them to the values that Storage will have once the caller has
+// handled e. The last entry in e.StorageAppend is the end of the log, because etcd/raft returns all
+// new entries together.
 func (c *Core) updateCachedLogPositions(e *Effects) {
 	if s := e.StorageAppend.GetSnapshot(); s != nil {
 		at := Position{Index(s.GetMetadata().GetIndex()), s.GetMetadata().GetTerm()}
@@ -458,8 +463,9 @@ func (c *Core) updateCachedLogPositions(e *Effects) {
 	c.commitIndexAsOfEffects = Index(c.rawNode.BasicStatus().GetCommit())
 }
 
-// lowerLastIndexBound lowers c.lastIndexLowerBound if m is a MsgApp or MsgSnap that could truncate
-// the log. Call it after validating m and before passing m to etcd/raft.
+// lowerLastIndexBound keeps c.lastIndexLowerBound valid when the log is about to be truncated. If m
+// is a MsgApp or MsgSnap that could truncate the log, it lowers the bound to the index at which the
+// log would then end. Call it after validating m and before passing m to etcd/raft.
 func (c *Core) lowerLastIndexBound(m *raftpb.Message, st raft.BasicStatus) {
 	if m.GetTerm() < st.GetTerm() {
 		return

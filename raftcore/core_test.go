@@ -112,7 +112,7 @@ func TestReadIndexOnSingleVoterAfterCrash(t *testing.T) {
 	if err := n.core(1).ReadIndex(7); err != nil {
 		t.Fatal(err)
 	}
-	e, _ := n.core(1).Effects() // the new term's first entry is not on disk yet
+	e, _ := n.core(1).Effects() // the leader's first entry of its new term is not on disk yet
 	if len(e.ReadStates) != 1 || e.ReadStates[0].Index < acknowledged {
 		t.Errorf("entry %d was acknowledged, a read is confirmed at %+v", acknowledged, e.ReadStates)
 	}
@@ -257,8 +257,9 @@ func TestTransferTargetIsMostUpToDateVoter(t *testing.T) {
 	}
 }
 
-// CheckQuorum marks all members inactive once per election timeout. A member that responds to every
-// heartbeat must still be a valid target for a leadership transfer on every tick.
+// A member that responds to every heartbeat must be a valid target for a leadership transfer on
+// every tick. This must hold even though etcd/raft's CheckQuorum marks all members inactive once
+// per election timeout.
 func TestMemberStaysActiveAcrossCheckQuorum(t *testing.T) {
 	n := newNetworkWithLeader(t, 3, 1)
 	c := n.core(1)

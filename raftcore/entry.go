@@ -9,16 +9,17 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// The first byte of an encoded Entry identifies its encoding. No further encodings will be added,
-// because future builds will use entryEncodingVersioned with a higher version. An entry with any
-// other first byte is therefore invalid in every build, and is safe to skip.
+// The first byte of an encoded Entry identifies its encoding. These are the only two encodings that
+// will ever exist: future builds will keep entryEncodingVersioned and raise the version that
+// follows it. An entry with any other first byte is therefore invalid in every build, and all
+// replicas can safely skip it.
 const (
 	entryEncodingLegacy    = 1 // used before Version3
 	entryEncodingVersioned = 2 // followed by Entry.Version as a uvarint
 )
 
-// Origin identifies the process that proposed an entry. Start is the number of times that the
-// proposer's node has been started.
+// Origin identifies the process that proposed an entry. Start counts the startups of the proposer's
+// node, and so distinguishes proposals made before and after a restart.
 type Origin struct {
 	Replica ReplicaID
 	Start   uint64
@@ -35,9 +36,9 @@ type Entry struct {
 	Origin   Origin
 	FirstSeq uint64
 	Time     int64 // the proposing leader's clock, in Unix milliseconds
-	// Version is the cluster version that the proposer used. The state machine applies the entry
-	// under the highest Version that it has seen so far. Version is 0 in entries written before
-	// Version3.
+	// Version is the cluster version that the proposer used for this entry. It is 0 in entries
+	// written before Version3. A state machine never goes back to an older version: it applies each
+	// entry with the behavior of the highest Version that it has seen so far.
 	Version  Version
 	Payloads [][]byte
 }
@@ -75,9 +76,11 @@ func EntryOverheadBytesMax(n int) int {
 	return 1 + binary.MaxVarintLen32 + 5*binary.MaxVarintLen64 + n*binary.MaxVarintLen32
 }
 
-// EntryClusterVersion returns the cluster version in the header of an encoded entry. A node may
-// store the entry only if its data directory is at that version or later. EntryClusterVersion
-// returns Version2 if the header has no version or this build cannot read the header.
+// EntryClusterVersion returns the cluster version in the header of an encoded entry. It returns
+// Version2 if the header has no version or this build cannot read the header.
+//
+// A node must not store the entry until its data directory is at the returned version or a later
+// one.
 func EntryClusterVersion(data []byte) Version {
 	if len(data) == 0 || data[0] != entryEncodingVersioned {
 		return Version2
@@ -197,5 +200,7 @@ type Outcome struct {
 	Unchanged bool
 	Offset    Offset // first offset of an Accepted or Duplicate batch in a partition
 	Count     uint32 // number of records in an Accepted or Duplicate batch
-	Value     any    // result of a metadata command or of a batch, or the error if Refused
+	// Value is the error if Verdict is Refused. Otherwise it is an optional result, such as the
+	// result of a metadata command or the log append time of a batch.
+	Value any
 }

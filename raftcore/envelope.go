@@ -56,8 +56,9 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 		Reject: m.GetReject(), RejectHint: m.GetRejectHint(), Context: m.GetContext(),
 	}
 	if isVoteMessage(m.GetType()) {
-		// In vote messages, RejectHint is reused for the term of the sender's last committed entry
-		// (see votes.go).
+		// A vote message carries the term of an entry that its sender knows to be committed (see
+		// votes.go). raftpb has no field for that term and uses RejectHint. The envelope has
+		// CommitTerm.
 		e.RejectHint, e.CommitTerm = 0, m.GetRejectHint()
 	}
 	if n := len(m.GetEntries()); n > 0 {
@@ -86,8 +87,8 @@ func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 	}
 	hint, none := e.GetRejectHint(), e.GetCommitTerm()
 	if isVoteMessage(kind) {
-		// In a vote message, raftpb's RejectHint carries the envelope's CommitTerm (see votes.go),
-		// and the envelope's own RejectHint must be 0.
+		// Vote messages have no reject hint, so the envelope's RejectHint must be 0. raftpb's
+		// RejectHint field carries the envelope's CommitTerm instead (see votes.go).
 		hint, none = none, hint
 	}
 	if none != 0 {

@@ -33,8 +33,8 @@ func sampleMessages() []*raftpb.Message {
 
 func TestEnvelopeRoundTrip(t *testing.T) {
 	ms := sampleMessages()
-	// There is one sample for each wire message type except four: UNSPECIFIED, TRANSACTION, and the
-	// request and response that repair corrupt entries.
+	// The samples must cover every wire message type that carries an etcd/raft message. Four types
+	// do not: UNSPECIFIED, TRANSACTION, and the request and response that repair corrupt entries.
 	if len(ms) != len(raftv1.MessageType_name)-4 {
 		t.Errorf("%d types of message have an envelope", len(ms))
 	}

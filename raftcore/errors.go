@@ -25,8 +25,8 @@ var (
 	ErrInvalidTransferTarget = errors.New("raftcore: the target replica is not a reachable voter and cannot become leader")
 )
 
-// Errors returned by Step and StepLocal. Once a replica is quarantined, other methods return
-// ErrReplicaQuarantined too.
+// Errors returned by Step and StepLocal. After a replica has been quarantined (permanently
+// disabled), other methods return ErrReplicaQuarantined too.
 var (
 	// ErrReplicaQuarantined means that this replica's log has lost entries that it acknowledged,
 	// for example because its disk was rolled back. The replica steps no further messages and must

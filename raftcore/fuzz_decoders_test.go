@@ -47,7 +47,8 @@ func FuzzFromEnvelope(f *testing.F) {
 				return
 			}
 			if s := e.GetSnapshot(); s != nil && s.ConfState == nil {
-				// The round trip turns a nil ConfState into an empty one.
+				// Converting to etcd/raft's form and back turns a nil ConfState into an empty one,
+				// so expect an empty one.
 				s.ConfState = &raftv1.ConfState{}
 			}
 			if again := ToEnvelope(GroupID(e.GetGroupId()), m); !proto.Equal(again, &e) {
@@ -183,7 +184,9 @@ func FuzzApplyConfChange(f *testing.F) {
 		c := newNetworkWithLeader(t, 3, 1).core(1)
 		e := &raftpb.Entry{Type: raftpb.EntryType(kind).Enum(), Index: new(uint64(3)), Term: new(uint64(2)), Data: data}
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
-			for range 3 { // repeat, to also apply the change on top of a joint configuration
+			// Apply the entry repeatedly, because the first application may enter a joint
+			// configuration.
+			for range 3 {
 				checkApplyConfChange(t, c, e)
 			}
 		})

@@ -38,9 +38,9 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 	const programs = 2000
 	random := rand.New(rand.NewPCG(5, 6))
 	var sum stepFuzzer
-	// At the end, the test checks that every rejection reason occurred. The count of
-	// ReasonReplicaQuarantined starts at 1 so that it passes that check. A quarantine ends the
-	// fuzzer's run, and is counted in quarantined instead.
+	// At the end, the test requires a nonzero count for every rejection reason. Exempt
+	// ReasonReplicaQuarantined by starting its count at 1. The fuzzer stops when its replica is
+	// quarantined (permanently disabled), and the variable quarantined counts those cases instead.
 	refused := [reasonCount]int{ReasonReplicaQuarantined: 1}
 	quarantined := 0
 	for range programs {

@@ -13,8 +13,8 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
 
-// EncodeMembership encodes members, sorted by replica ID, in the format of a membership change's
-// Context.
+// EncodeMembership encodes the map from replicas to their nodes, sorted by replica ID. It uses the
+// same format as the Context field of a membership change.
 func EncodeMembership(members map[ReplicaID]NodeID) ([]byte, error) {
 	return proto.MarshalOptions{Deterministic: true}.Marshal(&metav1.Membership{Replicas: toProtoReplicas(members)})
 }
@@ -106,9 +106,9 @@ func decodeAndValidateConfChange(e *raftpb.Entry, conf *raftpb.ConfState) (*raft
 // with the map that the snapshot contains.
 func (m *membershipChanger) SetMembers(members map[ReplicaID]NodeID) { m.members = maps.Clone(members) }
 
-// SetMembershipTargetID sets the ID of the newest TargetMembership (desired membership) that
-// the Raft group has started to adopt. After installing a snapshot, call it with the ID that the
-// snapshot contains.
+// SetMembershipTargetID records which desired membership (TargetMembership.ID) the Raft group has
+// most recently acted on. After installing a snapshot, call it with the ID that the snapshot
+// contains.
 func (m *membershipChanger) SetMembershipTargetID(id uint64) {
 	m.confChange.membershipTargetID = id
 }
@@ -175,8 +175,8 @@ func newConfChanger(conf *raftpb.ConfState) (confchange.Changer, error) {
 	t := &changer.Tracker
 	var err error
 	if len(conf.GetVotersOutgoing()) > 0 {
-		// For a joint configuration, confchange.Restore is fast enough, because it adds the
-		// incoming members in one step.
+		// For a joint configuration, use confchange.Restore as it is. It then adds the new voters
+		// and the learners in one step, so it is fast even with many learners.
 		t.Config, t.Progress, err = confchange.Restore(changer, conf)
 		return changer, err
 	}
@@ -210,9 +210,10 @@ func isConfStateValid(conf *raftpb.ConfState) bool {
 	return err == nil && conf.Equivalent(changer.Tracker.ConfState()) == nil
 }
 
-// membersAfterConfChange maps each replica in conf to its node. It looks up existing replicas in
-// old, and added replicas in context, the Context field of the membership change. It also returns
-// the TargetMembership ID stored in context.
+// membersAfterConfChange maps each replica in the new membership conf to its node. Existing
+// replicas keep the node that they have in the map old. The nodes of added replicas come from the
+// context argument, which is the Context field of the membership change. The function also returns
+// the TargetMembership ID from that field.
 func membersAfterConfChange(old map[ReplicaID]NodeID, conf *raftpb.ConfState, context []byte) (_ map[ReplicaID]NodeID, targetID uint64, err error) {
 	added, targetID, err := decodeConfChangeContext(context)
 	if err != nil {

@@ -108,8 +108,8 @@ func idsUpTo(n uint64) (ids []uint64) {
 	return ids
 }
 
-// Every node is a member of the metadata Raft group. In a cluster of 1000 nodes, a snapshot of that
-// group therefore lists 1000 members.
+// A snapshot with 1000 members must pass validation. The metadata Raft group has that many members
+// in a cluster of 1000 nodes, because every node is a member.
 func TestSnapshotAllowsThousandMembers(t *testing.T) {
 	c := newNetworkWithLeader(t, 3, 1).core(2)
 	_, err := c.FromInstallSnapshot(1, &raftv1.InstallSnapshotRequest{

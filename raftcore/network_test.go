@@ -169,8 +169,8 @@ func (n *testNetwork) startEmptyReplica(id ReplicaID) {
 	n.startReplica(id)
 }
 
-// snapshotFuncFor returns the function that implements Snapshot for node's log. That function
-// returns a snapshot at the node's applied index.
+// snapshotFuncFor returns a function that creates a snapshot at the node's applied index. The
+// node's testLog calls that function to implement raft.Storage.Snapshot.
 func (n *testNetwork) snapshotFuncFor(node *testNode) func() (*raftpb.Snapshot, error) {
 	return func() (*raftpb.Snapshot, error) {
 		term, err := node.log.Term(uint64(node.appliedIndex))
@@ -196,7 +196,8 @@ func (n *testNetwork) tracef(format string, args ...any) {
 	fmt.Fprintf(&n.trace, format+"\n", args...)
 }
 
-// startReplica creates a node's Core from its disk.
+// startReplica starts or restarts a replica. It creates a new Core from the replica's simulated
+// disk.
 func (n *testNetwork) startReplica(id ReplicaID) {
 	node := n.nodes[id]
 	at := n.membershipAsOfIndex(node.appliedIndex)
@@ -227,8 +228,9 @@ func (n *testNetwork) crashReplica(id ReplicaID) {
 	node.appliedIndex = min(node.appliedIndex, Index(node.durableLog.hardState.GetCommit()))
 }
 
-// processCoreEffects processes one Effects: it queues the messages and the append, and applies
-// entries. It reports whether there was anything to do.
+// processCoreEffects calls Core.Effects once on a replica and handles the result. It queues the
+// outgoing messages and the log write, and applies the committed entries. It reports whether there
+// was any work.
 func (n *testNetwork) processCoreEffects(id ReplicaID) bool {
 	node := n.nodes[id]
 	if node.core == nil {
@@ -337,8 +339,8 @@ func (n *testNetwork) stepLocal(node *testNode, m *raftpb.Message) {
 	}
 }
 
-// deliverMatchingMessages delivers the queued messages that match want, passing each through the
-// wire encoding.
+// deliverMatchingMessages delivers each queued message for which want returns true. It converts
+// each message to its wire form and back on the way.
 func (n *testNetwork) deliverMatchingMessages(want func(*raftpb.Message) bool) bool {
 	queue := n.queuedMessages
 	n.queuedMessages = nil
@@ -366,7 +368,8 @@ func (n *testNetwork) deliverMatchingMessages(want func(*raftpb.Message) bool) b
 	return delivered
 }
 
-// reportSnapshot reports the outcome to the sender if m is a snapshot message.
+// reportSnapshot notifies the sender of the snapshot message m whether the transfer succeeded. It
+// ignores other message types.
 func (n *testNetwork) reportSnapshot(m *raftpb.Message, succeeded bool) {
 	if from := n.nodes[ReplicaID(m.GetFrom())]; m.GetType() == raftpb.MsgSnap && from != nil && from.core != nil {
 		from.core.ReportSnapshot(ReplicaID(m.GetTo()), succeeded)

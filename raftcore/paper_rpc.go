@@ -50,7 +50,7 @@ func (c *raftPaperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest
 		}
 		m.Entries = append(m.Entries, newEntry(index, e))
 	}
-	// Validate the whole request before its committed prefix is removed.
+	// Validate the whole request now, because trimCommittedEntries may remove its first entries.
 	st := c.rawNode.BasicStatus()
 	if r := validateFields(m, st.GetTerm()); r != reasonNone {
 		return nil, rejectionErrorFor(r)
@@ -66,8 +66,8 @@ func (c *raftPaperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest
 }
 
 // trimCommittedEntries removes the entries that this replica has already committed from the MsgApp
-// m. If they conflict with the local log, it instead returns a substitute message that etcd/raft
-// will reject.
+// m. If m conflicts with a committed entry, trimCommittedEntries instead returns a different
+// MsgApp, built so that etcd/raft rejects it.
 func (c *raftPaperRPCAdapter) trimCommittedEntries(m *raftpb.Message, st raft.BasicStatus) (*raftpb.Message, error) {
 	commit := uint64(c.commitIndexAsOfEffects)
 	commitTerm, err := c.cfg.Storage.Term(commit)
@@ -84,16 +84,17 @@ func (c *raftPaperRPCAdapter) trimCommittedEntries(m *raftpb.Message, st raft.Ba
 		return newAlwaysRejectedAppend(m, commit, commitTerm)
 	}
 	if m.GetIndex() < st.GetCommit() && (len(m.Entries) > 0 || m.GetIndex() > commit) {
-		// Entries were committed after the last call to Effects. Storage does not hold them yet, so
-		// m cannot be compared with them.
+		// m overlaps entries that were committed after the last call to Effects. Storage does not
+		// hold those entries yet, so they cannot be compared with the entries in m.
 		return nil, rejectionErrorFor(ReasonLogWritePending)
 	}
 	return m, nil
 }
 
-// matchesCommittedEntry returns false only if the local entry at index is committed and has a
-// different term. An entry that has been truncated from the log counts as a match, because it was
-// checked when it was appended.
+// matchesCommittedEntry reports whether a leader's entry with the given index and term is
+// consistent with the local committed entries. It returns false only if the local entry at that
+// index is committed and has a different term. An entry that has been truncated from the log counts
+// as a match, because it was checked when it was appended.
 func (c *raftPaperRPCAdapter) matchesCommittedEntry(index, term, commit uint64) bool {
 	if index > commit {
 		return true
@@ -102,11 +103,12 @@ func (c *raftPaperRPCAdapter) matchesCommittedEntry(index, term, commit uint64) 
 	return err != nil || own == term
 }
 
-// newAlwaysRejectedAppend returns a MsgApp that can never match the local log. It substitutes for
-// m, which conflicts with committed entries. When etcd/raft receives the substitute, it persists
-// m's term and responds with a rejection, as the Raft paper requires.
+// newAlwaysRejectedAppend returns a MsgApp that can never match the local log. The caller steps it
+// in place of m, a MsgApp that conflicts with committed entries. etcd/raft then persists m's term
+// and responds with a rejection, as the Raft paper requires.
 //
-// It returns an error if m's term is at most commitTerm, because no real leader could have sent m.
+// commitTerm is the term of the last committed entry. If m's term is not higher than that, no real
+// leader could have sent m, and the function returns an error.
 func newAlwaysRejectedAppend(m *raftpb.Message, commit, commitTerm uint64) (*raftpb.Message, error) {
 	if m.GetTerm() <= commitTerm {
 		return nil, rejectionErrorFor(ReasonConflictsWithCommitted)
@@ -156,16 +158,17 @@ func IsResponseToRequest(m, resp *raftpb.Message) bool {
 	}
 }
 
-// ToAppendEntriesResponse builds the RPC response to req from the converted message m and
-// etcd/raft's response resp, which may be nil. Call it right after the Effects that contain resp.
-// The caller fills in the header.
+// ToAppendEntriesResponse builds the RPC response to req. m is the message that FromAppendEntries
+// returned for req. resp is etcd/raft's response to m, or nil if there was none. Call it right
+// after the call to Effects that returned resp. The caller fills in the response header.
 func (c *raftPaperRPCAdapter) ToAppendEntriesResponse(req *raftv1.AppendEntriesRequest, m, resp *raftpb.Message) *raftv1.AppendEntriesResponse {
 	if resp == nil {
 		return &raftv1.AppendEntriesResponse{Term: c.rawNode.BasicStatus().GetTerm()}
 	}
 	a := &raftv1.AppendEntriesResponse{Term: resp.GetTerm()}
 	if resp.GetTerm() != m.GetTerm() {
-		// etcd/raft responds to a stale leader with the current term, index 0 and Reject unset.
+		// The request came from a stale leader. etcd/raft does not set Reject in that case. It only
+		// responds with the current term and index 0.
 		return a
 	}
 	prev := req.GetPrevLogIndex()
@@ -180,13 +183,16 @@ func (c *raftPaperRPCAdapter) ToAppendEntriesResponse(req *raftv1.AppendEntriesR
 	return a
 }
 
-// conflictHint returns the hint for a rejected AppendEntries request, as in section 5.3 of the Raft
-// paper. The hint is the first index and the term of the local entries that have the same term as
-// the entry at index prev. If the log ends before prev, the hint is the last index plus one, and
-// term 0.
+// conflictHint returns the position from which a leader should retry after a rejected AppendEntries
+// request, as in section 5.3 of the Raft paper. prev and prevTerm are the request's PrevLogIndex
+// and PrevLogTerm.
 //
-// etcd/raft's own hint is meant for a different search. With that hint, a leader that follows the
-// paper would back up only one entry per request.
+//   - If the local log ends before index prev, the hint is the last index plus one, and term 0.
+//   - Otherwise the hint is the term of the local entry at index prev, and the first index that has
+//     this term.
+//
+// etcd/raft's own hint is designed for a different search algorithm. With that hint, a leader that
+// follows the paper would back up only one entry per request.
 func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term uint64) {
 	last := uint64(c.lastIndexAsOfEffects)
 	if prev > last {
@@ -195,8 +201,9 @@ func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term u
 	own, errOwn := c.cfg.Storage.Term(prev)
 	first, errFirst := c.cfg.Storage.FirstIndex()
 	if errOwn != nil || errFirst != nil || own == prevTerm {
-		// No useful hint exists. Either the entry at prev was truncated from the log, or it matches
-		// and the conflict is with a later committed entry.
+		// Return no conflict term, so that the leader backs up by one entry. There are two possible
+		// causes. The entry at index prev may have been truncated from the log. Or that entry
+		// matches the request, and a later, committed entry conflicts.
 		return max(1, prev), 0
 	}
 	// Binary search for the first entry that has the same term as the entry at prev. Terms never
@@ -217,11 +224,11 @@ func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term u
 	return hi, own
 }
 
-// ToRequestVoteResponse builds the RPC response to a vote or pre-vote request m from etcd/raft's
-// response resp, which may be nil. The caller fills in the header.
+// ToRequestVoteResponse builds the RPC response to the vote or pre-vote request m. resp is
+// etcd/raft's response to m, or nil if there was none. The caller fills in the response header.
 //
-// term is this replica's current term. The RPC response carries term if resp is nil. It also
-// carries term if resp grants a pre-vote, because the term in resp is then the one that the
+// The term argument is this replica's current term. The RPC response uses it if resp is nil or
+// grants a pre-vote. A granted pre-vote does not carry the current term, but the term that the
 // candidate intends to start.
 func ToRequestVoteResponse(m, resp *raftpb.Message, term uint64) *raftv1.RequestVoteResponse {
 	if resp == nil {

@@ -99,8 +99,9 @@ func TestAppendEntriesFollowsPaperFigure2(t *testing.T) {
 	}
 }
 
-// The follower has log (f) from figure 7 of the Raft paper: terms 1 1 1 2 2 2 3 3 3 3 3. The leader
-// in that figure has terms 1 1 1 4 4 5 5 6 6 6.
+// A follower that rejects AppendEntries must return the index and term from which the leader should
+// retry. The test uses figure 7 of the Raft paper. The follower has log (f), with entry terms 1 1 1
+// 2 2 2 3 3 3 3 3. The leader's entry terms are 1 1 1 4 4 5 5 6 6 6.
 func TestAppendEntriesReturnsConflictHint(t *testing.T) {
 	for _, row := range []struct{ prev, prevTerm, index, term uint64 }{
 		{12, 8, 12, 0}, {11, 6, 7, 3}, {10, 6, 7, 3}, {7, 5, 7, 3}, {6, 5, 4, 2}, {4, 4, 4, 2}, {3, 2, 1, 1}, {2, 2, 1, 1},
@@ -144,9 +145,9 @@ func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 	}
 }
 
-// An entry that was committed since the last call to Effects is not in Storage yet. The replica
-// cannot compare an AppendEntries request with that entry, so it must not acknowledge a request
-// that overlaps it.
+// A replica must reject an AppendEntries request that overlaps a committed entry which is not in
+// Storage yet, because it cannot compare the two. An entry can be in that state until the next call
+// to Effects.
 func TestAppendEntriesRejectedUntilCommitStored(t *testing.T) {
 	n := startFollower(t, 4, 3, 2, 2, 3)
 	app := newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) {
@@ -225,8 +226,8 @@ func TestRequestVoteRejectsInvalidRequests(t *testing.T) {
 	}
 }
 
-// A leader that follows the Raft paper repairs any follower log through the RPCs, and never
-// receives an acknowledgement for an entry that the follower lacks.
+// A leader that uses the Raft paper's AppendEntries RPC must be able to repair any divergent
+// follower log. The follower must never acknowledge an entry that it lacks.
 func TestAppendEntriesRepairsDivergentLogs(t *testing.T) {
 	const pairs = 3000
 	random := rand.New(rand.NewPCG(1, 2))
@@ -239,8 +240,9 @@ func TestAppendEntriesRepairsDivergentLogs(t *testing.T) {
 	t.Logf("%d pairs, %.1f RPCs each", pairs, float64(rounds)/pairs)
 }
 
-// randomLogPair returns two logs, a leader's and a follower's, as the term of each entry from index
-// 2 on. The logs match at least up to index commit. term is the leader's current term.
+// randomLogPair returns a leader's log and a follower's log. Each log is a list of entry terms,
+// starting at index 2. The logs match at least up to index commit. The result term is the leader's
+// current term.
 func randomLogPair(random *rand.Rand) (leader, log []uint64, commit, term uint64) {
 	grow := func(log []uint64, t uint64, n int, jump uint64) ([]uint64, uint64) {
 		for range n {
@@ -263,8 +265,8 @@ func randomLogPair(random *rand.Rand) (leader, log []uint64, commit, term uint64
 }
 
 func replicateUntilLogsMatch(t *testing.T, random *rand.Rand, n *testNetwork, leader []uint64, term, commit uint64) (rounds int) {
-	// The slice leader holds the term of each entry in the leader's log. Add a first entry of term
-	// 1, and a last entry of the leader's own term.
+	// Complete the leader's log, which is given as a list of entry terms. Add the entry at index 1
+	// (term 1), and a last entry of the leader's own term.
 	leader = append(append([]uint64{1}, leader...), term)
 	termAt := func(i uint64) uint64 { return leader[i-1] }
 	last := uint64(len(leader))

@@ -13,14 +13,15 @@ import (
 // CanQuiesceLeader reports whether this leader may quiesce, that is, stop ticking. That requires:
 //
 //   - The whole log is committed, applied and acknowledged by every member.
-//   - No membership change or Ready is pending.
-//   - Every member has responded at or after sinceTick, and within the last election timeout.
-//     Otherwise the member would be reported as inactive for as long as the Raft group is quiesced.
+//   - No membership change is in progress, and etcd/raft has no pending work.
+//   - Every member has responded within the last election timeout, and not before the tick
+//     sinceTick. Otherwise the leader would report the member as inactive for as long as it is
+//     quiesced.
 //
-// A member is exempt if it has been silent for an election timeout and isNodeDown returns true for
-// its node. Otherwise one dead node would keep all of its Raft groups ticking. The other members
-// must still include a majority of the voters. The caller must wake the leader when the node
-// returns. isNodeDown may be nil.
+// These requirements skip a member whose node is down, because one dead node would otherwise keep
+// all of its Raft groups ticking. A member is skipped if it has been silent for an election timeout
+// and isNodeDown returns true for its node. The remaining members must include a majority of the
+// voters. When the node returns, the caller must resume ticking the leader. isNodeDown may be nil.
 func (o *statusObserver) CanQuiesceLeader(sinceTick int, isNodeDown func(NodeID) bool) bool {
 	if o.requireLeader() != nil || o.confChange.proposedSinceLastEffects || len(o.confState.GetVotersOutgoing()) > 0 || o.rawNode.HasReady() {
 		return false
@@ -45,9 +46,10 @@ func (o *statusObserver) CanQuiesceLeader(sinceTick int, isNodeDown func(NodeID)
 // TickCount returns the number of calls to Tick so far.
 func (o *statusObserver) TickCount() int { return o.tickCount }
 
-// CanQuiesceFollower reports whether this follower may quiesce (stop ticking), given that its
-// leader quiesced at the given term and commit index. The follower must be in that term, and its
-// last, commit and applied indexes must all equal commit.
+// CanQuiesceFollower reports whether this follower may quiesce (stop ticking) after its leader has
+// done so. The arguments are the leader's term and commit index at that time. The follower must be
+// in the same term, and its last, commit and applied indexes must all equal the leader's commit
+// index.
 func (o *statusObserver) CanQuiesceFollower(term uint64, commit Index) bool {
 	if o.quarantinedForLogLoss || o.rawNode.HasReady() {
 		return false

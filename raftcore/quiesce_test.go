@@ -2,8 +2,9 @@ package raftcore
 
 import "testing"
 
-// A leader must not quiesce (stop ticking) while a member on a live node is inactive. Otherwise
-// that member would be reported as inactive until the Raft group wakes up.
+// A leader must not quiesce (stop ticking) while a member fails to respond, unless that member's
+// node is known to be down. Otherwise the leader would keep reporting the member as inactive until
+// the Raft group resumed ticking.
 func TestQuiesceRequiresResponsiveFollowers(t *testing.T) {
 	n := newNetworkWithLeader(t, 3, 1)
 	c := n.core(1)

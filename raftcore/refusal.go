@@ -71,7 +71,8 @@ func rejectionErrorFor(r Reason) error { return rejectionErrors[r] }
 type Counters struct {
 	Stepped     atomic.Uint64 // peer messages that passed validation
 	Quarantines atomic.Uint64 // replicas disabled because their log lost acknowledged entries
-	// CommitsLearned counts how often a vote message advanced the commit index (see votes.go).
+	// CommitsLearned counts how often a replica advanced its commit index to the one that a peer
+	// sent in a vote request or rejection (see votes.go).
 	CommitsLearned   atomic.Uint64
 	rejectedByReason [reasonCount]atomic.Uint64
 }
@@ -79,12 +80,13 @@ type Counters struct {
 // Refused returns the number of messages rejected for reason r.
 func (c *Counters) Refused(r Reason) uint64 { return c.rejectedByReason[r].Load() }
 
-// Refuse increments the count of messages rejected for reason r. Core.Step calls it itself. Other
-// code calls it for rejections outside a Core, such as errors from FromEnvelope.
+// Refuse counts one rejected message with reason r. Core.Step counts its own rejections. Call
+// Refuse for a message that is rejected before it reaches a Core, for example by FromEnvelope.
 func (c *Counters) Refuse(r Reason) { c.rejectedByReason[r].Add(1) }
 
-// Each calls f for every counter, with its metric name, its label and label value (empty if it has
-// no label), its help text and its count.
+// Each calls f once for every counter. The arguments are the metric name, the label name, the label
+// value, the help text and the count. The label name and value are empty if the metric has no
+// label.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("raft_messages_stepped_total", "", "", "Raft messages from peers that passed validation.", c.Stepped.Load())
 	f("raft_quarantines_total", "", "", "Replicas quarantined because their log is missing entries that they had acknowledged.", c.Quarantines.Load())

@@ -8,11 +8,11 @@ import (
 
 // FromInstallSnapshot converts req, one chunk of a snapshot transfer, to the MsgSnap for the whole
 // snapshot. It runs the same validation as Step, but does not require the snapshot's data to have
-// arrived. Any error is ErrReplicaQuarantined or a *RejectionError, and is already counted in
-// Counters.
+// arrived. Any error is ErrReplicaQuarantined or a *RejectionError, and has already been added to
+// Config.Counters.
 //
-// The snapshot may be older than this replica's term or log. Step then responds without using the
-// data.
+// An outdated snapshot is not an error. If its term is stale or this replica does not need it, Step
+// responds to the MsgSnap without using the data.
 func (c *raftPaperRPCAdapter) FromInstallSnapshot(from NodeID, req *raftv1.InstallSnapshotRequest) (*raftpb.Message, error) {
 	if c.quarantinedForLogLoss {
 		c.cfg.Counters.Refuse(ReasonReplicaQuarantined)
@@ -54,14 +54,15 @@ func (c *raftPaperRPCAdapter) NeedsSnapshot(m *raftpb.Message) bool {
 	return m.GetTerm() >= st.GetTerm() && m.GetSnapshot().GetMetadata().GetIndex() > st.GetCommit()
 }
 
-// ToInstallSnapshotResponse builds the RPC response for the snapshot message m from etcd/raft's
-// response resp. If resp is nil, it responds with term, this replica's current term. The caller
-// fills in the header.
+// ToInstallSnapshotResponse builds the RPC response to the snapshot message m. resp is etcd/raft's
+// response to m, or nil if there was none. In that case the RPC response carries only the term
+// argument, which is this replica's current term. The caller fills in the response header.
 func ToInstallSnapshotResponse(m, resp *raftpb.Message, term uint64) *raftv1.InstallSnapshotResponse {
 	if resp == nil {
 		return &raftv1.InstallSnapshotResponse{Term: term}
 	}
-	// etcd/raft responds to a stale leader with the current term, index 0 and Reject unset.
+	// Compare the terms to detect a stale leader. etcd/raft does not set Reject in that case. It
+	// only responds with the current term and index 0.
 	has := resp.GetTerm() == m.GetTerm() && resp.GetIndex() >= m.GetSnapshot().GetMetadata().GetIndex()
 	return &raftv1.InstallSnapshotResponse{Term: resp.GetTerm(), Success: has, MatchIndex: resp.GetIndex()}
 }

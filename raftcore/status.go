@@ -29,7 +29,7 @@ type Status struct {
 	Leader      ReplicaID // 0 if unknown
 	Role        Role
 	Commit      Index
-	Applied     Index // last index acknowledged as applied through StepLocal
+	Applied     Index // last index that the caller has reported as applied, by calling StepLocal
 	LastIndex   Index // last log index as of the latest Effects
 	Quarantined bool
 }
@@ -85,8 +85,9 @@ func (o *statusObserver) AppendProgress(all []Progress) []Progress {
 	return all
 }
 
-// recordContact records that the leader received a message from a member. On a non-leader it clears
-// the contact times of all members instead.
+// recordContact records the current tick as the time at which the leader last received a message
+// from a member. If this replica is not the leader, recordContact clears the recorded ticks of all
+// members instead.
 func (o *statusObserver) recordContact(from ReplicaID) {
 	if o.rawNode.BasicStatus().RaftState != raft.StateLeader {
 		clear(o.lastContactTick)
@@ -99,9 +100,10 @@ func (o *statusObserver) recordContact(from ReplicaID) {
 }
 
 // recentlyActive reports whether a message from r arrived within the last election timeout.
-// etcd/raft's RecentActive flag is not enough: CheckQuorum clears it for all members once per
-// election timeout, which would block leadership transfers and promotions until the next heartbeat
-// response.
+//
+// It does not use etcd/raft's RecentActive flag, because CheckQuorum clears that flag for all
+// members once per election timeout. Until the next heartbeat response, no member would then
+// qualify for a leadership transfer or a promotion to voter.
 func (o *statusObserver) recentlyActive(r ReplicaID) bool {
 	at, ok := o.lastContactTick[r]
 	return ok && o.tickCount-at < o.cfg.ElectionTicks
@@ -124,7 +126,7 @@ func (o *statusObserver) CountFsyncedVoters(i Index) int {
 
 // BestTransferTarget returns the best replica to transfer leadership to, or 0 if there is none.
 // Among the active, caught-up voters it picks the highest match index, then the lowest ID. It skips
-// a node if the optional function leaving returns true for it.
+// the replicas on each node n for which leaving(n) is true. leaving may be nil.
 func (o *statusObserver) BestTransferTarget(leaving func(NodeID) bool) ReplicaID {
 	if o.requireLeader() != nil {
 		return noReplica
@@ -137,8 +139,8 @@ func (o *statusObserver) BestTransferTarget(leaving func(NodeID) bool) ReplicaID
 	return now.bestLeaderTransferTarget(voters)
 }
 
-// singletonIfVoter returns a slice holding just r if r is in the incoming voter set, and nil
-// otherwise.
+// singletonIfVoter returns a slice holding just r if r is a voter in conf, and nil otherwise. In a
+// joint configuration, only the new (incoming) voters count.
 func singletonIfVoter(conf *raftpb.ConfState, r ReplicaID) []uint64 {
 	if !slices.Contains(conf.GetVoters(), uint64(r)) {
 		return nil

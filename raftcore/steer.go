@@ -9,31 +9,33 @@ import (
 
 // confChangeState tracks the membership changes that a Core has proposed and applied.
 type confChangeState struct {
-	// membershipTargetID is the highest TargetMembership.ID in any applied membership
-	// change.
+	// membershipTargetID identifies the newest desired membership that the Raft group has acted on.
+	// It is the highest TargetMembership.ID in any applied membership change.
 	membershipTargetID uint64
 	// pendingConfChangeIndex is the log index that must be applied before the next membership
-	// change is proposed. etcd/raft silently turns a change proposed sooner into an empty entry.
+	// change is proposed. If a change is proposed sooner, etcd/raft silently turns it into an empty
+	// entry.
 	//
-	// proposedSinceLastEffects is true if a change was proposed and Effects has not updated
-	// pendingConfChangeIndex yet.
+	// proposedSinceLastEffects is true if a change was proposed after the last call to
+	// Core.Effects. pendingConfChangeIndex does not cover that change until the next call.
 	pendingConfChangeIndex   Index
 	proposedSinceLastEffects bool
 	leaderTransferAttempts   int // leadership transfers attempted in this term
-	// lastIndexAtConfChange is the index at which the log ended when this replica last applied a
-	// membership change or became leader. When an entry after that index commits, a majority has
-	// learned that the change is committed (see IsChangeKnownToMajority).
+	// lastIndexAtConfChange is the last log index at the time when this replica last applied a
+	// membership change or became leader. The leader sends every later entry with a commit index
+	// that covers the change. So once a later entry commits, a majority knows of the commit (see
+	// IsChangeKnownToMajority).
 	//
-	// appliedSinceLastEffects is true if a change was applied and Core.Effects has not updated
-	// lastIndexAtConfChange yet.
+	// appliedSinceLastEffects is true if a change was applied after the last call to Core.Effects.
+	// lastIndexAtConfChange is then stale until the next call.
 	lastIndexAtConfChange   Index
 	appliedSinceLastEffects bool
 }
 
-// StepTowardTargetMembership takes at most one step towards the desired membership t. It proposes a
-// membership change, or sets TransferLeaderTo in the result to ask the caller to transfer
-// leadership first. Call it repeatedly while the replica is leader; a step that did not take effect
-// is retried.
+// StepTowardTargetMembership takes at most one step towards the desired membership t. A step
+// usually proposes a membership change. If the leader itself is being removed, the result may
+// instead set TransferLeaderTo, and the caller must transfer leadership. Call this method
+// repeatedly while the replica is leader. It retries a step that did not take effect.
 func (m *membershipChanger) StepTowardTargetMembership(t TargetMembership) (MembershipStep, error) {
 	if err := m.requireLeader(); err != nil {
 		return MembershipStep{}, err
@@ -55,20 +57,20 @@ func (m *membershipChanger) StepTowardTargetMembership(t TargetMembership) (Memb
 	return step, m.proposeChange(step.Change)
 }
 
-// IsChangeKnownToMajority reports whether a majority of the current members has durably learned
-// that the latest membership change is committed. A member learns this when it stores any entry
-// that the leader proposed after applying the change.
+// IsChangeKnownToMajority reports whether a majority of the current members durably knows that the
+// latest membership change is committed. A member knows this once it has stored any entry that the
+// leader proposed after applying the change.
 //
-// The caller must not delete removed replicas until this method returns true. If the leader fails,
-// the removed replicas may be the only ones that know of the commit and can pass it on to the
-// remaining members (see votes.go).
+// The caller must not delete removed replicas until this method returns true. Until then, the
+// removed replicas may be the only followers that know of the commit. If the leader fails, they
+// must pass that knowledge on in their vote messages (see votes.go).
 func (m *membershipChanger) IsChangeKnownToMajority() bool {
 	return m.requireLeader() == nil && !m.confChange.appliedSinceLastEffects && m.lastReportedLeadership.role == raft.StateLeader && m.observer.Status().Commit > m.confChange.lastIndexAtConfChange
 }
 
-// proposeEmptyEntryAfterChange proposes an empty entry, from which the followers learn that the
-// latest membership change is committed. It does nothing if the log already has an entry after
-// lastIndexAtConfChange.
+// proposeEmptyEntryAfterChange proposes an empty entry. Replicating that entry informs the
+// followers that the latest membership change is committed. The method does nothing if another
+// entry has been appended since the change was applied, because that entry has the same effect.
 func (m *membershipChanger) proposeEmptyEntryAfterChange() error {
 	if !m.confChange.appliedSinceLastEffects && m.lastIndexAsOfEffects > m.confChange.lastIndexAtConfChange {
 		return nil
@@ -100,10 +102,12 @@ func (m *membershipChanger) proposeChange(change *raftpb.ConfChangeV2) error {
 	return err
 }
 
-// updateConfChangeState records which entries must be applied or committed before the next step of
-// a membership change. It runs on every call to Core.Effects that returns work. A new leader must
-// apply all entries of earlier terms before it proposes a change, and each change must wait for the
-// previous change.
+// updateConfChangeState records which log indexes must be applied or committed before the next
+// membership change. It runs on every call to Core.Effects that returns work. It enforces two
+// rules:
+//
+//   - A new leader applies all entries of earlier terms before it proposes a membership change.
+//   - Each membership change waits for the previous one.
 func (m *membershipChanger) updateConfChangeState(leaderChanged bool) {
 	if leaderChanged {
 		m.confChange.leaderTransferAttempts = 0
@@ -117,8 +121,9 @@ func (m *membershipChanger) updateConfChangeState(leaderChanged bool) {
 	m.confChange.proposedSinceLastEffects, m.confChange.appliedSinceLastEffects = false, false
 }
 
-// MembershipTargetID returns the highest TargetMembership.ID in any applied membership
-// change. The caller must persist it along with ConfState and Members.
+// MembershipTargetID identifies the newest desired membership that the Raft group has acted on. It
+// is the highest TargetMembership.ID in any applied membership change. The caller must persist it
+// along with ConfState and Members.
 func (m *membershipChanger) MembershipTargetID() uint64 {
 	return m.confChange.membershipTargetID
 }

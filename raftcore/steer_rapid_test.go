@@ -26,7 +26,8 @@ type reconfigSim struct {
 	delayedMessages          []*raftpb.Message
 	nodesWithStaleMetadata   map[ReplicaID]bool   // nodes whose metadata is not advancing
 	leaderByTerm             map[uint64]ReplicaID // the leader of each term
-	appliedEntries           map[Index]string     // the entry applied at each index, on any replica
+	// The entry that was applied at each index; all replicas must agree on it.
+	appliedEntries           map[Index]string
 	lastVerifiedAppliedIndex map[ReplicaID]Index
 	reconfigsCompleted       int
 }
@@ -85,8 +86,8 @@ func (m *reconfigSim) pickRandomTargetMembership(t *rapid.T) {
 	m.tracef("target %d: %v and %v", want.ID, slices.Sorted(maps.Keys(want.Voters)), slices.Sorted(maps.Keys(want.Learners)))
 }
 
-// proposeNextMembershipChanges makes every leader take one step towards the target membership that
-// its own node knows, which may be stale.
+// proposeNextMembershipChanges makes every leader take one step towards its desired membership. A
+// leader uses the desired membership known to its own node, which may be stale.
 func (m *reconfigSim) proposeNextMembershipChanges() {
 	for _, id := range m.replicaIDs() {
 		c := m.core(id)
@@ -289,8 +290,8 @@ func (m *reconfigSim) stateMachineActions() map[string]func(*rapid.T) {
 	}
 }
 
-// healAndConverge stops all faults and requires the Raft group to reach the newest desired
-// membership within ticksMax ticks.
+// healAndConverge ends all injected faults. It fails the test if the Raft group does not then reach
+// the newest desired membership within ticksMax ticks.
 func (m *reconfigSim) healAndConverge() {
 	const ticksMax = 600
 	clear(m.isolatedReplicas)
@@ -349,8 +350,8 @@ func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 	first := TargetMembership{ID: 2, Voters: membersWithIDs([]uint64{1, 2, 4})}
 	m.changeMembershipTo(t, TargetMembership{ID: 3, Voters: membersWithIDs([]uint64{2, 3, 5})})
 	asked := 0
-	// Every replica must remember the ID of the newest target membership across a restart,
-	// including replica 5, which joined by snapshot.
+	// Every replica must still know the ID of the newest desired membership after a restart. That
+	// includes replica 5, which received the ID in a snapshot.
 	for _, r := range []ReplicaID{5, 3, 2} {
 		m.crashReplica(r)
 		m.startReplica(r)
@@ -358,7 +359,7 @@ func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.runUntilIdle()
-		for range 15 { // any other leader steps down after an election timeout
+		for range 15 { // wait out an election timeout, so that any deposed leader steps down
 			m.runOneTick(func() int { return -1 })
 		}
 		for _, id := range m.replicaIDs() {

@@ -60,8 +60,8 @@ func (h *stepFuzzer) setRandomPiggybackedCommit(s *raftMessageFields, st Status)
 	}
 }
 
-// fillRandomPayload adds entries, a snapshot or a context to m, occasionally to a message type that
-// must not have them.
+// fillRandomPayload adds entries, a snapshot or a context to m. Occasionally it adds one that m's
+// type does not allow.
 func (h *stepFuzzer) fillRandomPayload(m *raftpb.Message, st Status) {
 	odd := h.nextByte()
 	if m.GetType() == raftpb.MsgApp || odd == 1 {
@@ -95,8 +95,9 @@ func (h *stepFuzzer) fillRandomPayload(m *raftpb.Message, st Status) {
 	}
 }
 
-// randomIndexOrTerm returns one of three kinds of value: close to the replica's own indexes or
-// term, close to a validation limit, or below 16.
+// randomIndexOrTerm returns a random number to use as an index or a term. The number is close to
+// one of the replica's own indexes or its term, close to a limit that validation enforces, or below
+// 16.
 func (h *stepFuzzer) randomIndexOrTerm(st Status) uint64 {
 	last := uint64(st.LastIndex)
 	near := [...]uint64{0, 1, last, last, last - 1, last + 1, last + 2, uint64(st.Commit), uint64(st.Commit) + 1, uint64(st.Applied), st.Term}

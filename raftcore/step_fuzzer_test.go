@@ -20,15 +20,16 @@ type stepFuzzer struct {
 	t         testing.TB
 	net       *testNetwork
 	fuzzInput []byte
-	// appliedStateCheckpoints holds the past states of the state machine. A restart resumes from
-	// the latest checkpoint at or below the commit index on disk.
+	// appliedStateCheckpoints holds the applied index and membership after each round of applied
+	// entries. A restart resumes from the latest checkpoint at or below the commit index on disk.
 	appliedStateCheckpoints []appliedCheckpoint
-	// votesByTerm maps each term to the candidate that was granted the vote. It survives
-	// restarts.
+	// votesByTerm maps each term to the candidate for which the replica voted. The map survives
+	// restarts of the replica.
 	votesByTerm map[uint64]uint64
 	// sentMessages holds the messages that the replica has sent since the slice was last cleared.
 	sentMessages []*raftpb.Message
-	// These counters record how often the fuzz input triggered each kind of event.
+	// These counters record how often the fuzz input caused each kind of event, so that tests can
+	// check that all kinds occur.
 	messagesStepped, electionsWon, confChangesApplied, snapshotsInstalled, restartCount, rpcResponseCount int
 	rejectionCounts                                                                                       [reasonCount]int
 }
@@ -38,8 +39,9 @@ type appliedCheckpoint struct {
 	conf         *raftpb.ConfState
 }
 
-// initialLogs and initialConfs list the log positions and memberships that the fuzzed replica can
-// start with.
+// initialLogs and initialConfs list the states in which the fuzzed replica can start. An element of
+// initialLogs holds the position at which the log was truncated, and the current term. An element
+// of initialConfs is a membership.
 var (
 	initialLogs = []struct {
 		cut  Position
@@ -161,8 +163,8 @@ func (h *stepFuzzer) runUntilIdle() {
 	}
 }
 
-// restart crashes and restarts the replica, keeping only its synced log and the state applied from
-// it.
+// restart crashes and restarts the replica. The replica keeps its synced log. Its applied state
+// rolls back to the commit index in that log, or to an earlier index.
 func (h *stepFuzzer) restart() {
 	node := h.net.nodes[1]
 	h.net.crashReplica(1)
@@ -198,8 +200,9 @@ func (h *stepFuzzer) winElection() {
 	}
 }
 
-// processCoreEffects wraps testNetwork.processCoreEffects. It also installs snapshots, records
-// checkpoints and checks the Core's last index.
+// processCoreEffects handles the replica's pending work (one call to Core.Effects), as
+// testNetwork.processCoreEffects does. In addition, it installs snapshots and saves the applied
+// state for later restarts. It also checks that the Core and the log agree on the last index.
 func (h *stepFuzzer) processCoreEffects() bool {
 	node := h.net.nodes[1]
 	some := h.net.processCoreEffects(1)

@@ -9,8 +9,8 @@ import (
 )
 
 // caughtUpLagEntriesMax is the number of entries by which a member may lag the commit index and
-// still count as caught up. A healthy follower normally has fewer entries in flight. A member can
-// receive this many within a few heartbeats.
+// still count as caught up. The value allows for the entries that are normally in flight to a
+// healthy follower. It is still small enough for a member to close the gap within a few heartbeats.
 const caughtUpLagEntriesMax = 128
 
 // leaderTransferAttemptsMax limits the leadership transfers that a leader attempts in one term when
@@ -20,9 +20,10 @@ const leaderTransferAttemptsMax = 3
 // TargetMembership is the desired membership of a Raft group according to the cluster metadata. If
 // it has no voters, no membership change is requested.
 type TargetMembership struct {
-	// ID increases whenever the desired membership changes. Every membership change carries this
-	// ID. After applying a change, the Raft group ignores desired memberships with a lower ID. A
-	// leader with stale metadata therefore cannot undo a newer change.
+	// ID is the version number of the desired membership, and increases whenever that changes. Each
+	// membership change in the Raft log carries the ID that it works towards. Once the Raft group
+	// has applied such a change, it ignores desired memberships with a lower ID. A leader with
+	// stale metadata therefore cannot undo a newer change.
 	ID uint64
 	// Voters and Learners map the desired replicas to their nodes.
 	Voters, Learners map[ReplicaID]NodeID
@@ -33,12 +34,21 @@ type Wait uint8
 
 // The reasons why a membership change has to wait.
 const (
-	WaitNone                 Wait = iota // a step is possible, or the desired membership is reached
-	WaitForApply                         // an earlier change or the leader's first entry is not applied yet
-	WaitForLearnerCatchUp                // a learner is lagging or inactive
-	WaitForNewQuorum                     // too few of the new voters are active and caught up
-	WaitForNewerMetadata                 // the group has already acted on a newer desired membership
-	WaitForCommitPropagation             // the Raft group has already acted on a newer desired membership
+	// WaitNone means that the next step can be taken, or that the desired membership is reached.
+	WaitNone Wait = iota
+	// WaitForApply means that the leader has not yet applied the previous membership change, or the
+	// first entry of its term.
+	WaitForApply
+	// WaitForLearnerCatchUp means that a learner that is to be promoted is lagging or inactive.
+	WaitForLearnerCatchUp
+	// WaitForNewQuorum means that too few voters of the next membership are active and caught up.
+	WaitForNewQuorum
+	// WaitForNewerMetadata means that the leader's cluster metadata is stale. The Raft group has
+	// already acted on a newer desired membership.
+	WaitForNewerMetadata
+	// WaitForCommitPropagation means that a majority of the voters has yet to learn that the last
+	// membership change is committed.
+	WaitForCommitPropagation
 )
 
 var waitReasonDescriptions = [...]string{"", "an earlier membership change to be applied", "a learner to catch up", "a majority of the new voters to be reachable and caught up", "the leader to receive newer cluster metadata", "a majority of the voters to learn that the membership change is committed"}
@@ -57,32 +67,37 @@ type MembershipStep struct {
 	LaggingLearner   ReplicaID // the learner to wait for, if the reason is WaitForLearnerCatchUp
 }
 
-// LeaderView is the leader's view of its Raft group's membership and progress. NextMembershipStep
-// depends only on this view and on the desired membership, so a new leader continues where the
-// previous one stopped.
+// LeaderView is the leader's view of its Raft group's membership and replication progress.
+// NextMembershipStep needs nothing but this view and the desired membership. After a failover, the
+// new leader can therefore continue an unfinished membership change.
 type LeaderView struct {
 	SelfID      ReplicaID
 	ConfState   *raftpb.ConfState
 	Progress    []Progress // sorted by replica ID
 	CommitIndex Index
-	// MembershipTargetID is the highest TargetMembership.ID in any applied membership
-	// change.
+	// MembershipTargetID identifies the newest desired membership that the Raft group has acted on.
+	// It is the highest TargetMembership.ID in any applied membership change.
 	MembershipTargetID uint64
 	// LeaderTransferAttempts is the number of leadership transfers that this leader has attempted
 	// because it is being removed.
 	LeaderTransferAttempts int
 }
 
-// NextMembershipStep returns the next step towards the desired membership t. The phases are, in
-// order:
+// NextMembershipStep returns the next step towards the desired membership t. A Raft group reaches t
+// in these phases:
 //
-//   - Remove unwanted learners and add missing members as learners, one simple change each.
-//   - Promote caught-up learners and remove unwanted voters in one joint change.
-//   - Leave the joint configuration. Any leader does this first, regardless of t.
+//  1. Remove unwanted learners, and add missing members as learners. Each change affects one
+//     replica and needs no joint consensus.
+//  2. Enter a joint configuration that promotes the caught-up learners and removes the unwanted
+//     voters.
+//  3. Leave the joint configuration. A leader that finds itself in one always leaves it first,
+//     whatever t is.
 //
-// If the Raft group already has the members of t, a no-op change records t.ID. A voter is removed
-// only when its replacement has caught up. No change is proposed that the new voters could not
-// commit. An inactive learner delays only its own promotion.
+// If the Raft group already has the members of t, the step is a no-op change that writes t.ID to
+// the log.
+//
+// A voter is removed only when its replacement has caught up. No change is proposed that the new
+// voters could not commit. An inactive learner delays only its own promotion.
 func (s *LeaderView) NextMembershipStep(t TargetMembership) MembershipStep {
 	if isJoint(s.ConfState) {
 		return s.leaveJointConfigStep()
@@ -106,8 +121,9 @@ func (s *LeaderView) NextMembershipStep(t TargetMembership) MembershipStep {
 	return s.voterChangeStep(t)
 }
 
-// MatchesConfState reports whether conf has exactly the voters and learners of t. A match alone
-// does not complete the change to t: Core.MembershipTargetID must also equal t.ID.
+// MatchesConfState reports whether conf has exactly the voters and learners of t. A match does not
+// prove that the Raft group has finished moving to t. For that, Core.MembershipTargetID must also
+// equal t.ID.
 func (t *TargetMembership) MatchesConfState(conf *raftpb.ConfState) bool {
 	return !isJoint(conf) && hasSameReplicaIDs(conf.GetVoters(), t.Voters) && hasSameReplicaIDs(conf.GetLearners(), t.Learners)
 }
@@ -143,8 +159,9 @@ func (s *LeaderView) leaveJointConfigStep() MembershipStep {
 	if !slices.Contains(s.ConfState.GetVoters(), uint64(s.SelfID)) && s.LeaderTransferAttempts < leaderTransferAttemptsMax {
 		to := s.bestLeaderTransferTarget(s.ConfState.GetVoters())
 		if to == noReplica {
-			// No new voter has caught up to take over as leader. Without one, the change that
-			// leaves the joint configuration could not commit either.
+			// None of the remaining voters has caught up, so none can take over as leader. The
+			// leader cannot leave the joint configuration itself either, because that change needs
+			// those voters to commit.
 			return MembershipStep{WaitReason: WaitForNewQuorum}
 		}
 		return MembershipStep{TransferLeaderTo: to}
@@ -166,7 +183,9 @@ func (s *LeaderView) singleReplicaChangeStep(t TargetMembership, kind raftpb.Con
 func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 	next, waiting := s.splitVotersByReadiness(t)
 	for _, r := range waiting {
-		if s.isRecentlyActive(r) { // wait for r to catch up, so that a single change promotes all learners
+		if s.isRecentlyActive(r) {
+			// r is catching up; wait, so that one membership change can promote all learners
+			// together.
 			return MembershipStep{WaitReason: WaitForLearnerCatchUp, LaggingLearner: r}
 		}
 	}
@@ -208,8 +227,9 @@ func (s *LeaderView) noopConfChangeStep(t TargetMembership) MembershipStep {
 	return s.singleReplicaChangeStep(t, raftpb.ConfChangeUpdateNode, s.SelfID)
 }
 
-// splitVotersByReadiness divides the voters of t into two lists. next holds the current voters and
-// the learners that can be promoted now. waiting holds the learners that must catch up first.
+// splitVotersByReadiness divides the desired voters of t into two lists. The list next holds the
+// replicas that are already voters or can be promoted now. The list waiting holds the learners that
+// must catch up first.
 func (s *LeaderView) splitVotersByReadiness(t TargetMembership) (next []uint64, waiting []ReplicaID) {
 	for _, r := range slices.Sorted(maps.Keys(t.Voters)) {
 		if slices.Contains(s.ConfState.GetVoters(), uint64(r)) || s.isCaughtUp(r) {
@@ -222,12 +242,12 @@ func (s *LeaderView) splitVotersByReadiness(t TargetMembership) (next []uint64, 
 }
 
 // keepVotersAwaitingReplacement keeps old voters in the Raft group while their replacements are
-// still catching up. next is the planned voter set, and missing is the number of replacements that
-// are not ready.
+// still catching up. The argument next is the planned voter set, and missing is the number of
+// replacements that are not ready.
 //
-// It adds at most one old voter to next for each missing replacement. It prefers the leader, and
-// then caught-up voters. The number of voters therefore stays at or above the smaller of the
-// current and the desired number.
+// It returns next with at most one old voter added per missing replacement. It prefers the leader,
+// and then caught-up voters. The Raft group thus never has fewer voters than both its current and
+// its desired membership.
 func (s *LeaderView) keepVotersAwaitingReplacement(t TargetMembership, next []uint64, missing int) []uint64 {
 	missing = min(missing, min(len(s.ConfState.GetVoters()), len(t.Voters))-len(next))
 	if missing <= 0 {

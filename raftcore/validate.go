@@ -15,10 +15,11 @@ type messageValidator struct {
 	rpcAdapter           *raftPaperRPCAdapter
 }
 
-// validate returns the reason to reject m, or reasonNone (invariants 16 to 18 in
+// validate returns the reason to reject the peer message m, or reasonNone (invariants 16 to 18 in
 // docs/invariants.md). It checks the sender, then the fields, then consistency with the local log.
-// The last check can disable (quarantine) the replica permanently, so a message from an unknown
-// peer must not reach it.
+//
+// The sender comes first, because the log check can permanently disable (quarantine) the replica.
+// An unknown peer must not be able to trigger that.
 func (a *messageValidator) validate(from NodeID, m *raftpb.Message, st raft.BasicStatus) Reason {
 	if m == nil {
 		return ReasonNilMessageOrEntry
@@ -155,9 +156,9 @@ func validateEntries(m *raftpb.Message, bytesMax int) Reason {
 	return reasonNone
 }
 
-// isEntryWellFormed reports whether e has a known type. A membership change must also be decodable:
-// an undecodable change makes etcd/raft panic on the leader, and cannot be rejected once it is
-// committed.
+// isEntryWellFormed reports whether e has a known type and, if e is a membership change, whether it
+// can be decoded. An undecodable change must never enter the log. It makes etcd/raft panic on the
+// leader, and it is too late to reject it once it is committed.
 func isEntryWellFormed(e *raftpb.Entry) bool {
 	switch e.GetType() {
 	case raftpb.EntryNormal:
@@ -198,9 +199,9 @@ func validateSnapshotMeta(m *raftpb.Message) Reason {
 	return reasonNone
 }
 
-// validateAgainstState checks m against this replica's term, leader and log. A message from an
-// older term passes, because etcd/raft rejects or drops it based on the term alone. The sender is
-// compared with the known leader only if m is from the current term.
+// validateAgainstState checks the peer message m against this replica's term, leader and log. It
+// lets a message from an older term pass, because etcd/raft rejects or drops such a message anyway.
+// Only a message from the current term has its sender compared with the known leader.
 func (a *messageValidator) validateAgainstState(m *raftpb.Message, st raft.BasicStatus) Reason {
 	if at := piggybackedCommitPosition(m); isVoteMessage(m.GetType()) && at.Index > 0 && a.commitIndexPiggyback.conflictsWithApplied(at) {
 		return ReasonConflictsWithCommitted
@@ -233,9 +234,10 @@ func (a *messageValidator) validateAgainstState(m *raftpb.Message, st raft.Basic
 func (a *messageValidator) validateMessageFromLeader(m *raftpb.Message) Reason {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
-		// A leader never puts a commit index in a heartbeat that exceeds what this replica has
-		// fsynced and acknowledged. If the local log is shorter, the disk has lost data. Quarantine
-		// (permanently disable) the replica, because clamping the commit index would hide the loss.
+		// The commit index in a heartbeat never exceeds the last index that this replica has
+		// fsynced and acknowledged. So if the local log ends before that index, the disk has lost
+		// data. Quarantine (permanently disable) the replica. Merely lowering the commit index to
+		// the end of the log would hide the loss.
 		if Index(m.GetCommit()) > a.lastIndexAsOfEffects {
 			return ReasonReplicaQuarantined
 		}
@@ -243,8 +245,9 @@ func (a *messageValidator) validateMessageFromLeader(m *raftpb.Message) Reason {
 			return ReasonLogWritePending
 		}
 	case raftpb.MsgApp:
-		// Reject a MsgApp that contradicts the applied entries. Rejecting it here also keeps
-		// etcd/raft from scanning the whole log for the last entry that matches the leader's log.
+		// Reject a MsgApp that contradicts the applied entries: its previous entry is at or after
+		// the last applied index, but has a lower term. etcd/raft would scan the whole log for an
+		// entry that matches the sender's log.
 		if Index(m.GetIndex()) >= a.lastApplied.Index && m.GetLogTerm() < a.lastApplied.Term {
 			return ReasonConflictsWithCommitted
 		}

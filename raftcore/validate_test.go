@@ -41,7 +41,7 @@ func networkWithRole(t testing.TB, role Role) *testNetwork {
 	}
 	n := newNetworkWithLeader(t, 3, leader)
 	if role == Candidate || role == PreCandidate {
-		n.crashReplica(1) // a restart clears the leader and keeps the term
+		n.crashReplica(1) // after the restart, replica 1 keeps its term but knows no leader
 		n.startReplica(1)
 	}
 	return n
@@ -337,10 +337,10 @@ func TestOnlyLeaderHeartbeatQuarantinesReplica(t *testing.T) {
 	}
 }
 
-// If Step received a MsgApp after the last call to Effects, that message may have truncated the
-// log, so the last index is uncertain. Step must then reject a heartbeat whose commit index may be
-// beyond the log. The heartbeat must not reach etcd/raft, which could panic. Nor may it quarantine
-// the replica as if the log had lost entries.
+// Step must reject a heartbeat if it cannot yet determine whether the heartbeat's commit index is
+// within the log. That happens after a MsgApp that may have truncated the log, until the next call
+// to Effects. Such a heartbeat could make etcd/raft panic. It also must not quarantine (permanently
+// disable) the replica, because the log may have lost nothing.
 func TestHeartbeatRejectedUntilAppendStored(t *testing.T) {
 	n := networkWithRole(t, Follower)
 	c := n.core(1)

@@ -3,15 +3,17 @@ package raftcore
 import "fmt"
 
 // Version is the cluster version: one number that determines which features all nodes may use. The
-// metadata Raft group replicates it. It never decreases and never exceeds the version that every
-// node supports (metadata.State.Version). Once a Raft group has applied an entry of some version,
-// all of its replicas behave as that version specifies.
+// metadata Raft group replicates it (metadata.State.Version). It never decreases, and is raised
+// only to a version that every node supports.
+//
+// Raft entries carry the version to the other Raft groups. Once a Raft group has applied an entry
+// of some version, all of its replicas behave as that version specifies.
 type Version uint32
 
 // Cluster versions. Each release adds at most one version.
 const (
-	// Version2 stands for the builds that predate cluster versions. Their data directories have
-	// storage format 1.
+	// Version2 stands for the builds from before cluster versions were introduced. Those builds
+	// mark their data directories as storage format 1.
 	Version2 Version = 2
 	Version3 Version = 3
 	Version4 Version = 4
@@ -48,7 +50,7 @@ const (
 	// FeatureTopicSettings stores Kafka topic settings in the cluster metadata. An earlier build
 	// would drop the settings when it changed a topic's retention.
 	FeatureTopicSettings = Feature(Version4)
-	// FeatureTimeIndex indexes record timestamps.
+	// FeatureTimeIndex adds an index from record timestamps to offsets.
 	FeatureTimeIndex = Feature(Version4)
 	// FeatureDeleteRecords allows deleting all records before a given offset, like Kafka's
 	// DeleteRecords.
@@ -59,7 +61,8 @@ const (
 	FeatureNonzeroFirstOffset = Feature(Version4)
 	// FeatureGroupCoordinators adds the consumer group coordinators.
 	FeatureGroupCoordinators = Feature(Version4)
-	// FeatureReplaceCorruptReplica lets the controller replace a corrupt replica.
+	// FeatureReplaceCorruptReplica lets the cluster controller replace a corrupt replica with a new
+	// one.
 	FeatureReplaceCorruptReplica = Feature(Version4)
 	// FeatureJournal stores Raft log entries in the node's journal, a set of append-only files.
 	FeatureJournal = Feature(Version4)
@@ -75,7 +78,7 @@ const (
 
 	// FeatureColdJournalValues changes the layout of a write to the journal (the node's append-only
 	// log files). Entries that the node stores as a follower are rarely read ("cold"). Their data
-	// goes at the end of the write instead of in key order.
+	// moves to the end of the write, instead of being sorted by storage key with the other data.
 	FeatureColdJournalValues = Feature(Version7)
 
 	// FeatureClusterProducerIDs derives the first producer ID from the cluster's random ID, so that
@@ -94,14 +97,14 @@ const (
 	// feature changes no stored format, so a node that supports it sends the entries even before
 	// the cluster version is raised.
 	FeatureEntryRepair = Feature(Version8)
-	// FeatureSavedStartupSettings lets a node save, in its data directory, the settings that it was
-	// last started with.
+	// FeatureSavedStartupSettings lets a node save its most recent startup settings in its data
+	// directory.
 	FeatureSavedStartupSettings = Feature(Version8)
 	// FeatureAllTopicSettings allows the Kafka topic settings and values that an earlier build would
 	// reject or ignore, such as compression.type and the timestamp settings.
 	FeatureAllTopicSettings = Feature(Version8)
-	// FeatureLogAppendTime stores batches of the timestamp type LogAppendTime, which an earlier
-	// build would reject.
+	// FeatureLogAppendTime lets a partition store batches of the timestamp type LogAppendTime. An
+	// earlier build would reject such batches.
 	FeatureLogAppendTime = Feature(Version8)
 	// FeatureACLHostRanges allows ACLs that apply to a CIDR range of client addresses.
 	FeatureACLHostRanges = Feature(Version8)
@@ -110,10 +113,12 @@ const (
 	// FeatureCompaction adds log compaction by key. Offsets may then have gaps, and Raft entries
 	// that hold compacted records stay on disk after the Raft log is truncated.
 	FeatureCompaction = Feature(Version8)
-	// FeatureTransactions adds transactional IDs, transactional batches and their markers.
+	// FeatureTransactions adds Kafka transactions: transactional IDs, transactional batches, and
+	// commit and abort markers.
 	FeatureTransactions = Feature(Version8)
-	// FeatureRebalancing adds pinned partitions and the automatic moves that balance replicas and
-	// spread them over racks.
+	// FeatureRebalancing adds automatic replica moves that balance the nodes and spread replicas
+	// over racks. It also adds pinned partitions, which an operator has placed and which those
+	// moves skip.
 	FeatureRebalancing = Feature(Version8)
 	// FeatureFollowerFetch lets a leader redirect a Kafka consumer to a follower in the consumer's
 	// rack. An earlier build would reject the consumer's Fetch requests.
@@ -127,8 +132,8 @@ func (f Feature) Version() Version { return Version(f) }
 func (v Version) Has(f Feature) bool { return v >= f.Version() }
 
 // NewerVersionError means that data was written under a cluster version that this build does not
-// support. The data must not be skipped, because the replica would diverge from those that apply
-// it.
+// support. A replica must not skip such data, because it would diverge from the replicas that can
+// apply the data.
 type NewerVersionError struct {
 	Operation       string
 	RequiredVersion Version

@@ -69,11 +69,12 @@ func (b *commitIndexPiggybacker) conflictsWithApplied(at Position) bool {
 // handlePiggybackedCommit handles the commit index and term that the sender attached to the vote
 // message m. Call it after passing m to etcd/raft.
 //
-//   - If m is a vote request, the values are saved. They are used only if this replica rejects the
-//     request (see piggybackCommitOnVotes).
-//   - If m is a rejection of this replica's campaign, the values are used immediately. A pre-vote
-//     rejection is used whatever its term, because a lagging voter rejects with its own, older
-//     term. An entry that was committed in that older term is still committed.
+//   - If m is a vote request, it saves the index and term. The replica adopts them later, and only
+//     if it rejects the request (see piggybackCommitOnVotes).
+//   - If m rejects this replica's campaign, it tries to adopt them immediately.
+//
+// A pre-vote rejection counts even if it has an older term, as one from a lagging voter does. An
+// entry that was committed in an older term is still committed.
 func (b *commitIndexPiggybacker) handlePiggybackedCommit(m *raftpb.Message, roleBeforeStep raft.StateType) {
 	from := ReplicaID(m.GetFrom())
 	switch m.GetType() {
@@ -98,9 +99,11 @@ func (b *commitIndexPiggybacker) isVoter(r ReplicaID) bool {
 	return slices.Contains(b.confState.GetVoters(), uint64(r)) || slices.Contains(b.confState.GetVotersOutgoing(), uint64(r))
 }
 
-// piggybackCommitOnVotes adds this replica's last applied index and term to the outgoing vote
-// requests and vote rejections in e. For each rejection that goes to a member, it returns the
-// commit index and term from that member's vote request.
+// piggybackCommitOnVotes attaches this replica's last applied index and term to the outgoing vote
+// requests and vote rejections in e. The receivers thus learn that this entry is committed.
+//
+// It returns the committed positions that the rejected candidates sent in their own vote requests.
+// Candidates that are not members are left out.
 func (b *commitIndexPiggybacker) piggybackCommitOnVotes(e *Effects) (candidateCommits []Position) {
 	for _, all := range [][]*raftpb.Message{e.Messages, e.StorageAppend.GetResponses()} {
 		for _, m := range all {
@@ -123,10 +126,13 @@ func (b *commitIndexPiggybacker) piggybackCommitOnVotes(e *Effects) (candidateCo
 // membership change. Without such a change, advancing has no benefit and would abort a running
 // campaign.
 //
-// To advance, the replica passes etcd/raft an empty MsgApp from itself in its current term.
-// etcd/raft commits the entry if it matches, and leaves term, vote and log unchanged. etcd/raft
-// also records the sender as the leader, which ForgetLeader undoes immediately. A candidate becomes
-// a follower. That is required, because its votes were counted under an obsolete membership.
+// etcd/raft has no call that sets the commit index, so the replica sends itself an empty MsgApp in
+// its current term. That has these effects:
+//
+//   - etcd/raft commits the entry if it matches. Term, vote and log stay unchanged.
+//   - etcd/raft records the sender as the leader. ForgetLeader undoes that immediately.
+//   - A candidate becomes a follower. That is required, because its votes were counted under an
+//     obsolete membership.
 func (b *commitIndexPiggybacker) advanceCommitFromPeer(at Position) {
 	st := b.rawNode.BasicStatus()
 	if st.RaftState == raft.StateLeader || uint64(at.Index) <= st.GetCommit() || at.Index > b.lastIndexLowerBound {
@@ -157,7 +163,7 @@ func (b *commitIndexPiggybacker) hasConfChangeBetween(after, last Index) bool {
 	for after = max(after, b.confChangeScanIndex); after < last; after = b.confChangeScanIndex {
 		entries, err := b.cfg.Storage.Entries(uint64(after)+1, uint64(last)+1, b.cfg.AppendBytesMax)
 		if err != nil || len(entries) == 0 {
-			return false // the entries are unavailable; the next campaign retries
+			return false // the entries cannot be read now; a later vote message repeats the scan
 		}
 		for _, e := range entries {
 			if e.GetType() != raftpb.EntryNormal {

@@ -18,12 +18,12 @@ type failoverSim struct {
 	leaderCrashes int
 }
 
-// hasQuorumWithout reports whether a majority of voters stays up if the given replica crashes. The
-// majority must exist in the latest membership, and in the membership that each other running
-// replica has applied.
+// hasQuorumWithout reports whether a majority of voters would stay up if the given replica crashed.
+// It checks the latest membership, and also the membership that each other running replica has
+// applied.
 //
-// Deleted replicas count as up. If a replica was deleted too early, the crash therefore goes ahead,
-// and the test fails because no election can succeed.
+// Deleted replicas deliberately count as up, so that the test detects a premature deletion. The
+// test then goes ahead with the crash, and fails because no leader can be elected.
 func (b *failoverSim) hasQuorumWithout(crashed ReplicaID) bool {
 	enough := func(voters []uint64) bool {
 		up := 0

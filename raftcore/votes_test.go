@@ -123,7 +123,8 @@ func TestPiggybackedCommitRequiresMatchingEntry(t *testing.T) {
 			if hard := n.nodes[1].durableLog.hardState; hard.GetTerm() != st.Term || hard.GetVote() != st.Vote {
 				t.Errorf("on disk is %v, in force %+v", hard, st)
 			}
-			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit { // written, but not fsynced
+			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit {
+				// The commit index must be written to the log, but needs no fsync.
 				t.Errorf("written is %v, in force %+v", hard, st)
 			}
 		})
@@ -138,8 +139,8 @@ func didLearnCommitFromVote(c *Core) (learned bool) {
 	return learned
 }
 
-// A candidate ignores the commit index in a vote rejection unless the newly committed entries
-// include a membership change. Adopting the index would abort a campaign that may still succeed.
+// A candidate must ignore the commit index in a vote rejection if adopting that index would commit
+// no membership change. Adopting it would needlessly abort a campaign that may still succeed.
 func TestPiggybackedCommitRequiresConfChange(t *testing.T) {
 	n := newNetworkWithUncommittedChange(t, Follower)
 	n.nodes[1].durableLog.entries[1] = entryAt(3, 2)

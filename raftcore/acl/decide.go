@@ -44,9 +44,9 @@ func (r *Rules) Everywhere(caller Caller, op Operation, kind Kind) Decision {
 	return r.Decide(caller, op, Resource{kind, AnyName})
 }
 
-// Somewhere returns whether a caller may perform op on at least one resource of a kind, whether or
-// not that resource exists. That is the case if an allow ACL matches some name that no deny ACL
-// matches.
+// Somewhere decides whether a caller may perform op on at least one resource of the given type,
+// whether or not that resource exists. That is the case if some name matches an allow ACL and no
+// deny ACL.
 func (r *Rules) Somewhere(caller Caller, op Operation, kind Kind) Decision {
 	all := r.rulesForCaller(caller)
 	for _, rule := range all {
@@ -64,8 +64,9 @@ func (r *Rules) Somewhere(caller Caller, op Operation, kind Kind) Decision {
 	return Decision{}
 }
 
-// Overrides reports whether a single deny ACL blocks everything that the ACL allow would grant to
-// principal. It considers the deny ACLs of principal and of AnyPrincipal.
+// Overrides reports whether the given allow ACL would have no effect for principal, because a
+// single deny ACL blocks everything that it grants. Overrides considers the deny ACLs of principal
+// and of AnyPrincipal.
 func (r *Rules) Overrides(principal string, allow Rule) (overridden bool) {
 	for _, p := range []string{principal, AnyPrincipal} {
 		r.rulesOf(p).forEachRuleMatching(allow.Resource, func(deny Rule) bool {

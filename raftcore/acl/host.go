@@ -20,8 +20,10 @@ func (r HostRange) contains(host string) bool {
 }
 
 // ParseStoredRange parses the host of a stored ACL that was created as a CIDR range. It returns the
-// zero value if host is not a CIDR range. The set of accepted hosts must never change, because all
-// builds must get the same result when they apply a Raft entry that holds an ACL.
+// zero value if host is not a CIDR range.
+//
+// Never change which strings this function accepts. It runs when a Raft entry with an ACL is
+// applied, and all builds must apply that entry in the same way.
 func ParseStoredRange(host string) HostRange {
 	prefix, err := netip.ParsePrefix(host)
 	if err != nil {

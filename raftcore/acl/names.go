@@ -56,7 +56,7 @@ var kindNames = map[Kind]string{Topic: "topic", Group: "group", Cluster: "cluste
 // String returns the operation's command-line name, or "" if it is unknown.
 func (o Operation) String() string { return operationNames[o] }
 
-// String returns the kind's command-line name, or "" if it is unknown.
+// String returns the resource type's name on the command line, or "" if k is unknown.
 func (k Kind) String() string { return kindNames[k] }
 
 // ParseOperation looks up an operation by name. It ignores case, hyphens and underscores, because

@@ -68,8 +68,10 @@ type Rule struct {
 	Principal string // User:NAME, or AnyPrincipal
 	Host      string // the client's IP address, a CIDR range, or AnyHost
 	// HostRange is the parsed Host if the ACL was created as a CIDR range. If HostRange is not set,
-	// Host is compared as text. Earlier builds could store a CIDR range as text, where it matched
-	// no client, and such an ACL must not start to match after an upgrade.
+	// Host is compared with the client's address as text.
+	//
+	// Host alone cannot mark a range. Earlier builds accepted a CIDR range as plain text, which
+	// matched no client. Such an ACL must not start to match after an upgrade.
 	HostRange HostRange
 	Operation Operation
 	Pattern
@@ -95,7 +97,8 @@ func (r Rule) String() string {
 	return text
 }
 
-// appliesTo reports whether the ACL matches the caller's host and op, ignoring implied operations.
+// appliesTo reports whether the ACL matches both the caller's host and the operation op. It ignores
+// implied permissions: an ACL for Read does not match Describe here.
 func (r Rule) appliesTo(caller Caller, op Operation) bool {
 	return (r.Operation == op || r.Operation == All) && r.matchesHost(caller.Host)
 }

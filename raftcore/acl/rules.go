@@ -14,8 +14,8 @@ type Rules struct {
 // principalRules holds the ACLs of one principal, sorted by Rule.compare.
 type principalRules struct {
 	rules []Rule
-	// prefixLengthBitset is a bitset: bit n is set if some prefix pattern is n bytes long. A lookup
-	// tries only prefixes of those lengths.
+	// prefixLengthBitset speeds up the search for ACLs with a prefix pattern. Bit n is set if one
+	// of the ACLs has a prefix of n bytes. A lookup tries only those prefix lengths.
 	prefixLengthBitset [(NameBytesMax + 64) / 64]uint64
 }
 

@@ -20,7 +20,8 @@ type filteredBatch struct {
 	partition.StoredBatch
 	uncompressedBytes    int
 	firstTombstoneOffset raftcore.Offset // offset of the first kept tombstone, or partition.NoTombstone
-	removedTombstonesEnd raftcore.Offset // the offset after the last expired tombstone, or 0
+	// Offset after the last tombstone that was removed because it expired, or 0.
+	removedTombstonesEnd raftcore.Offset
 	removedRecordCount   int
 }
 
@@ -28,9 +29,9 @@ type filteredBatch struct {
 // aborted batches do not.
 func hasUserRecords(b *partition.StoredBatch) bool { return !b.Info.Control && !b.IsAborted }
 
-// apply returns b without the records that compaction removes. If b loses no record, it is not
-// re-encoded. A batch of a committed transaction becomes non-transactional, because compaction
-// removes the transaction's commit marker.
+// apply returns the batch b without the records that compaction removes. If b loses no record, its
+// records are not re-encoded. apply also clears the transactional flag of a committed transaction's
+// batch, because compaction removes that transaction's commit marker.
 func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 	if !hasUserRecords(b) {
 		return filteredBatch{}, nil

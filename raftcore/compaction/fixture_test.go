@@ -104,8 +104,8 @@ func (f *fixture) appendBatches(batches ...[]byte) {
 	}
 }
 
-// appendKeyValues appends one batch. Its arguments are alternating keys and values, and "-" stands
-// for a null key or value.
+// appendKeyValues appends one batch to the partition. The arguments alternate between keys and
+// values, as in "k1", "v1", "k2", "v2". A "-" stands for a null key or value.
 func (f *fixture) appendKeyValues(keysAndValues ...string) {
 	f.t.Helper()
 	nullable := func(s string) []byte {
@@ -134,8 +134,8 @@ func (f *fixture) startPass(p Policy) (pass *Pass) {
 	return pass
 }
 
-// step runs one step of a compaction pass and applies the step's commands. Before each command it
-// calls the function meanwhile.
+// step runs one step of a compaction pass and applies the resulting commands. It calls meanwhile()
+// before each command, so that a test can change the partition in between.
 func (f *fixture) step(pass *Pass, meanwhile func()) {
 	f.t.Helper()
 	var step StepResult

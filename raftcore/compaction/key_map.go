@@ -17,7 +17,8 @@ import (
 type keyMapSlot struct {
 	hashHigh uint64
 	hashLow  uint32
-	// relativeOffset is the offset minus keyMap.originOffset. It is 0 in an empty slot.
+	// relativeOffset is the key's latest offset minus keyMap.originOffset. It is 0 in an empty
+	// slot.
 	relativeOffset uint32
 }
 
@@ -30,20 +31,22 @@ const (
 	keyMapLoadPercentMax = 80
 )
 
-// keyMap maps keys to their latest offsets in a fixed amount of memory. It is a hash table with
-// linear probing.
+// keyMap maps record keys to their latest offsets in a fixed amount of memory. It is a hash table
+// with linear probing.
 //
-// The hash seeds are random, so that clients cannot construct collisions. They affect only the
-// positions in the table, and not the results.
+// The hash seeds are random, so that clients cannot construct collisions. Compaction is still
+// deterministic, because the seeds affect only the positions of keys in the table.
 type keyMap struct {
 	slots             []keyMapSlot
 	keyCount, keysMax int
-	originOffset      raftcore.Offset // one less than the first offset that was added
+	// Offset that stored offsets are relative to: one less than the first offset added.
+	originOffset      raftcore.Offset
 	highSeed, lowSeed maphash.Seed
-	// supersededBitset is a bitset for the first 8*len(supersededBitset) offsets from originOffset.
-	// Bit i is set if the record at offset originOffset+i has a later record with the same key. A
-	// scan in offset order reads the bitset sequentially, whereas a lookup in slots would cost a
-	// cache miss per record.
+	// supersededBitset marks the records that have a later record with the same key. Bit i stands
+	// for offset originOffset+i. Offsets beyond the bitset are looked up in slots instead.
+	//
+	// The bitset is an optimization. Compaction visits records in offset order and so reads the
+	// bitset sequentially, whereas each lookup in slots costs a cache miss.
 	supersededBitset []uint8
 	// prefetchSink receives the sum of the prefetch loads in putAll, so that the compiler cannot
 	// optimize them away.
@@ -87,8 +90,8 @@ func (m *keyMap) find(k hashedKey) *keyMapSlot {
 }
 
 // putAll adds keys in order, and returns how many it added. It stops when the map is full, or when
-// an offset is too far from m.origin to fit in 32 bits. Each offset must be higher than all earlier
-// offsets.
+// an offset is too far from m.originOffset to fit in 32 bits. Each offset must be higher than all
+// earlier offsets.
 func (m *keyMap) putAll(keys []hashedKey) int {
 	// Prefetch the slots of all keys. The loads do not depend on each other, so the CPU overlaps
 	// their cache misses.

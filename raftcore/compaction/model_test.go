@@ -163,9 +163,12 @@ func (m *model) checkTimestampSearch(s *Source, served []storedRecord) {
 	compare(latest, got, ok, err)
 }
 
-// checkEpochEnd checks the end offset of a random leader epoch (Raft term). All records of that
-// term or earlier must be before the end offset, or a consumer would detect log truncation. No
-// served record of a later term may be before it.
+// checkEpochEnd checks the end offset that the partition reports for a random leader epoch (Raft
+// term):
+//
+//   - Every record of that term or an earlier term must be before the end offset. Otherwise a
+//     consumer would conclude that the log was truncated.
+//   - No record of a later term that the partition still serves may be before the end offset.
 func (m *model) checkEpochEnd(s *Source, served []storedRecord) {
 	term := 1 + m.rng.Uint64N(m.term)
 	_, end, err := partition.LeaderEpochEndOffset(s.view, testPrefix, s.entries, term)

@@ -15,21 +15,21 @@ type Limits struct {
 	// 128 MiB, which holds 6.3 million keys.
 	KeyMapBytes int
 	// PackBytes limits the uncompressed size of a pack (a Raft entry of compacted records). A pack
-	// with only one batch may be larger. The default is 1 MiB.
+	// may exceed the limit if it holds a single batch. The default is 1 MiB.
 	PackBytes int
 }
 
-// KeyMapBytesMax is the default of Limits.KeyMapBytes.
+// KeyMapBytesMax is the default memory limit of a compaction pass's key map (Limits.KeyMapBytes).
 const KeyMapBytesMax = 128 << 20
 
 const (
 	packBytesDefault = 1 << 20
-	// packsReadPerStepMax limits how much one step of a compaction pass reads, as a multiple of
-	// Limits.PackBytes. The limit matters when so few records survive that the step's output stays
-	// small.
+	// packsReadPerStepMax limits how many bytes one step of a compaction pass reads, as a multiple
+	// of Limits.PackBytes. Limiting only a step's output would not be enough, because the output
+	// stays small when few records survive.
 	packsReadPerStepMax = 16
-	// keysPerPut is how many keys one call to keyMap.putAll adds. That many hash table slots fit in
-	// the L1 cache.
+	// keysPerPut is how many keys a compaction pass hands to keyMap.putAll in one call. putAll
+	// prefetches one hash table slot per key, and this many slots fit in the L1 cache.
 	keysPerPut = 128
 )
 
@@ -47,8 +47,9 @@ const (
 // returns commands, propose them in order, wait until their results are readable from storage, and
 // then call Advance.
 type Pass struct {
-	// progress is the position of the pass, assuming that all commands of the latest step are
-	// accepted. If the partition refuses command i, the pass resumes from progressIfRefused[i].
+	// progress is the position of the compaction pass, assuming that the partition accepts all
+	// commands from the latest call to Step. If the partition refuses the i-th command, the pass
+	// resumes from progressIfRefused[i].
 	progress
 	progressIfRefused  []progress
 	hasAcceptedCommand bool
@@ -56,22 +57,25 @@ type Pass struct {
 	limits        Limits
 	filter        recordFilter
 	dirtyRangeEnd raftcore.Offset // end of the range to compact; lowered if the key map fills up
-	// oldPacksEnd is the end offset of the packs (Raft entries of compacted records) that earlier
-	// passes wrote. This pass wrote the packs after it, so they need no more filtering.
+	// oldPacksEnd is the offset at which the output of earlier compaction passes ends. That output
+	// is stored in packs (Raft entries of compacted records). Packs after this offset come from the
+	// current pass and need no more filtering.
 	oldPacksEnd       raftcore.Offset
 	proposedEndOffset raftcore.Offset // end offset of the range that the latest command replaces
 
-	// leftoverBatches holds batches that were read but did not fit in the previous pack (a Raft
-	// entry of compacted records). They start at proposedEndOffset.
+	// leftoverBatches holds batches that the pass has read but that did not fit in the pack (a Raft
+	// entry of compacted records) that it built last. They start at proposedEndOffset.
 	leftoverBatches []partition.StoredBatch
 }
 
 type progress struct {
 	phase passPhase
-	// Partition's count of applied compaction commands, after this pass's latest one.
+	// revision is the number of compaction commands that the partition will have applied after the
+	// latest command of this pass.
 	revision uint64
-	// cursor is the next offset to add to the key map. In the phaseRewritePacks phase, it is the
-	// end offset of the last pack (a Raft entry of compacted records) that was checked.
+	// cursor is the offset at which the current phase continues. In phaseMapKeys, it is the next
+	// record whose key goes into the key map. In phaseRewritePacks, it is the end of the last pack
+	// (a Raft entry of compacted records) that was checked.
 	cursor raftcore.Offset
 }
 
@@ -102,9 +106,11 @@ func NewPass(s *Source, plan Plan, l Limits) *Pass {
 // Finished reports whether the last command of the pass was accepted.
 func (p *Pass) Finished() bool { return p.phase == phaseFinished }
 
-// Advance records how many commands of the latest step the partition accepted. The accepted
-// commands are always a prefix, because each command requires the partition revision that the
-// previous command produces. The next step redoes the work of the refused commands.
+// Advance records how many commands from the latest call to Step the partition accepted. The next
+// Step redoes the work of the refused commands.
+//
+// A count is enough, because once a command is refused, so are all later ones. Each command is
+// valid only for the partition state that the previous command produces.
 func (p *Pass) Advance(accepted int) {
 	if accepted < len(p.progressIfRefused) {
 		p.progress = p.progressIfRefused[accepted]
@@ -118,14 +124,17 @@ func (p *Pass) Step(current *Source, commandsMax int) (step StepResult, err erro
 	if current.Revision != p.revision {
 		return StepResult{}, ErrInterrupted
 	}
-	// Until one command of this pass is accepted, return only one at a time. The Raft log may still
-	// hold a compaction command from an earlier leader. If that command is applied, it causes this
-	// pass's first command to be refused, but it also advances the revision to the value that the
-	// second command expects. The second command would then be accepted without the first.
+	// Return one command at a time until the partition has accepted a command of this pass.
+	//
+	// Each command names the partition revision (the count of applied compaction commands) that it
+	// expects. Suppose that this pass proposed two commands, for revisions r and r+1, while an
+	// earlier leader's command was still in the Raft log. That older command would raise the
+	// revision to r+1. The first new command would be refused, and the second wrongly accepted.
 	if !p.hasAcceptedCommand {
 		commandsMax = 1
 	}
-	s := *current // a copy, updated to assume that each command built below is accepted
+	// A working copy; the loop below updates it as if each new command were already accepted.
+	s := *current
 	for p.phase != phaseFinished && len(step.Commands) < commandsMax && step.BytesRead < p.readBytesMax() {
 		var c commandBuilder
 		err := p.buildCommand(&s, &c)
@@ -181,14 +190,15 @@ func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
 	return err
 }
 
-// mapKeys adds the keys of the next batches to the key map. If the map fills up, mapKeys lowers
-// p.limit to the offset of the first record that did not fit. That offset may be in the middle of a
-// batch.
+// mapKeys reads the next batches and records the latest offset of each key in the key map. If the
+// map fills up, mapKeys lowers p.dirtyRangeEnd to the offset of the first record that did not fit.
+// That offset may be in the middle of a batch.
 func (p *Pass) mapKeys(s *Source, c *commandBuilder) error {
 	batches, err := partition.ReadStoredBatches(s.view, s.keyPrefix, s.entries, p.cursor, p.limits.PackBytes)
 	if err == nil && len(batches) == 0 {
-		// No batch is left to map. The remaining offsets held only transaction markers and aborted
-		// batches, which an earlier pass has removed.
+		// No batch is left to read, so skip to the end of the range. The remaining offsets held
+		// only transaction markers and aborted batches, which an earlier compaction pass has
+		// removed.
 		p.cursor = p.dirtyRangeEnd
 	}
 	for i := 0; i < len(batches) && p.cursor < p.dirtyRangeEnd && err == nil; i++ {
@@ -252,9 +262,9 @@ func (p *Pass) packOldestBatches(s *Source, c *commandBuilder) (err error) {
 	return nil
 }
 
-// rewritePacks checks the next pack (a Raft entry of compacted records) that an earlier compaction
-// pass wrote. If the pack loses a record or is small, rewritePacks builds a new pack that replaces
-// it and as many of the following packs as fit.
+// rewritePacks compacts the next pack (a Raft entry of compacted records) that an earlier
+// compaction pass wrote. It rewrites the pack only if the pack loses a record or is small. The new
+// pack also absorbs as many of the following packs as fit.
 func (p *Pass) rewritePacks(s *Source, c *commandBuilder) error {
 	r, packBytes := &c.replacement, int64(p.limits.PackBytes)
 	pack, found, err := p.nextOldPack(s, p.cursor, p.mayLoseRecords)
@@ -285,16 +295,20 @@ func (p *Pass) rewritePacks(s *Source, c *commandBuilder) error {
 	return nil
 }
 
-// mayLoseRecords reports whether this pass could remove records from pack (a Raft entry of
-// compacted records), and must therefore read it. If the key map is empty, only a pack with an
-// expired tombstone qualifies.
+// mayLoseRecords reports whether this compaction pass might remove records from a pack (a Raft
+// entry of compacted records), and must therefore read the pack. Any key in the key map might
+// supersede one of its records. If the key map is empty, only an expired tombstone can be removed.
 func (p *Pass) mayLoseRecords(pack *partition.Pack) bool {
 	return p.filter.keys.keyCount > 0 || pack.FirstTombstone < p.filter.expiredTombstonesEnd
 }
 
-// nextOldPack returns the first pack (a Raft entry of compacted records) that ends after the given
-// offset and satisfies matches. It returns false if there is no such pack, if the current pass
-// wrote it, or if it starts at or after p.limit.
+// nextOldPack finds the next pack (a Raft entry of compacted records) that this compaction pass
+// must check. It looks for the first pack that ends after the given offset and for which matches
+// returns true. It returns false if:
+//
+//   - There is no such pack.
+//   - This pass wrote the pack itself.
+//   - The pack starts at or after p.dirtyRangeEnd.
 func (p *Pass) nextOldPack(s *Source, from raftcore.Offset, matches func(*partition.Pack) bool) (partition.Pack, bool, error) {
 	pack, found, err := partition.FindPack(s.view, s.keyPrefix, from, matches)
 	return pack, found && pack.EndOffset <= p.oldPacksEnd && pack.BaseOffset < p.dirtyRangeEnd, err
@@ -307,11 +321,11 @@ type commandBuilder struct {
 	replacement partition.Replacement
 	command     Command
 	bytesRead   int64
-	mustPropose bool // the command has work to record, so it must be proposed
+	mustPropose bool // the command changes the partition, so it must be proposed
 }
 
-// add adds the batch kept to the command. kept is what remains of the batch original after
-// filtering.
+// add appends the surviving records of one batch to the command, and updates the statistics. The
+// arguments are the batch before filtering (original) and after filtering (kept).
 func (c *commandBuilder) add(original *partition.StoredBatch, kept *filteredBatch) {
 	c.bytesRead += int64(len(original.Data))
 	c.command.RecordsRemoved += kept.removedRecordCount

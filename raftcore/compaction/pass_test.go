@@ -91,9 +91,10 @@ func TestPassStopsAfterConcurrentPass(t *testing.T) {
 	})
 }
 
-// A compaction command of an earlier leader is applied after the new leader has computed its first
-// commands. The two leaders split the records into packs (Raft entries of compacted records) at
-// different offsets. None of the new leader's commands may therefore take effect.
+// If an earlier leader's compaction command is applied after a new leader has computed its first
+// commands, none of the new commands may take effect. In this test, the two leaders split the
+// records into packs (Raft entries of compacted records) at different offsets, so their commands
+// must not be mixed.
 func TestPassCommandsRefusedAfterStaleCommand(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
@@ -143,13 +144,15 @@ func TestPlanHonorsHeadDirtyRatioAndMaxLag(t *testing.T) {
 	expectDue(1499, false)
 	expectDue(1, true)
 	f.compact(p)
-	f.appendKeyValues("a", "2") // less than half of the partition's bytes are now uncompacted
+	// The uncompacted bytes stay below DirtyRatioMin, so only MaxLagMillis makes a pass due.
+	f.appendKeyValues("a", "2")
 	expectDue(9999, false)
 	expectDue(1, true)
 }
 
-// A compaction pass removes an aborted batch and its marker from the end of the log, and is then
-// abandoned. The next pass finds no batch at those offsets, and must still finish.
+// A compaction pass must finish even if no batch is left at the end of its range. To set this up,
+// an earlier pass removes an aborted batch and its abort marker from the end of the log, and is
+// then abandoned.
 func TestPassFinishesAfterRemovedTransaction(t *testing.T) {
 	t.Parallel()
 	f, p := newFixture(t, Limits{}), &modelProducer{transactionCount: 1}

@@ -7,7 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// Plan describes the next compaction pass over a partition.
+// Plan describes the next compaction pass over a partition: whether one is due, and which offsets
+// it covers.
 type Plan struct {
 	Due bool
 	// Overdue is true if an uncompacted record is older than max.compaction.lag.ms, or if a
@@ -15,8 +16,9 @@ type Plan struct {
 	Overdue bool
 	// DirtyRatio is the fraction of the compactable bytes that has not been compacted yet.
 	DirtyRatio float64
-	// Limit is the offset at which the range to compact ends. If the pass only removes tombstones,
-	// Limit is at most CleanEnd, the end of the range that is already compacted.
+	// Limit is the offset up to which the compaction pass compacts new records. If the pass only
+	// removes expired tombstones, Limit does not exceed the end of the already compacted range
+	// (Source.CleanEnd).
 	Limit raftcore.Offset
 	// ExpiredEnd is the offset before which all tombstones have expired.
 	ExpiredEnd raftcore.Offset
@@ -45,9 +47,10 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 	if err != nil || !isDirty {
 		return err
 	}
-	// The head (the newest records, which are not compacted) advances with every append, so a few
-	// more records become compactable all the time. Wait until half a head's worth of them has
-	// accumulated. Otherwise a partition with few keys would always be due.
+	// Delay compaction until enough records have accumulated. The newest records (the head) are
+	// exempt from compaction, and under steady appends a few of them lose that exemption all the
+	// time. Without a delay, a partition with few keys would always be due for compaction. So wait
+	// until the compactable records span half of HeadMillis or, below, fill half of HeadBytes.
 	accumulated := plan.hasPassed(addMillis(addMillis(oldestMillis, max(p.MinLagMillis, p.HeadMillis)), p.HeadMillis/2), nowMillis)
 	overdue := plan.hasPassed(addMillis(oldestMillis, p.MaxLagMillis), nowMillis)
 	if plan.Limit, err = p.cleanableEnd(s, nowMillis); err != nil || plan.Limit <= s.DirtyStart() {
@@ -55,8 +58,9 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 	}
 	bytes, err := partition.UncompactedBytesBefore(s.view, s.keyPrefix, plan.Limit)
 	plan.DirtyRatio = float64(bytes) / float64(max(1, bytes+s.PackBytes))
-	// True if an earlier pass moved records into packs (Raft entries of compacted records) but did
-	// not finish compacting them, because it was abandoned or its key map filled up.
+	// unfinished is true if an earlier compaction pass stopped before it had fully compacted the
+	// records that it moved into packs (Raft entries of compacted records). That happens when a
+	// pass is abandoned or its key map fills up.
 	unfinished := s.PackedEnd > s.DirtyStart()
 	plan.Overdue = overdue
 	plan.Due = overdue || unfinished || plan.DirtyRatio >= p.DirtyRatioMin && (accumulated || bytes >= p.HeadBytes/2)
@@ -99,8 +103,8 @@ func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
 	return err
 }
 
-// hasPassed reports whether a deadline has passed. If it has not, hasPassed lowers
-// p.RecheckAtMillis to at most the deadline.
+// hasPassed reports whether a deadline has passed. If it has not, hasPassed also makes sure that
+// p.RecheckAtMillis is no later than the deadline.
 func (p *Plan) hasPassed(deadlineMillis, nowMillis int64) bool {
 	if deadlineMillis > nowMillis {
 		p.RecheckAtMillis = min(p.RecheckAtMillis, deadlineMillis)

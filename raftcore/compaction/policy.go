@@ -24,8 +24,8 @@ const (
 	dirtyRatioMinDefault         = 0.5
 )
 
-// The newest records of a partition, called its head, are not compacted, so that a consumer that
-// keeps up sees every update. The head corresponds to Kafka's active segment.
+// Upper limits on the age and size of a partition's head. The head is the newest records, like
+// Kafka's active segment. It is not compacted, so that a consumer that keeps up sees every update.
 const (
 	headMillisMax = 10 * 60 * 1000
 	headBytesMax  = 64 << 20
@@ -37,9 +37,9 @@ type Policy struct {
 	// DeleteRetentionMillis is how long a tombstone is kept after a compaction pass first processed
 	// it (delete.retention.ms).
 	DeleteRetentionMillis int64
-	// UndeletedMillis is the Unix time at which the topic's deletion was last undone, or 0. The
-	// retention period of tombstones restarts at that time, because consumers could not read them
-	// while the topic was deleted.
+	// UndeletedMillis is the Unix time at which the topic was last restored after being deleted, or
+	// 0 if it never was. The retention period of tombstones restarts at that time, because
+	// consumers could not read them while the topic was deleted.
 	UndeletedMillis int64
 	// MinLagMillis is min.compaction.lag.ms. A younger record is not removed, and does not cause
 	// the removal of an earlier record with the same key.
@@ -63,9 +63,9 @@ func PolicyOf(c *metav1.TopicConfig) Policy {
 		Enabled: true, DeleteRetentionMillis: intSetting(c, SettingDeleteRetentionMs, deleteRetentionMillisDefault), MinLagMillis: intSetting(c, SettingMinLagMs, 0),
 		MaxLagMillis: intSetting(c, SettingMaxLagMs, math.MaxInt64), DirtyRatioMin: dirtyRatioMinDefault, HeadBytes: min(intSetting(c, SettingSegmentBytes, headBytesMax), headBytesMax),
 	}
-	// Records younger than HeadMillis may be left uncompacted. Keep HeadMillis at most half of
-	// MaxLagMillis. If the two were equal, those records would be overdue right after each pass,
-	// and a busy partition would be compacted continuously.
+	// Keep HeadMillis at most half of MaxLagMillis. A compaction pass may skip records younger than
+	// HeadMillis, and a record older than MaxLagMillis forces a new pass. If the two were equal,
+	// each pass would force the next, and a busy partition would be compacted continuously.
 	p.HeadMillis = min(intSetting(c, SettingSegmentMs, headMillisMax), p.MaxLagMillis/2, headMillisMax)
 	value, _ := metadata.LookupSetting(c, SettingMinDirtyRatio)
 	if ratio, err := strconv.ParseFloat(value, 64); err == nil && ratio >= 0 {

@@ -6,8 +6,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Source gives compaction read access to one partition, through one consistent view of the store.
-// It is valid while the view is open.
+// Source gives compaction read access to one partition. It reads from one consistent view of the
+// node's storage, and is valid while that view is open.
 type Source struct {
 	partition.Summary
 	view         store.View
@@ -16,7 +16,8 @@ type Source struct {
 	appliedIndex raftcore.Index
 }
 
-// OpenSource returns a Source that reads the partition of Raft group g from the store view v.
+// OpenSource returns a Source that reads the partition with Raft group ID g. v is a read view of
+// the node's storage.
 func OpenSource(v store.View, g raftcore.GroupID) (*Source, error) {
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil {
