@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	snapshotRate = "32MiB" // snapshot transfer limit per second
+	snapshotRate = "32MiB" // the most snapshot data that a node sends per second
 	// fastElectionTimeout is short to speed up log truncation: nodes enforce retention once every
 	// ten election timeouts.
 	fastElectionTimeout = "500ms"
@@ -18,8 +18,9 @@ const (
 // followerOutageConfig sets how much data is appended while a follower is down, and how many faults
 // are injected into the snapshot that it then receives.
 type followerOutageConfig struct {
-	retentionBytes int // --retention-bytes, and so the size of the snapshot
-	// Records to append while the follower is down; their total size exceeds retentionBytes.
+	retentionBytes int // the topic's retention limit, which determines the snapshot's size
+	// linesToAppend is the number of records, one per line, to append while the follower is down.
+	// Their total size exceeds retentionBytes.
 	linesToAppend         int
 	disconnects, bitFlips int
 }
@@ -38,9 +39,10 @@ type laggingFollower struct {
 	followerOutageConfig
 }
 
-// runSnapshotScenario keeps a follower down until the log that it needs is truncated, so that it
-// catches up through InstallSnapshot. This runs three times: without faults, with connections cut
-// during the snapshot transfer, and with bits flipped in the transfer.
+// runSnapshotScenario keeps a follower down until the leader has truncated the log entries that the
+// follower lacks. The follower must then catch up from a Raft snapshot. This runs three times:
+// without faults, with connections cut during the snapshot transfer, and with bits flipped in the
+// transfer.
 func runSnapshotScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	c, err := st.newCluster(3, 0, "--election-timeout", fastElectionTimeout, "--snapshot-rate", snapshotRate)
 	if err != nil {
@@ -128,8 +130,8 @@ func (b *laggingFollower) runOutage(ctx context.Context, cuts, flips int) (strin
 		cutsDone, flipsDone, resumed, refused, after.chunksSent-before.chunksSent, installed, formatSeconds(took), read), nil
 }
 
-// killUntilLogTruncated kills node 3 and appends until the entries that it needs next are
-// truncated.
+// killUntilLogTruncated kills the follower (laggingNode), and appends records until the leader has
+// truncated the log entries that the follower needs next.
 func (b *laggingFollower) killUntilLogTruncated(ctx context.Context) error {
 	c := b.cluster
 	if _, err := c.Kill(laggingNode); err != nil {

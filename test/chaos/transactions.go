@@ -26,7 +26,8 @@ const (
 	// recovery from each fault takes less time.
 	bankElectionTimeout = 300 * time.Millisecond
 	pauseDurationMax    = 4 * bankElectionTimeout
-	// faultsPerKillAll means that one fault in this many kills all nodes.
+	// faultsPerKillAll is the interval, counted in injected faults, at which all nodes are killed
+	// together. The remaining faults affect one node each.
 	faultsPerKillAll = 20
 	// commitsBetweenFaults is how many commits must succeed after a fault before the next one.
 	commitsBetweenFaults = 20
@@ -80,7 +81,7 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	cancelOnError(cancel, err)
 	b.stopProducing.Store(true)
 	producing.Wait()
-	startReader() // Start one more reader, which reads the whole topic from the final leaders.
+	startReader() // Start one more reader after the last fault. It reads the topic from the start.
 	cancelOnError(cancel, b.checkFinalState(ctx))
 	if err := errors.Join(context.Cause(ctx), c.UnexpectedExitError()); err != nil {
 		return "", err
@@ -139,7 +140,8 @@ func (c *cluster) pause(ctx context.Context, node int, d time.Duration) error {
 	return errors.Join(syscall.Kill(pid, syscall.SIGSTOP), sleepWithContext(ctx, d), syscall.Kill(pid, syscall.SIGCONT))
 }
 
-// waitForCommits waits until all nodes have started and further transfers have committed.
+// waitForCommits waits until every node accepts connections, and then until commitsBetweenFaults
+// more transactions have committed.
 func (b *bank) waitForCommits(ctx context.Context, c *cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, bankProgressTimeout)
 	defer cancel()
@@ -188,7 +190,8 @@ func (b *bank) read(ctx context.Context, r *ledgerReader) error {
 	}
 }
 
-// checkFinalState waits until all transactions have ended and the readers have read everything.
+// checkFinalState waits until all transactions have ended and the readers have read everything. It
+// then checks their reads against the test's own record of the transfers.
 func (b *bank) checkFinalState(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, bankProgressTimeout)
 	defer cancel()

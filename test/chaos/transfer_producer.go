@@ -15,13 +15,13 @@ import (
 const (
 	accountsPerPartition = 4
 	transferInterval     = 5 * time.Millisecond
-	// regularTransactionTimeout is so long that no fault makes a transaction time out. If a
-	// producer is fenced, the test therefore either did that on purpose or has found a bug.
+	// regularTransactionTimeout is so long that no injected fault makes a transaction time out. A
+	// timeout thus never fences a producer, so any fencing that the test did not cause is a bug.
 	regularTransactionTimeout   = 10 * time.Minute
 	abandonedTransactionTimeout = 2 * time.Second
-	// abandonedTxnPartitionCount is the number of partitions in which producers leave transactions
-	// open until they time out. Such a transaction blocks read_committed consumers for a long time,
-	// because each new coordinator extends its timeout.
+	// abandonedTxnPartitionCount limits abandoned transactions, which stay open until they time
+	// out, to this many partitions. An abandoned transaction can block read_committed consumers for
+	// a long time, because every coordinator failover extends its timeout.
 	abandonedTxnPartitionCount = 2
 )
 
@@ -224,8 +224,8 @@ func (p *transferProducer) abandonTransaction(ctx context.Context, t *transfer) 
 	}
 	defer cl.Close()
 	if _, err := writeTransferRecords(ctx, cl, t, abandonedTxnPartitionCount); err != nil {
-		// The error is expected if a fault has delayed the writes beyond the short transaction
-		// timeout.
+		// Do not fail the test: an injected fault may have delayed the writes beyond
+		// abandonedTransactionTimeout.
 		return temporaryError{err}
 	}
 	p.abandonedTransactions.Add(1)

@@ -12,12 +12,13 @@ import (
 )
 
 const (
-	zonesRecordsPerSecond = 2000 // records per second
+	zonesRecordsPerSecond = 2000
 	zonesReplaceAfter     = 10 * time.Second
 	rebalanceAfter        = 5 * time.Second
 	// writeStallMax is the longest time for which the loss of a rack may stop a partition's writes.
 	writeStallMax = 3 * time.Second
-	// rackDowntime exceeds writeStallMax, so writes must resume without the lost rack.
+	// rackDowntime is how long a killed rack stays down. It exceeds writeStallMax, so the test
+	// passes only if writes resume while the rack is still down.
 	rackDowntime = writeStallMax + time.Second
 )
 
@@ -66,13 +67,14 @@ func (c *cluster) joinThreeNodes(ctx context.Context) error {
 // zonedCluster is a cluster of six nodes in three racks.
 type zonedCluster struct {
 	*cluster
-	// groupCount is the number of Raft groups. Their IDs are 1 to groupCount, because the only
-	// topic is created last.
+	// groupCount is the number of Raft groups, whose IDs run from 1 to groupCount. The partitions
+	// of the test's only topic are created last, so the last partition has the highest ID.
 	groupCount int
 }
 
-// runZonesScenario keeps rack c down until its replicas are replaced, and waits until the
-// controller has spread them over all racks again. It then kills each rack in turn.
+// runZonesScenario tests the loss of a rack, in a cluster with racks a, b and c. It keeps rack c
+// down until the other racks have replaced its replicas. After rack c returns, it waits until the
+// replicas are spread over all racks again. It then kills each rack in turn.
 func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	nodes, _, err := st.newSixNodeCluster(true, "--replace-after", zonesReplaceAfter.String())
 	if err != nil {
@@ -115,9 +117,9 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	return result, nil
 }
 
-// formatStepsWithStall lists the steps' durations, and marks the step in which the longest stall of
-// appends began. It cannot report a stall for every step, because the load generator, mrbench,
-// records only a limited number of stalls.
+// formatStepsWithStall lists the duration of each test step, and marks the step in which the
+// longest append stall began. It omits the other steps' stalls, because the load generator
+// (mrbench) records only a limited number of stalls.
 func formatStepsWithStall(steps []timedStep, longest appendStall) string {
 	var all []string
 	for _, s := range steps {
@@ -170,10 +172,10 @@ func (c *zonedCluster) runRackFailures(ctx context.Context) (steps []timedStep, 
 	return steps, nil
 }
 
-// killRackUntilReplaced kills a rack's nodes, and waits until no Raft group of a partition or
-// coordinator has a voter in that rack. Each of these Raft groups then has a majority in one of the
-// other two racks. The metadata Raft group keeps its dead voter, because all four remaining nodes
-// are already its voters.
+// killRackUntilReplaced kills a rack's nodes, and waits until their replicas have been replaced in
+// the other two racks. Each Raft group then has two of its three voters in one rack. The function
+// does not wait for the metadata Raft group. That group cannot replace its dead voter, because all
+// four remaining nodes are already its voters.
 func (c *zonedCluster) killRackUntilReplaced(ctx context.Context, rack string) error {
 	if err := c.killRack(ctx, rack); err != nil {
 		return err
@@ -206,9 +208,9 @@ func (c *zonedCluster) restartRack(ctx context.Context, rack string) error {
 	return c.waitRackTolerantAndHealthy(ctx)
 }
 
-// waitRackTolerantAndHealthy waits until every Raft group would keep a majority after the loss of
-// any one rack, and the cluster is healthy. It checks the placement itself instead of relying on
-// the health report.
+// waitRackTolerantAndHealthy waits until the cluster is healthy, and every Raft group would keep a
+// majority after the loss of any one rack. It counts the voters per rack itself, so that it does
+// not have to trust the cluster's health report for that.
 func (c *zonedCluster) waitRackTolerantAndHealthy(ctx context.Context) error {
 	err := c.waitForVoters(ctx, 1, "can lose any rack", func(votersByRack map[string]int, voters int) bool {
 		return !slices.ContainsFunc(rackNames, func(rack string) bool { return 2*votersByRack[rack] >= voters })
@@ -220,8 +222,8 @@ func (c *zonedCluster) waitRackTolerantAndHealthy(ctx context.Context) error {
 }
 
 // waitForVoters waits until isMet is true for the voters of every Raft group whose ID is at least
-// firstGroup. If isMet is false for one Raft group, all of them are checked again. The metadata
-// Raft group has the ID 1.
+// firstGroup. A firstGroup of 2 skips the metadata Raft group, whose ID is 1. Each attempt checks
+// all these Raft groups again.
 func (c *zonedCluster) waitForVoters(ctx context.Context, firstGroup int, condition string, isMet func(votersByRack map[string]int, voters int) bool) error {
 	var group int
 	var voters []int
