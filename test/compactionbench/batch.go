@@ -9,7 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A record's key is its key number. Its value is a version followed by random bytes.
+// The benchmark's keys are integers. Each value is a version number, which identifies the write,
+// followed by random bytes.
 const (
 	keyBytes    = 8
 	recordBytes = 100 // key and value together
@@ -25,8 +26,9 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// batchEncoder encodes record batches in one buffer. The records are encoded once, and each batch
-// overwrites only their keys and versions, so that the load takes little CPU from the servers.
+// batchEncoder encodes record batches cheaply, so that the load generator leaves the CPUs to the
+// servers. It encodes the records once. For each batch, it overwrites only each record's key and
+// the version number at the start of its value.
 type batchEncoder struct {
 	buf        []byte
 	recordEnds []int // where each record ends in buf
@@ -47,7 +49,7 @@ func newBatchEncoder(recordsMax int) *batchEncoder {
 	return e
 }
 
-// set overwrites the key and version of record i.
+// set overwrites record i's key, and the version number at the start of its value.
 func (e *batchEncoder) set(i int, key, version uint64) {
 	// A record ends with its key, the value's length (2 bytes), the value and the header count (1).
 	record := e.buf[e.recordEnds[i]-recordBytes-3:]
@@ -65,17 +67,16 @@ func (e *batchEncoder) encode(header kmsg.RecordBatch) []byte {
 	return batch
 }
 
-// keyOrder generates key numbers from 0 to keyCount-1 in a fixed pseudorandom order, in constant
-// memory. The updatesPerKey field is the number of times that each key occurs in one cycle of
-// keyCount*updatesPerKey numbers.
+// keyOrder generates the keys 0 to keyCount-1 in a fixed pseudorandom order, using constant memory.
+// Every key occurs updatesPerKey times in each cycle of keyCount*updatesPerKey results.
 type keyOrder struct {
 	keyCount, updatesPerKey uint64
 	counter                 uint64
 }
 
-// next returns the next key number. It maps a counter through a permutation of the numbers below a
-// power of two, and skips results that are not below keyCount*updatesPerKey. The remaining results,
-// modulo keyCount, are the key numbers.
+// next returns the next key. It passes a counter through a pseudorandom permutation, and takes the
+// result modulo keyCount. The permutation's range is a power of two, so next skips the results of
+// keyCount*updatesPerKey and above.
 func (o *keyOrder) next() uint64 {
 	length := o.keyCount * o.updatesPerKey
 	width := uint(bits.Len64(length))
@@ -84,7 +85,8 @@ func (o *keyOrder) next() uint64 {
 		x, cycle := o.counter&mask, o.counter>>width
 		o.counter++
 		for range 3 {
-			// Each of these steps is a bijection on numbers of this width.
+			// Both statements map distinct width-bit numbers to distinct results, so the loop is a
+			// permutation.
 			x = ((x + cycle + 1) * 0x9e3779b97f4a7c15) & mask
 			x ^= x >> (width/2 + 1)
 		}

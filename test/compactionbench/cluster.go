@@ -8,11 +8,11 @@ import (
 	"github.com/multiraftd/multiraftd/test/kafkabench"
 )
 
-// kafkaSettings make Kafka start compaction promptly and delete the replaced segments promptly. By
-// default, Kafka waits 15 s and 60 s respectively.
+// kafkaSettings make Kafka start compaction sooner than its default of 15 s, and delete the
+// replaced segments sooner than its default of 60 s.
 var kafkaSettings = []string{"min.insync.replicas=2", "log.cleaner.backoff.ms=250", "log.segment.delete.delay.ms=1000"}
 
-// cluster is the three running servers of one system.
+// cluster is a running Kafka or multiraftd cluster of three servers.
 type cluster struct {
 	*kafkabench.Cluster
 	disk diskSampler

@@ -13,7 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Each cycle of keyOrder returns every key equally often, and two cycles use different orders.
+// In one cycle (keyCount * updatesPerKey calls), keyOrder.next returns every key equally often. Two
+// cycles return the keys in different orders.
 func TestKeyOrderCycles(t *testing.T) {
 	t.Parallel()
 	for _, o := range []keyOrder{{keyCount: 1, updatesPerKey: 1}, {keyCount: 256, updatesPerKey: 4}, {keyCount: 1001, updatesPerKey: 3}} {

@@ -8,10 +8,10 @@
 // The flag -parts selects the measurements:
 //
 //	load        disk use and CPU time while every key is updated many times
-//	latency     produce latency at a fixed rate, with and without cleaning
-//	throughput  throughput of another topic, with and without cleaning
-//	memory      the load with many keys, on multiraftd nodes with little memory
+//	latency     produce latency at a fixed rate, with and without compaction
+//	throughput  throughput of another topic, with and without compaction
+//	memory      like load, with many keys, on multiraftd nodes with little memory
 //
-// The command fails if a key does not have its last value at the end. A missed goal does not
-// change the exit code. It runs only on Linux, because it reads /proc.
+// The command fails if a key does not have its last value at the end. A missed goal does not change
+// the exit code. It runs only on Linux, because it reads /proc.
 package main

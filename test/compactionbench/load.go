@@ -15,22 +15,23 @@ import (
 // fraction of the load that runs with compaction.
 const baselineLoadFraction = 0.1
 
-// kafkaSettlePeriod is how long Kafka must be idle before its disk use counts as final. It is
-// shorter than multiraftd's period (the -settle flag), because Kafka frees disk space as part of
-// compaction.
+// kafkaSettlePeriod is how long Kafka must be idle before the benchmark reads its final disk use.
+// Kafka frees disk space during compaction, so a short wait is enough. multiraftd needs a longer
+// wait, which the -settle flag sets.
 const kafkaSettlePeriod = 3 * time.Second
 
 // loadResults holds the measurements of one load on a compacted topic.
 type loadResults struct {
 	produceResult
 	liveBytes float64
-	// These disk sizes are those of the largest replica. The peak also covers the compaction after
-	// the load has ended. The median covers only the load.
+	// These fields hold the disk use of the largest replica. The median covers only the load. The
+	// peak also covers the compaction after the load. The settled value is the final one, once the
+	// servers are idle.
 	peakDiskBytes, medianDiskBytes, settledDiskBytes float64
-	// These CPU times are in seconds per GB produced, summed over all servers. They include the
-	// time after the load until the servers are idle.
+	// These fields hold CPU seconds per GB produced, summed over all servers. They cover the time
+	// from the start of the load until the servers are idle again.
 	cpuPerGB, cleanerThreadCPUPerGB float64
-	// time from the end of the load until the topic is fully compacted.
+	// timeUntilCompacted is the time from the end of the load until the topic is fully compacted.
 	timeUntilCompacted time.Duration
 	peakResidentBytes  float64
 	readableRecords    int
@@ -63,7 +64,8 @@ func measureLoad(ctx context.Context, o *options, c *cluster, name string, keys,
 	return results, err
 }
 
-// profileLeader saves a CPU profile of the first partition's leader, if the options ask for one.
+// profileLeader saves a CPU profile of the node that leads partition 0, if o.profileDir is set. It
+// does nothing for Kafka.
 func profileLeader(ctx context.Context, o *options, t *topic) error {
 	if o.profileDir == "" || t.cluster.Name != multiraftd {
 		return nil
@@ -123,7 +125,7 @@ func explainTimeout(ctx context.Context, err error) error {
 }
 
 // measureBaseline returns the servers' CPU seconds per GB produced to a topic without compaction.
-// It runs only the fraction baselineLoadFraction of the load.
+// Its load is smaller than the load with compaction, by the factor baselineLoadFraction.
 func measureBaseline(ctx context.Context, o *options, c *cluster) (cpuPerGB float64, err error) {
 	c.Logf("writing to a topic without compaction")
 	err = c.withTopic(ctx, "baseline", o.partitions, o.keyCount, o.updatesPerKey, nil, func(t *topic) error {

@@ -19,8 +19,8 @@ import (
 const (
 	producersMin    = 4
 	batchRecordsMax = 4000 // about 430 KiB
-	// dummyRecordKey is the key of marker records, which the benchmark writes only to wake a
-	// quiesced partition or to make Kafka start a new segment. Readers ignore these records.
+	// dummyRecordKey is the key of dummy records, which the benchmark writes only to keep an idle
+	// partition active or to make Kafka start a new segment. Readers ignore these records.
 	dummyRecordKey = math.MaxUint64
 )
 
@@ -41,10 +41,11 @@ type producer struct {
 	header               kmsg.RecordBatch // holds the producer ID, epoch and next sequence number
 	encoder              *batchEncoder
 	order                keyOrder
-	// Counts the records written, except dummy records; each value starts with this number.
+	// version is the number of records written so far, not counting dummy records. Each record's
+	// value starts with its version, which shows which write of a key a reader has received.
 	version uint64
-	// lastVersions holds the latest version written for each of this producer's keys, or 0 if the
-	// key has not been written. The index is the key divided by the number of producers.
+	// lastVersions holds, for each key that this producer owns, the version number in the key's
+	// latest value, or 0 if the key has not been written. It is indexed by key/producerCount.
 	lastVersions []uint64
 }
 
@@ -79,7 +80,7 @@ func (p *producer) sendDummyRecord(ctx context.Context, timestamp time.Time) err
 	return p.send(ctx, 1, timestamp)
 }
 
-// sendUpdates writes the next n records as one batch.
+// sendUpdates writes new values for the producer's next n keys, as one batch.
 func (p *producer) sendUpdates(ctx context.Context, n int) error {
 	for i := range n {
 		k := p.order.next()
@@ -107,8 +108,8 @@ func (p *producer) send(ctx context.Context, n int, timestamp time.Time) error {
 			return err
 		}
 		if p.version > 0 {
-			// Log only once this producer has written a record. Before that, errors are normal,
-			// because the new topic is still electing its leaders.
+			// Log the failure only if this producer has already written a record. Earlier failures
+			// are normal, because the new topic is still electing its leaders.
 			p.topic.cluster.Logf("a produce request to topic %s failed: %v", p.topic.name, err)
 		}
 		var leaderErr error
@@ -121,7 +122,7 @@ func (p *producer) send(ctx context.Context, n int, timestamp time.Time) error {
 type workload struct {
 	batchRecords int
 	rate         int // records per second of all producers; 0 for no limit
-	// Exactly one of the following limits is set.
+	// Exactly one of these two fields is set. It determines when the workload ends.
 	recordsPerKey float64
 	duration      time.Duration
 }
@@ -169,9 +170,9 @@ func (t *topic) produce(ctx context.Context, w workload) (total produceResult, e
 	return total, nil
 }
 
-// run writes this producer's part of a workload. If the workload has a rate, the producers send in
-// rotation on a fixed schedule. Latency is measured from the scheduled send time, so a slow
-// response also adds to the latency of the batches that it delays.
+// run writes this producer's part of a workload. If the workload has a fixed rate, the producers
+// take turns to send on a fixed schedule. A batch's latency counts from its scheduled send time, so
+// it includes any wait for an earlier, slow response.
 func (p *producer) run(ctx context.Context, w workload, start time.Time, result *produceResult) error {
 	records := math.MaxInt
 	if w.duration == 0 {

@@ -10,16 +10,19 @@ import (
 
 const mib = 1 << 20
 
-// The goals for multiraftd.
+// These are multiraftd's performance goals. The report shows whether each is met.
 const (
-	diskToLiveRatioMax = 3 // disk use may be this multiple of the live data, plus diskSlackBytes
+	// Disk use should be at most diskToLiveRatioMax times the live data (the latest record of each
+	// key), plus diskSlackBytes.
+	diskToLiveRatioMax = 3
 	diskSlackBytes     = 128 * mib
-	cpuRatioMax        = 0.5 // multiraftd's CPU time for compaction divided by Kafka's
+	// The highest acceptable ratio of multiraftd's compaction CPU time to Kafka's.
+	cpuRatioMax        = 0.5
 	p99RatioMax        = 1.2
 	throughputRatioMin = 0.98
 )
 
-// report holds the results of a run. Parts that did not finish have zero values.
+// report holds the results of a benchmark run. Measurements that did not finish have zero values.
 type report struct {
 	multiraftd, kafka systemResults
 	memory            *loadResults
@@ -31,7 +34,8 @@ type systemResults struct {
 	rounds           roundResults
 }
 
-// loadRows lists the measurements of a load. A value of NaN means that it was not measured.
+// loadRows lists the report's rows for one load on a compacted topic. A row's value function
+// returns NaN if the value was not measured.
 var loadRows = []struct {
 	name  string
 	value func(*loadResults) float64
@@ -64,7 +68,7 @@ func (l *loadResults) counter(name string) float64 {
 	return math.NaN()
 }
 
-// valueOf returns NaN if the load did not finish.
+// valueOf returns value(l). It returns NaN if l is nil, which means that the load did not finish.
 func valueOf(l *loadResults, value func(*loadResults) float64) float64 {
 	if l == nil {
 		return math.NaN()
@@ -81,8 +85,8 @@ func (r *systemResults) cpuPerGB() (baseline, cleaning float64) {
 	return r.baselineCPUPerGB, r.load.cpuPerGB - r.baselineCPUPerGB
 }
 
-// formatRatio returns the ratio of the samples with compaction to the samples without, with its
-// confidence interval if there is one.
+// formatRatio formats the ratio of two measurements: during compaction, divided by without
+// compaction. It includes the confidence interval if there is one.
 func (s samplesByArm) formatRatio() string {
 	return kafkabench.FormatRatio(s[duringCompaction], s[withoutCompaction])
 }

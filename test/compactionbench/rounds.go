@@ -11,16 +11,16 @@ import (
 
 const (
 	roundBatchRecords = 1000
-	// throughputBatchRecords is the batch size for the second topic, whose throughput the rounds
-	// measure. It gives batches of 16 KiB, the default of the Java producer.
+	// throughputBatchRecords is the number of records per batch in the throughput measurement. It
+	// gives batches of 16 KiB, the default of the Java producer.
 	throughputBatchRecords = 150
 	// idlePeriod is how long a cluster must show no compaction activity to count as idle.
 	// multiraftd can take up to one second to notice that a partition needs compaction.
 	idlePeriod = 1500 * time.Millisecond
 )
 
-// An arm is one of the two conditions that each round measures: producing without compaction, and
-// producing while compaction runs.
+// Each benchmark round measures producers under two conditions, called arms: without compaction,
+// and while compaction runs.
 const (
 	withoutCompaction = iota
 	duringCompaction
@@ -31,7 +31,8 @@ const (
 // duringCompaction.
 type samplesByArm [armCount][]float64
 
-// roundResults holds the measurements of the benchmark's "latency" and "throughput" parts.
+// roundResults holds the produce latency and throughput that the benchmark measured, with and
+// without compaction.
 type roundResults struct {
 	// P99 produce latency and CPU cores used, under the fixed-rate load.
 	p99Millis, cores           samplesByArm
@@ -78,9 +79,9 @@ func (r *roundRunner) run(ctx context.Context) error {
 		if arm == withoutCompaction && previousArm == duringCompaction {
 			ctx, cancel := context.WithTimeout(ctx, r.options.cleanTimeout)
 			defer cancel()
-			// Keep writing dummy records while waiting, so that the partitions do not quiesce. A
-			// quiesced leader could postpone a pending compaction until the next measurement, which
-			// must run without compaction.
+			// Let pending compaction finish before a measurement without compaction. Write dummy
+			// records meanwhile, because an idle partition quiesces (stops its Raft activity), and
+			// could then postpone its compaction until the measurement.
 			keepAwake := func() error { return compacted.sendDummyRecords(ctx, time.Now()) }
 			if _, err := c.awaitIdle(ctx, idlePeriod, keepAwake); err != nil {
 				return explainTimeout(ctx, err)

@@ -34,8 +34,8 @@ type topic struct {
 }
 
 // withTopic creates a topic with settings of the form name=value, and calls f once every partition
-// has accepted a record. The keys argument is the number of distinct keys. The updates argument is
-// how often the topic's producers write each key in one cycle over all keys.
+// has accepted a record. The topic's producers will write keys distinct keys. They write in cycles,
+// and the updates parameter is the number of writes per key in one cycle.
 func (c *cluster) withTopic(ctx context.Context, name string, partitions, keys, updates int, settings []string, f func(*topic) error) (err error) {
 	t := &topic{cluster: c, name: name, partitions: partitions, keyCount: keys}
 	if t.admin, err = c.Connect(); err != nil {
@@ -89,12 +89,12 @@ func (t *topic) sendDummyRecords(ctx context.Context, timestamp time.Time) error
 	return nil
 }
 
-// requestFullCompaction makes Kafka or multiraftd compact all records that the topic has now.
-//
-// Kafka never compacts the active segment. The function therefore first writes records with a
-// timestamp more than segment.ms in the future, which makes Kafka close that segment. It then sets
-// a short max.compaction.lag.ms. This overrides the dirty ratio in both systems, and shrinks the
-// range of newest records that multiraftd leaves uncompacted.
+// requestFullCompaction makes Kafka or multiraftd compact all records that the topic has now, in
+// two steps:
+//  1. It writes records with a timestamp more than segment.ms in the future. This makes Kafka close
+//     the active segment, which it would never compact.
+//  2. It sets a short max.compaction.lag.ms. Both systems then compact regardless of the dirty
+//     ratio, and multiraftd leaves fewer of the newest records uncompacted.
 func (t *topic) requestFullCompaction(ctx context.Context) error {
 	if err := t.sendDummyRecords(ctx, time.Now().Add(segmentAge+time.Minute)); err != nil {
 		return err

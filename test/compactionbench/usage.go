@@ -20,7 +20,8 @@ import (
 
 const (
 	samplePeriod = 250 * time.Millisecond
-	// kafkaCleanerThread is the name kafka-log-cleaner-thread-N, which Linux cuts to 15 bytes.
+	// kafkaCleanerThread is the name of Kafka's log cleaner threads as /proc shows it:
+	// "kafka-log-cleaner-thread-N", cut to 15 bytes and in parentheses.
 	kafkaCleanerThread = "(kafka-log-clean)"
 	clockTicksPerSec   = 100 // USER_HZ, the unit of CPU times in /proc
 
@@ -36,7 +37,8 @@ type diskSampler struct {
 	samples []float64
 }
 
-// sampleDuring takes samples while f runs. It cancels f if dirs together exceed bytesMax.
+// sampleDuring samples the disk use of dirs while f runs. It cancels f if their total size exceeds
+// bytesMax.
 func (d *diskSampler) sampleDuring(ctx context.Context, dirs []string, bytesMax float64, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -77,9 +79,9 @@ func (d *diskSampler) take() []float64 {
 	return samples
 }
 
-// diskUse returns the allocated bytes of the largest directory and of all directories. It omits the
-// file "reserve", with which multiraftd only sets disk space aside, and the segments that Kafka is
-// about to delete.
+// diskUse returns the disk space used by the largest of the directories, and by all of them
+// together. It leaves out multiraftd's placeholder file "reserve", which holds no data, and the
+// segments that Kafka is about to delete.
 func diskUse(dirs []string) (largest, total float64, err error) {
 	for _, dir := range dirs {
 		var bytes float64
@@ -102,9 +104,10 @@ func diskUse(dirs []string) (largest, total float64, err error) {
 
 // usage is a cluster's resource use at one moment.
 type usage struct {
-	at                          time.Time
-	cpuSeconds                  float64 // CPU time of all servers since their start
-	cleanerSeconds              float64 // of Kafka's cleaner threads; NaN for multiraftd
+	at         time.Time
+	cpuSeconds float64 // CPU time of all servers since their start
+	// CPU time of Kafka's log cleaner threads; NaN for multiraftd.
+	cleanerSeconds              float64
 	largestDiskBytes, diskBytes float64
 }
 
@@ -163,7 +166,8 @@ func peakResidentBytes(pids []int) (float64, error) {
 		if err != nil {
 			return 0, err
 		}
-		_, rest, _ := strings.Cut(string(status), "VmHWM:") // Sscan fails if the field is missing.
+		// A missing field leaves rest empty, and Sscan below then fails.
+		_, rest, _ := strings.Cut(string(status), "VmHWM:")
 		if _, err := fmt.Sscan(rest, &kib[i]); err != nil {
 			return 0, fmt.Errorf("reading the peak memory of process %d: %w", pid, err)
 		}

@@ -19,9 +19,9 @@ func (t *topic) lastVersion(key uint64) uint64 {
 	return t.producers[key%count].lastVersions[key/count]
 }
 
-// scan reads a partition from the given offset, and calls visit for each record except the
-// benchmark's dummy records (dummyRecordKey). If visit returns false, scan stops and returns that
-// record's offset. Otherwise it returns atEnd as true.
+// scan reads a partition from the given offset, and calls visit for each record whose key is not
+// dummyRecordKey. If visit returns false, scan stops and returns that record's offset. The result
+// atEnd is true if scan has reached the end of the partition.
 func (t *topic) scan(ctx context.Context, partition int32, offset int64, visit func(key, version uint64) bool) (stoppedAt int64, atEnd bool, err error) {
 	leader, err := t.leader(ctx, partition)
 	if err != nil {
