@@ -26,8 +26,8 @@ func TestTermWatchFiresOnHigherTerm(t *testing.T) {
 	l := newAckTracker()
 	seen := l.watchForNewTerm(1, 5)
 	at := time.Unix(100, 0)
-	// The first receipt (append acknowledgement) has the old term, so it must not trigger the
-	// watch.
+	// Neither acknowledgment may trigger the watch: the first has the old term, and the second is
+	// for another partition.
 	l.add(appendAck{partition: 1, recordCount: 1, term: 5, fsyncedReplicas: 2}, at)
 	l.add(appendAck{partition: 0, recordCount: 1, term: 9, fsyncedReplicas: 2}, at)
 	select {

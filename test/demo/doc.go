@@ -5,18 +5,17 @@
 //
 // With one partition, the output must equal the input byte for byte. With three partitions, the
 // sorted output must equal the sorted input, and each partition must have the offsets 0..n-1. In
-// both cases the receipts must count every record once, and each must report an fsync on a majority
-// of the replicas.
+// both cases the receipts (append acknowledgments) must count every record once. Each receipt must
+// report an fsync on a majority of the replicas.
 //
-// The demo also measures the failover time of each kill. It runs from just before the SIGKILL until
-// `mrctl append --receipt` prints the partition's first receipt with a term above the killed
-// leader's. Receipts from the old leader carry the old term, so they cannot be mistaken for new
-// ones, however late they are read. The time is what a producer sees: it includes the election, the
-// client's retry and the pipe.
+// The demo also measures the failover time of each kill. The time starts just before the SIGKILL.
+// It ends when `mrctl append --receipt` prints the partition's first receipt with a higher Raft
+// term. A late receipt from the killed leader carries the old term, so it does not count. The time
+// is what a producer sees: it includes the election, the client's retry and the pipe from mrctl.
 //
-// A node is killed only while the cluster is healthy and the reported leader's term matches the
-// latest receipt. It is restarted two fifths of the kill interval later, but not before the new
-// leader has acknowledged a record, so the two remaining nodes must recover on their own.
+// A node is killed only while the cluster is healthy and the leader's term matches the latest
+// receipt. The node is restarted after two fifths of the kill interval, but not before the new
+// leader has acknowledged a record. The two remaining nodes must therefore recover on their own.
 //
 // The demo fails if it could not perform all kills, or if a node exits unexpectedly. Results go to
 // stdout and progress to stderr. Processes are killed by PID. The scratch directory is removed

@@ -17,7 +17,7 @@ type options struct {
 	binDir     string
 	dir        string
 	keepDir    bool
-	inputLines int // input size; 0 means all lines
+	inputLines int // the number of input lines to use; 0 means all
 	// leaderKills is how many times the leader is killed in the one-partition phase. The
 	// three-partition phase has a quarter as many kills.
 	leaderKills  int
@@ -46,8 +46,8 @@ func main() {
 	}
 }
 
-// run runs the demo in a scratch directory. It keeps the directory after an error, or if the flags
-// ask for that.
+// run runs the demo in a scratch directory. It removes the directory afterwards, unless the demo
+// failed or the user gave -keep or -dir.
 func run(ctx context.Context, o options) (err error) {
 	if o.dir == "" {
 		if o.dir, err = os.MkdirTemp("", "multiraftd-demo-"); err != nil {

@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	healthWaitMax      = 60 * time.Second // wait limit for a cluster to become healthy
-	ackWaitMax         = 30 * time.Second // wait limit for the first acknowledgement after a kill
+	healthWaitMax = 60 * time.Second // how long to wait for the cluster to become healthy
+	// How long to wait for the first acknowledgment after a kill.
+	ackWaitMax         = 30 * time.Second
 	leaderPollInterval = 50 * time.Millisecond
 )
 
@@ -123,7 +124,7 @@ func (p *failoverRun) startAppend(ctx context.Context) (*appendProcess, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the input: %w", err)
 	}
-	defer in.Close() // The mrctl process has its own file descriptor.
+	defer in.Close() // Closing is safe: the mrctl process has its own descriptor for the file.
 	a := &appendProcess{ackTracker: newAckTracker(), exited: make(chan struct{})}
 	cmd := p.cluster.MrctlCommand(ctx, args...)
 	cmd.Stdin, cmd.Stderr = in, &a.stderr
@@ -205,7 +206,7 @@ func (p *failoverRun) killLeaderOnce(ctx context.Context, a *appendProcess, part
 }
 
 // waitStableLeader waits until the cluster is healthy and the partition's leader has acknowledged
-// an append in its current term. It returns that leader and term.
+// an append in its current Raft term. It returns the leader's node ID and term.
 func (p *failoverRun) waitStableLeader(ctx context.Context, a *appendProcess, partition int) (node int, term uint64, err error) {
 	if err := p.waitHealthy(ctx); err != nil {
 		return 0, 0, err

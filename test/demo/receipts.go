@@ -38,27 +38,32 @@ func parseAckLine(line string) (appendAck, error) {
 	return appendAck{int(n[0]), n[1], int(n[2]), uint64(n[3]), uint64(n[4]), int(n[5])}, nil
 }
 
-// ackTracker collects receipts as mrctl prints them.
+// ackTracker collects the append acknowledgments that `mrctl append --receipt` prints.
 type ackTracker struct {
-	mu                sync.Mutex
-	ackedRecords      int
-	termByPartition   map[int]uint64 // latest term, by partition
-	acksWithoutQuorum int            // receipts with fewer fsynced replicas than a majority
+	mu              sync.Mutex
+	ackedRecords    int
+	termByPartition map[int]uint64 // latest term, by partition
+	// Counts acknowledgments that report an fsync on less than a majority of the replicas.
+	acksWithoutQuorum int
 	activeTermWatch   higherTermWatch
 }
 
-// higherTermWatch waits for a partition's first receipt with a higher term.
+// higherTermWatch waits for a partition's first append acknowledgment with a Raft term above
+// oldTerm, which shows that a new leader has taken over.
 type higherTermWatch struct {
-	partition    int
-	oldTerm      uint64
-	firstAckTime chan time.Time // has capacity 1; nil if no watch is active
+	partition int
+	oldTerm   uint64
+	// firstAckTime receives the time of the first acknowledgment with a term above oldTerm. It has
+	// capacity 1, and is nil if no watch is active.
+	firstAckTime chan time.Time
 }
 
 func newAckTracker() *ackTracker {
 	return &ackTracker{termByPartition: make(map[int]uint64)}
 }
 
-// readAll reads receipts until EOF. It must keep up, because a full pipe would block mrctl.
+// readAll reads the append acknowledgments (receipts) that mrctl prints, until EOF. It must read
+// them promptly, because a full pipe would block mrctl.
 func (l *ackTracker) readAll(r io.Reader) error {
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
@@ -86,8 +91,8 @@ func (l *ackTracker) add(r appendAck, at time.Time) {
 	}
 }
 
-// watchForNewTerm returns a channel that signals the partition's first receipt with a term greater
-// than aboveTerm. The channel receives the time at which that receipt arrived.
+// watchForNewTerm returns a channel that receives the arrival time of the partition's first append
+// acknowledgment with a Raft term greater than aboveTerm.
 func (l *ackTracker) watchForNewTerm(partition int, aboveTerm uint64) <-chan time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -95,22 +100,23 @@ func (l *ackTracker) watchForNewTerm(partition int, aboveTerm uint64) <-chan tim
 	return l.activeTermWatch.firstAckTime
 }
 
-// highestTerm returns the highest term in the partition's receipts, or 0 if there are none.
+// highestTerm returns the highest Raft term in the partition's append acknowledgments, or 0 if
+// there are none.
 func (l *ackTracker) highestTerm(partition int) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.termByPartition[partition]
 }
 
-// ackedRecordCount returns the number of records that have a receipt.
+// ackedRecordCount returns the number of acknowledged records.
 func (l *ackTracker) ackedRecordCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.ackedRecords
 }
 
-// checkCountAndQuorum verifies that the receipts cover exactly the appended records, each fsynced
-// on a majority.
+// checkCountAndQuorum checks that the number of acknowledged records equals appended, and that
+// every acknowledgment reported an fsync on a majority of the replicas.
 func (l *ackTracker) checkCountAndQuorum(appended int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -29,7 +29,7 @@ func verifyOnePartition(ctx context.Context, p *failoverRun) error {
 	if err := errors.Join(err, out.Close()); err != nil {
 		return err
 	}
-	// Use cmp, so that a user can repeat the same check by hand.
+	// Run the cmp command, so that a user can repeat the same check by hand.
 	if diff, err := exec.CommandContext(ctx, "cmp", p.input.path, path).CombinedOutput(); err != nil {
 		return fmt.Errorf("the output is not the input: %s(%w)", diff, err)
 	}
