@@ -19,8 +19,8 @@ const (
 	readPath       = "/multiraft.v1.LogService/Read"
 )
 
-// dialHTTP2 opens an HTTP/2 connection to the node's client address. If the node is at its
-// connection limit, dial still succeeds, but the node closes the connection and later writes fail.
+// dialHTTP2 opens an HTTP/2 connection to the node's client address. It succeeds even if the node
+// is at its connection limit. The node then closes the connection, and later writes fail.
 func (t *floodTarget) dialHTTP2(ctx context.Context, settings ...http2.Setting) (*guardtest.Client, error) {
 	return guardtest.Dial(ctx, t.sourceAddr, t.clientAddr, settings...)
 }
@@ -122,7 +122,9 @@ func floodUnfinishedMessages(ctx context.Context, t *floodTarget) error {
 		if err == nil {
 			err = c.Send(id, guardtest.GRPCLengthPrefix(false, size), false)
 		}
-		if err == nil { // gRPC grows the stream window once it has read the message size.
+		if err == nil {
+			// Wait until the server has read the message size and has enlarged the stream's
+			// flow-control window for the body.
 			err = c.Await(ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.Closed || seen.WindowUpdates[id] >= size-8<<20 })
 		}
 		if err == nil {
@@ -133,7 +135,7 @@ func floodUnfinishedMessages(ctx context.Context, t *floodTarget) error {
 }
 
 func floodHeaders(ctx context.Context, t *floodTarget) error {
-	// Enough headers for about 60 HTTP/2 CONTINUATION frames.
+	// These headers fill about 60 HTTP/2 CONTINUATION frames.
 	long := make([]hpack.HeaderField, 10_000)
 	for i := range long {
 		// Mark the header as sensitive, so that HPACK does not shorten the repetitions to an index.
@@ -150,8 +152,8 @@ func floodPings(ctx context.Context, t *floodTarget) error {
 	return t.repeatUntilConnectionCloses(ctx, func(c *guardtest.Client) error { return c.Ping() })
 }
 
-// floodSlowReaders reads a whole topic on 100 streams, and grants no flow-control window for the
-// responses.
+// floodSlowReaders requests a whole topic on each of 100 gRPC streams, and grants no HTTP/2
+// flow-control window for the responses.
 func floodSlowReaders(ctx context.Context, t *floodTarget) error {
 	req, err := guardtest.EncodeMessage(&multiraftv1.ReadRequest{TopicId: t.topicID, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
 	if err != nil {

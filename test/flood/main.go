@@ -19,10 +19,10 @@ import (
 
 // floodTarget describes the flooded node and the flood's source address.
 type floodTarget struct {
-	clientAddr, peerAddr string // the node's addresses
+	clientAddr, peerAddr string // the flooded node's addresses for clients and for other nodes
 	sourceAddr           string // loopback source address
 	clusterID            string // cluster ID, for handshakes
-	topicID, raftGroupID uint64 // IDs of a topic of a few MiB, and of one of its Raft groups
+	topicID, raftGroupID uint64 // a topic with a few MiB of records, and one partition's Raft group
 	nodeID               uint64
 
 	operationCount atomic.Uint64 // number of flood operations so far
