@@ -74,9 +74,9 @@ func run(ctx context.Context, n *nodeProcess, kafkaAddrs []string, connections, 
 	return n.printResourceUsage(ctx, duration, &alone, fmt.Sprintf("%d groups, joined in %v", groups, time.Since(began).Round(time.Millisecond)), groups)
 }
 
-// printResourceUsage measures and prints the node's memory and CPU use. The argument before points
-// to the previous measurement. The function also prints the memory growth since then, divided by
-// the clientCount new clients, and then overwrites that measurement.
+// printResourceUsage measures and prints the node's memory and CPU use. It also prints the memory
+// cost per client: the growth since the previous measurement, divided by clientCount. The caller
+// passes the previous measurement in *before, and the function replaces it with the new one.
 func (n *nodeProcess) printResourceUsage(ctx context.Context, duration time.Duration, before *resourceUsage, label string, clientCount int) error {
 	now, err := n.measureResourceUsage(ctx, duration)
 	if err != nil {
