@@ -101,8 +101,8 @@ var expectedAppendSpanCounts = map[string]int{
 	"log write": 3, "answer": 2, "commit": 1, "apply": 1, "reply": 1,
 }
 
-// spansAllowedToRepeat names the spans that may occur more often than expected, because a Raft
-// leader resends messages while it probes a follower.
+// spansAllowedToRepeat names the spans that a trace may contain more often than expected. A Raft
+// leader resends messages while it searches for the end of a follower's log.
 var spansAllowedToRepeat = map[string]bool{"send": true, "receive": true, "mailbox wait": true}
 
 // allowedParentSpans lists the valid parent spans for each span name.
@@ -156,8 +156,8 @@ func (r *fixture) waitTrace(id string, want map[string]int) []Span {
 	return spans
 }
 
-// waitUntil polls until describeMissing returns "". On a timeout, the test fails with the output of
-// describeMissing and details.
+// waitUntil polls until describeMissing returns "". On a timeout, it fails the test with a message
+// that includes the results of both functions.
 func (r *fixture) waitUntil(describeMissing func() string, details func() string) {
 	r.t.Helper()
 	testkit.Eventually(r.t, "nothing is missing", func() error {
@@ -226,8 +226,8 @@ func (r *fixture) checkAppendTrace(spans []Span) {
 	}
 }
 
-// checkFsyncSpanLinks checks that a log write span and the span of its fsync link to each other.
-// The fsync span may belong to the trace of another write.
+// checkFsyncSpanLinks checks that the span of a log write and the span of its fsync link to each
+// other. One fsync can serve several writes, so its span may be in another trace.
 func (r *fixture) checkFsyncSpanLinks(write Span) {
 	r.t.Helper()
 	if len(write.Links) != 1 {
@@ -386,8 +386,8 @@ func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 				continue
 			}
 			found = spans
-			// The election trace is complete only after the new leader has stopped waiting for the
-			// killed node.
+			// Keep polling until the election trace is complete. Some spans are exported only after
+			// the new leader has stopped waiting for the killed node.
 			if countSpans(spans, "commit") == 1 && countSpans(spans, "apply") == 1 && len(nodesInTrace(spans)) == 2 && orphanSpanNames(spans) == nil {
 				return ""
 			}
@@ -423,7 +423,7 @@ func TestMoveTraceHasMembershipChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	to := []string{"4"} // Node 4 replaces a follower.
+	to := []string{"4"} // The partition moves to node 4, which replaces a follower.
 	for id := 1; id <= 3; id++ {
 		if id == leader || len(to) < 2 {
 			to = append(to, fmt.Sprint(id))

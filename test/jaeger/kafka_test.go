@@ -29,8 +29,8 @@ func TestKafkaProduceTraceCoversThreeNodes(t *testing.T) {
 	}
 	defer cl.Close()
 	id := ""
-	// Only the second trace is checked, because the followers may still be catching up during the
-	// first.
+	// Produce two traced records, and check only the second record's trace. The new topic's
+	// followers may still be catching up when the first record is written.
 	for _, digit := range []string{"1", "2"} {
 		id = strings.Repeat(digit, 32)
 		header := kgo.RecordHeader{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}

@@ -47,7 +47,7 @@ func Start(ctx context.Context, binary, dir string) (*Server, error) {
 	}
 	go func() {
 		defer close(s.exited)
-		_ = s.cmd.Wait() // Wait only returns "signal: killed".
+		_ = s.cmd.Wait() // The result does not matter: Jaeger runs until it is killed.
 	}()
 	if err := s.waitReady(ctx, port(6), port(1)); err != nil {
 		s.Close()
