@@ -25,17 +25,24 @@ const (
 	replacedKey = "replaced"
 )
 
-// compactedBatchLayouts describes the batches that are written with each codec. Each character is a
-// record. Compaction keeps "k", and removes "x" and "X". Clients start to read at the offset of
-// each "X". The start offsets are thus inside a batch, after a batch's last kept record, in a batch
-// that is removed completely, and before a batch's first kept record.
+// compactedBatchLayouts describes the record batches that the test writes with each codec. Each
+// character is a record: compaction keeps "k", and removes "x" and "X". The test also starts a
+// consumer at each "X". These layouts make consumers start in four kinds of gap:
+//   - between two kept records of a batch;
+//   - after a batch's last kept record;
+//   - in a batch that is removed completely;
+//   - before a batch's first kept record.
 var compactedBatchLayouts = []string{"kXxkX", "xXx", "xXkk"}
 
-// compactedLog describes the only partition of compactedTopic.
+// compactedLog holds the records that the test writes to compactedTopic's only partition, and the
+// records that should remain after compaction.
 type compactedLog struct {
-	producerInput string   // the batches, as input for the goclients test program
-	records       []string // by offset: "OFFSET KEY VALUE\n", or "" if compaction removes the record
-	startOffsets  []int
+	// The batches to write, in the input format of the goclients producer program.
+	producerInput string
+	// records holds the output line that a consumer should print for each offset: "OFFSET KEY
+	// VALUE\n", or "" if compaction removes the record.
+	records      []string
+	startOffsets []int
 }
 
 func newCompactedLog() *compactedLog {
@@ -49,9 +56,11 @@ func newCompactedLog() *compactedLog {
 	return l
 }
 
-// addBatch adds a batch that has one record per character of the batch string. Compaction keeps a
-// "k" record, and removes an "x" or "X" record. Clients start to read at the offset of each "X".
-// The "r" record is kept, and has the same key as all the removed records.
+// addBatch adds a record batch to the log. Each character of the batch string is one record:
+//   - "k" has a unique key, so compaction keeps it.
+//   - "x" has the key replacedKey, so compaction removes it.
+//   - "X" is like "x", and the test also starts a consumer at its offset.
+//   - "r" is the last record with replacedKey, so compaction keeps it.
 func (l *compactedLog) addBatch(codec, batch string) {
 	l.producerInput += codec
 	for _, kind := range batch {
@@ -59,7 +68,8 @@ func (l *compactedLog) addBatch(codec, batch string) {
 		if kind == 'k' {
 			key = fmt.Sprint("key", offset)
 		}
-		value := strings.Repeat(fmt.Sprint(codec, "-", offset, "-"), 20) // a producer compresses only if that saves space
+		// Use a repetitive value, because a producer compresses a batch only if that saves space.
+		value := strings.Repeat(fmt.Sprint(codec, "-", offset, "-"), 20)
 		l.producerInput += " " + key + "=" + value
 		l.records = append(l.records, "")
 		switch kind {
@@ -72,8 +82,9 @@ func (l *compactedLog) addBatch(codec, batch string) {
 	l.producerInput += "\n"
 }
 
-// compactionSuite checks that each client can start at an offset that has no record, and then reads
-// exactly the remaining records up to the end. All clients share one topic.
+// compactionSuite checks that each client can start reading at an offset whose record compaction
+// has removed. The client must then read exactly the remaining records. All clients share one
+// topic.
 type compactionSuite struct{}
 
 func (compactionSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
@@ -143,7 +154,8 @@ func (l *compactedLog) checkKcatFrom(ctx context.Context, r *fixture, start int)
 	return l.checkRecords(got, start)
 }
 
-// checkRecords checks that output holds the remaining records from each start offset, in order.
+// checkRecords checks the output of a client that has read the compacted topic once from each start
+// offset. Each read must have printed exactly the surviving records from that offset on, in order.
 func (l *compactedLog) checkRecords(output string, startOffsets ...int) error {
 	for _, start := range startOffsets {
 		for _, want := range l.records[start:] {

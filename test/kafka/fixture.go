@@ -20,13 +20,13 @@ import (
 const (
 	nodeCount    = 3
 	readyTimeout = time.Minute
-	// exitWaitMax is how long Wait waits for a program's output pipes to close after it has exited
-	// or been canceled.
+	// exitWaitMax is the exec.Cmd.WaitDelay of client programs. It limits the wait for a program's
+	// output pipes to close after the program has exited or been canceled.
 	exitWaitMax = 5 * time.Second
 )
 
-// kafkaAddr returns the Kafka listener address of node id. Some suites always dial localhost:9092,
-// and expect no listener at localhost:9093.
+// kafkaAddr returns the Kafka listener address of node id. The ports are 9092, 9192 and so on,
+// because some client test suites always dial port 9092 and expect no listener on 9093.
 func kafkaAddr(id int) string { return fmt.Sprintf("localhost:%d", 9092+100*(id-1)) }
 
 // seedBrokers returns the comma-separated Kafka addresses of all three nodes.
@@ -46,14 +46,15 @@ func checkOnlyLoopbackInterface() error {
 	return err
 }
 
-// fixture is a new cluster for one suite.
+// fixture holds the cluster and the files of one client test suite. Each suite gets a new cluster.
 type fixture struct {
 	options
 	expectedFailures knownFailures
 	cluster          *localcluster.Cluster
 	dir              string      // holds the logs and the suite's files
 	jwtSigner        jose.Signer // signs OAuth tokens; nil without authorization
-	// peerProxy and kafkaProxy are nil unless the suite uses racks. See startProxies.
+	// peerProxy and kafkaProxy forward a node's peer and Kafka traffic, so that a test can block
+	// it. They are nil unless the suite uses racks. See startProxies.
 	peerProxy, kafkaProxy *proxy
 }
 

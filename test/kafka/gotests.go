@@ -12,7 +12,7 @@ import (
 
 // goTestSuite runs a client's own tests from the compiled binary bin/kafka/SUITE.test.
 type goTestSuite struct {
-	binary string // name of the suite whose test binary to run; empty means this suite
+	binary string // the name of another suite whose test binary this suite runs, or empty
 	// runPattern is the -test.run pattern. If shortModeRunPattern is set, it is used instead under
 	// -short.
 	runPattern, shortModeRunPattern string
@@ -21,8 +21,8 @@ type goTestSuite struct {
 	configFileName, configText string
 }
 
-// testBinaryTimeoutMargin is how much earlier a client's test binary times out than its suite. The
-// binary then prints its goroutine stacks before it is killed.
+// testBinaryTimeoutMargin makes a client's Go test binary time out this long before the suite's own
+// timeout kills it. The binary then has time to print its goroutine stacks.
 const testBinaryTimeoutMargin = 10 * time.Second
 
 func (g goTestSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {

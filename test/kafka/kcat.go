@@ -81,11 +81,12 @@ func (r *fixture) startConsumerProcess(ctx context.Context, name, program string
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	go func() { _ = cmd.Wait() }() // Wait only returns "signal: killed".
+	// The result does not matter: the consumer runs until it is killed.
+	go func() { _ = cmd.Wait() }()
 	return m, nil
 }
 
-// hasPartitions reports whether the member's latest assignment has this many partitions.
+// hasPartitions reports whether kcat's latest logged assignment has the given number of partitions.
 func (m *consumerProcess) hasPartitions(partitions int) bool {
 	notes, _ := os.ReadFile(m.stderrFile) // The read cannot fail: startConsumerProcess created the file.
 	_, last, _ := strings.Cut(string(notes[max(0, bytes.LastIndex(notes, []byte("assigned:"))):]), ":")

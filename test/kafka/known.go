@@ -27,8 +27,8 @@ const (
 	notRun      failureKind = '!' // not run, because it would hang or crash the other tests
 )
 
-// readKnownFailures parses a suite's list. Lines have the form "name: reason", and comments start
-// with #.
+// readKnownFailures parses the list of a suite's tests that are expected to fail. Lines have the
+// form "name: reason", and comments start with #.
 func readKnownFailures(files fs.FS, suite string) (knownFailures, error) {
 	file := "known/" + suite + ".txt"
 	text, err := fs.ReadFile(files, file)

@@ -19,7 +19,7 @@ import (
 //go:embed known
 var knownFailureFiles embed.FS
 
-const outputFile = "output.log" // name of the file with a suite's output
+const outputFile = "output.log" // the file that stores a test suite's output
 
 // options holds the command-line flags.
 type options struct {
@@ -87,8 +87,8 @@ func selectSuites(list string) ([]suite, error) {
 	return chosen, nil
 }
 
-// errUnexpectedResults means that some test outcomes do not match the list of expected failures. It
-// has no details, because runAll has already printed them.
+// errUnexpectedResults means that a test failed unexpectedly, or that a test listed as failing did
+// not fail. It has no details, because runAll has already printed them.
 var errUnexpectedResults = errors.New("some tests did not end as listed")
 
 // runAll runs the suites in order, each on its own cluster, and prints their results.

@@ -25,9 +25,10 @@ const (
 	joiningNode  = 4
 
 	sameRackPercentMin = 99
-	// recordsPerFault is how many new records the consumers must receive during a fault. A follower
-	// that has lost its leader may keep serving consumers for four election timeouts, and producing
-	// this many records takes longer.
+	// recordsPerFault is how many new records the consumers must receive during a fault. Producing
+	// them takes longer than four election timeouts, which is how long a follower without a leader
+	// may keep serving consumers. The consumers must therefore switch to another replica to receive
+	// them all.
 	recordsPerFault = 500
 )
 
@@ -65,13 +66,14 @@ type rackClient struct {
 	// lacksLeaderFallback is set for librdkafka 2.0, which does not return to the leader when its
 	// connection to the follower fails. It is left out of the checks with such a fault.
 	lacksLeaderFallback bool
-	process             *consumerProcess // set while the faults are injected
+	process             *consumerProcess // the running consumer during the fault injection checks
 }
 
 // nearestReplicaRun is the state that the checks of nearestReplicaSuite share.
 type nearestReplicaRun struct {
 	*fixture
-	producer          *consumerProcess // prints the acknowledged records, in the same format as a rackClient
+	// Prints "OFFSET KEY" for each acknowledged record, as the consumers do.
+	producer          *consumerProcess
 	clients           []*rackClient
 	measurementReport strings.Builder
 }
@@ -101,9 +103,9 @@ func (nearestReplicaSuite) runTests(ctx context.Context, r *fixture, suite strin
 	return outcomes, errors.Join(err, os.WriteFile(filepath.Join(r.dir, "figures.txt"), []byte(n.measurementReport.String()), 0o644))
 }
 
-// faultChecks returns one check for each fault. The checks share consumers that run until suiteCtx
-// ends. They must run in order, because the last two need the replica that the FollowerMoved check
-// moves to joiningNode.
+// faultChecks returns one check for each injected fault. The checks share consumers that run until
+// suiteCtx ends. They must run in order: the FollowerMoved check moves a replica to joiningNode,
+// and the last two checks depend on that replica.
 func (n *nearestReplicaRun) faultChecks(suiteCtx context.Context) (checks clientCheckSuite) {
 	type step = func(context.Context) error
 	add := func(name string, followerResponds bool, inject, heal step) {
@@ -152,15 +154,15 @@ func (n *nearestReplicaRun) startClients(ctx context.Context) (err error) {
 	return err
 }
 
-// fetchedBytes returns the bytes that the given nodes have sent to consumers with a rack.
+// fetchedBytes returns the bytes that the given nodes have sent to consumers that set client.rack.
 func (n *nearestReplicaRun) fetchedBytes(ctx context.Context, nodes ...int) (float64, error) {
 	metrics, err := n.cluster.Metrics(ctx, nodes...)
 	return metrics["multiraft_kafka_rack_fetched_bytes_total"], err
 }
 
 // checkOwnRack checks that a consumer fetches at least sameRackPercentMin percent of its bytes from
-// its own rack. The consumer runs alone until it has read the existing records and recordsPerFault
-// new ones.
+// its own rack. No other consumer runs during the check. The check ends when the consumer has read
+// all existing records and recordsPerFault new ones.
 func (n *nearestReplicaRun) checkOwnRack(ctx context.Context, c *rackClient) error {
 	sameBefore, errSame := n.fetchedBytes(ctx, followerNode)
 	otherBefore, errOther := n.fetchedBytes(ctx, 1, 2)
@@ -193,8 +195,8 @@ func (n *nearestReplicaRun) processes() (all []*consumerProcess) {
 func (n *nearestReplicaRun) checkDuringFault(ctx context.Context, name string, inject func(context.Context) error) error {
 	before, err := n.fetchedBytes(ctx, 1, 2)
 	injected := make(chan error, 1)
-	// Inject the fault concurrently, so that the consumers' pauses are also measured while a
-	// replica move is in progress.
+	// Inject the fault in the background, because a fault such as a replica move takes time, and
+	// the consumers' pauses during that time must be measured too.
 	go func() { injected <- inject(ctx) }()
 	pauses, errRead := awaitRecords(ctx, n.producer.lineCount()+recordsPerFault, n.processes()...)
 	err = errors.Join(err, errRead, <-injected)
@@ -204,9 +206,10 @@ func (n *nearestReplicaRun) checkDuringFault(ctx context.Context, name string, i
 		fmt.Fprintf(&n.measurementReport, " %s %.2f s", c.name, pauses[i].Seconds())
 	}
 	fmt.Fprintln(&n.measurementReport)
-	// A fault should make the consumers fetch from the leader in another rack. Two faults are
-	// exempt. With FollowerMadeLeader, the new leader is in the consumers' own rack. With
-	// FollowerMoved, the leader may redirect them to the new replica immediately.
+	// Check that the fault made the consumers fall back to the leader, which is in another rack.
+	// Two faults need not cause that:
+	//   - With FollowerMadeLeader, the new leader is in the consumers' own rack.
+	//   - With FollowerMoved, the leader may redirect them to the new replica immediately.
 	if after == before && name != "FollowerMadeLeader" && name != "FollowerMoved" {
 		err = errors.Join(err, errors.New("the fault had no effect: no consumer fetched from the leader"))
 	}

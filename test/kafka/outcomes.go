@@ -45,8 +45,8 @@ func readOutcomes(output io.Reader) (testOutcomes, error) {
 	return all, lines.Err()
 }
 
-// dropParentTests removes the tests that have subtests. It keeps such a test only if it failed
-// although none of its subtests did.
+// dropParentTests removes the tests that have subtests, so that no outcome counts twice. It keeps a
+// parent test that failed without a failing subtest.
 func (all testOutcomes) dropParentTests() {
 	// explained has an entry for each parent test, which is true if one of its subtests failed.
 	explained := map[string]bool{}

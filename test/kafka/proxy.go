@@ -50,8 +50,8 @@ func (p *proxy) unblock() {
 	p.unblockedCtx, p.closeConnections = context.WithCancel(context.Background())
 }
 
-// forward copies both directions until one ends. It ignores errors, because each only means that
-// the connection has ended.
+// forward connects in to the proxy's target, and copies data in both directions until either side
+// closes. It ignores errors, because they only mean that the connection has ended.
 func (p *proxy) forward(in net.Conn) {
 	defer in.Close()
 	p.mu.Lock()

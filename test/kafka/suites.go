@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// suite is the set of tests for one client.
+// suite is the set of compatibility tests for one Kafka client.
 type suite struct {
-	name        string // also the name of its file in known/
+	name        string // the suite's name; known/NAME.txt lists its expected failures
 	description string
 	timeout     time.Duration
 	// requireAuth enables authorization, and TLS in addition to plaintext.

@@ -39,16 +39,16 @@ const (
 
 // transactionalClient is a producer program that keeps a transaction open until its input ends.
 type transactionalClient struct {
-	name    string // also its topic and transactional ID
+	name    string // the client's name, which is also its topic name and its transactional ID
 	command []string
 	input   string
 	// recordsBeforeRestart is the number of records that the program writes before it waits for the
 	// cluster restart.
 	recordsBeforeRestart    int
 	wantOutput, wantRecords string
-	// retryLogPatterns are regular expressions that the client's log must match. They show that the
-	// client had to retry requests after the cluster restart, as version 1 of the transaction
-	// protocol requires.
+	// retryLogPatterns are regular expressions that the client's log must match. A match proves
+	// that the test has exercised the client's retries after the cluster restart. Only clients with
+	// version 1 of the transaction protocol need those retries.
 	retryLogPatterns []string
 
 	stdin          io.WriteCloser
@@ -71,7 +71,8 @@ func transactionalClients(r *fixture) []*transactionalClient {
 		program("java-3.9", java("java3.9"), `EndTxnResponseData\(.*errorCode=14\b`, `TxnOffsetCommitResponseData\(.*errorCode=14\b`),
 		program("java-4.4", java("java")),
 		program("sarama", []string{filepath.Join(r.binDir, "kafka", "goclients"), "transact"}, `endtxn.*still loading`, `txn-offset-commit.*still loading`),
-		// Without -E, kcat exits once it has lost its connection to each node.
+		// The -E flag keeps kcat running during the restart. Without it, kcat exits once it has
+		// lost its connections to all nodes.
 		{name: "librdkafka", input: lines, recordsBeforeRestart: 1, wantRecords: lines, retryLogPatterns: []string{`EndTxn.*COORDINATOR_LOAD_IN_PROGRESS`},
 			command: []string{"kcat", "-b", seedBrokers(), "-P", "-E", "-t", "librdkafka", "-p", "0", "-m", "60", "-d", "eos", "-X", "transactional.id=librdkafka", "-X", "transaction.timeout.ms=300000"}},
 	}
@@ -94,7 +95,8 @@ func (transactionSuite) runTests(ctx context.Context, r *fixture, suite string) 
 	}
 	var checks clientCheckSuite
 	for _, c := range clients {
-		// With -c, kcat waits for that many records.
+		// Wait until the client has written recordsBeforeRestart records. With -c N, kcat exits
+		// after it has read N records.
 		_, waitErr := r.runProgram(c.running, "", "kcat", "-b", seedBrokers(), "-C", "-t", c.name, "-c", strconv.Itoa(c.recordsBeforeRestart), "-X", "isolation.level=read_uncommitted", "-X", "fetch.wait.max.ms=10")
 		checks = append(checks, clientCheck{name: "Transactions/" + c.name, run: func(ctx context.Context, r *fixture) error {
 			return errors.Join(c.finish(ctx, r), waitErr)
@@ -130,7 +132,8 @@ func (c *transactionalClient) start(ctx context.Context, r *fixture) (err error)
 	return err
 }
 
-// finish lets the program continue, and checks its output and its topic.
+// finish closes the client program's stdin, which lets the program run to its end. It then checks
+// the program's output and the records in its topic.
 func (c *transactionalClient) finish(ctx context.Context, r *fixture) error {
 	_ = c.stdin.Close() // Close fails only if the program has exited, which exitErr reports.
 	select {
@@ -156,7 +159,7 @@ func (c *transactionalClient) finish(ctx context.Context, r *fixture) error {
 func (c *transactionalClient) checkRecords(ctx context.Context, r *fixture) error {
 	var got string
 	var readErr error
-	// A commit returns before its records are visible.
+	// Poll, because a transaction's commit returns before its records are visible to consumers.
 	if err := waitUntil(ctx, func() bool {
 		got, readErr = r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-C", "-t", c.name, "-e", "-q",
 			"-X", "isolation.level=read_committed", "-X", "max.partition.fetch.bytes=1", "-X", "fetch.wait.max.ms=10")
