@@ -21,26 +21,26 @@ import (
 // ServerCount is the number of servers in a cluster, and the replication factor of its topics.
 const ServerCount = 3
 
-// Config describes the servers of one system.
+// Config describes the Apache Kafka or multiraftd cluster that Start starts.
 type Config struct {
-	Name   string // name of the system in log and error messages
+	Name   string // the cluster's name in log and error messages
 	BinDir string // directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server
 
 	UseApacheKafka bool
 	KafkaSettings  []string // broker settings, each as name=value
 
-	Binary string   // replaces the multiraftd in BinDir
+	Binary string   // if set, the multiraftd binary to run instead of the one in BinDir
 	Flags  []string // additional flags for `multiraftd start`
 
 	// TLS encrypts the traffic of clients and of replication, and enables SCRAM-SHA-256.
 	TLS bool
 }
 
-// Cluster is the running servers of one system. Their broker IDs start at 1.
+// Cluster is a running Apache Kafka or multiraftd cluster. Its broker IDs start at 1.
 type Cluster struct {
 	Name     string
 	Brokers  []string // Kafka listener addresses
-	PIDs     []int    // of the processes that Start has started
+	PIDs     []int    // process IDs of the servers that Start launched
 	DataDirs []string
 	Nodes    *localcluster.Cluster // nil for Apache Kafka
 

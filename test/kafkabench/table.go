@@ -11,7 +11,7 @@ import (
 // Table holds the rows of a Markdown table.
 type Table [][]string
 
-// Add appends a row, unless all its values are empty.
+// Add appends a row with a name and values. It skips the row if all values are empty strings.
 func (t *Table) Add(name string, values ...string) {
 	if strings.Join(values, "") != "" {
 		*t = append(*t, append([]string{name}, values...))

@@ -45,8 +45,9 @@ func (c *Cluster) createCertificates(ctx context.Context, binDir string) error {
 
 func (c *Cluster) addTLSFlags(nodes *localcluster.Config) {
 	nodes.MrctlFlags = []string{"--tls-ca", c.CAFile}
-	// --client-tls-ca would make client certificates mandatory. Without that flag, a node verifies
-	// the other nodes' client addresses with the system's CAs, which this variable replaces.
+	// Make the nodes trust the test CA when they connect to each other's client addresses. The flag
+	// --client-tls-ca would do that, but it would also require client certificates. SSL_CERT_FILE
+	// replaces the system's CAs instead.
 	nodes.Env = []string{"SSL_CERT_FILE=" + c.CAFile}
 	for id := 1; id <= ServerCount; id++ {
 		cert, key := c.certificateFiles(id)
