@@ -16,7 +16,8 @@ const (
 	backlogRecords     = 800_000
 	backlogProduceRate = 5000 // records/s
 
-	// uncachedFractionMin is the part of the backlog that the servers must read from the disk.
+	// uncachedFractionMin is the minimum fraction of the backlog that the servers must read from
+	// disk instead of from the page cache.
 	uncachedFractionMin = 0.9
 )
 
@@ -70,9 +71,9 @@ func drainColdBacklog(ctx context.Context, c *cluster, backlog topic, producers 
 	return metrics{mbPerSecond: backlogMB / elapsed.Seconds(), diskReadMB: readMB, latencyP50: m[latencyP50], latencyP99: m[latencyP99]}, nil
 }
 
-// evictFromPageCache drops only the servers' data files from the page cache.
+// evictFromPageCache drops the servers' data files from the page cache. Other files stay cached.
 func (c *cluster) evictFromPageCache() error {
-	syscall.Sync() // The kernel does not evict dirty pages.
+	syscall.Sync() // Write dirty pages first, because the kernel evicts only clean pages.
 	return c.forEachDataFile(func(path string) error {
 		f, err := os.Open(path)
 		if err != nil {

@@ -14,7 +14,8 @@ const (
 // benchmarkCase is one workload, and the rows that it adds to the report.
 type benchmarkCase struct {
 	name string
-	// prepare creates the case's topics, and returns the steps that every round measures.
+	// prepare creates the benchmark case's topics, and returns the measurements (steps) that each
+	// round repeats.
 	prepare func(context.Context, *runner) ([]step, error)
 	rows    []row
 }
@@ -22,7 +23,7 @@ type benchmarkCase struct {
 // step is one measurement of a benchmark case. Each round takes the measurement once on each of the
 // step's clusters.
 type step struct {
-	name     string // prefix of the step's metrics; empty if the case has only one step
+	name     string // prefixes the keys of the step's metrics; empty for a benchmark with one step
 	clusters []*cluster
 	measure  func(context.Context, *cluster, scale) (metrics, error)
 }

@@ -36,12 +36,12 @@ const (
 	colorLost       = "#f0883e"
 )
 
-// bar is one row of the chart. If lower values are better, its ratio is inverted, so that a ratio
-// above 1 always means that multiraftd is better.
+// bar is one row of the chart, and shows the ratio of a multiraftd result to Kafka's. For a metric
+// where lower is better, the ratio is inverted, so that above 1 always favors multiraftd.
 type bar struct {
 	label string
 	estimate
-	goal float64 // 0 if the row has no goal for its ratio to Kafka
+	goal float64 // the target for the ratio, or 0 if there is none
 }
 
 func (r *results) bars() (bars []bar) {
@@ -68,8 +68,8 @@ func (r *results) bars() (bars []bar) {
 // logAxis is a logarithmic chart axis that runs from 2^minExponent to 2^maxExponent.
 type logAxis struct{ minExponent, maxExponent float64 }
 
-// newLogAxis returns an axis that covers the ratios and goals of all bars. It also covers each
-// confidence interval, but only from half to twice its ratio.
+// newLogAxis returns an axis that covers the ratios, goals and confidence intervals of all bars. A
+// very wide interval counts only from ratio/2 to 2*ratio.
 func newLogAxis(bars []bar) logAxis {
 	a := logAxis{-1, 1}
 	for _, b := range bars {

@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/kafkabench"
 )
 
-// multiraftdWarmupDivisor divides the warm-up time for multiraftd, which unlike Kafka's JVM has no
-// JIT compiler to warm up.
+// multiraftdWarmupDivisor makes multiraftd's warm-up this many times shorter than Kafka's, because
+// multiraftd has no JIT compiler to warm up.
 const multiraftdWarmupDivisor = 20
 
 var (
@@ -29,15 +29,15 @@ var (
 	sharedKafkaSettings = []string{"log.retention.check.interval.ms=5000"}
 )
 
-// cluster is the running servers of one system.
+// cluster is a running Kafka or multiraftd cluster, with an admin client.
 type cluster struct {
 	*kafkabench.Cluster
 	admin  *kgo.Client
-	topics []string // created and not yet deleted
+	topics []string // names of the topics that currently exist
 }
 
-// sharedClusters returns the long-lived cluster of each system, with the given topics. It starts
-// the clusters on the first call.
+// sharedClusters returns the multiraftd and Kafka clusters that the benchmark cases share, after
+// creating the given topics in them. The first call starts the clusters.
 func (r *runner) sharedClusters(ctx context.Context, topics ...topic) ([]*cluster, error) {
 	if r.longLivedClusters == nil {
 		if _, err := r.startClusters(ctx, &r.longLivedClusters, kafkabench.Config{KafkaSettings: sharedKafkaSettings}); err != nil {
@@ -47,8 +47,9 @@ func (r *runner) sharedClusters(ctx context.Context, topics ...topic) ([]*cluste
 	return r.longLivedClusters, forEach(r.longLivedClusters, func(c *cluster) error { return c.createTopics(ctx, topics...) })
 }
 
-// startClusters starts and warms up a cluster of each system. It appends the clusters to owner even
-// after a failure, so that they get closed.
+// startClusters starts and warms up one cluster for each selected system (multiraftd, Kafka). It
+// appends every started cluster to *owner, even if it then fails, so that the caller can close
+// them.
 func (r *runner) startClusters(ctx context.Context, owner *[]*cluster, config kafkabench.Config) (started []*cluster, err error) {
 	config.BinDir, config.Binary, config.KafkaSettings = r.binDir, r.binary, slices.Concat(kafkaSettings, config.KafkaSettings)
 	for _, system := range []string{multiraftd, kafka} {
@@ -74,7 +75,8 @@ func (c *cluster) initialize(ctx context.Context, warmup time.Duration) (err err
 	}
 	if c.Nodes != nil {
 		warmup /= multiraftdWarmupDivisor
-		// Without this setting, a deleted topic stays on disk for a day.
+		// Make topic deletion immediate. By default, multiraftd keeps a deleted topic on disk for a
+		// day.
 		if output, err := c.Nodes.MrctlCommand(ctx, "cluster", "keep-deleted", "0").CombinedOutput(); err != nil {
 			return fmt.Errorf("making topic deletion permanent: %w: %s", err, output)
 		}
@@ -82,9 +84,8 @@ func (c *cluster) initialize(ctx context.Context, warmup time.Duration) (err err
 	return c.warmUp(ctx, warmup)
 }
 
-// warmUp produces and consumes records, first in single-record requests and then in full batches.
-// The JVM compiles a method once it has been called often enough, so the number of requests matters
-// more than their size.
+// warmUp produces and consumes records to warm up Kafka's JIT compiler. It sends single-record
+// requests first, because the JVM compiles a method only after many calls, and then full batches.
 func (c *cluster) warmUp(ctx context.Context, duration time.Duration) error {
 	warm := topic{name: "warm-up", partitions: defaultPartitions}
 	if err := c.createTopics(ctx, warm); err != nil || duration == 0 {

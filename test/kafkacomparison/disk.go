@@ -26,7 +26,8 @@ const (
 	statBlockBytes   = 512
 )
 
-// withDiskLimit calls f, and cancels its context if the disk of the servers' data fills too far.
+// withDiskLimit calls f. It cancels f's context if the servers use too much disk space or leave too
+// little free (see watchDisk).
 func withDiskLimit(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup

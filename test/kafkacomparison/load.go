@@ -54,14 +54,14 @@ type load struct {
 	topics             []topic
 	producers          int
 	recordBytes        int
-	bufferedRecordsMax int // limit per producer
+	bufferedRecordsMax int // the most unacknowledged records that one producer may buffer
 
 	// With randomKeys, the key's hash selects the partition. Otherwise a producer sends one batch's
 	// worth of records to a partition, and then takes the next partition in turn.
 	randomKeys bool
 	noLinger   bool
 	rate       float64 // records/s of all producers together; 0 means as fast as possible
-	recordsMax int     // limit for all producers together; 0 means no limit
+	recordsMax int     // the most records that all producers together send; 0 means no limit
 }
 
 // loadResult describes a finished load.
@@ -69,7 +69,9 @@ type loadResult struct {
 	records   int
 	elapsed   time.Duration // from the start until the last acknowledgment
 	serverCPU time.Duration
-	latencies []time.Duration // from the intended send times, sorted; only for a load with a rate
+	// Sorted produce latencies, each counted from the record's scheduled send time. Only a
+	// fixed-rate load records them.
+	latencies []time.Duration
 }
 
 func (r loadResult) metrics() metrics {
@@ -80,7 +82,8 @@ func (r loadResult) metrics() metrics {
 	return m
 }
 
-// measureFor returns a step's measure function that runs the load for a duration.
+// measureFor returns a function for step.measure that runs the load for the duration d, times the
+// scale.
 func (l load) measureFor(d time.Duration) func(context.Context, *cluster, scale) (metrics, error) {
 	return func(ctx context.Context, c *cluster, s scale) (metrics, error) {
 		result, err := l.runWhile(ctx, c, func() error { return kafkabench.Sleep(ctx, s.duration(d)) })
@@ -88,8 +91,8 @@ func (l load) measureFor(d time.Duration) func(context.Context, *cluster, scale)
 	}
 }
 
-// runWhile produces until wait returns, or up to l.records if wait is nil. It fails unless every
-// record is acknowledged and stored exactly once.
+// runWhile produces records until the wait function returns. If wait is nil, it produces
+// l.recordsMax records. It fails unless every record is acknowledged and stored exactly once.
 func (l load) runWhile(ctx context.Context, c *cluster, wait func() error) (result loadResult, err error) {
 	run := newLoadRun(l)
 	defer run.close()
@@ -118,12 +121,12 @@ type loadRun struct {
 	// stopAfter is the end of the load, in nanoseconds since start. Records that are scheduled
 	// later are not sent.
 	stopAfter atomic.Int64
-	nextBatch atomic.Int64 // selects the partition of the next batch
+	nextBatch atomic.Int64 // counts batches, to assign them to the partitions round-robin
 
 	mu        sync.Mutex
 	acked     int
 	latencies []time.Duration
-	err       error // the first error of a record
+	err       error // the first error that producing a record returned
 }
 
 func newLoadRun(l load) *loadRun {
@@ -231,8 +234,8 @@ func (r *loadRun) runProducer(ctx context.Context, index int) error {
 	return client.Flush(ctx)
 }
 
-// recordResult records the acknowledgment or failure of one produced record. The due argument is
-// the record's intended send time, relative to the start of the run.
+// recordResult handles the acknowledgment or failure of one produced record. The due parameter is
+// the record's scheduled send time, relative to r.start.
 func (r *loadRun) recordResult(due time.Duration, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -27,8 +27,8 @@ const (
 
 	stepFewPartitions  = "50"
 	stepManyPartitions = "5000"
-	// partitionsCaseTopicCount is the number of topics that share those partitions. One topic is
-	// not enough, because a multiraftd topic has at most 1,000 partitions.
+	// partitionsCaseTopicCount is the number of topics over which the partition-count benchmark
+	// spreads its 50 or 5,000 partitions. A multiraftd topic has at most 1,000 partitions.
 	partitionsCaseTopicCount = 5
 )
 
@@ -111,8 +111,8 @@ func prepareRetention(ctx context.Context, r *runner) ([]step, error) {
 	return []step{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, t, 2*segmentBytes*t.partitions/kib)
 }
 
-// measureAtRetentionLimit produces for the duration, and then until the log start offset of every
-// partition has moved.
+// measureAtRetentionLimit measures producing for at least the given duration. It continues until
+// retention has deleted records from every partition.
 func measureAtRetentionLimit(ctx context.Context, c *cluster, t topic, duration time.Duration) (metrics, error) {
 	before, err := c.listOffsets(ctx, earliestOffset, t)
 	if err != nil {

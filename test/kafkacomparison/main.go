@@ -31,7 +31,8 @@ type options struct {
 	binDir, binary, profileDir string
 	resultsFile, chartFile     string
 	systems, cases             []string
-	reportFiles                []string // set only with -report
+	// Results files of earlier runs to report on; set only with -report.
+	reportFiles []string
 
 	rounds   int
 	scale    scale

@@ -10,20 +10,21 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// row describes one line of the table and one bar of the chart.
+// row describes one line of the results table, and the corresponding bar of the chart.
 type row struct {
 	label, unit    string
-	metric         string // key in caseResult.Samples
+	metric         string // the measurement that the row shows, as a key in caseResult.Samples
 	higherIsBetter bool
 
-	// If baseMetric is set, the row shows each system's metric divided by its own baseMetric.
+	// baseMetric optionally names a second metric. The row then shows, for Kafka and multiraftd
+	// separately, the value of metric divided by the value of baseMetric.
 	baseMetric string
 	// roundedDown is true if the measured values were rounded down to integers. The ratio then adds
 	// 0.5 to each value, which corrects the bias and avoids a division by 0.
 	roundedDown bool
-	// goal is the ratio that multiraftd should reach, or 0 if the row has no goal. The ratio is
-	// multiraftd's value divided by Kafka's value. If baseMetric is set, the divisor is
-	// multiraftd's own baseMetric value instead.
+	// goal is the target for the row's ratio, or 0 if there is none. Without baseMetric, the ratio
+	// is multiraftd's value divided by Kafka's. With baseMetric, it is multiraftd's metric divided
+	// by multiraftd's baseMetric.
 	goal float64
 }
 
@@ -53,7 +54,7 @@ func (e *estimate) String() string {
 	return fmt.Sprintf("%s (%s to %s)", trial.FormatThreeDigits(e.ratio), trial.FormatThreeDigits(e.low), trial.FormatThreeDigits(e.high))
 }
 
-// measuredRow is a row with the results of its case.
+// measuredRow is a row of the report, together with the benchmark results that it shows.
 type measuredRow struct {
 	row
 	result caseResult
@@ -93,7 +94,8 @@ func (r measuredRow) comparedValues(system string) []float64 {
 	return values
 }
 
-// ratio returns multiraftd's value divided by Kafka's, or nil if there is none.
+// ratio returns multiraftd's value divided by Kafka's. It returns nil if the benchmark case failed
+// or a value is missing.
 func (r measuredRow) ratio() *estimate {
 	if r.result.Error != "" {
 		return nil
@@ -157,7 +159,8 @@ func (r measuredRow) formatOutcome() string {
 	return outcome
 }
 
-// markdown returns the table and its notes, or "" if there are no results.
+// markdown returns the benchmark results as a Markdown table followed by notes, or "" if there are
+// no results.
 func (r *results) markdown() string {
 	var table kafkabench.Table
 	var notes []string
@@ -181,7 +184,7 @@ func (r *results) markdown() string {
 		"Case", "multiraftd", "Kafka", "Ratio", "Goal", "Result") + strings.Join(notes, "")
 }
 
-// notes returns the Markdown list items that explain the row below the table.
+// notes returns the row's footnotes, as Markdown list items to print below the table.
 func (r measuredRow) notes() (notes []string) {
 	add := func(format string, args ...any) { notes = append(notes, "- "+fmt.Sprintf(format, args...)+"\n") }
 	if r.result.Error != "" {

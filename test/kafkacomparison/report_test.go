@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// newCaseResult returns a result with one metric, and one round per value.
+// newCaseResult returns a benchmark result with one metric. The slices hold its value in each
+// round: ours for multiraftd, and theirs for Kafka.
 func newCaseResult(name, metric string, ours, theirs []float64) caseResult {
 	c := caseResult{Name: name, Scale: 1}
 	for _, value := range ours {
@@ -71,8 +72,8 @@ func TestResultsLaterFileReplacesCase(t *testing.T) {
 	}
 }
 
-// The chart's bars point right where multiraftd wins, as with a lower CPU time than Kafka's. They
-// point left where multiraftd loses, as with a lower throughput.
+// A bar in the chart points right if multiraftd is better than Kafka, such as with less CPU time.
+// It points left if multiraftd is worse, such as with less throughput.
 func TestChartOrientsRatios(t *testing.T) {
 	t.Parallel()
 	all := results{Cases: []caseResult{

@@ -22,10 +22,12 @@ type caseResult struct {
 	Name    string    `json:"name"`
 	Started time.Time `json:"started"`
 	Scale   float64   `json:"scale"`
-	Note    string    `json:"note,omitempty"`  // printed below the table
-	Error   string    `json:"error,omitempty"` // if set, Samples is incomplete and is not reported
+	// A remark that the report prints below the results table.
+	Note string `json:"note,omitempty"`
+	// Why the case failed; the report then ignores Samples.
+	Error string `json:"error,omitempty"`
 
-	// Samples holds one value per round, by system and metric key.
+	// Samples maps a system's name and a metric key to the measured values, one per round.
 	Samples map[string]map[string][]float64 `json:"samples"`
 }
 
@@ -51,12 +53,13 @@ func (m metrics) String() string {
 	return strings.Join(pairs, " ")
 }
 
-// add replaces any earlier result of the same case.
+// add adds the result of a benchmark case, and replaces any earlier result of that case.
 func (r *results) add(c caseResult) {
 	r.Cases = append(slices.DeleteFunc(r.Cases, func(earlier caseResult) bool { return earlier.Name == c.Name }), c)
 }
 
-// write replaces the file atomically, so that an interruption cannot lose the earlier cases.
+// write saves the results as JSON. It replaces the file atomically, so that an interruption cannot
+// lose the results that were saved earlier.
 func (r *results) write(file string) error {
 	text, err := json.MarshalIndent(r, "", " ")
 	if err != nil {

@@ -29,15 +29,17 @@ const (
 	warmupRoundScale = 0.5
 )
 
-// runner runs cases one after another, and owns their clusters.
+// runner runs the benchmark cases one after another, and owns their clusters.
 type runner struct {
 	*options
-	longLivedClusters []*cluster // one per system; these stay running, and so warm, from case to case
+	// One cluster per system. They keep running between benchmark cases, so that they stay warmed
+	// up.
+	longLivedClusters []*cluster
 	caseClusters      []*cluster // clusters that only the current benchmark case uses; closed when it ends
 	currentResult     *caseResult
 }
 
-// runCases runs the selected cases, and rewrites the results file after each.
+// runCases runs the selected benchmark cases, and rewrites the results file after each case.
 func runCases(ctx context.Context, o *options) (all results, err error) {
 	if err := all.write(o.resultsFile); err != nil {
 		return all, err
@@ -123,7 +125,7 @@ func pairStepsWithClusters(steps []step) (runs []*stepRun) {
 	return runs
 }
 
-// measure takes one measurement on a quiet machine, and logs its results.
+// measure waits until the servers are idle, takes one measurement, and logs its results.
 func (r *runner) measure(ctx context.Context, run *stepRun, round string, s scale) (metrics, error) {
 	ctx, cancel := r.withTimeout(ctx)
 	defer cancel()
@@ -154,9 +156,9 @@ func (r *runner) runName(run *stepRun) string {
 }
 
 // awaitIdleServers flushes dirty pages and waits until the servers are idle, so that leftover work
-// from the previous measurement does not slow down the next. It stops waiting after idleWaitMax,
-// because a cluster with thousands of partitions may never be idle. The metric otherClustersCPU
-// shows the remaining load.
+// from the previous measurement does not slow down the next. It gives up after idleWaitMax, because
+// a cluster with thousands of partitions may never be idle. The results then show the background
+// CPU use in the metric otherClustersCPU.
 func (r *runner) awaitIdleServers(ctx context.Context) error {
 	syscall.Sync()
 	for range idleWaitMax / idleInterval {

@@ -16,8 +16,8 @@ const (
 	tailRecords        = 120
 
 	// tailInterval is the time between two produced records. It is long enough for all consumers to
-	// fetch each record separately. If the rate saturated the CPUs, the measured CPU time per
-	// record would depend only on that rate.
+	// fetch each record separately, and leaves the CPUs partly idle. With saturated CPUs, the CPU
+	// time per record would depend only on the produce rate.
 	tailInterval = 50 * time.Millisecond
 
 	// fetchWaitMax is the default of the Java consumer's fetch.max.wait.ms.

@@ -32,7 +32,8 @@ const (
 	toolLogBytesMax = 2000
 )
 
-// toolRun is the outcome of one of Kafka's tools.
+// toolRun holds the output of one run of a Kafka performance tool, and the CPU time that the run
+// used.
 type toolRun struct {
 	output               string
 	clientCPU, serverCPU time.Duration
@@ -63,8 +64,8 @@ func (r *runner) runTool(ctx context.Context, c *cluster, class string, t topic,
 	return run, nil
 }
 
-// parse returns the metrics that the tool printed. It adds the CPU time per record of the tool and
-// of the servers.
+// parse returns the metrics that a Kafka performance tool printed, plus two more: the tool's and
+// the servers' CPU time per record.
 func (run toolRun) parse(parser func(output string, records int) (metrics, error), records int) (metrics, error) {
 	m, err := parser(run.output, records)
 	if err != nil {
@@ -153,7 +154,8 @@ func prepareTLS(ctx context.Context, r *runner) ([]step, error) {
 		if err := c.createSCRAMUser(ctx); err != nil {
 			return fmt.Errorf("creating a SCRAM user: %w", err)
 		}
-		// Brokers apply metadata in order, so a broker that serves the topic also knows the user.
+		// createTopics waits until the brokers serve the topic. Brokers apply metadata changes in
+		// order, so by then they also have the SCRAM user that was created first.
 		return c.createTopics(ctx, t)
 	})
 }

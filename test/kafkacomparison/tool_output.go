@@ -15,7 +15,8 @@ const fetchMiBPerSecond = "fetch_mib_per_s"
 // float64.
 const numberPattern = `(\d{1,15}(?:\.\d{1,15})?)`
 
-// compileSummary compiles a pattern for whole lines, in which # captures a number.
+// compileSummary compiles a regular expression that matches whole lines of a Kafka tool's output.
+// Each # in the pattern captures a number.
 func compileSummary(pattern string) *regexp.Regexp {
 	return regexp.MustCompile(`(?m)^` + strings.ReplaceAll(pattern, "#", numberPattern) + `$`)
 }
@@ -25,7 +26,8 @@ var (
 	// the same way, but have no percentiles.
 	producerSummaryPattern = compileSummary(`# records sent, # records/sec .*, # ms 50th, .*, # ms 99th, .*`)
 
-	// The header is part of the pattern, so that a change of the columns is noticed.
+	// consumerSummaryPattern matches the result of consumer-perf-test. It includes the header line,
+	// so that it stops matching if a Kafka release changes the columns.
 	consumerSummaryPattern = compileSummary(`start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, ` +
 		`rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec\n(?:WARNING: .*\n)?(?:[^,\n]+, ){4}#, (?:[^,\n]+, ){3}#, [^,\n]+`)
 
@@ -39,7 +41,8 @@ var (
 
 func findLoggedError(stderr string) string { return loggedErrorPattern.FindString(stderr) }
 
-// findNumbers returns the numbers in the first match of a summary.
+// findNumbers finds a Kafka tool's summary line in its output, and returns the numbers that the
+// summary pattern captures.
 func findNumbers(summary *regexp.Regexp, output string) (numbers []float64, err error) {
 	match := summary.FindStringSubmatch(output)
 	if match == nil {

@@ -56,7 +56,8 @@ func (c *cluster) createTopics(ctx context.Context, topics ...topic) error {
 	return nil
 }
 
-// deleteTopics deletes all topics of the clusters, and waits until most of their space is free.
+// deleteTopics deletes all topics of the clusters, and waits until most of their disk space has
+// been freed.
 func deleteTopics(ctx context.Context, clusters []*cluster) error {
 	if err := forEach(clusters, func(c *cluster) error { return c.deleteTopics(ctx) }); err != nil {
 		return err
@@ -84,7 +85,8 @@ func (c *cluster) deleteTopics(ctx context.Context) error {
 	return err
 }
 
-// listOffsets returns the latestOffset or the earliestOffset of every partition of the topics.
+// listOffsets returns the log end offset (if timestamp is latestOffset) or the log start offset (if
+// it is earliestOffset) of every partition of the topics.
 func (c *cluster) listOffsets(ctx context.Context, timestamp int64, topics ...topic) (offsets, error) {
 	req, partitions := kmsg.NewPtrListOffsetsRequest(), 0
 	for _, t := range topics {
