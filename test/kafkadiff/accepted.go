@@ -22,8 +22,8 @@ var acceptedFile []byte
 // format.
 type acceptedDifferences []acceptedEntry
 
-// acceptedEntry is one deliberate difference from Kafka. Its cases list the response fields in
-// which the difference appears.
+// acceptedEntry is an entry of accepted.yaml, which lists multiraftd's deliberate differences from
+// Kafka. Cases lists the response fields in which the difference appears.
 type acceptedEntry struct {
 	Reason string
 	Cases  []*acceptedCase
@@ -31,8 +31,9 @@ type acceptedEntry struct {
 
 type acceptedCase struct {
 	Request, Versions, Field, Kafka, Multiraftd, When string
-	// Whole is true if the When pattern is matched against the whole request. By default, the
-	// request is first reduced to the list items that the differing field belongs to.
+	// Whole selects the text that the When pattern must match. If it is true, the text is the whole
+	// request. Otherwise the text has only the topics, partitions or other list items for which the
+	// responses differ.
 	Whole bool
 	// Intermittent is true if the difference depends on timing or on the seed, so that a run with
 	// default flags may not show it.
@@ -40,7 +41,7 @@ type acceptedCase struct {
 
 	versions                       versionRange
 	field, kafka, multiraftd, when *regexp.Regexp
-	// matched is true once the case has accepted a difference.
+	// matched is true once this accepted.yaml case has matched a difference in the current run.
 	matched bool
 }
 
@@ -97,11 +98,11 @@ func (c *acceptedCase) compile() (err error) {
 	return err
 }
 
-// keyPattern matches the key of a list item in a field.
+// keyPattern matches a list item's key in a field path, such as "[a]" in "Topics[a].ErrorCode".
 var keyPattern = regexp.MustCompile(`\[[^\]]*\]`)
 
 // wildcardPattern converts a pattern such as "NONE | INVALID_*" to a regular expression. A "|"
-// separates alternatives, and each "*" is replaced by the expression in anyText.
+// separates alternatives. The anyText parameter is the regular expression that replaces each "*".
 func wildcardPattern(text, anyText string) string {
 	var alternatives []string
 	for alternative := range strings.SplitSeq(text, "|") {
@@ -151,8 +152,8 @@ func (list acceptedDifferences) accept(d *difference) (accepted bool) {
 	return accepted
 }
 
-// matchesRequest reports whether the case's When pattern matches the request whose responses
-// differ.
+// matchesRequest reports whether the pattern c.When matches the request that produced the
+// difference d. An empty pattern matches every request.
 func (c *acceptedCase) matchesRequest(d *difference) bool {
 	keys := d.keys
 	if c.Whole {
@@ -161,8 +162,8 @@ func (c *acceptedCase) matchesRequest(d *difference) bool {
 	return c.When == "" || c.when.MatchString(d.step.describe(keys))
 }
 
-// unmatched returns the accepted.yaml cases that matched no difference in this run. It leaves out
-// the cases that are marked Intermittent.
+// unmatched returns the expected differences from accepted.yaml that did not occur in this run. It
+// leaves out those that are marked Intermittent.
 func (list acceptedDifferences) unmatched() (cases []*acceptedCase) {
 	for _, entry := range list {
 		for _, c := range entry.Cases {

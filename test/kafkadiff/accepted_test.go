@@ -54,8 +54,9 @@ func TestThePageOnKafkaListsDifferences(t *testing.T) {
 	}
 }
 
-// testCase is an accepted.yaml case. It allows multiraftd to return an INVALID_* error, where Kafka
-// returns none, for a partition whose batch contains "value1".
+// testCase is a sample accepted difference, in the format of accepted.yaml. It applies to Produce
+// requests with a batch that contains "value1". It allows multiraftd to return an INVALID_* error
+// for the partition where Kafka returns no error.
 const testCase = `{request: Produce, versions: 3-9, field: "Topics[a|b].Partitions[*].ErrorCode", kafka: NONE, multiraftd: INVALID_*, when: value1}`
 
 func parseTestCase(text string) (acceptedDifferences, error) {
@@ -101,9 +102,9 @@ func TestAcceptedRejectsInvalidCases(t *testing.T) {
 	}
 }
 
-// reportText builds recordings in which every script of the plan sends one Produce request of
-// version 9, compares them, and returns the report. The responses differ only in the script
-// random/7.
+// reportText compares fake recordings of Kafka and multiraftd, and returns the report. In the
+// recordings, every script of the plan sends one Produce request of version 9. The two responses
+// differ only in the script named "random/7".
 func reportText(t *testing.T, p plan, offered apiVersions, accepted acceptedDifferences) (text string, passed bool) {
 	t.Helper()
 	kafka, multiraftd := &recording{Offered: offered}, &recording{Offered: offered}
@@ -141,7 +142,7 @@ func TestReportResult(t *testing.T) {
 		plan      plan
 		offered   apiVersions
 		accepting bool
-		want      []string // parts of the report; nil if the run passes
+		want      []string // substrings that the report must contain; nil if the run passes
 	}{
 		{"no difference", plan{}, onlyCompared, false, nil},
 		{"accepted difference", plan{short: true, seed: 7, randomScriptCount: 1}, onlyCompared, true, nil},

@@ -183,8 +183,8 @@ func withChange(change func(*batch)) func(*batch) []byte {
 	}
 }
 
-// batchDefects lists the unusual and invalid batches that the scripts produce. A null Records field
-// is not among them, because Kafka never responds to such a request.
+// batchDefects lists the unusual and invalid batches that the test sends in Produce requests. It
+// omits a null Records field, because Kafka never responds to such a request.
 var batchDefects = []batchDefect{
 	{"empty records", func(*batch) []byte { return []byte{} }},
 	{"two batches", func(b *batch) []byte { return append(b.encode(), b.encode()...) }},

@@ -21,9 +21,9 @@ const (
 	preconditionTimeout = 45 * time.Second
 	adminTimeoutMillis  = 15000
 
-	// sharedNamePrefix is the prefix of topic, consumer group and user names that belong to no
-	// script. It looks like a script's prefix, so that every script filters these names out of its
-	// responses, as it does those of other scripts.
+	// sharedNamePrefix starts the names of the topics, consumer groups and users that belong to no
+	// test script. It has the form of a script's own prefix. Each script drops other scripts' names
+	// from its responses, and so drops these names too.
 	sharedNamePrefix = "kd00000000-"
 	markerTopic      = sharedNamePrefix + "marker"
 	markerSetting    = "retention.ms"
@@ -42,18 +42,20 @@ type cluster struct {
 	*servers
 	id                string
 	supportedVersions apiVersions
-	// downBroker is the broker that has been killed, or 0. Only a script that runs alone sets it.
+	// downBroker is the ID of the killed broker, or 0 if all brokers are up. A script may kill a
+	// broker only while no other script is running.
 	downBroker int32
 
 	// markerMu is held while writeMetadataMarker writes a marker and waits for it. A marker is a
 	// dummy change to a topic setting, which shows how far each broker has applied the metadata
 	// log.
 	markerMu sync.Mutex
-	// markersStarted counts the markers (dummy metadata changes, see awaitMetadata) whose write has
-	// begun. Markers are numbered from 1.
+	// markersStarted is the number of the latest marker whose write has begun, or 0. A marker is a
+	// numbered dummy metadata change, with which awaitMetadata checks that brokers have caught up.
 	markersStarted atomic.Int64
-	// markersApplied is the number of the latest marker (dummy metadata change) that all brokers
-	// have applied.
+	// markersApplied is the number of the latest marker that all brokers have applied. A marker is
+	// a numbered dummy metadata change, with which awaitMetadata checks that brokers have caught
+	// up.
 	markersApplied int64
 }
 
@@ -70,7 +72,8 @@ func (c *cluster) brokerByPort() map[int32]int32 {
 }
 
 // prepare waits until the cluster serves all request types, including those that Kafka initializes
-// on first use. It also creates the topic that awaitMetadata uses, and the user for SASL logins.
+// on first use. It also creates a user for SASL logins, and a topic whose settings awaitMetadata
+// changes to check that the brokers have caught up.
 func (c *cluster) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -127,7 +130,8 @@ func (c *cluster) readIDAndVersions(cl *client) error {
 
 func createMarkerTopic(cl *client) error {
 	err := createTopics(cl, kmsg.CreateTopicsRequestTopic{Topic: markerTopic, NumPartitions: 1, ReplicationFactor: 3})
-	if errors.Is(err, kerr.TopicAlreadyExists) { // an earlier attempt timed out, but succeeded
+	if errors.Is(err, kerr.TopicAlreadyExists) {
+		// An earlier attempt created the topic, although its request timed out.
 		return nil
 	}
 	return err
@@ -152,7 +156,7 @@ func callExpectingSuccess(cl *client, broker int32, req kmsg.Request) error {
 }
 
 func createLoginUser(cl *client) error {
-	// Kafka accepts only one change per user in a request.
+	// Send one request per mechanism, because Kafka accepts only one change per user in a request.
 	for _, mechanism := range scramMechanisms {
 		upsertion, err := mechanism.upsertion(loginUser, loginPassword)
 		if err != nil {
@@ -232,10 +236,10 @@ func checkTransactionCoordinator(cl *client) error {
 // awaitMetadata returns when every live broker has applied all metadata changes that were
 // acknowledged before the call.
 //
-// It writes a marker to the metadata log by changing a topic setting, and waits until every broker
-// reports the new value. A Kafka broker shows a change in responses before it has passed the change
-// to its replicas, coordinators and authorizer, but it finishes that work before it shows the next
-// change. The function therefore waits for two markers. Concurrent callers share markers.
+// It writes a marker (a dummy change to a topic setting) to the metadata log, and waits until every
+// broker reports the new value. It does this twice, because a Kafka broker reports a change early,
+// before its replicas, coordinators and authorizer have applied it. A broker that reports the
+// second marker has fully applied everything up to the first. Concurrent callers share markers.
 func (c *cluster) awaitMetadata(cl *client) error {
 	needed := c.markersStarted.Load() + 2
 	for {
@@ -246,9 +250,9 @@ func (c *cluster) awaitMetadata(cl *client) error {
 	}
 }
 
-// writeMetadataMarker writes the next marker (a numbered dummy change to a topic setting), and
-// waits until every live broker has applied it. It reports whether the brokers have reached the
-// marker number needed, and writes nothing if they already had.
+// writeMetadataMarker writes a marker (a numbered dummy change to a topic setting), and waits until
+// every live broker has applied it. It reports whether the applied marker number has reached
+// needed. If that was already true, it writes nothing.
 func (c *cluster) writeMetadataMarker(cl *client, needed int64) (done bool, err error) {
 	c.markerMu.Lock()
 	defer c.markerMu.Unlock()

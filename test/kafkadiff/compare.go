@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// outcomeField is the pseudo field name that is reported if the clusters differ in whether they
-	// responded at all.
+	// outcomeField takes the place of a field name in the report if the difference is whether Kafka
+	// and multiraftd responded at all.
 	outcomeField = "(outcome)"
-	// present and absent are reported as the differing values if only one cluster's response has a
-	// list item.
+	// If a list item, such as a partition, is in only one cluster's response, the report shows the
+	// values present and absent for it.
 	present = "present"
 	absent  = "absent"
 )
@@ -24,7 +24,7 @@ const (
 type difference struct {
 	step              *step
 	field             string   // such as Topics[a].Partitions[0].ErrorCode
-	keys              []string // the keys of the list items in field, such as a and 0
+	keys              []string // the parts of field that are in brackets, such as "a" and "0"
 	kafka, multiraftd string
 	accepted          bool
 }
@@ -36,15 +36,16 @@ type step struct {
 	number   int // the position in the script, from 1
 	exchange *exchange
 	request  *node
-	// responses holds the normalized responses of Kafka and of multiraftd.
+	// responses holds Kafka's normalized response, followed by multiraftd's.
 	responses   [2]*node
 	differences []*difference
 	// followsDeleteRecords is true if the script has sent DeleteRecords before this request.
 	followsDeleteRecords bool
 }
 
-// describe returns the request as text. If keys is not nil, it shortens each list in the request to
-// the items with those keys, such as topic names. A list that has no such item is shown in full.
+// describe returns the request as text. A non-nil keys filters the request's lists: for example,
+// the key "a" keeps only topic "a" in a list of topics. A list without any matching item is shown
+// in full.
 func (s *step) describe(keys []string) string {
 	text := fmt.Sprintf("%s v%d to %s", s.exchange.Key.Name(), s.exchange.Version, s.exchange.Role)
 	if s.exchange.DownBroker != 0 {
@@ -71,7 +72,7 @@ func selectItems(n *node, keys []string) *node {
 	return selected
 }
 
-// comparison is the result of comparing the two transcripts of a script.
+// comparison is the result of comparing Kafka's and multiraftd's responses to one test script.
 type comparison struct {
 	script       string
 	steps        []*step  // the steps that were compared
@@ -79,9 +80,9 @@ type comparison struct {
 	problems     []string // why the script or its comparison could not finish
 }
 
-// compareTranscripts compares the two clusters' responses to a script. It stops once one cluster
-// has accepted a change that the other rejected, because all later differences could be
-// consequences of that.
+// compareTranscripts compares Kafka's and multiraftd's responses to one script. It normally stops
+// after a state-changing request that succeeded on only one of them, because that could cause all
+// later differences.
 func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferences) (*comparison, error) {
 	c := &comparison{script: kafka.Script}
 	var requests, responses [2][]*node
@@ -119,16 +120,15 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 	return c, nil
 }
 
-// hasDifferenceIn reports whether the clusters' responses to an earlier request of the given type
-// differed. If so, the next request of that type may differ between the clusters too, because a
-// script builds some requests from the previous response. An example is a heartbeat that
-// acknowledges an assignment.
+// hasDifferenceIn reports whether Kafka and multiraftd responded differently to an earlier request
+// of the given type. Later requests of that type may then differ too, because some are built from
+// the previous response. For example, a heartbeat repeats the assignment that it received.
 func (c *comparison) hasDifferenceIn(key kmsg.Key) bool {
 	return slices.ContainsFunc(c.steps, func(s *step) bool { return s.exchange.Key == key && len(s.differences) > 0 })
 }
 
-// addDivergence reports that the script has sent different requests to the clusters, unless an
-// earlier failure explains that.
+// addDivergence records that the script sent different requests to Kafka and to multiraftd. It does
+// nothing if the comparison has already failed, because that failure may be the cause.
 func (c *comparison) addDivergence(problem string) {
 	if !c.failed() {
 		c.problems = append(c.problems, problem)
@@ -185,8 +185,8 @@ func (s *step) compareNodes(field string, keys []string, kafka, multiraftd *node
 	if a, b := kafka.child("ErrorCode"), multiraftd.child("ErrorCode"); kafka.kind == structNode && a != nil && a.value != b.value {
 		pairs = [][2]*node{{a, b}}
 	}
-	// Collect the keys of the items that have no partner. If a key occurs more often in one list
-	// than in the other, none of the items with that key can be paired reliably.
+	// Find the list item keys, such as topic names, that occur more often in one cluster's response
+	// than in the other's. Items with such a key cannot be compared one to one.
 	unpaired := map[string]bool{}
 	for _, pair := range pairs {
 		if pair[0] == nil || pair[1] == nil {
@@ -210,8 +210,8 @@ func (s *step) compareNodes(field string, keys []string, kafka, multiraftd *node
 	}
 }
 
-// valueText returns the text that a report shows for a node that is compared as a whole instead of
-// child by child.
+// valueText returns the report's text for a message part whose children are not compared
+// individually.
 func valueText(field string, n *node) string {
 	switch {
 	case n.kind != scalarNode && field == "":
@@ -225,7 +225,8 @@ func valueText(field string, n *node) string {
 // pairChildren pairs the children of two nodes by name. A child without a partner is paired with
 // nil. Children with the same name are paired in order.
 func pairChildren(a, b *node) (pairs [][2]*node) {
-	// unpaired maps a child's name to the indexes of the pairs that still lack a child of b.
+	// unpaired maps a name to the indexes in pairs of a's children that have this name and no
+	// partner yet.
 	unpaired := map[string][]int{}
 	for _, c := range a.children {
 		unpaired[c.name] = append(unpaired[c.name], len(pairs))

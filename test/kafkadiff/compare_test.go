@@ -41,8 +41,8 @@ func (c testCluster) transcript(exchanges ...*exchange) *transcript {
 		Aliases: map[string]string{topicIDText(c.topicID): "a#1"}, BrokerByPort: map[int32]int32{c.port: 1}}
 }
 
-// metadata returns a transcript with one Metadata response. It calls the change function to modify
-// that response.
+// metadata returns a transcript with one valid Metadata response, as modified by the change
+// function.
 func (c testCluster) metadata(change func(*kmsg.MetadataResponse)) *transcript {
 	resp := &kmsg.MetadataResponse{ControllerID: 1, Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1, Host: "127.0.0.1", Port: c.port}},
 		Topics: []kmsg.MetadataResponseTopic{{Topic: new(testPrefix + "a"), TopicID: c.topicID}}}
@@ -64,7 +64,7 @@ func (c testCluster) fetch(encode func(*batch) []byte) *transcript {
 	return c.transcript(c.exchange(fetchRequest(13, &topic{id: c.topicID}, 0, 0), resp))
 }
 
-// produce returns an exchange in which each of the partitions 0, 1 and so on has the given error.
+// produce returns a Produce request and its response, in which partition i has errorCodes[i].
 func (c testCluster) produce(errorCodes ...int16) *exchange {
 	req := produceRequest(9, &topic{name: testPrefix + "a"}, 0, nil)
 	resp := &kmsg.ProduceResponse{Topics: []kmsg.ProduceResponseTopic{{Topic: testPrefix + "a"}}}
@@ -87,7 +87,8 @@ func mustCompare(t *testing.T, kafka, multiraftd *transcript, accepted acceptedD
 	return c
 }
 
-// checkDifferences checks the unaccepted differences, given as "field: kafka, multiraftd; ...".
+// checkDifferences checks the differences between Kafka and multiraftd that c has not accepted. The
+// want string lists them as "FIELD: KAFKA_VALUE, MULTIRAFTD_VALUE", separated by "; ".
 func checkDifferences(t *testing.T, c *comparison, want string) {
 	t.Helper()
 	got := slices.Clone(c.problems)
@@ -172,9 +173,9 @@ func collectLeafFields(v reflect.Value, name string, leaves map[string]reflect.V
 	}
 }
 
-// The comparison must detect a change to any field of any response, so that no normalization can
-// hide a whole field. Only error messages, documentation and the partition numbers assigned to a
-// member are exempt.
+// The comparison must detect a change to any field of any response. This guards against
+// normalization that hides a whole field. Only error messages, documentation and the partition
+// numbers assigned to a consumer are exempt.
 func TestCompareFindsChangeInEveryField(t *testing.T) {
 	t.Parallel()
 	for key := range generators { // The order of the checks does not matter.
@@ -197,8 +198,8 @@ func TestCompareFindsChangeInEveryField(t *testing.T) {
 			changed := testKafka.exchange(req, resp)
 			changed.DownBroker = 3
 			leaf.SetZero()
-			// Skip a field whose change does not alter the encoded response. The latest version
-			// does not have such a field.
+			// The comparison must report every change that alters the encoded response. A field
+			// that is absent from the latest response version is not encoded, so it is exempt.
 			if !slices.Equal(original.Response, changed.Response) && len(mustCompare(t, testKafka.transcript(original), testKafka.transcript(changed), nil).unaccepted()) == 0 {
 				t.Errorf("a change of %s is not found", name)
 			}

@@ -26,8 +26,8 @@ var (
 // conn is a connection to one broker. It sends requests exactly as given, and never retries.
 type conn struct {
 	socket        net.Conn
-	correlationID int32 // of the last request
-	// Stops the AfterFunc that closes the socket when dial's context is done.
+	correlationID int32 // the correlation ID of the last request sent
+	// stopWatching cancels the callback that closes the socket when the dial context is done.
 	stopWatching func() bool
 }
 
@@ -63,7 +63,7 @@ func (c *conn) write(req kmsg.Request) (int32, error) {
 
 // read returns the body of the next response, which must belong to req.
 func (c *conn) read(req kmsg.Request, correlationID int32) ([]byte, error) {
-	// Each of several pipelined requests gets the whole timeout.
+	// Reset the deadline for each response, so that pipelined requests do not share one timeout.
 	if err := c.socket.SetReadDeadline(time.Now().Add(responseTimeout)); err != nil {
 		return nil, err
 	}
@@ -100,7 +100,8 @@ func (c *conn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 	return decodeResponse(kmsg.Key(req.Key()), req.GetVersion(), body)
 }
 
-// outcomeOf classifies an error from write or read.
+// outcomeOf converts an error from conn.write or conn.read to the outcome that the transcript
+// records, such as "no response".
 func outcomeOf(err error) string {
 	switch {
 	case errors.Is(err, errMalformed):
@@ -166,8 +167,8 @@ const (
 	pollIntervalMax = 200 * time.Millisecond
 )
 
-// poll calls check until it returns nil. condition describes what check tests, for the error after
-// the timeout.
+// poll calls check until it returns nil or the timeout expires. The timeout error includes the text
+// in condition.
 func poll(ctx context.Context, timeout time.Duration, condition string, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// membersMax is the most members that a script's consumer group has. With more than two, the
-	// coordinator could choose any remaining member as the next leader when the leader leaves, so
-	// the clusters could differ.
+	// membersMax limits the members of a consumer group. With three members, two would remain when
+	// the group's leader leaves, and Kafka and multiraftd might choose different successors.
 	membersMax = 2
-	// memberTimeoutMillis is long enough that no member expires during a script.
+	// memberTimeoutMillis is the session and rebalance timeout of consumer group members. It is
+	// long enough that no member expires during a test script.
 	memberTimeoutMillis     = 300_000
 	sessionTimeoutMillisMin = 6000
 	sessionTimeoutMillisMax = 1_800_000
@@ -25,9 +25,9 @@ const (
 	stateCompleting = "CompletingRebalance"
 )
 
-// classicGroup drives the members of a consumer group that uses JoinGroup and SyncGroup. Between
-// two steps of a script, no member waits for a response, and the consumer group is not in the state
-// PreparingRebalance.
+// classicGroup drives the members of a consumer group that uses JoinGroup and SyncGroup. After each
+// step of a test script, no member has a request in flight, and the consumer group is not in the
+// PreparingRebalance state.
 type classicGroup struct {
 	s          *script
 	members    []*classicMember

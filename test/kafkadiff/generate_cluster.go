@@ -53,7 +53,8 @@ func generateDescribeLogDirs(s *script, version int16) {
 
 func generateElectLeaders(s *script, version int16) {
 	ensureDataTopics(s)
-	// The list is never null, which would select the partitions of other scripts too.
+	// Never send a null topic list. It would select all partitions, including those of other test
+	// scripts.
 	req := &kmsg.ElectLeadersRequest{Version: version, ElectionType: pickUsually[int8](s, 0, 1), TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.ElectLeadersRequestTopic{}}
 	for _, targets := range pickPartitions(s, false) {
 		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: targets[0].name, Partitions: partitionNumbers(targets)})
@@ -66,9 +67,8 @@ func reassignment(topic string, number int32, replicas []int32) kmsg.AlterPartit
 	return kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: number, Replicas: replicas}}}
 }
 
-// generateAlterReassignments sends a random AlterPartitionReassignments request that changes at
-// most the order of a partition's followers. Leader moves are tested by the fixed scenarios
-// instead.
+// generateAlterReassignments sends a random AlterPartitionReassignments request that may reorder a
+// partition's followers, but never moves its leader. The hand-written scenarios test leader moves.
 func generateAlterReassignments(s *script, version int16) {
 	ensureDataTopics(s)
 	req := &kmsg.AlterPartitionAssignmentsRequest{Version: version, TimeoutMillis: adminTimeoutMillis, AllowReplicationFactorChange: version == 0 || !chance(s, 50)}

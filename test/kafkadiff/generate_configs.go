@@ -14,8 +14,8 @@ type topicSetting struct {
 	name string
 	// validValues holds values that both clusters should store.
 	validValues []string
-	// edgeCaseValues holds boundary values, invalid values, and values that request a guarantee
-	// which multiraftd cannot give.
+	// edgeCaseValues holds boundary values, invalid values, and valid Kafka values that multiraftd
+	// cannot honor.
 	edgeCaseValues []string
 }
 
@@ -110,8 +110,8 @@ func ensureConfigTopic(s *script) string {
 	return s.name("c")
 }
 
-// pickResources returns random config resources for a request to the broker s.home. It returns only
-// topics unless anyKind is set.
+// pickResources returns random config resources for a request to s.homeBroker. Unless anyKind is
+// set, all of them are topics.
 func pickResources(s *script, anyKind bool) []configResource {
 	existing := ensureConfigTopic(s)
 	return randomDistinctList(s, func() configResource {
@@ -126,8 +126,8 @@ func pickResources(s *script, anyKind bool) []configResource {
 
 func generateDescribeConfigs(s *script, version int16) {
 	req := &kmsg.DescribeConfigsRequest{Version: version, IncludeSynonyms: chance(s, 50), IncludeDocumentation: chance(s, 30)}
-	// For version 0, request only topics. Kafka no longer supports version 0, so the script
-	// converts a newer response, and that conversion is exact only for topics.
+	// For version 0, request only topic settings. Kafka no longer supports version 0, so the test
+	// sends it a newer version and converts the response. That conversion is exact only for topics.
 	for _, r := range pickResources(s, version > 0) {
 		resource := kmsg.DescribeConfigsRequestResource{ResourceType: r.kind, ResourceName: r.name}
 		if chance(s, 70) {
@@ -169,9 +169,9 @@ func generateAlterConfigs(s *script, version int16) {
 	s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), s.name("c")))
 }
 
-// keepOneSegment stops Kafka from starting a new segment when a topic's timestamps jump from
-// baseTimestamp to the current time. A second segment would make the clusters' responses differ,
-// because Kafka ends a fetch at the end of a segment.
+// keepOneSegment raises a topic's segment.ms, so that Kafka keeps all records in one segment even
+// if their timestamps jump from baseTimestamp to the current time. Kafka ends a fetch at a segment
+// boundary, so a second segment would make its responses differ from multiraftd's.
 func keepOneSegment(s *script, topic string) {
 	s.must(callExpectingSuccess(s.client, s.homeBroker, setConfigRequest(topic, "segment.ms", maxInt64Text)))
 }

@@ -25,9 +25,9 @@ type consumerMember struct {
 	id         string
 	instanceID *string
 	epoch      int32
-	// maySubscribeToB is true for the one member that may subscribe to topic "b". No member
-	// subscribes to both "a" and "b". As a result, a member's number of partitions does not depend
-	// on the assignor.
+	// maySubscribeToB is true for the only member that may subscribe to topic "b" instead of "a".
+	// No member subscribes to both topics, so that every assignor gives a member the same number of
+	// partitions.
 	maySubscribeToB bool
 	assigned        []kmsg.ConsumerGroupHeartbeatRequestTopic
 }

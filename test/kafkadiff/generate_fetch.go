@@ -25,9 +25,9 @@ const (
 	maxTimestampOffset = -3
 )
 
-// fetchSession is the script's fetch session (KIP-227) on the broker script.homeBroker.
+// fetchSession is the state of a test script's fetch session (KIP-227) with script.homeBroker.
 type fetchSession struct {
-	id      int32 // 0 if there is none
+	id      int32 // the session ID, or 0 if no session is open
 	epoch   int32 // the SessionEpoch of the next request
 	version int16
 }
@@ -70,10 +70,10 @@ func generateFetch(s *script, version int16) {
 		version = pickUsually(s, s.session.version, max(version, fetchSessionVersion))
 	}
 	to, byTopic, req := pickLeaderRoute(s), pickPartitions(s, version >= fetchByIDVersion), newFetchRequest(version)
-	// A Kafka follower serves consumers, but its high watermark lags by an unknown amount, so the
-	// records that it returns are unpredictable. readsFollower detects such a request. It gets no
-	// size limit, so that those records cannot change what other partitions return, and it must not
-	// affect later requests either.
+	// readsFollower is true if the request reads a partition from a follower. A Kafka follower's
+	// high watermark lags by an unknown amount, so it returns an unpredictable number of records.
+	// To keep those records from affecting anything else, such a request gets no size limit and
+	// must leave no state for later requests.
 	readsFollower := version >= fetchFromFollowerVersion && slices.ContainsFunc(slices.Concat(byTopic...), func(t partitionRef) bool {
 		return t.state() != nil && !t.isLedBy(to.broker)
 	})
@@ -112,7 +112,8 @@ func generateFetch(s *script, version int16) {
 	sendInSession(s, req)
 }
 
-// continueSession makes the request an incremental fetch in the script's session.
+// continueSession turns req into an incremental fetch (KIP-227) in the fetch session s.session. It
+// sometimes uses a wrong session ID or epoch on purpose.
 func continueSession(s *script, req *kmsg.FetchRequest) {
 	req.SessionID = pickUsually(s, s.session.id, unknownSessionID)
 	req.SessionEpoch = pickUsually(s, s.session.epoch, s.session.epoch+1, noSessionEpoch)
@@ -126,8 +127,8 @@ func continueSession(s *script, req *kmsg.FetchRequest) {
 	}
 }
 
-// sendInSession sends a Fetch request to the broker s.home, and updates the script's fetch session
-// from the response.
+// sendInSession sends a Fetch request to s.homeBroker, and updates the fetch session s.session from
+// the response.
 func sendInSession(s *script, req *kmsg.FetchRequest) {
 	resp, ok := s.send(s.toLeader(), req).(*kmsg.FetchResponse)
 	switch {
@@ -156,8 +157,8 @@ func generateListOffsets(s *script, version int16) {
 				timestamp = pick[int64](s, maxTimestampOffset, maxTimestampOffset, -4, -5, -6, -7, 0, math.MaxInt64)
 			}
 			if timestamp == maxTimestampOffset && s.topics.rewritesBatches {
-				// Avoid the max-timestamp query. If the broker sets the timestamps, two batches may
-				// or may not get the same one, so the result would depend on timing.
+				// Do not ask for the record with the highest timestamp. When the broker assigns the
+				// timestamps, two batches can tie by chance, so the result would depend on timing.
 				timestamp = latestOffset
 			}
 			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: t.number, CurrentLeaderEpoch: pickCurrentEpoch(s, t), Timestamp: timestamp})

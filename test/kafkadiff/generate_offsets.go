@@ -18,8 +18,9 @@ const (
 
 func generateFindCoordinator(s *script, version int16) {
 	keys := randomNames(s, s.groups.pickName)
-	// Version 0 has no CoordinatorType field. The type for share groups (KIP-932) is an invalid
-	// choice here, because it requires another key format than these consumer group names.
+	// The request usually asks for a consumer group's coordinator, which is the only choice in
+	// version 0. The two other types are invalid on purpose: 3 is undefined, and share groups
+	// (KIP-932) need keys in another format.
 	s.send(s.toAnyBroker(), &kmsg.FindCoordinatorRequest{Version: version, CoordinatorKey: s.groups.pickName(), CoordinatorKeys: keys,
 		CoordinatorType: pickUsually[int8](s, coordinatorTypeGroup, coordinatorTypeShare, 3)})
 }
@@ -114,8 +115,8 @@ func generateOffsetCommit(s *script, version int16) {
 	}
 }
 
-// ensureOffsets commits offsets for the script's "simple" consumer group, which never has members.
-// It does so only if the script has not used that consumer group yet.
+// ensureOffsets commits offsets for the consumer group with memberlessGroupLabel, which never has
+// members. It does nothing if the script has already used that consumer group.
 func ensureOffsets(s *script) {
 	ensureDataTopics(s)
 	if _, used := s.groups.nameByLabel[memberlessGroupLabel]; !used {

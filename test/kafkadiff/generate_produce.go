@@ -18,12 +18,12 @@ const (
 	produceZstdVersion = 7
 )
 
-// producer is an idempotent producer.
+// producer holds the state of an idempotent producer.
 type producer struct {
 	id    int64
 	epoch int16
-	// For each partition, nextSequence holds the sequence number that it expects next, and
-	// lastBatch holds the last batch that it accepted.
+	// These maps hold, for each partition, the producer's next sequence number and its last
+	// accepted batch.
 	nextSequence map[*partition]int32
 	lastBatch    map[*partition]*batch
 }
@@ -74,8 +74,8 @@ func generateProduce(s *script, version int16) {
 	to := pickLeaderRoute(s)
 	req := &kmsg.ProduceRequest{Version: version, Acks: pickUsually[int16](s, acksAll, 1, 1, 0, 2), TimeoutMillis: adminTimeoutMillis}
 	if req.Acks == 1 {
-		// Even a tiny timeout is safe with acks=1, because Kafka applies the timeout only to
-		// acks=all.
+		// Also try tiny timeouts. They cannot make the result depend on timing, because Kafka
+		// applies the timeout only with acks=all.
 		req.TimeoutMillis = pick[int32](s, 0, 1, adminTimeoutMillis)
 	}
 	byTopic := pickPartitions(s, version >= produceByIDVersion)
@@ -103,16 +103,16 @@ func generateProduce(s *script, version int16) {
 		if b := batches[i]; applyProduceResponse(resp, t, b) && s.producer != nil && b.ProducerID == s.producer.id {
 			s.producer.nextSequence[t.state()], s.producer.lastBatch[t.state()] = b.FirstSequence+b.NumRecords, b
 		}
-		// Consumers see records that were produced with acks=0 or 1 only after replication. Wait
-		// for that by producing one more record with acks=all.
+		// Records produced with acks=0 or 1 become visible to consumers only after replication. To
+		// wait for replication, produce one more record with acks=all.
 		if (req.Acks == 0 || req.Acks == 1) && t.isLedBy(to.broker) {
 			produce(s, t.topic, t.number, newBatch(0))
 		}
 	}
 }
 
-// pickBatch returns a random valid batch. As the only exception, the batch may use zstd although
-// the given Produce version does not allow zstd.
+// pickBatch returns a random, well-formed batch. It may be compressed with zstd even if the given
+// Produce version does not allow zstd.
 func pickBatch(s *script, version int16) *batch {
 	var timestamps []int64
 	for range 1 + s.rand.IntN(4) {
@@ -132,8 +132,9 @@ func pickBatch(s *script, version int16) *batch {
 	return b.withCodec(codec)
 }
 
-// makeIdempotent gives the batch the script's producer ID, and usually the next sequence number. To
-// simulate a retry, it sometimes returns the partition's previous batch instead of b.
+// makeIdempotent turns b into a batch of an idempotent producer. It usually assigns the next
+// sequence number, and sometimes another sequence number or epoch. To simulate a retry, it
+// sometimes returns the partition's previous batch instead of b.
 func makeIdempotent(s *script, p *partition, b *batch) *batch {
 	if s.producer == nil {
 		s.producer = newProducer(s)
@@ -186,7 +187,8 @@ func generateDeleteRecords(s *script, version int16) {
 		req.Topics = append(req.Topics, topic)
 	}
 	deleteRecords(s, pickLeaderRoute(s), req)
-	// Without new records, the later steps would find most partitions empty.
+	// Refill partition 0 of topic "a" if it is now empty, so that later requests have records to
+	// read.
 	if a := s.topics.live[s.name("a")]; a != nil && a.partitions[0].start == a.partitions[0].end {
 		produce(s, a, 0, newBatch(60, 70, 65))
 	}

@@ -76,9 +76,9 @@ func generateSASLAuthenticate(s *script, version int16) {
 			if conversation.Done() {
 				break
 			}
-			// For an unknown user, stop after the first SCRAM message. A server may reject that
-			// user at either the first or the second message, so the responses to the second could
-			// differ.
+			// For an unknown user, stop after the first SCRAM message. A server may reject the user
+			// at either the first or the second message, so Kafka and multiraftd could differ from
+			// here on.
 			if reply, accepted = authenticate(message); user != loginUser {
 				return
 			}

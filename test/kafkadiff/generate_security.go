@@ -95,7 +95,7 @@ func generateCreateACLs(s *script, version int16) {
 	s.send(s.toAnyBroker(), describeACLsRequest(latestVersion(s, kmsg.DescribeACLs), aclFilterFor("User:"+pick(s, userNames(s)...))))
 }
 
-// addACLs creates some valid ACLs for filters to match.
+// addACLs creates some valid ACLs, so that later requests with ACL filters find matches.
 func addACLs(s *script) {
 	if !s.userCleanupRegistered || pick(s, true, false, false) {
 		s.send(s.toAnyBroker(), &kmsg.CreateACLsRequest{Version: latestVersion(s, kmsg.CreateACLs), Creations: []kmsg.CreateACLsRequestCreation{pickACL(s), pickACL(s), pickACL(s), pickACL(s)}})
@@ -137,8 +137,8 @@ func quotaEntry(user *string, ops ...kmsg.AlterClientQuotasRequestEntryOp) kmsg.
 func generateAlterClientQuotas(s *script, version int16) {
 	req := &kmsg.AlterClientQuotasRequest{Version: version, ValidateOnly: chance(s, 40)}
 	users := randomNames(s, func() string { return pick(s, userNames(s)...) })
-	// If a user is listed twice, only validate the request. Otherwise Kafka would report an error
-	// but still apply the first change, and the clusters could diverge.
+	// Make a request that lists a user twice validate-only. Kafka would report an error for it but
+	// still apply the first change, which could leave Kafka and multiraftd in different states.
 	req.ValidateOnly = req.ValidateOnly || slices.Contains(s.notes, "duplicate")
 	for _, user := range users {
 		entry := quotaEntry(&user)

@@ -68,8 +68,9 @@ func generateDescribeTopicPartitions(s *script, version int16) {
 	for _, name := range randomNames(s, func() string { return pickTopicName(s) }) {
 		req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 	}
-	// Set a partition limit only if the request names topics. An empty list selects all topics, so
-	// the limit would also count the partitions of other scripts.
+	// Use a random partition limit only if the request names topics. An empty list selects all
+	// topics, including those of other test scripts, and their partitions would count toward the
+	// limit.
 	if len(req.Topics) > 0 && !s.usualValuesOnly {
 		req.ResponsePartitionLimit = pick[int32](s, 2000, 1, 2, 4, 5, pickUsually[int32](s, 3, 0, -1, math.MaxInt32))
 		if chance(s, 40) {
@@ -116,7 +117,7 @@ func pickTopicSpec(s *script, freshNames []string, validateOnly bool) kmsg.Creat
 	return t
 }
 
-// pickReplicas returns a replica list that starts with the home broker, or an invalid list.
+// pickReplicas returns either a valid replica list with s.homeBroker first, or an invalid list.
 func pickReplicas(s *script) []int32 {
 	valid := replicasLedBy(s.homeBroker)
 	if chance(s, 50) {
@@ -159,8 +160,8 @@ func generateCreatePartitions(s *script, version int16) {
 		if t := s.topics.live[name]; t != nil {
 			count = int32(len(t.partitions))
 		}
-		// Grow by two, so that topic "a" keeps an even number of partitions and two consumers get
-		// equally many.
+		// Usually add two partitions, so that topic "a" keeps an even partition count. Two
+		// consumers then get equally many partitions, whichever assignor the broker uses.
 		t := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: pickUsually(s, min(count+2, partitionCountMax), count, count-1, 0, -1)}
 		if req.ValidateOnly && chance(s, 30) {
 			t.Assignment = randomList(s, func() kmsg.CreatePartitionsRequestTopicAssignment {

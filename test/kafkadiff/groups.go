@@ -9,19 +9,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// These labels identify the consumer groups of a script.
+// These labels stand for a test script's consumer groups. groupSet.name maps a label to the real
+// name.
 const (
 	classicGroupLabel    = "classic"  // has members that use JoinGroup
 	kip848GroupLabel     = "consumer" // has members that use ConsumerGroupHeartbeat (KIP-848)
 	memberlessGroupLabel = "simple"   // has only committed offsets
 	missingGroupLabel    = "missing"  // is never created
-	// Is coordinated by the broker script.farBroker; script.homeBroker coordinates the others.
+	// script.farBroker coordinates this consumer group. script.homeBroker coordinates the others.
 	farBrokerGroupLabel = "far"
 )
 
-// groupSet tracks a script's consumer groups. Each has a label, such as "classic", and must have
-// the same coordinator in both clusters. The clusters map names to coordinators differently, so the
-// set chooses a suitable name in each cluster. The comparison sees the label instead of the name.
+// groupSet tracks a test script's consumer groups. Each consumer group must have the same
+// coordinator in Kafka and in multiraftd, but the two map names to coordinators differently. The
+// script therefore refers to a consumer group by a label, such as "classic", and groupSet picks a
+// suitable real name in each cluster. The comparison sees only the label.
 type groupSet struct {
 	s *script
 	// Consumer group names that are still available, by their coordinator's broker ID.
@@ -69,9 +71,9 @@ func (gs *groupSet) pickName() string {
 	return gs.name(pickUsually(gs.s, pick(gs.s, classicGroupLabel, kip848GroupLabel, memberlessGroupLabel), missingGroupLabel, farBrokerGroupLabel))
 }
 
-// awaitCoordinatorWrites waits until the group coordinator on the broker script.homeBroker has
-// committed its pending writes, so that later reads see them. It does so by deleting a consumer
-// group that does not exist. Kafka responds to such a write request only after all earlier writes
+// awaitCoordinatorWrites waits until the group coordinator on script.homeBroker has committed its
+// pending writes, so that later reads see them. It sends DeleteGroups for a consumer group that
+// does not exist. Kafka treats that request as a write, and responds only after all earlier writes
 // are committed.
 func (gs *groupSet) awaitCoordinatorWrites() {
 	if len(gs.nameByLabel) > 0 {
@@ -83,8 +85,8 @@ func (gs *groupSet) awaitCoordinatorWrites() {
 func (gs *groupSet) remove(coordinator int32, names ...string) {
 	resp, err := call[*kmsg.DeleteGroupsResponse](gs.s.client, coordinator, &kmsg.DeleteGroupsRequest{Groups: names})
 	gs.s.must(err)
-	// Tolerate NonEmptyGroup. It occurs only if the two clusters have diverged, which the
-	// comparison reports.
+	// Tolerate NonEmptyGroup. It occurs only if Kafka and multiraftd have reached different states,
+	// and the comparison of their responses already reports that.
 	if err := firstError(resp, kerr.GroupIDNotFound, kerr.NonEmptyGroup); err != nil {
 		gs.s.must(fmt.Errorf("deleting the script's consumer groups: %w", err))
 	}

@@ -22,9 +22,10 @@ const (
 	fullRandomScriptCount  = 200
 	shortRandomScriptCount = 10
 
-	// multiraftdClusterAgeMax is how long after a multiraftd cluster's start a script may still
-	// begin on it. Later scripts get a new cluster. After one minute, multiraftd starts to balance
-	// leaders, which would move them away from the brokers that the scripts chose.
+	// multiraftdClusterAgeMax is the age after which a multiraftd cluster gets no more test
+	// scripts. The remaining scripts run on a new cluster. The reason is that multiraftd starts to
+	// balance leaders after one minute, which would move them away from the brokers that the
+	// scripts chose.
 	multiraftdClusterAgeMax = 35 * time.Second
 )
 
@@ -138,8 +139,8 @@ func recordBoth(ctx context.Context, o options) (kafka, multiraftd *recording, e
 	return kafka, multiraftd, context.Cause(ctx)
 }
 
-// offeredVersions hands the request versions that multiraftd supports to the two recorders, which
-// run the scripts against Kafka and against multiraftd.
+// offeredVersions shares the request versions that multiraftd supports between the concurrent test
+// runs against Kafka and multiraftd, so that both send the same versions.
 type offeredVersions struct {
 	once     sync.Once
 	known    chan struct{} // closed when versions is set
@@ -153,12 +154,14 @@ func (o *offeredVersions) set(versions apiVersions) {
 	})
 }
 
-// recorder runs the scripts against one kind of cluster.
+// recorder runs the test scripts against either Kafka or multiraftd, and records the responses.
 type recorder struct {
 	options
-	name               string
-	start              startFunc
-	clusterAgeMax      time.Duration // 0 means that one cluster runs all scripts
+	name  string
+	start startFunc
+	// clusterAgeMax is the age at which the recorder replaces the cluster with a new one for the
+	// remaining scripts. 0 means no limit.
+	clusterAgeMax      time.Duration
 	multiraftdVersions *offeredVersions
 
 	result  recording
@@ -182,7 +185,7 @@ func (r *recorder) recordOrLoad(ctx context.Context) (*recording, error) {
 	return &r.result, r.result.save(path)
 }
 
-// runCluster starts a cluster, runs pending scripts on it, and stops it.
+// runCluster starts a cluster, runs queued test scripts on it, and stops it.
 func (r *recorder) runCluster(ctx context.Context, round int) (err error) {
 	dir, err := os.MkdirTemp("", "kafkadiff-"+r.name)
 	if err != nil {

@@ -16,11 +16,13 @@ import (
 
 // node is a part of a normalized message: a scalar, a struct or a list of structs.
 type node struct {
-	// name is the name of a field, or the key of a list item. The key identifies the item, as a
-	// topic name does. An item of an ordered list has its position as its key.
+	// name identifies the node within its parent:
+	//   - for a struct field, the field name;
+	//   - for an item of an unordered list, its key, such as a topic name;
+	//   - for an item of an ordered list, its position.
 	name     string
 	kind     nodeKind
-	value    string // a scalar's value; for a list, nullValue if it is null, and otherwise empty
+	value    string // for a scalar, its text; for a null list, nullValue; otherwise empty
 	children []*node
 }
 
@@ -98,14 +100,15 @@ func newNormalizer(t *transcript) *normalizer {
 // valueContext describes where in a message a value is.
 type valueContext struct {
 	exchange *exchange
-	// request is the decoded request while a response is being normalized. It is nil while the
-	// request itself is being normalized.
+	// request is nil while a request is being normalized. While a response is being normalized, it
+	// holds the decoded request for that response.
 	request    kmsg.Request
-	partitions []leadership // the partitions of the topic that contains the value; nil if unknown
+	partitions []leadership // leaders of the enclosing topic's partitions; nil if unknown
 	partition  *leadership  // the partition that contains the value; nil if unknown
 	// Epoch of the consumer group that contains the value, in a ConsumerGroupDescribe response.
 	groupEpoch int64
-	// isDownReplica is true inside the DescribeQuorum entry of the broker that is down.
+	// isDownReplica is true if the value is in a DescribeQuorum response and describes the broker
+	// that the test has killed.
 	isDownReplica bool
 }
 
@@ -175,7 +178,8 @@ func (n *normalizer) convertStruct(sc valueContext, name string, v reflect.Value
 			result.children = append(result.children, n.convert(sc, field.Name, value))
 		}
 	}
-	// This extra field lets accepted.yaml select the partitions that were sent to a non-leader.
+	// If a request names a partition that the receiving broker does not lead, add a synthetic
+	// NotLeader field to that partition. Patterns in accepted.yaml can then match such requests.
 	if sc.request == nil && sc.partition != nil && result.child("Partition") != nil && sc.exchange.Role != "any broker" &&
 		!strings.Contains(sc.exchange.Role, "coordinator") && sc.partition.Leader != sc.exchange.Broker {
 		result.children = append(result.children, &node{name: "NotLeader", value: "true"})
@@ -183,8 +187,8 @@ func (n *normalizer) convertStruct(sc valueContext, name string, v reflect.Value
 	return result
 }
 
-// enter returns the scope for the fields of the struct v. If v names a topic or a partition, the
-// new scope records it.
+// enter returns the context for the fields of the struct v. If v names a topic or a partition, the
+// returned context records that topic or partition.
 func (sc valueContext) enter(v reflect.Value) valueContext {
 	if name := reflect.Indirect(v.FieldByName("Topic")); name.IsValid() && name.String() != "" {
 		sc.partitions = sc.exchange.Partitions[name.String()]
@@ -213,9 +217,10 @@ func (n *normalizer) convertList(sc valueContext, name string, v reflect.Value) 
 		if item.name = itemKey(item); item.name == "" || slices.Contains(orderedLists, name) {
 			item.name = strconv.Itoa(i)
 		}
-		// Drop the items that belong to other scripts. This script's own name prefix has been
-		// removed, so any remaining prefix is another script's. The parts of a quota's Entity are
-		// always kept, because together they identify the quota.
+		// Drop the items of other test scripts, which run concurrently. Each script prefixes its
+		// names, and this script's prefix has already been stripped, so an item that still has a
+		// prefix belongs to another script. Keep all items of a quota's Entity list, because
+		// together they identify the quota.
 		if name == "Entity" || !scriptPrefixPattern.MatchString(item.name) {
 			list.children = append(list.children, item)
 		}
@@ -227,16 +232,17 @@ func (n *normalizer) convertList(sc valueContext, name string, v reflect.Value) 
 	if !slices.Contains(orderedLists, name) {
 		sortItems(list.children)
 	}
-	// Treat a null list as empty, unless clients can distinguish the two, because kmsg decodes an
-	// empty list as nil if the field is not nullable. A list whose items were all removed above
-	// also counts as empty.
+	// Report a null list as empty in two cases:
+	//   - The field is not nullable. kmsg decodes an empty list in such a field as nil.
+	//   - The list had items, and the code above removed them all.
 	if len(list.children) == 0 && (v.Len() > 0 || !isNullableInResponse(sc.exchange.Key, name)) {
 		list.value = ""
 	}
 	return list
 }
 
-// isNullableInResponse reports whether a client can tell a null list from an empty list.
+// isNullableInResponse reports whether a list field of a response is nullable, so that clients can
+// distinguish a null list from an empty one.
 func isNullableInResponse(key kmsg.Key, field string) bool {
 	return field == "AbortedTransactions" || key == kmsg.CreateTopics && field == "Configs" || key == kmsg.DescribeClientQuotas && field == "Entries"
 }
@@ -263,9 +269,9 @@ func itemKey(item *node) string {
 	return strings.Join(parts, " ")
 }
 
-// mergeGroupingItems normalizes a list whose items only wrap partitions or ACLs, such as the topics
-// in a Fetch response. It merges the items that have the same key, and removes the empty ones.
-// Clients see the partitions and ACLs, but not how a broker grouped them.
+// mergeGroupingItems hides how a broker grouped partitions or ACLs, because clients do not depend
+// on that. For example, a Fetch response may list a topic twice, or list it without partitions. The
+// function merges items that have the same key, and removes empty items.
 func mergeGroupingItems(items []*node) []*node {
 	var kept []*node
 	groupByKey := map[string]*node{}
@@ -311,7 +317,7 @@ func (n *normalizer) scalarText(sc valueContext, name string, v reflect.Value) s
 			value = scramRandomPattern.ReplaceAll(value, []byte("$1=..."))
 		}
 		return shorten(strconv.Quote(strings.ReplaceAll(string(value), n.transcript.Prefix, "")))
-	case fmt.Stringer: // an enumeration
+	case fmt.Stringer: // an enum value, which is shown by name
 		if value.String() != "UNKNOWN" {
 			return value.String()
 		}
@@ -320,8 +326,8 @@ func (n *normalizer) scalarText(sc valueContext, name string, v reflect.Value) s
 	case v.CanInt():
 		return cmp.Or(n.symbolFor(sc, name, v.Int()), strconv.FormatInt(v.Int(), 10))
 	case name == "Port":
-		// Only a controller listener's port gets here, because it is unsigned. Broker ports are
-		// signed integers, which the previous case handles.
+		// Hide the port number, which differs between the clusters. This case sees only controller
+		// ports, which are unsigned. Broker ports are signed, so the previous case handles them.
 		return "a port"
 	case v.Kind() == reflect.Slice:
 		return n.scalarListText(sc, name, v)

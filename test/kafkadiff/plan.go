@@ -12,9 +12,11 @@ import (
 const (
 	randomScriptPrefix = "random/"
 	randomScriptSteps  = 40
-	fullSweepCount     = 3 // how many scripts in a full run send all versions of each request type
-	// sweepStepsMin is the minimum number of requests that may have unusual values in one sweep (a
-	// script that sends every version of one request type).
+	// fullSweepCount is the number of sweeps per request type in a full run. A sweep is a script
+	// that sends every version of one request type.
+	fullSweepCount = 3
+	// sweepStepsMin is the minimum number of random requests in a sweep, which is a script that
+	// sends every version of one request type. The sweep's initial valid requests do not count.
 	sweepStepsMin = 16
 )
 
@@ -69,9 +71,9 @@ var generators = map[kmsg.Key]requestGenerator{
 	kmsg.SASLAuthenticate:             generateSASLAuthenticate,
 }
 
-// relatedRequestTypes groups the request types that act on the same state, such as records or ACLs.
-// A random script takes most of its requests from one theme, so that they build on each other. A
-// type that a theme lists more than once is chosen more often.
+// relatedRequestTypes holds lists of request types that act on the same state, such as records or
+// ACLs. A random script takes most of its requests from one list, so that they build on each other.
+// A type that occurs several times in a list is chosen more often.
 var relatedRequestTypes = [][]kmsg.Key{
 	{kmsg.Produce, kmsg.Produce, kmsg.Produce, kmsg.Fetch, kmsg.Fetch, kmsg.Fetch, kmsg.ListOffsets, kmsg.DeleteRecords, kmsg.OffsetForLeaderEpoch},
 	{kmsg.Produce, kmsg.Produce, kmsg.Fetch, kmsg.Fetch, kmsg.ListOffsets, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.IncrementalAlterConfigs, kmsg.OffsetCommit, kmsg.OffsetFetch},
@@ -81,7 +83,7 @@ var relatedRequestTypes = [][]kmsg.Key{
 	{kmsg.CreateACLs, kmsg.DescribeACLs, kmsg.DeleteACLs, kmsg.AlterClientQuotas, kmsg.DescribeClientQuotas, kmsg.AlterUserSCRAMCredentials, kmsg.DescribeUserSCRAMCredentials},
 }
 
-// scriptSpec describes a script. Its name is the seed for its random numbers.
+// scriptSpec describes a test script. The script's name also seeds its random numbers.
 type scriptSpec struct {
 	name string
 	run  func(*script)
@@ -93,7 +95,7 @@ type scriptSpec struct {
 	hasIndependentRequests bool
 }
 
-// plan selects the scripts of a run.
+// plan selects which test scripts run.
 type plan struct {
 	short             bool
 	randomScriptCount int
@@ -122,9 +124,9 @@ func (p plan) scripts(offered apiVersions) []scriptSpec {
 	return slices.DeleteFunc(all, func(spec scriptSpec) bool { return p.filter != nil && !p.filter.MatchString(spec.name) })
 }
 
-// sendEveryVersion sends every version of one request type that multiraftd supports. If startPlain
-// is set, it first sends a valid request in each version. Every version is then compared before an
-// unusual request can make the clusters diverge.
+// sendEveryVersion sends random requests of one type, in every version that multiraftd supports. If
+// startPlain is set, it begins with one valid request per version. This ensures that every version
+// is compared, even if an invalid request later leaves Kafka and multiraftd in different states.
 func sendEveryVersion(s *script, key kmsg.Key, startPlain bool) {
 	offered := s.offeredVersions[key]
 	count := offered.Max - offered.Min + 1

@@ -2,15 +2,16 @@ package main
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// unusualPercent is the probability that a generator chooses an unusual value for a field. It is
-// low, because a request has many fields and one invalid field often hides the others.
+// unusualPercent is the probability, in percent, that a field of a random request gets an unusual
+// value. It is low, because a request has many fields, and the error for one invalid field often
+// hides how the broker treats the other fields.
 const unusualPercent = 15
 
 // pick returns one of the options.
 func pick[T any](s *script, options ...T) T { return options[s.rand.IntN(len(options))] }
 
-// chance returns true with the given probability. It always returns false if s.plain is set, which
-// restricts the script to usual, valid values.
+// chance returns true with a probability of percent/100. It always returns false if
+// s.usualValuesOnly is set, so that the request gets no unusual values.
 func chance(s *script, percent int) bool { return s.rand.IntN(100) < percent && !s.usualValuesOnly }
 
 // pickUsually returns usual, or sometimes one of the unusual values.
@@ -34,8 +35,8 @@ func randomList[T any](s *script, item func() T) []T {
 	return items
 }
 
-// randomDistinctList is like randomList, but it usually drops an item whose key equals that of an
-// earlier item. If it keeps such an item, it gives the next request the note "duplicate".
+// randomDistinctList returns a random list whose items usually have distinct keys. Occasionally it
+// keeps a duplicate, and then marks the next request with the note "duplicate" for the report.
 func randomDistinctList[T any, K comparable](s *script, item func() T, key func(T) K) []T {
 	allowDuplicates, seen, items := chance(s, unusualPercent), map[K]bool{}, []T{}
 	for _, candidate := range randomList(s, item) {
@@ -57,12 +58,12 @@ func randomNames(s *script, name func() string) []string {
 	return randomDistinctList(s, name, func(name string) string { return name })
 }
 
-// pickVersion returns a version of the request that multiraftd supports. Half of the time it
-// returns the latest version, and otherwise a random one.
+// pickVersion returns a version of the given request type that multiraftd supports. Half of the
+// time it returns the latest version, and otherwise a random one.
 func pickVersion(s *script, key kmsg.Key) int16 {
 	offered := s.offeredVersions[key]
 	return pick(s, offered.Max, offered.Min+int16(s.rand.IntN(int(offered.Max-offered.Min)+1)))
 }
 
-// latestVersion returns the latest offered version of a request.
+// latestVersion returns the latest version of a request type that multiraftd supports.
 func latestVersion(s *script, key kmsg.Key) int16 { return s.offeredVersions[key].Max }

@@ -22,15 +22,18 @@ const (
 	summaryKeysMax = 10
 )
 
-// report holds the results of comparing two recordings.
+// report holds the results of comparing Kafka's recorded responses with multiraftd's.
 type report struct {
 	comparisons []*comparison
-	problems    []string // failures that belong to no script
+	problems    []string // failures of the whole run, rather than of one test script
 }
 
-// compareRecordings compares the two clusters' transcripts of each script in the plan. If the plan
-// has no filter, it also checks that every request version that multiraftd offers was compared. If
-// the plan includes all default scripts, it checks that the differences in accepted.yaml occurred.
+// compareRecordings compares Kafka's and multiraftd's responses for each test script in the plan.
+// It makes two more checks:
+//   - If the plan has no filter, every request version that multiraftd offers must have been
+//     compared.
+//   - If the plan includes all default scripts, the differences in accepted.yaml must have
+//     occurred.
 func compareRecordings(p plan, kafka, multiraftd *recording, accepted acceptedDifferences) (*report, error) {
 	r := new(report)
 	if !maps.Equal(kafka.Offered, multiraftd.Offered) {
@@ -142,7 +145,8 @@ func (w *reportWriter) line(format string, args ...any) {
 	}
 }
 
-// writeFailure writes a script's requests up to its last difference, with the differing fields.
+// writeFailure writes the report of a failed script. It lists the requests up to the last
+// unaccepted difference, and the response fields that differ.
 func (w *reportWriter) writeFailure(c *comparison) {
 	seed := ""
 	if number, ok := strings.CutPrefix(c.script, randomScriptPrefix); ok {

@@ -28,8 +28,8 @@ func defaultQuotaScenario(s *script) {
 	}
 }
 
-// findCoordinatorOf returns the route to the coordinator that the cluster has chosen for a consumer
-// group. If the lookup finds none, it returns the route to the broker s.home.
+// findCoordinatorOf looks up a consumer group's coordinator with FindCoordinator, and returns the
+// route to it. If the lookup returns an error code, the route goes to s.homeBroker.
 func findCoordinatorOf(s *script, group string) route {
 	to := s.toCoordinator()
 	resp, err := call[*kmsg.FindCoordinatorResponse](s.client, s.homeBroker, &kmsg.FindCoordinatorRequest{CoordinatorKey: group})
@@ -63,8 +63,8 @@ func internalTopicsScenario(s *script) {
 	}
 }
 
-// brokerDownScenario kills the broker s.far. That broker leads one partition of the topic "a", has
-// the only replica of the topic "single", and coordinates one consumer group.
+// brokerDownScenario compares responses while s.farBroker is down. That broker leads one partition
+// of the topic "a", has the only replica of the topic "single", and coordinates one consumer group.
 func brokerDownScenario(s *script) {
 	a, single := s.topics.create("a", 3), s.topics.create("single", 1)
 	s.topics.moveLeaders(assignment{single.name: {0: {s.farBroker}}})
@@ -91,8 +91,8 @@ func brokerDownScenario(s *script) {
 	administerDegradedCluster(s, a, single)
 }
 
-// killFarBroker kills the broker s.far, and waits until its partition leaders and coordinators have
-// moved to the other brokers.
+// killFarBroker kills s.farBroker, and waits until the other brokers have taken over its partition
+// leaderships and its coordinators.
 func killFarBroker(s *script, a, single *topic) {
 	s.must(s.cluster.kill(s.farBroker))
 	s.cluster.downBroker = s.farBroker
@@ -140,7 +140,8 @@ func administerDegradedCluster(s *script, a, single *topic) {
 	s.topics.recordDeletedTopics()
 }
 
-// reassignToDownBroker starts a reassignment that cannot finish, and cancels it.
+// reassignToDownBroker starts a partition reassignment to the killed broker, which cannot finish,
+// and then cancels it.
 func reassignToDownBroker(s *script) {
 	name := s.name("moving")
 	s.must(createTopics(s.client, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1, ReplicationFactor: 1}))

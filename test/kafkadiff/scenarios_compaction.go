@@ -31,7 +31,8 @@ func (b *batch) withoutKeys(indexes ...int) *batch {
 	return b
 }
 
-// compactionKeysScenario sends records without a key in every version and with every codec.
+// compactionKeysScenario sends records without a key to a compacted topic, in every Produce version
+// and with every codec.
 func compactionKeysScenario(s *script) {
 	t := s.topics.create("a", 1, "cleanup.policy", "compact")
 	for version := s.offeredVersions[kmsg.Produce].Min; version <= latestVersion(s, kmsg.Produce); version++ {
@@ -49,8 +50,9 @@ func compactionKeysScenario(s *script) {
 	fetchAll(s, t, 0)
 }
 
-// compactionPoliciesScenario appends values to a topic's cleanup.policy list and removes them.
-// After each change, it tries a record without a key and DeleteRecords.
+// compactionPoliciesScenario adds values to a topic's cleanup.policy list and removes them. After
+// each change, it checks whether the broker accepts a record without a key, and a DeleteRecords
+// request.
 func compactionPoliciesScenario(s *script) {
 	// Disable time-based retention. Otherwise Kafka would delete the records, because their
 	// timestamps are old.
@@ -78,8 +80,9 @@ func compactionPoliciesScenario(s *script) {
 	}
 }
 
-// compactionSettingsScenario sets compaction settings whose valid values depend on each other, and
-// numbers that Kafka reports back in another format.
+// compactionSettingsScenario changes a topic's compaction settings, and reads each one back. It
+// covers settings that limit each other (the minimum and maximum compaction lag), and numbers that
+// Kafka reformats, such as ".00025".
 func compactionSettingsScenario(s *script) {
 	t := s.topics.create("a", 1, "cleanup.policy", "compact")
 	for _, setting := range [][2]string{
@@ -94,9 +97,9 @@ func compactionSettingsScenario(s *script) {
 
 // compactedRecordsScenario waits until a partition is compacted, and reads it from every offset.
 //
-// Kafka does not compact its active segment. The last batch therefore has a timestamp so late that
-// it starts a new segment. Its key is new, so it supersedes no earlier record, and both clusters
-// keep the same records.
+// Kafka does not compact its active segment. To close that segment, the scenario ends with a batch
+// whose timestamp exceeds the earlier ones by more than segment.ms. That batch has a new key, so it
+// replaces no earlier record, and Kafka and multiraftd keep the same records.
 func compactedRecordsScenario(s *script) {
 	const oldKey, lastTimestamp = "old", 10_000
 	t := s.topics.create("compacted", 1, "segment.ms", "1000")
@@ -150,7 +153,8 @@ func compactedRecordsScenario(s *script) {
 	}
 }
 
-// awaitRecordCount waits until the leader of partition 0 has the given number of records.
+// awaitRecordCount waits until compaction has left exactly the wanted number of records in
+// partition 0.
 func awaitRecordCount(s *script, t *topic, want int) {
 	s.await(t.name+" is compacted", func() error {
 		count := 0

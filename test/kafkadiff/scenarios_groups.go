@@ -92,7 +92,8 @@ func staticMembersScenario(s *script) {
 	g.dropDepartedMembers()
 }
 
-// consumerGroupScenario moves partitions from one member to a new one, step by step.
+// consumerGroupScenario adds a second member to a KIP-848 consumer group, and compares each step in
+// which the first member hands partitions over to it.
 func consumerGroupScenario(s *script) {
 	t, g, version := s.topics.create("a", 4), &s.groups.consumer, latestVersion(s, kmsg.ConsumerGroupHeartbeat)
 	name := s.groups.name(kip848GroupLabel)
@@ -168,7 +169,8 @@ func protocolUpgradeScenario(s *script) {
 	inspectGroup(s, classic.name())
 }
 
-// concurrentCommitsScenario creates and deletes a consumer group from several connections.
+// concurrentCommitsScenario sends concurrent offset commits that create a consumer group, and then
+// concurrent requests to delete it.
 func concurrentCommitsScenario(s *script) {
 	t, id := s.topics.create("a", 4), memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
 	var commits []kmsg.Request

@@ -27,8 +27,8 @@ var recordScenarios = []scriptSpec{
 	{name: "scenario/leader-change", run: leaderChangeScenario},
 }
 
-// waitForeverMillis is a Fetch wait time that exceeds responseTimeout. If a broker really waits
-// that long, the transcript records no response.
+// waitForeverMillis is a Fetch wait time longer than the test's responseTimeout. If a broker waits
+// when it should respond early, the test records a missing response.
 const waitForeverMillis = 60_000
 
 // batchDefectsScenario sends each defective batch to a partition of its own.
@@ -76,7 +76,8 @@ func compressionTypeScenario(s *script) {
 			produce(s, t, 0, newBatch(5, 9, 7).withCodec(codec))
 		}
 		s.send(s.toLeader(), fetchRequest(latestVersion(s, kmsg.Fetch), t, start, 0))
-		s.send(s.toLeader(), fetchRequest(9, t, start, 0)) // the last version without zstd
+		// Fetch version 9 is the last one without zstd support.
+		s.send(s.toLeader(), fetchRequest(9, t, start, 0))
 	}
 }
 
@@ -93,7 +94,8 @@ func logAppendTimeScenario(s *script) {
 		s.send(s.toLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 	}
 	produce(s, t, 0, newBatch(5, 6).withCodec(kgo.CodecLz4))
-	// The timestamp bounds do not apply to a topic with LogAppendTime.
+	// A LogAppendTime topic must accept the old timestamp of the next batch, although it violates
+	// message.timestamp.before.max.ms.
 	s.send(s.toAnyBroker(), setConfigRequest(t.name, "message.timestamp.before.max.ms", "1000"))
 	produce(s, t, 0, newBatch(7))
 	fetchAll(s, t, 0)
@@ -172,8 +174,8 @@ func idempotenceScenario(s *script) {
 	send("sequence gap after all records were deleted", 1, 9)
 }
 
-// unknownProducerScenario makes a producer start on a partition with a sequence number other than
-// 0.
+// unknownProducerScenario sends an idempotent producer's first batch to a partition with a sequence
+// number other than 0.
 func unknownProducerScenario(s *script) {
 	t, p := s.topics.create("a", 2), newProducer(s)
 	produce(s, t, 1, newBatch(1))
@@ -188,7 +190,8 @@ func concurrentProducersScenario(s *script) {
 	request := func(b *batch) kmsg.Request { return produceRequest(version, t, 0, b.encode()) }
 	s.sendConcurrently([]route{s.toLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(1, 2))}, 5)...)
 	s.sendConcurrently([]route{s.toLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(3).withProducer(p.id, 0, 0))}, 5)...)
-	// A broker handles the requests of one connection in order.
+	// Pipeline batches with the sequence numbers 1, 2, 4 and 3. The result is deterministic,
+	// because a broker handles the requests of one connection in order.
 	s.pipeline(s.toLeader(), request(newBatch(4).withProducer(p.id, 0, 1)), request(newBatch(5).withProducer(p.id, 0, 2)),
 		request(newBatch(6).withProducer(p.id, 0, 4)), request(newBatch(7).withProducer(p.id, 0, 3)), listOffsetsRequest(4, t, 0, latestOffset))
 	fetchAll(s, t, 0)

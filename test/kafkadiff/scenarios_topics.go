@@ -197,8 +197,8 @@ func replicationFactorScenario(s *script) {
 	s.send(route{broker: nextBroker(s.farBroker), role: "former replica"}, fetchRequest(latestVersion(s, kmsg.Fetch), shrunk, 0, 0))
 }
 
-// zeroTimeoutScenario sends changes with a timeout of 0. It does not compare their effects, because
-// a change that has timed out may or may not happen.
+// zeroTimeoutScenario sends admin requests, such as CreateTopics, with a timeout of 0. It compares
+// only the responses, because a request that has timed out may or may not take effect.
 func zeroTimeoutScenario(s *script) {
 	t := s.topics.create("a", 1)
 	reassign, grow, remove := reassignRequest(s, t, 0, replicasLedBy(s.homeBroker)), createPartitionsRequest(s, t.name, 2), deleteTopicRequest(s.name("missing"))
@@ -212,7 +212,7 @@ func zeroTimeoutScenario(s *script) {
 	s.topics.remove(s.name("new"))
 }
 
-// ensureCreated creates a topic as auto-creation would, unless it exists.
+// ensureCreated creates a topic with the default partition count, unless the topic exists.
 func ensureCreated(s *script, name string) {
 	resp, err := call[kmsg.Response](s.client, s.homeBroker, createTopicRequest(s, name, -1))
 	s.must(err)
@@ -243,7 +243,7 @@ func settingValuesScenario(s *script) {
 	}
 }
 
-// storedSettingsScenario sets, reads and deletes each setting.
+// storedSettingsScenario sets, reads back and deletes each topic setting that has valid values.
 func storedSettingsScenario(s *script) {
 	name := ensureConfigTopic(s)
 	describeAll := func() {
@@ -251,8 +251,8 @@ func storedSettingsScenario(s *script) {
 		req.IncludeSynonyms, req.IncludeDocumentation = true, true
 		s.send(s.toAnyBroker(), req)
 	}
-	// Pipeline the changes, so that the script waits for the metadata to propagate only twice:
-	// after all settings are set, and after all are deleted.
+	// Pipeline the requests, so that the test waits for metadata propagation only twice: after
+	// setting all values, and after deleting them.
 	var sets, deletions []kmsg.Request
 	for _, setting := range topicSettings {
 		if len(setting.validValues) > 0 {

@@ -14,7 +14,8 @@ func transactionAdminScenario(s *script) {
 	coordinator := findTransactionCoordinator(s, id)
 	describe := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}}
 	var p *kmsg.InitProducerIDResponse
-	for range 2 { // the second producer has epoch 1, so that an older epoch exists
+	// Initialize the producer twice, so that its epoch is 1 and the stale epoch 0 exists.
+	for range 2 {
 		s.await("the producer is registered", func() (err error) {
 			if p, err = call[*kmsg.InitProducerIDResponse](s.client, coordinator.broker, &kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1}); err != nil {
 				return err

@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// transactionScenarios are fixed scripts that cover every version of the transactional requests.
-// These requests are not generated randomly, because most of Kafka's responses to them depend on
-// whether Kafka has finished the previous transaction.
+// transactionScenarios are fixed request sequences that cover every version of the transactional
+// requests. Random sequences would be flaky, because most of Kafka's responses depend on whether it
+// has finished the previous transaction in the background.
 var transactionScenarios = slices.Concat([]scriptSpec{
 	{name: "scenario/transactions/versions", run: transactionVersionsScenario},
 	{name: "scenario/transactions/arguments", run: transactionArgumentsScenario, hasIndependentRequests: true},
@@ -60,9 +60,9 @@ func (p *transactionalProducer) allRequests() []kmsg.Request {
 
 // transactionReadsScenario reads a partition in which two producers' transactions overlap.
 func transactionReadsScenario(s *script, protocol string, v transactionVersions) {
-	// Keep the log in one segment, because Kafka ends a fetch at the end of a segment. Transaction
-	// markers have the current time, which is years after the test records' timestamps. With the
-	// default segment.ms, a marker would start a new segment.
+	// Keep the log in one segment, because Kafka ends a fetch at a segment boundary. With the
+	// default segment.ms, the first transaction marker would start a new segment: it has the
+	// current time, while the test records have timestamps from years ago.
 	t := s.topics.create("a", 3, "segment.ms", maxInt64Text)
 	read := func(offsets ...int64) {
 		for level := range int8(2) {
@@ -84,7 +84,7 @@ func transactionReadsScenario(s *script, protocol string, v transactionVersions)
 	second.write(0)
 	produce(s, t, 0, newBatch(50))
 	read(0, 2, 3)
-	first.end(true) // the marker has offset 3
+	first.end(true) // The commit marker takes offset 3.
 	awaitLastStableOffset(s, t, 0, 1)
 	read(0, 1)
 	second.end(false)
@@ -154,8 +154,8 @@ func transactionStatesScenario(s *script, v transactionVersions) {
 			if state == "committed" || state == "aborted" {
 				p.end(state == "committed")
 				if _, isEnd := req.(*kmsg.EndTxnRequest); !isEnd {
-					// Rebuild the request with the producer's current epoch. An EndTxn request
-					// instead keeps the old epoch, as a retry would.
+					// Ending the transaction may have raised the producer epoch, so build the
+					// request again. A repeated EndTxn keeps the old epoch, as a retry would.
 					p.awaitNoOpenTransaction()
 					req = build(p)
 				}

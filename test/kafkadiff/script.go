@@ -15,11 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// script holds the state of one run of a script against one cluster. A script is a function that
-// sends the same requests to Kafka and to multiraftd, so that the responses can be compared.
-//
-// Its choices may therefore depend only on its seeded random numbers and on responses that are
+// script holds the state of one run of a test script against one cluster. A test script is a
+// function that runs once against Kafka and once against multiraftd, so that their responses can be
 // compared.
+//
+// Both runs must send the same requests. A script's choices may therefore depend only on its seeded
+// random numbers, and on responses that the test compares.
 type script struct {
 	*client
 	transcript      *transcript
@@ -30,21 +31,25 @@ type script struct {
 	rand *rand.Rand
 	// usualValuesOnly restricts the random request generators to usual, valid values.
 	usualValuesOnly bool
-	notes           []string // texts for the Note field of the next request's exchange
+	notes           []string // remarks that script.note has queued for the next request
 
-	// These are broker IDs. The home broker leads most of the script's partitions and coordinates
-	// most of its consumer groups. The far broker leads and coordinates the rest.
+	// A script uses two brokers, identified here by ID. homeBroker leads most of the script's
+	// partitions and coordinates most of its consumer groups. farBroker leads and coordinates the
+	// rest.
 	homeBroker, farBroker int32
 	topics                *topicSet
 	groups                *groupSet
 	producer              *producer
 	session               fetchSession
-	userCleanupRegistered bool     // whether the cleanup of the script's users is registered; see userNames
+	// userCleanupRegistered is true once userNames has arranged to remove the script's users when
+	// the script ends.
+	userCleanupRegistered bool
 	nameCount             int      // the number of names that uniqueName has returned
 	cleanups              []func() // run in reverse order when the script ends
 }
 
-// runScript runs a script and returns its transcript.
+// runScript runs a test script (a sequence of Kafka requests) against one cluster, and returns the
+// recorded requests and responses.
 func runScript(ctx context.Context, c *cluster, offered apiVersions, spec scriptSpec) *transcript {
 	hash := fnv.New64a()
 	hash.Write([]byte(spec.name))
@@ -93,8 +98,8 @@ func (s *script) await(condition string, check func() error) {
 
 func (s *script) awaitMetadata() { s.must(s.cluster.awaitMetadata(s.client)) }
 
-// nextStep reseeds the random numbers, so that a step's choices do not depend on how many numbers
-// the earlier steps used.
+// nextStep reseeds the random number generator for the script's next step. Each step's random
+// choices are then independent of how many numbers the earlier steps drew.
 func (s *script) nextStep() {
 	s.step++
 	s.rand = rand.New(rand.NewPCG(s.seed, s.step))
@@ -118,14 +123,15 @@ func (s *script) alias(id, label string) {
 	}
 }
 
-// note describes something unusual about the next request, for reports and for accepted.yaml.
+// note attaches a remark, such as "duplicate", to the next request. Reports show the remark, and
+// the patterns in accepted.yaml (the list of accepted differences from Kafka) can match it.
 func (s *script) note(text string) { s.notes = append(s.notes, text) }
 
 // route is the destination of a request.
 type route struct {
 	broker int32
 	role   string
-	conn   *conn // if nil, the script's own connection to the broker is used
+	conn   *conn // if nil, the request uses the test script's default connection to the broker
 }
 
 func (s *script) toLeader() route      { return route{broker: s.homeBroker, role: "leader"} }
@@ -135,7 +141,8 @@ func (s *script) toAnyBroker() route {
 	return route{broker: pick(s, s.cluster.liveBrokers()...), role: "any broker"}
 }
 
-// withNewConn returns the route with a connection of its own, which is closed when the script ends.
+// withNewConn dials the route's broker, and returns a copy of the route that uses the new
+// connection. The connection is closed when the script ends.
 func (s *script) withNewConn(to route, addrs []string) route {
 	opened, err := dial(s.ctx, addrs[to.broker-1])
 	s.must(err)
@@ -211,7 +218,8 @@ func (s *script) sendConcurrently(routes []route, reqs ...kmsg.Request) {
 	s.awaitMetadata()
 }
 
-// write adds an exchange to the transcript, and sends its request.
+// write sends a request without reading its response, and records the request in the script's
+// transcript.
 func (s *script) write(to route, req kmsg.Request) *pendingCall {
 	e := &exchange{Key: kmsg.Key(req.Key()), Version: req.GetVersion(), Broker: to.broker, Role: to.role, Note: strings.Join(s.notes, ", "),
 		Request: req.AppendTo(nil), Partitions: s.topics.leaderships(), DeletedTopics: slices.Sorted(maps.Keys(s.topics.deleted)), DownBroker: s.cluster.downBroker}
@@ -234,7 +242,7 @@ func (s *script) write(to route, req kmsg.Request) *pendingCall {
 	return c
 }
 
-// pendingCall is a request that has been sent.
+// pendingCall is a request that has been sent, and whose response may not have been read yet.
 type pendingCall struct {
 	conn          *conn
 	exchange      *exchange

@@ -34,8 +34,9 @@ var kafkaSettings = []string{
 	"log.flush.interval.ms=0",
 	"log.message.timestamp.after.max.ms=9223372036854775807",
 
-	// Kafka serves the ACL requests only with an authorizer, and the SASL requests only on a SASL
-	// listener. multiraftd runs with authorization disabled, so the test's clients are super users.
+	// Kafka serves ACL requests only with an authorizer, and SASL requests only on a SASL listener.
+	// The test's clients are made super users, so that Kafka allows them everything, as multiraftd
+	// does with authorization disabled.
 	"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 	"super.users=User:ANONYMOUS",
 	"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN",

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// symbolFor returns the text that replaces a cluster-specific number in the named field. It returns
-// "" if the number is compared as it is. Negative numbers, which mean "none", are never replaced,
-// except for error codes.
+// symbolFor returns a placeholder for a number that may differ between Kafka and multiraftd, such
+// as a producer ID. It returns "" if the exact number is to be compared. That is normally the case
+// for negative numbers, which mean "none". Error codes are always replaced by their names.
 func (n *normalizer) symbolFor(sc valueContext, field string, value int64) string {
 	switch {
 	case field == "ErrorCode" || field == "ConfigErrorCode":
@@ -19,13 +19,15 @@ func (n *normalizer) symbolFor(sc valueContext, field string, value int64) strin
 	case field == "ApiKey":
 		return kmsg.NameForKey(int16(value))
 	case sc.isDownReplica && field != "ReplicaID":
-		// The state of a killed broker depends on whether the quorum's leader has changed since the
-		// kill, so it is not compared.
+		// Do not compare the DescribeQuorum state of a killed broker. That state depends on whether
+		// the metadata leader has changed since the kill.
 		return "any"
 	case value < 0:
 		return ""
 	case (field == "NodeID" || field == "Port") && isTransactionLookup(sc.request):
-		return "of the coordinator" // the clusters map transactional IDs to brokers differently
+		// Hide the broker, because Kafka and multiraftd assign transactional IDs to different
+		// coordinators.
+		return "of the coordinator"
 	}
 	switch field {
 	case "ProducerID", "ProducerIDFilters":
@@ -41,8 +43,8 @@ func (n *normalizer) symbolFor(sc valueContext, field string, value int64) strin
 	case "ControllerID", "Leader", "LeaderID":
 		return brokerSymbol(sc, int32(value))
 	case "Timestamp", "MaxTimestamp", "LogAppendTime", "LastFetchTimestamp", "LastCaughtUpTimestamp", "StartTimestamp", "LastTimestamp":
-		// Accept times up to a minute before the script started, because a quorum member's
-		// LastFetchTimestamp can be older than the script.
+		// Replace a recent wall-clock time with "now". Recent starts one minute before the test
+		// script did, because a quorum member's LastFetchTimestamp can be that early.
 		if at := time.UnixMilli(value); at.After(n.transcript.Start.Add(-time.Minute)) && !at.After(n.transcript.End) {
 			return "now"
 		}
@@ -76,9 +78,9 @@ func positiveSymbol(value int64) string {
 	return ""
 }
 
-// brokerSymbol returns a placeholder for the ID of a leader or controller that the cluster has
-// chosen itself, because the two clusters may choose different brokers. It returns "" if the ID is
-// compared as it is.
+// brokerSymbol returns a placeholder for a leader's or controller's broker ID, because Kafka and
+// multiraftd may choose different brokers. It returns "" if the exact ID is to be compared, for
+// example because the test chose that leader.
 func brokerSymbol(sc valueContext, broker int32) string {
 	switch p := sc.partition; {
 	case p == nil && slices.Contains(allBrokers, broker) && broker != sc.exchange.DownBroker:
@@ -89,9 +91,9 @@ func brokerSymbol(sc valueContext, broker int32) string {
 	return ""
 }
 
-// epochSymbol returns a placeholder for an epoch, such as "current" or "previous", or "" if the
-// value is compared as it is. Exact epochs are not compared, because a client cannot rely on their
-// starting value or step size.
+// epochSymbol returns a placeholder for an epoch, such as "current" or "previous". Kafka and
+// multiraftd need not have equal epochs, because clients cannot rely on an epoch's starting value
+// or step size. The result is "" if the exact value is to be compared.
 func epochSymbol(sc valueContext, field string, value int64) string {
 	switch key := sc.exchange.Key; {
 	case key == kmsg.OffsetCommit && field == "LeaderEpoch", key == kmsg.OffsetFetch && field == "LeaderEpoch":
@@ -101,8 +103,9 @@ func epochSymbol(sc valueContext, field string, value int64) string {
 	case key == kmsg.DescribeQuorum && (field == "LeaderEpoch" || field == "HighWatermark" || field == "LogEndOffset"):
 		return positiveSymbol(value)
 	case sc.request == nil && (field == "MemberEpoch" || field == "Generation"):
-		// Hide a request's exact epoch. The exchange's Note shows whether the script sent a wrong
-		// one.
+		// In a request, show only that the epoch is positive, because exact epochs differ between
+		// the clusters. If the test sends a wrong epoch on purpose, it records that in
+		// exchange.Note.
 		return positiveSymbol(value)
 	case key == kmsg.ConsumerGroupHeartbeat && field == "MemberEpoch" && value > 0:
 		return relativeEpoch(value, int64(sc.request.(*kmsg.ConsumerGroupHeartbeatRequest).MemberEpoch), "request")
@@ -134,16 +137,16 @@ func relativeEpoch(value, reference int64, referenceName string) string {
 	return "as " + referenceName
 }
 
-// isDefaultSource reports whether a setting's value comes from the server's defaults. This includes
-// broker-level settings, because the test overrides some of Kafka's defaults in the brokers'
-// properties file.
+// isDefaultSource reports whether a setting's value comes from the server's defaults. Broker-level
+// settings count as defaults, because the test uses them to give Kafka the same defaults as
+// multiraftd.
 func isDefaultSource(source kmsg.ConfigSource) bool {
 	return source == kmsg.ConfigSourceDefaultConfig || source == kmsg.ConfigSourceStaticBrokerConfig || source == kmsg.ConfigSourceDynamicDefaultBrokerConfig
 }
 
-// normalizeConfigSources rewrites every config source that stands for a server-side default to
-// DEFAULT_CONFIG. In a setting's list of synonyms, it drops all entries after the first such
-// default.
+// normalizeConfigSources rewrites every config source that is a server-side default to
+// DEFAULT_CONFIG. It also cuts each setting's list of synonyms (its values in order of precedence)
+// after the first default.
 func normalizeConfigSources(resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.CreateTopicsResponse:
@@ -186,7 +189,8 @@ func normalizeRace(resp kmsg.Response) {
 			}
 		}
 	case *kmsg.DeleteTopicsResponse:
-		// The topic can disappear before or after its name has been resolved to an ID.
+		// A request that loses the race gets one of two errors, depending on whether the topic was
+		// deleted before or after the broker resolved its name to an ID. Treat both errors alike.
 		for i, t := range resp.Topics {
 			if t.ErrorCode == kerr.UnknownTopicID.Code {
 				resp.Topics[i].ErrorCode = kerr.UnknownTopicOrPartition.Code

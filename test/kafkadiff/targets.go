@@ -25,9 +25,9 @@ func ensureDataTopics(s *script) {
 	}
 	if len(specs) > 0 {
 		s.topics.createAll(specs...)
-		// Forget a fetch session that identifies topics by name. If a topic was recreated, the
-		// broker would compare the session's leader epochs from the deleted topic with the
-		// unrelated epochs of the new one.
+		// Discard the fetch session if it identifies topics by name instead of by ID. After a topic
+		// is recreated, such a session would still hold the deleted topic's leader epochs, and the
+		// broker would check them against the new topic.
 		if s.session.version < fetchByIDVersion {
 			s.session = fetchSession{}
 		}
@@ -44,7 +44,8 @@ func ensureRecords(s *script) {
 	}
 }
 
-// pickTopicName returns the name of a data topic, or sometimes an unknown or invalid name.
+// pickTopicName usually returns the name of topic "a" or "b", which hold the test's records.
+// Sometimes it returns an unknown or invalid name.
 func pickTopicName(s *script) string {
 	return pickUsually(s, s.name(pick(s, "a", "a", "b")), s.name("missing"), s.name("missing"), s.name("bad name"), "")
 }
@@ -80,7 +81,8 @@ type partitionRef struct {
 	number int32
 }
 
-// state returns what the script knows of the partition, or nil if the partition does not exist.
+// state returns the partition's leader and offsets as the test has recorded them, or nil if the
+// partition does not exist.
 func (t partitionRef) state() *partition {
 	if t.topic == nil || t.number < 0 || int(t.number) >= len(t.topic.partitions) {
 		return nil
@@ -93,9 +95,8 @@ func (t partitionRef) isLedBy(broker int32) bool {
 	return t.state() != nil && t.state().Leader == broker
 }
 
-// pickPartitions chooses the partitions for a request. Most of them exist and are led by the broker
-// s.home. The partitions in each inner list belong to one topic, and a topic may have several
-// lists.
+// pickPartitions chooses random partitions for a request, grouped by topic. Most of them exist and
+// are led by s.homeBroker. A topic may appear in more than one inner list.
 func pickPartitions(s *script, byID bool) (byTopic [][]partitionRef) {
 	targets := randomDistinctList(s, func() partitionRef {
 		t := partitionRef{topicRef: pickTopic(s, byID)}
@@ -128,7 +129,7 @@ func partitionNumbers(targets []partitionRef) (numbers []int32) {
 	return numbers
 }
 
-// pickLeaderRoute usually returns the route to s.home, the broker that leads most of the script's
+// pickLeaderRoute usually returns the route to s.homeBroker, which leads most of the test script's
 // partitions. Sometimes it returns the route to a broker that leads none of them.
 func pickLeaderRoute(s *script) route {
 	if chance(s, 5) {

@@ -11,20 +11,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// farBrokerPartition is the one partition of each topic that the broker script.farBroker leads. The
-// broker script.homeBroker leads all other partitions, so that one request to it can name several
-// partitions that it leads.
+// farBrokerPartition is the number of the partition that script.farBroker leads in every topic. All
+// other partitions have script.homeBroker as their leader, so that one request can cover several of
+// them.
 const farBrokerPartition = 2
 
-// topicSet tracks a script's topics, and places their leaders on the same brokers in both clusters.
+// topicSet tracks the topics of one test script. It places their leaders on the same broker IDs in
+// Kafka and in multiraftd.
 type topicSet struct {
 	s       *script
 	live    map[string]*topic
 	deleted map[string]bool // names of the deleted topics that have not been recreated
-	// formerID holds the ID of the last deleted topic of each name.
+	// formerID maps a topic name to the ID of the last deleted topic with that name.
 	formerID map[string][16]byte
-	// rewritesBatches is true once a topic setting makes the broker compress or timestamp batches.
-	// Batch sizes and timestamps then differ between the clusters.
+	// rewritesBatches is true once a topic setting makes the broker compress or timestamp batches
+	// itself. Batch sizes and timestamps can then differ between Kafka and multiraftd.
 	rewritesBatches bool
 }
 
@@ -63,8 +64,8 @@ func (ts *topicSet) leaderships() map[string][]leadership {
 	return all
 }
 
-// create creates a topic with three replicas, and moves its leaders to the brokers that the script
-// expects. settings holds alternating names and values.
+// create creates a topic with three replicas, and moves its leaders to fixed brokers (see
+// placeLeaders). The settings are alternating names and values.
 func (ts *topicSet) create(label string, partitionCount int32, settings ...string) *topic {
 	spec := kmsg.CreateTopicsRequestTopic{Topic: ts.s.name(label), NumPartitions: partitionCount, ReplicationFactor: 3}
 	for pair := range slices.Chunk(settings, 2) {
@@ -129,8 +130,8 @@ func (ts *topicSet) recordDeletedTopics() {
 			delete(ts.live, name)
 		}
 	}
-	// Wait for the group coordinators, because Kafka deletes a deleted topic's committed offsets in
-	// the background.
+	// Kafka removes a deleted topic's committed offsets in the background. Wait until the group
+	// coordinator has done so.
 	ts.s.groups.awaitCoordinatorWrites()
 }
 
@@ -205,8 +206,9 @@ func replicasLedBy(leader int32) []int32 {
 // assignment holds replica lists by topic name and partition.
 type assignment map[string]map[int32][]int32
 
-// placeLeaders gives each new partition of the topics the same leader in both clusters. The broker
-// s.far leads the partition farBrokerPartition, and the broker s.home leads all others.
+// placeLeaders moves the leaders of the topics' new partitions to fixed brokers, so that Kafka and
+// multiraftd have the same leaders. Partition number farBrokerPartition goes to script.farBroker,
+// and all other partitions go to script.homeBroker.
 func (ts *topicSet) placeLeaders(names ...string) {
 	detour, final := assignment{}, assignment{}
 	for _, name := range names {
@@ -282,9 +284,9 @@ func (ts *topicSet) awaitReassignments(name string, partitions ...int32) {
 	})
 }
 
-// checkLeadersUnchanged fails the script if a partition's leader has changed although the script
-// did not request that. Such a change makes the clusters' responses differ, and this failure
-// reports the real cause.
+// checkLeadersUnchanged fails the script if a partition's leader has changed unexpectedly, for
+// example on an overloaded machine. Without this check, the change would show up as confusing
+// differences between Kafka's and multiraftd's responses.
 func (ts *topicSet) checkLeadersUnchanged() {
 	for _, name := range slices.Sorted(maps.Keys(ts.live)) {
 		reported, err := ts.lookUp(ts.s.homeBroker, name)

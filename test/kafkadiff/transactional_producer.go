@@ -16,8 +16,8 @@ const (
 // transactionVersions holds the request versions of a transactional producer.
 type transactionVersions struct{ init, addPartitions, addOffsets, produce, commitOffsets, end int16 }
 
-// These are the latest request versions that versions 1 and 2 of the transaction protocol (KIP-890)
-// use. Protocol version 2 does not need AddPartitionsToTxn or AddOffsetsToTxn.
+// These are the latest request versions for transaction protocol version 1 and version 2 (KIP-890).
+// Version 2 does not need AddPartitionsToTxn or AddOffsetsToTxn.
 var (
 	transactionV1 = transactionVersions{init: 5, addPartitions: 3, addOffsets: 4, produce: 11, commitOffsets: 4, end: 4}
 	transactionV2 = transactionVersions{init: 5, addPartitions: 3, addOffsets: 4, produce: 12, commitOffsets: 5, end: 5}
@@ -58,7 +58,8 @@ func newTransactionalProducer(s *script, versions transactionVersions, t *topic)
 
 func (p *transactionalProducer) usesV2() bool { return p.versions.end >= transactionV2.end }
 
-// adoptProducerIDAndEpoch takes the producer ID and epoch from a response that has them.
+// adoptProducerIDAndEpoch updates the producer's ID and epoch from an InitProducerId response. With
+// version 2 of the transaction protocol, it also does so from an EndTxn response.
 func (p *transactionalProducer) adoptProducerIDAndEpoch(resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.InitProducerIDResponse:
@@ -117,7 +118,7 @@ func (p *transactionalProducer) send(req kmsg.Request) kmsg.Response {
 	return p.s.send(p.coordinator, req)
 }
 
-// write adds one record for each partition to the transaction.
+// write produces one record to each of the given partitions, within the transaction.
 func (p *transactionalProducer) write(numbers ...int32) {
 	if !p.usesV2() {
 		p.send(p.addPartitionsRequest(numbers...))
@@ -128,7 +129,7 @@ func (p *transactionalProducer) write(numbers ...int32) {
 	}
 }
 
-// commitOffset adds an offset for partition 0 to the transaction.
+// commitOffset adds a consumer group's offset commit for partition 0 to the transaction.
 func (p *transactionalProducer) commitOffset(offset int64) {
 	if !p.usesV2() {
 		p.send(p.addOffsetsRequest())
@@ -136,8 +137,8 @@ func (p *transactionalProducer) commitOffset(offset int64) {
 	p.send(p.commitOffsetRequest(offset))
 }
 
-// end ends the transaction, and waits until Kafka's coordinator has written its markers. Until
-// then, a repeated request fails with CONCURRENT_TRANSACTIONS.
+// end commits or aborts the transaction, and waits until the coordinator has written the
+// transaction markers. Before that, Kafka rejects a repeated EndTxn with CONCURRENT_TRANSACTIONS.
 func (p *transactionalProducer) end(commit bool) {
 	req := p.endRequest(commit)
 	p.adoptProducerIDAndEpoch(p.send(req))

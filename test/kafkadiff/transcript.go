@@ -29,13 +29,12 @@ type versionRange struct{ Min, Max int16 }
 
 func (r versionRange) contains(version int16) bool { return r.Min <= version && version <= r.Max }
 
-// transcript records one run of a script against one cluster.
+// transcript holds the requests and responses of one test script, run against one cluster.
 type transcript struct {
 	Script string
-	Prefix string // starts the names of the script's topics, consumer groups and users
-	// Independent is true if no request of the script depends on the outcome of an earlier one. The
-	// comparison can then continue even after one cluster has accepted a change that the other
-	// rejected.
+	Prefix string // the prefix of every topic, consumer group and user name that the script uses
+	// Independent is true if no request of the script depends on the outcome of an earlier request.
+	// The comparison can then continue after a request that succeeded on only one of the clusters.
 	Independent bool
 	Exchanges   []*exchange
 	// Aliases maps each ID or name that is specific to the cluster to a name that is the same for
@@ -46,15 +45,17 @@ type transcript struct {
 	Failure      string // why the script stopped early, or empty
 }
 
-// exchange is one request, its response, and what the script knew when it sent the request.
+// exchange is one request and its response. It also records the cluster state at the time of the
+// request, such as the partition leaders.
 type exchange struct {
 	Key     kmsg.Key
 	Version int16
 	Broker  int32  // the broker that received the request
 	Role    string // that broker's role, such as "coordinator"
-	Note    string // what is unusual about the request, where its fields do not show it
-	// Race is nonzero for requests that were sent concurrently, and is the same for all of them.
-	// Their responses are compared in sorted order, because any of them may win.
+	Note    string // a remark on the request for the report, such as "retry"; may be empty
+	// Race identifies a set of requests that were sent concurrently. It is 0 for any other request.
+	// The responses in a set are sorted before they are compared, because a broker may handle the
+	// requests in any order.
 	Race              int
 	Request, Response []byte // message bodies, without headers
 	Outcome           string
@@ -66,7 +67,7 @@ type exchange struct {
 	DownBroker    int32 // ID of the broker that has been killed, or 0 if all brokers are up
 }
 
-// These are the outcomes of an exchange.
+// These are the values of exchange.Outcome, which records whether and how a broker responded.
 const (
 	outcomeResponse   = "response"
 	outcomeNoResponse = "no response"
@@ -78,9 +79,9 @@ const (
 type leadership struct {
 	Leader        int32
 	Epoch         int32
-	PreviousEpoch int32 // the epoch before the last leader change that the script saw, or -1
-	// LeaderPlaced and ReplicasPlaced are true if the script chose the leader and the replicas, so
-	// that their broker IDs are the same in both clusters.
+	PreviousEpoch int32 // the leader epoch before the last observed leader change, or -1
+	// LeaderPlaced is true if the test chose the leader, and ReplicasPlaced if it chose the
+	// replicas. Only then must Kafka and multiraftd report the same broker IDs.
 	LeaderPlaced, ReplicasPlaced bool
 }
 
