@@ -21,8 +21,8 @@ func TestTransactionsMatchModel(t *testing.T) {
 	for run := range uint64(testkit.QuickOrLong(8, 100)) {
 		rng := rand.New(rand.NewPCG(uint64(testkit.Seed()), run))
 		m := &transactionModel{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng}
-		// Half of the runs neither compact nor truncate. Aborted transactions then pile up, so that
-		// a read needs several scans of their index.
+		// Half of the test runs neither compact nor truncate. Aborted transactions then pile up,
+		// which tests reads that must load the index of aborted transactions in several pieces.
 		m.removesRecords = run%2 == 0
 		var pass *Pass
 		for step := range 120 {
@@ -135,7 +135,8 @@ func (m *transactionModel) endTransaction(p *modelProducer, result coordinatorv1
 func (m *transactionModel) randomBatch(p recordbatch.Producer, t *modelTransaction) []byte {
 	records := make([]recordbatch.Record, 1+m.rng.IntN(3))
 	for i := range records {
-		// Key 0 has the same bytes as the key of an abort marker.
+		// The keys are chosen so that one of them, {0, 0, 0, 0}, equals the key of a transaction
+		// abort marker.
 		records[i] = recordbatch.Record{Key: []byte{0, 0, 0, byte(m.rng.IntN(12))}, TimestampMillis: m.rng.Int64N(100)}
 		if m.rng.IntN(5) > 0 {
 			records[i].Value = []byte{byte(len(m.records))}
@@ -220,8 +221,8 @@ func (m *transactionModel) checkBatch(b []byte, from raftcore.Offset, opts parti
 	for _, r := range must(recordbatch.Decode(must(recordbatch.Inflate(b)))) {
 		switch want := m.records[r.Offset]; {
 		case info.Control:
-			// If a read skips every offset in its range, it returns a synthetic commit marker,
-			// which has no timestamp.
+			// A read that skips every offset in its range (for example, aborted records) returns a
+			// made-up commit marker. That marker is recognizable by its missing timestamp.
 			isSynthetic := info.MaxTimestamp == recordbatch.NoTimestamp
 			if !opts.WithMarkers || !isSynthetic && (!want.isMarker || (r.Key[3] == 1) != (want.result == transaction.Committed)) {
 				m.t.Fatalf("a read with %+v returns the marker %+v in place of %+v", opts, r, want)
@@ -235,17 +236,18 @@ func (m *transactionModel) checkBatch(b []byte, from raftcore.Offset, opts parti
 	return offsets
 }
 
-// mayBeCompacted reports whether compaction may have removed the record at offset o. A later record
-// with the same key causes a removal only if it is committed.
+// mayBeCompacted reports whether compaction is allowed to have removed the record at offset o.
+// Compaction may remove an aborted record, an expired tombstone, or a record that is followed by a
+// committed record with the same key.
 func (m *transactionModel) mayBeCompacted(s *Source, o raftcore.Offset) bool {
 	r := &m.records[o]
 	return o < s.PackedEnd && (r.result == transaction.Aborted || r.Value == nil && o < s.PurgedEnd ||
 		o < s.Horizon && slices.ContainsFunc(m.records[o+1:s.Horizon], func(later modelRecord) bool { return later.isCommittedData() && bytes.Equal(later.Key, r.Key) }))
 }
 
-// checkTimestampSearch checks that searches by timestamp find the same records as a
-// read_uncommitted read, which returned the given offsets. A search must never find a transaction
-// marker.
+// checkTimestampSearch checks searches by timestamp against offsets, the records that a
+// read_uncommitted read returned. A search must find the first of those records at or after its
+// timestamp, and never a transaction marker.
 func (m *transactionModel) checkTimestampSearch(s *Source, offsets []raftcore.Offset) {
 	compare := func(millis int64, got partition.Timed, ok bool, err error) {
 		i := slices.IndexFunc(offsets, func(o raftcore.Offset) bool { return m.records[o].TimestampMillis >= millis })
