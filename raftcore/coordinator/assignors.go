@@ -21,8 +21,8 @@ func assignorIndex(name string) int {
 	return -1
 }
 
-// partitionAssignment is the result that an assignor is computing. It identifies each
-// member by its index in the sorted list of member IDs.
+// partitionAssignment is an assignor's working state: which member gets which partition. It
+// identifies each member by its index in the sorted list of member IDs.
 type partitionAssignment struct {
 	topics              []topicAssignment
 	partitionsPerMember []int // number of partitions per member

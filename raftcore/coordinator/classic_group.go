@@ -35,15 +35,20 @@ type classicGroup struct {
 	protocol          string
 	leaderID          string
 	members           []*classicMember // in join order
-	pendingMemberIDs  map[string]bool  // IDs given out with ErrMemberIDRequired and not used yet
+	// pendingMemberIDs holds the member IDs that clients have received (with ErrMemberIDRequired)
+	// but have not joined with yet.
+	pendingMemberIDs map[string]bool
 
-	// stateTransitionCount counts the group's state transitions. Timers and write callbacks save it
-	// when they are created, and do nothing if it has changed by the time they run.
+	// stateTransitionCount counts the consumer group's state transitions. Timers and write
+	// callbacks use it to detect that they are stale: they do nothing if the count has changed
+	// since they were created.
 	stateTransitionCount    int
 	delayingFirstRebalance  bool  // the initial rebalance is delayed so that more members can join
 	lastJoinMillis          int64 // time at which the last new member joined
 	assignmentWriteInFlight bool  // this generation's assignment is being written
-	storingEmptyGeneration  bool  // the generation without members is being written
+	// storingEmptyGeneration is true while a Raft write that records the consumer group as empty is
+	// in flight.
+	storingEmptyGeneration bool
 }
 
 // restoreFromGeneration resets g to its last stored generation.
@@ -64,11 +69,11 @@ func (g *classicGroup) restoreFromGeneration(stored *coordinatorv1.Generation) {
 }
 
 // A new Raft leader skips some generation numbers of each consumer group. The previous leader may
-// have started generations that it never stored, and reusing their numbers would let stale requests
+// have started generations that it never stored. Reusing their numbers would let stale requests
 // pass the generation check.
 //
-// The leader skips generationsPerTerm numbers for each Raft term since the consumer group was last
-// stored. The number of terms is taken modulo elapsedTermsModulus.
+// The leader skips generationsPerTerm numbers for each Raft term that has begun since the consumer
+// group was last stored. It counts those terms modulo elapsedTermsModulus.
 const (
 	generationsPerTerm  = 1000
 	elapsedTermsModulus = 1_000_000
@@ -118,7 +123,9 @@ func (g *classicGroup) rebalance() {
 func (g *classicGroup) transitionTo(to GroupState) {
 	g.state = to
 	g.stateTransitionCount++
-	g.assignmentWriteInFlight = false // a write that is still in flight belongs to the previous state
+	// Clear the flag even if a write is still in flight: its result is ignored after a state
+	// transition.
+	g.assignmentWriteInFlight = false
 }
 
 // scheduleUnlessStateChanges runs fire after millis milliseconds, unless g has made a state
@@ -170,9 +177,9 @@ func (g *classicGroup) maybeCompleteJoin() {
 	}
 }
 
-// completeJoin ends the join phase and starts a new generation. It removes the members that have
-// not rejoined, except static members. If no remaining member has rejoined, it waits for another
-// rebalance timeout instead.
+// completeJoin ends the join phase of a rebalance. It first removes the members that have not
+// rejoined; static members are kept. It then starts a new generation. But if only absent static
+// members are left, it waits for another rebalance timeout instead.
 func (g *classicGroup) completeJoin() {
 	for _, m := range slices.Clone(g.members) {
 		if m.joinGroupCallback == nil && m.GetInstance() == "" {
@@ -216,8 +223,8 @@ func (g *classicGroup) evictMembersMissingSyncGroup() {
 	g.rebalance()
 }
 
-// becomeEmpty handles the departure of the last member. It stores a generation without members,
-// whose timestamp starts the retention period of the group's offsets.
+// becomeEmpty handles the departure of the last member. It stores a new generation without members.
+// The retention period of the consumer group's offsets starts at that time.
 func (g *classicGroup) becomeEmpty() {
 	g.transitionTo(Empty)
 	g.generation, g.protocol, g.leaderID = g.nextGeneration(), "", ""
@@ -240,8 +247,9 @@ func (g *classicGroup) storeEmptyGeneration() {
 	})
 }
 
-// unloadIfEmpty drops g from the Coordinator if it has no members or pending joins. Nothing is
-// lost, because the replicated StateMachine holds all state of an empty group.
+// unloadIfEmpty drops g from the Coordinator's memory if it has no members or pending joins. The
+// replicated StateMachine holds all state of an empty consumer group, so g can be loaded again
+// later.
 func (g *classicGroup) unloadIfEmpty() {
 	if g.state == Empty && len(g.pendingMemberIDs) == 0 && !g.storingEmptyGeneration {
 		delete(g.coordinator.classicGroups, g.id)

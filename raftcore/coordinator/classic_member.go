@@ -8,8 +8,8 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// classicMember is a member of a classicGroup. The embedded Member is shared with the stored
-// generation, so it is replaced, never modified.
+// classicMember is a member of a consumer group that uses the classic protocol. The embedded Member
+// message is shared with the StateMachine, so never modify it; replace it with a changed copy.
 type classicMember struct {
 	*coordinatorv1.Member
 

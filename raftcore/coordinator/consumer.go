@@ -11,8 +11,8 @@ import (
 
 // serverAssignedMember is a member of a consumer group that uses server-side assignment (KIP-848).
 type serverAssignedMember struct {
-	// Consumer holds the member's metadata and its last stored assignment. It is replaced, never
-	// modified.
+	// Consumer holds the member's metadata and its last stored assignment. Never modify the
+	// message; replace it with a changed copy.
 	*coordinatorv1.Consumer
 
 	epoch                       int32        // increases whenever the member joins or its assignment changes
@@ -26,12 +26,12 @@ type serverAssignedMember struct {
 	revocationDeadlineMillis   int64 // deadline for releasing the revoked partitions; 0 if there is none
 	removedFromGroup           bool
 	metadataBytes              int // encoded size of the member's metadata
-	// topicFilter comes from the member's latest heartbeat. It is nil until the first heartbeat in
-	// this Raft term.
+	// topicFilter limits the topics that the member's subscription pattern may match. Each
+	// heartbeat supplies it. It is nil until the member's first heartbeat in this Raft term.
 	topicFilter TopicFilter
-	// withheldPartitions holds the assigned partitions that were left out of the member's last
-	// heartbeat response, because an open transaction may still change their offsets. It is not
-	// replicated; the member's next heartbeat sets it again.
+	// withheldPartitions holds assigned partitions that the member has not been sent yet, because
+	// an open transaction may still change their committed offsets. The field is not replicated.
+	// Each heartbeat of the member sets it again.
 	withheldPartitions []Partition
 }
 
@@ -117,8 +117,8 @@ func (g *serverAssignedGroup) evict(m *serverAssignedMember) { g.enqueue(evictio
 // evictionRequest is the internal serverAssignedGroupRequest that removes a timed-out member.
 type evictionRequest struct{ member *serverAssignedMember }
 
-// Refuse does nothing, because no client waits for an eviction. If storing the eviction fails,
-// serverAssignedGroup.restoreFromStoredState schedules a retry.
+// Refuse does nothing, because no client waits for an eviction. If the Raft write of the eviction
+// fails, the member is restored with a new session timer, which retries the eviction.
 func (d evictionRequest) Refuse(error) {}
 
 func (d evictionRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {

@@ -69,12 +69,11 @@ func (g *serverAssignedGroup) handleStaticMemberLeave(m *serverAssignedMember) {
 	m.Consumer.Away, m.revocationDeadlineMillis, g.dirtyMemberIDs[m.GetId()] = true, 0, true
 }
 
-// handleJoin handles a heartbeat whose member epoch is JoinEpoch.
+// handleJoin handles a heartbeat with which a member joins (member epoch JoinEpoch).
 //
-// An existing member sends such a heartbeat if it missed the response to its first join, or has
-// given up all its partitions. It then gets its assignment again, in a new member epoch. Its
-// earlier offset commits may still be in flight, and the new epoch keeps them from overwriting
-// newer commits.
+// An existing member may join again, if it missed the response to its first join or has given up
+// all its partitions. It gets its assignment again, with a new member epoch. The new epoch makes
+// the coordinator reject the member's earlier offset commits, which may still be in flight.
 func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAssignedMember, error) {
 	before := g.memberByInstanceID(r.InstanceID)
 	m := g.members[r.MemberID]
@@ -97,7 +96,8 @@ func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAs
 	if err := g.updateFromHeartbeat(next, r); err != nil {
 		return nil, err
 	}
-	// A static member has returned or restarted. Its partitions were reserved for it.
+	// The new member replaces a static member with the same group.instance.id, and inherits its
+	// partitions.
 	if before != nil {
 		next.assignedPartitions, next.targetAssignment = before.assignedPartitions, before.targetAssignment
 		g.epoch = max(g.epoch, before.epoch+1)
@@ -193,9 +193,9 @@ func (r *ConsumerHeartbeatRequest) releasedPartitions(m *serverAssignedMember) p
 	return m.partitionsPendingRevocation.without(newPartitionSet(r.OwnedPartitions))
 }
 
-// heartbeatIntervalMillis returns the time until m's next heartbeat. The interval grows with the
-// number of members, so that the coordinator receives about one heartbeat per millisecond. It is
-// shorter while m has not reached its target assignment.
+// heartbeatIntervalMillis returns the time until m's next heartbeat. The interval is one
+// millisecond per member of the coordinator, within fixed limits, so that the total heartbeat rate
+// stays about constant. It is shorter while m has not reached its target assignment.
 func (g *serverAssignedGroup) heartbeatIntervalMillis(m *serverAssignedMember) int64 {
 	millis := min(max(heartbeatMillisMin, int64(g.coordinator.memberCount)), heartbeatMillisMax)
 	if !slices.Equal(m.assignedPartitions, m.targetAssignment) || len(m.partitionsPendingRevocation) > 0 {

@@ -73,8 +73,9 @@ func (c *Coordinator) HasActiveGroups() bool {
 	return len(c.classicGroups)+len(c.serverAssignedGroups) > 0
 }
 
-// IsRebalancing reports whether a classic group is rebalancing. Such a group may have members that
-// are not stored yet and would be lost in a leader change.
+// IsRebalancing reports whether any consumer group that uses the classic protocol is rebalancing.
+// Such a consumer group may have new members that exist only in memory, and would be lost in a Raft
+// leader change.
 func (c *Coordinator) IsRebalancing() bool {
 	for _, g := range c.classicGroups { // any match is enough, so order does not matter
 		if g.state == PreparingRebalance || g.state == CompletingRebalance {
@@ -123,7 +124,7 @@ func (c *Coordinator) loadClassicGroup(id string) *classicGroup {
 // proposeCommand encodes and proposes a command.
 func (c *Coordinator) proposeCommand(command *coordinatorv1.Command, onDone func(error)) {
 	payload, err := proto.Marshal(command)
-	if err != nil { // fails only for strings that are not UTF-8
+	if err != nil { // Marshal fails only for a string that is not valid UTF-8.
 		onDone(ErrInvalidGroupID)
 		return
 	}

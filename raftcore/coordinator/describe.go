@@ -42,9 +42,9 @@ func (g *serverAssignedGroup) describe() Description {
 		if len(m.GetRevoked()) > 0 || !slices.Equal(partitionSetFromProto(m.GetReads()), partitionSetFromProto(m.GetTarget())) {
 			d.State = Reconciling
 		}
-		// Do not report Stable while some of the member's partitions are held back by an open
-		// transaction. A client that exits at the end of its partitions takes Stable to mean that
-		// it has received its whole assignment.
+		// Do not report Stable while the member has not been sent some of its partitions, because
+		// an open transaction may still change their offsets. Some clients exit once they have read
+		// all their partitions, and they take Stable to mean that their assignment is complete.
 		if live := g.members[id]; live != nil && slices.ContainsFunc(live.withheldPartitions, live.assignedPartitions.has) {
 			d.State = Reconciling
 		}
@@ -52,8 +52,9 @@ func (g *serverAssignedGroup) describe() Description {
 	return d
 }
 
-// describe returns a description of the member. It includes the member's metadata only for the
-// given assignment protocol, which may be empty.
+// describe returns a description of the member. A member has separate metadata for each assignment
+// strategy that it supports. The description includes only the metadata for the strategy named
+// protocol, if any.
 func (m *classicMember) describe(protocol string) *coordinatorv1.Member {
 	d := &coordinatorv1.Member{Id: m.GetId(), Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), Assignment: m.GetAssignment()}
 	for _, p := range m.GetProtocols() {
@@ -93,7 +94,8 @@ func (r *DeleteGroupRequest) serve(c *Coordinator) {
 	case g.state != Empty:
 		r.Refuse(ErrGroupNotEmpty)
 	default:
-		// A client that was given a member ID but has not joined with it is not a member yet.
+		// The consumer group is empty and may be deleted. Clients that were given a member ID but
+		// have not joined with it do not count as members, so discard their IDs.
 		clear(g.pendingMemberIDs)
 		g.unloadIfEmpty()
 		if c.stateMachine.groups[r.Group] == nil && !g.storingEmptyGeneration {

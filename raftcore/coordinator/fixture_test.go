@@ -21,7 +21,8 @@ type fixture struct {
 	limits         Limits
 	clusterVersion raftcore.Version
 
-	// If set, proposals stay pending until a test script runs "store" or "lose".
+	// keepProposalsPending keeps Raft proposals from being applied immediately. They wait until a
+	// test script applies them (command "store") or fails them (command "lose").
 	keepProposalsPending bool
 	pendingProposals     []proposal
 	topics               func() Topics
@@ -84,9 +85,9 @@ func (r *fixture) startNewTerm() {
 	})
 }
 
-// completeProposals completes all pending proposals, including those that they trigger. It applies
-// them if err is nil and fails them with err otherwise. As on a real replica, a command that the
-// machine rejects fails with ErrWriteNotConfirmed.
+// completeProposals completes all pending Raft proposals, including any that their callbacks add.
+// If err is nil, it applies them to the state machine. Otherwise it fails them with err. As on a
+// real replica, a command that the state machine rejects fails with ErrWriteNotConfirmed.
 func (r *fixture) completeProposals(err error) {
 	r.t.Helper()
 	for len(r.pendingProposals) > 0 {

@@ -13,8 +13,8 @@ func (r *JoinRequest) serve(c *Coordinator) {
 		return
 	}
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
-		// Return a new member ID for the client to rejoin with. Unlike a classic group, a KIP-848
-		// group does not remember the ID, because it accepts any member ID.
+		// Return a new member ID, with which the client must join again. There is no need to
+		// remember the ID, because a KIP-848 consumer group accepts any member ID.
 		if r.MemberID == "" && r.InstanceID == "" && r.RequireKnownMemberID {
 			r.Reply(JoinResponse{MemberID: r.GeneratedMemberID}, ErrMemberIDRequired)
 			return
@@ -166,7 +166,8 @@ func (g *classicGroup) replaceStaticMember(m *classicMember, r *JoinRequest) {
 	seq := g.stateTransitionCount
 	g.coordinator.proposeCommand(newStoreGenerationCommand(g.toGenerationRecord()), func(err error) {
 		switch {
-		// Do not reply: the member was removed, or a newer rebalance will respond to its JoinGroup.
+		// Do not reply here. Either the member was removed, or a newer rebalance has started and
+		// will respond to its JoinGroup.
 		case m.removedFromGroup || g.stateTransitionCount != seq:
 		case err != nil:
 			g.rebalance()
@@ -177,9 +178,11 @@ func (g *classicGroup) replaceStaticMember(m *classicMember, r *JoinRequest) {
 }
 
 // staticJoinResponse builds the join response for a static member that rejoined without a
-// rebalance. If that member is the consumer group leader, it must not compute a new assignment, so
-// the response sets SkipAssignment. For a client that does not support that flag, the response
-// omits the leader's ID instead, so that the member does not act as the leader.
+// rebalance.
+//
+// If that member is the consumer group leader, it must not compute a new assignment, so the
+// response sets SkipAssignment. Older clients do not support that flag. Their response omits the
+// leader's ID instead, so that they do not act as the leader.
 func (g *classicGroup) staticJoinResponse(m *classicMember, r *JoinRequest) JoinResponse {
 	j := g.joinResponse(m)
 	if j.LeaderID != j.MemberID {

@@ -13,9 +13,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// A key space is the first key byte after the state machine's prefix. These values differ from
-// those in package partition, so neither state machine can mistake the other's keys for its own.
-// Each value is a format version byte followed by a protobuf message.
+// These constants are the key spaces of a coordinator in the node's database. A key space is the
+// first key byte after the state machine's prefix. The numbers differ from those in package
+// partition, so neither state machine can mistake the other's keys for its own. Each stored value
+// is a format version byte followed by a protobuf message.
 const (
 	coordinatorFlagKeySpace = 64 // marks the Raft group as a coordinator; written at creation
 	groupKeySpace           = 65 // key: consumer group ID; value: the latest generation
@@ -48,7 +49,7 @@ func IsCoordinator(v store.View, prefix []byte) (bool, error) {
 	return err == nil, err
 }
 
-// Open loads a machine from the records that Apply has stored under prefix.
+// Open loads a coordinator's StateMachine from the keys under prefix in the node's database.
 func Open(v store.View, prefix []byte) (*StateMachine, error) {
 	m := &StateMachine{keyPrefix: slices.Clone(prefix), groups: map[string]*storedGroup{}}
 	var errIDs, errOffsets error

@@ -24,15 +24,15 @@ type Limits struct {
 	// Members, Groups and Offsets limit the number of members, consumer groups and committed
 	// offsets per coordinator. The defaults are 50,000, 100,000 and 2,000,000.
 	Members, Groups, Offsets int
-	// GatherMillis is how long a new consumer group waits for more members after each join, before
-	// its first rebalance (like Kafka's group.initial.rebalance.delay.ms). GatherMillisMax caps the
-	// total wait. Without the wait, the first member would get all partitions and immediately lose
-	// most of them. The defaults are 300 and 3000.
+	// GatherMillis delays a new consumer group's first rebalance, like Kafka's
+	// group.initial.rebalance.delay.ms. Without the delay, the first member would get all
+	// partitions and immediately lose most of them. Each join restarts the delay, up to a total of
+	// GatherMillisMax. The defaults are 300 and 3000.
 	GatherMillis, GatherMillisMax int64
 	// SessionMillis is the session timeout of KIP-848 members. The default is 45,000.
 	SessionMillis int64
-	// GenerationBytes limits the stored size of a consumer group's members and their assignments.
-	// The default is 4 MiB.
+	// GenerationBytes limits the encoded size of one generation of a consumer group: its members
+	// and their assignments. The default is 4 MiB.
 	GenerationBytes int
 }
 

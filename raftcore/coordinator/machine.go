@@ -140,9 +140,9 @@ func (m *StateMachine) membershipRevision(group string) uint64 {
 	return 0
 }
 
-// applyMemberChanges stores the changed members of a KIP-848 group. It rejects a command that was
-// built from an outdated revision of the group, because that command might assign a partition that
-// another member is reading.
+// applyMemberChanges stores the changed members of a KIP-848 consumer group. It rejects the command
+// if the membership has changed since the command was built. Such a command might assign a
+// partition that another member is now reading.
 func (m *StateMachine) applyMemberChanges(c *coordinatorv1.Consumers, term uint64, now int64, b *store.Batch) bool {
 	next := c.GetGeneration()
 	id := next.GetGroup()
@@ -168,7 +168,8 @@ func (m *StateMachine) applyMemberChanges(c *coordinatorv1.Consumers, term uint6
 	return true
 }
 
-// removesAllConsumers reports whether the command c removes every member in current and adds none.
+// removesAllConsumers reports whether the command c leaves a consumer group empty. current holds
+// the consumer group's members before the command.
 func removesAllConsumers(c *coordinatorv1.Consumers, current map[string]*coordinatorv1.Consumer) bool {
 	for id := range current { // checks all members, so order does not matter
 		if !slices.Contains(c.GetGone(), id) {

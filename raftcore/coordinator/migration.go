@@ -11,10 +11,13 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// While a consumer group migrates between the classic and the KIP-848 protocol, it has members of
-// both, and the coordinator assigns the partitions. A classic member receives its assignment as if
-// a group leader had computed it. Its member epoch serves as its generation number. When its
-// assignment should change, its heartbeat response asks it to rejoin.
+// A consumer group can have both classic and KIP-848 members while it migrates between the two
+// protocols. The coordinator then assigns all partitions, and emulates the classic protocol for
+// each classic member:
+//
+//   - The member receives its assignment as if a consumer group leader had computed it.
+//   - Its member epoch serves as its generation number.
+//   - When its assignment must change, a heartbeat response asks it to rejoin.
 
 // convertToServerAssigned converts a classic group to server-side assignment. The members keep
 // their current partitions.
@@ -38,7 +41,9 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 	held := map[Partition]bool{}
 	for _, m := range all {
 		for _, p := range m.assignedPartitions {
-			if held[p] { // the group leader assigned this partition to several members
+			if held[p] {
+				// The consumer group leader assigned p to several members, which KIP-848 does not
+				// allow.
 				return nil, ErrCannotConvertGroup
 			}
 			held[p] = true
@@ -59,8 +64,9 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 	return b, nil
 }
 
-// classicMetadataBytesMax limits the size of the classic subscriptions and assignments that
-// the coordinator parses, because they decode to many times their size.
+// classicMetadataBytesMax limits the size of a classic member's subscription or assignment that the
+// coordinator will parse. The limit bounds memory use, because the decoded form is many times
+// larger.
 const classicMetadataBytesMax = 256 << 10
 
 // parseSubscription parses a classic member's topic subscription. Every assignment protocol of a
@@ -124,7 +130,8 @@ func (g *serverAssignedGroup) maybeConvertToClassic() {
 	}
 	next.Leader = ids[0]
 	g.propose(&coordinatorv1.Consumers{Generation: next, Follows: g.coordinator.stateMachine.membershipRevision(g.id), Gone: ids}, func(err error) {
-		// After a failure, the next client request retries the conversion.
+		// A failure needs no handling, because the next client request retries the conversion to a
+		// classic group.
 		if err == nil && g.isLoadedInCoordinator() {
 			g.discardMembers()
 			g.reopenAsClassic()
@@ -182,9 +189,9 @@ func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMemb
 	return m, nil
 }
 
-// hasCommonProtocol reports whether the joining member shares an assignment protocol with all other
-// classic members. They will need a common protocol if the consumer group returns to the classic
-// protocol.
+// hasCommonProtocol reports whether the joining classic member shares an assignment strategy (such
+// as "range") with all other classic members. The coordinator assigns the partitions for now, but
+// the members will need a common strategy once the last KIP-848 member leaves.
 func (g *serverAssignedGroup) hasCommonProtocol(r *JoinRequest) bool {
 	return slices.ContainsFunc(r.Protocols, func(p *coordinatorv1.Protocol) bool {
 		for id, m := range g.members { // checks all members, so order does not matter
@@ -197,9 +204,9 @@ func (g *serverAssignedGroup) hasCommonProtocol(r *JoinRequest) bool {
 	})
 }
 
-// prepareReply builds the JoinGroup response for a classic member of a KIP-848 group. Any partition
-// that the request does not list as owned is released, because a classic member stops reading such
-// partitions before it joins.
+// prepareReply builds the JoinGroup response for a classic member of a KIP-848 consumer group. It
+// treats each partition that the request does not list as owned as given up by the member. A
+// classic member stops reading such partitions before it sends JoinGroup.
 func (r *JoinRequest) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
 	subscription, _ := parseSubscription(r.Protocols) // updateMembers has already checked for errors
 	g.reconcileAssignment(m, m.assignedAndRevokingPartitions().without(g.coordinator.resolveTopicNamesToIDs(subscription.Owned)))

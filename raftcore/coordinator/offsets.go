@@ -31,8 +31,9 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 	case c.stateMachine.committedOffsetCount+c.stateMachine.pendingOffsets.count+len(r.Offsets) > c.limits.Offsets || c.wouldExceedGroupLimit(r.Group):
 		return nil, ErrLimitReached
 	}
-	// Producers before Kafka 2.5 send no member ID in a transactional commit, so the member check
-	// is skipped for them. Their transactional ID alone fences older instances.
+	// Check that the sender is a current member. Skip the check for a transactional commit without
+	// a member ID, which producers before Kafka 2.5 send. Such producers are fenced by their
+	// transactional ID alone.
 	var g *serverAssignedGroup
 	if r.Producer == nil || !r.isFromNonMember() {
 		if err := c.validateOffsetCommitSender(r); err != nil {
@@ -60,9 +61,9 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 	return accepted, nil
 }
 
-// wouldExceedGroupLimit reports whether a consumer group is new and would exceed Limits.Groups. The
-// count is approximate: an existing consumer group counts twice if it is stored and also has
-// offsets in an open transaction.
+// wouldExceedGroupLimit reports whether the consumer group id is new and creating it would exceed
+// Limits.Groups. It may overcount: a consumer group that is stored and also has offsets in an open
+// transaction counts twice.
 func (c *Coordinator) wouldExceedGroupLimit(id string) bool {
 	m := c.stateMachine
 	return m.groups[id] == nil && m.pendingOffsets.byGroup[id] == nil && len(m.groups)+len(m.pendingOffsets.byGroup) >= c.limits.Groups
@@ -83,8 +84,8 @@ func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 	case r.Generation < 0 && (g == nil || g.state == Empty):
 		return nil
 	case g == nil && c.stateMachine.groups[r.Group] == nil:
-		// Kafka returns an "unknown group" error here. Return ErrOldGeneration instead, because
-		// that error makes Kafka's classic consumers rejoin, and the other one does not.
+		// The consumer group does not exist. Kafka returns an "unknown group" error here, but only
+		// ErrOldGeneration makes a classic consumer rejoin.
 		return ErrOldGeneration
 	case r.isFromNonMember():
 		return ErrUnknownMember
@@ -93,8 +94,9 @@ func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 	if err != nil {
 		return err
 	}
-	// A member must not commit before it has received its new assignment. A transactional commit is
-	// exempt, because producers cannot handle ErrRebalancing.
+	// During a rebalance, a member must not commit until it has its new assignment. A transactional
+	// commit is allowed anyway: it is sent by a producer, and producers cannot handle
+	// ErrRebalancing.
 	if g.renewSession(m); g.state == CompletingRebalance && r.Producer == nil {
 		return ErrRebalancing
 	}
@@ -102,13 +104,14 @@ func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 }
 
 // validateOffsetCommitSender checks that the sender may commit offsets for a KIP-848 consumer
-// group. As in Kafka, a commit with an old member epoch fails as a whole if that epoch is invalid
-// for any of its partitions.
+// group. A commit with an old member epoch is allowed only if that epoch is still valid for every
+// partition in the commit. As in Kafka, one invalid partition fails the whole commit.
 func (g *serverAssignedGroup) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 	if len(g.members) == 0 && r.Generation < 0 {
 		return nil
 	}
-	// The instance ID is ignored, because KIP-848 clients do not expect FENCED_INSTANCE_ID here.
+	// Pass no instance ID, so that the lookup cannot fail with FENCED_INSTANCE_ID. KIP-848 clients
+	// do not expect that error for an offset commit.
 	m, err := g.findMember(r.MemberID, "")
 	if err != nil {
 		return err
@@ -140,7 +143,8 @@ func (g *serverAssignedGroup) validatePartitionCommit(m *serverAssignedMember, e
 	return m.staleCommitError()
 }
 
-// staleCommitError returns the error with which m's protocol rejects an outdated offset commit.
+// staleCommitError returns the error for an outdated offset commit from m. Classic and KIP-848
+// members expect different errors.
 func (m *serverAssignedMember) staleCommitError() error {
 	if m.GetClassic() != nil {
 		return ErrOldGeneration
@@ -256,15 +260,16 @@ func (c *Coordinator) proposeDeletion(f *coordinatorv1.Forget, onDone func(error
 const groupsExpiredPerCallMax = 1000
 
 // ExpireOffsets deletes the committed offsets of deleted topics. It also deletes the consumer
-// groups that have been unused for OffsetRetentionMillis. nowMillis is the time according to a
-// majority of the replicas.
+// groups that have been unused for OffsetRetentionMillis. nowMillis is the current time according
+// to a majority of the replicas.
 //
-// A consumer group cannot read a topic while the topic is deleted, so that period must not count as
-// unused. A consumer group with offsets in a topic therefore counts as in use until
-// undeletedAt(topic). That function returns when the topic was last undeleted, or math.MaxInt64 if
-// the topic is deleted but can still be undeleted.
+// The time that a topic spends deleted must not make its consumer groups expire, because they
+// cannot read it then. So a consumer group counts as in use until undeletedAt(topic), for each
+// topic in which it has offsets. undeletedAt returns when the topic was last undeleted, or
+// math.MaxInt64 while the topic is deleted and can still be undeleted.
 func (c *Coordinator) ExpireOffsets(nowMillis int64, isTopicDeleted func(topic uint64) bool, undeletedAt func(topic uint64) int64) {
-	ignoreResult := func(error) {} // the next call retries failed deletions
+	// ignoreResult discards deletion errors: the next ExpireOffsets call retries a failed deletion.
+	ignoreResult := func(error) {}
 	proposed := 0
 	for _, id := range slices.Sorted(maps.Keys(c.stateMachine.groups)) {
 		s := c.stateMachine.groups[id]

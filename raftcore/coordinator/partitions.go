@@ -62,9 +62,9 @@ func partitionSetFromProto(all []*coordinatorv1.Assigned) partitionSet {
 	return newPartitionSet(s)
 }
 
-// assignmentEpochs maps each of a member's partitions to the member epoch in which it was assigned.
-// An offset commit with an earlier epoch is stale: since it was sent, the member has rejoined, or
-// another member may have owned the partition.
+// assignmentEpochs maps each of a member's partitions to the member epoch in which the member
+// received it. The coordinator uses it to reject an offset commit that carries an earlier epoch.
+// Such a commit is stale: it was sent before the member's current ownership of the partition began.
 type assignmentEpochs map[Partition]int32
 
 func (s assignmentEpochs) set(all partitionSet, epoch int32) {

@@ -34,7 +34,8 @@ func (p *pendingOffsets) entries(at groupPartition) []*coordinatorv1.PendingOffs
 	return p.byGroup[at.group][at.Partition].GetEntries()
 }
 
-// set replaces the pending offsets of one consumer group and partition.
+// set replaces the offsets that open transactions have committed for one consumer group and
+// partition.
 func (p *pendingOffsets) set(at groupPartition, entries []*coordinatorv1.PendingOffsets_Entry) {
 	for _, e := range p.entries(at) {
 		deleteNested(p.byProducerID, e.GetProducerId(), at)
@@ -66,8 +67,9 @@ func deleteNested[A, B comparable, V any](m map[A]map[B]V, a A, b B) {
 	}
 }
 
-// partitionsOf returns the wanted partitions in which a consumer group has offsets in an open
-// transaction. If wanted is nil, it returns all such partitions, sorted.
+// partitionsOf returns the partitions for which an open transaction has committed an offset of the
+// consumer group. It considers only the partitions in wanted. If wanted is nil, it considers all
+// partitions and sorts the result.
 func (p *pendingOffsets) partitionsOf(group string, wanted []Partition) []Partition {
 	pending := p.byGroup[group]
 	switch {
@@ -129,9 +131,9 @@ func (m *StateMachine) applyTransactionalCommit(c *coordinatorv1.TransactionalCo
 	case !m.offsetTransactions.Accepts(producer):
 		return raftcore.Outcome{Verdict: raftcore.Refused, Value: transaction.ErrNotBegun}
 	}
-	// If the command lists a partition several times, only its last offset counts. Skip the others,
-	// because each write also rewrites the pending offsets of all other producers for that
-	// partition.
+	// If the command lists a partition several times, only its last offset counts. Iterate backward
+	// and skip the earlier ones. Writing them would be costly, because one database value holds the
+	// pending offsets of all producers for the partition.
 	stored := map[groupPartition]bool{}
 	for _, o := range slices.Backward(c.GetCommit().GetOffsets()) {
 		at := groupPartition{group, partitionOf(o)}

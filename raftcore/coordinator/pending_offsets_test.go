@@ -11,8 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// beginOrEndTransactionCmd encodes the command that begins or ends a producer's transaction at the
-// coordinator of its offsets. It is for the producer's first transaction, in epoch 0.
+// beginOrEndTransactionCmd encodes a command that begins a transaction at the consumer group's
+// coordinator, or ends it with the given result. The transaction is always the producer's first, in
+// producer epoch 0.
 func beginOrEndTransactionCmd(t testing.TB, producerID int64, result coordinatorv1.TransactionResult) []byte {
 	return encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Participant{Participant: &coordinatorv1.ParticipantCommand{
 		Id: "id", Producer: &coordinatorv1.ProducerIdentity{Id: producerID}, Number: &coordinatorv1.TransactionNumber{Sequence: 1}, Result: result}}})
@@ -68,7 +69,8 @@ func TestPendingOffsetsApplyInLogOrder(t *testing.T) {
 	for name, c := range map[string]struct { // the order does not matter
 		commits []commit
 		before  string
-		// How the transactions of producers 2 and 1 end, in that order.
+		// result2 and result1 are the results of the transactions of producers 2 and 1. Producer
+		// 2's transaction ends first.
 		result2, result1   coordinatorv1.TransactionResult
 		want               string
 		isStableBeforeEnds bool

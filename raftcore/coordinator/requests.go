@@ -20,14 +20,14 @@ type JoinRequest struct {
 	MemberID, InstanceID string
 	// GeneratedMemberID is the member ID to assign if the client has none.
 	//
-	// If RequireKnownMemberID is set, the coordinator only returns that ID with
-	// ErrMemberIDRequired, and the client must join again with it (KIP-394). A client that never
-	// sends the second request is thus not added to the group.
+	// If RequireKnownMemberID is set, a client without an ID does not join yet. It gets this ID
+	// with ErrMemberIDRequired, and must send a second JoinGroup with it (KIP-394). This keeps a
+	// client that disappears after its first request out of the consumer group.
 	GeneratedMemberID    string
 	RequireKnownMemberID bool
-	// SupportsSkipAssignment is true if the client understands JoinResponse.SkipAssignment. That
-	// flag lets the consumer group leader keep the existing assignment when it restarts as a static
-	// member.
+	// SupportsSkipAssignment is true if the client understands JoinResponse.SkipAssignment. The
+	// coordinator sets that flag when the consumer group's leader is a static member and has
+	// restarted. The leader then does not compute a new assignment.
 	SupportsSkipAssignment                       bool
 	ClientID, ClientHost                         string
 	SessionTimeoutMillis, RebalanceTimeoutMillis int64
@@ -108,8 +108,8 @@ type ConsumerHeartbeatRequest struct {
 	// Assignor is "uniform" or "range"; "" means unchanged. The group uses the one that most
 	// members request.
 	Assignor string
-	// OwnedPartitions lists the partitions that the member reads; nil means unchanged. A revoked
-	// partition is released once it is missing from this list.
+	// OwnedPartitions lists the partitions that the member reads; nil means unchanged. The member
+	// confirms that it has given up a revoked partition by omitting it from this list.
 	OwnedPartitions []Partition
 	Reply           func(ConsumerHeartbeatResponse, error)
 }
@@ -130,10 +130,11 @@ type MemberIdentity struct{ MemberID, InstanceID string }
 
 // LeaveRequest removes members from a consumer group. The reply has one error per member.
 type LeaveRequest struct {
-	Group           string
-	Members         []MemberIdentity
-	Reply           func([]error, error)
-	perMemberErrors []error // per-member results, held until the change is stored
+	Group   string
+	Members []MemberIdentity
+	Reply   func([]error, error)
+	// perMemberErrors holds the result for each of Members until their removal is committed.
+	perMemberErrors []error
 }
 
 // OffsetCommitRequest stores a consumer group's offsets. A client that is not a member sends
@@ -163,15 +164,16 @@ type OffsetFetchRequest struct {
 	MemberID    string
 	MemberEpoch int32
 	Partitions  []Partition
-	// RequireStable omits each offset that an open transaction may still change. OnUnstableOffset
-	// is called before Reply for each affected partition. If OnUnstableOffset is nil, the request
-	// fails with ErrUnstableOffsets instead.
+	// RequireStable leaves out of the reply each offset that an open transaction may still change.
+	// OnUnstableOffset is called for each such partition, before Reply. If there is such a
+	// partition and OnUnstableOffset is nil, the request fails with ErrUnstableOffsets.
 	RequireStable    bool
 	OnUnstableOffset func(Partition)
-	// WithholdFromMemberID optionally names a member of a KIP-848 consumer group. The caller holds
-	// back part of that member's assignment: the partitions whose offsets an open transaction may
-	// still change. The consumer group is described as Reconciling, not Stable, until a later
-	// request for that member finds no such partition.
+	// WithholdFromMemberID optionally names a member of a KIP-848 consumer group. Set it when
+	// withholding partitions from that member's assignment because an open transaction may still
+	// change their offsets. If this request finds such a partition, the consumer group is reported
+	// as Reconciling instead of Stable. That lasts until a later request for the same member finds
+	// none.
 	WithholdFromMemberID string
 	Reply                func([]*coordinatorv1.Committed, error)
 }
@@ -188,9 +190,12 @@ type Description struct {
 	State                  GroupState
 	ProtocolType, Protocol string
 	Members                []*coordinatorv1.Member
-	// UsesServerSideAssignment is true if the group uses server-side assignment (KIP-848). In that
-	// case ServerAssignedMembers lists the members, sorted by ID, Protocol is the assignor, and
-	// GroupEpoch is set.
+	// UsesServerSideAssignment is true if the consumer group uses the KIP-848 protocol. In that
+	// case:
+	//
+	//   - ServerAssignedMembers lists the members, sorted by ID.
+	//   - Protocol is the name of the assignor.
+	//   - GroupEpoch is set.
 	UsesServerSideAssignment bool
 	GroupEpoch               int32
 	ServerAssignedMembers    []*coordinatorv1.Consumer

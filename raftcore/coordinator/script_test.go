@@ -46,7 +46,7 @@ func TestCoordinatorScripts(t *testing.T) {
 	})
 }
 
-// scriptRunner executes the commands of one script.
+// scriptRunner executes the commands of one test script from testdata (see TestCoordinatorScripts).
 type scriptRunner struct {
 	*fixture
 	clients         map[string]*scriptClient
@@ -164,8 +164,9 @@ func (c *scriptRunner) resultPrinterFor(clientName string) func(error) {
 	}
 }
 
-// clientStateWithOverrides returns the state of the named client, with the overrides in this
-// command applied.
+// clientStateWithOverrides returns a copy of the named client's state. The arguments of the test
+// command d can override the member ID ("id=", or "anew" to clear it) and the generation
+// ("generation=").
 func (c *scriptRunner) clientStateWithOverrides(t *testing.T, clientName string, d *datadriven.TestData) scriptClient {
 	x := c.clients[clientName]
 	if x == nil {

@@ -10,9 +10,9 @@ import (
 )
 
 // serverAssignedGroup is a consumer group whose partitions the coordinator assigns (KIP-848). It
-// holds the group's stored state plus the changes that are about to be stored. No member learns of
-// a change before it is stored. Requests that arrive during a write are queued and then served as
-// one batch.
+// holds the stored state plus the changes that are not committed through Raft yet. No member learns
+// of a change before it is committed. Requests that arrive during a Raft write are queued and then
+// served as one batch.
 type serverAssignedGroup struct {
 	coordinator *Coordinator
 	id          string
@@ -73,8 +73,9 @@ func (g *serverAssignedGroup) restoreFromStoredState(previousMembers map[string]
 	for _, id := range slices.Sorted(maps.Keys(s.consumers)) {
 		m := newServerAssignedMember(s.consumers[id])
 		g.addMember(m)
-		// Keep the member's session deadline, but at least writeRetryBackoffMillis from now. If the
-		// failed write was this member's eviction, that delays the retry.
+		// Keep the member's session deadline, but leave it at least writeRetryBackoffMillis. The
+		// reset may follow a failed write that evicted this member. Without the minimum, the
+		// eviction would be retried immediately.
 		if same := previousMembers[id]; same != nil {
 			m.sessionDeadlineMillis = max(same.sessionDeadlineMillis, g.coordinator.nowMillis+writeRetryBackoffMillis)
 			m.topicFilter = same.topicFilter
@@ -210,7 +211,9 @@ func (g *serverAssignedGroup) handleWriteResult(err error) {
 	case !g.isLoadedInCoordinator() || g.writeInFlight:
 	case len(g.queuedRequests) > 0:
 		g.serveQueuedRequests()
-	case len(g.members) == 0: // nothing is lost: an empty group's state is all in the StateMachine
+	case len(g.members) == 0:
+		// g can be dropped from memory, because the StateMachine holds all state of a consumer
+		// group without members.
 		delete(g.coordinator.serverAssignedGroups, g.id)
 	case err == nil:
 		g.maybeConvertToClassic()
@@ -234,7 +237,8 @@ func (g *serverAssignedGroup) buildMemberChangesCommand() *coordinatorv1.Consume
 	return c
 }
 
-// rollBackUnstoredChanges discards the changes that were not stored.
+// rollBackUnstoredChanges resets g to its state in the StateMachine, discarding the membership
+// changes that were not committed through Raft.
 func (g *serverAssignedGroup) rollBackUnstoredChanges() {
 	before := g.members
 	g.discardMembers()

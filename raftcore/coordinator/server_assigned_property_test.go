@@ -28,9 +28,9 @@ type consumerGroupSim struct {
 	delayedRequests   []func() // requests to deliver again later
 	faultsDisabled    bool
 	ownerChangeCounts map[Partition]int64 // how many times each partition has got a new owner
-	// lastCommittingOwner identifies, for each partition, the latest owner that had an offset
-	// commit acknowledged. The value is the partition's count in ownerChangeCounts when that owner
-	// took over.
+	// lastCommittingOwner holds, for each partition, the number of the latest owner whose offset
+	// commit was acknowledged. A partition's owners are numbered in sequence, using
+	// ownerChangeCounts.
 	lastCommittingOwner map[Partition]int64
 }
 
@@ -118,8 +118,8 @@ func (c *consumerGroupSim) tick() {
 	c.checkExclusiveOwnership()
 }
 
-// failOverCoordinator simulates a change of the coordinator's Raft leader. It applies some of the
-// pending proposals, but reports all of them as failed.
+// failOverCoordinator simulates a change of the coordinator's Raft leader. As in a real failover,
+// all pending proposals are reported as failed, although some of them still commit.
 func (c *consumerGroupSim) failOverCoordinator() {
 	for _, p := range c.pendingProposals[:c.rnd.IntN(len(c.pendingProposals)+1)] {
 		c.applyCommands(p.command)
@@ -184,9 +184,10 @@ func (s *simMember) runClientTick() {
 	}
 }
 
-// requestTimeoutMillis returns how long s waits for a response before it rejoins as a new member. A
-// classic JoinGroup gets a longer timeout, because its response waits for the other members. Giving
-// up sooner would leave the old member ID in the group, which would delay the rebalance again.
+// requestTimeoutMillis returns how long s waits for a response before it rejoins as a new member.
+// The timeout is longer during a classic rebalance, because the response must wait for the other
+// members. If s gave up sooner, the rebalance would also have to wait for the member ID that s
+// abandoned.
 func (s *simMember) requestTimeoutMillis() int64 {
 	if s.usesClassicProtocol && (s.memberEpoch < 0 || s.awaitingSyncGroup) {
 		return simRebalanceMillis + simSessionMillis
@@ -279,9 +280,9 @@ func (s *simMember) handleAssignment(a ConsumerHeartbeatResponse, err error) {
 	}
 }
 
-// startConsumingAssignment starts reading all assigned partitions, and counts an ownership change
-// for each that the member was not reading. It counts none if a classic member has rejoined in the
-// same generation, which Kafka allows in a stable consumer group.
+// startConsumingAssignment starts reading all assigned partitions. Each partition that the member
+// was not reading counts as a change of owner. The exception is a classic member that has rejoined
+// without a new generation: it only resumes reading its own partitions.
 func (s *simMember) startConsumingAssignment() {
 	for _, p := range s.assignedPartitions.without(s.ownedPartitions) {
 		if !s.usesClassicProtocol || s.memberEpoch != s.epochWhenReadingBegan {

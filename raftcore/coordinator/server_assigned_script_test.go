@@ -32,7 +32,8 @@ func (t *testTopics) find(match func(Topic) bool) (Topic, bool) {
 	return Topic{}, false
 }
 
-// setTopics replaces the list of topics. A name that was used before keeps its topic ID.
+// setTopics replaces the simulated cluster's topics with those in the test command d. A topic name
+// that was used before keeps its topic ID.
 func (c *scriptRunner) setTopics(d *datadriven.TestData) {
 	next := &testTopics{}
 	for _, a := range d.CmdArgs {

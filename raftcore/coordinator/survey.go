@@ -9,9 +9,9 @@ import (
 )
 
 // GroupOffsetsRequest asks for all consumer groups with their committed offsets, for periodic
-// monitoring. The leader responds from memory without confirming its leadership, so the request
-// does not wake an idle Raft group. A leader that was just deposed may therefore miss the latest
-// commits.
+// monitoring. The Raft leader responds from memory without confirming its leadership, so that
+// monitoring does not wake an idle Raft group. As a result, the response of a just-deposed leader
+// may lack the latest commits.
 type GroupOffsetsRequest struct {
 	// MaxOffsets limits the number of committed offsets in the response. The response lists the
 	// consumer groups that have members, sorted by ID, and then the empty ones, sorted by ID.

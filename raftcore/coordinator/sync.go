@@ -38,8 +38,8 @@ func (g *classicGroup) syncGroupResponse(m *classicMember) SyncResponse {
 	return SyncResponse{g.protocolType, g.protocol, m.GetAssignment()}
 }
 
-// storeAssignment stores the group leader's assignment before any member receives it, so that it
-// survives a change of Raft leader.
+// storeAssignment replicates the assignment that the consumer group leader computed. Members
+// receive it only after it is committed, so that it survives a change of Raft leader.
 func (g *classicGroup) storeAssignment(assignmentByMember map[string][]byte) {
 	next := g.toGenerationRecord()
 	for i, m := range g.members {
@@ -54,7 +54,8 @@ func (g *classicGroup) storeAssignment(assignmentByMember map[string][]byte) {
 	seq := g.stateTransitionCount
 	g.coordinator.proposeCommand(newStoreGenerationCommand(next), func(err error) {
 		switch {
-		// A newer rebalance has already failed the pending SyncGroup requests.
+		// A newer rebalance has started and has failed the waiting SyncGroup requests, so there is
+		// nothing to do.
 		case g.stateTransitionCount != seq:
 		case err != nil:
 			g.failPendingSyncGroups(ErrWriteNotConfirmed)

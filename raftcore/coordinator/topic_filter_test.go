@@ -10,9 +10,9 @@ type topicHidingFilter string
 
 func (h topicHidingFilter) Allows(topic string) bool { return topic != string(h) }
 
-// The coordinator does not store topic filters (the ACL checks for pattern subscriptions). Until
-// the members' heartbeats supply them again, a new Raft leader must neither change the assignment
-// nor reveal a hidden topic.
+// Topic filters (the ACL checks for pattern subscriptions) are not replicated, so a new Raft leader
+// lacks them until the members' next heartbeats. In the meantime it must neither change the
+// assignment nor reveal a topic that a filter hides.
 func TestTopicFilterAcrossLeaderChange(t *testing.T) {
 	r := newFixture(t)
 	topics := &testTopics{[]Topic{{1, "open", 2}, {2, "secret", 5}}}

@@ -80,7 +80,8 @@ func estimateRegexpInstructions(re *syntax.Regexp) int {
 }
 
 // matchingTopics returns the topics whose names match pattern. It returns nil for an invalid
-// pattern, but heartbeats with such a pattern have already been rejected.
+// pattern. That should not occur, because the coordinator rejects a heartbeat with an invalid
+// pattern.
 func matchingTopics(pattern string, topics Topics) (all []Topic) {
 	re, err := CompilePattern(pattern)
 	if err != nil {
@@ -134,10 +135,10 @@ func (w *subscriptionResolver) resolve(m *serverAssignedMember) (all []Topic) {
 // resolvePattern returns the topics that match a member's subscription pattern and pass its topic
 // filter (the ACL check).
 //
-// After a Raft leader change, the member's filter is unknown until its next heartbeat. Until then
-// the pattern matches only the topics that the consumer group already reads, which keeps the
-// assignment stable. This does not reveal a forbidden topic to the member: the member receives
-// partitions only in a heartbeat response, and the heartbeat supplies the filter first.
+// Filters are not replicated, so a new Raft leader lacks the member's filter until the member's
+// next heartbeat. Until then, the pattern matches only the topics that the consumer group already
+// reads. This keeps the assignment stable. It cannot reveal a forbidden topic, because a member
+// learns its partitions only from a heartbeat response, and every heartbeat carries the filter.
 func (w *subscriptionResolver) resolvePattern(p patternAndFilter) []Topic {
 	if allowed, ok := w.allowedTopicsByPattern[p]; ok {
 		return allowed
@@ -156,9 +157,9 @@ func (w *subscriptionResolver) resolvePattern(p patternAndFilter) []Topic {
 }
 
 // filterChangesSubscription reports whether the given topic filter changes the set of topics that
-// m's pattern matches. The check avoids needless reassignments. After a Raft leader change, every
-// member sends its filter again, and reassigning the whole consumer group for each would take
-// quadratic time.
+// m's pattern matches. If it does not, no reassignment is needed. This matters after a Raft leader
+// change, when every member sends its filter again. Reassigning the whole consumer group once per
+// member would take quadratic time.
 func (g *serverAssignedGroup) filterChangesSubscription(m *serverAssignedMember, filter TopicFilter) bool {
 	if m.GetPattern() == "" {
 		return false
