@@ -39,8 +39,8 @@ func (c *histogramBuckets) record(bounds *[bucketCount]uint64, v, times uint64) 
 	c.observationSum.Add(v * times)
 }
 
-// Reading is a snapshot of a histogram. Count always equals the total of Counts, but Sum may be off
-// by a few observations because recording takes no lock.
+// Reading is a snapshot of a histogram. Recording takes no lock, so Sum may be off by a few
+// concurrent observations. Count is always the total of Counts.
 type Reading struct {
 	Unit   string    // OpenTelemetry unit: "s", "By", or "" for a plain count
 	Bounds []float64 // inclusive upper bounds, ascending
