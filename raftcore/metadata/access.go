@@ -61,8 +61,8 @@ func (a *Access) User(name string) (*metav1.User, bool) {
 	return a.users[i], true
 }
 
-// StillHolds reports whether a login is still valid. userAtLogin is the user's record at the time
-// of the login. The user must still exist, with the same ID and credentials.
+// StillHolds reports whether an earlier login is still valid: the user must still exist, with the
+// same ID and credentials. userAtLogin is the user's record at the time of the login.
 func (a *Access) StillHolds(userAtLogin *metav1.User) bool {
 	now, ok := a.User(userAtLogin.GetName())
 	return ok && (now == userAtLogin || now.GetUserId() == userAtLogin.GetUserId() && slices.EqualFunc(now.GetCredentials(), userAtLogin.GetCredentials(), sameCredential))
@@ -168,7 +168,7 @@ func (a *Access) allocateUserOrACLID() uint64 {
 func (m *accessCommandHandler) deleteUser(a *Access, name string, b *store.Batch) {
 	i, ok := slices.BinarySearchFunc(a.users, name, compareUser)
 	if !ok {
-		return // the command lists this user twice
+		return // The user is already deleted, because the command lists the name twice.
 	}
 	b.Delete(m.storeKeyForIDs(userKeySpace, a.users[i].GetUserId()))
 	a.users = slices.Delete(a.users, i, i+1)
@@ -209,9 +209,9 @@ func (m *accessCommandHandler) putACL(a *Access, r *metav1.Rule, b *store.Batch)
 	putProtoMessage(b, m.storeKeyForIDs(aclKeySpace, r.GetRuleId()), r)
 }
 
-// validateChange checks a command against the current users and ACLs. When it checks the limits on
-// their number, it does not subtract the command's own deletions. At a limit, the caller must
-// therefore delete in one command and add in another.
+// validateChange checks a command that changes users and ACLs against the current state. The check
+// of UsersMax and RulesMax counts the command's additions but not its deletions. So to replace an
+// entry when a limit is reached, the caller must delete in one command and add in another.
 func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Version) error {
 	if !entryVersion.Has(raftcore.FeatureAccessControl) {
 		return invalidFieldErrorf("access", "cluster version %d does not support users and ACLs; upgrade all nodes, then run mrctl cluster finalize", entryVersion)

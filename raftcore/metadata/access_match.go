@@ -11,8 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// This file detects ACLs that are well-formed but never match a request. Only the APIs reject them.
-// The state machine must accept them, because earlier builds wrote them to logs, stores and backups.
+// This file detects ACLs that are well-formed but can never match a request. The API handlers
+// reject a request to add such an ACL. The state machine must still accept it, because earlier
+// builds did, so it may occur in Raft logs, databases and backups.
 
 // NormalizeNewRule prepares an ACL that is about to be added. It puts the host in canonical form,
 // and sets HostRange if the host is a CIDR range. It returns an *InvalidError if the ACL would
@@ -65,33 +66,35 @@ func checkPrincipalCanMatch(principal string) error {
 
 func checkPatternCanMatch(p acl.Pattern) error {
 	switch {
-	// A consumer group ID or transactional ID may contain any character, so every name can match.
+	// Only a specific topic name or prefix needs checking. The wildcard is always valid, and
+	// consumer group IDs and transactional IDs may contain any character.
 	case p.Kind != acl.Topic, p.Name == acl.AnyName && !p.Prefixed:
 		return nil
 	case strings.Contains(p.Name, "*"):
 		return invalidFieldErrorf("name", "the * in the %s name %.80q is an ordinary character, not a wildcard; an ACL can match one name, all names (*), or a prefix (NAME* in mrctl, the pattern type PREFIXED without * in Kafka)", p.Kind, p.Name)
 	case hasInvisibleCharacter(p.Name):
 		return invalidFieldErrorf("name", "the %s name %.80q contains a control character, a byte order mark or invalid UTF-8", p.Kind, p.Name)
-	// The prefixes "." and ".." are not topic names themselves, but can begin one.
+	// Validate the name as a topic name. The prefixes "." and ".." are exempt: they are invalid as
+	// topic names, but a valid name can begin with them.
 	case !p.Prefixed || p.Name != "." && p.Name != "..":
 		return ValidateTopicName(p.Name)
 	}
 	return nil
 }
 
-// hasInvisibleCharacter reports whether name contains the kind of character that comes from reading
-// a file with the wrong encoding or line ending.
+// hasInvisibleCharacter reports whether name contains a control character, a byte order mark or
+// invalid UTF-8. These typically come from reading a file with the wrong encoding or line ending.
 func hasInvisibleCharacter(name string) bool {
 	return !utf8.ValidString(name) || strings.ContainsFunc(name, func(c rune) bool { return unicode.IsControl(c) || c == '\uFEFF' })
 }
 
-// RulesToRemove returns the stored ACLs that a request to remove r should delete. That is r itself,
-// if it is stored. Unless exact is set, two looser matches apply:
+// RulesToRemove returns the stored ACLs that a request to remove r should delete. The result
+// includes r if r is stored. If exact is false, the result can also include a variant of r:
 //
-//   - If r's host is a CIDR range, both forms of the ACL match: the one that treats the host as a
-//     range, and the inactive one that was stored before ranges were supported.
-//   - If r's host is not in canonical form and r is not stored, the ACL with the canonical host
-//     matches.
+//   - If r's host is a CIDR range, the ACL may be stored with HostRange set, or without it (from
+//     before ranges were supported). Both are returned.
+//   - If r is not stored and its host is not in canonical form, the ACL with the canonical host is
+//     returned.
 func (a *Access) RulesToRemove(r acl.Rule, exact bool) (stored []acl.Rule) {
 	if a.rules.Has(r) {
 		stored = append(stored, r)

@@ -10,8 +10,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// TestUnmatchableACLsStillLoad checks that WhyRuleNeverMatches detects each kind of ACL that can
-// never match a request, and that the state machine still stores and loads such ACLs.
+// TestUnmatchableACLsStillLoad covers ACLs that can never match a request. WhyRuleNeverMatches must
+// detect each kind. The state machine must still store and load them, because earlier builds
+// accepted them.
 func TestUnmatchableACLsStillLoad(t *testing.T) {
 	w := newAccessControlFixture(t)
 	w.entryClusterVersion = raftcore.Version8

@@ -27,8 +27,7 @@ func allowReadRule(name, topics string) *metav1.Rule {
 	return RuleToProto(acl.Rule{Principal: PrincipalOf(name), Host: acl.AnyHost, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topics}, Prefixed: true}})
 }
 
-// userFromByte derives a user from a random byte. The user may be invalid. revisionFromByte,
-// userNamesFromByte and aclsFromByte do the same for the other fields of a ChangeAccess command.
+// userFromByte builds a user, possibly an invalid one, from a random byte.
 func userFromByte(n byte) *metav1.User {
 	u := testUser([]string{"ada", "bob", "eve", ""}[n%4])
 	if n > 200 {

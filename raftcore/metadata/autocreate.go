@@ -12,20 +12,21 @@ import (
 
 // AutoCreateBlocks holds the topic names that must not be auto-created.
 //
-// A name is blocked when a Kafka CreateTopics request for it is rejected for its settings. Some
-// tools, such as MirrorMaker 2, only log that error and then produce to the topic. An auto-created
-// topic would have the default retention, and would delete records that its owner wanted to keep.
+// A name is blocked when a Kafka CreateTopics request for it fails because of the requested
+// settings. Some tools, such as MirrorMaker 2, only log that error and then produce to the topic.
+// Auto-creation would give the topic the default retention, which could delete records that the
+// user wanted to keep.
 //
-// The state machine itself rejects the auto-creation of a blocked name, so a block applies to all
-// nodes as soon as it is committed. A block ends when a topic with that name is created or
-// undeleted, or when an operator removes it.
+// The state machine enforces the blocks, so a block applies to all nodes as soon as it is
+// committed. A block ends when a topic with that name is explicitly created or undeleted, or when
+// an operator removes the block.
 type AutoCreateBlocks struct {
-	// Listed holds the blocked names, sorted, and at most AutoCreateBlocksMax of them. No existing
-	// topic has any of these names.
+	// Listed holds the blocked topic names, sorted. It has at most AutoCreateBlocksMax elements,
+	// and never includes the name of an existing topic.
 	Listed []*metav1.AutoCreateBlock
-	// Overflowed is set when a name must be blocked but Listed is full. Every name is then blocked,
-	// until an operator clears the whole list. Evicting an older name instead would let one client
-	// unblock another client's name.
+	// Overflowed is set when a name must be blocked but Listed is full. No topic at all is then
+	// auto-created, until an operator clears the whole list. The alternative, evicting an older
+	// name, would let any client remove a block by filling the list.
 	Overflowed bool
 }
 
@@ -35,7 +36,8 @@ func (s *State) AutoCreateBlocks() AutoCreateBlocks { return s.autoCreateBlocks 
 // Blocks reports whether auto-creation is blocked for the name.
 func (a AutoCreateBlocks) Blocks(name string) bool { return a.Overflowed || a.Lists(name) }
 
-// Lists reports whether the topic name is in Listed. Unlike Blocks, it ignores Overflowed.
+// Lists reports whether the topic name is explicitly blocked from auto-creation. Unlike Blocks, it
+// ignores an overflow of the list, which blocks all names.
 func (a AutoCreateBlocks) Lists(name string) bool {
 	_, ok := a.search(name)
 	return ok
@@ -45,8 +47,8 @@ func (a AutoCreateBlocks) search(name string) (int, bool) {
 	return slices.BinarySearchFunc(a.Listed, name, func(b *metav1.AutoCreateBlock, name string) int { return strings.Compare(b.GetName(), name) })
 }
 
-// overflowRecordName is the name under which AutoCreateBlocks.Overflowed is stored. It is not a
-// valid topic name.
+// overflowRecordName takes the place of a topic name in the database record that stores
+// AutoCreateBlocks.Overflowed. No real topic can have this name.
 const overflowRecordName = ""
 
 func (t *machineState) autoCreateBlockKey(name string) []byte {
@@ -70,8 +72,8 @@ func ValidateAutoCreateBlocks(blocks []*metav1.AutoCreateBlock) error {
 	return nil
 }
 
-// blockAutoCreate adds topic names to the list of names that must not be auto-created. The result
-// is Duplicate if the command changes nothing.
+// blockAutoCreate adds topic names to the list of names that must not be auto-created. If that
+// changes nothing, the outcome is raftcore.Duplicate.
 func (m *topicCommandHandler) blockAutoCreate(c *metav1.BlockAutoCreate, b *store.Batch) raftcore.Outcome {
 	if err := ValidateAutoCreateBlocks(c.GetBlocks()); err != nil {
 		return refusedOutcome(err)

@@ -10,8 +10,8 @@ import (
 
 const (
 	// CoordinatorTopicName is the name of the internal topic whose partitions are the consumer
-	// group coordinators, as in Kafka. Clients cannot access the internal topic. They may create an
-	// unrelated topic with the same name.
+	// group coordinators, as in Kafka. Clients cannot access this topic. If a client creates a
+	// topic with the same name, it gets a separate, ordinary topic.
 	CoordinatorTopicName = "__consumer_offsets"
 	// coordinatorReplicasMax is the replication factor of a coordinator if the cluster has enough
 	// nodes.
@@ -22,9 +22,9 @@ const (
 // topic with ID 0. It returns nil if they have not been created yet.
 func (s *State) Coordinators() *metav1.Topic { return s.coordinatorTopic }
 
-// CoordinatorOf returns which partition of the coordinator topic (see Coordinators) coordinates a
-// consumer group. The mapping never changes, because that partition stores the consumer group's
-// committed offsets.
+// CoordinatorOf returns the number of the coordinator that serves a consumer group. The number is a
+// partition index in the internal topic that Coordinators returns. The mapping must never change,
+// because the coordinator stores the consumer group's committed offsets.
 func (s *State) CoordinatorOf(consumerGroup string) (partition uint32, ok bool) {
 	n := uint64(len(s.coordinatorTopic.GetPartitions()))
 	if n == 0 {
@@ -33,9 +33,9 @@ func (s *State) CoordinatorOf(consumerGroup string) (partition uint32, ok bool) 
 	return uint32(xxhash.Sum64String(consumerGroup) % n), true
 }
 
-// coordinatorReplicationFactor returns how many replicas each coordinator should have. The number
-// follows the cluster size, so a cluster that started with one node gains coordinator replicas as
-// it grows, without operator action.
+// coordinatorReplicationFactor returns how many replicas each consumer group coordinator should
+// have: one per node that is not draining, up to coordinatorReplicasMax. Coordinators therefore
+// gain replicas automatically as a small cluster grows.
 func (s *State) coordinatorReplicationFactor() (n int) {
 	for _, node := range s.nodes {
 		if node.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
@@ -45,8 +45,8 @@ func (s *State) coordinatorReplicationFactor() (n int) {
 	return max(1, min(coordinatorReplicasMax, n))
 }
 
-// createCoordinatorTopic creates the consumer group coordinators. If they exist already, the result
-// is Duplicate.
+// createCoordinatorTopic creates the internal topic whose partitions are the consumer group
+// coordinators. If the topic exists already, nothing changes and the outcome is raftcore.Duplicate.
 func (m *topicCommandHandler) createCoordinatorTopic(c *metav1.CreateCoordinators, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureGroupCoordinators) {
 		return refusedOutcome(invalidFieldErrorf("groups", "cluster version %d does not support consumer group coordinators; upgrade all nodes, then run mrctl cluster finalize", entryVersion))

@@ -20,10 +20,10 @@ import (
 //	                          |
 //	                          +--DropDeleted--> replicas are scheduled for removal
 //
-// A topic is retained only if its DeleteTopic command sets Waits. A retained topic is invisible:
-// its name is free, its Raft groups belong to no topic, and its replicas do not run. Its records
-// stay on the nodes that hosted them, and its committed offsets stay at the coordinators. The
-// controller decides when the period has ended.
+// A topic is retained only if the Waits field of its DeleteTopic command is true. A retained topic
+// is invisible: its name can be reused, its Raft groups belong to no topic, and its replicas do not
+// run. Its records and committed offsets stay on disk. The controller decides when the period has
+// ended.
 
 // The undelete period is how long a deleted topic can be restored. The default is one day, so that
 // a mistake can still be undone the next morning. The maximum is one year.
@@ -53,7 +53,8 @@ func (s *State) DeletedTopic(id uint64) (*metav1.DeletedTopic, bool) {
 	return s.deletedTopics[i], true
 }
 
-// Known looks up a topic by ID among both live topics and those that can be undeleted.
+// Known returns the topic with the given ID. Unlike Topic, it also finds a deleted topic that can
+// still be undeleted.
 func (s *State) Known(id uint64) (*metav1.Topic, bool) {
 	if t, ok := s.Topic(id); ok {
 		return t, true
@@ -85,7 +86,8 @@ func CompareDeletionTime(a, b *metav1.DeletedTopic) int {
 	return cmp.Or(cmp.Compare(at(a), at(b)), cmp.Compare(a.GetTopic().GetTopicId(), b.GetTopic().GetTopicId()))
 }
 
-// Waits reports whether a Raft group belongs to a deleted topic that can be undeleted.
+// Waits reports whether a Raft group is waiting to be undeleted or purged: it belongs to a deleted
+// topic that can still be undeleted.
 func (s *State) Waits(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(s.deletedTopics, func(d *metav1.DeletedTopic) bool {
 		_, ok := slices.BinarySearchFunc(d.GetTopic().GetPartitions(), uint64(g), func(p *metav1.Partition, g uint64) int { return cmp.Compare(p.GetGroupId(), g) })
@@ -93,9 +95,9 @@ func (s *State) Waits(g raftcore.GroupID) bool {
 	})
 }
 
-// findDeletedTopicNeedingNode returns the name of a deleted topic that needs the node. Removing the
-// node would cost one of the topic's partitions its quorum, so the topic could no longer be
-// undeleted.
+// findDeletedTopicNeedingNode returns the name of a deleted topic that could no longer be undeleted
+// if the node were removed. That is the case if one of the topic's partitions would lose its
+// quorum.
 func (s *State) findDeletedTopicNeedingNode(node uint64) (topic string, ok bool) {
 	for _, d := range s.deletedTopics {
 		for _, p := range d.GetTopic().GetPartitions() {
@@ -114,8 +116,8 @@ func (s *State) findDeletedTopicNeedingNode(node uint64) (topic string, ok bool)
 	return "", false
 }
 
-// retainForUndelete retains a just-deleted topic so that it can be undeleted. If that exceeds the
-// limits, it purges the oldest deleted topics.
+// retainForUndelete retains a just-deleted topic so that it can be undeleted. It purges the oldest
+// deleted topics if DeletedTopicsMax or DeletedPartitionsMax would be exceeded.
 func (m *topicCommandHandler) retainForUndelete(t *metav1.Topic, c *metav1.DeleteTopic, b *store.Batch) {
 	d := &metav1.DeletedTopic{Topic: t, TimeMs: c.GetTimeMs(), RecordBytes: c.GetRecordBytes(), NextRuleId: m.state.accessControl.settings.GetNextId()}
 	m.state = withDeletedTopic(m.state, d)
@@ -194,9 +196,10 @@ func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Ba
 	return raftcore.Outcome{Value: t}
 }
 
-// outcomeIfNothingToUndelete returns the result of an undelete command for a topic that is not
-// among the deleted topics. The result is Duplicate if the topic is live under the requested name,
-// and ErrUnknownDeletedTopic otherwise.
+// outcomeIfNothingToUndelete returns the outcome of an undelete command for a topic that is not
+// among the deleted topics. If the topic already exists under the requested name, the command is a
+// retry and the outcome is raftcore.Duplicate. Otherwise the command is refused with
+// ErrUnknownDeletedTopic.
 func (m *topicCommandHandler) outcomeIfNothingToUndelete(c *metav1.UndeleteTopic) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if ok && (c.GetName() == "" || c.GetName() == t.GetName()) {
@@ -218,11 +221,12 @@ func (m *topicCommandHandler) validateUndelete(t *metav1.Topic) error {
 	return nil
 }
 
-// unusedCreateRequestID returns the request ID to store with an undeleted topic. Each topic stores
-// the ID of its CreateTopic request, to detect retries.
+// unusedCreateRequestID returns the CreateTopic request ID to store with an undeleted topic. Each
+// topic stores such an ID to detect retries, and no two topics may share one.
 //
-// The result is normally id, the topic's original request ID. But a retry of that request may have
-// created another topic since the deletion. The result is then the next unused request ID.
+// The result is normally id, the topic's original request ID. But while the topic was deleted, a
+// retry of that request may have created another topic with the same request ID. The result is then
+// the next unused ID.
 func (m *topicCommandHandler) unusedCreateRequestID(id []byte) []byte {
 	for m.topicIDByCreateRequest[string(id)] != 0 {
 		id = slices.Clone(id)
@@ -235,9 +239,9 @@ func (m *topicCommandHandler) unusedCreateRequestID(id []byte) []byte {
 	return id
 }
 
-// copyTopicACLs copies the ACLs of a deleted topic to the name under which it is undeleted. It
-// always copies Deny ACLs. It skips Allow ACLs that were created after the deletion, because they
-// were meant for another topic with the old name.
+// copyTopicACLs copies the ACLs on a deleted topic's old name to the new name under which it is
+// undeleted. It always copies Deny ACLs. It skips Allow ACLs that were created after the deletion,
+// because they were meant for a different topic that reuses the old name.
 func (m *accessCommandHandler) copyTopicACLs(d *metav1.DeletedTopic, name string, b *store.Batch) error {
 	before := m.state.accessControl
 	var all []acl.Rule

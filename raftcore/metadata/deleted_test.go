@@ -58,8 +58,8 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 	if s := w.machine.State(); len(s.Topics()) != 0 || s.Waits(2) != true || s.Waits(3) || s.partitionCount != 0 || w.countReplicaRemovals() != 0 {
 		t.Fatalf("%s, %d replicas are ordered deleted", dumpState(s), w.countReplicaRemovals())
 	}
-	// This topic gets higher Raft group IDs than the deleted topic. The undelete must then insert
-	// the deleted topic's IDs before them in the sorted list.
+	// Create a newer topic, which gets higher Raft group IDs. The undelete must then insert the
+	// older topic's IDs in front of them, to keep State.raftGroupIDRanges sorted.
 	other := w.mustApplyCommand(createTopicCmd(2, "other", 2, 3)).(*metav1.Topic)
 	w.mustApplyCommand(undeleteCmd(1, ""))
 	w.mustApplyCommand(deleteTopicCmd(other.GetTopicId()))
@@ -86,8 +86,8 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 func TestUndeleteUnderNewName(t *testing.T) {
 	w := newLatestVersionFixture(t)
 	w.mustApplyCommand(softDeleteCmd(1, 5))
-	// Retry the CreateTopic request of the deleted topic. It creates a new topic with the same
-	// name.
+	// Reuse the request ID that created the deleted topic. The command must not count as a
+	// duplicate: it creates a new topic with the same name.
 	again := w.mustApplyCommand(createTopicCmd(1, "t", 1, 3)).(*metav1.Topic)
 	if err := mustBeRejected(t, w.applyCommand(undeleteCmd(1, ""))); !errors.Is(err, ErrTopicExists) {
 		t.Fatalf("%v", err)
@@ -162,7 +162,7 @@ func TestPurgeRequiresMatchingDeletionTime(t *testing.T) {
 
 func TestDeleteIsPermanentIfUndeleteDisabled(t *testing.T) {
 	w := newFixtureWithPartition(t)
-	// This version does not support undelete, so deletion is permanent.
+	// Cluster version 5 does not support undelete, so the deletion is permanent.
 	w.entryClusterVersion = raftcore.Version5
 	w.mustApplyCommand(softDeleteCmd(1, 5))
 	if w.countReplicaRemovals() != 3 || len(w.machine.State().Deleted()) != 0 {
@@ -188,7 +188,8 @@ func TestDeletedTopicLimitPurgesOldest(t *testing.T) {
 	w.entryClusterVersion = raftcore.LatestSupportedVersion
 	for i := range 12 {
 		w.mustApplyCommand(createTopicCmd(i, fmt.Sprint("t", i), PartitionsMax, 1))
-		// Deletion times decrease, so each topic is the oldest deleted one so far.
+		// Give each topic an earlier deletion time than the previous one, so that purging by
+		// deletion time differs from purging by topic ID.
 		w.mustApplyCommand(softDeleteCmd(uint64(i+1), int64(100-i)))
 	}
 	left := w.machine.State().Deleted()

@@ -8,7 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Reasons for refusing a command. The Value of a Refused outcome wraps exactly one of them.
+// These errors are the reasons for which Apply refuses a command. If an outcome's Verdict is
+// raftcore.Refused, its Value is an error that wraps exactly one of them.
 var (
 	// ErrInvalid means that a field is invalid regardless of the state. See InvalidError.
 	ErrInvalid = errors.New("metadata: invalid argument")
@@ -52,12 +53,13 @@ var (
 	// ErrReplicaRemovalPending means that the node must first delete its older replica of the Raft
 	// group.
 	ErrReplicaRemovalPending = errors.New("metadata: cannot place a replica on a node that is still deleting its previous replica of the same Raft group")
-	// ErrDataDirOutdated means that a node reported fewer starts than the cluster has recorded for
-	// it. The node is therefore running from an old copy of its disk.
+	// ErrDataDirOutdated means that a node is running from an old copy of its disk. Each node
+	// counts its process starts on disk, and this node reported a lower count than the cluster has
+	// recorded.
 	ErrDataDirOutdated = errors.New("metadata: node was started from an outdated copy of its data directory")
-	// ErrDataDirCopied means that a node's disk was restored from a copy or cloned. Each start of a
-	// node has a random boot ID, and the history of boot IDs that the node reported does not match
-	// the recorded one.
+	// ErrDataDirCopied means that a node's disk was restored from a copy or cloned. A node
+	// generates a random boot ID on each start, and reports its recent boot IDs when it registers.
+	// This error is returned if they do not match the boot ID that the cluster recorded.
 	ErrDataDirCopied = errors.New("metadata: node was started from a copy of its data directory")
 	// ErrUnknownUser means that no user has this name.
 	ErrUnknownUser = errors.New("metadata: unknown user")

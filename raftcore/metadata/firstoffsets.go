@@ -6,10 +6,11 @@ import (
 )
 
 // A topic's partitions may start at offsets other than 0, for example after a restore from a backup
-// that lacks the oldest records. These first offsets are stored in the topic record, because
-// partition records are rewritten on every replica move. They never change, so every initial
-// replica starts at the same offset, however late it is created. A replica that a move adds gets
-// the offset from a snapshot.
+// that lacks the oldest records.
+//
+// These first offsets never change, so every initial replica starts at the same offset, however
+// late it is created. A replica that is added later gets the offset from a snapshot. The offsets
+// are stored with the topic, because a partition's own metadata is rewritten on every replica move.
 
 // PartitionInitialOffset returns the offset at which a partition starts.
 func PartitionInitialOffset(t *metav1.Topic, partition uint32) raftcore.Offset {
@@ -38,9 +39,9 @@ func validateOffsetRange(offsets []int64) error {
 	return nil
 }
 
-// validateCreateFirstOffsets checks the custom starting offsets in c. It rejects them unless
-// entryVersion has FeatureNonzeroFirstOffset, because older builds would ignore them and start each
-// partition at offset 0.
+// validateCreateFirstOffsets checks the custom starting offsets in c. It rejects them if the
+// cluster version (entryVersion) lacks FeatureNonzeroFirstOffset, because older builds would ignore
+// them and start each partition at offset 0.
 func validateCreateFirstOffsets(c *metav1.CreateTopic, entryVersion raftcore.Version) error {
 	if len(c.GetFirstOffsets()) > 0 && !entryVersion.Has(raftcore.FeatureNonzeroFirstOffset) {
 		return invalidFieldErrorf("first_offsets", "cluster version %d does not support creating a topic with custom starting offsets; upgrade all nodes, then run mrctl cluster finalize", entryVersion)

@@ -166,7 +166,8 @@ func deleteTopicCmd(id uint64) []byte {
 	return encodeCommand(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}}})
 }
 
-// createTopicCmd returns a CreateTopic command whose request ID is derived from request.
+// createTopicCmd returns a CreateTopic command. Commands with the same request number have the same
+// request ID, and so count as retries of each other.
 func createTopicCmd(request int, name string, partitions, replicas uint32) []byte {
 	id := fmt.Appendf(nil, "%016d", request)
 	return encodeCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{

@@ -150,7 +150,8 @@ func checkOutcome(t *testing.T, o raftcore.Outcome) {
 	}
 }
 
-// fuzzInputBytesMax limits the input so that one run stays far below the fuzzer's hang timeout.
+// fuzzInputBytesMax limits the size of a fuzz input, so that no input runs long enough for the
+// fuzzer to report a hang.
 const fuzzInputBytesMax = 4 << 10
 
 // FuzzApply checks that no command makes Apply panic, that replicas agree whether or not they

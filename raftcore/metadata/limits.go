@@ -16,12 +16,13 @@ const (
 	RequestIDBytes           = 16
 	ProducerIDsPerCommandMax = 1_000_000 // producer IDs allocated by one command
 	NodesMax                 = 1000
-	RemovedNodeHistoryMax    = 10_000  // removed nodes whose data directory ID is kept
-	MetadataVotersMax        = 5       // voters of the metadata Raft group
-	ClusterPartitionsMax     = 100_000 // total partitions of all topics that are not deleted
-	NodeFieldBytesMax        = 512     // size of an address, rack or data directory ID
-	SettingsMax              = 64      // Kafka settings per topic
-	SettingBytesMax          = 1024    // size of one setting's name and value
+	// RemovedNodeHistoryMax is how many removed nodes the cluster keeps a record of.
+	RemovedNodeHistoryMax = 10_000
+	MetadataVotersMax     = 5       // voters of the metadata Raft group
+	ClusterPartitionsMax  = 100_000 // total partitions of all topics that are not deleted
+	NodeFieldBytesMax     = 512     // size of an address, rack or data directory ID
+	SettingsMax           = 64      // Kafka settings per topic
+	SettingBytesMax       = 1024    // size of one setting's name and value
 	// FirstOffsetMax limits a partition's first offset, so that later offsets cannot overflow.
 	FirstOffsetMax       = 1 << 60
 	DeletedTopicsMax     = 1000   // topics retained for undelete; the oldest are purged first
@@ -30,7 +31,9 @@ const (
 	RulesMax             = 20_000
 	UserNameBytesMax     = 128
 
-	AutoCreateBlocksMax           = 10_000 // blocked names; one more blocks all auto-creation
+	// AutoCreateBlocksMax limits the list of topic names that must not be auto-created. If the list
+	// overflows, no topic at all is auto-created.
+	AutoCreateBlocksMax           = 10_000
 	AutoCreateBlocksPerCommandMax = 1000
 	AutoCreateBlockReasonBytesMax = 256
 )

@@ -13,14 +13,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// A key space is the first key byte after the state machine's prefix, and identifies the type of
-// record. Each value is a format version byte followed by a metav1 message.
+// These constants are the key spaces of the metadata in the node's database. A key space is the
+// first key byte after the state machine's prefix, and identifies the type of the stored value.
+// Each stored value is a format version byte followed by a metav1 message.
 const (
 	allocatorKeySpace = 0
 	nodeKeySpace      = 1
 	topicKeySpace     = 2
-	// partitionKeySpace holds the partitions that have been moved or pinned. Such a record
-	// overrides the partition's copy in the topic record.
+	// partitionKeySpace holds the metadata of each partition that has been moved or pinned. It
+	// overrides the partition's original metadata, which is stored with the topic.
 	partitionKeySpace      = 3
 	votersKeySpace         = 4
 	removedNodeKeySpace    = 5
@@ -28,12 +29,13 @@ const (
 	versionKeySpace        = 7 // the cluster version; since Version3
 	// coordinatorKeySpace holds the consumer group coordinators, since Version4.
 	coordinatorKeySpace = 8
-	// accessKeySpace holds the access control settings. It and the next two key spaces exist since
-	// Version5.
-	accessKeySpace       = 9
-	userKeySpace         = 10
-	aclKeySpace          = 11
-	deletedTopicKeySpace = 12 // deleted topics and cluster settings exist since Version6
+	// accessKeySpace holds the access control settings. It was added in cluster version 5, together
+	// with userKeySpace and aclKeySpace.
+	accessKeySpace = 9
+	userKeySpace   = 10
+	aclKeySpace    = 11
+	// deletedTopicKeySpace and settingsKeySpace were added in cluster version 6.
+	deletedTopicKeySpace = 12
 	settingsKeySpace     = 13
 	// autoCreateBlockKeySpace holds the topic names that must not be auto-created. It exists since
 	// Version8.
@@ -46,8 +48,8 @@ const (
 // indexes that only Apply needs.
 //
 // Invariant: topic IDs ascend in the order of topic creation, and Raft group IDs in the order of
-// partition creation. A topic's Raft group IDs therefore form a few contiguous ranges.
-// placePartitions maintains this and Open checks it.
+// partition creation. Partitions that are created together get consecutive Raft group IDs, so a
+// topic's IDs form a few contiguous ranges. placePartitions maintains this and Open checks it.
 type StateMachine struct {
 	machineState
 	nodeCommandHandler
@@ -67,7 +69,7 @@ type machineState struct {
 	idByACL                map[acl.Rule]uint64
 }
 
-// newMachine returns an empty machine with its command handlers connected to the shared state.
+// newMachine returns an empty StateMachine. All its command handlers share one machineState.
 func newMachine(prefix []byte) *StateMachine {
 	m := &StateMachine{machineState: machineState{keyPrefix: bytes.Clone(prefix), state: EmptyState(), topicIDByCreateRequest: map[string]uint64{}, idByACL: map[acl.Rule]uint64{}}}
 	b := &m.machineState
@@ -154,9 +156,9 @@ func (m *StateMachine) applyCommand(payload []byte, entryVersion raftcore.Versio
 	}
 }
 
-// applyCommandSinceVersion6 executes the commands introduced in cluster version 6 or later. Such a
-// command is invalid in a Raft entry of an older version. Older builds can apply that entry and
-// would skip the command, and all replicas must reach the same state.
+// applyCommandSinceVersion6 executes the commands introduced in cluster version 6 or later. In a
+// Raft entry of an older cluster version, it rejects them as invalid. Older builds may apply that
+// entry too and do not know these commands, so rejecting them keeps all replicas in the same state.
 func (m *StateMachine) applyCommandSinceVersion6(command any, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureUndeleteTopic) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
@@ -175,8 +177,8 @@ func (m *StateMachine) applyCommandSinceVersion6(command any, entryVersion raftc
 	}
 }
 
-// applyCommandSinceVersion8 executes the commands introduced in cluster version 8. In an entry of
-// an older version they are invalid.
+// applyCommandSinceVersion8 executes the commands introduced in cluster version 8. In a Raft entry
+// of an older cluster version, it rejects them as invalid, as older builds do.
 func (m *StateMachine) applyCommandSinceVersion8(command any, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureAutoCreateBlocklist) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}

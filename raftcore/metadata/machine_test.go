@@ -49,7 +49,7 @@ func TestRefusedCreateLeavesStateUnchanged(t *testing.T) {
 	if w.machine.State() != before {
 		t.Fatal("the state changed")
 	}
-	// The refused request did not use up its request ID.
+	// A refused request must not count as seen, so the same request ID can be used again.
 	w.mustApplyCommand(createTopicCmd(1, "orders", 1, 2))
 }
 

@@ -21,7 +21,9 @@ type Target struct {
 	// Damage is set only if the move replaces a corrupt replica with a new one on the same node. It
 	// describes the corruption.
 	Damage string
-	Reason metav1.MoveReason // set only for an automatic move
+	// Reason is why the controller started the move. It is unset unless the move is for automatic
+	// rebalancing.
+	Reason metav1.MoveReason
 }
 
 // Automatic reports whether the controller started this replica move to balance the cluster.
@@ -36,7 +38,7 @@ type Removal struct {
 	Replica raftcore.ReplicaID
 }
 
-// replicaRemovalOnNode is a Removal together with the node that must perform it.
+// replicaRemovalOnNode identifies a replica that must be deleted, and the node that hosts it.
 type replicaRemovalOnNode struct {
 	node raftcore.NodeID
 	Removal
@@ -49,19 +51,21 @@ func compareReplicaRemovals(a, b Removal) int {
 // Group describes the Raft group of a partition and the placement of its replicas.
 type Group struct {
 	ID        raftcore.GroupID
-	Topic     *metav1.Topic // nil if the Group comes from RaftGroupOfPartition
+	Topic     *metav1.Topic // Topic is the partition's topic. RaftGroupOfPartition leaves it nil.
 	Partition uint32        // index into Topic's partitions
-	// Replicas holds the Raft group's initial voters. Each of them is bootstrapped with this list
-	// as its membership. The first one starts the first election.
+	// Replicas holds the Raft group's initial voters, not its current ones. Each initial voter is
+	// bootstrapped with this list as its membership. The first voter in the list starts the first
+	// election.
 	Replicas []Member
 	// Current holds the voters after the last completed replica move. If the Raft group has never
 	// moved, it holds the initial voters.
 	Current []Member
-	// Open is the desired replica set of the move in progress. It is valid only if Moving is true.
+	// Open is the desired replica set of the open (in-progress) replica move. It is valid only if
+	// Moving is true.
 	Open   Target
 	Moving bool
-	// Leaving holds the replicas left over from a superseded move: that move added them, and the
-	// move in progress does not need them. They may still be Raft members.
+	// Leaving holds the replicas that an unfinished move added before a newer move replaced it, and
+	// that the newer move does not need. They may still be Raft members.
 	Leaving []Member
 	// Pinned is true if an operator chose the nodes. Automatic moves skip a pinned Raft group.
 	Pinned bool
@@ -82,8 +86,11 @@ func (g *Group) Node(id raftcore.ReplicaID) (raftcore.NodeID, bool) {
 	return 0, false
 }
 
-// Placed returns each replica that may be a member of the Raft group: the current voters, the
-// voters that it is moving to, and the replicas left over from a superseded move (Leaving).
+// Placed returns each replica that may be a member of the Raft group:
+//
+//   - The current voters.
+//   - The desired voters of the replica move in progress.
+//   - The replicas that an earlier move added before a newer move replaced it (Leaving).
 func (g *Group) Placed() []Member {
 	all := slices.Clone(g.Current)
 	for _, m := range append(slices.Clone(g.Open.Voters), g.Leaving...) {
@@ -103,7 +110,7 @@ func (g *Group) DesiredNodes() []raftcore.NodeID {
 	return nodesOf(g.Current)
 }
 
-// Members returns the initial members as a map, the form in which the Raft group stores them.
+// Members returns the Raft group's initial voters, as a map from replica ID to node ID.
 func (g *Group) Members() map[raftcore.ReplicaID]raftcore.NodeID {
 	members := make(map[raftcore.ReplicaID]raftcore.NodeID, len(g.Replicas))
 	for _, m := range g.Replicas {
@@ -112,7 +119,8 @@ func (g *Group) Members() map[raftcore.ReplicaID]raftcore.NodeID {
 	return members
 }
 
-// RaftGroupOfPartition returns the Raft group of a partition.
+// RaftGroupOfPartition returns the Raft group of a partition. It does not set the Topic and
+// Partition fields.
 func RaftGroupOfPartition(p *metav1.Partition) Group {
 	g := Group{ID: raftcore.GroupID(p.GetGroupId()), Replicas: membersOf(p.GetReplicas()), Pinned: p.GetPinned()}
 	if g.Current = g.Replicas; len(p.GetMembers()) > 0 {
@@ -169,8 +177,9 @@ func (s *State) metadataGroupTargetMembership() (Target, bool) {
 	return t, true
 }
 
-// Births calls f, in Raft group ID order, for each replica that a replica move has added on node n.
-// Such a replica is created empty and filled by a snapshot. Initial replicas are not included.
+// Births calls f for each replica that node n must create because of a replica move, in Raft group
+// ID order. Such a replica starts empty and is filled by a snapshot. Replicas that were placed at
+// topic creation are not included.
 func (s *State) Births(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.ReplicaID)) {
 	for _, id := range s.movedRaftGroups {
 		p := s.partition(id)
@@ -194,7 +203,8 @@ func (s *State) Removes(n raftcore.NodeID, r Removal) bool {
 }
 
 // Removed reports whether a node was removed from the cluster, and returns the ID of its data
-// directory. That ID is kept only for RemovedNodeHistoryMax nodes, and is empty for the others.
+// directory. The cluster keeps that ID for at most RemovedNodeHistoryMax removed nodes. For any
+// other removed node, storeID is empty.
 func (s *State) Removed(n raftcore.NodeID) (storeID string, ok bool) {
 	i, ok := slices.BinarySearchFunc(s.removedNodes, uint64(n), compareRemovedNode)
 	if ok {
@@ -204,14 +214,14 @@ func (s *State) Removed(n raftcore.NodeID) (storeID string, ok bool) {
 		return "", false
 	}
 	_, member := s.Node(n)
-	// The list of removed nodes has overflowed, and its records with the lowest IDs were discarded.
-	// Node n is in that range. It counts as removed, unless it is a current node or a metadata
-	// voter that has not registered yet.
+	// The list of removed nodes has overflowed and dropped its lowest IDs, so a record for node n
+	// may have been dropped. Treat n as removed unless it is known to be in use: as a current node,
+	// or as a metadata voter that has not registered yet.
 	return "", !member && !slices.Contains(s.metadataVoters.GetNodeIds(), uint64(n))
 }
 
-// Vouches reports whether the metadata places replica r of Raft group g on node n. It is used to
-// validate the sender of Raft messages.
+// Vouches reports whether the cluster metadata confirms that replica r of Raft group g is on node
+// n. Callers use it to validate the sender of a Raft message.
 func (s *State) Vouches(g raftcore.GroupID, r raftcore.ReplicaID, n raftcore.NodeID) bool {
 	if _, removed := s.Removed(n); removed {
 		return false
@@ -248,8 +258,11 @@ func currentReplicas(p *metav1.Partition) []*metav1.Replica {
 // for removal.
 func PlacedReplicas(p *metav1.Partition) []*metav1.Replica { return replicasNotPendingRemoval(p) }
 
-// replicasNotPendingRemoval returns, without duplicates, the current voters of p, the voters that p
-// is moving to, and the replicas left over from a superseded move.
+// replicasNotPendingRemoval returns these replicas of p, without duplicates:
+//
+//   - The current voters.
+//   - The desired voters of the replica move in progress.
+//   - The replicas that an earlier move added before a newer move replaced it.
 func replicasNotPendingRemoval(p *metav1.Partition) []*metav1.Replica {
 	all := slices.Clone(currentReplicas(p))
 	for _, r := range append(slices.Clone(p.GetTarget().GetVoters()), p.GetLeaving()...) {

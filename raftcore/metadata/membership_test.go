@@ -86,8 +86,8 @@ func TestConcurrentMoveRequiresSupersedeFlag(t *testing.T) {
 	if o := w.applyCommand(moveReplicasCmd(2, 4, 3, 2)); o.Verdict != raftcore.Duplicate || o.Value.(*Target).ID != 1 {
 		t.Fatalf("the same nodes again: %v %v", o.Verdict, o.Value)
 	}
-	// Cancel the move by moving back to the original nodes. The replica on node 4 must stay listed,
-	// because it may already be a Raft learner.
+	// Cancel the move by moving back to the original nodes. The metadata must keep the replica on
+	// node 4 (in Leaving), because it may already have joined as a Raft learner.
 	if got := w.mustApplyCommand(startReplicaMoveCmd(2, true, 1, 2, 3)).(*Target); got.ID != 2 {
 		t.Fatalf("%+v", got)
 	}
@@ -186,7 +186,8 @@ func TestJoinNeverReusesNodeIDs(t *testing.T) {
 	if err := mustBeRejected(t, w.applyCommand(joinNodeCmd("x"))); !errors.Is(err, ErrMetadataVotersUnknown) {
 		t.Fatalf("%v", err)
 	}
-	// Node 3 is an initial voter that has not registered yet.
+	// Record nodes 1 to 3 as the voters of the metadata Raft group. Node 3 has not registered yet,
+	// but its ID must not be given to a joining node.
 	w.mustApplyCommand(moveReplicasCmd(1, 1, 2, 3))
 	node := w.mustApplyCommand(joinNodeCmd("x")).(*metav1.Node)
 	if again := w.applyCommand(joinNodeCmd("x")); node.GetNodeId() != 4 || again.Verdict != raftcore.Duplicate || again.Value.(*metav1.Node).GetNodeId() != 4 {
@@ -279,8 +280,8 @@ func TestRemoveNodeInUseRequiresForce(t *testing.T) {
 	w.mustApplyCommand(moveReplicasCmd(2, 2, 3, 4))
 	w.mustApplyCommand(removeNodeCmd(1, true))
 	w.reopenStateMachine()
-	// Completing the move must not schedule a removal on node 1. That node was removed, so it could
-	// never confirm the removal.
+	// Completing the move must not ask node 1 to delete its replica. Node 1 has left the cluster,
+	// so it could never confirm the deletion.
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 1))
 	if got := w.machine.State().Removals(1); got != nil {
 		t.Fatalf("%v", got)

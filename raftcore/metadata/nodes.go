@@ -42,8 +42,8 @@ func (m *nodeCommandHandler) registerNode(c *metav1.RegisterNode, b *store.Batch
 	return raftcore.Outcome{Value: n}
 }
 
-// validateRegistration checks the registration of node n. The parameter known is the node's
-// existing record, or nil for a new node.
+// validateRegistration checks whether node n may register with the cluster. The first parameter is
+// the node's existing record, or nil for a new node.
 func (m *nodeCommandHandler) validateRegistration(known, n *metav1.Node, earlierBootIDs [][]byte) error {
 	id := raftcore.NodeID(n.GetNodeId())
 	_, removed := m.state.Removed(id)
@@ -97,9 +97,9 @@ func (m *nodeCommandHandler) isMetadataVoter(node uint64) bool {
 	return slices.Contains(m.state.metadataVoters.GetNodeIds(), node)
 }
 
-// putMetadataVoters stores the voters of the metadata Raft group. It also increments TargetId, the
-// revision of that Raft group's desired membership. The caller must therefore also call it when
-// only the learners have changed.
+// putMetadataVoters stores the voters of the metadata Raft group, and increments TargetId. TargetId
+// is the revision number of that Raft group's desired membership, which includes the learners. So
+// call putMetadataVoters after a change of the learners too.
 func (m *nodeCommandHandler) putMetadataVoters(nodes []uint64, b *store.Batch) {
 	v := &metav1.MetadataVoters{NodeIds: nodes, TargetId: m.state.metadataVoters.GetTargetId() + 1}
 	m.state = withMetadataVoters(m.state, v)
@@ -202,13 +202,13 @@ func (m *nodeCommandHandler) markNodeRemoved(id uint64, b *store.Batch) {
 	m.putMetadataVoters(withoutID(m.state.metadataVoters.GetNodeIds(), id), b)
 }
 
-// discardOldestRemovedNode deletes the record of the removed node with the lowest ID. It sets the
-// Lower flag in the next record, which makes lower node IDs count as removed too. The node ID
-// therefore stays rejected.
+// discardOldestRemovedNode makes room in the list of removed nodes, by deleting the record with the
+// lowest node ID. That ID must still be rejected. So the function sets the Lower flag in the next
+// record, which makes lower node IDs count as removed too.
 //
-// The deleted record also held the node's data directory ID. Losing that ID is safe: it is checked
-// only when a node joins, and only a node with an empty disk joins. A removed node that has data
-// registers with its node ID instead, and is rejected.
+// The deleted record also held the node's data directory ID, and losing it is safe. That ID is
+// checked only when a node with an empty disk asks for a new node ID. A removed node that still has
+// data presents its old node ID instead, and is rejected.
 func (m *nodeCommandHandler) discardOldestRemovedNode(b *store.Batch) {
 	oldest, next := m.state.removedNodes[0], proto.CloneOf(m.state.removedNodes[1])
 	next.Lower = true

@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Open loads a machine from the records that Apply has stored under prefix.
+// Open loads the metadata StateMachine from the keys under prefix in the node's database.
 func Open(v store.View, prefix []byte) (*StateMachine, error) {
 	m := newMachine(prefix)
 	if err := errors.Join(m.loadClusterVersion(v), m.loadIDAllocators(v), m.loadAutoCreateBlocks(v)); err != nil {
@@ -117,7 +117,7 @@ func (m *stateLoader) loadNode(ids []uint64, value []byte) error {
 	}
 	if err := ValidateNodeFields(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
 		return corruptRecordError("node", n.GetNodeId(), ids, err)
-	} // The start number may be 0: the node has joined but has not registered yet.
+	} // A StartNumber of 0 is valid: it means that the node has joined but has not registered yet.
 	m.state.nodes = append(m.state.nodes, n)
 	m.nodeLoads.upsertNode(n)
 	m.nodeHandler.reserveNodeID(n.GetNodeId())

@@ -82,7 +82,7 @@ func (h nodeLoads) placeReplicas(first raftcore.GroupID, partitions, replicas in
 // in h, with the preferred leader first.
 func (h nodeLoads) chooseNodes(replicas int, unreachableNodes []uint64) []int {
 	chosen := make([]int, 0, replicas)
-	// Replicas per rack; only looked up, so map order has no effect.
+	// racks counts the chosen replicas per rack. It is never iterated, so map order has no effect.
 	racks := make(map[string]int, replicas)
 	for range replicas {
 		best := h.bestNodeForReplica(chosen, racks, unreachableNodes)

@@ -9,15 +9,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// initialProducerIDMax keeps producer IDs below 2^53, up to which JSON numbers are exact.
+// initialProducerIDMax is the highest value at which a cluster's producer IDs may start. It keeps
+// the IDs below 2^53, so that JSON numbers represent them exactly.
 const initialProducerIDMax = 1 << 52
 
 // NewAllocateProducerIDsCommand returns the command that reserves count producer IDs. v is the
 // cluster version.
 //
 // From Version8 on, the IDs start at a number derived from the cluster's random ID, so different
-// clusters use different ranges. A producer that keeps running across a restore into a new cluster
-// is then not mistaken for one of the new cluster's producers.
+// clusters use different ranges. This matters when a backup is restored into a new cluster: a
+// producer that still has an ID from the old cluster must not collide with a new producer.
 func NewAllocateProducerIDsCommand(count uint32, v raftcore.Version, cluster string) *metav1.Command {
 	c := &metav1.AllocateProducers{Count: count}
 	if v.Has(raftcore.FeatureClusterProducerIDs) {
@@ -32,8 +33,8 @@ func (m *StateMachine) allocateProducerIDs(c *metav1.AllocateProducers, entryVer
 		return refusedOutcome(invalidFieldErrorf("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducerIDsPerCommandMax))
 	}
 	if entryVersion.Has(raftcore.FeatureClusterProducerIDs) {
-		// Earlier builds ignore FirstId, so this build must ignore it too in entries of earlier
-		// versions.
+		// FirstId is used only inside this version check. Older builds ignore the field, and all
+		// builds must apply an entry in the same way.
 		if c.GetFirstId() > initialProducerIDMax {
 			return refusedOutcome(invalidFieldErrorf("first_id", "cannot start allocating producer IDs at %d: the starting ID must be at most %d", c.GetFirstId(), int64(initialProducerIDMax)))
 		}

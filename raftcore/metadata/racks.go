@@ -69,9 +69,9 @@ func (l RackLayout) CriticalRack(voters []raftcore.NodeID) (rack string, critica
 	return rack, most > 0 && 2*most >= len(voters)
 }
 
-// RackSpreadGain rates moving one voter between the two given nodes. The result is positive if the
-// move spreads the voters more evenly over the racks, 0 if it makes no difference, and negative if
-// it spreads them less evenly.
+// RackSpreadGain returns how much the spread of voters over racks improves if one voter moves
+// between the two given nodes. The result is positive if the spread becomes more even, 0 if it is
+// unchanged, and negative if it becomes less even.
 func (l RackLayout) RackSpreadGain(voters []raftcore.NodeID, from, to raftcore.NodeID) int {
 	if l.rackByNode[from] == l.rackByNode[to] {
 		return 0
@@ -79,9 +79,12 @@ func (l RackLayout) RackSpreadGain(voters []raftcore.NodeID, from, to raftcore.N
 	return l.CountInRack(voters, l.rackByNode[from]) - l.CountInRack(voters, l.rackByNode[to]) - 1
 }
 
-// CanRelieveCriticalRack reports whether the voters depend on one rack for their majority, and
-// moving one of them to another rack would spread them more evenly. The destination must be a node
-// that is not draining. The result is false if a node that is not draining has no rack.
+// CanRelieveCriticalRack reports whether both of these hold:
+//
+//   - The failure of one rack would take down a majority of the voters.
+//   - Moving one voter from that rack to a non-draining node would spread the voters more evenly.
+//
+// It always returns false if some non-draining node has no rack.
 func (l RackLayout) CanRelieveCriticalRack(voters []raftcore.NodeID) bool {
 	rack, critical := l.CriticalRack(voters)
 	if !critical || !l.AllNodesHaveRacks() {
@@ -95,8 +98,9 @@ func (l RackLayout) CanRelieveCriticalRack(voters []raftcore.NodeID) bool {
 }
 
 // MetadataVotersMax returns how many voters the metadata Raft group should have at most. That is
-// normally five. It is three if three voters can be placed to survive the loss of any rack, but
-// five cannot. An example is a cluster of five nodes in the racks a, a, a, b and c.
+// normally five. It is three if three voters would survive the loss of any one rack, but five would
+// not. For example, if five nodes are in the racks a, a, a, b and c, then five voters would lose
+// their majority with rack a.
 func (l RackLayout) MetadataVotersMax() int {
 	// Five voters survive the loss of a rack only if no rack holds more than two of them.
 	usable := 0

@@ -8,8 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// layoutOf returns one node per letter, numbered from 1. The letter is the node's rack. An
-// upper-case letter is a draining node, and a hyphen is a node without a rack.
+// layoutOf returns a RackLayout with one node per letter, numbered from 1. The letter is the node's
+// rack: "aab" puts nodes 1 and 2 in rack a, and node 3 in rack b. An upper-case letter is a
+// draining node, and a hyphen is a node without a rack.
 func layoutOf(letters string) RackLayout {
 	var nodes []*metav1.Node
 	for i, letter := range strings.Split(letters, "") {

@@ -16,8 +16,9 @@ import (
 // off until an operator turns it on.
 func RebalancingEnabled(s *State) bool { return s.clusterSettings.GetRebalancing() }
 
-// RebalancingEverEnabled reports whether automatic replica rebalancing is on, or was explicitly
-// paused. It is false in an upgraded cluster whose operator has not opted in.
+// RebalancingEverEnabled reports whether automatic replica rebalancing has ever been switched on or
+// off. It is false only if the setting was never made, as in an upgraded cluster whose operator has
+// not opted in.
 func RebalancingEverEnabled(s *State) bool {
 	return s.clusterSettings != nil && s.clusterSettings.Rebalancing != nil
 }
@@ -30,12 +31,12 @@ func (m *placementCommandHandler) setRebalancing(enabled bool, b *store.Batch) r
 	return raftcore.Outcome{}
 }
 
-// pinWithoutMoving pins a partition, so that automatic rebalancing skips it, without moving it. It
-// is used when an operator requests the nodes that the partition is already on.
+// pinWithoutMoving pins a partition on its current nodes, so that automatic rebalancing skips it.
+// It handles an operator's request to move the partition to the nodes that it is already on.
 func (m *placementCommandHandler) pinWithoutMoving(p *metav1.Partition, b *store.Batch) raftcore.Outcome {
 	next := proto.CloneOf(p)
-	// A partition's own record must have a nonzero replica move ID (TargetId), so use 1 if the
-	// partition has never moved.
+	// Pinning stores the partition in a database record of its own. Such a record is valid only
+	// with a nonzero replica move ID (TargetId), so use 1 if the partition has never moved.
 	next.Pinned, next.TargetId, next.NextReplicaId = true, max(1, p.GetTargetId()), nextReplicaID(p)
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: &Target{ID: next.GetTargetId(), Voters: membersOf(desiredReplicas(next))}}

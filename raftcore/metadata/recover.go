@@ -12,17 +12,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// replicationFactorChangePending is a special value of Partition.ReplicasWish, which normally
-// counts the replication factor changes that the partition has carried out. This value never equals
-// the topic's count, so the controller moves the partition back to its topic's replication factor.
+// replicationFactorChangePending marks a partition that the controller must bring back to its
+// topic's replication factor. It is a value for Partition.ReplicasWish. The controller acts
+// whenever that counter differs from the topic's counter of the same name, and a topic's counter
+// never reaches this value.
 const replicationFactorChangePending = math.MaxUint64
 
 // applyDisasterRecovery applies a disaster recovery. It removes the nodes whose disks are lost, and
-// makes one surviving replica the only member of each affected Raft group.
+// makes one surviving replica the only member of each affected Raft group. That Raft group's other
+// replicas are scheduled for removal.
 //
-// It starts no replica move, because the survivors' own Raft state already has that membership. Any
-// other replicas on the remaining nodes are scheduled for removal. The controller later restores
-// each partition's replication factor.
+// Only the metadata has to change, because the recovery has already rewritten the membership in
+// each surviving replica's Raft state. The controller later restores each partition's replication
+// factor.
 func (m *StateMachine) applyDisasterRecovery(c *metav1.Recover, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureMinorityRecovery) {
 		return refusedOutcome(invalidFieldErrorf("recover", "cluster version %d does not support disaster recovery", entryVersion))
@@ -68,26 +70,29 @@ func (m *StateMachine) validateDisasterRecovery(c *metav1.Recover) error {
 // collide with an old one on a surviving disk, or a partition could mistake a new producer for an
 // old one.
 const (
-	// recoverySkippedIDs is how many topic, Raft group, producer and replica move IDs a disaster
-	// recovery skips.
+	// recoverySkippedIDs is how far a disaster recovery advances each of four ID counters: those
+	// for topics, Raft groups, producers and replica moves.
 	recoverySkippedIDs = 1 << 20
-	// recoverySkippedReplicaIDs is how many replica IDs each partition skips, at its next replica
-	// move.
+	// recoverySkippedReplicaIDs is how many replica IDs a partition skips after a disaster
+	// recovery. The partition skips them when its replicas next change.
 	recoverySkippedReplicaIDs = 1000
 )
 
 // skipIDsAfterRecovery advances the ID allocators past any IDs that lost nodes may have allocated
-// before a disaster recovery. It skips no node IDs, so that they stay short for operators. Reusing
-// a node ID is safe, because the cluster rejects a lost node's disk whatever its node ID is.
+// before a disaster recovery.
+//
+// Node IDs are the exception, so that they stay small enough for operators to type. Reusing a lost
+// node's ID is safe: if that node's disk reappears, the cluster rejects it regardless of its node
+// ID.
 func (t *machineState) skipIDsAfterRecovery() {
 	a := t.state.idAllocators
 	a.Topic, a.Group, a.Producer, a.Target = a.Topic+recoverySkippedIDs, a.Group+recoverySkippedIDs, a.Producer+recoverySkippedIDs, a.Target+recoverySkippedIDs
 	t.state = withIDAllocators(t.state, a)
 }
 
-// withIDsSkippedAfterRecovery advances two counters of partition p: its replica move ID and its
-// next replica ID. They skip any IDs that lost nodes may have allocated before a disaster recovery.
-// It returns a modified copy, or p itself if there is nothing to skip.
+// withIDsSkippedAfterRecovery keeps partition p from reusing IDs that lost nodes may have allocated
+// before a disaster recovery. It returns a copy of p with a higher replica move ID and a higher
+// next replica ID, or p itself if no IDs need skipping.
 func (t *machineState) withIDsSkippedAfterRecovery(p *metav1.Partition) *metav1.Partition {
 	if p.GetTargetId() >= t.state.idAllocators.Target {
 		return p
@@ -97,7 +102,8 @@ func (t *machineState) withIDsSkippedAfterRecovery(p *metav1.Partition) *metav1.
 	return next
 }
 
-// resetToSurvivingReplica makes the surviving replica the only member of its partition.
+// resetToSurvivingReplica makes the replica in g the only member of its partition's Raft group. It
+// is used in disaster recovery, after the other replicas have been lost.
 func (m *placementCommandHandler) resetToSurvivingReplica(g *metav1.Recovered, b *store.Batch) {
 	p, only := m.state.partition(raftcore.GroupID(g.GetGroupId())), g.GetReplica()
 	ids := m.withIDsSkippedAfterRecovery(p)
@@ -110,8 +116,8 @@ func (m *placementCommandHandler) resetToSurvivingReplica(g *metav1.Recovered, b
 		next.Cuts = append(next.Cuts, g.GetCut())
 	}
 	order := replicaRemovalOnNode{raftcore.NodeID(only.GetNodeId()), Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(only.GetReplicaId())}}
-	// An earlier move may have replaced the surviving replica with one that is now lost. The
-	// survivor is then still scheduled for removal. Cancel that removal.
+	// The surviving replica may already be scheduled for removal, if an earlier move replaced it
+	// with a replica that is now lost. Cancel that removal.
 	if m.state.Removes(order.node, order.Removal) {
 		m.state = withoutReplicaRemoval(m.state, order)
 		b.Delete(m.storeKeyForIDs(replicaRemovalKeySpace, only.GetNodeId(), p.GetGroupId(), only.GetReplicaId()))
@@ -120,8 +126,8 @@ func (m *placementCommandHandler) resetToSurvivingReplica(g *metav1.Recovered, b
 	m.putPartition(p, next, b)
 }
 
-// Cuts describes the records that disaster recoveries may have lost in a Raft group. It returns one
-// element per recovery, oldest first.
+// Cuts returns one element for each disaster recovery of a Raft group, oldest first. Each element
+// describes which records may have been lost in that recovery.
 func (s *State) Cuts(g raftcore.GroupID) []*metav1.Cut { return s.partition(g).GetCuts() }
 
 // NextReplica returns the ID that the Raft group's next new replica will get.

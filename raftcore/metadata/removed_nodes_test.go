@@ -14,10 +14,12 @@ func removeNodeDropOldestCmd(node uint64) []byte {
 	return encodeCommand(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: node, Force: true, Forget: true}}})
 }
 
-// newFixtureWithRemovedNodes returns a fixture whose list of removed nodes is full
-// (RemovedNodeHistoryMax). The removed nodes have the IDs from 4 through the returned ID. Nodes 1
-// to 3 are metadata voters, and node 3 has not registered. The removed nodes are written directly
-// to the store, because 10,000 commands would take seconds.
+// newFixtureWithRemovedNodes returns a fixture whose list of removed nodes is full, and the ID of
+// the last removed node.
+//
+//   - Nodes 1 to 3 are metadata voters. Node 3 has not registered.
+//   - Nodes 4 and up are removed. They are written directly to the database, because 10,000
+//     commands would take seconds.
 func newFixtureWithRemovedNodes(t *testing.T) (w *fixture, last uint64) {
 	w = newFixtureWithNodes(t, "", "")
 	w.mustApplyCommand(createTopicCmd(1, "a", 1, 2))
@@ -37,10 +39,11 @@ func TestRemovedNodeRejectedAfterRecordDropped(t *testing.T) {
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(last+1, true))); !errors.Is(err, ErrClusterLimitReached) {
 		t.Fatalf("as before rules 2: %v", err)
 	}
-	// The list of removed nodes is full, so this removal drops its first record, that of node 4.
+	// The list of removed nodes is full, so this removal evicts the record with the lowest node ID,
+	// which is node 4.
 	w.mustApplyCommand(removeNodeDropOldestCmd(last + 1))
-	// The list of removed nodes is full, and drops the record with the lowest node ID. Here that is
-	// the new record of node 1 itself.
+	// Node 1 has a lower ID than every node in the full list of removed nodes, so its own record is
+	// evicted immediately.
 	w.mustApplyCommand(removeNodeDropOldestCmd(1))
 	for range 2 {
 		s := w.machine.State()
@@ -58,8 +61,8 @@ func TestRemovedNodeRejectedAfterRecordDropped(t *testing.T) {
 				t.Errorf("node %d is removed again: %v", id, o.Verdict)
 			}
 		}
-		// These node IDs must not count as removed: a current node, a metadata voter that has not
-		// registered, and an ID that is not allocated yet.
+		// These nodes must not count as removed: node 2 is a current node, node 3 is a metadata
+		// voter that has not registered yet, and last+2 is an unused ID.
 		for _, id := range []raftcore.NodeID{2, 3, raftcore.NodeID(last + 2)} {
 			if _, removed := s.Removed(id); removed || !s.Vouches(raftcore.MetadataGroup, raftcore.ReplicaID(id), id) {
 				t.Errorf("node %d counts as removed", id)

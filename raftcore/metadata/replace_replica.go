@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// replaceReplica replaces a corrupt replica with a new one on the same node. The new replica gets a
-// new ID. It must not vote under the old ID, because it lacks entries that the old replica
-// acknowledged.
+// replaceReplica replaces a corrupt replica with an empty one on the same node. The new replica
+// gets a new ID. Voting under the old ID would be unsafe, because the new replica lacks entries
+// that the old one acknowledged.
 //
 // The replacement is an ordinary replica move, so the old replica stays in the voter set until the
 // new one has caught up. Until then the metadata lists two replicas on the node, but only the new

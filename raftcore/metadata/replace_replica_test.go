@@ -34,7 +34,8 @@ func TestReplaceReplicaAssignsNewID(t *testing.T) {
 		t.Errorf("the second time: %v", o.Verdict)
 	}
 
-	// The replacement becomes corrupt before it is a voter, and is replaced too.
+	// The new replica also becomes corrupt, before it is a voter. Replacing it must allocate yet
+	// another replica ID.
 	if got := w.mustApplyCommand(replaceReplicaCmd(2, 4)).(*Target); got.ID != 2 || got.Voters[2] != (Member{5, 3}) {
 		t.Fatalf("%+v", got)
 	}

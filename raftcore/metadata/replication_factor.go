@@ -10,14 +10,17 @@ import (
 //   - A change of the topic's replication factor.
 //   - A move of the partition to an explicit list of nodes.
 //
-// Topic.ReplicasWish counts the replication factor changes. A partition copies that count into its
-// own ReplicasWish when a move carries out or overrides the latest change. If the two counts
-// differ, the partition has yet to adopt the topic's replication factor.
+// Two counters, both named ReplicasWish, record which came last. The topic's counter increases with
+// each change of the replication factor. A replica move that sets the partition's replica count
+// copies the topic's counter into the partition. So if the counters differ, the partition has not
+// yet adopted the topic's replication factor.
 
-// Copies returns how many voters the Raft group should have. That is normally its current number of
-// voters. If the topic's replication factor has changed and the partition has not adopted the
-// change yet, it is the new replication factor. For a coordinator, it follows the size of the
-// cluster.
+// Copies returns how many voters the Raft group should have:
+//
+//   - For a consumer group coordinator, a number that depends on the size of the cluster.
+//   - For a partition that has yet to apply a change of its topic's replication factor, the new
+//     replication factor.
+//   - Otherwise, its current number of voters.
 func (g *Group) Copies() int {
 	if g.coordinatorReplicaCount > 0 {
 		return g.coordinatorReplicaCount
@@ -31,13 +34,13 @@ func (g *Group) Copies() int {
 // Coordinates reports whether the Raft group is a consumer group coordinator.
 func (g *Group) Coordinates() bool { return g.coordinatorReplicaCount > 0 }
 
-// nextReplicationFactorRevision returns the value that p.ReplicasWish gets when the replica move c
-// starts. That field counts how many of the topic's replication factor changes partition p has
-// carried out or overridden.
+// nextReplicationFactorRevision returns the value of p.ReplicasWish after the replica move c
+// starts. That field records the latest change of the topic's replication factor that partition p
+// no longer has to apply.
 //
-// The count catches up with the topic's if c is an explicit node list (Ordered), or has as many
-// voters as the topic's replication factor. Any other move only replaces a node, so a pending
-// change stays pending.
+// A move settles the latest change in two cases: it has as many voters as the replication factor,
+// or an operator chose its nodes (c.Ordered). Any other move only replaces a node, so the field
+// keeps its value.
 func nextReplicationFactorRevision(t *metav1.Topic, p *metav1.Partition, c *metav1.SetTarget) uint64 {
 	if c.GetOrdered() || len(c.GetVoters()) == int(t.GetReplicas()) {
 		return t.GetReplicasWish()
@@ -53,8 +56,10 @@ type topicCommandHandler struct {
 }
 
 // validateReplicationFactorChange checks that the replication factor of t may be set to replicas. A
-// reduction is allowed no matter how few nodes are available. Any change requires cluster version
-// 3, because older builds would ignore the field and still apply the rest of the command.
+// reduction is allowed no matter how few nodes are available.
+//
+// Any change requires cluster version 3. Older builds would ignore the new replication factor in an
+// AlterTopic command, so their state would diverge.
 func (m *topicCommandHandler) validateReplicationFactorChange(t *metav1.Topic, replicas uint32, entryVersion raftcore.Version) error {
 	if !entryVersion.Has(raftcore.FeatureAlterReplicationFactor) {
 		return invalidFieldErrorf("replicas", "cluster version %d does not support changing the replication factor; upgrade all nodes, then run mrctl cluster finalize", entryVersion)

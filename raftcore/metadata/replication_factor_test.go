@@ -30,7 +30,9 @@ func TestReplicaCountFollowsLatestRequest(t *testing.T) {
 	w.mustApplyCommand(setReplicationFactorCmd(1, 3))
 	w.checkReplicaCount("the topic's number is asked for again", 2, 3)
 	w.checkReplicaCount("and is that of this one already", 3, 3)
-	for _, node := range []uint64{2, 3} { // these nodes must first delete their old replicas
+	// These nodes can get new replicas of the partition only after they have deleted their old
+	// ones.
+	for _, node := range []uint64{2, 3} {
 		for _, old := range w.machine.State().Removals(raftcore.NodeID(node)) {
 			w.mustApplyCommand(replicaDeletedCmd(node, 2, uint64(old.Replica)))
 		}

@@ -9,13 +9,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Kafka topic settings are stored as text. The node that proposes a setting validates its meaning.
-// The state machine does not, because such checks may change between builds, and all replicas must
-// reach the same result. The state machine enforces only two invariants:
+// Kafka topic settings are stored as text. The node that proposes a setting validates it. The state
+// machine does not, because validation may differ between builds, and all replicas must reach the
+// same result. The state machine enforces only two invariants:
 //
-//   - A topic is compacted only if its cleanup policy includes compact.
-//   - Before FeatureCompaction, a topic with the compact policy has no retention limit, because
-//     earlier builds would enforce that limit.
+//   - A topic is compacted only if its cleanup.policy includes "compact".
+//   - While the cluster version lacks FeatureCompaction, a topic with that policy has no retention
+//     limit. Older builds would ignore the policy and delete records at the limit.
 
 // Kafka setting names and values that several packages use.
 const (
@@ -39,20 +39,20 @@ func LookupSetting(c *metav1.TopicConfig, name string) (value string, set bool) 
 // CleanupPolicies is the parsed value of cleanup.policy.
 type CleanupPolicies struct{ Compact, Delete bool }
 
-// CleanupPolicyOf returns the cleanup policy of a topic with config c, which may be nil. A topic
-// with the compact policy is compacted only if c.Compacting is set too.
+// CleanupPolicyOf returns the cleanup policy of a topic with config c, which may be nil. The policy
+// "compact" alone does not turn compaction on: c.Compacting must be set too.
 func CleanupPolicyOf(c *metav1.TopicConfig) CleanupPolicies {
 	value, set := LookupSetting(c, CleanupPolicy)
 	items := strings.Split(value, ",")
 	return CleanupPolicies{Compact: slices.Contains(items, CompactPolicy), Delete: !set || slices.Contains(items, DeletePolicy)}
 }
 
-// isCompactedAfterAlter reports whether a topic is compacted after a command has changed its
-// config.
+// isCompactedAfterAlter reports whether compaction is on for a topic after the command c has
+// changed its config.
 //
-// Earlier releases accepted the compact policy and kept every record. Such a topic is compacted
-// only once an operator asks for it or changes the policy. Setting the same policy again does not
-// count, because tools such as MirrorMaker do that periodically.
+// Earlier releases accepted cleanup.policy=compact but never compacted. Compaction of a topic from
+// such a release starts only when an operator opts in or changes the policy. Setting the same
+// policy again does not count as a change, because tools such as MirrorMaker do that periodically.
 func isCompactedAfterAlter(before, after *metav1.TopicConfig, c *metav1.AlterTopic, entryVersion raftcore.Version) bool {
 	switch policy := CleanupPolicyOf(after); {
 	case c.Compacting != nil:
@@ -97,9 +97,12 @@ func MergeSettings(settings, changes []*metav1.TopicSetting) []*metav1.TopicSett
 	return next
 }
 
-// ParseRetentionLimit converts a value of retention.ms or retention.bytes to the form of the
-// RetentionMs and RetentionBytes fields. In those fields 0 means unlimited, which Kafka writes as a
-// negative number. Kafka's limit of 0 therefore becomes the smallest limit, 1.
+// ParseRetentionLimit converts the text of Kafka's retention.ms or retention.bytes setting to a
+// value for the RetentionMs or RetentionBytes field:
+//
+//   - A negative number, which means unlimited in Kafka, becomes 0, which means unlimited in those
+//     fields.
+//   - "0" becomes 1, the smallest limit that those fields can express.
 func ParseRetentionLimit(value string) int64 {
 	n, err := strconv.ParseInt(value, 10, 64)
 	if err != nil || n < 0 {
@@ -108,9 +111,9 @@ func ParseRetentionLimit(value string) int64 {
 	return max(1, n)
 }
 
-// copyRetentionToKafkaSettings keeps the two forms of a topic's retention consistent, because a
-// command can change the fields RetentionMs and RetentionBytes of c alone. It copies those fields
-// into the Kafka settings retention.ms and retention.bytes, if c has those settings.
+// copyRetentionToKafkaSettings copies the fields RetentionMs and RetentionBytes of c into the Kafka
+// settings retention.ms and retention.bytes, if c has those settings. A topic stores its retention
+// in both forms, and a command may have changed only the fields.
 func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.Version) {
 	for i, s := range c.GetSettings() {
 		n := c.GetRetentionMs()
@@ -122,8 +125,8 @@ func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.V
 			continue
 		}
 		if entryVersion.Has(raftcore.FeatureAllTopicSettings) && ParseRetentionLimit(s.GetValue()) == n {
-			// The setting already means this limit, so keep its text. For example, "0" means a
-			// limit of 1.
+			// The setting already parses to n, so keep the user's text. The text can differ from n:
+			// "0" parses to 1, because an n of 0 means unlimited.
 			continue
 		}
 		value := "-1" // Kafka's value for no limit
@@ -134,10 +137,12 @@ func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.V
 	}
 }
 
-// addIgnoredRetentionSettings handles a topic whose cleanup policy lacks delete, and therefore
-// ignores the fields RetentionMs and RetentionBytes. It copies each such limit into the matching
-// Kafka setting, if that is unset. The gRPC API reports an ignored limit only as a setting, so a
-// backup of the topic would otherwise lose the limit.
+// addIgnoredRetentionSettings copies the fields RetentionMs and RetentionBytes into the matching
+// Kafka settings, if the topic's cleanup policy does not include "delete". It does not overwrite an
+// existing setting.
+//
+// Such a topic ignores its retention limits, and the gRPC API then reports them only through the
+// Kafka settings. Without the copy, a backup of the topic would lose the limits.
 func addIgnoredRetentionSettings(c *metav1.TopicConfig, entryVersion raftcore.Version) {
 	if !entryVersion.Has(raftcore.FeatureCompaction) || CleanupPolicyOf(c).Delete {
 		return
@@ -151,7 +156,7 @@ func addIgnoredRetentionSettings(c *metav1.TopicConfig, entryVersion raftcore.Ve
 	mark(RetentionBytes, c.GetRetentionBytes())
 }
 
-// checkSettingsSupported rejects topic settings unless entryVersion has
+// checkSettingsSupported rejects topic settings if the cluster version (entryVersion) lacks
 // FeatureTopicSettings, because older builds would ignore them.
 func checkSettingsSupported(settings []*metav1.TopicSetting, entryVersion raftcore.Version) error {
 	if len(settings) > 0 && !entryVersion.Has(raftcore.FeatureTopicSettings) {

@@ -15,8 +15,8 @@ type Allocators struct {
 	Group    raftcore.GroupID
 	Producer int64
 	Node     raftcore.NodeID
-	// Target is a lower bound for the ID of any new replica move. It is 0 unless there has been a
-	// disaster recovery.
+	// Target is a lower bound for the Target.ID of any new replica move. It is 0 until a disaster
+	// recovery raises it, to avoid reusing the IDs of lost moves.
 	Target uint64
 }
 

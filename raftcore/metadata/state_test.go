@@ -118,11 +118,12 @@ func checkStateLookups(t testingT, s *State) {
 	}
 }
 
-// checkGroupPlacement checks the invariants of a Raft group's placement:
+// checkGroupPlacement checks the invariants of a Raft group's replica placement:
 //
-//   - Each node has at most one replica, and none is scheduled for removal.
-//   - State.Vouches accepts each replica, unless its node was removed.
-//   - State.Births lists exactly the replicas that a move has added and still needs.
+//   - Each node has at most one of the replicas, and none of them is scheduled for removal.
+//   - The metadata confirms each replica's node (State.Vouches), unless the node was removed.
+//   - The replicas that nodes must create (State.Births) are exactly those that a move has added
+//     and still needs.
 func checkGroupPlacement(t testingT, s *State, g Group) {
 	nodes, ids := map[raftcore.NodeID]bool{}, map[raftcore.ReplicaID]bool{}
 	for _, m := range g.Placed() {

@@ -55,9 +55,9 @@ func withoutNode(s *State, n *metav1.RemovedNode) *State {
 	return &next
 }
 
-// withoutOldestRemovedNode returns a state without the first element of removedNodes, and with next
-// in place of the second. next must have its Lower flag set, which makes lower node IDs count as
-// removed too.
+// withoutOldestRemovedNode returns a state without the removed node that has the lowest ID. next
+// replaces the record that becomes the first. Its Lower flag must be set, so that the dropped node
+// ID still counts as removed.
 func withoutOldestRemovedNode(s *State, next *metav1.RemovedNode) *State {
 	after := *s
 	after.removedNodes = slices.Clone(s.removedNodes[1:])
@@ -183,7 +183,7 @@ func withAutoCreateBlocks(s *State, a AutoCreateBlocks) *State {
 }
 
 // withPartition returns a state in which p replaces the partition with the same Raft group ID. It
-// also adds that ID to movedRaftGroups.
+// also records in movedRaftGroups that the partition has had a replica move.
 func withPartition(s *State, p *metav1.Partition) *State {
 	t, n, _ := s.Partition(raftcore.GroupID(p.GetGroupId()))
 	changed := shallowCopyTopic(t)

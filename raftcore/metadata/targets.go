@@ -18,14 +18,16 @@ type placementCommandHandler struct {
 
 // startReplicaMove starts a replica move by recording a Raft group's desired replica set. On
 // success, the outcome's Value is the *Target. If the Raft group already has that replica set or is
-// moving to it, the result is Duplicate. Retries and commands from a second controller are
-// therefore harmless.
+// moving to it, the outcome is raftcore.Duplicate. Retries and commands from a second controller
+// are therefore harmless.
 //
-// c.Ordered marks an operator's move. The order of its nodes matters too, because the first is the
-// preferred leader. A move that only reorders the nodes is accepted even during another move.
+// c.Ordered is true if an operator requested the move. Such a move has extra effects:
 //
-// An operator's move supersedes an automatic move. It also pins the partition, so that automatic
-// rebalancing skips it. Any other move unpins the partition.
+//   - The order of its nodes matters, because the first is the preferred leader. A move that only
+//     reorders the nodes is accepted even during another move.
+//   - It replaces an automatic move that is in progress.
+//   - It pins the partition, so that automatic rebalancing skips it. Any other move unpins the
+//     partition.
 func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if raftcore.GroupID(c.GetGroupId()) == raftcore.MetadataGroup {
 		return m.setMetadataVoters(c.GetVoters(), b)
@@ -82,8 +84,8 @@ func (m *placementCommandHandler) setMetadataVoters(nodes []uint64, b *store.Bat
 			known, err := m.nodeHandler.lookupUnremovedNode(n)
 			switch stays := m.nodeHandler.isMetadataVoter(n); {
 			case err != nil && !stays:
-				// Only a new voter must be a known node. An existing voter may not have registered
-				// yet.
+				// Reject a new voter that is not a registered node. An existing voter is exempt,
+				// because it may not have registered yet.
 				return refusedOutcome(err)
 			case !stays && known.GetState() == metav1.NodeState_NODE_STATE_DRAINING:
 				return refusedOutcome(fmt.Errorf("%w: node %d", ErrNodeDraining, n))
@@ -167,9 +169,9 @@ func withTargetNodes(p *metav1.Partition, nodes []uint64) *metav1.Partition {
 	return withTargetReplicas(p, voters)
 }
 
-// withTargetReplicas returns a copy of partition p with a new replica move to the given voters. A
-// voter with replica ID 0 gets a new ID. An earlier, unfinished move may have added replicas that
-// the new move does not need. The copy lists those replicas in Leaving.
+// withTargetReplicas returns a copy of partition p that is moving to the given voters. A voter with
+// replica ID 0 gets a new ID. If an earlier, unfinished move has added replicas that the new move
+// does not need, the copy lists them in its Leaving field.
 func withTargetReplicas(p *metav1.Partition, voters []*metav1.Replica) *metav1.Partition {
 	next := &metav1.Partition{
 		GroupId: p.GetGroupId(), Replicas: p.GetReplicas(), Members: p.GetMembers(),
@@ -246,8 +248,8 @@ func (m *placementCommandHandler) scheduleReplicaRemovals(p *metav1.Partition, k
 	m.state = withReplicaRemovals(m.state, removals)
 }
 
-// confirmReplicaDeleted records that a node has deleted a replica. If no such removal is pending,
-// the command is a Duplicate.
+// confirmReplicaDeleted records that a node has deleted a replica. If the replica was not scheduled
+// for removal, nothing changes and the outcome is raftcore.Duplicate.
 func (m *placementCommandHandler) confirmReplicaDeleted(c *metav1.ReplicaGone, b *store.Batch) raftcore.Outcome {
 	o := replicaRemovalOnNode{raftcore.NodeID(c.GetNodeId()), Removal{raftcore.GroupID(c.GetGroupId()), raftcore.ReplicaID(c.GetReplicaId())}}
 	if !m.state.Removes(o.node, o.Removal) {

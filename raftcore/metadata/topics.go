@@ -44,7 +44,8 @@ func (m *topicCommandHandler) validateCreateTopic(c *metav1.CreateTopic, entryVe
 	if _, ok := m.state.TopicByName(c.GetName()); ok {
 		return fmt.Errorf("%w: %s", ErrTopicExists, c.GetName())
 	}
-	// This check needs no version condition: before Version8, no name can be blocked.
+	// Older builds do not make this check, but they cannot diverge: names can be blocked only from
+	// cluster version 8 on.
 	if c.GetAutoCreate() && m.state.autoCreateBlocks.Blocks(c.GetName()) {
 		return invalidFieldErrorf("auto_create", "auto-creation of topic %s is blocked; for the cause, run mrctl topic list --blocked", c.GetName())
 	}
@@ -105,8 +106,8 @@ func hasReplicationFactor(t *metav1.Topic, replicas uint32) bool {
 	return t.GetReplicas() == replicas && !slices.ContainsFunc(t.GetPartitions(), func(p *metav1.Partition) bool { return len(desiredReplicas(p)) != int(replicas) })
 }
 
-// addPartitions raises a topic's partition count. If the topic already has the requested count, the
-// result is Duplicate.
+// addPartitions raises a topic's partition count. If the topic already has the requested count,
+// nothing changes and the outcome is raftcore.Duplicate.
 func (m *topicCommandHandler) addPartitions(c *metav1.AddPartitions, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if !ok {
@@ -147,9 +148,9 @@ func (m *topicCommandHandler) validateAddPartitions(t *metav1.Topic, partitions 
 	return nil
 }
 
-// deleteTopic deletes a topic and frees its name. Unless the topic is retained for undelete, all
-// its replicas are scheduled for removal. The topic's CreateTopic request ID is discarded too, so a
-// retry of that request creates a new topic.
+// deleteTopic deletes a topic and frees its name. If the topic is not retained for undelete, all
+// its replicas are scheduled for removal. The ID of the request that created the topic is freed
+// too, so a retry of that CreateTopic request creates a new topic.
 func (m *topicCommandHandler) deleteTopic(c *metav1.DeleteTopic, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	id := c.GetTopicId()
 	t, ok := m.state.Topic(id)

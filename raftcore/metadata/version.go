@@ -46,9 +46,9 @@ func NewRaiseVersionCommand(v raftcore.Version, cluster string) *metav1.Command 
 		Version: uint32(v), FirstTopicId: 1 + xxhash.Sum64String(cluster)%InitialTopicIDMax}}}
 }
 
-// raiseClusterVersion raises the cluster version. It does not check which versions the nodes
-// support, because the proposer has done that. A node that does not support the version cannot
-// decode this entry, so it never applies it.
+// raiseClusterVersion raises the cluster version. It does not check that all nodes support the new
+// version, because the node that proposed the command has done so. An older build cannot apply the
+// command by mistake, because it cannot decode the command's Raft entry.
 func (m *StateMachine) raiseClusterVersion(c *metav1.RaiseVersion, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	v := raftcore.Version(c.GetVersion())
 	switch {
@@ -97,10 +97,11 @@ func (m *StateMachine) loadClusterVersion(v store.View) error {
 	return nil
 }
 
-// isNextTopicIDValid reports whether the next topic ID is plausible. Every topic has at least one
-// Raft group, so the cluster cannot have used more topic IDs than Raft group IDs. That check
-// applies only before cluster version 3. From then on, topic IDs start at a cluster-specific
-// number, so any value is accepted.
+// isNextTopicIDValid reports whether the next topic ID in a is plausible.
+//
+// Before cluster version 3, topic IDs start at 1. Every topic has at least one Raft group, so the
+// cluster cannot have used more topic IDs than Raft group IDs. From version 3 on, topic IDs start
+// at a cluster-specific number, so any value is accepted.
 func (t *machineState) isNextTopicIDValid(a Allocators) bool {
 	return t.state.clusterVersion.Has(raftcore.FeatureVersionedState) || a.Topic-initialIDAllocators.Topic <= uint64(a.Group-initialIDAllocators.Group)
 }
