@@ -19,13 +19,14 @@ const abortedTransactionFormat = 1
 type abortedTransaction struct {
 	producerID int64
 	first, end raftcore.Offset
-	// lastStableAfterAbort is the last stable offset just after this transaction was aborted. Every
-	// transaction that is aborted later starts at or after lastStableAfterAbort.
+	// lastStableAfterAbort is the partition's last stable offset just after this transaction was
+	// aborted. It lets an index scan stop early: every later entry of the index starts at or after
+	// this offset.
 	lastStableAfterAbort raftcore.Offset
 }
 
-// abortedIndexKey returns the smallest key of the aborted transactions that have the given end
-// offset.
+// abortedIndexKey returns the database key at which to start scanning for the aborted transactions
+// that end at or after the given offset.
 func abortedIndexKey(prefix []byte, end raftcore.Offset) []byte {
 	return appendKey(nil, prefix, abortedTransactionKeySpace, uint64(end))
 }
@@ -53,9 +54,12 @@ type abortedBatchFilter struct {
 	view       store.View
 	keyPrefix  []byte
 	abortedEnd raftcore.Offset // no aborted transaction extends beyond this offset
-	// loadedEnd and completeBefore describe how much of the index is loaded. Every aborted
-	// transaction that ends before loadedEnd, or starts before completeBefore, is either loaded or
-	// lies entirely before the read.
+	// loadedEnd and completeBefore track which aborted transactions have been loaded:
+	//
+	//   - all that end before loadedEnd;
+	//   - all that start before completeBefore.
+	//
+	// Transactions that lie entirely before the read's offset are not needed, and may be missing.
 	loadedEnd, completeBefore raftcore.Offset
 	byProducerID              map[int64][]abortedTransaction // in offset order
 }
@@ -76,8 +80,8 @@ func (f *abortedBatchFilter) isAborted(producerID int64, offset raftcore.Offset)
 	return i < len(all) && all[i].first <= offset, nil
 }
 
-// transactionsPerScanMin is the minimum number of aborted transactions that one scan of their index
-// loads, if that many remain.
+// transactionsPerScanMin is how many entries one scan loads at least from the index of aborted
+// transactions, unless it reaches the end of the index.
 const transactionsPerScanMin = 32
 
 // loadThrough loads every aborted transaction whose offset range contains offset. It may load later
@@ -93,8 +97,8 @@ func (f *abortedBatchFilter) loadThrough(offset raftcore.Offset) error {
 		if t, undecodable = decodeAbortedTransaction(f.keyPrefix, key, value); undecodable != nil {
 			return false
 		}
-		// Never stop between two transactions that have the same end offset. The index orders them
-		// by producer ID, not by when they were aborted.
+		// Never stop between two transactions that have the same end offset, because the next scan
+		// resumes after that offset and would miss the second one.
 		if stopped = count >= transactionsPerScanMin && stable > offset && t.end >= f.loadedEnd; !stopped {
 			f.byProducerID[t.producerID] = append(f.byProducerID[t.producerID], t)
 			count, stable, f.loadedEnd = count+1, max(stable, t.lastStableAfterAbort), t.end+1

@@ -8,8 +8,8 @@ import (
 )
 
 // OffsetAtAppendTime returns the offset of the first record that was appended at or after
-// timestampMillis, by the leaders' clocks. It returns the high watermark if there is none. If
-// unused offsets precede that record, as after compaction, the result may be one of them.
+// timestampMillis, by the Raft leader's clock. It returns the high watermark if there is none. If
+// that record follows a gap in the offsets, as after compaction, the result may lie in the gap.
 func OffsetAtAppendTime(v store.View, prefix []byte, src RaftEntrySource, timestampMillis int64) (raftcore.Offset, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil {
@@ -46,8 +46,7 @@ func (b *partitionState) endOfBatchesBefore(v store.View, prefix []byte, src Raf
 
 // HasTransactions reports whether the partition may hold transaction markers or aborted records. It
 // reads no records, and only checks whether any transaction state is stored. That is enough,
-// because the state of an ended transaction is deleted only when that of a later transaction is
-// stored.
+// because a partition that has ever had a transaction always keeps the state of at least one.
 func HasTransactions(v store.View, prefix []byte) (found bool, err error) {
 	err = v.Scan(append(slices.Clone(prefix), transactionKeySpace), append(slices.Clone(prefix), transactionKeySpace+1), false, func(_, _ []byte) bool {
 		found = true
@@ -56,8 +55,8 @@ func HasTransactions(v store.View, prefix []byte) (found bool, err error) {
 	return found, err
 }
 
-// AppendTimeAtOffset returns the append time of the first record at or after the given offset, by
-// the leaders' clocks. It returns false if there is no such record.
+// AppendTimeAtOffset returns when the first record at or after the given offset was appended, by
+// the Raft leader's clock. It returns false if there is no such record.
 func AppendTimeAtOffset(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset) (millis int64, ok bool, err error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil {

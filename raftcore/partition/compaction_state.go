@@ -14,15 +14,19 @@ import (
 // CompactionState is the replicated progress of log compaction. It is zero in a partition that was
 // never compacted. No offset in it ever decreases.
 type CompactionState struct {
-	Revision uint64 // number of compaction steps (Replacement commands) applied
-	// Earlier offsets are read from packs (Raft entries of compacted records).
+	// Revision counts the compaction steps that have been applied. Each step is one Replacement
+	// command.
+	Revision uint64
+	// PackedEnd is the offset up to which compaction has rewritten the log. The surviving records
+	// before it are stored in Raft entries called packs.
 	PackedEnd raftcore.Offset
-	PackBytes int64 // total size of the compacted batches, which are stored in packs
+	PackBytes int64 // PackBytes is the total size of the batches that compaction has rewritten.
 	// CleanEnd is the offset up to which compaction is complete: no key occurs twice before it.
 	CleanEnd raftcore.Offset
-	// Horizon is an upper bound on the offsets of the records that caused compaction to remove
-	// older ones. A reader that stops before Horizon may miss a key: the key's old value is gone,
-	// and its new value lies beyond the point where the reader stopped.
+	// Horizon is the offset that a reader must reach to be sure that it has seen every key.
+	// Compaction removes a record only in favor of a newer record below Horizon. A reader that
+	// stops earlier may miss a key: the old value is gone, and the reader has not reached the new
+	// value.
 	Horizon raftcore.Offset
 	// PurgedEnd is the offset after the last tombstone that has expired and was removed. A reader
 	// that resumes before PurgedEnd may have missed a deletion.
@@ -52,55 +56,57 @@ type Summary struct {
 	LastStable raftcore.Offset
 }
 
-// DirtyStart returns the first offset that compaction has not processed yet. Records from there on
-// have not yet caused the removal of older records with the same key.
+// DirtyStart returns the first offset that compaction has not processed yet. A record at or after
+// that offset may still have older records with the same key in the log.
 func (s *Summary) DirtyStart() raftcore.Offset { return max(s.LogStart, s.CleanEnd) }
 
-// RowsStart returns the first offset that is read through the offset index. Earlier offsets are
-// deleted, or are read from packs (Raft entries of compacted records).
+// RowsStart returns the first offset that the rows of the offset index cover. Earlier records have
+// been deleted, or have been compacted and are looked up in a separate index.
 func (s *Summary) RowsStart() raftcore.Offset { return max(s.LogStart, s.PackedEnd) }
 
 func (b *partitionState) summary() Summary {
 	return Summary{b.compaction, b.logStart, b.highWatermark, b.uncompactedBytes(), b.lastStableOffset()}
 }
 
-// Summary returns the partition's current Summary.
+// Summary returns the partition's current offsets and compaction progress.
 func (m *StateMachine) Summary() Summary { return m.state.summary() }
 
-// HasTombstonesToExpire reports whether the compacted part of the log (before CleanEnd) may still
-// hold tombstones.
+// HasTombstonesToExpire reports whether the compacted part of the log may still hold tombstones.
 func (m *StateMachine) HasTombstonesToExpire() bool { return len(m.compactionHistory) > 0 }
 
-// LoadSummary returns the Summary stored in v.
+// LoadSummary reads a partition's offsets and compaction progress from the database view v.
 func LoadSummary(v store.View, prefix []byte) (Summary, error) {
 	b, err := loadPartitionState(v, prefix)
 	return b.summary(), err
 }
 
-// CompactionPassRecord records that a compaction pass finished the log up to the offset CleanEnd,
-// and when.
+// CompactionPassRecord records a completed compaction run: the offset up to which it processed the
+// log, and when it finished.
 type CompactionPassRecord struct {
-	CleanEnd          raftcore.Offset
-	CompletedAtMillis int64 // when the pass completed, by the leaders' timestamps in the log
+	CleanEnd raftcore.Offset
+	// CompletedAtMillis is when compaction reached CleanEnd, by the Raft leader's clock.
+	CompletedAtMillis int64
 }
 
-// CompactionHistory lists completed compaction passes, oldest first. It determines when tombstones
-// expire. A tombstone's retention starts when the first pass that covers its offset completes,
-// because only then are all older values of its key gone. A pass is omitted if no tombstone lies
-// before its CleanEnd.
+// CompactionHistory lists completed compaction runs (passes), oldest first. It determines when
+// tombstones expire.
+//
+// A tombstone's retention period starts when the first pass that covers its offset completes. Only
+// then are all older values of its key gone. A pass is not listed if the log that it covered has no
+// tombstones.
 type CompactionHistory []CompactionPassRecord
 
 const (
 	compactionHistoryFormat = 1
 	// compactionHistoryLenMax limits the length of a CompactionHistory, and must be the same on all
-	// replicas. If this many compaction passes are spread over delete.retention.ms, a tombstone is
-	// kept about 1/16 of that time longer than necessary.
+	// replicas. Dropping entries from a full history makes tombstones expire late. With 32 entries
+	// spread over delete.retention.ms, the delay is about 1/16 of that period.
 	compactionHistoryLenMax = 32
 )
 
-// withPass returns h with compaction pass p appended. If the list is then too long, it drops one
-// pass: the one with the shortest time between its predecessor and its successor. The tombstones of
-// the dropped pass expire with its successor instead, so they never expire early.
+// withPass returns h with the completed compaction run p appended. If the list is then too long, it
+// drops the run whose two neighbors are closest in time. That only delays the expiry of some
+// tombstones: their retention period then starts with the next run in the list.
 func (h CompactionHistory) withPass(p CompactionPassRecord) CompactionHistory {
 	if h = append(h, p); len(h) <= compactionHistoryLenMax {
 		return h
@@ -114,8 +120,9 @@ func (h CompactionHistory) withPass(p CompactionPassRecord) CompactionHistory {
 	return slices.Delete(h, drop, drop+1)
 }
 
-// recordCompletedPass records that a compaction pass has finished the log up to cleanEnd. It
-// advances CleanEnd and updates the pass history, which determines when tombstones expire.
+// recordCompletedPass records that a compaction run has processed the log up to the offset
+// cleanEnd. It advances CompactionState.CleanEnd. It also updates the history of compaction runs,
+// which determines when tombstones expire.
 func (m *StateMachine) recordCompletedPass(cleanEnd raftcore.Offset, writes *store.Batch) {
 	firstTombstone := m.packs.firstTombstone()
 	h := slices.DeleteFunc(m.compactionHistory, func(p CompactionPassRecord) bool { return p.CleanEnd <= firstTombstone })

@@ -7,16 +7,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// LeaderEpochEndOffset returns the end offset of a leader epoch, which is a Raft term. end is the
-// first offset written in a later term, or the high watermark if there is none. last is the term of
-// the record just before that offset, or 0 if there is no such record.
+// LeaderEpochEndOffset returns the end offset of a leader epoch. Leader epochs are Raft terms.
 //
-// Terms never decrease, so this is a binary search. It probes the last entry first, because most
-// callers ask about a recent term.
+//   - end is the first offset written in a later term, or the high watermark if there is none.
+//   - last is the term of the record just before end, or 0 if there is no such record.
 //
-// If the end offset lies in the compacted part of the log, compaction may have removed all records
-// of the requested term. The function then returns the requested term as last. Otherwise a consumer
-// that has read the removed records would suspect a log truncation.
+// If end lies in the compacted part of the log, last is always the requested term, even if
+// compaction has removed all records of that term. A lower value would make a consumer that has
+// read those records suspect a log truncation.
+//
+// The function does a binary search. It probes the newest Raft entry first, because most callers
+// ask about a recent term.
 func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term uint64) (last uint64, end raftcore.Offset, err error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
@@ -32,8 +33,8 @@ func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term
 		}
 		return r, at.Term, err
 	}
-	// Binary search invariant: records before offset lo have a term <= term, and records from hi on
-	// have a later term.
+	// Binary search invariant: the records before offset lo are from the requested term or an
+	// earlier one. The records from offset hi on are from a later term.
 	lo, hi := b.firstIndexedOffset(), b.highWatermark
 	for probe := hi - 1; lo < hi; probe = lo + (hi-lo)/2 {
 		r, t, err := termAt(probe)

@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// expiryMagic is the prefix of an encoded ProducerExpiry command. A client's batch cannot imitate
-// the command, because the command is shorter than a batch header.
+// expiryMagic is the prefix of an encoded ProducerExpiry command. A client cannot forge the command
+// as a record batch, because every batch is longer than the command.
 const (
 	expiryMagic    = "mrforget\x01" // the last byte is the version
 	expiryBytesMax = len(expiryMagic) + 2*binary.MaxVarintLen64
@@ -18,8 +18,8 @@ const (
 // These constants limit the work that producer expiry does in one call.
 const (
 	sessionsExpiredPerCommandMax = 1 << 16 // producer sessions that one ProducerExpiry may expire
-	// sessionsSweptPerApplyMax is how many producer sessions Apply visits per entry to free the
-	// memory of trimmed deduplication windows (a session's batches before its last one).
+	// sessionsSweptPerApplyMax is how many producer sessions Apply visits per Raft entry, to free
+	// the memory of old batches that the sessions no longer use for deduplication.
 	sessionsSweptPerApplyMax = 128
 )
 
@@ -27,9 +27,9 @@ const (
 // used first. Only the leader creates it; clients cannot.
 type ProducerExpiry struct {
 	ExpireSessionsBefore raftcore.Offset // sessions whose last batch is before this offset expire
-	// TrimDedupWindowsBefore saves memory. A producer session remembers its recent batches in order
-	// to detect retries. If its last batch is before this offset, it keeps only that batch.
-	// TrimDedupWindowsBefore is at least ExpireSessionsBefore.
+	// TrimDedupWindowsBefore frees the memory of idle producers. A producer session normally keeps
+	// several recent batches to detect retries. A session whose last batch is before this offset
+	// keeps only that batch. The offset is at least ExpireSessionsBefore.
 	TrimDedupWindowsBefore raftcore.Offset
 }
 
@@ -57,15 +57,20 @@ func (m *StateMachine) IdleMillis() int64 { return m.limits.IdleMillis }
 // BuildProducerExpiry returns the ProducerExpiry command that the leader should propose, or false
 // if none is needed.
 //
-// A producer session never expires if it has a batch at or after the offset idleBefore. The caller
-// must pass the high watermark as it was at least Limits.IdleMillis ago. The command expires
-// slightly more sessions than necessary, so that the next command is not due immediately.
+// idleBefore protects active producers: a session with a batch at or after that offset does not
+// expire. The caller must pass the high watermark as it was at least Limits.IdleMillis ago.
+//
+// The command expires slightly more sessions than necessary, so that the next command is not due
+// immediately.
 func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (ProducerExpiry, bool) {
 	f := ProducerExpiry{ExpireSessionsBefore: m.state.sessionExpiryCutoff, TrimDedupWindowsBefore: m.state.dedupWindowTrimCutoff}
 	oldest := m.producerSessions.leastRecentlyUsed()
 	if !m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry) || oldest == nil || oldest.lastBatch.offset < m.state.sessionExpiryCutoff {
-		// The cluster version does not support ProducerExpiry, or there are no sessions, or
-		// sessions that have already expired are still being deleted.
+		// No command is needed in these cases:
+		//
+		//   - The cluster version does not support ProducerExpiry.
+		//   - There are no producer sessions.
+		//   - The sessions that an earlier command expired are still being deleted.
 		return f, false
 	}
 	if m.producerSessions.len() > m.limits.Sessions || m.sessionAgeMillis(oldest) > sessionIdleMillisMax+sessionIdleMillisMax/limitOvershootDivisor {
@@ -77,10 +82,11 @@ func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (Producer
 	return f, f != ProducerExpiry{m.state.sessionExpiryCutoff, m.state.dedupWindowTrimCutoff}
 }
 
-// sessionExpiryCutoffOffset computes ProducerExpiry.ExpireSessionsBefore, the offset before which
-// producer sessions expire. It picks the offset so that sessions which are too old expire. If there
-// are too many sessions, the least recently used expire as well. A session never expires if its
-// last batch is at or after idleBefore.
+// sessionExpiryCutoffOffset chooses which producer sessions to expire, and returns the choice as an
+// offset: sessions whose last batch is before it expire.
+//
+// It chooses the sessions that are too old. If there are too many sessions, it also chooses the
+// least recently used ones. It never chooses a session whose last batch is at or after idleBefore.
 func (m *StateMachine) sessionExpiryCutoffOffset(idleBefore raftcore.Offset) raftcore.Offset {
 	before, s := m.state.sessionExpiryCutoff, m.producerSessions.leastRecentlyUsed()
 	excess := m.producerSessions.len() - m.limits.Sessions + m.limits.Sessions/limitOvershootDivisor
@@ -90,15 +96,16 @@ func (m *StateMachine) sessionExpiryCutoffOffset(idleBefore raftcore.Offset) raf
 	return before
 }
 
-// sessionAgeMillis returns the time since the producer's last batch, measured by the leaders'
-// timestamps in the log.
+// sessionAgeMillis returns the time since the producer's last batch. It uses the timestamps of the
+// Raft entries, not the local clock.
 func (m *StateMachine) sessionAgeMillis(s *producerSession) int64 {
 	return m.state.logAppendTimeMillis - s.lastUsedMillis
 }
 
-// applyProducerExpiry applies a ProducerExpiry. An invalid command changes nothing. A late command
-// from a deposed leader is harmless, because the expiry offsets never move back. entryStart is the
-// high watermark before the Raft entry that holds the command.
+// applyProducerExpiry applies a ProducerExpiry command. entryStart is the high watermark before the
+// command's Raft entry. A command with an offset beyond entryStart is invalid, and changes nothing.
+// A late command from a deposed leader is harmless, because the stored expiry offsets never
+// decrease.
 func (m *StateMachine) applyProducerExpiry(f ProducerExpiry, entryStart raftcore.Offset) raftcore.Outcome {
 	b := &m.state
 	switch {
@@ -115,9 +122,10 @@ func (m *StateMachine) applyProducerExpiry(f ProducerExpiry, entryStart raftcore
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: b.sessionExpiryCutoff}
 }
 
-// dropExpiredSessions deletes a limited number of expired producer sessions. The limit exceeds the
-// number of payloads in the entry being applied, so sessions are deleted faster than new ones are
-// created. A producer that writes again before its session is deleted keeps the session.
+// dropExpiredSessions deletes some of the expired producer sessions. payloads is the number of
+// payloads in the Raft entry being applied. Each payload creates at most one session, and one call
+// may delete more sessions than that, so deletion keeps up. A producer that writes again before its
+// expired session is deleted keeps the session.
 func (m *StateMachine) dropExpiredSessions(payloads int, b *store.Batch) {
 	for n := 0; n < sessionsExpiredPerApplyMax+payloads; n++ {
 		s := m.producerSessions.leastRecentlyUsed()
@@ -130,10 +138,11 @@ func (m *StateMachine) dropExpiredSessions(payloads int, b *store.Batch) {
 }
 
 // MarkAsRetry returns a copy of an encoded batch, marked as a retry. earliestOffset is the lowest
-// offset at which an earlier attempt could have been stored. It is written, bitwise inverted, to
-// the batch's base offset field. That field is otherwise unused until the batch is read.
+// offset at which an earlier attempt could have been stored. The mark is ^earliestOffset in the
+// batch's base offset field, which is otherwise unused until the batch is read.
 //
-// A batch from MarkToKeepOffsets is returned unchanged, because it cannot be stored twice.
+// A batch that sets its own offsets (see MarkToKeepOffsets) is returned unchanged. It needs no
+// mark, because its offsets cannot be written twice.
 func MarkAsRetry(payload []byte, earliestOffset raftcore.Offset) []byte {
 	if info, err := recordbatch.ParseStoredHeader(payload); err == nil && info.LeaderEpoch == keepOffsetsMark {
 		return payload
@@ -150,8 +159,9 @@ func (m *StateMachine) checkNewProducer(info *recordbatch.Info) raftcore.Outcome
 	switch {
 	case !m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry):
 	case info.BaseOffset < 0 && raftcore.Offset(^info.BaseOffset) < m.state.sessionExpiryCutoff:
-		// The batch is a retry. Its first attempt may have been stored under a producer session
-		// that has since expired, so accepting it could create a duplicate.
+		// The batch is marked as a retry (see MarkAsRetry). Its first attempt may have been stored,
+		// and the producer's session may have expired since. Accepting the batch could then create
+		// a duplicate.
 		o.Verdict = raftcore.UnknownProducer
 	case m.producerSessions.len() >= m.limits.SessionsMost:
 		o.Verdict, o.Value = raftcore.Refused, ErrTooManyProducers

@@ -15,8 +15,8 @@ import (
 // smallProducerSessionLimits are low enough for tests to reach.
 var smallProducerSessionLimits = Limits{Sessions: 4, SessionsMost: 8, Windows: 2}
 
-// applyProducerExpiryIfDue applies the producer expiry command that the leader would propose, and
-// reports whether one was due.
+// applyProducerExpiryIfDue applies a ProducerExpiry command if the leader would propose one now,
+// and reports whether it did.
 func (w *fixture) applyProducerExpiryIfDue(idleBefore raftcore.Offset) bool {
 	w.t.Helper()
 	f, ok := w.machine.BuildProducerExpiry(idleBefore)
@@ -29,8 +29,8 @@ func (w *fixture) applyProducerExpiryIfDue(idleBefore raftcore.Offset) bool {
 	return true
 }
 
-// maybeAddProducerExpiry sometimes upgrades the fixture to Version3. It then appends a
-// ProducerExpiry command to payloads, if the leader would propose one.
+// maybeAddProducerExpiry appends a ProducerExpiry command to payloads if the leader would propose
+// one. Before that, it randomly upgrades the fixture to Version3, which the command requires.
 func maybeAddProducerExpiry(t *rapid.T, w *fixture, payloads [][]byte) [][]byte {
 	if rapid.IntRange(0, 4).Draw(t, "upgrade") == 0 {
 		w.clusterVersion = raftcore.Version3
@@ -101,7 +101,8 @@ func TestExpiryByAgeRequiresIdleProducer(t *testing.T) {
 	if w.applyProducerExpiryIfDue(3) {
 		t.Fatal("an order for each one that expires would be many")
 	}
-	// The leader's clock jumps ahead.
+	// Advance the log's clock far enough for the two producer sessions to expire by age. Age alone
+	// must not expire them, because the leader's clock may have jumped.
 	w.applyRaftEntry(1001+sessionIdleMillisMax+sessionIdleMillisMax/limitOvershootDivisor, nonIdempotentBatch(1))
 	if w.applyProducerExpiryIfDue(0) {
 		t.Fatal("a producer that may still send its batch again is forgotten")
@@ -124,8 +125,8 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(1, f.AppendTo(nil), producerBatch(0, 0, 1), producerBatch(0, 1, 2), producerBatch(0, 3, 1), producerBatch(0, 4, 1), producerBatch(0, 3, 1), producerBatch(0, 1, 2), producerBatch(2, 1, 2)),
 		"accepted 0", "duplicate -1", "duplicate -1", "duplicate 3", "accepted 12", "duplicate 3", "duplicate -1", "duplicate 9")
 	w.applyRaftEntry(1)
-	// Two sessions still remember earlier batches: producer 0, which has written again, and
-	// producer 2, which was not trimmed.
+	// Only two producer sessions still keep more than their last batch. Producer 0 was trimmed but
+	// has written again. Producer 2 was too recent to be trimmed.
 	if n := w.machine.producerSessions.dedupWindowSlab.allocatedCount(); n != 2 {
 		t.Fatalf("%d windows are kept", n)
 	}
@@ -193,7 +194,8 @@ func TestUpgradeToVersion3KeepsSessions(t *testing.T) {
 	w := newFixture(t)
 	w.applyRaftEntry(1, producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(2, 0, 1))
 	order := ProducerExpiry{2, 2}.AppendTo(nil)
-	// Before cluster version 3 the command is invalid, as it is on older builds.
+	// Before cluster version 3, a ProducerExpiry command must be rejected as invalid, because older
+	// builds reject it.
 	expectOutcomes(t, w.applyRaftEntry(1, order), "invalid -1")
 	w.clusterVersion = raftcore.Version3
 	expectOutcomes(t, w.applyRaftEntry(1+2*sessionIdleMillisMax, producerBatch(1, 0, 1), producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "duplicate 0", "accepted 3", "accepted 4")
@@ -214,7 +216,7 @@ func TestUpgradeRejectsRetryOfExpiredProducer(t *testing.T) {
 	}
 }
 
-// retryingProducer is a producer that keeps retrying its first batch.
+// retryingProducer is the test's record of a producer that keeps resending its first batch.
 type retryingProducer struct {
 	firstAttemptOffset raftcore.Offset // high watermark at the first attempt
 	timesAccepted      int
@@ -236,7 +238,9 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 				} else {
 					payload = MarkAsRetry(payload, rapid.Custom(func(t *rapid.T) raftcore.Offset {
 						return raftcore.Offset(rapid.Int64Range(0, int64(s.firstAttemptOffset)).Draw(t, "offset"))
-					}).Draw(t, "since")) // a leader may underestimate the first attempt's offset, but never overestimates it
+						// A real leader may mark a retry with a lower offset than that of the first
+						// attempt, but never a higher one.
+					}).Draw(t, "since"))
 				}
 				payloads, ids = append(payloads, payload), append(ids, id)
 			}

@@ -78,9 +78,9 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 	}
 }
 
-// A partition that starts at offset 1000 must not assume that producer sessions have expired below
-// that offset. It therefore accepts a retry of a producer's first batch, even if the first attempt
-// was made when the high watermark appeared to be 0.
+// A partition rejects a retried batch if the producer's session may have expired since the first
+// attempt. A partition that starts at offset 1000 has expired nothing below that offset. It must
+// therefore accept a retry that is marked as first attempted at offset 0.
 func TestRetryAcceptedWithNonzeroFirstOffset(t *testing.T) {
 	w := newFixtureAtOffset(t, 1000)
 	if got := formatOutcomes(w.applyRaftEntry(5, MarkAsRetry(producerBatch(7, 0, 1), 0))); !slices.Equal(got, []string{"accepted 1000"}) {

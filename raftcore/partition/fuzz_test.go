@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// encodeProducerSession encodes a producer session. window lists the producer's recent batches,
-// oldest first.
+// encodeProducerSession encodes a producer's deduplication state in its stored format. window lists
+// the producer's recent batches, oldest first.
 func encodeProducerSession(epoch int16, written uint64, timeMillis int64, window ...batchMeta) []byte {
 	last := len(window) - 1
 	return appendProducerSession(nil, &producerSession{epoch: epoch, recordsWritten: written, lastUsedMillis: timeMillis, lastBatch: window[last]}, window[:last])
@@ -140,9 +140,9 @@ func FuzzOpen(f *testing.F) {
 			}
 			w.machine = m
 			checkReads(t, w)
-			// Skip a fuzzed state that claims to have deleted Raft entries beyond the applied
-			// index. Open cannot detect that, because it does not know the applied index. In
-			// production, the caller of Open rejects such a state.
+			// Skip an impossible state, in which Raft entries were deleted before they were
+			// applied. Open cannot reject it, because Open does not know the applied index. In
+			// production, the caller of Open makes this check.
 			if m.Discarded() > w.lastRaftIndex {
 				return
 			}
@@ -158,8 +158,9 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// checkReads reads at and around the bounds. Each read must return all records or report
-// corruption.
+// checkReads reads from the start, the middle and the end of the log. Each read must return all
+// records up to the high watermark, or report corruption. It also checks a read beyond the end, and
+// lookups by timestamp.
 func checkReads(t *testing.T, w *fixture) {
 	start, high := w.machine.Bounds()
 	for _, from := range []raftcore.Offset{start, start + (high-start)/2, high} {
@@ -240,8 +241,12 @@ func (a *applyFuzzer) run() {
 	a.applyEntry()
 }
 
-// fuzzProducerExpiry performs one operation that tests producer expiry. It upgrades to Version3, or
-// queues a valid expiry command, an arbitrary one, or a retried first batch.
+// fuzzProducerExpiry performs one of these operations, selected by op:
+//
+//   - Upgrade the cluster version to Version3, which enables producer expiry.
+//   - Queue a valid ProducerExpiry command.
+//   - Queue a ProducerExpiry command with arbitrary offsets.
+//   - Queue a retry of a producer's first batch.
 func (a *applyFuzzer) fuzzProducerExpiry(op byte) {
 	switch o := raftcore.Offset(a.nextByte()); op % 4 {
 	case 0:
@@ -257,11 +262,13 @@ func (a *applyFuzzer) fuzzProducerExpiry(op byte) {
 	}
 }
 
-// fuzzTimeIndex upgrades to Version4. It then queues either a truncation to an arbitrary
-// offset or a TimeIndexBackfill, which indexes older records by timestamp.
+// fuzzTimeIndex upgrades the cluster version to Version4, which enables the time index. It then
+// queues one of two commands: a truncation to an arbitrary offset, or a TimeIndexBackfill, which
+// adds older records to the time index.
 func (a *applyFuzzer) fuzzTimeIndex(op byte) {
 	a.neverRestartedReplica.clusterVersion, a.restartingReplica.clusterVersion = raftcore.Version4, raftcore.Version4
-	a.applyEntry() // apply pending payloads first: the commands below read stored state
+	// Apply the queued payloads first, because the commands below are built from stored state.
+	a.applyEntry()
 	start, high := a.neverRestartedReplica.machine.Bounds()
 	rows, to := a.nextByte(), start+raftcore.Offset(a.nextByte())%(high-start+1)
 	v := a.neverRestartedReplica.newStoreView()
@@ -278,8 +285,8 @@ func (a *applyFuzzer) fuzzTimeIndex(op byte) {
 	}
 }
 
-// fakeCompressedBatch returns a batch that is flagged as compressed, so that its header can claim
-// any record count.
+// fakeCompressedBatch returns a batch whose header claims count records, although it holds only
+// one. The batch is flagged as compressed, so that its size is not checked against count.
 func fakeCompressedBatch(count uint32) []byte {
 	b := nonIdempotentBatch(1)
 	b[22] = 1
@@ -319,7 +326,8 @@ func (a *applyFuzzer) applyEntry() {
 	a.payloads = nil
 }
 
-// fuzzInputBytesMax keeps each run well below the fuzzer's hang timeout.
+// fuzzInputBytesMax limits the size of a fuzz input, so that no input runs long enough for the
+// fuzzer to report a hang.
 const fuzzInputBytesMax = 4 << 10
 
 // FuzzApply checks that Apply never panics, that restarts do not change its results, that offsets

@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// A key space is the first key byte after the state machine's prefix, and identifies the type of
-// record.
+// These constants are the key spaces of a partition in the node's database. A key space is the
+// first key byte after the partition's key prefix, and identifies the type of the stored value.
 const (
 	stateKeySpace              = 0
 	offsetIndexKeySpace        = 1
@@ -44,10 +44,10 @@ const (
 	timeBlockFormat = 1
 )
 
-// Maximum encoded sizes, used to size buffers.
+// These are upper bounds on the encoded sizes of stored values, used to allocate buffers.
 const (
 	stateBytesMax = 1 + 19*binary.MaxVarintLen64
-	// Plus one varint per element of skippedPayloadIndexes.
+	// indexRowBytesMax excludes the row's skippedPayloadIndexes, which take one varint each.
 	indexRowBytesMax  = 1 + 6*binary.MaxVarintLen64
 	timeBlockBytesMax = 1 + binary.MaxVarintLen64
 	sessionBytesMax   = 1 + binary.MaxVarintLen16 + 2*binary.MaxVarintLen64 + 1 + dedupWindowBatches*(2*binary.MaxVarintLen32+binary.MaxVarintLen64)
@@ -58,14 +58,16 @@ const (
 // overflowing.
 const offsetMax = 1 << 62
 
-// partitionState is the persistent state of a partition, apart from its indexes and sessions.
+// partitionState is the persistent state of a partition, apart from its indexes and its
+// per-producer deduplication state.
 type partitionState struct {
-	highWatermark       raftcore.Offset // offset of the next record
-	logStart            raftcore.Offset
-	logAppendTimeMillis int64 // highest leader timestamp of any applied entry
+	highWatermark raftcore.Offset // offset of the next record
+	logStart      raftcore.Offset
+	// logAppendTimeMillis is the latest time, by the Raft leader's clock, of any applied entry.
+	logAppendTimeMillis int64
 	// totalBytesWritten is the total size of all batches ever appended. bytesBeforeLogStart is the
-	// size of the batches in Raft entries that have been completely deleted or compacted. The
-	// difference is the size of the batches in the offset index.
+	// part of that total in Raft entries whose records have all been deleted or compacted. The rest
+	// is the size of the batches that the offset index still covers.
 	totalBytesWritten, bytesBeforeLogStart uint64
 	lastDeletableRaftIndex                 raftcore.Index // last Raft entry whose records are all deleted, or 0
 
@@ -75,20 +77,23 @@ type partitionState struct {
 	// keeps only that batch for deduplication.
 	sessionExpiryCutoff, dedupWindowTrimCutoff raftcore.Offset
 
-	openTimeIndexBlock timeIndexBlock // the time index block that is still being filled (from Version4)
+	// openTimeIndexBlock accumulates the maximum timestamp of the newest offset index rows, until
+	// there are enough rows to store a block of the time index. It is used from cluster version 4
+	// on.
+	openTimeIndexBlock timeIndexBlock
 
 	compaction   CompactionState
 	transactions transactionOffsets
 }
 
-// firstIndexedOffset returns the first offset that is read through the offset index. Earlier
-// offsets are deleted, or are read from packs (Raft entries of compacted records).
+// firstIndexedOffset returns the first offset that the offset index covers. Earlier records have
+// been deleted, or have been compacted and are looked up in a separate index.
 func (b *partitionState) firstIndexedOffset() raftcore.Offset {
 	return max(b.logStart, b.compaction.PackedEnd)
 }
 
-// hasPackedRange reports whether some retained offsets are read from packs (Raft entries of
-// compacted records).
+// hasPackedRange reports whether the log starts with a range of offsets that compaction has already
+// processed. The surviving records of that range are stored in Raft entries called packs.
 func (b *partitionState) hasPackedRange() bool { return b.compaction.PackedEnd > b.logStart }
 
 // retainedBytes returns the total size of the retained batches.
@@ -103,16 +108,21 @@ func (b *partitionState) uncompactedBytes() int64 {
 // offsetIndexRow is an entry of the offset index. It maps a range of offsets to the Raft entry that
 // holds them.
 type offsetIndexRow struct {
-	firstOffset           raftcore.Offset // also the row's key
-	raftIndex             raftcore.Index
-	logAppendTimeMillis   int64  // highest leader timestamp up to this entry; never decreases
+	firstOffset raftcore.Offset // also the row's key
+	raftIndex   raftcore.Index
+	// logAppendTimeMillis is the latest time, by the Raft leader's clock, of this or any earlier
+	// Raft entry. It never decreases from row to row.
+	logAppendTimeMillis   int64
 	offsetCount           int64  // number of offsets in the range, including any gaps
 	cumulativeBytesBefore uint64 // total size of all batches written before this row
-	// Positions of commands and rejected batches in the entry, ascending.
+	// skippedPayloadIndexes lists the payloads of the Raft entry that reads must skip: control
+	// commands and rejected batches. The indexes are ascending.
 	skippedPayloadIndexes []uint64
 	hasTimestamp          bool  // whether maxTimestamp is set; true in rows written from Version4 on
 	maxTimestamp          int64 // largest client timestamp of the row's records
-	keepsOffsets          bool  // the entry has a batch that set its own offsets (MarkToKeepOffsets)
+	// keepsOffsets is true if the Raft entry has a batch that is stored at the offset in its own
+	// header (see MarkToKeepOffsets).
+	keepsOffsets bool
 }
 
 func (r *offsetIndexRow) endOffset() raftcore.Offset {
@@ -203,8 +213,9 @@ func appendIndexRow(dst []byte, r *offsetIndexRow) []byte {
 	return dst
 }
 
-// appendTimeIndexBlock appends the value of a time index block. The block's end offset is in its
-// key.
+// appendTimeIndexBlock appends the encoding of a time index block to dst. A block records the
+// largest timestamp in a range of offsets. The end of that range is stored in the database key, not
+// here.
 func appendTimeIndexBlock(dst []byte, maxTimestamp int64) []byte {
 	return binary.AppendVarint(append(dst, timeBlockFormat), maxTimestamp)
 }
@@ -227,8 +238,9 @@ func appendBatchMeta(dst []byte, b *batchMeta) []byte {
 	return binary.AppendUvarint(dst, uint64(b.offset))
 }
 
-// varintFieldDecoder reads varints from a stored value. If a varint is missing or not in its
-// shortest form, malformed is set and stays set. Each value thus has exactly one valid encoding.
+// varintFieldDecoder reads varints from a stored value. After a missing or invalid varint, its
+// malformed field stays true. A varint that is longer than necessary is invalid, so that each value
+// has exactly one encoding.
 type varintFieldDecoder struct {
 	formatVersion byte
 	unreadBytes   []byte
@@ -278,8 +290,9 @@ func (f *varintFieldDecoder) advance(n int) {
 // fullyDecoded reports whether the whole value was consumed without error.
 func (f *varintFieldDecoder) fullyDecoded() bool { return !f.malformed && len(f.unreadBytes) == 0 }
 
-// PutInitialState writes the initial state of a partition that starts at the given offset instead
-// of 0. b is the write batch that creates the Raft group. It requires cluster version 4.
+// PutInitialState writes the initial state of a partition whose log starts at the given offset
+// instead of 0. b must be the write batch that creates the partition's Raft group. Only cluster
+// version 4 and later support such partitions.
 func PutInitialState(b *store.Batch, prefix []byte, first raftcore.Offset) {
 	b.Set(partitionStateKey(prefix), appendPartitionState(nil, partitionState{highWatermark: first, logStart: first, clusterVersion: raftcore.FeatureNonzeroFirstOffset.Version()}))
 }
@@ -362,8 +375,8 @@ func decodeTimeIndexBlock(prefix, key, value []byte) (end raftcore.Offset, maxTi
 	return end, maxTimestamp, err
 }
 
-// decodeProducerSession decodes a stored producer session. The producer's batches before
-// s.lastBatch are returned in window[:s.dedupWindowLen].
+// decodeProducerSession decodes a producer's stored deduplication state. The producer's latest
+// batch is returned in s.lastBatch, and its earlier batches in window[:s.dedupWindowLen].
 func decodeProducerSession(prefix, key, value []byte) (s producerSession, window dedupWindow, err error) {
 	f := newVarintFieldDecoder(value, sessionFormat, sessionFormat)
 	s = producerSession{producerID: int64(idFromKey(prefix, key)), epoch: int16(f.uvarintAtMost(math.MaxInt16)), recordsWritten: f.uvarint(), lastUsedMillis: f.varint()}

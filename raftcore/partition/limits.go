@@ -2,24 +2,27 @@ package partition
 
 import "cmp"
 
-// Limits bounds a partition's producer state and sets the size of its time index blocks. All
-// replicas must use the same values. Nodes always use the defaults; other values let tests and
-// simulations reach the limits.
+// Limits holds a partition's tuning values: how much producer state it keeps, and how fine its time
+// index is. All replicas must use the same values. Production nodes always use the defaults. Tests
+// and simulations use smaller values so that they can reach the limits.
 type Limits struct {
-	// Sessions is the soft limit on producer sessions (the deduplication state of one producer
-	// each). Above it, the least recently used sessions expire. The default is 1,048,576.
+	// Sessions is the soft limit on the number of producer sessions. A session is the deduplication
+	// state of one producer. Above the limit, the least recently used sessions expire. The default
+	// is 1,048,576.
 	Sessions int
-	// SessionsMost is the hard limit on producer sessions. It is reached only if no producer has
-	// been idle long enough to expire. New producers are then rejected. The default is 4,194,304.
+	// SessionsMost is the hard limit on producer sessions, at which new producers are rejected. A
+	// partition reaches it only if no session has been idle long enough to expire. The default is
+	// 4,194,304.
 	SessionsMost int
-	// Windows limits how many producer sessions keep several recent batches for deduplication.
-	// Above this limit, idle sessions keep only their last batch. The default is 131,072.
+	// Windows limits how many producer sessions keep a deduplication window, that is, a list of
+	// several recent batches. Above this limit, idle sessions keep only their last batch. The
+	// default is 131,072.
 	Windows int
 	// IdleMillis is how long a producer must be idle before its session may expire. The default is
 	// 15 minutes.
 	IdleMillis int64
-	// BlockRows is the number of offset index rows that one time index block summarizes with their
-	// maximum timestamp. The default is 1,024.
+	// BlockRows sets the granularity of the time index. The time index stores one maximum timestamp
+	// for each block of this many offset index rows. The default is 1,024.
 	BlockRows int
 }
 

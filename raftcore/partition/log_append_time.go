@@ -7,9 +7,9 @@ import (
 )
 
 // In a topic with message.timestamp.type=LogAppendTime, a record's timestamp is the append time of
-// its Raft entry. That time never decreases, even when the leader changes. The time is not known
-// yet when a batch is proposed, so the batch is stored without a timestamp. A read fills in the
-// time from the offset index, as it does the base offset.
+// its Raft entry. That time never decreases, even when the leader changes. It is not known yet when
+// a batch is proposed, so the batch is stored without a timestamp. Each read fills in the timestamp
+// and the base offset from the offset index.
 //
 // A LogAppendTime batch that is restored from a backup already has its timestamp, and keeps it.
 

@@ -34,11 +34,15 @@ type StateMachine struct {
 	transactions      *transaction.ParticipantState
 
 	// The following fields are temporary state for the Raft entry being applied.
-	skippedPayloadIndexes []uint64 // positions of commands and rejected batches in the entry
-	entryMaxTimestamp     int64    // largest timestamp of the accepted records
-	entryKeepsOffsets     bool     // an accepted batch set its own offsets (MarkToKeepOffsets)
-	// offsetIndexStart is the first offset of the first row that stays in the offset index after a
-	// truncation or compaction step.
+	// skippedPayloadIndexes lists the entry's payloads that stored no records, such as control
+	// commands and rejected batches.
+	skippedPayloadIndexes []uint64
+	entryMaxTimestamp     int64 // largest timestamp of the accepted records
+	// entryKeepsOffsets is true if an accepted batch is stored at the offset in its own header (see
+	// MarkToKeepOffsets).
+	entryKeepsOffsets bool
+	// offsetIndexStart is set when a truncation or compaction step is applied. The offset index
+	// rows before this offset are then deleted.
 	offsetIndexStart raftcore.Offset
 }
 
@@ -134,9 +138,9 @@ func (m *StateMachine) Bounds() (logStart, highWatermark raftcore.Offset) {
 // Bytes returns the total size of the retained record batches.
 func (m *StateMachine) Bytes() int64 { return m.state.retainedBytes() }
 
-// Discarded returns the index of the last Raft entry whose records are all deleted or compacted, or
-// 0. Entries up to that index may be removed from the Raft log, except for the entries that hold
-// compacted records (see TakeHeldEntries).
+// Discarded returns the Raft index up to which all records have been deleted or compacted, or 0 if
+// there is none. The Raft log may be truncated up to that index. The exception is the entries that
+// hold the output of compaction (see TakeHeldEntries).
 func (m *StateMachine) Discarded() raftcore.Index { return m.state.lastDeletableRaftIndex }
 
 // Apply applies the record batches and control commands of a committed entry in order, and returns
@@ -169,9 +173,10 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 
 // raiseClusterVersion advances the cluster version used to apply entries.
 //
-// From FeatureProducerExpiry on, the partition records the offset before which producer sessions
-// have expired. Earlier versions did not record that offset. The upgrade therefore assumes the
-// worst, and sets it to the last batch of the least recently used session that remains.
+// The upgrade to FeatureProducerExpiry must initialize sessionExpiryCutoff, the offset before which
+// producer sessions may have expired. Earlier versions did not track it, so the upgrade uses the
+// highest possible value. That is the offset of the last batch of the least recently used session,
+// or the high watermark if there are no sessions.
 func (m *StateMachine) raiseClusterVersion(v raftcore.Version) {
 	if v <= m.state.clusterVersion {
 		return
@@ -186,9 +191,9 @@ func (m *StateMachine) raiseClusterVersion(v raftcore.Version) {
 	m.state.clusterVersion = v
 }
 
-// applyControlCommand applies payload if it is a control command that the cluster version supports.
-// Otherwise it returns false. A Replacement (a compaction step) must be the only payload of its
-// entry.
+// applyControlCommand applies payload if it is a control command (as opposed to a record batch)
+// that the cluster version supports. Otherwise it returns false. It also returns false for a
+// Replacement, the command that stores compacted records, if the Raft entry has other payloads.
 func (m *StateMachine) applyControlCommand(payload []byte, at raftcore.Index, entryStart raftcore.Offset, isOnlyPayload bool, b *store.Batch) (o raftcore.Outcome, ok bool) {
 	if t, ok := decodeTruncation(payload); ok && (t.Into == 0 || m.state.clusterVersion.Has(raftcore.FeatureDeleteRecords)) {
 		return m.applyTruncation(t, at, entryStart, b), true
@@ -213,8 +218,8 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 		return raftcore.Outcome{Verdict: raftcore.TooLarge, Offset: -1}
 	}
 	info, err := recordbatch.ParseStoredHeader(payload)
-	// The outcome carries no details. The node that received the batch from the client reports why
-	// the batch is invalid.
+	// The outcome does not include the reason why a batch is invalid. Reporting that is left to the
+	// node that received the batch from the client.
 	if err != nil || !m.hasValidOffsets(&info) || !m.hasValidAttributes(&info) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
@@ -247,8 +252,8 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 	return o
 }
 
-// hasValidAttributes reports whether a batch with these attributes may be proposed. A transaction
-// marker may not, because the end of a transaction is proposed as a command, not as a batch.
+// hasValidAttributes reports whether a batch with these attributes may be appended. For example, a
+// transaction marker is invalid as a batch, because only a separate command may end a transaction.
 func (m *StateMachine) hasValidAttributes(info *recordbatch.Info) bool {
 	if info.Transactional && (info.Control || m.keepsOffsets(info) || !m.state.clusterVersion.Has(raftcore.FeatureTransactions)) {
 		return false
@@ -282,8 +287,9 @@ func (m *StateMachine) acceptBatch(info *recordbatch.Info, session slabRef) raft
 // expireSessionsOnApply deletes expired producer sessions. Apply calls it before applying an
 // entry's payloads.
 //
-// Before cluster version 3, each replica decides here which sessions expire: all sessions above the
-// limit of legacySessionsMax, and up to sessionsExpiredPerApplyMax that are too old.
+// From cluster version 3 on, the leader's ProducerExpiry commands decide which sessions have
+// expired. Before that, this function decides. It deletes sessions until at most legacySessionsMax
+// remain, and it deletes a limited number of sessions that have been idle for too long.
 func (m *StateMachine) expireSessionsOnApply(payloads int, b *store.Batch) {
 	if m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry) {
 		m.dropExpiredSessions(payloads, b)
@@ -294,9 +300,9 @@ func (m *StateMachine) expireSessionsOnApply(payloads int, b *store.Batch) {
 	}
 }
 
-// shouldExpireSession applies the expiry rule from before cluster version 3. It reports whether s,
-// the least recently used producer session, must be deleted. That is the case if there are too many
-// sessions, or if byAge is set and s is too old.
+// shouldExpireSession reports whether s, the least recently used producer session, must be deleted.
+// That is the case if there are too many sessions, or if byAge is set and s has been idle for too
+// long. This rule applies only before cluster version 3.
 func (m *StateMachine) shouldExpireSession(s *producerSession, byAge bool) bool {
 	return s != nil && (m.producerSessions.len() > legacySessionsMax || byAge && m.sessionAgeMillis(s) > sessionIdleMillisMax)
 }
@@ -307,14 +313,14 @@ func (m *StateMachine) deleteOldestSession(b *store.Batch) {
 	m.producerSessions.evictLeastRecentlyUsed()
 }
 
-// writeEntryStateChanges adds these writes for one applied Raft entry to b:
+// writeEntryStateChanges adds to b the database writes that result from one applied Raft entry:
 //
-//   - the entry's offset index row;
-//   - a time index block (the maximum timestamp of a run of rows), if this row completes one;
-//   - the changed producer sessions and the partition state;
-//   - the deletion of truncated index rows.
+//   - The entry's row in the offset index.
+//   - A time index block (the maximum timestamp of consecutive rows), if the new row completes one.
+//   - The changed producer sessions and the partition state.
+//   - The deletion of index rows whose records are gone.
 //
-// The keys and values share one allocation.
+// All keys and values are encoded into one buffer, to save allocations.
 func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before partitionState, b *store.Batch) {
 	if m.state.firstIndexedOffset() != before.firstIndexedOffset() {
 		m.deleteTruncatedIndexRows(b)
@@ -347,9 +353,9 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 	b.Set(m.partitionStateKey, appendPartitionState(buf, m.state))
 }
 
-// deleteTruncatedIndexRows deletes the offset index rows, time index blocks and aborted
-// transactions that lie entirely before firstIndexedOffset. The records before that offset have
-// been deleted or compacted.
+// deleteTruncatedIndexRows deletes the index data of records that have been deleted or compacted,
+// that is, of offsets before firstIndexedOffset. It covers the offset index, the time index and the
+// list of aborted transactions.
 func (m *StateMachine) deleteTruncatedIndexRows(b *store.Batch) {
 	b.DeleteRange(indexRowKey(m.keyPrefix, 0), indexRowKey(m.keyPrefix, m.offsetIndexStart))
 	if m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {
@@ -361,7 +367,8 @@ func (m *StateMachine) deleteTruncatedIndexRows(b *store.Batch) {
 }
 
 // setFromKeyValueBuffer adds one write to b. The first keyLen bytes of buf are the key, and the
-// rest is the value. It returns the unused capacity of buf as an empty slice.
+// rest is the value. It returns the unused end of buf, so that the caller can encode the next write
+// there.
 func setFromKeyValueBuffer(b *store.Batch, buf []byte, keyLen int) []byte {
 	b.Set(buf[:keyLen:keyLen], buf[keyLen:len(buf):len(buf)])
 	return buf[len(buf):]

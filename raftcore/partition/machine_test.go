@@ -51,7 +51,9 @@ func TestApplyEnforcesHardLimits(t *testing.T) {
 	w := newFixture(t)
 	huge := make([]byte, BatchBytesMax+1)
 	many := nonIdempotentBatch(1)
-	many[22] = 1 // flag it as compressed, so that its size does not limit its record count
+	// Byte 22 holds the compression codec. Flag the batch as compressed, so that its size is not
+	// checked against its record count.
+	many[22] = 1
 	binary.BigEndian.PutUint32(many[57:], BatchRecordsMax+1)
 	binary.BigEndian.PutUint32(many[23:], BatchRecordsMax)
 	expectOutcomes(t, w.applyRaftEntry(1, huge, many), "too large -1", "too large -1")

@@ -21,17 +21,18 @@ const NoTombstone raftcore.Offset = offsetMax
 // packs do not overlap, and may have gaps between them.
 type Pack struct {
 	BaseOffset raftcore.Offset // base offset of the first batch
-	// Offset after the last record; also the key of this Pack in the store.
+	// EndOffset is the offset after the last record. It is also the database key under which this
+	// struct is stored.
 	EndOffset raftcore.Offset
 	RaftIndex raftcore.Index // index of the Raft entry; set when that entry is applied
 
 	Bytes int64 // total size of the batches
-	// UncompressedBytes is the size that the batches would have without compression. It is an upper
-	// bound on their size after they are compacted again.
+	// UncompressedBytes is the size that the batches would have without compression. Compacting
+	// them again cannot produce more than this many bytes.
 	UncompressedBytes int64
 
-	// These are the append times and leader epochs of the first and last batch, as they were before
-	// compaction.
+	// These fields hold the append time and leader epoch of the first and the last batch. The
+	// values come from the original writes; compaction does not change them.
 	FirstAppendMillis, LastAppendMillis int64
 	FirstEpoch, LastEpoch               int32
 	MaxTimestamp                        int64 // largest timestamp of a record
@@ -40,21 +41,23 @@ type Pack struct {
 
 // StoredBatch is a batch of a partition, with its base offset and leader epoch set.
 type StoredBatch struct {
-	Data         []byte
-	Info         recordbatch.Info
-	AppendMillis int64 // when the batch was first appended, by the leaders' clocks
+	Data []byte
+	Info recordbatch.Info
+	// AppendMillis is when the batch was originally appended, by the Raft leader's clock.
+	AppendMillis int64
 	// IsAborted is set by ReadStoredBatches for a batch of an aborted transaction.
 	IsAborted bool
 }
 
-// BaseOffset returns the first offset of the batch. Compaction may have removed its record.
+// BaseOffset returns the first offset of the batch. The record at that offset may be missing,
+// because compaction can remove it.
 func (b *StoredBatch) BaseOffset() raftcore.Offset { return raftcore.Offset(b.Info.BaseOffset) }
 
 // EndOffset returns the offset after the last record of the batch.
 func (b *StoredBatch) EndOffset() raftcore.Offset { return raftcore.Offset(b.Info.EndOffset()) }
 
-// packedBatchOverheadMax is the maximum size of the append time that precedes each batch in a pack
-// (a Raft entry of compacted records).
+// packedBatchOverheadMax is the most bytes that compaction adds to each batch when it stores the
+// batch in a Raft entry. The extra bytes encode the batch's append time.
 const packedBatchOverheadMax = binary.MaxVarintLen64
 
 // PackBuilder collects the batches of a new pack (a Raft entry of compacted records). The zero
@@ -64,8 +67,9 @@ type PackBuilder struct {
 	body []byte
 }
 
-// Add appends a batch that follows all earlier ones. plainBytes is its size without compression,
-// and firstTombstone is the offset of its first tombstone, or NoTombstone.
+// Add appends a batch to the pack (a Raft entry of compacted records). Batches must be added in
+// offset order. plainBytes is the batch's uncompressed size. firstTombstone is the offset of its
+// first tombstone, or NoTombstone.
 func (w *PackBuilder) Add(b *StoredBatch, plainBytes int, firstTombstone raftcore.Offset) {
 	p := &w.pack
 	if w.IsEmpty() {
@@ -81,8 +85,8 @@ func (w *PackBuilder) Add(b *StoredBatch, plainBytes int, firstTombstone raftcor
 // IsEmpty reports whether no batch has been added.
 func (w *PackBuilder) IsEmpty() bool { return len(w.body) == 0 }
 
-// HasRoomFor reports whether a batch of plainBytes (uncompressed) can be added without making the
-// total exceed plainBytesMax. An empty builder has room for any batch.
+// HasRoomFor reports whether the pack's uncompressed size would stay within plainBytesMax after
+// adding a batch with an uncompressed size of plainBytes. An empty builder has room for any batch.
 func (w *PackBuilder) HasRoomFor(plainBytes, plainBytesMax int64) bool {
 	return w.IsEmpty() || w.pack.UncompressedBytes+plainBytes+packedBatchOverheadMax <= plainBytesMax
 }
@@ -128,9 +132,9 @@ func decodePackValue(prefix, key, value []byte) (Pack, error) {
 	return p, nil
 }
 
-// FindPack looks for a pack (a Raft entry of compacted records) that ends after the given offset.
-// It returns the first such pack that the matches function accepts, or false if there is none. If
-// matches is nil, every pack matches.
+// FindPack returns the first pack (a Raft entry of compacted records) that ends after the given
+// offset and satisfies the matches function. found is false if there is none. A nil function
+// matches every pack.
 func FindPack(v store.View, prefix []byte, from raftcore.Offset, matches func(*Pack) bool) (p Pack, found bool, err error) {
 	var undecodable error
 	err = v.Scan(packKey(prefix, from+1), packKey(prefix, -1), false, func(key, value []byte) bool {

@@ -9,7 +9,7 @@ import (
 )
 
 // packDirectory is an in-memory list of a partition's packs (Raft entries of compacted records).
-// StateMachine.Apply needs it because Apply cannot read the store.
+// StateMachine.Apply needs this copy because it cannot read the database.
 type packDirectory struct {
 	byOffset    []packRef
 	heldEntries store.HeldEntries // the Raft entries that hold the compacted records
@@ -66,9 +66,9 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 	return err
 }
 
-// TakeHeldEntries returns the Raft entries that must survive log truncation because they hold
-// compacted records. It also returns the entries that have stopped being needed since the previous
-// call. The result is valid until the next Apply.
+// TakeHeldEntries returns the Raft entries that log truncation must keep, because they hold
+// compacted records. The result's Released field lists the entries that truncation may now delete,
+// and reports each of them only once. The result is valid until the next Apply.
 func (m *StateMachine) TakeHeldEntries() store.HeldEntries {
 	entries := m.packs.heldEntries
 	m.packs.heldEntries.Released = nil
@@ -84,8 +84,8 @@ func (m *StateMachine) addPack(p *Pack, writes *store.Batch) {
 	writes.Set(packKey(m.keyPrefix, p.EndOffset), encodePackValue(p))
 }
 
-// removePacks deletes the packs (Raft entries of compacted records) whose end offset is in (from,
-// to]. It marks their entries as released, so that the store can delete them.
+// removePacks deletes the packs (Raft entries of compacted records) whose end offset is in the
+// range (from, to]. It also releases their Raft entries, so that they can be deleted from disk.
 func (m *StateMachine) removePacks(from, to raftcore.Offset, writes *store.Batch) {
 	d := &m.packs
 	lo, hi := d.firstPackEndingAfter(from), d.firstPackEndingAfter(to)
