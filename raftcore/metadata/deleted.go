@@ -86,8 +86,7 @@ func CompareDeletionTime(a, b *metav1.DeletedTopic) int {
 	return cmp.Or(cmp.Compare(at(a), at(b)), cmp.Compare(a.GetTopic().GetTopicId(), b.GetTopic().GetTopicId()))
 }
 
-// Waits reports whether a Raft group is waiting to be undeleted or purged: it belongs to a deleted
-// topic that can still be undeleted.
+// Waits reports whether a Raft group belongs to a deleted topic that can still be undeleted.
 func (s *State) Waits(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(s.deletedTopics, func(d *metav1.DeletedTopic) bool {
 		_, ok := slices.BinarySearchFunc(d.GetTopic().GetPartitions(), uint64(g), func(p *metav1.Partition, g uint64) int { return cmp.Compare(p.GetGroupId(), g) })

@@ -60,8 +60,7 @@ type Group struct {
 	// Current holds the voters after the last completed replica move. If the Raft group has never
 	// moved, it holds the initial voters.
 	Current []Member
-	// Open is the desired replica set of the open (in-progress) replica move. It is valid only if
-	// Moving is true.
+	// Open is the desired replica set of the move in progress. It is valid only if Moving is true.
 	Open   Target
 	Moving bool
 	// Leaving holds the replicas that an unfinished move added before a newer move replaced it, and
