@@ -204,9 +204,10 @@ func (pr partitionReader) Next(ctx context.Context) (client.Record, error) {
 }
 
 // openReaders opens one reader per partition. It fetches the end offsets of all partitions in one
-// call, so every reader stops at the end offset from when the command started. On a compacted
-// topic, the cluster may raise that end offset so that the reader misses no key; see
-// client.ReadConfig.To.
+// call, so all readers stop where the topic ended when the command started.
+//
+// On a compacted topic, a reader may continue past that offset, because compaction can replace a
+// key's record with a later one. See client.ReadConfig.To.
 func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]partitionReader, error) {
 	opening, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
@@ -265,23 +266,25 @@ func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([
 			continue
 		}
 		shorter = append(shorter, cfg)
-		if r.follow { // read this partition from its end: it may reach the --from offset later
+		if r.follow {
+			// The partition has not reached the --from offset yet, but may do so later. Follow it
+			// from its end.
 			cfg.From = client.Offset(end)
 			later = append(later, cfg)
 			cfg.From = r.readConfig.From
 		}
 	}
-	// No partition has reached the --from offset. Read the partitions anyway, so that the first
-	// reader reports the out-of-range error.
+	// If --from is beyond the end of every partition, the command should fail. Return the
+	// partitions anyway, so that the first reader reports the out-of-range error.
 	if len(configs) == 0 && !r.follow {
 		return shorter, nil
 	}
 	return append(configs, later...), nil
 }
 
-// skipRetentionGaps makes reader print a warning and continue when retention deletes records before
-// they are read. If the reader starts at an explicit --from offset, the function does nothing, so
-// the read fails on deleted records.
+// skipRetentionGaps makes reader print a warning and continue if retention deletes records before
+// they are read. The exception is a reader that starts at an offset given in --from: that reader
+// fails on deleted records.
 func (r *readOptions) skipRetentionGaps(reader *client.Reader, cfg client.ReadConfig) {
 	from := r.explicitStartOffset()
 	if cfg.From == client.Offset(from) {

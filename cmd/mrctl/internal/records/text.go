@@ -120,9 +120,9 @@ func (s *stdinRecordReader) next() ([]byte, error) {
 	return line, nil
 }
 
-// warnAboutCarriageReturn warns once about a line of text with a CR before its end. The input
-// probably has CR-only line endings. The line is not split, because a CR can also be part of a
-// record.
+// warnAboutCarriageReturn warns once if a line of text has a carriage return (CR) in the middle.
+// Such input probably uses CR alone as its line ending. The line is still stored as one record,
+// because a record may contain a CR.
 func (s *stdinRecordReader) warnAboutCarriageReturn(line []byte) {
 	mayBeText := s.textDecoder != nil || s.encodingChecker != nil && !s.encodingChecker.isUTF16Input
 	if !mayBeText || s.warnedAboutCR || !hasStrayCarriageReturn(line) || !utf8.Valid(line) {

@@ -164,8 +164,8 @@ func issueCert(o *cli.Options, cmd *cobra.Command, dir, name string, days int, s
 	return writeCert(o, cmd, dir, name, pair, until, err)
 }
 
-// writeCert writes a certificate and its key to dir and prints their paths. The caller passes any
-// error from creating the certificate as err. writeCert then returns err and writes nothing.
+// writeCert writes a certificate and its key to dir and prints their paths. err is the result of
+// creating the certificate. If err is not nil, writeCert returns it and writes nothing.
 func writeCert(o *cli.Options, cmd *cobra.Command, dir, name string, pair issue.Pair, expiry time.Time, err error) error {
 	cert, key := filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
 	if err == nil {

@@ -89,8 +89,8 @@ password.`,
 	password.bind(cmd)
 	cmd.MarkFlagsMutuallyExclusive("certificate", newPasswordFileFlagName)
 	cmd.MarkFlagsMutuallyExclusive("certificate", "generate")
-	// Scripts save the output of --generate as the password. If the user already existed,
-	// --if-not-exists would print a status table instead, and a script would save that.
+	// With --generate, a script saves stdout as the password. With --if-not-exists and an existing
+	// user, stdout would be a status table, which the script would mistake for the password.
 	cmd.MarkFlagsMutuallyExclusive("if-not-exists", "generate")
 	return cmd
 }

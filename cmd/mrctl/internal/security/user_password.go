@@ -13,9 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// PasswordFileFlagName is the name of the global flag that gives the login password. The
-// subcommands "user create" and "user password" define their own flag with the same name. That flag
-// supports scripts that predate --new-password-file and pass the new password as --password-file.
+// PasswordFileFlagName is the name of the global flag that gives the login password. "user create"
+// and "user password" also define a flag with this name, for backward compatibility. Older scripts
+// use it to pass the new password, instead of --new-password-file.
 const PasswordFileFlagName = "password-file"
 
 const newPasswordFileFlagName = "new-password-file"
@@ -67,10 +67,10 @@ func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password 
 	return password, generated, err
 }
 
-// resolveAmbiguousPasswordFile decides how to interpret a --password-file flag that comes after the
-// subcommand. The file can hold either the caller's login password or the user's new password.
-// mayBeLoginFile is true if the function chose the new password, although the caller may have meant
-// the login password.
+// resolveAmbiguousPasswordFile decides what a --password-file flag after the subcommand means. The
+// file can hold either the caller's login password or the user's new password. mayBeLoginFile is
+// true if the function had to guess: it took the file as the new password, and there is no other
+// --password-file for logging in.
 func (p *passwordSource) resolveAmbiguousPasswordFile(cmd *cobra.Command) (mayBeLoginFile bool, err error) {
 	hasLoginFile := cmd.Root().PersistentFlags().Changed(PasswordFileFlagName)
 	hasNewPassword := p.newPasswordFile != "" || p.generatePassword || p.usesCertificate

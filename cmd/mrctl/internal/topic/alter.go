@@ -155,9 +155,10 @@ func (a *alterOptions) changesSettings() bool {
 	return len(a.change.Settings)+len(a.change.ResetSettings) > 0 || a.change.Compacting != nil
 }
 
-// alterTopic applies the requested changes. It changes the partition count and the replication
-// factor first, because the cluster may reject those changes. It sends a separate request for each
-// of the two, because an older node would silently ignore an unknown field in a combined request.
+// alterTopic applies the changes requested with "mrctl topic alter". It changes the partition count
+// and the replication factor before anything else, because the cluster may reject them. Each of
+// those two changes gets its own request. In a combined request, an older node would silently
+// ignore the field that it does not know.
 func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 	v := alterResult{Name: a.topic, ReplicationFactor: a.replicationFactor, Partitions: a.partitions}
 	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
@@ -218,8 +219,8 @@ func (a *alterOptions) alterPartitionsAndReplicas(ctx context.Context, c *client
 	return err
 }
 
-// pollReplicationFactorChange reports how many partitions of a topic have reached the given replica
-// count.
+// pollReplicationFactorChange checks once whether every partition of a topic has the given number
+// of replicas. state is a progress message, such as "2 of 4 partitions have 3 replicas".
 func pollReplicationFactorChange(ctx context.Context, c *client.Client, topic string, replicas uint32) (state string, done bool, err error) {
 	desc, err := c.Describe(ctx, topic, false)
 	if err != nil {

@@ -92,8 +92,8 @@ func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id u
 		return id, ready, err
 	}
 	// Read the topic back to check that it has its settings, because nodes of the first multiraftd
-	// release silently ignore them. A "not allowed" error is harmless: that release has no ACLs, so
-	// the nodes must be newer.
+	// release silently ignore topic settings. If an ACL denies the read, no check is needed: the
+	// first release has no ACLs, so the nodes must be newer.
 	switch desc, err := c.Describe(ctx, t.Name, false, 0); {
 	case err != nil && !errors.Is(err, client.NotAllowed):
 		return id, ready, fmt.Errorf("the topic was created, but its settings could not be checked: %w", err)
@@ -107,9 +107,9 @@ func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id u
 // too few nodes, it retries with the number of nodes. It returns the replication factor that it
 // used.
 //
-// The nodes are counted only after the default is rejected, because ClusterStatus needs more
-// permissions than creating a topic does. The count includes draining nodes, as it does for
-// auto-created topics. A drain therefore never lowers the replication factor of a new topic.
+// It counts the nodes only after the first attempt fails, because counting needs more permissions
+// than creating a topic does. Draining nodes are counted too, as they are for auto-created topics.
+// A drain therefore never lowers the replication factor of a new topic.
 func createWithDefaultReplication(ctx context.Context, c *client.Client, create func(replicas uint32) error) (uint32, error) {
 	rejected := create(topicdefaults.ReplicationFactor)
 	if !errors.Is(rejected, client.NotEnoughNodes) {

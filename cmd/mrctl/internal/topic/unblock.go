@@ -20,8 +20,8 @@ const blocklistOverflowWarning = "mrctl: no topic is auto-created, because the l
 // clients may not auto-create.
 type BlockedTopicNames struct {
 	Entries []blockedTopicName `json:"blocks"`
-	// Overflowed is true if the list was full when another name had to be blocked. The cluster then
-	// auto-creates no topics at all.
+	// Overflowed is true if a name had to be blocked while the list of blocked names was full. To
+	// be safe, the cluster then auto-creates no topics at all.
 	Overflowed bool `json:"overflowed"`
 }
 

@@ -101,7 +101,7 @@ and PrepareAbort, the result is decided, but some partitions have not stored it.
 type description struct {
 	summary
 	Topics []topicPartitions `json:"topics"`
-	// The transaction also commits offsets of a consumer group.
+	// HasConsumerOffsets is true if the transaction also commits offsets of a consumer group.
 	HasConsumerOffsets bool `json:"has_offsets"`
 }
 
