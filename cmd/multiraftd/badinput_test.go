@@ -178,11 +178,11 @@ func awaitStableAppliedHashes(ctx context.Context, t *testing.T, r rpcClients) m
 	}
 }
 
-// wantNothingStored checks that the rejected requests had no effect. Most rejected requests never
-// enter a Raft log, so each Raft group's hash of applied entries must be unchanged.
+// wantNothingStored checks that the invalid requests of the test had no effect. Each Raft group's
+// hash of applied entries must equal its value in hashesBefore.
 //
-// The test topic's partition is an exception, and is checked by record count. An append with a bad
-// producer sequence number is rejected only when its entry is applied, so it changes that
+// For the test topic's partition, the function checks the record count instead. An append with a
+// bad producer sequence number enters the Raft log before it is rejected, so it changes that
 // partition's hash.
 func wantNothingStored(ctx context.Context, t *testing.T, r rpcClients, hashesBefore map[uint64]uint64, topicID uint64) {
 	t.Helper()

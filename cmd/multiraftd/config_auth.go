@@ -29,7 +29,8 @@ func (e mergedSettings) applyAuthSettings(cfg *node.Config) (problems []string) 
 	if file == "" {
 		cfg.Password = os.Getenv(passwordEnv)
 		if cfg.User == "" || cfg.Password == "" {
-			// Without --user, the password variable is meant for mrctl, so ignore it.
+			// Ignore MULTIRAFT_PASSWORD if --user is not set. The variable is then meant for mrctl,
+			// which reads it too.
 			cfg.Password = ""
 		}
 		return problems

@@ -257,7 +257,7 @@ func TestPaperCommitNeedsCurrentTermEntry(t *testing.T) {
 	n.seedLog(2, 2)
 	term := n.becomeLeader()
 	n.peer3.awaitAppendEntries(term, 3)
-	for _, index := range []uint64{2, 3} { // the old term-2 entries reach a majority
+	for _, index := range []uint64{2, 3} { // node 3's acks put the term-2 entries on a majority
 		n.peer3.ackEntries(term, index)
 		if s := n.settledRaftState(); s.role != leader || s.commitIndex != 1 {
 			t.Fatalf("with entry %d of term 2 on a majority it is %+v", index, s)

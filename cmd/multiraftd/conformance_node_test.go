@@ -53,8 +53,8 @@ type nodeUnderTest struct {
 }
 
 // startNodeUnderTest bootstraps a cluster of one multiraftd process and two fake peers. The node
-// starts as a follower without a leader, in term 1, with one log entry and the long election
-// timeout.
+// starts as a follower without a leader, in term 1, with one log entry. Its election timeout is one
+// minute, so it does not start an election during a test.
 func startNodeUnderTest(t *testing.T) *nodeUnderTest {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
@@ -222,9 +222,9 @@ func (n *nodeUnderTest) becomeLeader() uint64 {
 // the no-op of the new term.
 func (n *nodeUnderTest) readLog() []*raftv1.LogEntry {
 	n.t.Helper()
-	// Use the first AppendEntries of the new term to learn where the log ends. Reading the node's
-	// last index before the election would be unreliable, because the node may still be the leader
-	// and appending entries.
+	// Reject the first AppendEntries of the new term, whatever its index. The test cannot predict
+	// that index, because the node may still be appending entries as the leader of the previous
+	// term.
 	term := n.becomeLeader()
 	n.peer3.rejectAppend(n.peer3.awaitFirstAppendEntries(term), firstEntryPos.index)
 	return n.peer3.awaitAppendEntries(term, firstEntryPos.index).GetEntries()

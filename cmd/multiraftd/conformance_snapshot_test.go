@@ -33,8 +33,8 @@ type installSnapshotReply struct {
 	nextOffset uint64
 }
 
-// newSnapshot returns a snapshot that ends at lastIndex. The snapshot also carries the most recent
-// log entries. retainedTerms gives the term of each of those entries.
+// newSnapshot returns a snapshot that ends at lastIndex. In multiraftd, a snapshot also carries the
+// last few log entries up to that index. retainedTerms holds the term of each such entry.
 func newSnapshot(term, lastIndex uint64, retainedTerms ...uint64) testSnapshot {
 	return testSnapshot{term: term, lastIncluded: logPos{lastIndex, retainedTerms[len(retainedTerms)-1]}, retainedEntryTerms: retainedTerms, voters: []uint64{1, 2, 3}, id: 1}
 }
@@ -50,7 +50,8 @@ func (s testSnapshot) encode() []byte {
 	state = appendUvarints(state, 0, 0, 0) // empty lists: learners, voters_outgoing, learners_next
 	state = appendUvarints(state, uint64(len(s.voters)))
 	for _, id := range s.voters {
-		state = appendUvarints(state, id, id) // replica ID and node ID, equal in the metadata group
+		// Replica ID and node ID, equal in the metadata Raft group.
+		state = appendUvarints(state, id, id)
 	}
 	data := appendSnapshotKeyValue(nil, "A", state)
 	for i, term := range s.retainedEntryTerms {

@@ -103,7 +103,8 @@ func (o *devClusterOptions) run(ctx context.Context, stderr io.Writer) (err erro
 	logger = slog.New(&shutdownLogFilter{logger.Handler(), ctx})
 	o.memoryBytesPerNode = applyMemoryLimit(0, memlimit.FromCgroup, logger) / int64(o.nodeCount)
 	tracing.LogErrors(logger)
-	// In development, also continue traces whose context is in a record's headers.
+	// In a development cluster, let a record's headers carry a trace context, so that the node adds
+	// its spans to the producer's trace.
 	o.tracing.Headers = true
 	begin := time.Now()
 	nodes, err := o.startNodes(ctx, logger)

@@ -146,9 +146,9 @@ func TestSIGTERMRestartTransfersLeadership(t *testing.T) {
 	t.Logf("longest stop of appends in a rolling restart with SIGTERM: %v", stop.Round(time.Millisecond))
 }
 
-// Nodes that shut down at the same time must not keep transferring leaderships to each other until
-// the shutdown timeout expires. If a node did not skip other stopping nodes, three nodes would make
-// over a thousand transfers for 13 Raft groups.
+// When several nodes shut down together, they must not transfer leaderships to each other.
+// Otherwise they would pass the leaderships back and forth until the shutdown timeout: over a
+// thousand transfers for three nodes and 13 Raft groups.
 func TestLeaderTransferSkipsStoppingNodes(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()

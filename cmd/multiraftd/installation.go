@@ -30,12 +30,13 @@ const (
 	secretFileMode   = 0o600
 )
 
-// nodeInstallation is a node that was installed from a .deb or .rpm package. "multiraftd open" and
-// "multiraftd join" reconfigure it, and create these files next to its configuration file:
+// nodeInstallation is a node that was installed from a .deb or .rpm package. Two commands
+// reconfigure it: "multiraftd open" lets other machines connect to the node, and "multiraftd join"
+// adds it to a cluster. They create these files next to its configuration file:
 //
 //	tls/ca.crt tls/node.crt tls/node.key   the node's TLS files
 //	ca/ca.crt ca/ca.key                    the CA, on the first machine; root only
-//	join/HOST                              the join file for HOST; root only
+//	join/HOST                              input for "multiraftd join" on HOST; root only
 type nodeInstallation struct {
 	configFile string
 	settings   mergedSettings
@@ -141,8 +142,8 @@ func (m *nodeInstallation) restart(ctx context.Context) error {
 	return err
 }
 
-// stop stops the node through systemd. Without systemd, stop cannot stop the node, so it returns an
-// error if the node appears to be running.
+// stop stops the node through systemd. If systemd does not manage the node, the operator must have
+// stopped it already, and stop returns an error if the node appears to be running.
 func (m *nodeInstallation) stop(ctx context.Context) error {
 	if m.managedBySystemd() {
 		return m.runSystemctl(ctx, "stop")

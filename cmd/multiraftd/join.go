@@ -95,9 +95,9 @@ func checkTCPReachable(ctx context.Context, address string) error {
 	return conn.Close()
 }
 
-// installCert installs the CA certificate, node certificate and key from the join file (the file
-// with which a new node joins the cluster). If the join file has no node certificate, or the node
-// already has one, installCert only checks that the existing certificate matches the host.
+// installCert installs the CA certificate, node certificate and key that "multiraftd open" wrote to
+// the join file for this machine. If that file has no node certificate, or the node already has
+// one, installCert only checks that the existing certificate matches the host name.
 func (m *nodeInstallation) installCert(join joinFile) error {
 	cert, key := m.configDirPath("tls", "node.crt"), m.configDirPath("tls", "node.key")
 	if join.NodeCertPEM == nil || pathExists(cert) {

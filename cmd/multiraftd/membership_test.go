@@ -274,9 +274,9 @@ func TestDeadNodeIsReplacedAutomatically(t *testing.T) {
 	t.Logf("replaced after %v", time.Since(begin))
 	must(t, c.Start(3)) // node 3 deletes its replaced replicas and becomes usable again
 	must(t, c.WaitHealthy(ctx))
-	// Retry the move while the automatic replacement is still in progress. The controller marks the
-	// replacement as complete shortly after the Raft membership changes, and rejects new moves
-	// until then.
+	// Move the partition back to node 3, with retries. The cluster rejects a new move until the
+	// controller has marked the automatic replacement of node 3 as complete. That happens shortly
+	// after the Raft membership changes.
 	testkit.Eventually(t, "the replacement is settled, and the partition goes back", func() bool {
 		output, err := c.MrctlCommand(ctx, "partition", "move", "t", "0", "--to", "1,2,3").CombinedOutput()
 		if err != nil && !strings.Contains(string(output), "MOVE_UNDER_WAY") {
@@ -301,8 +301,8 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 		t.Fatalf("unexpected output from node 3:\n%s", logTail)
 	}
 	var health string
-	// Node 3 contacted the other nodes during its failed start. Wait until the health report no
-	// longer mentions that contact.
+	// Node 3 sent messages to the other nodes during its failed start, and "mrctl cluster health"
+	// reports those messages for a while. Wait until it no longer does.
 	testkit.Eventually(t, "health stops reporting peer traffic from node 3", func() bool {
 		health = runMrctlExpectingExit(ctx, t, c, 10, "cluster", "health")
 		return !strings.Contains(health, "still sends peer traffic to node")
@@ -325,9 +325,9 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 }
 
 // A node that runs on an old copy of its data directory must be rejected on every start, because a
-// supervisor keeps restarting it. Each data directory stores a counter of the node's starts, and
-// each attempt increments the counter in the copy. The node must still be rejected when that
-// counter reaches, and then exceeds, the counter of the original directory.
+// supervisor keeps restarting it. A data directory counts the node's starts, including rejected
+// ones. The test therefore restarts the node until the old copy's count has passed that of the
+// original directory.
 func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()

@@ -13,7 +13,9 @@ import (
 )
 
 const (
-	memoryBytesMin = 256 << 20 // lowest value of --memory; a container's limit may be lower
+	// memoryBytesMin is the lowest value that --memory accepts. It does not apply to a limit that
+	// is detected from the container.
+	memoryBytesMin = 256 << 20
 	// heapLimitPercent is the share of the node's memory limit that becomes Go's soft memory limit.
 	// The rest is for memory that Go does not count: socket buffers, dirty file pages and the
 	// binary.
@@ -47,10 +49,12 @@ func (e mergedSettings) memoryLimitBytes() (int64, error) {
 	return int64(n), nil
 }
 
-// applyMemoryLimit sets Go's soft memory limit and returns the node's memory budget in bytes, or 0
-// if there is no limit. The budget is configuredBytes (--memory) if that is nonzero, and otherwise
-// the cgroup's limit. If GOMEMLIMIT is set, applyMemoryLimit keeps that heap limit and lowers the
-// budget to fit it.
+// applyMemoryLimit sets Go's soft memory limit. It returns how many bytes the node may use in
+// total, or 0 if there is no limit. That total is configuredBytes (--memory) if nonzero, and
+// otherwise the cgroup's limit.
+//
+// If GOMEMLIMIT is set, applyMemoryLimit leaves Go's limit unchanged, and lowers the returned total
+// to match it if necessary.
 func applyMemoryLimit(configuredBytes int64, readCgroupLimit func() (uint64, error), logger *slog.Logger) int64 {
 	setGCPercent()
 	limit, heap := cmp.Or(configuredBytes, containerMemoryLimit(readCgroupLimit, logger)), debug.SetMemoryLimit(-1)

@@ -69,8 +69,8 @@ func (s *systemdNotifier) runWatchdog(ctx context.Context, n *node.Node) {
 	s.pingWatchdog(ctx, t.C, n.Done(), n.Ticks)
 }
 
-// pingWatchdog sends keep-alives to the systemd watchdog while the node makes progress. The node
-// counts as making progress if its Raft tick counter has advanced since the previous keep-alive.
+// pingWatchdog sends keep-alives to the systemd watchdog as long as the node's Raft tick counter
+// keeps advancing.
 //
 // A stalled disk deliberately does not stop the keep-alives. A node with a stalled disk transfers
 // its leaderships away by itself, and having systemd kill it would not help.

@@ -13,9 +13,10 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A reader and a backup receive offsets 3 to 7. A disaster recovery then loses those records, and
-// new records reuse the offsets. The reader must get the new records, and an incremental backup on
-// top of the old backup must fail.
+// Clients must cope with offsets that are reused after a disaster recovery. A reader and a backup
+// both receive offsets 3 to 7. The recovery then loses those records, and new records get the same
+// offsets. The reader must receive the new records, and an incremental backup on top of the old
+// backup must fail.
 func TestRecoveryReusesLostOffsets(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()

@@ -14,9 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A disaster recovery loses records of a compacted topic that are already in a backup. Afterward a
-// tombstone expires, which normally makes the next incremental backup start over with a full copy.
-// That backup must still detect the lost records and fail.
+// An incremental backup of a compacted topic must fail if a disaster recovery has lost records that
+// the previous backup contains. The test also lets a tombstone expire. That normally makes the
+// backup start over with a full copy, which must not hide the loss.
 func TestRecoveryStopsBackupOfCompactedTopic(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()

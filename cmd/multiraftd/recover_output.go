@@ -165,9 +165,10 @@ func (r *recoveryRun) printOffsetResets() {
 	}
 }
 
-// printMissingReportInstructions explains what to do about nodes for which --reports has no
-// recovery report (the list of a node's replicas). It prints one set of commands for nodes with
-// readable disks, and another for nodes with lost disks.
+// printMissingReportInstructions prints what the operator should do if --reports lacks the recovery
+// report of some nodes. A recovery report is a file that lists the replicas on a node's disk. The
+// output has one set of commands for nodes with readable disks, and another for nodes with lost
+// disks.
 func (r *recoveryRun) printMissingReportInstructions() {
 	fmt.Fprintf(r.out, "There is no report from %s. A report lists the replicas on a node's disk. For each of those nodes whose disk is still readable, stop the node, write its report and copy the report to this machine. To write the report, run on that node's machine:\n\n", formatNodes(r.recoveryPlan.NodesWithoutReport))
 	var files []string
@@ -212,7 +213,7 @@ func (r *recoveryRun) printStartCommands() {
 	}
 	dataDir := r.dataDir
 	if abs, err := filepath.Abs(dataDir); err == nil {
-		// If Abs fails, print the relative path, which still works in the current directory.
+		// If Abs fails, dataDir stays relative, which still works in the current directory.
 		dataDir = abs
 	}
 	fmt.Fprint(r.out, "Start this node as usual, with systemctl or with this command:\n\n")
@@ -253,10 +254,10 @@ func (r *recoveryRun) formatApplyCommand(dataDir string, runOnNode raftcore.Node
 	return strings.Join(append(words, "--apply"), " ")
 }
 
-// peerReportFilesFor returns the files to pass in --reports when "multiraftd recover" runs on the
-// given node. They are the recovery reports of the other surviving nodes. The actual paths are
-// known only if the given node is the local node. Otherwise the result uses default names such as
-// node-2.json.
+// peerReportFilesFor returns the value for --reports in a "multiraftd recover" command that runs on
+// the node runOnNode. That value lists the recovery report files of all other surviving nodes. For
+// the local node, the result has the paths that the operator gave. For any other node, it has
+// default names such as node-2.json.
 func (r *recoveryRun) peerReportFilesFor(runOnNode raftcore.NodeID) (files []string) {
 	for _, n := range r.recoveryPlan.SurvivingNodes {
 		if n.ID == runOnNode {

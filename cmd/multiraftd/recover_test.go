@@ -159,8 +159,9 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	appendRoundRobin(ctx, t, cl, "orders", "still", 2)
 }
 
-// wantLostNodeRefusesStart checks that node 2, which the disaster recovery excluded, refuses to
-// start even while the recovered node 1 is down.
+// wantLostNodeRefusesStart checks that node 2 refuses to start after a disaster recovery has
+// excluded it from the cluster. It stops node 1 first, so that node 2 cannot learn of the recovery
+// from a peer.
 func wantLostNodeRefusesStart(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	_, err := c.Stop(1)

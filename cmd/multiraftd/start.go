@@ -100,8 +100,8 @@ func (e mergedSettings) shutdownWait() (time.Duration, error) {
 	return wait, nil
 }
 
-// waitUntilSafeToStop waits until every Raft group can keep its quorum without this node. It gives
-// up after the duration limit.
+// waitUntilSafeToStop waits until every Raft group can keep its quorum without this node. The
+// parameter limit is the longest time that it waits.
 func waitUntilSafeToStop(n *node.Node, limit time.Duration, logger *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()

@@ -15,16 +15,18 @@ import (
 // commands. They contain no secrets.
 type startSettings struct {
 	Values map[string]string `json:"values"` // setting name to value; paths are absolute
-	// NamesFromConfigFile lists the settings that came from the configuration file and do not
-	// depend on the working directory. A start command with --config needs no flags for them.
+	// NamesFromConfigFile lists the settings that a start command can omit if it passes --config.
+	// They came from the configuration file, and their values do not depend on the working
+	// directory.
 	NamesFromConfigFile []string `json:"from_file,omitempty"`
 	// OmittedSecretNames lists the settings that were omitted from Values because they may contain
 	// a secret.
 	OmittedSecretNames []string `json:"secret,omitempty"`
 }
 
-// passwordSetting is the entry in startSettings.OmittedSecretNames which records that the node took
-// its password from the MULTIRAFT_PASSWORD environment variable.
+// passwordSetting stands for the MULTIRAFT_PASSWORD environment variable in
+// startSettings.OmittedSecretNames. It is listed there if the node took its password from that
+// variable.
 const passwordSetting = "password"
 
 // encodeStartSettings returns the settings that differ from the defaults, as a JSON-encoded
@@ -105,8 +107,10 @@ func (s *startSettings) replacementNodeCommand(joinAddr string) (command string,
 	return command + " --join " + quote.Word(joinAddr), envVars
 }
 
-// buildCommandLine appends a flag to the command in words for each setting that is not in omitted.
-// It returns the command line and the environment variables that the command needs.
+// buildCommandLine returns a shell command and the environment variables that it needs. The command
+// starts with the elements of words. One flag follows for each recorded setting, except for the
+// settings named in omitted. A setting that has an entry in placeholders gets that text instead of
+// its value.
 func (s *startSettings) buildCommandLine(words, omitted []string, placeholders map[string]string) (command string, envVars []string) {
 	for _, def := range allSettings {
 		if slices.Contains(omitted, def.name) {

@@ -27,7 +27,8 @@ func TestStartCommandsOmitSecrets(t *testing.T) {
 	} {
 		e[name] = settingValue{text, flagSourceLabel(name)}
 	}
-	// The configuration file does not exist, so its settings must become flags.
+	// Name a configuration file that does not exist. The printed start command must then pass that
+	// file's setting, log-level, as a flag.
 	e["config"], e["log-level"] = settingValue{filepath.Join(t.TempDir(), "node.yaml"), flagSourceLabel("config")}, settingValue{"warn", "node.yaml:1"}
 	text, err := e.encodeStartSettings()
 	if err != nil || strings.Contains(text, "hunter2") {
@@ -80,9 +81,9 @@ func startInShell(t *testing.T, dir, line, httpAddr string, env ...string) (proc
 	}
 }
 
-// Node 1 gets its settings from a file, flags and the environment, and some are relative paths. The
-// start commands that "multiraftd recover" prints must work in another directory and without those
-// environment variables.
+// The start commands that "multiraftd recover" prints must work in any directory and without the
+// node's original environment variables. To test that, node 1 gets its settings from a file, flags
+// and the environment, and some settings are relative paths.
 func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	t.Parallel()
 	must(t, buildBinaries())
@@ -119,7 +120,7 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 
 	newDir, http3 := t.TempDir(), addr()
 	line := strings.NewReplacer("NEW_DIR", quote.Word(newDir), "CERT_FILE", quote.Word(cert), "KEY_FILE", quote.Word(key), "--http-addr HOST:PORT", "--http-addr "+http3).Replace(lines[1])
-	for range 3 { // the client, peer and Kafka addresses
+	for range 3 { // replace the placeholders for the client, peer and Kafka addresses
 		line = strings.Replace(line, "HOST:PORT", addr(), 1)
 	}
 	_, awaitThree := startInShell(t, t.TempDir(), line, http3)

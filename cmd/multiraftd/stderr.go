@@ -11,8 +11,10 @@ import (
 )
 
 const (
-	stderrQueueBytesMax      = 1 << 20 // limit on the bytes queued for stderr
-	stderrEntryOverheadBytes = 64      // added to the size of each queued write
+	stderrQueueBytesMax = 1 << 20 // limit on the bytes queued for stderr
+	// stderrEntryOverheadBytes is the bookkeeping cost of one queued write. It counts toward
+	// stderrQueueBytesMax in addition to the text.
+	stderrEntryOverheadBytes = 64
 	stderrCloseTimeout       = 2 * time.Second
 )
 

@@ -11,11 +11,11 @@ import (
 // traces of a crashing process until a slow reader gets to them.
 const stderrPipeBytes = 1 << 20
 
-// nonblockingStderr returns stderr, after reopening it in non-blocking mode if it is a pipe. The Go
-// runtime writes the stack traces of a crash directly to descriptor 2. If that were a full blocking
-// pipe, the crashed process would hang with its ports still open. A non-blocking descriptor drops
-// the excess output instead. Because the pipe is reopened, other processes that write to it keep
-// their blocking mode.
+// nonblockingStderr returns stderr, after reopening it in non-blocking mode if it is a pipe. This
+// keeps a crashed process from hanging with its ports still open. The Go runtime writes stack
+// traces directly to descriptor 2, and would block there on a full pipe. In non-blocking mode, the
+// excess output is dropped instead. Reopening the pipe leaves it blocking for other processes that
+// write to it.
 //
 // Other kinds of stderr stay blocking. A write to a file does not hang, a user notices a hang on a
 // terminal, and systemd's watchdog kills a hung service. A pipe also stays blocking if the process

@@ -84,9 +84,9 @@ func TestUnreadStderrDoesNotBlockNode(t *testing.T) {
 }
 
 // TestCrashExitsDespiteFullStderr checks that a crashing node exits even if its stderr pipe is
-// full. It sends SIGABRT, as the systemd watchdog does, and SIGSEGV, which Go treats as a crash.
-// The process must die of SIGABRT in both cases, because Go's default exit code 2 would mean a
-// configuration error.
+// full. The test crashes the node with SIGABRT, as the systemd watchdog does, and with SIGSEGV. In
+// both cases the process must die of SIGABRT. It must not use Go's default exit code 2, which in
+// multiraftd means a configuration error.
 func TestCrashExitsDespiteFullStderr(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()

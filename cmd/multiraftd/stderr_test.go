@@ -69,7 +69,8 @@ func TestStderrQueueReportsDroppedLines(t *testing.T) {
 }
 
 func TestStderrQueueResumesAfterWriteError(t *testing.T) {
-	v := newFakeStderr(3) // the 3 failing writes are line 0, the dropped-lines notice and line 1
+	// Three writes will fail: "line 0", the notice that a line was dropped, and "line 1".
+	v := newFakeStderr(3)
 	close(v.unblock)
 	q := newStderrQueue(v)
 	for i := range 3 {

@@ -24,9 +24,9 @@ func (e mergedSettings) keepRunningOnStorageFailure() (bool, error) {
 	}
 }
 
-// idleAfterStorageFailure keeps the process alive after a storage failure until ctx is done.
-// Otherwise a container runtime would restart the node on a disk that has lost a write. Health
-// probes report that the process is live but not ready.
+// idleAfterStorageFailure keeps the process alive after a storage failure, until ctx is done. If
+// the process exited, a container runtime would restart the node on a disk that may have lost a
+// write. Meanwhile, health probes report that the process is live but not ready.
 func idleAfterStorageFailure(ctx context.Context, addr string, failure *node.StorageError, logger *slog.Logger) {
 	logger.Error("the node stopped after a storage failure: check its disk before restarting it. The process stays alive (--on-storage-failure stay) so that its supervisor does not restart the node", "err", failure)
 	if addr != "" {

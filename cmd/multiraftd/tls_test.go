@@ -239,7 +239,8 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 		o.replaceFile(name+".crt", next.readFile(name+".crt"))
 		o.replaceFile(name+".key", next.readFile(name+".key"))
 	}
-	old := newTestCA(ctx, t) // used only for its directory, which will hold the old CA certificate
+	// This CA signs nothing. Its directory will hold a copy of the original CA certificate.
+	old := newTestCA(ctx, t)
 	old.replaceFile("ca.crt", before)
 	status := []string{"cluster", "status", "--addr", c.ClientAddr(1), "--timeout", "4s"}
 	must(t, exec.CommandContext(ctx, filepath.Join(binDir, "mrctl"), append(status, "--tls-ca", next.filePath("ca.crt"))...).Run())
@@ -249,7 +250,8 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 	wantMrctlFailure(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-ca", next.filePath("ca.crt"))...)
 	next.t = t
 	next.useClientCert("client-test")
-	must(t, killNode(c, 2)) // the restart forces new handshakes in both directions
+	// Restart node 2 to force new TLS handshakes on its incoming and outgoing connections.
+	must(t, killNode(c, 2))
 	must(t, c.Start(2))
 	must(t, c.WaitHealthy(ctx))
 	l.waitForMoreAcks(t, 200) // existing connections keep working
