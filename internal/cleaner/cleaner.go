@@ -61,17 +61,17 @@ type cleaner struct {
 	// writeBudgetBytes is the token bucket that limits the write rate. Compaction pauses while the
 	// value is negative.
 	writeBudgetBytes int64
-	// extraCommandsPerStep is how many compaction commands the cleaner may propose at once, beyond
-	// the first.
+	// extraCommandsPerStep sets how many compaction commands the cleaner proposes at once: up to 1
+	// + extraCommandsPerStep.
 	//
-	// Proposing one command at a time disturbs client appends least. However, that is too slow if a
-	// busy leader takes long to commit each command. The number therefore grows while commit
-	// latency, and not the rate limit, holds compaction back.
+	// One command at a time disturbs client appends least, but is too slow if a busy leader takes
+	// long to commit each command. The cleaner therefore raises the number while it is waiting for
+	// commits and not for its rate limit.
 	extraCommandsPerStep int
 	stepScheduled        bool
 }
 
-// queuedJob is a compaction job that is due and waits for its turn.
+// queuedJob is a request to compact one partition, which waits until the cleaner is free.
 type queuedJob struct {
 	*actors.CompactionJob
 	plan         compaction.Plan
@@ -81,10 +81,11 @@ type queuedJob struct {
 type runningPass struct {
 	queuedJob
 	pass *compaction.Pass
-	// proposedStep is the compaction step whose commands the leader is replicating, or nil.
+	// proposedStep holds the compaction commands that the leader is replicating. It is nil if no
+	// commands are in flight.
 	proposedStep *compaction.StepResult
-	// stalledTicks counts the ticks during which the cleaner has been proposing compaction commands
-	// without getting any accepted. It is -1 if the cleaner is not waiting for an acceptance.
+	// stalledTicks counts the ticks for which the cleaner has been waiting for the leader to commit
+	// a compaction command. It is -1 if the cleaner is not waiting.
 	stalledTicks int
 }
 
@@ -92,8 +93,7 @@ type runningPass struct {
 // compaction work. Splitting the work lets the cleaner handle other messages in between.
 type runStepMessage struct{}
 
-// Props returns the actor.Props for spawning the cleaner. The Router (the actor that routes a
-// node's messages) spawns it.
+// Props returns the actor.Props with which a node's Router actor spawns the cleaner.
 func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 	cfg.Limits.BytesPerSecond = cmp.Or(cfg.Limits.BytesPerSecond, BytesPerSecondDefault)
 	return actor.PropsFromProducer(func() actor.Actor { return &cleaner{cfg: cfg} }, opts...)
@@ -182,8 +182,9 @@ func (c *cleaner) enqueueIfDue(ctx actor.Context, job *actors.CompactionJob) {
 	}
 }
 
-// takeMostUrgentJob removes and returns the overdue job that has waited longest, or else the job
-// with the highest dirty ratio.
+// takeMostUrgentJob removes the next job from the queue and returns it. If any jobs have waited
+// longer than jobWaitMinutesMax, it picks the oldest. Otherwise it picks the partition with the
+// highest share of uncompacted bytes (Kafka's dirty ratio).
 func (c *cleaner) takeMostUrgentJob() queuedJob {
 	best := 0
 	for i, j := range c.waitingJobs {
@@ -200,8 +201,8 @@ func (c *cleaner) takeMostUrgentJob() queuedJob {
 	return j
 }
 
-// startPass starts compacting the partition of the most urgent job. It first recomputes the job's
-// plan, because the partition may have grown while the job waited.
+// startPass starts compacting the partition of the most urgent job. It first recomputes which
+// offsets to compact, because the partition may have grown while the job waited.
 func (c *cleaner) startPass(ctx actor.Context) {
 	j := c.takeMostUrgentJob()
 	err := c.withPartitionView(j.CompactionJob, func(s *compaction.Source) (err error) {

@@ -84,8 +84,8 @@ func TestCleanerReportsDuePartitionsAndDelay(t *testing.T) {
 	f.wantGauges(0, 0)
 }
 
-// When the disk is full, the cleaner still proposes commands that only remove records, but fails
-// once it would have to write records. The retry delay is measured from that failure, not from the
+// When the disk is full, a compaction must fail as soon as it has to write records. Commands that
+// only remove records are still allowed. The retry delay must start at the failure, not at the
 // start of the compaction.
 func TestCleanerWritesNoRecordsToFullDisk(t *testing.T) {
 	t.Parallel()
@@ -152,9 +152,8 @@ func TestCleanerRetriesRejectedCommand(t *testing.T) {
 	}
 }
 
-// A compaction command that an earlier leader proposed can be applied during a compaction pass,
-// which interrupts the pass. The cleaner must not count that as a failure, and must not delay the
-// retry.
+// An interrupted compaction must not count as a failure or delay the next attempt. A compaction is
+// interrupted when the partition applies a compaction command that an earlier leader proposed.
 func TestCleanerFinishesInterruptedJob(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, BytesPerSecondDefault)

@@ -26,7 +26,8 @@ const (
 // fixture runs a cleaner in the test's goroutine. It acts as the cleaner's actor.Context, as its
 // key-value store, and as the partition leaders that receive its proposals.
 type fixture struct {
-	actor.Context // nil; the cleaner calls only the methods that fixture defines
+	// The embedded Context is nil. The cleaner calls only the methods that fixture overrides.
+	actor.Context
 	store.KV
 	t        *testing.T
 	cleaner  *cleaner
@@ -178,7 +179,7 @@ func (f *fixture) runAllCompactions() (groups []raftcore.GroupID) {
 		if len(groups) == 0 || groups[len(groups)-1] != p.Job.Group {
 			groups = append(groups, p.Job.Group)
 		}
-		f.advanceSeconds(1) // refills the rate limit
+		f.advanceSeconds(1) // gives the cleaner's rate limiter new tokens
 		f.deliver(f.applyProposal(p))
 	}
 	return groups
