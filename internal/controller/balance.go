@@ -19,7 +19,7 @@ type leaderPlanner struct {
 	*sharedPlannerState
 
 	healthFindings []actors.Finding
-	// Raft groups by leader node, sorted by ID.
+	// raftGroupsByLeaderNode lists the Raft groups that each node leads, sorted by Raft group ID.
 	raftGroupsByLeaderNode map[raftcore.NodeID][]raftcore.GroupID
 	// replicasBeingMovedAway holds the replicas that rebalancing will move off their nodes. It is
 	// empty unless rebalancing has replica moves in progress.
@@ -90,9 +90,11 @@ func (l *leaderPlanner) balanceLeaders() {
 	}
 }
 
-// limitTransfersWhileRebalancing rules out the leadership transfers that would have to be
-// undone once rebalancing has finished. A replica that is about to be moved away must not become a
-// leader. A node must not get more than the average number of leaders.
+// limitTransfersWhileRebalancing sets two limits on leader balancing while rebalancing is moving
+// replicas. Both prevent leadership transfers that would later have to be undone:
+//
+//   - A replica that is about to be moved to another node must not become a leader.
+//   - A node must not get more than the average number of leaders.
 func (l *leaderPlanner) limitTransfersWhileRebalancing(eligibleNodes int) {
 	c := l.controller
 	l.leadersPerNodeMax = len(c.leaderReports) / max(1, eligibleNodes)
@@ -123,8 +125,10 @@ func (l *leaderPlanner) excludeNonKafkaNodes(leaders map[raftcore.NodeID]int) (e
 	return excluded
 }
 
-// moveLeaderToKafkaNode requests one leadership transfer from a node without a Kafka address to the
-// eligible node with the fewest leaders. It reports whether it found a leader to move.
+// moveLeaderToKafkaNode moves one leadership to a node that Kafka clients can reach. excluded lists
+// the nodes without a Kafka address, and leaders holds the leader count of each possible
+// destination. The destination with the fewest leaders is tried first. The result reports whether a
+// transfer was requested.
 func (l *leaderPlanner) moveLeaderToKafkaNode(excluded []raftcore.NodeID, leaders map[raftcore.NodeID]int) bool {
 	nodes := sortByLeaderCount(leaders)
 	for _, from := range excluded {
@@ -145,8 +149,9 @@ func sortByLeaderCount(leaders map[raftcore.NodeID]int) []raftcore.NodeID {
 	})
 }
 
-// requestLeaderMove picks one Raft group whose leader is on the node from, and requests a
-// leadership transfer to the other given node. It returns false if no Raft group is eligible.
+// requestLeaderMove requests one leadership transfer between two nodes. It picks a Raft group that
+// the source node leads and that the destination node can take over. It returns false if there is
+// no such Raft group.
 func (l *leaderPlanner) requestLeaderMove(from, to raftcore.NodeID) bool {
 	report, replica := l.findLeaderTransferCandidate(from, to)
 	if report == nil {
@@ -177,10 +182,10 @@ func (l *leaderPlanner) rebalanceOneLeader(leaders map[raftcore.NodeID]int) bool
 	return false
 }
 
-// findLeaderTransferCandidate finds a Raft group whose leadership can move between the two given
-// nodes: the source node leads it, and the destination node has a caught-up voter. It returns the
-// Raft group's report and that voter. It favors a Raft group whose preferred leader (the first
-// replica) is on the destination node.
+// findLeaderTransferCandidate finds a Raft group whose leadership can move from one node to
+// another. The source node must lead the Raft group, and the destination node must have a caught-up
+// voter. The function returns the leader's status report and that voter. If possible, it picks a
+// Raft group whose preferred leader (the first replica) is on the destination node.
 func (l *leaderPlanner) findLeaderTransferCandidate(from, to raftcore.NodeID) (found *groupLeaderReport, replica raftcore.ReplicaID) {
 	c := l.controller
 	for _, id := range l.raftGroupsByLeaderNode[from] {
@@ -237,7 +242,8 @@ func (l *leaderPlanner) addHealthFinding(f actors.Finding) {
 	}
 }
 
-// otherLiveNodeAddr returns the client address of a live node other than n, or a placeholder.
+// otherLiveNodeAddr returns the client address of a live node other than n, for use in a health
+// warning. If there is no such node, it returns placeholder text.
 func (l *leaderPlanner) otherLiveNodeAddr(n raftcore.NodeID) string {
 	for _, node := range l.clusterMetadata.Nodes() {
 		if id := raftcore.NodeID(node.GetNodeId()); id != n && l.controller.isAlive(id) {

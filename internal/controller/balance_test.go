@@ -33,8 +33,8 @@ func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 	}
 
 	takeLeadersFromNode3()
-	// Node 3 must get only a quarter of the leaders, its fair number among four nodes. The rest of
-	// the excess is left for node 4, which is still receiving its replicas.
+	// Node 3 must get only a quarter of the leaders, although nodes 1 and 2 then still have too
+	// many. Another quarter is reserved for node 4, which is still receiving its replicas.
 	if got := r.countLoggedActions("transfer"); got != len(groups)/4 {
 		t.Errorf("got %d transfers, want %d: %v", got, len(groups)/4, r.controllerActionLog)
 	}

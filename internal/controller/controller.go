@@ -30,10 +30,10 @@ const (
 	reportExpiryElectionTimeouts = 3
 	// A proposal counts as lost if it has no result after this many election timeouts.
 	proposalExpiryElectionTimeouts = 10
-	// A replica move waits this many election timeouts for leadership to leave a draining node.
-	drainTransferElectionTimeouts = 3
 	// Before the controller moves a leader replica off a draining node, it waits up to this many
 	// election timeouts for the leadership to be transferred.
+	drainTransferElectionTimeouts = 3
+	// A follower that has lagged for this many election timeouts causes a health warning.
 	lagWarningElectionTimeouts = 5
 	raftGroupsPerReportMax     = 1000
 )
@@ -58,8 +58,8 @@ type controller struct {
 	cfg               actors.ControllerConfig
 	nowTicks          int // current time, in ticks
 	latestClusterTick *ClusterTick
-	// metadataLeaderTerm is the Raft term in which this node leads the metadata group, or 0 if it
-	// is not the leader. termStartTick is the tick at which the controller first saw that term.
+	// metadataLeaderTerm is the Raft term in which this node leads the metadata Raft group, or 0 if
+	// it is not the leader. termStartTick is the tick at which the controller first saw that term.
 	metadataLeaderTerm uint64
 	termStartTick      int
 	// pendingProposalCount counts the proposed commands that have no result yet.
@@ -128,8 +128,7 @@ func (v *proposalReplyForwarder) Proposed(r actors.ProposeResult) {
 	v.rootContext.Send(v.controllerPID, &proposalResult{v.term, v.command, r})
 }
 
-// Props returns the actor.Props for spawning the controller. The Router (the actor that routes a
-// node's messages) spawns it.
+// Props returns the actor.Props with which a node's Router actor spawns the controller.
 func Props(cfg actors.ControllerConfig, opts ...actor.PropsOption) *actor.Props {
 	cfg.MinuteTicks = cmp.Or(cfg.MinuteTicks, actors.TicksPerMinuteDefault)
 	cfg.RebalanceAfterTicks = cmp.Or(cfg.RebalanceAfterTicks, rebalanceAfterMinutesDefault*cfg.MinuteTicks)
@@ -244,8 +243,9 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 	c.recordCorruptReplicas(from, rep)
 }
 
-// computeLagStartTicks maps each lagging replica in the new report g to the tick at which its lag
-// was first reported. The receiver n is the Raft group's previous report, and may be nil.
+// computeLagStartTicks returns the tick at which each lagging replica was first reported as
+// lagging, by replica ID. It compares the leader's new report, g, with its previous report, n,
+// which may be nil.
 func (n *groupLeaderReport) computeLagStartTicks(g *raftv1.LedGroup, now int) map[uint64]int {
 	if len(g.GetLagging()) == 0 {
 		return nil
@@ -272,8 +272,8 @@ func (c *controller) nodeOfReplica(k replicaKey) raftcore.NodeID {
 }
 
 // executePlan carries out the result of a planning round. It publishes the health warnings and
-// proposes the metadata commands. It also asks the Router actor for the leadership transfers and
-// the cluster version upgrade.
+// proposes the metadata commands. It sends any leadership transfers and any cluster version upgrade
+// to the node's Router actor, which performs them.
 func (c *controller) executePlan(ctx actor.Context, p *planningRound) {
 	c.publishHealthFindings(p.healthFindings)
 	c.publishRebalanceStatus(p.rebalanceStatus)

@@ -142,7 +142,8 @@ func TestReplaceDeadNodeAfterTimeout(t *testing.T) {
 	if slices.Contains(r.metadataVoters, 2) || len(r.metadataVoters) != 3 {
 		t.Errorf("voters %v", r.metadataVoters)
 	}
-	// The metadata must record that the dead node has two replicas to delete if it ever returns.
+	// The cluster metadata must still list the dead node's two old replicas, so that the node
+	// deletes them if it ever returns.
 	if got := len(r.metadataStateMachine.State().Removals(2)); got != 2 {
 		t.Errorf("%d removals", got)
 	}
@@ -167,7 +168,8 @@ func TestMoveRetargetedWhenDestinationDies(t *testing.T) {
 	r.tick(120)
 	r.blockReplicaMoves = false
 	r.tick(40)
-	// The move is redirected to node 1, which has the lowest load and still has its replica.
+	// The destination, node 4, has died. The controller must choose node 1 instead, because node 1
+	// has the lowest load and still has its replica.
 	r.wantReplicasOn(2, 1, 2, 3)
 }
 
@@ -203,7 +205,8 @@ func TestReplaceSpreadsRacksAndSkipsFullDisk(t *testing.T) {
 	r.wantReplicasOn(2, 1, 2, 3)
 	r.drainNode(3)
 	r.tick(100)
-	// Node 6 is chosen: node 4 shares rack a with node 1, and node 5's disk is full.
+	// The controller must replace node 3 with node 6. Node 4 is in the same rack as node 1, and
+	// node 5's disk is full.
 	r.wantReplicasOn(2, 1, 2, 6)
 }
 

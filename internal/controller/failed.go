@@ -11,7 +11,7 @@ import (
 // status reports.
 type replicaFailure struct {
 	firstReportedTick, lastReportedTick int
-	// Name of the corrupt file, if corruption stopped the replica permanently.
+	// corruptFile names the corrupt file if corruption has stopped the replica permanently.
 	corruptFile string
 }
 

@@ -33,7 +33,7 @@ type testCluster struct {
 	healthFindings        actors.FindingBoard
 	isMetadataLeader      bool
 	metadataTerm          uint64
-	metadataVoters        []raftcore.NodeID // voters of the metadata group
+	metadataVoters        []raftcore.NodeID
 	ticksSinceLastMessage map[raftcore.NodeID]int
 	stoppingNodes         []raftcore.NodeID
 	possiblyDownNodes     []raftcore.NodeID

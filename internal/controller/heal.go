@@ -20,9 +20,12 @@ type replicaCorruption struct {
 	repairInProgress bool
 }
 
-// recordCorruptReplicas updates c.corruptReplicas from a node's status report, which lists replicas
-// that are corrupt but still running. One report may list only some of them. The controller
-// therefore forgets an unlisted replica only after the node has had time to list them all.
+// recordCorruptReplicas updates c.corruptReplicas from a node's status report. The report lists the
+// replicas that are corrupt but still running.
+//
+// A node with many corrupt replicas spreads them over several reports. A replica that is missing
+// from one report may therefore still be corrupt. The controller drops its entry only after the
+// node has had time to list all its corrupt replicas.
 func (c *controller) recordCorruptReplicas(from raftcore.NodeID, rep *raftv1.NodeReport) {
 	named := map[replicaKey]bool{}
 	for _, r := range rep.GetCorrupt() {
@@ -64,7 +67,8 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 		return false
 	}
 	if _, needed := h.needsReplacement(g.ID, raftcore.ReplicaID(report.GetLeaderId()), report); needed {
-		// A corrupt leader cannot send a snapshot to a new replica.
+		// The leader itself is corrupt and cannot send a snapshot to a new replica, so move the
+		// leadership first.
 		h.moveLeadershipToHealthyVoter(report, h.healthyVoters(g, members, report))
 		return false
 	}
@@ -73,9 +77,10 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 		if !needed || !h.canHostReplacement(m.Node, g.ID) {
 			continue
 		}
-		// Keep the corrupt replica if its vote may still be needed. That is the case if the healthy
-		// voters are not a majority. It is also the case just after a membership change, which a
-		// majority may not have learned of yet.
+		// Keep the corrupt replica while the Raft group may still need its vote:
+		//
+		//   - The healthy voters alone are not a majority.
+		//   - The membership has just changed, and a majority may not know that yet.
 		if !hasMajority(report.GetConfState(), h.healthyVoters(g, members, report)) || g.Moving && hasTargetMembership(report, g.Open) {
 			continue
 		}
@@ -87,7 +92,7 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 }
 
 // needsReplacement reports whether a replica is corrupt and is not being repaired. It returns false
-// until the leader has sent a status report after the corruption was first reported.
+// if the leader's status report is not newer than the first report of the corruption.
 func (h *corruptReplicaPlanner) needsReplacement(g raftcore.GroupID, r raftcore.ReplicaID, report *groupLeaderReport) (replicaCorruption, bool) {
 	damage, corrupt := h.controller.corruptionOf(replicaKey{g, r})
 	return damage, corrupt && !damage.repairInProgress && report.receivedTick > damage.firstReportedTick
@@ -129,9 +134,9 @@ func hasMajority(conf *raftv1.ConfState, ids []uint64) bool {
 // timeouts to fail, and the leader rejects further transfer requests until then.
 const transferRetryElectionTimeouts = 2
 
-// moveLeadershipToHealthyVoter asks a leader with corrupt data to transfer its leadership.
-// Successive requests rotate through the healthy voters, because some of them may be unable to take
-// over. A voter cannot catch up if it still needs an entry that is corrupt on the leader.
+// moveLeadershipToHealthyVoter asks a leader with corrupt data to transfer its leadership. Each
+// request names the next of the healthy voters, because a transfer to one voter may never succeed.
+// That happens if the voter still needs an entry that is corrupt on the leader.
 func (h *corruptReplicaPlanner) moveLeadershipToHealthyVoter(report *groupLeaderReport, healthy []uint64) {
 	last, moved := h.controller.lastLeaderChangeTick[raftcore.GroupID(report.GetGroupId())]
 	if len(healthy) > 0 && (!moved || h.controller.nowTicks-last >= transferRetryElectionTimeouts*h.controller.cfg.ElectionTicks) {

@@ -84,7 +84,9 @@ func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 	report(2, 3)
 	round := reportExpiryElectionTimeouts * testElectionTicks * 3
 	for c.nowTicks = 1; c.nowTicks < round; c.nowTicks++ {
-		report(2, 9) // lists only one of two failed replicas, and not replica 3
+		// The node has two failed replicas, but this report lists only replica 9 and omits replica
+		// 3.
+		report(2, 9)
 	}
 	if f := c.failedReplicas[replicaKey{2, 3}]; f.corruptFile != "x" || f.firstReportedTick != 0 {
 		t.Fatalf("%+v, while its turn may still come", c.failedReplicas)
@@ -131,8 +133,8 @@ func TestReplaceCorruptNeedsHealthyMajority(t *testing.T) {
 	}
 }
 
-// The leader turns out to be corrupt while another replica's replacement is catching up. Leadership
-// must move to the remaining healthy voter.
+// A corrupt leader must transfer its leadership to the only healthy voter. The third replica was
+// corrupt too, and its replacement is still catching up.
 func TestCorruptLeaderTransfersLeadership(t *testing.T) {
 	r := newClusterWithCorruptReplica(t, raftcore.Version4)
 	r.blockReplicaMoves = true
@@ -144,10 +146,10 @@ func TestCorruptLeaderTransfersLeadership(t *testing.T) {
 	}
 }
 
-// The controller must space out its leadership transfer requests to a leader with corrupt data. The
-// requests alternate between two voters, and the leader rejects a request while the previous
-// transfer is running. If the requests came too fast, every request for the second voter could be
-// rejected.
+// The controller must leave time between its requests that a corrupt leader transfer its
+// leadership. The requests alternate between two target voters, and the leader rejects a request
+// while the previous transfer is running. If the requests came too fast, the second voter might
+// never be tried.
 func TestCorruptLeaderTransferRetriesAreSpaced(t *testing.T) {
 	r := newClusterWithCorruptReplica(t, raftcore.Version4)
 	r.blockReplicaMoves, r.ignoreLeaderTransfers = true, true

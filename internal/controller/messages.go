@@ -26,8 +26,8 @@ type ClusterTick struct {
 	// StoredClusterVersion is the cluster version (the on-disk and protocol format) that this node
 	// has saved on disk.
 	StoredClusterVersion raftcore.Version
-	// MajorityClockTime is the wall-clock time on which a majority of nodes agree. It is set only
-	// while soft-deleted topics exist, because it is used to expire them.
+	// MajorityClockTime is the wall-clock time on which a majority of nodes agree. The controller
+	// needs it only to expire soft-deleted topics, so it is unset if there are none.
 	MajorityClockTime actors.Time
 }
 

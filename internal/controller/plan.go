@@ -42,7 +42,8 @@ type sharedPlannerState struct {
 	leaderTransfers         []LeaderTransferRequest
 }
 
-// shareStateWithPlanners points each planner at p.sharedPlannerState.
+// shareStateWithPlanners gives each planner that is embedded in p a pointer to
+// p.sharedPlannerState, so that all planners read and update the same state.
 func (p *planningRound) shareStateWithPlanners() {
 	b := &p.sharedPlannerState
 	p.metadataVoterPlanner.sharedPlannerState = b
@@ -104,10 +105,11 @@ func (p *planningRound) runPlanners() {
 	p.confirmReplicaDeletions()
 }
 
-// confirmReplicaDeletions removes entries from the metadata's list of replicas that nodes must
-// delete. It proposes one command for each deletion that a node reports as done. It runs after the
-// other planners and has its own command limit, so that deleting many large topics cannot block
-// replica moves.
+// confirmReplicaDeletions records in the cluster metadata that nodes have deleted replicas which
+// they no longer host. It proposes one command for each deletion that a node reports as done.
+//
+// These commands are planned last and have their own limit. Deleting many large topics therefore
+// cannot block replica moves.
 func (p *planningRound) confirmReplicaDeletions() {
 	most := len(p.metadataCommands) + p.controller.cfg.Plan.Confirmations
 	for _, n := range p.clusterMetadata.Nodes() {
@@ -133,9 +135,10 @@ func (s *sharedPlannerState) setTargetReplicas(g raftcore.GroupID, nodes []raftc
 	return t
 }
 
-// planOngoingReplicaMove plans changes for a Raft group whose replicas are being moved. It marks
-// the move as complete once the Raft membership equals the move's target replica set. If a replica
-// in the target set must itself be replaced, it chooses a new target set.
+// planOngoingReplicaMove checks on a Raft group whose replicas are being moved to a new set of
+// nodes. It marks the move as complete once the Raft membership matches that set. If a replica in
+// the set must itself be replaced, for example because its node has died, it chooses a different
+// set.
 func (p *planningRound) planOngoingReplicaMove(g metadata.Group) {
 	if report := p.controller.leaderReport(g.ID); report != nil && report.GetTargetId() == g.Open.ID && hasTargetMembership(report, g.Open) {
 		p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_GroupSettled{
@@ -185,8 +188,8 @@ func (p *planningRound) planNewReplicaMove(g metadata.Group) {
 	p.setTargetReplicas(g.ID, next, false)
 }
 
-// moveLeaderOffDrainingNode asks a leader on a draining node to transfer leadership, and
-// reports whether the replica move should wait for that.
+// moveLeaderOffDrainingNode requests a leadership transfer if the leader of g is on a draining
+// node. It returns true if the caller should wait for that transfer before it moves g's replicas.
 func (p *planningRound) moveLeaderOffDrainingNode(g metadata.Group) bool {
 	c, report := p.controller, p.controller.leaderReport(g.ID)
 	if report == nil || !p.isDraining(report.leaderNode) {
@@ -221,12 +224,13 @@ func (s *sharedPlannerState) requestLeaderTransfer(report *groupLeaderReport, to
 	}
 }
 
-// replaceEvictedReplicas returns a Raft group's new list of nodes. It picks a new node for each
-// replica that must leave its current node. If no node is eligible, the replica stays and is
-// recorded as unmovable.
+// replaceEvictedReplicas picks a new node for each replica that must leave its current node, and
+// returns the Raft group's new list of nodes. If no node is eligible, the replica stays where it is
+// and is recorded as unmovable.
 //
-// changed is false if an unmovable replica is on a node that has been removed from the cluster. The
-// caller must not use the list then, because a new replica set cannot include a removed node.
+// The caller must use the list only if changed is true. changed is false if no replica got a new
+// node. It is also false if the list still has a node that was removed from the cluster, because
+// such a list is invalid.
 func (p *planningRound) replaceEvictedReplicas(g metadata.Group, members []metadata.Member) (next []raftcore.NodeID, changed bool) {
 	taken, racks := map[raftcore.NodeID]bool{}, map[string]int{}
 	for _, m := range members {
@@ -246,8 +250,8 @@ func (p *planningRound) replaceEvictedReplicas(g metadata.Group, members []metad
 		if n == 0 {
 			_, member := p.clusterMetadata.Node(m.Node)
 			impossible = impossible || !member
-			// Report the replica as unmovable, unless the Raft group has more replicas than its
-			// replication factor and so needs no replacement.
+			// No node can take the replica. That is a problem only if the Raft group needs the
+			// replica to reach its replication factor.
 			if len(members) <= g.Copies() {
 				p.recordUnmovableReplica(g, m.Node, reason)
 			}

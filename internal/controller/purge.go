@@ -16,9 +16,9 @@ const (
 	diskFullPurgeBytes = 1 << 30
 )
 
-// topicPurgePlanner permanently deletes soft-deleted topics. It purges a topic when its undelete
-// period has expired, or when a disk that holds the topic is nearly full. The period is measured by
-// the clocks of a majority of nodes, so nothing expires while the clocks disagree.
+// topicPurgePlanner permanently deletes soft-deleted topics. It purges a topic when the period in
+// which it can be undeleted has expired, or when a disk that holds the topic is nearly full. No
+// period expires unless the clocks of a majority of nodes agree on the time.
 type topicPurgePlanner struct{ *sharedPlannerState }
 
 func (p *topicPurgePlanner) planDeletedTopicPurges() {
@@ -30,8 +30,8 @@ func (p *topicPurgePlanner) planDeletedTopicPurges() {
 }
 
 // purgeExpiredTopics permanently deletes the soft-deleted topics whose undelete period has expired.
-// A topic that was deleted while the nodes' clocks disagreed has no deletion time yet. For such a
-// topic, the undelete period starts now.
+// If a topic was deleted while the nodes' clocks disagreed, it has no deletion time yet.
+// purgeExpiredTopics then records the current time, which starts the topic's undelete period.
 func (p *topicPurgePlanner) purgeExpiredTopics(oldestFirst []*metav1.DeletedTopic) {
 	now := p.controller.latestClusterTick.MajorityClockTime
 	if !now.Agreed {

@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 )
 
-// movesReservedForReplacement is the part of the limit on concurrent replica moves that rebalancing
-// may not use. The reserve ensures that rebalancing cannot delay the replacement of a failed node.
+// movesReservedForReplacement is how many of the allowed concurrent replica moves are reserved for
+// replacing failed nodes. Rebalancing may not use them, so it cannot delay such a replacement.
 const movesReservedForReplacement = 2
 
 // replanAfterElectionTimeouts is the interval, in election timeouts, at which the controller
@@ -65,8 +65,8 @@ func isReplicaMoveCommand(c *metav1.Command) bool {
 	return c.GetSetTarget() != nil || c.GetReplaceReplica() != nil
 }
 
-// describeNodes returns the input of the rebalancing algorithm for each node that is neither down
-// nor draining.
+// describeNodes converts the cluster's nodes to the form that rebalance.Plan takes as input. It
+// omits nodes that are down or draining.
 func (r *rebalancePlanner) describeNodes() (nodes []rebalance.Node) {
 	c := r.controller
 	arriving, leaving := map[raftcore.NodeID]uint64{}, map[raftcore.NodeID]uint64{}
@@ -134,8 +134,9 @@ func (r *rebalancePlanner) startPlannedMoves() {
 	state.plannedMoves = waiting
 }
 
-// startMove proposes a planned move, and reports whether it did. The cluster may have changed since
-// the plan was made, so it checks that the move is still possible and still an improvement.
+// startMove proposes a replica move from the rebalancing plan, and reports whether it did. The
+// cluster may have changed since the plan was made, so startMove first checks that the move is
+// still possible and still improves the balance.
 func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 	g, exists := r.clusterMetadata.Group(m.Group)
 	if !exists || g.Moving || g.Pinned || !r.isReadyToMove(g) {
@@ -179,8 +180,8 @@ func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
 		}
 		original = append(original, m.Node)
 	}
-	// Move the replicas back. ExpectedTargetId makes the command fail if an operator has started a
-	// different move in the meantime.
+	// Cancel the move by restoring the original replica set. ExpectedTargetId makes the command
+	// fail if an operator has started a different move in the meantime.
 	r.setTargetReplicas(g.ID, original, true).ExpectedTargetId = g.Open.ID
 	return true
 }

@@ -11,19 +11,21 @@ import (
 const rebalanceAfterMinutesDefault = 5
 
 // nodeDownAfterElectionTimeouts is how many election timeouts a node must be unreachable before
-// rebalancing treats it as down. A node that goes down restarts the waiting period before automatic
-// replica moves.
+// rebalancing treats it as down.
 //
-// A shorter outage only delays the next move. If it restarted the waiting period too, a busy
-// cluster would never be rebalanced.
+// Rebalancing starts only after the nodes have been stable for a while, and a node that goes down
+// restarts that wait. A shorter outage only delays the next replica move. If short outages
+// restarted the wait too, a busy cluster would never be rebalanced.
 const nodeDownAfterElectionTimeouts = 10
 
-// rebalanceState holds the controller's in-memory state for automatic replica moves. A new
-// controller starts with an empty state, so it restarts the waiting period during which no node may
-// join, restart or go down.
+// rebalanceState holds the controller's in-memory state for automatic replica moves. These moves
+// start only after no node has joined, restarted or gone down for a while. A newly elected
+// controller has an empty state, so that wait starts over.
 type rebalanceState struct {
-	nodes              []nodeCondition // sorted by ID
-	lastNodeChangeTick int             // tick at which the nodes field last changed
+	// nodes holds the condition of each node at the last tick, sorted by node ID.
+	nodes []nodeCondition
+	// lastNodeChangeTick is the tick at which the condition of any node last changed.
+	lastNodeChangeTick int
 
 	// plannedMoves lists the replica moves that have not started yet. The slice is never modified
 	// in place, only replaced.
@@ -41,9 +43,9 @@ type rebalanceState struct {
 	movedBytes         uint64
 }
 
-// nodeCondition holds the properties of a node that must stay unchanged for a while before
-// rebalancing starts. Without that wait, a rolling restart or a flapping zone would move data back
-// and forth.
+// nodeCondition holds the properties of a node that the controller watches for changes. Rebalancing
+// starts only after they have been unchanged for a while on all nodes. Without that wait, a rolling
+// restart or a flapping availability zone would move data back and forth.
 type nodeCondition struct {
 	id                raftcore.NodeID
 	rack              string
@@ -63,9 +65,9 @@ func (s *rebalanceState) recordStartedMove(m rebalance.Move) {
 	s.runningMoves[m.Group] = m
 }
 
-// trackNodeChanges detects whether a node has joined, left, restarted, gone down, come back, or
-// changed its rack or drain state since the last tick. Such a change restarts the waiting period
-// before automatic replica moves.
+// trackNodeChanges postpones rebalancing whenever a node changes, because rebalancing starts only
+// after all nodes have been stable for a while. A node changes if it joins, leaves, restarts, goes
+// down or comes back, or if its rack or drain state changes.
 func (c *controller) trackNodeChanges() {
 	var nodes []nodeCondition
 	for _, n := range c.latestClusterTick.ClusterMetadata.Nodes() {

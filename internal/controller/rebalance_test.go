@@ -215,9 +215,9 @@ func TestMetadataVotersSurviveLossOfAnyRack(t *testing.T) {
 	}
 }
 
-// The metadata Raft group stays at three voters only if those can be spread to survive the loss of
-// a rack. Here all three are in one rack, and rebalancing is off and so cannot spread them. The
-// Raft group must therefore grow to five voters.
+// The metadata Raft group must grow to five voters if its three voters are all in one rack and
+// rebalancing is off. With rebalancing on, it could stay at three voters and spread them over the
+// racks.
 func TestMetadataVotersGrowToFiveIfNotRebalancing(t *testing.T) {
 	r := newRebalancingCluster(t, 0, "a", "a", "a")
 	r.setRebalancing(false)

@@ -73,8 +73,8 @@ func TestReplicaDeletionBacklogDoesNotBlockMoves(t *testing.T) {
 func TestControllerPrunesDeletedGroups(t *testing.T) {
 	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks, LedPerReportMax: raftGroupsPerReportMax, Counters: &actors.Counters{}, Logger: slog.New(slog.DiscardHandler)}}
 	c.onTick(nil, &ClusterTick{ClusterMetadata: metadata.EmptyState(), MetadataReplicaStatus: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}}})
-	// Two nodes in turn report that they lead the same Raft groups, which the controller records as
-	// a leader change.
+	// Fill the controller's maps. Node 1 and then node 2 report that they lead Raft groups 1 and 7,
+	// so the controller also records a leader change.
 	for n := range raftcore.NodeID(2) {
 		c.onNodeReport(n+1, &raftv1.NodeReport{
 			Led:    []*raftv1.LedGroup{{GroupId: 1, Term: 5}, {GroupId: 7, Term: 2}},
@@ -85,7 +85,8 @@ func TestControllerPrunesDeletedGroups(t *testing.T) {
 		t.Fatalf("%v, %v, %v", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
 	}
 	newPlanningRound(c).runPlanners()
-	// The controller must keep state only for the metadata Raft group.
+	// Raft group 7 is not in the cluster metadata, so its state must be gone. Only the state of the
+	// metadata Raft group remains.
 	if len(c.leaderReports) != 1 || len(c.lastLeaderChangeTick) != 1 || len(c.failedReplicas) != 0 {
 		t.Errorf("remembered are %v, %v, %v", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
 	}

@@ -8,9 +8,11 @@ import (
 )
 
 // planClusterVersionUpgrade finalizes a rolling upgrade once every node has supported the new
-// cluster version for the duration cfg.RaiseAfter. This takes two planning rounds. The first has
-// this node save the new version on disk, after which older builds cannot open its data. A later
-// round records the version in the cluster metadata.
+// cluster version for the duration cfg.RaiseAfter. It does so in two steps, in separate planning
+// rounds:
+//
+//  1. This node saves the new version on disk. Older builds can then no longer open its data.
+//  2. The controller records the new version in the cluster metadata.
 func (p *planningRound) planClusterVersionUpgrade() {
 	if own := p.controller.latestClusterTick.StoredClusterVersion; own > p.clusterMetadata.Version() {
 		p.metadataCommands = append(p.metadataCommands, metadata.NewRaiseVersionCommand(own, p.controller.cfg.Cluster))

@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// metadataVoterPlanner keeps the voters of the metadata group on live nodes.
+// metadataVoterPlanner keeps the voters of the metadata Raft group on live nodes.
 type metadataVoterPlanner struct {
 	*sharedPlannerState
 }
@@ -34,8 +34,8 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 	if sameSet(current, next) || len(next) < len(current) && len(next) < 3 && v.nonVoterMayBeRestarting(current) {
 		return
 	}
-	// Wait for the previous voter change to finish, unless its voter set has a node that is
-	// draining or has been dead for too long.
+	// Normally, start a voter change only after the previous one has finished. Do not wait if the
+	// previous change chose a voter that is now draining or has been dead for too long.
 	if settled := sameSet(current, st.Voters) && !st.Joint; settled || slices.ContainsFunc(current, v.shouldRemoveVoter) {
 		v.setTargetReplicas(raftcore.MetadataGroup, next, false)
 	}
@@ -43,16 +43,14 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 
 // desiredVoters returns the nodes that should be voters of the metadata Raft group:
 //
-//   - A draining voter is removed, and a non-voter replaces it if one is available.
-//   - If there is no replacement and fewer than three voters would remain, a draining voter stays
-//     until its other replicas have moved. A stuck drain therefore does not reduce fault tolerance.
-//   - A voter that has been dead for too long is removed only if a non-voter can replace it.
 //   - The number of voters grows with the cluster, to an odd number of at most five (see
-//     votersMax).
-//
-// A voter that is only briefly unreachable stays, because it has the data. A Raft group of two
-// voters is not reduced to an odd number, because a single voter would hold the only copy of the
-// metadata.
+//     votersMax). Two voters are not reduced to one, because that voter would hold the only copy of
+//     the metadata.
+//   - A voter on a draining node is removed. A non-voter replaces it if one is available.
+//   - If that removal would leave fewer than three voters, it waits until the node's other replicas
+//     have moved. A stuck drain therefore does not reduce fault tolerance.
+//   - A voter that has been dead for too long is removed only if a non-voter can replace it.
+//   - A voter that is only briefly unreachable stays, because it has the data.
 func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftcore.NodeID {
 	keep := slices.DeleteFunc(slices.Clone(current), v.shouldRemoveVoter)
 	spare := v.eligibleNonVoters(current)
@@ -76,7 +74,8 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 			keep = append(keep, n)
 		}
 	}
-	// Keep a voter while its node still hosts partition replicas that are not being moved away.
+	// While fewer than three voters would remain, keep a draining or dead voter whose node still
+	// hosts partition replicas that are not being moved.
 	for _, n := range current {
 		if len(keep) < min(3, len(current)) && !slices.Contains(keep, n) && v.replicasPerNode[n] > 0 {
 			keep = append(keep, n)
@@ -91,15 +90,14 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 	return keep
 }
 
-// votersMax returns the maximum number of voters for the metadata Raft group. That is normally
-// five. It is three if the rack layout lets three voters survive the loss of any rack, but not five
-// voters.
+// votersMax returns the maximum number of voters for the metadata Raft group, which is normally
+// five. With some rack layouts, three voters can survive the loss of any one rack but five voters
+// cannot. The maximum is then three, with two exceptions:
 //
-// The lower limit does not always apply:
-//
-//   - Reducing the existing voters to three counts as rebalancing, so it waits for canMoveVoters.
-//   - While rebalancing is off, three voters that depend on one rack may grow to five, because
-//     nothing would spread the three over the racks.
+//   - There are more than three voters, and canMoveVoters is false. Removing voters counts as
+//     rebalancing, so it has to wait.
+//   - Losing one rack would cost the current voters their quorum, and rebalancing is off. Nothing
+//     would spread three voters over the racks, so they may grow to five.
 func (v *metadataVoterPlanner) votersMax(current []raftcore.NodeID) int {
 	_, exposed := v.racks.CriticalRack(current)
 	staysAtThree := len(current) <= 3 && (!exposed || metadata.RebalancingEnabled(v.clusterMetadata))
@@ -154,14 +152,15 @@ func (v *metadataVoterPlanner) shouldRemoveVoter(n raftcore.NodeID) bool {
 	return v.isDraining(n) || after > 0 && n != v.controller.cfg.Node && v.controller.latestClusterTick.TicksSinceLastMessage[n] >= after
 }
 
-// newVoterWaitElectionTimeouts applies when a voter of the metadata Raft group is draining and
-// its possible replacement node is unreachable. The controller waits this many election timeouts
-// for that node before it removes the voter without a replacement.
+// newVoterWaitElectionTimeouts is how many election timeouts the controller waits for an
+// unreachable node that could replace a draining voter of the metadata Raft group. After that time,
+// the controller removes the draining voter without a replacement.
 const newVoterWaitElectionTimeouts = 10
 
-// nonVoterMayBeRestarting reports whether a node that is not a voter of the metadata Raft group was
-// reachable recently, and so may only be restarting. The planner waits for such a node instead of
-// shrinking the Raft group to two voters, which could not tolerate any failure.
+// nonVoterMayBeRestarting reports whether a node that could become a voter of the metadata Raft
+// group may only be restarting, because it was reachable recently. The controller waits for such a
+// node to replace a departing voter. Otherwise only two voters would remain, and they could not
+// tolerate any failure.
 func (v *metadataVoterPlanner) nonVoterMayBeRestarting(current []raftcore.NodeID) bool {
 	return slices.ContainsFunc(v.clusterMetadata.Nodes(), func(n *metav1.Node) bool {
 		id := raftcore.NodeID(n.GetNodeId())
