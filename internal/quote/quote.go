@@ -8,12 +8,13 @@ import (
 	"unicode/utf8"
 )
 
-// Command formats one shell command. The format consists of the command name, the positional
-// arguments and the flags, in that order. Each word "%s" is replaced by the next value, quoted with
-// [Word].
+// Command formats one shell command. It replaces each word "%s" in format with the next value,
+// quoted with [Word]. format must list the command name, the positional arguments and the flags, in
+// that order.
 //
-// If a positional argument starts with "-", Command moves the positional arguments behind the flags
-// and "--", so that the program does not parse the argument as a flag.
+// A program would parse a positional argument that starts with "-" as a flag. In that case Command
+// moves the positional arguments to the end, after "--". For example, "rm %s -v" with the value
+// "-x" becomes "rm -v -- -x".
 func Command(format string, values ...any) string {
 	words := strings.Fields(format)
 	firstFlag := slices.IndexFunc(words, func(w string) bool { return w[0] == '-' })

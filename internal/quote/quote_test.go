@@ -36,9 +36,9 @@ func TestWordRoundTripsThroughShell(t *testing.T) {
 	}
 }
 
-// Word can emit a $(printf ...) substitution, from which a shell drops NUL bytes and trailing
-// newlines. The quoted form of a name such as "billing\n" must never evaluate to "billing", because
-// a command would then act on the wrong object.
+// The quoted form of a name such as "billing\n" must never evaluate to "billing" in a shell,
+// because a command would then act on the wrong object. The risk arises because Word can emit
+// $(printf ...), from which a shell drops NUL bytes and trailing newlines.
 func TestWordKeepsSimilarNamesDistinct(t *testing.T) {
 	for _, name := range []string{"billing\n", "billing\n\n", "billing\x00", "bill\x00ing", "billing\x00\n"} {
 		if got := parseInShell(t, "sh", Word(name)); len(got) != 1 || got[0] == "billing" {
