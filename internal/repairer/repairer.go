@@ -20,14 +20,14 @@ const (
 	// repairsInFlightMax limits the log entries that have been requested from peers and not yet
 	// received.
 	repairsInFlightMax = 8
-	// retriesPerTickMax limits how many unsuccessful entry requests are retried per
-	// tick.
+	// retriesPerTickMax limits how many failed requests for log entries are retried in one tick.
 	retriesPerTickMax = 32
 	// corruptEntriesMax limits how many corrupt entries a node tracks. Entries beyond the limit are
 	// detected again by a later read or background checksum scan.
 	corruptEntriesMax = 1 << 16
-	// A repair counts as stalled after this many election timeouts in which all peers responded but
-	// none had the entry.
+	// repairStallElectionTimeouts is how many election timeouts a repair may go without progress
+	// before it counts as stalled. Time counts only while all peers respond and none has an intact
+	// copy of the entry.
 	repairStallElectionTimeouts = 5
 )
 
@@ -75,27 +75,27 @@ type repairer struct {
 // groupRepairProgress is the repair progress of one Raft group that has corrupt entries.
 type groupRepairProgress struct {
 	corruptFile string
-	// keyGeneration is the KeyGeneration of the most recently found corrupt entry. That number is
-	// part of the replica's storage keys, and changes when the replica installs a snapshot.
+	// keyGeneration identifies the version of the replica's storage in which the latest corrupt
+	// entry was found. The number is part of the replica's storage keys, and changes when the
+	// replica installs a snapshot.
 	keyGeneration                    uint64
 	entriesToRepair, entriesRepaired int
-	// stallTimerStartTick is the tick at which the stall timer was last reset. The repair counts as
-	// stalled repairStallElectionTimeouts later. A repaired entry resets the timer, and so does a
-	// peer that fails to respond.
+	// stallTimerStartTick starts the timer that detects a stalled repair. The timer expires after
+	// repairStallElectionTimeouts election timeouts. It restarts whenever an entry is repaired or a
+	// peer fails to respond.
 	stallTimerStartTick int
 }
 
 // entryRequest tracks a request to peers for an intact copy of a Raft log entry. While the request
-// is in flight, deadlineTick is its timeout. Otherwise deadlineTick is the time of the next
-// attempt.
+// is in flight, deadlineTick is the tick at which it times out. After a failure, deadlineTick is
+// the tick of the next attempt.
 type entryRequest struct {
 	store.EntryRef
 	peersYetToRespond []raftcore.NodeID
 	deadlineTick      int
 }
 
-// Props returns the actor.Props for spawning the repairer. The Router (the actor that routes a
-// node's messages) spawns it.
+// Props returns the actor.Props with which a node's Router actor spawns the repairer.
 func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 	return actor.PropsFromProducer(func() actor.Actor {
 		return &repairer{cfg: cfg, corruptEntries: map[store.EntryRef]bool{}, progressByGroup: map[raftcore.GroupID]*groupRepairProgress{}}
@@ -132,9 +132,10 @@ func (r *repairer) Receive(ctx actor.Context) {
 }
 
 // enqueueCorruptEntries queues a corrupt log entry for repair. It also queues the corrupt entries
-// that directly follow, because a corrupt disk block usually holds several. The first corrupt entry
-// of a Raft group is queued even if corruptEntriesMax has been reached, because the replica may be
-// waiting for the repair.
+// that directly follow, because a corrupt disk block usually holds several.
+//
+// It stops at corruptEntriesMax entries, but always queues at least one entry per Raft group,
+// because the replica may be waiting for the repair.
 func (r *repairer) enqueueCorruptEntries(m *RepairRequest) {
 	for ref := m.CorruptEntry; !r.corruptEntries[ref]; ref.Index++ {
 		g := r.progressByGroup[ref.Group]
@@ -206,9 +207,10 @@ func (r *repairer) retryLater(ref store.EntryRef) {
 	r.pendingRetries = append(r.pendingRetries, entryRequest{EntryRef: ref, deadlineTick: r.nowTicks + r.cfg.ElectionTimeoutTicks})
 }
 
-// serveEntryRequest responds to a peer that needs an intact copy of a Raft log entry. This node may
-// have stored the entry more than once. It sends each intact copy in a separate response, because
-// two may not fit in one message. An empty response marks the end.
+// serveEntryRequest sends intact copies of a Raft log entry to a peer whose own copy is corrupt.
+// This node may have written the entry to disk more than once, so there can be several copies. Each
+// goes in its own response, because two may not fit in one message. An empty response marks the
+// end.
 func (r *repairer) serveEntryRequest(to raftcore.NodeID, req *raftv1.Envelope) {
 	respond := func(entries ...*raftv1.LogEntry) {
 		r.cfg.Sender.Send(to, &raftv1.Envelope{GroupId: req.GetGroupId(), Type: raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE, Index: req.GetIndex(), Entries: entries})
