@@ -55,9 +55,10 @@ func NewGate(core *dispatch.Core, cfg access.Config) *access.Gate {
 // authorizationEnabled reports whether authorization is known to be enabled. Clients may then
 // connect without a certificate, because they can authenticate in other ways.
 //
-// The function deliberately does not ask the authorizer. Until the node's metadata is up to date,
-// the authorizer assumes that authorization is enabled. If it were in fact disabled, the node would
-// accept a connection without a certificate, and that connection would stay open.
+// The function reads the cluster metadata directly instead of asking the ACL authorizer. To be
+// safe, the authorizer assumes "enabled" until the node's metadata is up to date. Here that guess
+// would be unsafe: a cluster without authorization would accept a connection that has no
+// certificate, and the connection would stay open.
 func (h *sharedNodeState) authorizationEnabled() bool {
 	return h.actorsStarted.Load() && (h.cfg.Authorization || h.core.Table().Meta.Access().Authorization())
 }
@@ -102,7 +103,7 @@ func (n *Node) startAccessControl() {
 
 func (n *Node) logAuthorizationMode(ctx context.Context) {
 	if n.Ready(ctx) != nil {
-		return // the node is stopping; other code reports why
+		return // The node is stopping. The cause is logged elsewhere.
 	}
 	if n.authorizer.On() {
 		n.cfg.Logger.Info("authorization is on: client requests are checked against ACLs", "admins", strings.Join(n.cfg.Admins, ","))

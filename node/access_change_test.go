@@ -135,8 +135,8 @@ func TestRevokedAccessAppliesToOpenConnections(t *testing.T) {
 	}
 }
 
-// The last two administrators delete their own users concurrently, on different nodes. Exactly one
-// deletion must succeed. At least one of the two requests has to be forwarded to the leader of the
+// If the last two administrators delete their own users at the same time, exactly one deletion must
+// succeed. The requests go to different nodes, so at least one is forwarded to the leader of the
 // metadata Raft group.
 func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 	t.Parallel()
@@ -175,7 +175,7 @@ func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 			t.Errorf("node %d: %v", id+1, err)
 		}
 	}
-	// A super user, authenticated by certificate, may delete the last administrator.
+	// The last administrator cannot delete itself, but a super user (Config.Admins) may delete it.
 	_, err := g.accessClient.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: last})
 	must(t, err)
 }

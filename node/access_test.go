@@ -156,7 +156,8 @@ func TestAuthorizationEnforcedFromBootstrap(t *testing.T) {
 	}
 }
 
-// A joining node cannot have a certificate for its node ID yet, because the cluster assigns the ID.
+// A joining node must authenticate with a password until it has a certificate for its node ID. It
+// cannot have that certificate earlier, because the cluster assigns the ID during the join.
 func TestJoinUsesPasswordUntilNodeHasCert(t *testing.T) {
 	t.Parallel()
 	o := newTestCA(t)

@@ -39,7 +39,7 @@ type Parts struct {
 	Raise func(raftcore.Version) error
 	// OnFailure is called once, when a storage failure makes the node stop acknowledging writes.
 	OnFailure func(error)
-	// Logger receives the actors' log.
+	// Logger receives the log messages of all actors.
 	Logger *slog.Logger
 
 	// Controller configures the controller, which places replicas and balances leaders.

@@ -13,9 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// A node can know from the metadata that it has a replica before it has started that replica. This
-// happens if the topic was created while the node was down. assignedRaftGroups must include such
-// replicas.
+// assignedRaftGroups must include a replica that the cluster metadata assigns to the node, even if
+// the node has not started that replica yet. This happens if the topic was created while the node
+// was down.
 func TestAssignedGroupsIncludesReplicasNotYetStarted(t *testing.T) {
 	view, err := store.NewMem().View()
 	must(t, err)

@@ -123,8 +123,9 @@ func truncateAuditField(text string, bytesMax int) string {
 }
 
 // encode returns the line as JSON, with a line break at the end. It also escapes the invisible
-// characters that encoding/json leaves as they are. They could forge or hide log content: some
-// programs treat U+0085 as a line break, and terminals obey control and text direction characters.
+// characters that encoding/json does not escape, because a client could use them to forge or hide
+// log content. For example, some programs treat U+0085 as a line break, and terminals obey control
+// and text direction characters.
 func (l auditLine) encode() []byte {
 	plain, _ := json.Marshal(l) // cannot fail for strings and numbers
 	text := make([]byte, 0, len(plain)+1)
@@ -140,10 +141,9 @@ func (l auditLine) encode() []byte {
 	return append(text, '\n')
 }
 
-// checkAndAuditConsoleRequest calls checkClientOnSameHost for a request to the web console. If that
-// check refuses a form submission (POST), checkAndAuditConsoleRequest records the refusal in the
-// audit log. The gRPC services normally write the audit log, but a refused request never reaches
-// them.
+// checkAndAuditConsoleRequest returns an error if a web console request must be refused because it
+// comes from another host. It writes a refused form submission (POST) to the audit log. The gRPC
+// services audit all other actions, but a refused request never reaches them.
 func (p *httpHandlers) checkAndAuditConsoleRequest(r *http.Request, caller access.Caller) error {
 	err := p.checkClientOnSameHost(r, caller)
 	if err != nil && r.Method == http.MethodPost {
@@ -199,7 +199,8 @@ func (a *auditLog) flush() {
 	}
 }
 
-// Each implements counterSource by reporting the number of dropped lines. The receiver may be nil.
+// Each calls f with the audit log's only metric, the number of dropped lines. It implements
+// counterSource. The receiver may be nil.
 func (a *auditLog) Each(f func(name, label, value, help string, v uint64)) {
 	lost := uint64(0)
 	if a != nil {

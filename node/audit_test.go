@@ -36,7 +36,8 @@ func TestAuditLogEscapesAndTruncatesNames(t *testing.T) {
 
 func TestAuditLogReservesSpaceForChanges(t *testing.T) {
 	t.Parallel()
-	// The queue starts half full, and no goroutine drains it.
+	// Start with a half-full queue that nothing drains. The remaining half is reserved for
+	// administrative changes, so the Refused and Failed events must be dropped.
 	a := &auditLog{queuedText: make([]byte, auditQueueBytesMax/2)}
 	for _, d := range []access.Decision{access.Refused, access.Failed, access.Done, access.Unknown} {
 		a.record(access.Event{Decision: d})

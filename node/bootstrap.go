@@ -47,13 +47,13 @@ type bootstrapper struct {
 	// lockOutOlderBuilds prevents older multiraftd builds from opening the node's data. It is
 	// called before a newer cluster version is written to disk, and may be nil.
 	lockOutOlderBuilds func(raftcore.Version) error
-	// onStateSaved is called after each change of the bootstrap state is fsynced. The node can then
-	// report the new state to peers that call the Probe RPC.
+	// onStateSaved is called each time a new bootstrap state has been fsynced. Only then may the
+	// node show that state to its peers, in responses to their Probe RPCs.
 	onStateSaved func(store.Node)
 	log          *slog.Logger
-	// mayJoin lets the node join an existing cluster instead of bootstrapping. If the node has no
-	// data yet (state EMPTY) and a peer has completed bootstrap (state FORMED), run then returns
-	// errClusterExists instead of a *DataError.
+	// mayJoin lets a node without data join an existing cluster instead of bootstrapping. If such a
+	// node finds a peer that has completed bootstrap, the run method returns errClusterExists.
+	// Without mayJoin, it returns a *DataError.
 	mayJoin bool
 }
 
@@ -108,9 +108,9 @@ func (f *bootstrapper) probePeersAndAdvance(ctx context.Context) (waitReason str
 				return "", err
 			}
 		}
-		// Stop at the first peer that forces a wait, unless this node may join an existing cluster.
-		// In that case, keep probing: a later peer may be a cluster member, and a join needs only
-		// one.
+		// Bootstrap needs every peer, so stop probing at the first peer that is not ready. A node
+		// that may join an existing cluster keeps probing, because finding one cluster member is
+		// enough for a join.
 		if waitReason != "" && !mayJoin {
 			break
 		}

@@ -208,7 +208,7 @@ func TestWipedNodesDoNotBootstrapNewCluster(t *testing.T) {
 
 func TestWipedNodeCannotRejoinViaLaggingPeer(t *testing.T) {
 	f := newBootstrapFixture(t)
-	// Nodes 2 and 3 finish the bootstrap (state FORMED) while node 1 is still in the middle of it.
+	// Nodes 2 and 3 complete the bootstrap, while node 1 has started it but not completed it.
 	for _, id := range []raftcore.NodeID{1, 2, 3, 2, 3} {
 		if _, err := f.runProbeRound(id); err != nil {
 			t.Fatal(err)

@@ -9,9 +9,9 @@ const defaultBuffersMemoryBytes = 4 << 30
 // memoryBudget holds the sizes of a node's buffers and caches, in bytes. Zero selects the
 // component's default.
 //
-// The maximum sizes of a record, a batch, a Raft entry and a transport frame do not depend on the
-// memory. They must be equal on all nodes, or one node could not accept what another sends. Each
-// buffer therefore has a minimum size, so that it can hold such a message.
+// Buffers shrink on a node with little memory, but each stays large enough for the largest message
+// that it must hold. The size limits of records, batches, Raft entries and network messages never
+// shrink. Those limits must be equal on all nodes, or one node could not accept what another sends.
 type memoryBudget struct {
 	nodeInFlightBytesMax      int // limit on the appends in flight on the whole node
 	partitionInFlightBytesMax int // limit on the appends in flight for one partition
@@ -22,13 +22,14 @@ type memoryBudget struct {
 	// peerSendQueueBytes limits the send queue for one peer. Messages other than AppendEntries may
 	// exceed the limit by 25%.
 	peerSendQueueBytes int
-	// Size of one memtable of the key-value store, which has up to four.
+	// memtableBytes is the size of one memtable. The key-value store has up to four memtables.
 	memtableBytes            int
 	blockCacheBytes          int // size of the key-value store's block cache
 	partitionEntryCacheBytes int // size of each partition's own cache of recent log entries
 	// Size of the cache of recent log entries that all partitions share.
 	sharedEntryCacheBytes int
-	// Map of record keys for log compaction; allocated only while compacting.
+	// compactionKeyMapBytes is the size of the map of record keys that log compaction builds. The
+	// map is allocated only while a compaction runs.
 	compactionKeyMapBytes int
 }
 

@@ -12,19 +12,19 @@ import (
 )
 
 // learnerCatchUpTracker reports the progress of each local replica that has been added to an
-// existing Raft group:
+// existing Raft group. Such a replica passes through these stages:
 //
 //	learner -> caught up -> voter
 //
-// It tracks a replica until the replica is a voter. The node's replica of the metadata Raft group
-// may remain a learner permanently.
+// Tracking ends when the replica is a voter. The node's replica of the metadata Raft group may
+// remain a learner permanently.
 type learnerCatchUpTracker struct {
 	reportStage       func(stage string, g raftcore.GroupID)
 	isVoter           map[raftcore.GroupID]bool // Raft groups whose local replica is a voter
 	lastReportedStage map[raftcore.GroupID]int
-	// lastTableWithoutLearners is the latest routing table (the list of this node's replicas) in
-	// which every replica was a voter, or nil. While the node hosts the same Raft groups as in this
-	// table, reportStageChanges can return early.
+	// lastTableWithoutLearners lets reportStageChanges skip its scan when there is nothing to
+	// track. It is the node's list of replicas from the last scan if all of them were voters, and
+	// otherwise nil.
 	lastTableWithoutLearners *dispatch.Table
 }
 
@@ -52,7 +52,8 @@ func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
 			continue
 		}
 		stage := catchUpStageOf(st)
-		// Report every catch-up stage that the new replica has reached since the previous call.
+		// Report each stage (learner, caught up, voter) that the replica has reached since the
+		// previous call. Skip a replica that has been a voter from the start.
 		for p.lastReportedStage[g] < stage && (stage < len(catchUpStages)-1 || p.lastReportedStage[g] > 0 || h.Joined) {
 			p.lastReportedStage[g]++
 			p.reportStage(catchUpStages[p.lastReportedStage[g]], g)

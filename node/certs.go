@@ -15,7 +15,7 @@ type listenerCerts struct{ client, peer *tlsfiles.Files }
 // certCounters counts successful and failed reloads of certificate files.
 type certCounters struct{ client, peer tlsfiles.Counters }
 
-// Each implements counterSource.
+// Each calls f with each metric about certificate reloads. It implements counterSource.
 func (c *certCounters) Each(f func(name, label, value, help string, v uint64)) {
 	c.client.Each("client", f)
 	c.peer.Each("peer", f)

@@ -17,13 +17,14 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A node is down while a key is deleted and its tombstone expires. The node catches up on one
-// partition from the Raft log, and on another from a snapshot. As the leader of either, it must not
-// bring the key back.
+// A deleted key must not reappear on a node that missed the deletion. The node is down while the
+// key is deleted and its tombstone expires. It then catches up on one partition from the Raft log
+// and on another from a snapshot, and becomes the leader of both.
 func TestChangelogKeepsKeyDeletedAfterOutage(t *testing.T) {
 	t.Parallel()
-	// The leaders must not change. Only the current leader retains the Raft log entries that a
-	// lagging replica needs, so after an election the replica could catch up only from a snapshot.
+	// Prevent elections, because one partition must catch up from the Raft log. Only the current
+	// leader retains the log entries that a lagging replica needs. A new leader would have to send
+	// a snapshot.
 	c := newProxiedCluster(t, func(c *proxiedCluster) { c.configureNode = withStableLeaders })
 	byLog, bySnapshot := newCompactedTestTopic(t, c, "by-log", 3), newCompactedTestTopic(t, c, "by-snapshot", 3)
 	forBoth := func(f func(*compactedTestTopic)) { f(byLog); f(bySnapshot) }
@@ -38,8 +39,8 @@ func TestChangelogKeepsKeyDeletedAfterOutage(t *testing.T) {
 	c.stopNode(down)
 	forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted", "changed=2") })
 	forBoth(func(l *compactedTestTopic) { l.awaitCompacted(2) })
-	// Force a snapshot by writing 2 MiB. The leader drops the log entries that a lagging replica
-	// needs once they are larger than a snapshot would be.
+	// Write 2 MiB so that the stopped node will need a snapshot of this topic. A leader retains log
+	// entries for a lagging replica only while they are smaller than a snapshot.
 	bySnapshot.appendKeyValues("changed="+strings.Repeat("x", 2<<20), "changed=3")
 	bySnapshot.awaitCompacted(2)
 	leader := bySnapshot.leader()
@@ -153,8 +154,8 @@ func testChangelogUndelete(t *testing.T, c *proxiedCluster) {
 	recreated.wantCompactedRecordsReadable()
 }
 
-// Compaction must handle a record batch of the maximum size. It copies the batch into a pack (a
-// Raft entry of compacted records), and the command for that is larger than any client append.
+// Compaction must handle a record batch of the maximum size. Compaction copies the batch into a new
+// Raft entry and adds its own header, so that entry is larger than any client append.
 func testChangelogLargestBatch(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "largest", 3)
 	value := strings.Repeat("x", appendBytesMax/3)
@@ -170,8 +171,8 @@ func testChangelogLargestBatch(t *testing.T, c *proxiedCluster) {
 	l.wantCompactedRecordsReadable()
 }
 
-// awaitTwoCompactions creates a new topic with the given name and waits until it has been compacted
-// twice. By then, any compaction that was due on another partition has had time to start.
+// awaitTwoCompactions gives the cleaner time to compact any partition that is due. It does so by
+// creating a new topic with the given name and waiting until that topic has been compacted twice.
 func awaitTwoCompactions(t *testing.T, c *proxiedCluster, name string) {
 	l := newCompactedTestTopic(t, c, name, 3)
 	for range 2 {
@@ -180,8 +181,9 @@ func awaitTwoCompactions(t *testing.T, c *proxiedCluster, name string) {
 	}
 }
 
-// Compaction never removes the last record of a partition, even if it is an expired tombstone. Such
-// a tombstone must not cause the idle partition to be compacted again and again.
+// An idle partition must not be compacted again and again when its last record is an expired
+// tombstone. Such a tombstone stays in the log, because compaction never removes a partition's last
+// record.
 func testChangelogQuiesces(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "idle", 3)
 	l.appendKeyValues("a=1", "a")
@@ -206,8 +208,8 @@ func testChangelogPolicyChange(t *testing.T, c *proxiedCluster) {
 	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: l.name},
 		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("delete")}}})
 	must(t, errors.Join(err, conn.Close()))
-	// Wait for any compaction command that was proposed before the policy change. Such a command
-	// precedes the following append in the Raft log, so it is applied first.
+	// A compaction command from before the cleanup.policy change may still be in flight. Append a
+	// record and wait for it: the Raft log applies any such command first.
 	l.appendKeyValues("b=1")
 	testkit.Eventually(t, "node 1 has stored the append", func() bool { return l.mustLoadReplica(1).endOffset == l.endOffset })
 	before := l.mustLoadReplica(1).CompactionState

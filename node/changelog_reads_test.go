@@ -45,7 +45,7 @@ func (s *failAfterOneResponseStream) RecvMsg(m any) error {
 	return s.ClientStream.RecvMsg(m)
 }
 
-// A key is overwritten and compacted while a Reader reconnects. The Reader must not miss the key.
+// A Reader must not miss a key that is overwritten and compacted while the Reader reconnects.
 func testChangelogReader(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "reader", 3)
 	l.appendKeyValues("a=1", "b=1", "c=1", "d=1")
@@ -85,8 +85,8 @@ func testChangelogReader(t *testing.T, c *proxiedCluster) {
 	}
 }
 
-// A key is overwritten and compacted after a Consumer has joined its consumer group, but before its
-// first read. The Consumer must still get the key's latest value.
+// A Consumer must get a key's latest value even if the key is overwritten and compacted between the
+// Consumer's joining its consumer group and its first read.
 func testChangelogConsumer(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "consumer", 3)
 	l.appendKeyValues("a=1", "b=1")
@@ -111,7 +111,8 @@ func testChangelogConsumer(t *testing.T, c *proxiedCluster) {
 		t.Errorf("consumed %s, %v; want %s", formatKeyValueRecords(got), err, l.expectedCompactedRecords())
 	}
 	position := func() (p *multiraftv1.ConsumerPosition) {
-		// The lag is absent while the coordinator's node cannot reach the partition's leader.
+		// Retry, because the response has no lag while the coordinator cannot reach the partition's
+		// leader.
 		testkit.Eventually(t, "the lag is measured", func() bool {
 			group, err := c.client.DescribeConsumerGroup(c.ctx, "g")
 			must(t, err)
@@ -124,8 +125,8 @@ func testChangelogConsumer(t *testing.T, c *proxiedCluster) {
 	if p.GetCommitted() != 4 || p.GetLag() != 0 {
 		t.Errorf("at the end: %v", p)
 	}
-	// Committing an offset whose record was compacted away is valid. The time lag is then measured
-	// from the next remaining record.
+	// A consumer group may commit an offset whose record was compacted away. Its lag in
+	// milliseconds is then measured from the next remaining record.
 	must(t, c.client.CommitOffsets(c.ctx, "g", &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Offset: 0}))
 	if p = position(); p.GetLag() != 4 || p.GetLagMs() <= 0 {
 		t.Errorf("in a gap: %v", p)

@@ -35,8 +35,8 @@ type compactedTestTopic struct {
 }
 
 // withStableLeaders raises the election timeout, so that a pause on a busy test machine does not
-// cause an election. This also slows the ticks, so it lowers retentionCheckTicks: leaders still
-// check about once a second whether compaction is due.
+// cause an election. A longer timeout also makes each tick longer. The function therefore lowers
+// retentionCheckTicks, so that leaders still check about once a second whether compaction is due.
 func withStableLeaders(cfg *Config) { cfg.ElectionTimeout, cfg.retentionCheckTicks = 3*time.Second, 3 }
 
 func newCompactedTestTopic(t *testing.T, c *proxiedCluster, name string, replicas uint32) *compactedTestTopic {

@@ -57,8 +57,8 @@ func (c *Config) CheckStart(ctx context.Context) error {
 	return nil
 }
 
-// checkAuditLogPath returns an error if Start could not open the audit log, or if the log would make
-// the data directory unusable.
+// checkAuditLogPath checks the path in Config.AuditLog. It returns an error if Start would fail to
+// open the file, or if the file would make the data directory unusable.
 func (c *Config) checkAuditLogPath() error {
 	if c.AuditLog == "" {
 		return nil
@@ -99,8 +99,8 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 		return isRunning, err
 	}
 	if isRunning {
-		// The running node has locked its key-value store, so read its identity from the separate
-		// file that it wrote at startup (the start record).
+		// The running node has locked its key-value store. Read its node ID and bootstrap list from
+		// the separate file that it wrote at startup.
 		last, ok := readLastStartInfo(c.DataDir)
 		if !ok {
 			return true, nil
@@ -129,9 +129,9 @@ func (c *Config) checkStoreOfStoppedNode() (err error) {
 	return checkMetadataIntact(kv, self.NodeID)
 }
 
-// checkPeerCertMatchesNode verifies that the peer TLS certificate is not for a different node than
-// self. Its arguments are the results of resolveIdentity or loadIdentity. If err is not nil,
-// checkPeerCertMatchesNode returns it unchanged.
+// checkPeerCertMatchesNode returns an error if the peer TLS certificate was issued for a node ID
+// other than self.NodeID. If err is not nil, the function returns err, so that callers can pass the
+// results of loadIdentity or resolveIdentity directly.
 func (c *Config) checkPeerCertMatchesNode(self store.Node, err error) error {
 	if err != nil || self.NodeID == 0 {
 		return err

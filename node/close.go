@@ -16,8 +16,8 @@ var ErrStoreInUse = errors.New("cannot close the node's storage: a disk read or 
 // in progress end, and the node no longer uses Config.KV afterward. Close does not transfer
 // leadership; call [Node.Handover] first.
 //
-// After a storage failure, Close does not close the key-value store that the node opened in
-// DataDir. It returns [ErrStoreInUse] if a read or write on that store does not return in time.
+// After a storage failure, Close leaves the key-value store in DataDir open. If a disk read or
+// write is still blocked after a short wait, Close returns [ErrStoreInUse].
 func (n *Node) Close() error {
 	n.closeOnce.Do(func() { n.closeErr = n.close() })
 	return n.closeErr

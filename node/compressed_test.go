@@ -16,8 +16,8 @@ import (
 
 func TestGzipClientAppendsAndReads(t *testing.T) {
 	t.Parallel()
-	// A node blocks clients that send many abusive requests. This many gzip requests would trigger
-	// the block if the node wrongly counted them as abusive.
+	// A node blocks a client after repeated abusive requests. The test sends enough gzip requests
+	// to get blocked if the node wrongly counted them as abusive.
 	const records = 200
 	n := startNode(t)
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}, DialOptions: []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name))}})

@@ -25,10 +25,10 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// Limits of a node. The size limits must satisfy recordBytesMaxDefault < appendBytesMax <=
-// entryBytesMax. A Raft entry must also fit in a transport frame (a batch of Raft messages to one
-// peer), and a frame must fit in a gRPC message (invariant 2 in docs/invariants.md). Validate
-// checks the configurable limits.
+// Limits of a node. Each of these must fit in the next: a record, an append, a Raft entry, a
+// transport frame (a batch of Raft messages to one peer) and a gRPC message. See invariant 2 in
+// docs/invariants.md. In particular, recordBytesMaxDefault < appendBytesMax <= entryBytesMax.
+// Config.Validate checks the configurable limits.
 const (
 	recordBytesMaxDefault     = 4 << 20
 	recordBytesMaxUpperBound  = 7 << 20
@@ -44,7 +44,8 @@ const (
 	joinAddrsMax              = 16
 	// Clock ticks per election timeout; a leader sends one heartbeat per tick.
 	ticksPerElectionTimeout = 10
-	// Equals the maximum voters of the metadata Raft group, in which every bootstrap node votes.
+	// bootstrapNodesMax limits the nodes in --bootstrap. Each of them becomes a voter of the
+	// metadata Raft group, which has at most five voters.
 	bootstrapNodesMax = 5
 )
 
@@ -161,8 +162,8 @@ type Config struct {
 	Insecure bool
 	// LagInterval is how often the node measures the lag of the consumer groups that it
 	// coordinates, for metrics and health checks. The node needs six measurements before it can
-	// diagnose why a consumer group lags. A shorter interval costs more when there are many
-	// consumer groups. The default is 10 seconds.
+	// diagnose why a consumer group lags. A shorter interval gives an earlier diagnosis, but adds
+	// load when there are many consumer groups. The default is 10 seconds.
 	LagInterval time.Duration
 	// ConsumerSessionTimeout is how long a member of a consumer group may miss heartbeats before it
 	// is removed. It applies to consumer groups with server-side assignment, which are those that
@@ -171,9 +172,9 @@ type Config struct {
 	ConsumerSessionTimeout time.Duration
 	// Version is the build version that the node reports. The default is "devel".
 	Version string
-	// StartSettings is text that describes how the node was started. It must not contain secrets.
-	// If the cluster version is 8 or higher, the node stores the text in DataDir; see
-	// [StartSettingsOffline].
+	// StartSettings is text that describes how the node was started, such as its flags. It must not
+	// contain secrets. From cluster version 8 (see "mrctl cluster finalize"), the node stores the
+	// text in DataDir, where [StartSettingsOffline] can read it.
 	StartSettings string
 	// Tracing configures trace sampling and export. Set Ratio, Endpoint, Exporter and RingSpansMax;
 	// the node fills in its own identity. With the zero value, the node traces only rare events and
@@ -203,8 +204,8 @@ type Config struct {
 	// metadataLogRetention lets tests limit how much of the metadata Raft log is retained. Zero
 	// selects the default.
 	metadataLogRetention actors.Keep
-	// raftGroupSeriesLimit lets tests override raftGroupSeriesMax, the limit on per-Raft-group
-	// metric series. Zero selects the default.
+	// raftGroupSeriesLimit lets tests lower the limit on metric series that are labeled by Raft
+	// group. Zero selects the default, raftGroupSeriesMax.
 	raftGroupSeriesLimit int
 	retentionCheckTicks  int // ticks between retention checks, for tests; 0 means the default
 }
