@@ -26,7 +26,8 @@ type placementHandler struct {
 
 const concurrentChangesMax = 16 // most topics or partitions that one request changes concurrently
 
-// Election types. An unclean election can lose records, and is never carried out.
+// These are the election types of an ElectLeaders request. This server never carries out an unclean
+// election, because it can lose records.
 const (
 	preferredElection = 0
 	uncleanElection   = 1
@@ -70,8 +71,8 @@ func changePartitions(ctx context.Context, timeoutMillis int32, changes []partit
 	slices.SortStableFunc(changes, compareByPartition)
 	forEachConcurrently(len(changes), func(first int) {
 		if first > 0 && compareByPartition(changes[first-1], changes[first]) == 0 {
-			// The change at index first is not the first one for its partition. The call for the
-			// partition's first change applies all of its changes.
+			// Skip a change that repeats the previous change's partition. The goroutine that
+			// handles the partition's first change applies all of them in order.
 			return
 		}
 		for _, c := range changes[first:] {
@@ -229,8 +230,8 @@ func (h *placementHandler) parseReplicas(replicas []int32) (nodes []uint64, err 
 }
 
 // listReassignments lists the partition moves in progress, including those that were not started
-// through the Kafka API. It omits the moves of automatic rebalancing, because any requested
-// reassignment overrides them.
+// through the Kafka API. It omits the moves that automatic rebalancing started. Those never
+// conflict with a client's reassignment, which overrides them.
 func (h *placementHandler) listReassignments(ctx context.Context, req *kmsg.ListPartitionReassignmentsRequest) kmsg.Response {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
 	if err := h.authorizer.authorizeCluster(ctx, req); err != nil {

@@ -26,9 +26,10 @@ func (c *cluster) partitionMetadata(cl *kgo.Client, node int, topic string) kmsg
 	return sendRequestToNode[*kmsg.MetadataResponse](c, cl, node, req).Topics[0].Partitions[0]
 }
 
-// awaitLeader waits until every node reports the given leader for partition 0 of topic "t", and all
-// replicas are caught up and quiesced. Until the replicas are quiesced, a leadership transfer can
-// fail, because the leader periodically marks its followers as inactive.
+// awaitLeader waits until every node reports the given leader for partition 0 of topic "t". It also
+// waits until all replicas are caught up and quiesced (idle, with heartbeats stopped). Before that,
+// the leader periodically marks its followers as inactive, which can make a leadership transfer
+// fail.
 func (c *cluster) awaitLeader(cl *kgo.Client, leader int32) {
 	c.t.Helper()
 	topic, err := c.goClient.Describe(c.ctx, "t", false)
@@ -173,7 +174,7 @@ func TestReassignmentCanBeCanceled(t *testing.T) {
 	must(t, err)
 	cl := c.kafkaClient()
 	home := c.partitionMetadata(cl, 1, "t").Replicas
-	gone := home[0]%3 + 1 // this node is stopped, so a move to it cannot finish
+	gone := home[0]%3 + 1 // The test stops this node, so a move to it cannot finish.
 	by := int(6 - home[0] - gone)
 	c.Stop(raftcore.NodeID(gone))
 	testkit.Eventually(t, "a running node is the controller", func() bool {

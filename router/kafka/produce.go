@@ -27,9 +27,9 @@ type recordHandler struct {
 	replicaSelector broker.ReplicaSelector
 }
 
-// The timeout of a Produce, ListOffsets or DeleteRecords request is clamped to this range. The
-// minimum keeps a very short timeout from failing a request, because Kafka does not apply the
-// timeout to the leader's local work.
+// The timeout of a Produce, ListOffsets or DeleteRecords request is clamped to this range. Kafka
+// does not count the leader's local work against the timeout, so even a request with a very short
+// timeout can succeed there. The minimum lets such a request succeed here too.
 const (
 	recordRequestTimeoutMin = time.Second
 	recordRequestTimeoutMax = 30 * time.Second
@@ -139,7 +139,8 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 // startProduce starts one append for each batch of a request. If a partition is listed twice, both
 // batches are stored, whereas Kafka silently drops the first.
 func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.ProduceRequest) []pendingProduceTopic {
-	denied := h.checkTransactionalProduce(ctx, req) // as in Kafka, this error fails the whole request
+	// As in Kafka, an error from this check fails every partition of the request.
+	denied := h.checkTransactionalProduce(ctx, req)
 	started := make([]pendingProduceTopic, len(req.Topics))
 	for i, t := range req.Topics {
 		pending := &started[i]
@@ -203,9 +204,12 @@ func (h *recordHandler) findProduceTopic(ctx context.Context, req *kmsg.ProduceR
 	return t, nil
 }
 
-// inspectBatch checks the framing of a batch and identifies its client library and producer. It
-// stores the results in b, for building the response. It reports whether the batch is known to be
-// its producer's oldest unacknowledged batch (see resendTracker).
+// inspectBatch checks whether batch is exactly one record batch of format version 2. It stores the
+// result in b, together with the client library and producer details that are needed to build the
+// response.
+//
+// It returns true only for a librdkafka producer, and only if the batch is known to be that
+// producer's oldest unacknowledged batch (see resendTracker).
 func (h *recordHandler) inspectBatch(c *conn, b *pendingProduceBatch, topic produceTopicKey, batch []byte) (oldestUnacked bool) {
 	var header kmsg.RecordBatch
 	b.isSingleV2Batch = header.ReadFrom(batch) == nil && header.Magic == batchFormatVersion && len(batch) == recordbatch.HeaderBytes+len(header.Records)
@@ -268,8 +272,9 @@ var errorsWithoutLogStart = []int16{
 func (b *pendingProduceBatch) unknownProducerCode() int16 {
 	switch {
 	case b.resendTracker != nil:
-		// After NOT_LEADER_FOR_PARTITION, librdkafka resends its batches without counting the
-		// attempt against their retry limit.
+		// The producer uses librdkafka. Make it resend its batches, so that resendTracker can find
+		// the oldest one. After NOT_LEADER_FOR_PARTITION, librdkafka resends without counting the
+		// attempt against its retry limit.
 		return kerr.NotLeaderForPartition.Code
 	case b.library == javaLibrary:
 		// After OUT_OF_ORDER_SEQUENCE_NUMBER, the Java client starts a new producer epoch only if

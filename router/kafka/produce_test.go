@@ -43,7 +43,8 @@ func produceRequestFor(topic string, batches ...[]byte) *kmsg.ProduceRequest {
 	return &kmsg.ProduceRequest{Version: 12, Acks: -1, TimeoutMillis: int32(testkit.Timeout.Milliseconds()), Topics: []kmsg.ProduceRequestTopic{t}}
 }
 
-// sendProduce sends a request of a flexible version and returns the response.
+// sendProduce sends a Produce request and returns the response. The request's version must use
+// Kafka's flexible encoding (version 9 or later).
 func (w *rawConn) sendProduce(req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 	w.t.Helper()
 	resp := &kmsg.ProduceResponse{Version: req.Version}
@@ -144,12 +145,14 @@ func testProduceByTopicID(t *testing.T, c *cluster, topic string) {
 
 func testProduceAcks(t *testing.T, c *cluster, topic string) {
 	w, batch := c.dialAsLibrary("test"), encodeProducerBatch(t, recordbatch.None, "v")
-	for offset, timeout := range []int32{0, -1} { // the timeout does not apply to acks=1
+	// Even a timeout of 0 or -1 must succeed, because Kafka ignores the timeout for acks=1.
+	for offset, timeout := range []int32{0, -1} {
 		req := produceRequestFor(topic, batch)
 		req.Acks, req.TimeoutMillis = 1, timeout
 		wantProduceResults(t, w.sendProduce(req), fmt.Sprintf("OK %d 0", offset))
 	}
-	for i, acks := range []int16{-2, 2} { // Kafka rejects these values
+	// Kafka rejects these values of acks, but this server accepts them.
+	for i, acks := range []int16{-2, 2} {
 		req := produceRequestFor(topic, batch)
 		req.Acks = acks
 		wantProduceResults(t, w.sendProduce(req), fmt.Sprintf("OK %d 0", 2+i))
@@ -232,7 +235,8 @@ func testProduceLibrdkafkaResend(t *testing.T, c *cluster, topic string) {
 	}
 	w := c.dialAsLibrary("librdkafka")
 	produce(w, 8, resend)
-	// A resend on another connection does not show that the batch is the oldest.
+	// The server detects resends per connection. It therefore does not accept the same batch from a
+	// second connection as the producer's oldest batch.
 	produce(c.dialAsLibrary("librdkafka"), 8, resend)
 	produce(w, 7, resend)
 	produce(w, 8, resend)
@@ -247,7 +251,8 @@ func testProduceLibrdkafkaResend(t *testing.T, c *cluster, topic string) {
 	}
 }
 
-// A node that does not lead a partition names the leader, whether or not it has a replica.
+// A node that does not lead a partition must name the leader in its Produce response, even if the
+// node has no replica of the partition.
 func TestProduceReturnsLeaderHint(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)

@@ -126,10 +126,12 @@ func newResendKey(topic produceTopicKey, partition int32) resendKey {
 	}{topic, partition}))
 }
 
-// resendState describes the latest series of batches with ascending sequence numbers that a
-// producer has sent to one partition. A resend of an earlier batch starts a new series.
+// resendState tracks one producer's current attempt to send its unacknowledged batches to one
+// partition. An attempt is a series of batches with ascending sequence numbers. When the producer
+// resends an earlier batch, a new series starts.
 type resendState struct {
-	// Producer ID, epoch and base sequence of the series' first batch.
+	// firstBatch identifies the first batch that the producer has sent in its current attempt, by
+	// producer ID, epoch and base sequence.
 	firstBatch   recordbatch.Producer
 	lastSequence int32 // base sequence of the most recent batch
 }
@@ -148,7 +150,9 @@ func (t *resendTracker) recordArrival(key resendKey, batch recordbatch.Producer)
 		return false
 	}
 	oldest = batch == s.firstBatch
-	// Sequence numbers wrap around, so a distance of more than half their range means "earlier".
+	// A batch that does not come after the previous batch is a resend, and becomes the new
+	// firstBatch. Sequence numbers wrap around, so being ahead by more than half their range means
+	// being behind.
 	if ahead := (batch.Sequence - s.lastSequence) & math.MaxInt32; ahead == 0 || ahead > math.MaxInt32/2 {
 		s.firstBatch = batch
 	}

@@ -27,9 +27,9 @@ func (c *conn) throttleForFetchQuota(wait time.Duration) time.Time {
 	return until
 }
 
-// throttleForProduceQuota stops reading requests from the connection for the given time, after
-// which the user is within the produce quota again. It returns the time at which reading resumes.
-// Only the goroutine that reads requests may call it.
+// throttleForProduceQuota stops reading requests from the connection for the duration wait, which
+// is the time that the user needs to get back within the produce quota. It returns the time at
+// which reading resumes. Only the goroutine that reads requests may call it.
 func (c *conn) throttleForProduceQuota(wait time.Duration) time.Time {
 	if wait <= 0 {
 		return time.Time{}

@@ -21,7 +21,8 @@ func TestQuotaThrottlesProduceAndFetch(t *testing.T) {
 	must(t, err)
 	must(t, g.kafkaClient(saslLoginAs("bob")).ProduceSync(g.ctx, &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr())
 
-	// Each request uses a new connection, because the node stops reading a throttled one.
+	// Send each request on a new connection, because the node stops reading from a connection that
+	// it has throttled.
 	ask := func(name string, key kmsg.Key) kmsg.Response {
 		resp, err := g.kafkaClient(saslLoginAs(name), fetchByTopicName()).Broker(1).Request(g.ctx, g.withProduceTopicID(sampleRequestPerAPI(t, "t")[key]))
 		must(t, err)

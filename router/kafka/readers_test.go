@@ -118,7 +118,8 @@ func TestSlowFetchBuffersAreNotReused(t *testing.T) {
 	}
 	slow := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	slow.send(fetch(0))
-	answer := make([]byte, slow.readSize()) // the node has started to send the response
+	// readSize returns once the node has started to send the response.
+	answer := make([]byte, slow.readSize())
 	for range 4 {
 		other := c.dial(c.Nodes[1].KafkaAddrs()[0])
 		other.send(fetch(1))

@@ -98,7 +98,8 @@ func TestListOffsetsUsesRecordTimestamps(t *testing.T) {
 	}
 }
 
-// Each partition of a request gets one result, which does not depend on the other partitions.
+// ListOffsets must return one result per partition, and an error in one partition must not affect
+// the others.
 func TestListOffsetsChecksEachPartition(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
@@ -160,7 +161,8 @@ func TestDeleteRecordsAdvancesLogStart(t *testing.T) {
 	c.createTopic("t", 1)
 	cl := c.kafkaClient(kgo.ProducerLinger(time.Second))
 	c.produceWithTimestamps(cl, "t", 1, 2, 3, 4, 5)
-	// The second request has no effect, because the first has already deleted offset 1.
+	// Delete the records before offset 2, then before 1, then before 3. The second request must not
+	// move the log start offset backwards.
 	for version, want := range []int64{2, 1, 3} {
 		if got := c.deleteRecords(int16(version), "t", want); got.ErrorCode != 0 || got.LowWatermark != max(2, want) {
 			t.Fatalf("before %d: %+v", want, got)
@@ -211,7 +213,8 @@ func TestOffsetForLeaderEpochReturnsEnd(t *testing.T) {
 	}
 }
 
-// The current epoch ends at the high watermark, even if it has no records yet.
+// OffsetForLeaderEpoch must return the high watermark as the end of the current leader epoch, even
+// if that epoch has no records yet.
 func TestOffsetForLeaderEpochOfNewLeader(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, nodes.WithDiskStore(t))

@@ -27,7 +27,8 @@ const (
 type consumedRecordHistory struct {
 	mu                      sync.Mutex
 	valuesByPartitionOffset map[string][]string
-	allRecordsRead          chan struct{} // closed when every record has been read
+	// Closed once the consumer group has read all records of the topic.
+	allRecordsRead chan struct{}
 }
 
 func partitionOffsetKey(partition int32, offset int64) string {
@@ -103,7 +104,8 @@ func (j *consumedRecordHistory) readRestAndVerify(c *cluster, values map[string]
 	}
 }
 
-// produceTestRecords writes the test records and returns their values, keyed by partitionOffsetKey.
+// produceTestRecords writes ordersRecordCount records to the topic "orders". It returns their
+// values, keyed by "partition/offset".
 func produceTestRecords(c *cluster) map[string]string {
 	cl := c.kafkaClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("orders"))
 	values := map[string]string{}

@@ -27,10 +27,12 @@ const (
 	failedLoginBurstMax      = 128 // burst of failed logins per host
 	failedLoginsPerSecond    = 4   // sustained rate of failed logins per host
 	handshakeTimeout         = 5 * time.Second
-	// writeTimeout is how long a write may make no progress. A consumer reads only when it polls,
-	// and Kafka allows five minutes between polls by default.
-	writeTimeout              = 5 * time.Minute
-	disconnectWarningInterval = time.Second // minimum time between two disconnect warnings
+	// writeTimeout is how long a write to a client may make no progress. It is long because a
+	// consumer reads from its socket only when it polls, and Kafka allows five minutes between
+	// polls by default.
+	writeTimeout = 5 * time.Minute
+	// Minimum time between two log warnings about disconnected clients.
+	disconnectWarningInterval = time.Second
 )
 
 // Config holds the dependencies and settings of a Server.
@@ -43,8 +45,8 @@ type Config struct {
 	PasswordAuthenticator *access.Passwords
 	// OAuthTokenChecker validates OAuth tokens. If it is nil, OAUTHBEARER is disabled.
 	OAuthTokenChecker *tokens.Checker
-	// AutoCreateTopics creates a missing topic when a Metadata request names it and allows
-	// auto-creation.
+	// AutoCreateTopics makes the server create a missing topic when a Metadata request names it and
+	// allows auto-creation.
 	AutoCreateTopics bool
 	// DataDir is the node's data directory, which DescribeLogDirs reports.
 	DataDir string
@@ -66,16 +68,20 @@ type Server struct {
 
 	fetchSessions  *fetchsession.Cache
 	redirectBudget redirect.Budget
-	lastConnID     atomic.Uint64 // number of connections accepted on all listeners
+	// lastConnID is the ID of the newest connection on any listener. IDs are assigned in increasing
+	// order.
+	lastConnID atomic.Uint64
 
-	mu                      sync.Mutex // guards lastDisconnectWarningAt and prevents new goroutines after Close
+	// mu guards lastDisconnectWarningAt. It also ensures that no goroutine is started after Close.
+	mu                      sync.Mutex
 	lastDisconnectWarningAt time.Time
 }
 
 // NewServer returns a server that has no listeners yet.
 func NewServer(cfg Config) *Server {
 	s := &Server{Config: cfg, logins: loginRegistry{bySession: map[*authSession]activeLogin{}}}
-	// The fetch sessions may use as much memory as the largest request, which scales with --memory.
+	// All fetch sessions together may use as much memory as the request size limit, which scales
+	// with --memory.
 	s.fetchSessions = fetchsession.NewCache(cfg.Broker.RequestBytesMax())
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.startTrackedGoroutine(s.closeExpiredLoginsLoop)

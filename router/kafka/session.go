@@ -32,9 +32,9 @@ type authSession struct {
 	sasl        saslState
 	tokenExpiry time.Time // zero unless the client authenticated with an OAuth token
 	closeConn   context.CancelFunc
-	// servedAnonymously is set once the connection has served an anonymous client a request other
-	// than ApiVersions or SASL. That is allowed only while the cluster does not require
-	// authentication.
+	// servedAnonymously is set once the server has accepted a request from a client that has not
+	// logged in. ApiVersions and SASL requests do not count. The server accepts anonymous requests
+	// only while the cluster does not require authentication.
 	servedAnonymously bool
 }
 
@@ -42,9 +42,10 @@ const (
 	mechanismPlain = "PLAIN" // SASL mechanism that sends the password itself
 
 	saslMessageBytesMax = 64 << 10
-	// time limit for reading a SASL message without a Kafka header.
+	// saslMessageTimeout limits the time for reading a raw SASL message, which has no Kafka header.
 	saslMessageTimeout = 10 * time.Second
-	// failedLoginDelay postpones the close after a failed login, to slow down password guessing.
+	// failedLoginDelay is how long the server waits after a failed login before it closes the
+	// connection. The delay slows down password guessing.
 	failedLoginDelay = 100 * time.Millisecond
 )
 
@@ -52,12 +53,16 @@ var errNoSASLHandshake = errors.New("the client must send SaslHandshake before S
 
 // saslState is the progress of a connection's SASL exchange.
 type saslState struct {
-	mechanism          string // chosen in the handshake; empty before it
-	omitsKafkaHeader   bool   // messages have no Kafka header, as after SaslHandshake version 0
-	scramExchange      *scram.Exchange
-	user               *metav1.User // user record at the start of SCRAM; nil for an unknown user
-	unverifiedUserName string       // user name sent by the client, not yet verified
-	err                error        // set when authentication fails; no more requests are read
+	mechanism string // chosen in the handshake; empty before it
+	// True after SaslHandshake version 0, whose SASL messages have no Kafka header.
+	omitsKafkaHeader bool
+	scramExchange    *scram.Exchange
+	// user is the user's metadata record, as read at the start of SCRAM. It is nil for an unknown
+	// user.
+	user *metav1.User
+	// The user name that the client sent, before its credentials are checked.
+	unverifiedUserName string
+	err                error // set when authentication fails; no more requests are read
 }
 
 // callerFromConn returns the client's identity before SASL: its host, and the common name of its
@@ -170,8 +175,8 @@ func (s *authSession) advanceSASL(token []byte) (reply []byte, err error) {
 		}
 		p.unverifiedUserName = p.scramExchange.User()
 		// Read the user record before the SCRAM keys. If the password changes between the two
-		// reads, the session keeps the old record, so the periodic login check closes the
-		// connection.
+		// reads, the session holds an outdated record. The periodic check of logins detects that
+		// and closes the connection.
 		p.user, _ = s.server.Broker.Table().Meta.Access().User(p.unverifiedUserName)
 		_, keys := s.server.PasswordAuthenticator.Keys(p.unverifiedUserName, m)
 		return p.scramExchange.Challenge(keys, rand.Text()), nil

@@ -84,7 +84,8 @@ func hasErrorCode(err error, want *kerr.Error) bool {
 	return code == want.Code
 }
 
-// defaultTopicConfig holds the retention of a topic that is created without a retention config.
+// defaultTopicConfig holds the default retention time. It applies to a topic that is created
+// without retention settings.
 var defaultTopicConfig = &metav1.TopicConfig{RetentionMs: settings.RetentionDefault.Milliseconds()}
 
 func (h *topicHandler) defaultTopicSpec(name string) broker.TopicSpec {
@@ -182,8 +183,8 @@ func (h *topicHandler) validateNewTopicName(name string) error {
 	return nil
 }
 
-// invalidFieldReason returns only the Reason of a metadata.InvalidError. For any other error, it
-// returns the whole message.
+// invalidFieldReason returns the text of err for a client. For a metadata.InvalidError, the text is
+// only the error's Reason field. For any other error, it is the whole error message.
 func invalidFieldReason(err error) string {
 	if invalid, ok := errors.AsType[*metadata.InvalidError](err); ok {
 		return invalid.Reason
@@ -251,12 +252,13 @@ func mapCreateTopicError(err error) error {
 	return mapAdminError(err)
 }
 
-// blockRejectedTopicNames prevents the auto-creation of each topic whose explicit creation failed
-// with INVALID_CONFIG. It stores a block (a ban on auto-creating the name) in the cluster metadata.
+// blockRejectedTopicNames bans the auto-creation of each topic that CreateTopics rejected with
+// INVALID_CONFIG. Otherwise a producer could auto-create the topic with the default settings. The
+// bans, called blocks, are stored in the cluster metadata.
 //
-// A client must not receive INVALID_CONFIG for a name that can still be auto-created. If the blocks
-// cannot be stored, a retriable error therefore replaces each INVALID_CONFIG in errs. The exception
-// is a cluster version that does not support blocks: errs then stays unchanged.
+// A client must receive INVALID_CONFIG only after the block is stored. If storing fails, each
+// INVALID_CONFIG in errs is therefore replaced with a retriable error. If the cluster version does
+// not support blocks, errs stays unchanged.
 func (h *topicHandler) blockRejectedTopicNames(ctx context.Context, topics []requestedTopic, errs []error) {
 	var blocks []*metav1.AutoCreateBlock
 	for i, err := range errs {
@@ -306,8 +308,9 @@ func (h *topicHandler) autoCreate(ctx context.Context, name string) (*metav1.Top
 		return nil, &codedError{kerr.InvalidTopicException.Code, invalidFieldReason(err)}
 	}
 	code := kerr.UnknownTopicOrPartition.Code
-	// The metadata state machine also refuses to auto-create a blocked name. Checking here saves a
-	// Raft proposal per Metadata request.
+	// A name is blocked from auto-creation after CreateTopics has rejected its settings. The
+	// metadata state machine enforces that too, but checking here saves a Raft proposal per
+	// Metadata request.
 	if h.validateNewTopicName(name) == nil && !h.broker.Table().Meta.AutoCreateBlocks().Blocks(name) {
 		ctx, cancel := context.WithTimeout(ctx, autoCreateTimeout)
 		defer cancel()

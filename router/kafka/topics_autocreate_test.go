@@ -95,7 +95,8 @@ func TestAutoCreateErrorsAreRetriable(t *testing.T) {
 	c.wantAutoCreateResult(1, "a.b", nil)
 	c.wantAutoCreateResult(1, "a_b", nil) // Kafka would reject this name as a collision with a.b
 
-	// While a node is draining, too few nodes are left for the default replication factor.
+	// Drain one of the three nodes. The other two are too few for the default replication factor,
+	// so auto-creation must fail with a retriable error.
 	_, err := c.goClient.DrainNode(c.ctx, 3, false)
 	must(t, err)
 	c.wantAutoCreateResult(1, "later", kerr.LeaderNotAvailable)
@@ -176,8 +177,8 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 	testkit.Eventually(t, "the unblocked topic is auto-created", func() bool { return c.autoCreateTopicOnNode(2, "t2") == 0 })
 	c.wantAutoCreateResult(3, "t3", kerr.UnknownTopicOrPartition)
 
-	// Without a quorum, the node cannot record that auto-creation of the topic is blocked. The
-	// client must therefore get a retriable error instead of INVALID_CONFIG.
+	// Before a node returns INVALID_CONFIG, it must block auto-creation of the topic in the cluster
+	// metadata. Without a quorum it cannot, so the client must get a retriable error instead.
 	c.Stop(2, 3)
 	got := exchangeWithNode[*kmsg.CreateTopicsResponse](c, 1, createTopicsRequest(topicWithUnknownSetting("t4"))).Topics[0]
 	if !kerr.IsRetriable(kerr.ErrorForCode(got.ErrorCode)) {
@@ -209,15 +210,18 @@ func TestAutoCreateBlockListOverflows(t *testing.T) {
 	c.wantAutoCreateResult(1, "unlisted", nil)
 }
 
-// A CreateTopics request with invalid settings blocks auto-creation of the topic only if the user
-// has the Create permission on that topic. The Create permission does not allow reading the
-// settings of a new topic.
+// This test checks two permission rules of CreateTopics:
+//
+//   - A request with invalid settings normally blocks later auto-creation of the topic. It must not
+//     do so if the user lacks the Create permission on that topic.
+//   - A user who has only the Create permission does not get the new topic's settings in the
+//     response.
 func TestCreateTopicsChecksPermissions(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
 	g.createUser("ada", allowRule("ada", acl.Create, acl.Topic, "blocked"), allowRule("ada", acl.Create, acl.Topic, "created"))
-	// The topic is not used. Creating it waits until this node has applied the new user and its
-	// ACLs.
+	// Create a dummy topic. The call returns only after this node has applied all earlier metadata
+	// changes, including the new user and its ACLs.
 	g.createTopicAsAdmin("barrier")
 	req := createTopicsRequest(topicWithUnknownSetting("denied"), topicWithUnknownSetting("blocked"), topicToCreate("created", 1, 1))
 	got := sendRequestToNode[*kmsg.CreateTopicsResponse](g.cluster, g.kafkaClient(saslLoginAs("ada")), 1, req).Topics

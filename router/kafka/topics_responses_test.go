@@ -57,8 +57,8 @@ func (c *cluster) wantCreateTopicsResult(id raftcore.NodeID, req *kmsg.CreateTop
 	return got
 }
 
-// The expected results are those of Apache Kafka 4.4, except where docs/kafka.md lists a
-// difference.
+// The topic administration APIs must return the same responses as Apache Kafka 4.4, except where
+// docs/kafka.md lists a difference.
 func TestTopicAdminResponses(t *testing.T) {
 	t.Parallel()
 	shared := startCluster(t, 1)

@@ -12,7 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// The producer passes the trace ID in a record header, in both uncompressed and compressed batches.
+// The trace of a Produce request must include the log write on all three replicas. The producer
+// passes the trace ID in a record header, and the test covers both uncompressed and compressed
+// batches.
 func TestTraceCoversProduceOnAllReplicas(t *testing.T) {
 	t.Parallel()
 	// A tiny sampling ratio enables tracing, but in practice only records with a trace header are

@@ -23,16 +23,17 @@ type transactionHandler struct {
 	authorizer *authorizer
 }
 
-// From these API versions on, each request belongs to version 2 of the transaction protocol
-// (KIP-890).
+// These are the first versions of Produce, EndTxn and TxnOffsetCommit that use version 2 of the
+// transaction protocol (KIP-890).
 const (
 	produceMinVersionForTxnV2      = 12
 	endTxnMinVersionForTxnV2       = 5
 	offsetCommitMinVersionForTxnV2 = 5
 )
 
-// From these request versions on, a transactional write outside an open transaction fails with
-// TRANSACTION_ABORTABLE instead of INVALID_TXN_STATE.
+// These are the first versions of Produce and TxnOffsetCommit that can return
+// TRANSACTION_ABORTABLE. A transactional write outside an open transaction fails with that error.
+// Older versions get INVALID_TXN_STATE.
 const (
 	produceAbortableErrMinVersion = 11
 	commitAbortableErrMinVersion  = 4
@@ -56,8 +57,8 @@ var transactionErrorCodes = map[transaction.Error]*kerr.Error{
 	transaction.ErrPreviousStillEnding: kerr.ConcurrentTransactions,
 }
 
-// transactionErrorCode returns the Kafka error code for the result of req, or 0 for nil. An unknown
-// outcome always gets a retriable code.
+// transactionErrorCode converts err, the result of req, to a Kafka error code. It returns 0 for
+// nil. If it is unknown whether the request took effect, the code is always retriable.
 func transactionErrorCode(req kmsg.Request, err error) int16 {
 	rejection, ok := errors.AsType[transaction.Error](err)
 	if !ok {
@@ -124,9 +125,11 @@ func (h *transactionHandler) addPartitions(ctx context.Context, c *conn, req *km
 	return resp
 }
 
-// findTopic looks up and authorizes a topic of a transactional request. It returns the topic, or
-// nil if it is unknown, and the error code for the topic's partitions, or 0. If denied is not nil,
-// the whole request was rejected, and the code comes from that error.
+// findTopic looks up and authorizes a topic of a transactional request. The first result is the
+// topic, or nil if it is unknown. The second is the error code for the topic's partitions, or 0.
+//
+// denied is the error that rejected the whole request, if any. It determines the code instead of
+// the topic's ACLs.
 func (h *transactionHandler) findTopic(ctx context.Context, req kmsg.Request, name string, denied error) (*metav1.Topic, int16) {
 	if denied == nil {
 		denied = h.authorizer.authorizeTopic(ctx, req, name)
@@ -149,7 +152,8 @@ func (h *transactionHandler) checkTransactionalID(ctx context.Context, req kmsg.
 	return err
 }
 
-// checkTxnIDAndConsumerGroup calls checkTransactionalID, and authorizes req on a consumer group.
+// checkTxnIDAndConsumerGroup checks that the transactional ID is valid, and that the caller is
+// authorized for both the ID and the consumer group.
 func (h *transactionHandler) checkTxnIDAndConsumerGroup(ctx context.Context, req kmsg.Request, id, group string) error {
 	if err := h.checkTransactionalID(ctx, req, id); err != nil {
 		return err

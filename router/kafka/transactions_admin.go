@@ -167,7 +167,7 @@ var (
 // markerWriter serves one WriteTxnMarkers request. Even if the request has duplicates, it reads the
 // transaction state of each partition only once, and aborts each transaction only once.
 type markerWriter struct {
-	partitionCount      int // number of partitions that abort has been called for
+	partitionCount      int // number of partitions processed so far, including duplicates
 	handler             *transactionHandler
 	authorizationErr    error
 	txnStateByPartition map[markerPartition]*transaction.ParticipantState
@@ -232,8 +232,9 @@ func (w *markerWriter) abort(ctx context.Context, m kmsg.WriteTxnMarkersRequestM
 }
 
 // findTransaction returns the transaction that the producer in marker m has open in partition p, or
-// the zero value if there is none. The result includes the transaction's sequence number, so that
-// the abort cannot affect a later transaction with the same producer epoch.
+// the zero value if there is none. One producer epoch can have many transactions, so the result
+// also carries the transaction's sequence number. That number keeps an abort from affecting a later
+// transaction.
 func (w *markerWriter) findTransaction(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) (none transactionToAbort, err error) {
 	switch {
 	case w.authorizationErr != nil:

@@ -66,7 +66,7 @@ func TestTransactionAdmin(t *testing.T) {
 	c.awaitCoordinators()
 	c.createTopic("t", 2)
 	leader, admin := int(audited.awaitTopic("t")), c.kafkaClient()
-	// The transaction's coordinator must be on another node than the leader of partition 0.
+	// Find a transactional ID whose coordinator is not on the node that leads partition 0.
 	var id string
 	for i := 0; id == ""; i++ {
 		found, err := (&kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{fmt.Sprint("<open>", i)}}).RequestWith(c.ctx, admin)

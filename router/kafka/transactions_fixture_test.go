@@ -39,12 +39,14 @@ func (f *fetchTestTopic) startTxnProducer(node int32, usesV2 bool) *txnProducer 
 func (p *txnProducer) connectedTo(node int32) *txnProducer {
 	other := *p
 	other.conn = p.dial(p.Nodes[raftcore.NodeID(node)].KafkaAddrs()[0])
-	other.send(&kmsg.ApiVersionsRequest{}) // the node has accepted the connection once it responds
+	// Wait for a response, to be sure that the node has accepted the connection.
+	other.send(&kmsg.ApiVersionsRequest{})
 	return &other
 }
 
-// requestVersion returns the API version that p uses for a request. firstOfV2 is the first API
-// version of that request that belongs to version 2 of the transaction protocol.
+// requestVersion picks the API version of a request to match p's transaction protocol. firstOfV2 is
+// the request's lowest API version in protocol version 2. For protocol version 1, the result is the
+// API version just below it.
 func (p *txnProducer) requestVersion(firstOfV2 int16) int16 {
 	if p.usesProtocolV2 {
 		return firstOfV2

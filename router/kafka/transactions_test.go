@@ -37,7 +37,8 @@ func TestTransactionRequests(t *testing.T) {
 
 func testTxnInit(p *txnProducer) {
 	first, retry := p.producerID, p.initRequest()
-	// Flink treats epoch 0 as the sign of a previously unused transactional ID.
+	// A new transactional ID must start at epoch 0, because Flink uses that to recognize an unused
+	// ID.
 	wantText(p.t, fmt.Sprint(p.epoch), "0")
 	for range 2 {
 		if p.sendAndWantErrors(retry, nil); p.producerID != first || p.epoch != 1 {
@@ -74,7 +75,8 @@ func testTxnAddPartitions(p *txnProducer) {
 	p.sendAndWantErrors(p.addPartitionsRequest(0, 1, 0), nil, nil, nil)
 	p.write(1, "a")
 	p.end(true)
-	p.sendAndWantErrors(p.initRequest(), nil) // returns once the transaction has ended in both partitions
+	// InitProducerId returns only after the transaction has ended in both partitions.
+	p.sendAndWantErrors(p.initRequest(), nil)
 	// Partition 0 was added to the transaction but has no records, so it gets no commit marker.
 	p.wantBatches(readCommitted(p.request(fetchAt(0, 0), fetchAt(1, 0))), "0/0 2/2 0:a 1:COMMIT")
 }
@@ -120,8 +122,8 @@ func testTxnEnd(p *txnProducer) {
 		p.sendAndWantErrors(same, nil)
 		p.sendAndWantErrors(same, nil)
 		p.sendAndWantErrors(opposite, kerr.InvalidTxnState)
-		// A recovering Flink job commits with EndTxn version 3, which belongs to transaction
-		// protocol version 1.
+		// The retry must also succeed with EndTxn version 3, which belongs to transaction protocol
+		// version 1. Flink commits with that version when it recovers a job.
 		same.Version = 3
 		p.sendAndWantErrors(same, nil)
 		wantText(p.t, fmt.Sprint(p.epoch), fmt.Sprint(wantEpoch))
@@ -186,7 +188,9 @@ func testTxnDelayedRequests(abandoned *txnProducer) {
 	abandoned.commitOffset(1)
 	delayedEnd, delayedOffset := abandoned.endRequest(true), abandoned.commitOffsetRequest(1)
 	p := abandoned.connectedTo(1)
-	p.end(true) // on the newest connection, EndTxn succeeds on the first attempt
+	// This EndTxn is not rejected as a delayed request, because p has the producer's newest
+	// connection.
+	p.end(true)
 	p.write(0, "second")
 	p.commitOffset(2)
 	if p.usesProtocolV2 {
@@ -202,8 +206,9 @@ func testTxnDelayedRequests(abandoned *txnProducer) {
 	p.awaitLastStableOffset(4)
 	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "4/4 0:first 1:COMMIT 3:ABORT")
 	if !p.usesProtocolV2 {
-		// In protocol version 1, a request on an older connection is rejected once. A client that
-		// really uses that connection succeeds when it repeats the request.
+		// In transaction protocol version 1, the coordinator treats a request on a producer's older
+		// connection as delayed, and rejects it once. If the client is still using that connection,
+		// it retries, and the retry succeeds.
 		third := p.connectedTo(1)
 		third.write(0, "third")
 		p.sendAndWantErrors(p.endRequest(true), kerr.CoordinatorLoadInProgress)
@@ -269,9 +274,9 @@ func testTxnFetchSession(p *txnProducer) {
 	p.wantBatches(readCommitted(s.next(fetchAt(0, 2))), "")
 }
 
-// A transaction stays open when its coordinator stops. In version 1 of the transaction protocol,
-// the new coordinator rejects the first EndTxn, because it does not know the producer's connection.
-// The repeated request succeeds.
+// A transaction must stay open when its coordinator's node stops. The test uses version 1 of the
+// transaction protocol. There the new coordinator rejects the first EndTxn as possibly delayed,
+// because it has not seen the producer's connection before. The retry must succeed.
 func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, withStableLeaders)
@@ -306,7 +311,8 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 	p.awaitStableOffset("7")
 }
 
-// Permissions on the topic and the consumer group are not enough for a transactional request.
+// Every transactional request must be denied if the user has ACLs for the topic and the consumer
+// group, but not for the transactional ID.
 func TestTransactionsNeedTransactionalIDACL(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)

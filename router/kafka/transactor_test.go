@@ -26,8 +26,8 @@ import (
 
 // This file tests the Go client's transactions. A Kafka client reads the results.
 
-// transactorFixture gives one subtest access to a shared cluster. The subtest uses the field name
-// as its transactional ID, its consumer group and its output topic. That topic has two partitions.
+// transactorFixture gives one subtest access to a shared cluster. The subtest uses one name for its
+// transactional ID, its consumer group and its output topic. That topic has two partitions.
 type transactorFixture struct {
 	*cluster
 	name string
@@ -68,8 +68,8 @@ func (f *transactorFixture) runTransaction(t *client.Transactor, value string, t
 	})
 }
 
-// wantResult checks that err matches want, and matches neither of the other two errors that can end
-// a transaction.
+// wantResult checks that err matches want. err must match no other of ErrAborted, ProducerFenced
+// and OutcomeUnknown.
 func (f *transactorFixture) wantResult(err, want error) {
 	f.t.Helper()
 	for _, result := range []error{client.ErrAborted, client.ProducerFenced, client.OutcomeUnknown} {
@@ -79,8 +79,8 @@ func (f *transactorFixture) wantResult(err, want error) {
 	}
 }
 
-// committedValues returns the committed values of each partition. To find the end of the
-// partitions, it first uses t to commit one more record, which the result omits.
+// committedValues returns the committed values of each partition. It first commits the value "last"
+// to each partition with t, so that it knows where to stop reading. The result omits that value.
 func (f *transactorFixture) committedValues(t *client.Transactor) (byPartition [2][]string) {
 	f.t.Helper()
 	must(f.t, f.runTransaction(t, "last", nil))
@@ -273,7 +273,8 @@ func testTransactorRecreatedTopic(f *transactorFixture) {
 	f.wantCommitted(t)
 }
 
-// Each transaction has many batches in flight. The records of two callers must not interleave.
+// Two goroutines run transactions on one Transactor, each with many batches in flight. The records
+// of different transactions must not interleave.
 func testTransactorTwoCallers(f *transactorFixture) {
 	const transactions, records = 3, 20
 	t := f.newTransactor(f.goClient, client.TransactorConfig{Producer: client.ProducerConfig{BatchBytes: 100}})
@@ -365,7 +366,8 @@ func testTransactorOutcomeUnknown(f *transactorFixture) {
 
 	f.wantNextValue(k, "a")
 	beforeLosingResponse = func() {}
-	must(f.t, f.runTransaction(t, "a", nil)) // the first response is lost, and the retry succeeds
+	// The first EndTransaction response is lost, and the client's retry succeeds.
+	must(f.t, f.runTransaction(t, "a", nil))
 
 	f.wantNextValue(k, "b")
 	ctx, cancel := context.WithCancel(f.ctx)
@@ -376,7 +378,9 @@ func testTransactorOutcomeUnknown(f *transactorFixture) {
 	f.wantNextValue(k, "c")
 	var successor *client.Transactor
 	beforeLosingResponse = func() { successor = f.newTransactor(f.goClient, client.TransactorConfig{}) }
-	f.wantResult(f.runTransaction(t, "c", nil), client.OutcomeUnknown) // the retry is fenced, but the first attempt has committed
+	// The commit succeeds, but its response is lost and a new producer fences the retry. The client
+	// therefore cannot learn the outcome.
+	f.wantResult(f.runTransaction(t, "c", nil), client.OutcomeUnknown)
 	f.wantResult(f.runTransaction(t, "zombie", nil), client.ProducerFenced)
 	f.wantCommitted(successor, "a", "b", "c")
 }

@@ -24,15 +24,17 @@ func (sampleAllTracer) Start(name string, parent trace.Context) *trace.Span {
 	return trace.New(name, at, parent.SpanID, time.Now(), nil)
 }
 
-// linkedAppendsKey is a pseudo span name in the map passed to wantSpans. It counts the links from a
-// transaction's spans to appends in other traces.
+// linkedAppendsKey is a special key in the span counts that wantSpans takes. Its value is not a
+// number of spans. It is the expected number of links from a transaction's spans to the traces of
+// its appends.
 const linkedAppendsKey = "linked appends"
 
 // wantSpans waits until the nodes have at least the given numbers of spans in a trace.
 func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
 	f.t.Helper()
 	testkit.Eventually(f.t, "the trace is complete", func() error {
-		// F.ctx would expire before Eventually makes its last attempt, so use the test's context.
+		// Use the test's context, because f.ctx would expire before Eventually makes its last
+		// attempt.
 		nodes, err := f.goClient.Trace(f.t.Context(), traceID)
 		got := map[string]int{}
 		for _, n := range nodes {

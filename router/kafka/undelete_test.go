@@ -36,8 +36,8 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 	req.TopicNames, req.Topics, req.TimeoutMillis = []string{name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}, 20_000
 	must(t, kerr.ErrorForCode(doRequest[*kmsg.DeleteTopicsResponse](c, c.kafkaClient(), req).Topics[0].ErrorCode))
 	for _, p := range before.GetPartitions() {
-		// Wait until the replicas have stopped. Otherwise a node could apply the delete and the
-		// undelete together, and its replica would never restart.
+		// The test expects the undelete to restart the replicas, so wait until they have stopped. A
+		// node that applied the delete and the undelete together would keep its replica running.
 		c.awaitReplicasStopped(p.GetGroupId())
 	}
 	back, err := c.goClient.UndeleteTopic(c.ctx, client.Undelete{Name: "orders"})
@@ -55,7 +55,7 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 	j.readRestAndVerify(c, values, committed)
 }
 
-// awaitReplicasStopped waits until no node runs a replica of a Raft group.
+// awaitReplicasStopped waits until all replicas of the given Raft group have stopped.
 func (c *cluster) awaitReplicasStopped(group uint64) {
 	c.t.Helper()
 	for id, n := range c.Nodes {

@@ -11,19 +11,23 @@ import (
 
 const (
 	preallocatedBytesMax = 8 << 20
-	// Expect adds extra space for the headers of stored batches: the expected size divided by
-	// headerOverheadDivisor, plus headerOverheadBytes.
+	// Expect allocates extra space for batch headers, on top of the expected size:
+	//
+	//	extra = expected/headerOverheadDivisor + headerOverheadBytes
 	headerOverheadDivisor = 64
 	headerOverheadBytes   = 1 << 10
-	// ReleaseIfMostlyUnused keeps the buffers if their capacity is at most capacityToUsedRatioMax
-	// times the used bytes, plus unusedBytesAllowance. The space that the pool wastes by rounding
-	// up to a size class stays within that limit.
+	// These constants define when a Memory counts as mostly unused (see ReleaseIfMostlyUnused):
+	//
+	//	capacity > capacityToUsedRatioMax*usedBytes + unusedBytesAllowance
+	//
+	// The buffer pool rounds sizes up to a power of two. That rounding alone never exceeds this
+	// limit.
 	capacityToUsedRatioMax = 4
 	unusedBytesAllowance   = 8 << 10
 )
 
-// Memory holds the values read from the store for one response. The zero value is ready to use. It
-// is not safe for concurrent use.
+// Memory holds the values that one response has read from the node's key-value store, in pooled
+// buffers. The zero value is ready to use. It is not safe for concurrent use.
 //
 // The values must not be used after Release, because the next response overwrites them.
 type Memory struct {
@@ -34,9 +38,10 @@ type Memory struct {
 // bufferPool holds buffers in power-of-two size classes.
 var bufferPool mem.BufferPool = packing.BufferPool()
 
-// Expect allocates space for values whose total size is about the given number of bytes. The size
-// is only a hint. It is capped, so a bogus size from a corrupt store is harmless. Values that do
-// not fit are allocated separately.
+// Expect preallocates a buffer for values that the caller is about to read from the key-value
+// store. bytes is an estimate of their total size. Expect caps the estimate, so a huge size that
+// comes from corrupt data is harmless. Values that do not fit in the buffer are allocated
+// separately.
 func (m *Memory) Expect(bytes int) {
 	if bytes <= 0 {
 		return

@@ -11,7 +11,7 @@ const (
 	// size, a copy costs no more than passing one more buffer to the socket.
 	copiedPartBytesMax = 4 << 10
 	// messageBufferBytesMin is the minimum size of a message's buffer. gRPC does not
-	// reference-count very small buffers, so it would never release them.
+	// reference-count very small buffers, so it would never return such a buffer to the pool.
 	messageBufferBytesMin = 2 << 10
 	// partHeaderBytes estimates the size of the protocol header before each slice that is passed to
 	// AppendBytes.
@@ -112,8 +112,8 @@ func (m *Message) Release() {
 // GRPCBuffers returns the message as gRPC buffers. onWritten is called once gRPC has finished with
 // all of them.
 //
-// onWritten runs when gRPC releases the buffer of CopiedBytes. The other buffers need no tracking,
-// because gRPC reads the buffers in order and the message's last bytes are always in CopiedBytes.
+// To detect that moment, it is enough to watch for the release of the buffer behind CopiedBytes.
+// gRPC reads the buffers in order, and the message's last bytes are always in CopiedBytes.
 func (m *Message) GRPCBuffers(onWritten func()) mem.BufferSlice {
 	*m.copiedBytesBuffer = m.CopiedBytes
 	own := mem.NewBuffer(m.copiedBytesBuffer, notifyingBufferPool(onWritten))

@@ -41,8 +41,8 @@ func (s *Setting) EffectiveValue(t TopicProperties) (value string, set bool) {
 	if value, set = metadata.LookupSetting(t.Config, s.Name); set {
 		return value, true
 	}
-	// The gRPC API sets the config's numeric retention fields without storing a named setting, so
-	// check those fields too.
+	// A retention limit that was set through the gRPC API is stored only in a numeric field of the
+	// config, and not as a named setting. Check those fields too.
 	switch value = s.defaultValue(t); s.Name {
 	case RetentionMs:
 		if ms := t.Config.GetRetentionMs(); ms != defaultConfigRetentionMs(t.Config) {
@@ -124,9 +124,10 @@ func (t TopicProperties) normalizeChanges(changes []*metav1.TopicSetting) (norma
 	return normalized, nil
 }
 
-// canBeSet reports whether topic t can have a setting with this name. For a name in
-// KafkaTopicSettings, the result does not depend on whether t currently has the setting, because
-// this node's copy of the topic config may be stale.
+// canBeSet reports whether topic t can have a setting with the given name. For a known Kafka
+// setting, only the cluster version decides, because this node's copy of the topic config may be
+// stale. Any other name must already be in the topic config, where a newer build may have stored
+// it.
 func (t TopicProperties) canBeSet(name string) bool {
 	if s, ok := FindByName(name); ok {
 		return s.isKnownToVersion7() || t.ClusterVersion.Has(raftcore.FeatureAllTopicSettings)
@@ -152,8 +153,9 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 		valueType = Long
 	}
 	value, err := valueType.normalize(text)
-	// Kafka removes duplicate items only from cleanup.policy. An invalid value such as "," would
-	// become the valid empty list that way, so it is left unchanged.
+	// Like Kafka, remove duplicate items only from cleanup.policy. Keep the original value if the
+	// result is empty. Otherwise the invalid value "," would turn into the empty list, which is
+	// valid.
 	if name == metadata.CleanupPolicy {
 		value = cmp.Or(deduplicateList(value), value)
 	}
@@ -178,9 +180,9 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 // retention.ms is set explicitly, it takes the default for the topic's cleanup policy.
 func applyRetentionChanges(before, next *metav1.TopicConfig, changes []*metav1.TopicSetting) {
 	_, hadRetentionMs := metadata.LookupSetting(before, RetentionMs)
-	// A topic that got cleanup.policy=compact from an earlier release, and has not opted in to
-	// compaction, reports unlimited retention. Changing its policy to compact,delete must not add a
-	// time limit.
+	// A topic can have cleanup.policy=compact from a release that did not implement compaction.
+	// Until an operator opts in to compaction, that topic has unlimited retention. Changing its
+	// policy to compact,delete must not add the default time limit.
 	staysUnlimited := awaitsCompactionOptIn(before) && metadata.CleanupPolicyOf(next).Compact
 	if !hadRetentionMs && !staysUnlimited && before.GetRetentionMs() == defaultConfigRetentionMs(before) {
 		next.RetentionMs = defaultConfigRetentionMs(next)

@@ -289,7 +289,9 @@ func TestRetentionAfterCleanupPolicyChange(t *testing.T) {
 		{true, "retention.ms=5", "compact,delete", "5", "5"},
 		{true, "retention.ms=-1", "delete", "-1", "-1"},
 		{false, "", "compact,delete", "-1", "-1"},
-		{false, "", "delete", "-1", week}, // earlier releases also switch to the default
+		// Changing the policy to delete applies the default retention, as it did in earlier
+		// releases.
+		{false, "", "delete", "-1", week},
 	} {
 		topic := newTopic()
 		config, _, err := ApplyChanges(topic, parseSettings("cleanup.policy=compact "+x.settings))

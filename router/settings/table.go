@@ -31,8 +31,8 @@ type SupportLevel uint8
 // The support levels.
 const (
 	TakesEffect SupportLevel = iota // the server implements the setting
-	// The setting is stored but has no effect. It tunes Kafka's internals, or it asks for less than
-	// this server already guarantees.
+	// AlreadyGuaranteed means that the setting is stored but has no effect. Either it tunes Kafka's
+	// internals, or this server already gives a stronger guarantee than the setting asks for.
 	AlreadyGuaranteed
 	Unsupported // only the default value is accepted
 )
@@ -55,8 +55,8 @@ type Setting struct {
 	BrokerSettingName string
 	Type              ValueType
 	Support           SupportLevel
-	// Description explains to users what the setting does, what is already guaranteed, or why it is
-	// unsupported.
+	// Description is the setting's documentation for users. For a setting that has no effect or is
+	// unsupported, it explains why.
 	Description string
 	// defaultValue returns the value that applies when none is set.
 	defaultValue func(TopicProperties) string
@@ -178,8 +178,8 @@ func (s *Setting) IsListed(t TopicProperties) bool {
 	return true
 }
 
-// isKnownToVersion7 reports whether a node that supports only cluster version 7 knows the name of
-// s.
+// isKnownToVersion7 reports whether setting s exists in older builds, which support only cluster
+// version 7.
 func (s *Setting) isKnownToVersion7() bool {
 	switch s.Name {
 	case deadLetterQueueEnable, downconversionEnable, MaxDecompressedMessageBytes, messageFormatVersion, remoteCopyLagBytes, remoteCopyLagMs, timestampDifferenceMaxMs:
@@ -188,9 +188,9 @@ func (s *Setting) isKnownToVersion7() bool {
 	return true
 }
 
-// isAcceptedByVersion7 reports whether a node that supports only cluster version 7 accepts this
-// value of s. The value must be valid and normalized. Any other value needs
-// raftcore.FeatureAllTopicSettings.
+// isAcceptedByVersion7 reports whether older builds, which support only cluster version 7, accept
+// the given value for setting s. The value must be valid and normalized. A value that those builds
+// reject requires raftcore.FeatureAllTopicSettings.
 func (s *Setting) isAcceptedByVersion7(t TopicProperties, value string) bool {
 	switch s.Name {
 	case metadata.CleanupPolicy:
@@ -214,9 +214,9 @@ func fixedDefault(value string) func(TopicProperties) string {
 	return func(TopicProperties) string { return value }
 }
 
-// defaultRetentionMs returns the default of retention.ms. As in Kafka, a compacted topic reports
-// the same default as a topic with cleanup.policy=delete. A topic that has not yet opted in to
-// compaction reports unlimited retention.
+// defaultRetentionMs returns the default of retention.ms for topic t. As in Kafka, the default does
+// not depend on the cleanup policy. The exception is a topic that has cleanup.policy=compact from
+// an earlier release and is not being compacted yet. Its default is unlimited.
 func defaultRetentionMs(t TopicProperties) string {
 	if awaitsCompactionOptIn(t.Config) {
 		return unlimitedValue

@@ -16,7 +16,8 @@ const (
 	// keyReloadRetryInterval is the delay after a failed key reload, and the minimum time between
 	// reloads.
 	keyReloadRetryInterval = 10 * time.Second
-	clockLeeway            = 30 * time.Second // how far the issuer's clock may be ahead
+	// How far the token issuer's clock may be ahead of this node's clock.
+	clockLeeway = 30 * time.Second
 )
 
 // allowedAlgorithms lists the accepted signature algorithms, all asymmetric. With a symmetric one,

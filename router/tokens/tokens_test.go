@@ -143,7 +143,8 @@ func TestLoadKeysFromURL(t *testing.T) {
 	}
 }
 
-// The Checker starts without keys, loads them, and keeps using them after the server returns 404.
+// A Checker must keep using the keys that it has loaded when a later reload fails with HTTP status
+// 404.
 func TestKeysKeptWhenReloadFails(t *testing.T) {
 	key := newKey(t)
 	var asked atomic.Int32

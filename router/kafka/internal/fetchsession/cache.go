@@ -139,8 +139,8 @@ func (c *Cache) Release(s *Session, now time.Time) {
 	}
 }
 
-// reserveMemory counts the growth of s against the cache's memory limits, and reports whether the
-// growth fits. It evicts unused sessions if necessary. The caller must hold c.mu.
+// reserveMemory reserves cache memory for the bytes by which session s has grown, and reports
+// whether it succeeded. It evicts idle sessions if necessary. The caller must hold c.mu.
 func (c *Cache) reserveMemory(s *Session, now time.Time) bool {
 	growth, host := max(0, s.estimatedBytes-s.reservedBytes), s.owner.Host
 	for c.usedBytes+growth > c.bytesMax || c.bytesByHost[host]+growth > c.bytesMax/perHostShareDivisor {

@@ -17,7 +17,8 @@ var (
 	startTime = time.Unix(1_700_000_000, 0)
 )
 
-// putPartitions returns an update that adds the partitions 0 to count-1.
+// putPartitions returns a callback for Cache.Acquire that adds the partitions 0 to count-1 to the
+// session.
 func putPartitions(count int) func(*Session) {
 	return func(s *Session) {
 		s.Put(testTopic, count, func(i int) (int32, Position) { return int32(i), Position{} })
@@ -91,7 +92,8 @@ func TestCacheEpochWrapsToOne(t *testing.T) {
 	}
 }
 
-// A session that is closed during a request keeps its memory reserved until that request ends.
+// A session must reject a second request while another request holds it. If the session is closed
+// during a request, its memory must stay reserved until that request ends.
 func TestCacheSessionServesOneRequest(t *testing.T) {
 	c := NewCache(1 << 20)
 	id := createSession(t, c, ada, 1, startTime)
@@ -141,8 +143,9 @@ func TestCacheClosesSessionWithoutPartitions(t *testing.T) {
 	requireEmpty(t, c)
 }
 
-// A request for a session of 1,000 partitions sees only the partitions that have changed, and
-// allocates no more than a request for a session of 12.
+// The cost of a Fetch must not depend on the number of idle partitions. In a session of 1,000
+// partitions, a request must visit only the changed ones, and must allocate no more than in a
+// session of 12.
 func TestSessionSkipsIdlePartitions(t *testing.T) {
 	var allocations []float64
 	for _, count := range []int{12, 1000} {

@@ -46,27 +46,29 @@ type Partition struct {
 	Topic *Topic
 	Index int32
 	Position
-	// Watch notifies the Partition when its replica changes. Each time the request reads the
-	// partition, it must start the watch again with the Partition as the watcher. The session stops
-	// the watch when the partition is removed.
+	// Watch notifies this Partition when the state of its local replica changes. A Fetch request
+	// must restart the watch, with this Partition as the watcher, each time it reads the partition.
+	// Removing the partition from the session stops the watch.
 	Watch broker.PartitionWatch
-	// ResultIndex is the partition's index in the results of the current request. Only that request
-	// uses it, and it can be stale from an earlier request.
+	// ResultIndex is the partition's index in the results of the current Fetch request. Until that
+	// request sets it, it holds a stale value from an earlier request.
 	ResultIndex int
 
 	session *Session
-	// Place in the read order; lower ranks are read first.
+	// readOrder is the partition's position in the order of reads. A Fetch reads partitions with
+	// lower values first.
 	readOrder                                       uint64
 	sentLogStart, sentLastStable, sentHighWatermark int64 // offsets sent in the last response; -1 if none were sent
 	removed                                         bool
-	// The next read must visit the partition; guarded by session.mu.
+	// pending is set if the next Fetch must read this partition. session.mu guards it.
 	pending bool
 }
 
 // Compare is the sort function for the order in which a session's partitions are read and returned.
 func Compare(a, b *Partition) int { return cmp.Compare(a.readOrder, b.readOrder) }
 
-// ReplicaChanged implements actors.Watcher. It is safe for concurrent use.
+// ReplicaChanged implements actors.Watcher. It marks the partition to be read again. If readers can
+// already see the change (visible), it also wakes a waiting Fetch. It is safe for concurrent use.
 func (p *Partition) ReplicaChanged(visible bool) {
 	p.markPending()
 	if visible {
@@ -108,13 +110,15 @@ type Session struct {
 
 	// Cache.mu guards these fields.
 	nextEpoch int32
-	// reservedBytes is the memory counted against the cache's limits. It is the highest value that
-	// estimatedBytes has had, because Go's maps do not shrink.
+	// reservedBytes is the memory that this session counts against the cache's limits. It is the
+	// peak of estimatedBytes. It never decreases, because Go's maps do not free memory when entries
+	// are deleted.
 	reservedBytes int
 	idleElement   *list.Element // the element in Cache.idleSessions; nil while a request holds the session
 	releasedAt    time.Time
 
-	mu                sync.Mutex // guards pending, because replicas add to it from their own goroutines
+	// mu guards pendingPartitions, because replicas add to it from their own goroutines.
+	mu                sync.Mutex
 	pendingPartitions []*Partition
 }
 
@@ -193,9 +197,9 @@ func (s *Session) Forget(key TopicKey, indexes []int32) {
 	}
 }
 
-// SetAccessState records the current version of the ACLs. If it has changed, all partitions become
-// pending, which means that the next read visits them. The ACLs are then checked again for idle
-// partitions too.
+// SetAccessState records the current version of the ACLs. If the version has changed, it makes the
+// next Fetch read every partition of the session. That Fetch then checks the new ACLs even for
+// partitions that have no new records.
 func (s *Session) SetAccessState(state access.State) {
 	if state == s.accessState {
 		return

@@ -8,9 +8,9 @@ import (
 
 const (
 	// A redirect to a follower counts as failed if the consumer returns to the leader at the same
-	// offset within failedRedirectWindow. The window is longer than the clients' connection
-	// timeouts. It is shorter than the 5 minutes after which clients routinely return to the
-	// leader.
+	// offset within failedRedirectWindow. The window is longer than a client's connection timeout,
+	// so it covers an unreachable follower. It is shorter than the 5 minutes after which even a
+	// healthy client returns to the leader.
 	failedRedirectWindow = 2 * time.Minute
 	// After a failed redirect to a follower, the leader pauses redirects and serves the consumer
 	// itself. The first pause lasts redirectPauseMin, and each further failure multiplies it by
@@ -29,12 +29,13 @@ const (
 	trackedRedirectsMax = 250_000
 )
 
-// Budget counts the redirects that all Guards of a node remember, so that their memory use can be
-// limited. The zero value is ready to use.
+// Budget limits the memory that a node uses to remember fetch redirects (KIP-392). It counts the
+// entries in the Guards of all connections. The zero value is ready to use.
 type Budget struct{ entries atomic.Int64 }
 
-// Guard holds the recent redirects of one connection, by Raft group ID. It is not safe for
-// concurrent use.
+// Guard prevents a consumer from being redirected back and forth between a leader and a follower.
+// It remembers one connection's latest redirect for each partition, keyed by Raft group ID. It is
+// not safe for concurrent use.
 type Guard struct {
 	Budget *Budget
 
@@ -44,9 +45,11 @@ type Guard struct {
 
 type redirectEntry struct {
 	offset int64 // the fetch offset of the latest redirect to a follower
-	// Length of the latest pause in redirects; 0 if the consumer has made progress since then.
+	// pause is how long redirects were last suspended after a failed redirect. It is 0 if the
+	// consumer has made progress since then.
 	pause time.Duration
-	// time of the latest redirect; while redirects are paused, the pause's end.
+	// at is the time of the latest redirect. While redirects are suspended, it is the time at which
+	// they may resume.
 	at          time.Time
 	destination destination
 }
@@ -59,8 +62,8 @@ const (
 	leader
 )
 
-// AllowRedirectToFollower reports whether the leader may redirect a fetch at the given offset. If
-// so, the caller must redirect it.
+// AllowRedirectToFollower reports whether the leader may redirect a fetch at the given offset to a
+// follower. If it returns true, it has already recorded the redirect, so the caller must send it.
 func (g *Guard) AllowRedirectToFollower(group uint64, offset int64, now time.Time) bool {
 	e, ok := g.lookUp(group, now)
 	switch {
@@ -78,7 +81,7 @@ func (g *Guard) AllowRedirectToFollower(group uint64, offset int64, now time.Tim
 }
 
 // AllowRedirectToLeader reports whether a node that does not serve a partition may redirect a fetch
-// to the leader. If so, the caller must redirect it.
+// to the leader. If it returns true, the caller must send the redirect.
 func (g *Guard) AllowRedirectToLeader(group uint64, now time.Time) bool {
 	e, ok := g.lookUp(group, now)
 	if e.destination == leader && now.Sub(e.at) < leaderRedirectIntervalMin {

@@ -14,9 +14,9 @@ const (
 	// SilenceDurationMax is how long a connection may go without a request before the server must
 	// call ObserveSilence.
 	SilenceDurationMax = 30 * time.Second
-	// reachabilityReportInterval is the minimum time between two reports from a connection to the
-	// Watcher that its client has reached the advertised address. Most requests therefore do not
-	// take the Watcher's lock.
+	// reachabilityReportInterval limits how often a connection notifies the Watcher that its client
+	// can reach the advertised address. The limit keeps most requests from taking the Watcher's
+	// lock.
 	reachabilityReportInterval = time.Minute
 	javaSoftwareName           = "apache-kafka-java"
 )
@@ -35,8 +35,8 @@ type Conn struct {
 
 	mu       sync.Mutex
 	clientID string
-	// reachabilityReportedAt is when this connection last reported to the Watcher that its client
-	// has reached the advertised address. It is zero until a request shows that the client has.
+	// reachabilityReportedAt is when this connection last notified the Watcher that its client can
+	// reach the advertised address. It is zero until a request proves that.
 	reachabilityReportedAt time.Time
 	isJavaClient           bool
 	// requestedProducerID is set once the client has sent InitProducerId. allowsAutoCreation is set
@@ -66,8 +66,9 @@ func (c *Conn) ObserveRequest(req kmsg.Request, clientID string) {
 	case *kmsg.SASLHandshakeRequest, *kmsg.SASLAuthenticateRequest, *kmsg.FindCoordinatorRequest:
 	case *kmsg.ApiVersionsRequest:
 		c.isJavaClient = r.ClientSoftwareName == javaSoftwareName
-		// A client knows this node's ID only if it connected to an address from an earlier
-		// response, which is an advertised address (KIP-1242).
+		// In ApiVersions, a client can send the ID of the node that it expects to reach (KIP-1242).
+		// The client learned that ID together with the node's advertised address. A matching ID
+		// therefore shows that it connected to the advertised address.
 		reached = reached || r.NodeID == c.watcher.nodeID
 	case *kmsg.InitProducerIDRequest:
 		c.requestedProducerID = true
@@ -86,10 +87,10 @@ func (c *Conn) ObserveRequest(req kmsg.Request, clientID string) {
 	}
 }
 
-// ObserveResponse records a Metadata or FindCoordinator response. It logs a warning if such
-// responses have directed the client to this node for retryTimeMin, and the client has not
-// connected to the advertised address. A response that names only other nodes does not count,
-// because the client may be connected to those nodes.
+// ObserveResponse records a Metadata or FindCoordinator response. It logs a warning if the client
+// seems stuck: for retryTimeMin, responses have named this node as a leader or coordinator, but the
+// client has not connected to the advertised address. A response that names only other nodes does
+// not count, because the client may be connected to those nodes.
 func (c *Conn) ObserveResponse(resp kmsg.Response) {
 	switch r := resp.(type) {
 	case *kmsg.MetadataResponse:
@@ -113,8 +114,9 @@ func (c *Conn) ObserveResponse(resp kmsg.Response) {
 }
 
 // ObserveSilence records that the client has sent nothing for SilenceDurationMax. It logs a warning
-// if a Java client was directed to this node and has not followed up. A Java client looks up a
-// leader or coordinator just before using it, so its next request should have arrived by now.
+// if the client is a Java client and a response named this node as its leader or coordinator. A
+// Java client looks up a leader or coordinator just before using it, so silence suggests that it
+// cannot reach the advertised address.
 func (c *Conn) ObserveSilence() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -170,8 +172,8 @@ func (c *Conn) warn() {
 }
 
 // usesAdvertisedAddrLocally reports whether the client runs on this machine and has connected to an
-// advertised address. For a remote client the local address proves nothing, because the connection
-// may have passed through NAT, as with a container's published port.
+// advertised address. It returns false for all remote clients. Their connections may pass through
+// NAT, such as a container's published port, so the server cannot tell which address they dialed.
 func (c *Conn) usesAdvertisedAddrLocally(advertised []string) bool {
 	local, localIsTCP := c.endpoints.LocalAddr().(*net.TCPAddr)
 	remote, remoteIsTCP := c.endpoints.RemoteAddr().(*net.TCPAddr)

@@ -194,8 +194,9 @@ func TestWatcherWarnsHourlyPerHost(t *testing.T) {
 	}}})
 }
 
-// When the Watcher is full, it cannot record that a host has reached the advertised address. It
-// must therefore log no warnings until its hosts have expired.
+// A Watcher that tracks trackedHostsMax hosts cannot record that a further host has reached the
+// advertised address. A warning could then be false, so the Watcher must log none until the tracked
+// hosts have expired.
 func TestWatcherLimitsTrackedHosts(t *testing.T) {
 	f := newFixture()
 	for i := range 2 * trackedHostsMax {

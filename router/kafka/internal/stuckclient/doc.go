@@ -1,11 +1,14 @@
 // Package stuckclient logs a warning about Kafka clients that reach a bootstrap address but not the
-// advertised addresses. The problem is otherwise hard to diagnose, because such a client just hangs.
+// advertised addresses. The problem is otherwise hard to diagnose, because such a client just
+// hangs.
 //
-// A node cannot see failed connection attempts, so the package infers them. It suspects a client
-// that this node's responses direct to this node, and that does not follow up:
+// A node cannot see failed connection attempts, so the package infers them. A client is suspect if
+// a response names this node as its leader or coordinator, but the client never uses the node in
+// that role. A stuck client behaves in one of two ways:
 //
 //   - Most clients repeat their Metadata or FindCoordinator request every few seconds.
-//   - Java clients before 4.0 send one such request, and then retry the advertised address silently.
+//   - Java clients before 4.0 send one such request, and then retry the advertised address
+//     silently.
 //
 // Admin clients and monitoring tools send the same requests on a correct setup, and a false warning
 // is worse than a missing one. The package therefore ignores Metadata requests that only inspect

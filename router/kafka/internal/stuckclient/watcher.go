@@ -29,9 +29,10 @@ type Watcher struct {
 
 	mu    sync.Mutex
 	hosts map[string]*hostState
-	// allMutedUntil suppresses all warnings for a while after the hosts map was full. A host that
-	// did not fit may have reached the advertised address, so a warning could be false. Little is
-	// lost: the warning is meant for new installations, which have few clients.
+	// allMutedUntil is the time until which all warnings are suppressed. It is set when a host does
+	// not fit in the hosts map. That host may have reached the advertised address, so a warning
+	// about it could be false. Muting costs little, because the warning is meant for new
+	// installations, which have few clients.
 	allMutedUntil time.Time
 }
 
