@@ -41,7 +41,7 @@ type Servers struct {
 	ControllerAddrs []string // controller listener address of each server
 	Settings        []string // additional properties, as name=value
 	SASLBrokerAddrs []string // address of each server's second broker listener, SASL_PLAINTEXT
-	JVMOptions      []string // replaces the options of Kafka's start scripts
+	JVMOptions      []string // JVM options to use instead of those in Kafka's start scripts
 
 	// TLS changes the broker listeners to SSL and SASL_SSL, and so also encrypts replication.
 	// Settings must then name the key store and the trust store.

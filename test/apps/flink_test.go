@@ -49,8 +49,9 @@ func TestFlinkExactlyOnce(t *testing.T) {
 			p.checkCoordinatorFailover(t, checkpointed)
 			p.checkCommitted(t, checkpointed, true)
 
-			// Only the first of Flink's two subtasks pauses. The second subtask keeps writing
-			// records, and no checkpoint covers them.
+			// Kill the job while it has records that are newer than its latest checkpoint. The job
+			// has two subtasks and only the first one pauses, so the second subtask writes those
+			// records.
 			checkpointed = pauseAfterCheckpoint(t, p)
 			p.addInput(t)
 			afterCheckpoint := p.waitForLastValue(t)

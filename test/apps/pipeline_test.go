@@ -91,8 +91,8 @@ func (p *pipeline) produceInput(t *testing.T, lines []string) {
 	testkit.Must(t, p.client.ProduceSync(testkit.Context(t), records...).FirstErr())
 }
 
-// pause adds input, and makes the application stop with some of that input still uncommitted. The
-// application must already have committed all earlier input.
+// pause makes the application leave a transaction open, and adds input so that the transaction has
+// records. The application must already have committed all earlier input.
 func (p *pipeline) pause(t *testing.T) {
 	t.Helper()
 	testkit.Must(t, os.WriteFile(p.pauseFile, nil, 0o644))
@@ -104,8 +104,9 @@ func (p *pipeline) resume(t *testing.T) {
 	testkit.Must(t, os.Remove(p.pauseFile))
 }
 
-// waitForLastValue waits until the output has a record with the newest input value (p.lastValue),
-// and returns that record. If the application is paused, the record belongs to an open transaction.
+// waitForLastValue waits until the output topic has a record with the newest input value
+// (p.lastValue), and returns that record. The record need not be committed: a paused application
+// leaves its transaction open.
 func (p *pipeline) waitForLastValue(t *testing.T) (found *kgo.Record) {
 	t.Helper()
 	p.application.WaitUntil(t, "the application has written the last value", func() error {
@@ -217,8 +218,9 @@ func (p *pipeline) readOutput(t *testing.T, read func(context.Context, string) (
 }
 
 // checkRecovery checks three things after the application has restarted:
+//
 //   - The application completes its output while the killed broker is still down.
-//   - The output record abandoned, which was written before the kill, is aborted.
+//   - The given output record, which was written before the kill, is aborted.
 //   - No transaction stays open.
 func (p *pipeline) checkRecovery(t *testing.T, abandoned *kgo.Record) {
 	t.Helper()

@@ -93,8 +93,9 @@ func TestStreamsRestoresState(t *testing.T) {
 	testkit.Must(t, err)
 	testkit.Must(t, os.RemoveAll(s.stateDir))
 
-	// The killed leader stays down. The application therefore reads the compacted changelog from a
-	// replica that did not run the compaction itself.
+	// The changelog's old leader, which did the compaction, stays down. The restarted application
+	// must therefore restore its state from a replica that received the compacted log by
+	// replication.
 	s.startApplication(t)
 	s.addEvents(t, func(int) bool { return true })
 	s.waitUntilProcessed(t)
@@ -158,7 +159,8 @@ func (s *streamsTest) expectID(store, key, id string) {
 	s.wantIDs[store][key] = append(s.wantIDs[store][key], id)
 }
 
-// deleteKeys makes the application delete the selected keys from the totals store.
+// deleteKeys sends events that make the application delete the selected keys from its state store
+// named totalsStore.
 func (s *streamsTest) deleteKeys(t *testing.T, selected func(key int) bool) {
 	t.Helper()
 	var events []*kgo.Record
@@ -172,7 +174,8 @@ func (s *streamsTest) deleteKeys(t *testing.T, selected func(key int) bool) {
 	s.produce(t, events)
 }
 
-// newEvent returns an event whose timestamp is the start of a window.
+// newEvent returns an input record for the Kafka Streams application. window is the index of a
+// one-minute time window, and the record's timestamp is the start of that window.
 func (s *streamsTest) newEvent(key, window int, value string) *kgo.Record {
 	return &kgo.Record{Topic: eventsTopic, Partition: int32(key % partitionCount), Key: fmt.Appendf(nil, "key%d", key),
 		Value: []byte(value), Timestamp: s.firstWindowStart.Add(time.Duration(window) * time.Minute)}

@@ -92,7 +92,8 @@ func compareConfigs(ctx context.Context, o options, out io.Writer) error {
 	return nil
 }
 
-// compareOnFreshClusters starts a new cluster with empty data for every run.
+// compareOnFreshClusters compares benchmark configurations, and starts a new cluster with empty
+// data for every measurement.
 func compareOnFreshClusters(ctx context.Context, o options, recordSize string, out io.Writer) error {
 	return runComparisonRounds(o, out, func(configIndex int) (f trial.Results, err error) {
 		err = o.withCluster(ctx, configIndex, func(c *localcluster.Cluster) error {
@@ -103,8 +104,9 @@ func compareOnFreshClusters(ctx context.Context, o options, recordSize string, o
 	})
 }
 
-// compareOnWarmClusters keeps one cluster per configuration running through all rounds, and applies
-// the load to one cluster at a time.
+// compareOnWarmClusters compares benchmark configurations on clusters that have been warmed up.
+// Each configuration has its own cluster, which keeps running through all rounds. Only one cluster
+// is under load at a time.
 func compareOnWarmClusters(ctx context.Context, o options, recordSize string, out io.Writer) error {
 	return o.withAllClusters(ctx, nil, func(clusters []*localcluster.Cluster) error {
 		for configIndex, c := range clusters {
@@ -137,7 +139,8 @@ func runComparisonRounds(o options, out io.Writer, measure measureFunc) error {
 	return t.print(out)
 }
 
-// withCluster starts a new cluster for the given configuration, calls f, and removes the cluster.
+// withCluster starts a new cluster for the benchmark configuration o.configs[configIndex], calls f,
+// and removes the cluster.
 func (o options) withCluster(ctx context.Context, configIndex int, f func(*localcluster.Cluster) error) (err error) {
 	dir, err := os.MkdirTemp("", "multiraftd-bench-")
 	if err != nil {

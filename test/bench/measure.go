@@ -37,7 +37,8 @@ func waitIdle(ctx context.Context, c *localcluster.Cluster, runErr error) error 
 	return trial.WaitUntilIdle(ctx, c, nodeIDs)
 }
 
-// runAppendLoad runs the append load of the given configuration on cluster c.
+// runAppendLoad runs `mrbench append` against cluster c, with the arguments for the benchmark
+// configuration o.configs[configIndex].
 func (o options) runAppendLoad(ctx context.Context, c *localcluster.Cluster, configIndex int, topicPrefix, recordSize string) (trial.Results, error) {
 	return o.runMrbenchPerTopic(ctx, c, topicPrefix, func(topic string) []string {
 		return append([]string{"append"}, o.mrbenchAppendArgs(configIndex, topic, recordSize)...)
@@ -68,7 +69,7 @@ func deleteTopic(ctx context.Context, c *localcluster.Cluster, topic string) err
 }
 
 // measureReadLoad measures reading the topics from start to end. It sets WriteAmplification to 0 in
-// the result, because the reads do not cause the disk writes that happen during the run.
+// the result, because any disk writes during the run are unrelated to the reads.
 func (o options) measureReadLoad(ctx context.Context, c *localcluster.Cluster, topicPrefix string) (trial.Results, error) {
 	f, err := o.runMrbenchPerTopic(ctx, c, topicPrefix, func(topic string) []string { return []string{"read", "--topic", topic} })
 	f.WriteAmplification = 0

@@ -19,8 +19,9 @@ const (
 	exitCorrupt        = 4                // multiraftd's exit code when its storage is corrupt
 )
 
-// dataFileKind is a kind of file in a node's data directory in which the scenario flips a bit. By
-// default the bit is flipped while the node is down, because the node reads the file at startup.
+// dataFileKind is a kind of file in a node's data directory that the bit flip scenario corrupts.
+// Unless flipWhileRunning is set, the scenario flips the bit while the node is down, so that the
+// node reads the corrupt file at startup.
 type dataFileKind struct {
 	name, glob       string
 	flipWhileRunning bool

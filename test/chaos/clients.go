@@ -22,8 +22,8 @@ const (
 	// to send several times as much.
 	clientsProduceQuota = "100kB"
 	// recordsBeforeSequenceRestart is how many records producer 0 writes to each partition before
-	// it restarts its sequence numbers from 0. The number is large enough that the broker no longer
-	// remembers the original first batch, and so cannot mistake the new one for a duplicate.
+	// it restarts its sequence numbers from 0. By then the broker no longer remembers the first
+	// batch with sequence number 0. It therefore cannot mistake the new batch 0 for a duplicate.
 	recordsBeforeSequenceRestart = 50
 )
 

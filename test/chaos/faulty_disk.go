@@ -129,8 +129,8 @@ func runDiskFaults(ctx context.Context, st *scenarioEnv) (result string, err err
 		diskFaultLoadRate, rep.Verify.Acknowledged, strings.Join(outcomes, "; ")), nil
 }
 
-// injectTornWrites cuts the node's power repeatedly. Each time a random half of the unsynced
-// sectors survives.
+// injectTornWrites simulates repeated power failures on the node with the faulty disk. After each
+// one, the disk keeps a random half of the sectors that were written but not fsynced.
 func (p *faultyDiskCluster) injectTornWrites(ctx context.Context) (string, error) {
 	var took []time.Duration
 	for range tornWriteRounds {
@@ -208,8 +208,8 @@ var (
 	metadataFailedPattern = regexp.MustCompile(`^the replica of the metadata Raft group on node 3 has failed`)
 )
 
-// applySuggestedFixes runs the suggested fixes for failed replicas until the cluster is healthy. It
-// returns the number of commands.
+// applySuggestedFixes runs the commands that `mrctl cluster health` suggests for failed replicas,
+// until the cluster is healthy. It returns the number of commands that it ran.
 func (p *faultyDiskCluster) applySuggestedFixes(ctx context.Context) (commandCount int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*healthWaitMax)
 	defer cancel()

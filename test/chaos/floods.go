@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// regularLoadFractionOfPeak is the append rate of the well-behaved clients, as a fraction of
-	// the cluster's peak rate.
+	// regularLoadFractionOfPeak is the append rate of the normal clients that run alongside a
+	// flood, as a fraction of the cluster's peak rate.
 	regularLoadFractionOfPeak = 0.25
 	regularTopic              = "others"
 	memorySampleInterval      = 200 * time.Millisecond

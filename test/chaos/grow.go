@@ -18,13 +18,14 @@ const (
 	// growQuietPeriod is how long no replica or leader may move before the cluster counts as
 	// settled. The controller plans its rebalancing several times in this period.
 	growQuietPeriod = 4 * rebalanceAfter
-	// growTolerancePercent is how far each node's replica and leader counts may differ from the
-	// average. It is also how far the number of moved replicas may exceed the necessary minimum.
+	// growTolerancePercent applies to two checks. Each node's replica and leader counts must be
+	// within this percentage of the average. The number of moved replicas may exceed the necessary
+	// minimum by at most this percentage.
 	growTolerancePercent = 10
 )
 
-// placementCounts counts the replicas and leaders of the partition and coordinator Raft groups,
-// according to the nodes' metrics.
+// placementCounts holds the number of replicas and leaders on each node, according to the nodes'
+// metrics. It covers the Raft groups of partitions and of coordinators.
 type placementCounts struct {
 	replicas, leaders []int // counts by node; leaders also counts the metadata Raft group's leader
 	// replicasCreated counts all replicas that the nodes have ever created, including those removed
@@ -162,7 +163,8 @@ func (c *cluster) countPlacement(ctx context.Context, n int) (p placementCounts,
 func isBalanced(counts []int) bool {
 	total, n := sumOf(counts), len(counts)
 	return total > 0 && !slices.ContainsFunc(counts, func(count int) bool {
-		deviation := max(count*n-total, total-count*n) // n times the distance from the average
+		// deviation is |count - average| multiplied by n, which avoids fractions.
+		deviation := max(count*n-total, total-count*n)
 		return deviation >= n && 100*deviation > growTolerancePercent*total
 	})
 }

@@ -48,7 +48,7 @@ func (c *cluster) waitForHealthProblem(ctx context.Context, pattern string) (fou
 	var last healthReport
 	err = waitUntil(ctx, fmt.Sprintf("health reports %q", pattern), func() (bool, error) {
 		h, err := c.queryHealth(ctx)
-		if err != nil { // Retry, because mrctl may have queried the faulty node.
+		if err != nil { // Retry, because mrctl may have queried a node that is down or stalled.
 			return false, nil
 		}
 		last = h
@@ -67,8 +67,9 @@ func (c *cluster) waitForHealthProblem(ctx context.Context, pattern string) (fou
 	return found, nil
 }
 
-// commandsInSuggestedFix extracts the shell commands from the text of a suggested fix. A command
-// starts at "mrctl" or "multiraftd", and ends at the next punctuation mark or " or ".
+// commandsInSuggestedFix extracts the shell commands from remedy, the advice that `mrctl cluster
+// health` prints for a problem. A command starts at "mrctl" or "multiraftd", and ends at the next
+// punctuation mark or " or ".
 func commandsInSuggestedFix(remedy string) (commands []string) {
 	for {
 		i := strings.Index(remedy, "mrctl ")

@@ -28,10 +28,14 @@ type posting struct {
 // transfer is one Kafka transaction that moves money between accounts. Each posting is a record
 // that changes one account, and the amounts add up to zero.
 type transfer struct {
-	id       int
-	postings []posting // the transaction's records; set when the commit is requested
+	id int
+	// postings holds the transaction's records, each of which changes one account. It is set when
+	// the commit is requested.
+	postings []posting
 	state    transferState
-	evidence string // the observation that first showed the transfer as committed or aborted
+	// evidence describes the producer result or read that first showed the transfer as committed or
+	// aborted.
+	evidence string
 }
 
 // ledger checks the transactions scenario, in which each transaction is a money transfer. It

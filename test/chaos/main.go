@@ -60,10 +60,10 @@ type options struct {
 	rollingRestartsPerSignal int           // how many rolling restarts to run with each of SIGTERM and SIGKILL
 	nodeKillRounds           int           // number of kill rounds in the Kafka client scenarios
 	faultCount               int           // number of kills and pauses in the transactions scenario
-	raftGroupCount           int           // number of Raft groups in the groups and recover scenarios
+	raftGroupCount           int           // number of Raft groups in the scenarios "groups" and "recover"
 	growPartitions           int           // number of partitions in the grow scenario
 	growWithRacks            bool          // whether the nodes of the grow scenario have racks
-	idleMeasurementDuration  time.Duration // how long idle CPU use is measured
+	idleMeasurementDuration  time.Duration // how long to measure the CPU use of an idle cluster
 	floodDuration            time.Duration // how long each kind of flood lasts
 	floodNiceLevel           int           // nice value of the flood process
 	floodKinds               []string

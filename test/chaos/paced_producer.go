@@ -106,7 +106,8 @@ func (p *pacedProducer) flush(ctx context.Context) error {
 }
 
 // verify reads the topic, and checks that it has each record exactly once and in order. It first
-// sends one more record to each partition, so that a duplicate cannot hide at a partition's end.
+// sends one more record to each partition. Without that record, it could stop reading just before a
+// duplicate at the end of a partition.
 func (p *pacedProducer) verify(ctx context.Context) error {
 	if err := p.fill(ctx, 1); err != nil {
 		return err

@@ -40,12 +40,12 @@ type faultProxy struct {
 	bytesUntilBitFlip        int
 }
 
-// encodedInstallSnapshotPath is the InstallSnapshot method as it is encoded in the first headers of
-// an HTTP/2 connection.
+// encodedInstallSnapshotPath is the path of the InstallSnapshot gRPC method in HTTP/2's Huffman
+// encoding. The proxy looks for these bytes to recognize a connection that carries a snapshot.
 var encodedInstallSnapshotPath = hpack.AppendHuffmanString(nil, "/multiraft.raft.v1.RaftService/InstallSnapshot")
 
 // newProxy starts a proxy that forwards to nodeAddr. payloadMarker is a byte sequence that occurs
-// in record payloads.
+// in record payloads. The proxy flips bits only inside that sequence.
 func newProxy(nodeAddr string, payloadMarker []byte) (*faultProxy, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -134,7 +134,8 @@ func (p *faultProxy) forward(in, out net.Conn) {
 	p.mu.Unlock()
 }
 
-// copyToNode copies a peer's data to the node, and injects faults if it carries a snapshot.
+// copyToNode copies data from a peer to the node behind the proxy. It injects faults once the
+// connection carries a snapshot.
 func (p *faultProxy) copyToNode(in io.Reader, out io.Writer) {
 	buf := make([]byte, copyBufferBytes)
 	snapshot, budget := false, p.pickBytesUntilDisconnect()
@@ -164,9 +165,9 @@ func (p *faultProxy) pickBytesUntilDisconnect() int {
 	return bytesBeforeDisconnectMin + rand.IntN(max(p.bytesBeforeDisconnectMax-bytesBeforeDisconnectMin, 1))
 }
 
-// injectFault applies the next scheduled fault to a chunk of snapshot data. While connection cuts
-// remain, it returns true once bytesUntilCut is used up. Only after the last cut does it flip bits
-// in data, so that every flipped bit reaches the node.
+// injectFault applies the next scheduled fault to a chunk of snapshot data, and reports whether the
+// caller must cut the connection. A cut is due once bytesUntilCut is 0 or less. Bit flips start
+// only after the last cut, so that no cut discards a flipped bit before it reaches the node.
 func (p *faultProxy) injectFault(data []byte, bytesUntilCut int) (cut bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// consumerReadChecker validates the events that the member processes of a consumer group print. A
-// member that is assigned a partition must start at or after the committed offset, and must read
-// without gaps.
+// consumerReadChecker checks that a consumer group does not skip records or reread committed ones.
+// Its input is the events that the member processes print. When a member is assigned a partition,
+// it must start at or after the committed offset, and then read without gaps.
 type consumerReadChecker struct {
 	mu                      sync.Mutex
 	partitions              []partitionReadState

@@ -19,11 +19,13 @@ import (
 const (
 	recoverTopic  = "worst"
 	recoverWarmup = 8 * time.Second // duration of the load with all nodes up
-	// survivorLagTime is how long the surviving nodes are down before the other nodes lose their
-	// disks. The survivors miss the writes of that period.
-	survivorLagTime           = 3 * time.Second
-	rereplicatedPartitionsMin = 100 // partitions that must become fully replicated again
-	exitDataDirRefused        = 3   // multiraftd's exit code when it refuses a data directory
+	// survivorLagTime controls how far the surviving nodes lag behind. The scenario stops them this
+	// long before the other nodes lose their disks, so the survivors miss the writes of that
+	// period.
+	survivorLagTime = 3 * time.Second
+	// How many partitions must be fully replicated again after the recovery.
+	rereplicatedPartitionsMin = 100
+	exitDataDirRefused        = 3 // multiraftd's exit code when it refuses a data directory
 )
 
 // newRecoveryScenario returns a disaster recovery scenario. A majority of the nodes lose their
@@ -66,8 +68,9 @@ type diskLossCluster struct {
 	lostNodes, survivors []int
 	partitions           int
 	load                 *recoveryWorkload
-	timeToRecoveryReport time.Duration // time until the recovery report was written
-	timeToFirstAppends   time.Duration // time until all partitions accepted appends again
+	timeToRecoveryReport time.Duration // time until `multiraftd recover` had written its report
+	// time until the recovered cluster accepted appends on all partitions.
+	timeToFirstAppends   time.Duration
 	timeToConsumerResume time.Duration // time until the consumer had resumed on all partitions
 	// reportRows holds each partition's row in the report of `multiraftd recover`.
 	reportRows map[int]recoveryReportRow
@@ -290,8 +293,9 @@ func parseRecoveryReport(out string) (map[int]recoveryReportRow, error) {
 	return reported, nil
 }
 
-// checkLostRecords compares the surviving records with the acknowledged ones and with the recovery
-// report.
+// checkLostRecords counts the acknowledged records that the recovery lost. It fails if a record is
+// lost that the report of `multiraftd recover` guaranteed to keep, or if a partition that is not in
+// the report has lost a record.
 func (d *diskLossCluster) checkLostRecords(ctx context.Context) (string, error) {
 	keptEnds, err := d.load.readSurvivingEndOffsets(ctx, d.brokers[d.survivors[0]-1])
 	if err != nil {

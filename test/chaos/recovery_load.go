@@ -25,7 +25,8 @@ type recoveryWorkload struct {
 	producer, consumer *kgo.Client
 	endOffsets         []atomic.Int64 // acknowledged end offset, by partition
 	ackedRecords       atomic.Int64
-	// By partition: the consumer has read the first record written after the recovery.
+	// consumerResumed[p] is set once the consumer has read the first record that was written to
+	// partition p after the recovery.
 	consumerResumed   []atomic.Bool
 	cancel            context.CancelFunc
 	producerWaitGroup sync.WaitGroup

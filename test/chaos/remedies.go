@@ -31,7 +31,8 @@ type suggestedFixCluster struct {
 	nodeToReplace int // ID of the node to replace next: initially 3, later its replacement
 }
 
-// suggestedFixCase causes a problem that the health check reports, and applies the suggested fix.
+// suggestedFixCase causes a problem that `mrctl cluster health` reports, and then applies the fix
+// that the report suggests.
 type suggestedFixCase struct {
 	name string
 	run  func(*suggestedFixCluster, context.Context) error
@@ -97,7 +98,7 @@ func (w *suggestedFixCluster) startAndCreateTopics(ctx context.Context) error {
 	return w.appendMoreLines(ctx, 1000)
 }
 
-// appendMoreLines appends n more lines to the topic "log".
+// appendMoreLines appends the next n numbered lines to the topic "log".
 func (w *suggestedFixCluster) appendMoreLines(ctx context.Context, n int) error {
 	w.linesAppended += n
 	return w.appendNumberedLines(ctx, "log", w.linesAppended-n, w.linesAppended)
@@ -120,7 +121,8 @@ func (w *suggestedFixCluster) appendAndVerifyLines(ctx context.Context) error {
 	return err
 }
 
-// testDeadNode kills a node, which also leaves its Raft groups under-replicated.
+// testDeadNode kills a node. `mrctl cluster health` must report both the dead node and its
+// under-replicated Raft groups, and must suggest starting the node.
 func (w *suggestedFixCluster) testDeadNode(ctx context.Context) error {
 	if _, err := w.Kill(3); err != nil {
 		return err
@@ -169,8 +171,9 @@ func (w *suggestedFixCluster) testStalledDisk(ctx context.Context) error {
 	return w.disk.thaw(ctx)
 }
 
-// testFullDisk fills the disk of node 2 twice. The first fix deletes an unrelated file, and the
-// second reduces the data that a topic retains.
+// testFullDisk checks two fixes that `mrctl cluster health` suggests for a nearly full disk. It
+// fills the disk of node 2 twice. The first time, it frees space by deleting a file outside the
+// data directory. The second time, it reduces the data that a topic retains.
 func (w *suggestedFixCluster) testFullDisk(ctx context.Context) error {
 	const left = loopDiskBytes / 5
 	file, err := w.disk.fill(left)
@@ -193,7 +196,7 @@ func (w *suggestedFixCluster) testFullDisk(ctx context.Context) error {
 	if _, err := w.runMrctl(ctx, "topic", "create", "bulk", "--partitions", "1", "--replicas", "3"); err != nil {
 		return err
 	}
-	// Write records that the suggested fix can delete to free disk space.
+	// Write records to the topic, so that lowering its retention limit frees disk space later.
 	if err := w.appendNumberedLines(ctx, "bulk", 0, bulkTopicRecords); err != nil {
 		return err
 	}
@@ -212,7 +215,8 @@ func (w *suggestedFixCluster) testFullDisk(ctx context.Context) error {
 	return errors.Join(err, os.Remove(file))
 }
 
-// testLaggingFollower makes a follower catch up slowly, through a snapshot that is limited to 2
+// testLaggingFollower checks the commands that `mrctl cluster health` suggests for a lagging
+// follower. The follower lags because it must catch up through a snapshot that is limited to 2
 // MiB/s.
 func (w *suggestedFixCluster) testLaggingFollower(ctx context.Context) error {
 	if _, err := w.runMrctl(ctx, "topic", "create", "short", "--partitions", "1", "--replicas", "3", "--retention-bytes", "12MiB"); err != nil {
@@ -263,8 +267,8 @@ func (w *suggestedFixCluster) testStuckDrain(ctx context.Context) error {
 	if len(lines) != 2 {
 		return fmt.Errorf("the remedy %q has %d commands, not 2", r.Try, len(lines))
 	}
-	// Run the suggested command that cancels the drain. The other suggested command adds a node to
-	// the cluster, and testWipedNode covers it.
+	// The health report suggests two commands. Run the second, which cancels the drain. The first
+	// adds a node to the cluster, and testWipedNode covers it.
 	if err := w.runSuggestedCommand(ctx, w.binDir, lines[1]); err != nil {
 		return err
 	}
@@ -303,8 +307,8 @@ func (w *suggestedFixCluster) testWipedNode(ctx context.Context) error {
 	return w.replaceWithNewNode(ctx, r)
 }
 
-// replaceWithNewNode runs the suggested fix for a node whose data is lost: remove it, and join a
-// new node.
+// replaceWithNewNode replaces a node that has lost its data. It follows the two commands that
+// `mrctl cluster health` suggests in r: remove the node, and then join a new node.
 func (w *suggestedFixCluster) replaceWithNewNode(ctx context.Context, r healthProblem) error {
 	lines := commandsInSuggestedFix(r.Try)
 	if len(lines) != 2 {

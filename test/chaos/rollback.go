@@ -40,10 +40,12 @@ func (w *suggestedFixCluster) testReplicaRolledBack(ctx context.Context) error {
 // lostEntriesMessage is what a node logs about a replica that has lost acknowledged entries.
 const lostEntriesMessage = "its log is missing entries that it had acknowledged"
 
-// rollBackDisk copies the data directory of node n, appends to the topic "log", kills the node, and
-// restores the copy. Node n must be the one that runs on the loopDeviceDisk.
+// rollBackDisk simulates a disk that loses acknowledged writes. It copies the data directory of
+// node n, appends to the topic "log", kills the node, and restores the copy. Node n must be the one
+// that runs on the loopDeviceDisk.
 //
 // It returns false, and restores nothing, if either of these happened after the copy was taken:
+//
 //   - The partition of "log" got a new Raft term. A new leader would not know which entries the
 //     node had acknowledged.
 //   - The cluster metadata changed. Rolled-back metadata is a different fault.
@@ -123,7 +125,8 @@ func (a *replicaProgress) allMembersCaughtUp() bool {
 
 const metadataRaftGroupID = 1
 
-// termAndCommit holds the Raft term of the only partition of the topic "log", and the commit index
+// termAndCommit holds two values that a test compares to detect a leader election or a metadata
+// change. They are the Raft term of the single partition of the topic "log", and the commit index
 // of the metadata Raft group.
 type termAndCommit struct{ logTopicTerm, metadataCommitIndex uint64 }
 
@@ -144,8 +147,8 @@ func (w *suggestedFixCluster) readTermAndCommit(ctx context.Context) (r termAndC
 }
 
 // expectProblemSurvivesRestart starts a node and waits until `mrctl cluster health` reports a
-// problem that matches pattern. It then restarts the node, as suggested, and checks that the
-// problem returns.
+// problem that matches pattern. The report must suggest restarting the node. The function restarts
+// it, and checks that the problem is reported again.
 func (w *suggestedFixCluster) expectProblemSurvivesRestart(ctx context.Context, id int, pattern string) (r healthProblem, err error) {
 	for range 2 {
 		if err := w.Start(id); err != nil {
@@ -166,10 +169,10 @@ func (w *suggestedFixCluster) expectProblemSurvivesRestart(ctx context.Context, 
 
 // testNodeRolledBack restores an older copy of a node's data directory, as a virtual machine
 // snapshot would. The node's metadata replica has then lost acknowledged entries and is stopped
-// permanently (quarantined), so a new node must replace the node.
+// permanently, so the whole node must be replaced.
 //
-// While the copy is taken, the node is paused instead of stopped. The cluster immediately rejects a
-// copy that is older than the node's last restart.
+// The test pauses the node to take the copy, and does not restart it. The cluster would immediately
+// reject a copy from before the node's last restart, which is not the fault under test.
 func (w *suggestedFixCluster) testNodeRolledBack(ctx context.Context) error {
 	n := w.nodeToReplace
 	back := w.DataDir(n) + ".back"
@@ -200,7 +203,8 @@ func (w *suggestedFixCluster) testNodeRolledBack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := w.Kill(n); err != nil { // The suggested fix starts with stopping the node.
+	if _, err := w.Kill(n); err != nil {
+		// The health report suggests stopping the node before replacing it.
 		return err
 	}
 	return w.replaceWithNewNode(ctx, r)

@@ -37,7 +37,8 @@ func NewClient(t *testing.T, addrs []string, options ...kgo.Opt) *Client {
 }
 
 func newKgoClient(addrs []string, options ...kgo.Opt) (*kgo.Client, error) {
-	// The offset requests of Kafka 3.9 identify topics by name, so the tests need no topic IDs.
+	// Limit the client to the API versions of Kafka 3.9. Its offset requests identify topics by
+	// name, so the tests need no topic IDs.
 	return kgo.NewClient(append(options, kgo.SeedBrokers(addrs...), kgo.MaxVersions(kversion.V3_9_0()),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.ProducerBatchMaxBytes(batchBytesMax), kgo.MetadataMinAge(100*time.Millisecond))...)
@@ -68,7 +69,8 @@ func (c *Client) DescribePartitions(ctx context.Context, topic string) ([]kmsg.M
 	return resp.Topics[0].Partitions, kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
-// DescribeSettings returns the settings that are set on the topic, and the values of all settings.
+// DescribeSettings returns a topic's settings. explicit holds those that were set on the topic
+// itself. effective holds all settings, including those that have their default value.
 func (c *Client) DescribeSettings(ctx context.Context, topic string) (explicit, effective Settings, err error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}}

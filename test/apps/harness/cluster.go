@@ -13,8 +13,8 @@ import (
 // NodeCount is the number of nodes that StartCluster starts.
 const NodeCount = 3
 
-// BinDir returns the directory that holds the binaries and the JAR files. It skips the test unless
-// make has passed that directory.
+// BinDir returns the directory that holds the binaries and the JAR files. `make test-apps` passes
+// it in APPS_TEST_BIN. BinDir skips the test if that variable is not set.
 func BinDir(t *testing.T) string {
 	t.Helper()
 	bin := os.Getenv("APPS_TEST_BIN")

@@ -38,8 +38,8 @@ func StartJVM(t *testing.T, logFile, lib, class string, args ...string) *JVM {
 	return AdoptJVM(t, process, logFile)
 }
 
-// AdoptJVM takes over a process that is already running. When the test ends, the process is killed,
-// and the end of its log is printed if the test has failed.
+// AdoptJVM wraps an already running Java process in a JVM. When the test ends, the process is
+// killed. If the test has failed, the end of the process's log is printed.
 func AdoptJVM(t *testing.T, process *localcluster.Process, logFile string) *JVM {
 	j := &JVM{process: process, logFile: logFile}
 	t.Cleanup(func() {
