@@ -25,13 +25,14 @@ func (c *Client) ListAutoCreateBlocks(ctx context.Context) (*multiraftv1.ListAut
 type Unblock struct {
 	// Name selects one topic name.
 	Name string
-	// All selects all blocked names. The cluster lists a limited number of them, and All also
-	// covers the names that did not fit in that list.
+	// All selects every name that is blocked from auto-creation. That includes the names that the
+	// cluster omits when it lists blocked names, because that list has a size limit.
 	All bool
 }
 
-// UnblockAutoCreate lets Kafka clients auto-create blocked topic names again, with the default
-// settings. It succeeds for a name that is not blocked.
+// UnblockAutoCreate lets Kafka clients auto-create the selected topics again, with the default
+// settings. See [Client.ListAutoCreateBlocks] for how a topic name gets blocked. Unblocking a name
+// that is not blocked is not an error.
 func (c *Client) UnblockAutoCreate(ctx context.Context, u Unblock) (*multiraftv1.UnblockAutoCreateResponse, error) {
 	var resp *multiraftv1.UnblockAutoCreateResponse
 	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "unblock topic auto-creation", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {

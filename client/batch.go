@@ -87,14 +87,15 @@ type batch struct {
 	builder             recordbatch.Builder // holds the records until the batch is encoded
 	reservedBufferBytes int                 // size that counts against the Producer's buffer
 
-	// True if the batch arrived encoded, from AppendBatch or the compressor; builder is then
-	// unused.
+	// isAlreadyEncoded is true if AppendBatch or the compressor has supplied the batch's encoded
+	// bytes. The builder field is then unused.
 	isAlreadyEncoded     bool
 	bytesWithoutSequence []byte // the encoded batch, until it gets a sequence number
 	awaitsCompression    bool   // whether the batch must wait for compression before it is sent
 	traceparentSampled   bool   // whether traceparentFromRecords belongs to a sampled trace
-	// traceparentFromRecords is the traceparent header of the first sampled record. If no record is
-	// sampled, it is the last valid traceparent header.
+	// traceparentFromRecords is the W3C traceparent header of the batch's first record that belongs
+	// to a sampled trace. If there is no such record, it is the last valid traceparent header in
+	// the batch.
 	traceparentFromRecords string
 	// requestTraceparent is the trace context that is sent in the append request of a compressed
 	// batch. It is needed because nodes do not decompress a batch to read the traceparent headers
@@ -113,10 +114,10 @@ type batch struct {
 	sentBeforePreviousAck bool
 
 	span                 *trace.Span // nil if the batch is not sampled
-	traceSamplingDecided bool        // whether the sampling decision has been made
+	traceSamplingDecided bool        // whether the Producer has decided whether to trace this batch
 
 	ack          Ack
-	ackDelivered chan struct{} // closed when ack has been delivered
+	ackDelivered chan struct{} // closed once the application has been given ack
 }
 
 func newBatch(q *partitionQueue, now time.Time) *batch {
@@ -160,19 +161,19 @@ func (b *batch) assignSequence(p recordbatch.Producer) (err error) {
 	return err
 }
 
-// clearSequence removes the producer ID and sequence number from b, so that b can get new ones. No
-// node may have stored b. clearSequence copies the bytes, because a failed stream may still be
-// sending them.
+// clearSequence removes the producer ID and sequence number from b, so that b can get new ones.
+// Call it only if no node has stored b. It copies the encoded bytes, because a failed stream may
+// still be reading the old slice.
 func (b *batch) clearSequence() {
 	b.bytesWithoutSequence, b.bytesWithSequence = slices.Clone(b.bytesWithSequence), nil
 }
 
-// millisSinceFirstSend returns how long ago b was first sent, or nil if it is certain that no
-// attempt has stored b. The node uses this age to decide whether it can still detect a duplicate.
+// millisSinceFirstSend returns how long ago b was first sent, or nil if no attempt can have stored
+// b. The node uses this age to decide whether it would still recognize b as a duplicate.
 //
-// The result is the larger of the ages by the monotonic clock and by the wall clock. Either alone
-// could be too low: the monotonic clock stops while the machine sleeps, and the wall clock can be
-// set back.
+// The age is measured with both the monotonic clock and the wall clock, and the larger value is
+// returned. Either clock alone could give too low an age: the monotonic clock stops while the
+// machine sleeps, and the wall clock can be set back.
 func (b *batch) millisSinceFirstSend(now time.Time) *uint64 {
 	if !b.maybeStored {
 		return nil

@@ -23,7 +23,7 @@ type Client struct {
 	rpcClient     rpcClient
 	unaryAppender unaryAppender
 
-	rack              string // set by OpenInRack
+	rack              string // rack or availability zone from OpenInRack; empty if none
 	unknownRackLogged atomic.Bool
 	// Detects unresponsive nodes during reads; used only if rack is set.
 	prober nodeProber

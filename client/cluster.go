@@ -21,23 +21,25 @@ const clusterIDHeader = "multiraft-cluster"
 // disaster recovery. It is absent if the cluster has never been recovered.
 const disasterRecoveryNumberHeader = "multiraft-recovery"
 
-// clusterBinding makes sure that a Client talks to only one cluster, even if another cluster reuses
-// its addresses. The Client is bound to a cluster ID by its first successful call. A failed call
-// does not bind the Client, because the requested topic may exist in a different cluster at the
-// next address. A response from an older build has no cluster ID, so it does not bind the Client
-// either.
+// clusterBinding makes sure that a Client uses only one cluster, even if another cluster takes over
+// the same addresses.
+//
+// The first successful call binds the Client to the cluster ID in the response. A failed call does
+// not, because the requested topic may exist in another cluster at the next address. A node of an
+// older build reports no cluster ID, so its response does not bind the Client either.
 //
 // Invariant: a request that changes state always carries a cluster ID, unless the node reports none
-// (see ensureClusterIDKnown). Only read-only requests can therefore reach two different clusters,
-// and only before the Client is bound. If two concurrent requests do, the first response binds the
-// Client, and the other request is retried.
+// (see ensureClusterIDKnown). So only read-only requests can reach two different clusters, and only
+// before the Client is bound. If two concurrent requests reach different clusters, the first
+// response binds the Client, and the other request is retried.
 //
-// A disaster recovery rebuilds a cluster without its lost nodes. Those nodes may later return and
-// form a majority of their own. Recoveries are numbered, and each request carries the highest
-// number that the Client has seen. A node that missed that recovery rejects the request. Older
-// builds do not check the number, so the Client discards their responses.
+// clusterBinding also keeps the Client away from nodes that missed a disaster recovery. A recovery
+// rebuilds a cluster without its lost nodes, but those nodes may return and form a majority of
+// their own. Recoveries are numbered, and each request carries the highest number that the Client
+// has seen. A node that missed that recovery rejects the request. A node of an older build does not
+// check the number, so the Client discards its response if it missed the recovery.
 type clusterBinding struct {
-	// Nil until the Client has learned the ID from a successful call.
+	// clusterID is nil until the Client has learned the ID from a successful call.
 	clusterID atomic.Pointer[string]
 	// latestDisasterRecoveryNumber identifies the most recent disaster recovery that any node has
 	// reported. Later recoveries have higher numbers.
@@ -58,8 +60,10 @@ func (b *clusterBinding) withClusterID(ctx context.Context) (_ context.Context, 
 	return metadata.AppendToOutgoingContext(ctx, clusterIDHeader, *id), true
 }
 
-// senderMissedRecovery reports whether a response comes from a stale node that missed a disaster
-// recovery of this cluster. It also remembers the highest recovery number seen in any response.
+// senderMissedRecovery reports whether a response header comes from a stale node that missed a
+// disaster recovery of this cluster. Recoveries are numbered, and the header holds the number of
+// the latest recovery that the node knows of. The method remembers the highest number seen, and
+// treats a node with a lower number as stale.
 func (b *clusterBinding) senderMissedRecovery(header metadata.MD) bool {
 	id, known := header.Get(clusterIDHeader), b.clusterID.Load()
 	if len(id) == 0 || known == nil || id[0] != *known {
@@ -106,8 +110,9 @@ func (b *clusterBinding) interceptUnary(ctx context.Context, method string, req,
 		if sameCluster || known {
 			return err
 		}
-		// A concurrent call has just bound the Client to a cluster, and this node belongs to a
-		// different one. Retry with the bound cluster's ID, so that this node rejects the request.
+		// This request was sent without a cluster ID. Meanwhile, a concurrent call has bound the
+		// Client to a different cluster than this node's. Retry with that cluster's ID, so that
+		// this node returns WrongCluster.
 	}
 }
 

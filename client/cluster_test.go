@@ -200,8 +200,8 @@ func TestConcurrentCallsReachOnlyOneCluster(t *testing.T) {
 	}
 }
 
-// The response to the client's first CreateTopic call is lost, and the next address belongs to
-// another cluster. The retry must not create the topic in that other cluster too.
+// A retried CreateTopic call must not create the topic in a second cluster. In this test, the
+// response to the Client's first request is lost, and the next address belongs to another cluster.
 func TestRetriedWriteStaysInOneCluster(t *testing.T) {
 	cluster, _ := startCluster(t, 1)
 	users := startOtherCluster(t, "127.0.0.1:0")
@@ -211,7 +211,8 @@ func TestRetriedWriteStaysInOneCluster(t *testing.T) {
 			return call(ctx, method, req, reply, conn, opts...)
 		}
 		lost = true
-		// Omit opts, so that the client does not learn the cluster ID from the response header.
+		// Send the request without opts. The client then never sees the response header, and so
+		// does not learn the cluster ID from it.
 		if err := call(ctx, method, req, reply, conn); err != nil {
 			return err
 		}

@@ -97,7 +97,7 @@ func (c *compressor) nextQueuedBatch() (*batch, func(recordbatch.Producer) ([]by
 			signalWithoutBlocking(c.wake)
 		}
 		if raw := b.bytesWithoutSequence; raw != nil {
-			// The batch was already encoded for an earlier send attempt.
+			// The batch was already encoded for an earlier send attempt, so reuse those bytes.
 			return b, func(recordbatch.Producer) ([]byte, error) { return raw, nil }
 		}
 		built := b.builder
@@ -123,8 +123,8 @@ func (c *compressor) storeCompressionResult(b *batch, raw []byte, err error) {
 	c.producer.sendAndScheduleQueue(b.queue, time.Now())
 }
 
-// decompressSemaphore is a semaphore that limits concurrent decompression in the whole process.
-// Each decompression uses a CPU and up to several megabytes.
+// decompressSemaphore limits how many batches the whole process decompresses concurrently. Each
+// decompression uses a CPU and up to several megabytes of memory.
 var decompressSemaphore = make(chan struct{}, runtime.GOMAXPROCS(0))
 
 // decompress returns the uncompressed form of a batch, which has at most

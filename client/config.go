@@ -20,8 +20,9 @@ const (
 	// appendRequestBytesMax is a soft size limit for one message on an Append stream. A message
 	// always holds at least one batch, however large.
 	appendRequestBytesMax = 1 << 20
-	// dedupWindowBatchCount is how many batches per producer a partition keeps for deduplication.
-	// A Producer must not have more batches than this unacknowledged.
+	// dedupWindowBatchCount is how many recent batches per producer a partition remembers in order
+	// to detect duplicates. A Producer must not have more unacknowledged batches than this in one
+	// partition.
 	dedupWindowBatchCount = 5
 
 	retryDelayMin          = 20 * time.Millisecond  // first backoff after an error
@@ -40,7 +41,8 @@ const (
 	connectTimeout     = 2 * time.Second  // limits one connection attempt
 	reconnectDelayMax  = time.Second      // longest delay between connection attempts
 	keepaliveInterval  = 10 * time.Second // shortest ping interval that nodes accept
-	keepaliveTimeout   = 3 * time.Second  // a connection is closed if a ping takes longer
+	// A connection is closed if a keepalive ping gets no response in this time.
+	keepaliveTimeout = 3 * time.Second
 
 	// streamWindowBytes is the gRPC flow-control window of one RPC. It limits the unread response
 	// data, unless a single response is larger. A smaller window slows down Readers.
@@ -63,9 +65,9 @@ type Config struct {
 	// valid for the host in the node's address.
 	TLS *tls.Config
 	// User and Password authenticate the client to a cluster that has authorization enabled. They
-	// are not needed with a client certificate. The Client sends them with every request, and
-	// without TLS only to loopback addresses. Calls fail with [LoginFailed] if the credentials are
-	// wrong, and with [NotAllowed] if the ACLs deny the operation.
+	// are not needed with a client certificate. The Client sends them with every request. Without
+	// TLS, it sends them only to loopback addresses. Calls fail with [LoginFailed] if the
+	// credentials are wrong, and with [NotAllowed] if the ACLs deny the operation.
 	User, Password string
 	// Logger receives a warning when no node has responded for several seconds, and a message when
 	// a node responds again. It also receives the cause when a request has been rejected for

@@ -18,8 +18,8 @@ type ConsumerConfig struct {
 	From Position
 	// ToEnd makes the Consumer stop at the end offsets that the partitions had when it joined. Next
 	// returns io.EOF once every partition is either read to that offset or assigned to another
-	// member. On a compacted topic an end offset can move up; see [ReadConfig.To]. By default the
-	// Consumer waits for new records.
+	// member. On a compacted topic, the cluster can extend the read past that offset; see
+	// [ReadConfig.To]. By default the Consumer waits for new records.
 	ToEnd bool
 	// RetryTimeout fails the Consumer when one of its partitions cannot be read from any node for
 	// this long. With the default of 0, the Consumer retries indefinitely.

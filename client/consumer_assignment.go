@@ -27,16 +27,17 @@ type assignedPartition struct {
 	revoked   bool
 	readToEnd bool // whether the partition has been read to its end
 
-	// These fields are used only with a Transactor.
-	// Whether the current transaction must commit this partition's offset.
+	// The remaining fields are used only if the Consumer belongs to a Transactor.
+	//
+	// inTransaction is true if the current transaction must commit this partition's offset.
 	inTransaction           bool
 	transactionStartOffset  int64 // offset of the first record in the transaction
 	transactionCommitOffset int64 // offset that the transaction commits for this partition
-	// Set when the partition is revoked only so that this member can read it again from the
-	// committed offset.
+	// isRewound is set if the partition was revoked because a transaction did not commit, not
+	// because of a rebalance. This member will read it again from the committed offset.
 	isRewound bool
-	// startOffsetCommitted is not nil while the Consumer waits to commit the offset at which it
-	// starts reading this partition. It is closed once that offset is committed.
+	// startOffsetCommitted is not nil while the Consumer waits for the commit of the offset at
+	// which it starts reading this partition. The channel is closed once that offset is committed.
 	startOffsetCommitted chan struct{}
 }
 
@@ -46,8 +47,9 @@ type assignment struct {
 	mu         sync.Mutex
 	partitions map[topicPartition]*assignedPartition
 
-	processingPartition      *assignedPartition // nil if no record is being processed
-	offsetAfterCurrentRecord int64              // offset after the record being processed
+	// Partition of the record that the application is processing, or nil.
+	processingPartition      *assignedPartition
+	offsetAfterCurrentRecord int64 // offset after the record being processed
 
 	// With ConsumerConfig.ToEnd, endOfRecords is closed and isAtEnd is set when there will be no more
 	// records. An aborted transaction resets both.
@@ -78,8 +80,9 @@ func (a *assignment) markRecordInProgress(s *assignedPartition, nextOffset int64
 	return true
 }
 
-// markRecordProcessed marks the current record as processed. It reports whether the record's
-// partition has been revoked, in which case a rebalance is waiting for the partition.
+// markRecordProcessed notes that the application has finished processing the last record returned
+// to it. It reports whether the record's partition has been revoked. If so, a rebalance is waiting
+// for this member to give up the partition.
 func (a *assignment) markRecordProcessed() (revoked bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -98,43 +101,43 @@ func (a *assignment) setStartOffset(s *assignedPartition, offset int64) {
 	s.offsetAfterLastProcessed = max(s.offsetAfterLastProcessed, offset)
 }
 
-// rewindProcessedOffset lowers the processed offset of partition s after a disaster recovery has
-// truncated the partition. Otherwise the next commit would skip the records written since the
-// recovery.
+// rewindProcessedOffset lowers s.offsetAfterLastProcessed to the given offset, after a disaster
+// recovery has truncated partition s. Otherwise the next commit would store the old, higher offset,
+// and so skip the records written since the recovery.
 func (a *assignment) rewindProcessedOffset(s *assignedPartition, to int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	s.offsetAfterLastProcessed = min(s.offsetAfterLastProcessed, to)
 }
 
-// markReadToEnd records that the read of partition s has ended at endOffset. Any offsets without
-// records just before endOffset count as processed, so that they are not reported as consumer lag.
+// markReadToEnd notes that the read of partition s has ended at endOffset. The offsets just before
+// endOffset may have no records. They count as processed too, so that they do not show up as
+// consumer lag.
 func (a *assignment) markReadToEnd(s *assignedPartition, endOffset int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	s.readToEnd = true
 	if !s.revoked {
-		// Do not advance a revoked partition, because the application may not have received all its
-		// records.
+		// Skip revoked partitions, because the application may not have received all their records.
 		s.offsetAfterLastProcessed = max(s.offsetAfterLastProcessed, endOffset)
 	}
 }
 
-// markGapProcessed moves the processed offset of partition s past a range of offsets without
-// records, to gapEnd. The application must have processed all records before that range.
+// markGapProcessed counts a gap (a range of offsets without records) of partition s as processed,
+// so that the next commit moves past it. gapEnd is the offset after the gap. The application must
+// have processed all records before the gap.
 func (a *assignment) markGapProcessed(s *assignedPartition, gapEnd int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !s.revoked {
-		// Do not advance a revoked partition, because the application may not have received all its
-		// records.
+		// Skip revoked partitions, because the application may not have received all their records.
 		s.offsetAfterLastProcessed = max(s.offsetAfterLastProcessed, gapEnd)
 	}
 }
 
-// uncommittedOffsets returns the offsets to commit, by topic ID. If the Consumer belongs to a
-// Transactor, transactions commit its progress, so the result holds only the offsets that
-// scheduleStartOffsetCommit has scheduled.
+// uncommittedOffsets returns the offsets to commit, by topic ID. A Consumer that belongs to a
+// Transactor commits its progress in transactions instead. For such a Consumer, the result holds
+// only the initial read offsets that were passed to scheduleStartOffsetCommit.
 func (a *assignment) uncommittedOffsets() map[uint64][]*multiraftv1.OffsetToCommit {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -143,8 +146,8 @@ func (a *assignment) uncommittedOffsets() map[uint64][]*multiraftv1.OffsetToComm
 		if a.isTransactional && s.startOffsetCommitted == nil {
 			continue
 		}
-		// The processed offset can also be below the committed offset, after a disaster recovery
-		// has truncated the partition. It must be committed in that case too.
+		// Compare with != instead of >. After a disaster recovery has truncated the partition, the
+		// processed offset can be below the committed offset, and must still be committed.
 		if s.startOffsetCommitted != nil || s.offsetAfterLastProcessed >= 0 && s.offsetAfterLastProcessed != s.committedOffset {
 			all[s.topicID] = append(all[s.topicID], &multiraftv1.OffsetToCommit{TopicId: s.topicID, Partition: s.partition, Offset: s.offsetAfterLastProcessed})
 		}
@@ -166,8 +169,9 @@ func (a *assignment) markCommitted(offsets []*multiraftv1.OffsetToCommit) {
 	}
 }
 
-// releaseRevokedPartitions gives up each revoked partition whose offset is committed and that has
-// no record being processed. It returns the partitions that the member still owns.
+// releaseRevokedPartitions gives up the revoked partitions that the member has finished with: their
+// offsets are committed, and the application is not processing one of their records. It returns the
+// partitions that the member still owns.
 func (a *assignment) releaseRevokedPartitions() (owned []*multiraftv1.PartitionsOfTopic) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -187,9 +191,10 @@ func (a *assignment) releaseRevokedPartitions() (owned []*multiraftv1.Partitions
 	return owned
 }
 
-// applyAssignment applies a new assignment from the coordinator. It marks the partitions that are
-// no longer assigned as revoked, and returns the newly assigned ones. canRelease reports whether a
-// revoked partition can be given up now, because none of its records is being processed.
+// applyAssignment applies a new partition assignment from the coordinator. It marks the partitions
+// that are no longer assigned as revoked, and returns the newly assigned partitions. canRelease
+// reports whether the member can give up a revoked partition now, which it can if the application
+// is not processing a record of that partition.
 func (a *assignment) applyAssignment(topics []*multiraftv1.PartitionsOfTopic) (added map[topicPartition]*assignedPartition, canRelease bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -214,7 +219,8 @@ func (a *assignment) applyAssignment(topics []*multiraftv1.PartitionsOfTopic) (a
 	return added, canRelease
 }
 
-// setInitialOffsets sets where to start reading the added partitions.
+// setInitialOffsets sets the offset at which to start reading each newly assigned partition. That
+// is the committed offset or, if there is none, the partition's entry in resumeOffsets.
 func (a *assignment) setInitialOffsets(added map[topicPartition]*assignedPartition, committed []*multiraftv1.ConsumerPosition) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -231,8 +237,8 @@ func (a *assignment) setInitialOffsets(added map[topicPartition]*assignedPartiti
 	}
 }
 
-// setStopFetch stores stop, the function that stops fetching s. It calls stop immediately if s has
-// already been revoked because a transaction was aborted.
+// setStopFetch stores stop, the function that stops fetching partition s. An aborted transaction
+// may have revoked s in the meantime. In that case setStopFetch calls stop immediately.
 func (a *assignment) setStopFetch(s *assignedPartition, stop context.CancelFunc) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -293,8 +299,9 @@ func (a *assignment) markEndOfRecords() {
 	close(a.endOfRecords)
 }
 
-// endOfRecordsState reports whether the Consumer has run out of records, which happens only with
-// ConsumerConfig.ToEnd. It also returns the channel that is closed at that moment.
+// endOfRecordsState reports whether the Consumer has no more records to return. That happens only
+// if ConsumerConfig.ToEnd is set. The returned channel is closed when the Consumer runs out of
+// records.
 func (a *assignment) endOfRecordsState() (endOfRecords <-chan struct{}, isAtEnd bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

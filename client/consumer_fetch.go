@@ -11,10 +11,11 @@ import (
 
 // Limits on the data that a Consumer prefetches.
 const (
-	// Total for all partitions; each partition can still prefetch one batch.
+	// prefetchBytesMax limits the prefetched data of all partitions together. Regardless of this
+	// limit, each partition can prefetch one batch.
 	prefetchBytesMax = 64 << 20
-	fetchBytesMin    = 64 << 10 // lower bound on the size limit of one read response
-	fetchBytesMax    = 1 << 20  // upper bound on the size limit of one response
+	fetchBytesMin    = 64 << 10 // lowest value for the size limit of one read response
+	fetchBytesMax    = 1 << 20  // highest value for the size limit of one read response
 	fetchWindowBytes = 64 << 10 // flow-control window per partition; gRPC's minimum
 )
 
@@ -34,14 +35,17 @@ type fetcher struct {
 // return yet.
 var errGapSkipped = errors.New("skipped offsets without records")
 
-// fetchedBatch is a result that the fetcher passes to the Consumer: one batch of a partition, or
-// the error that ended the partition's fetch. If batch and err are both nil, it reports that the
-// offsets between the previous batch and firstOffset have no records.
+// fetchedBatch is a result that the fetcher passes to the Consumer. It is one of:
+//
+//   - A record batch of a partition, if batch is set.
+//   - The error that ended the partition's fetch, if err is set.
+//   - A gap, if both are nil: the offsets between the previous batch and firstOffset have no
+//     records.
 type fetchedBatch struct {
 	partition *assignedPartition
 	batch     []byte
-	// First offset to return to the application; if err is io.EOF, the offset at which the read
-	// ended.
+	// firstOffset is the offset of the first record to return to the application. If err is io.EOF,
+	// it is the offset at which the read ended.
 	firstOffset int64
 	endOffset   int64 // offset at which to stop, exclusive; -1 means no limit
 	err         error
@@ -111,8 +115,11 @@ func (r *Reader) awaitStartOffset(ctx context.Context) error {
 }
 
 // nextRawBatch returns the next batch without decompressing it. firstOffset is the offset of the
-// batch's first unread record. If a response ends with offsets that have no records, such as a
-// transaction marker, batch is nil and firstOffset is the next offset after them.
+// batch's first unread record.
+//
+// A read response can end with offsets that have no records, for example because they hold a
+// transaction marker. nextRawBatch reports such a gap with a nil batch, and firstOffset is then the
+// offset after the gap.
 func (r *Reader) nextRawBatch(ctx context.Context) (batch []byte, firstOffset int64, err error) {
 	err = r.forEachBatchUntil(ctx, func(b []byte) (taken bool, err error) {
 		batch, firstOffset = b, r.nextOffset
@@ -143,10 +150,12 @@ func (c *fetchedBatch) decodeRecords() ([]Record, error) {
 	return all, nil
 }
 
-// newFetchClient returns a separate Client for the many concurrent read streams of a Consumer. Its
-// gRPC flow-control window is small, so that a stalled stream buffers little data. It has its own
-// connections, because a node may close a connection with stalled streams to free memory, and other
-// calls must not be affected.
+// newFetchClient returns a separate Client for the read streams of a Consumer, which has one stream
+// per partition. The new Client differs from c in two ways:
+//
+//   - Its gRPC flow-control window is small, so that a stalled stream buffers little data.
+//   - It has its own connections. A node may close a connection with stalled streams to free
+//     memory, and that must not affect other calls.
 func (c *Client) newFetchClient() *Client {
 	cfg := c.cfg
 	cfg.DialOptions = append(append([]grpc.DialOption{}, cfg.DialOptions...), grpc.WithStaticStreamWindowSize(fetchWindowBytes))

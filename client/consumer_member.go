@@ -15,12 +15,15 @@ import (
 )
 
 const (
-	// rebalancePollInterval is how often a Consumer checks whether a rebalance has finished. Only a
-	// Consumer with ConsumerConfig.ToEnd polls, after it has read all its partitions.
+	// rebalancePollInterval is how often a Consumer with ConsumerConfig.ToEnd checks whether a
+	// rebalance has finished. The Consumer checks only after it has read all its partitions to the
+	// end.
 	rebalancePollInterval = 200 * time.Millisecond
-	// consumerCloseTimeout limits the final commit and the request to leave the consumer group.
+	// consumerCloseTimeout limits the time that Consumer.Close spends on committing offsets and
+	// leaving the consumer group.
 	consumerCloseTimeout = 10 * time.Second
-	// abortJoinTimeout limits the request to leave the consumer group after a failed join.
+	// abortJoinTimeout is the timeout of the request with which a member leaves the consumer group
+	// after a failed attempt to join.
 	abortJoinTimeout = time.Second
 )
 
@@ -44,8 +47,9 @@ type groupMember struct {
 	memberID    string
 	memberEpoch int32
 	joinSent    bool // whether a join request may have been sent
-	// removedWithUncommittedOffsets is set when the coordinator removes this member while it has
-	// uncommitted records. The next Commit reports the loss and clears the flag.
+	// removedWithUncommittedOffsets is set if the coordinator removes this member from the consumer
+	// group before the member has committed its offsets. The next Commit then returns
+	// ConsumerReplaced and clears the flag.
 	removedWithUncommittedOffsets bool
 	assignment                    *assignment
 	fetcher                       *fetcher
@@ -129,8 +133,8 @@ func (m *groupMember) run(interval time.Duration) {
 		switch {
 		case err == nil:
 			interval = next
-		// Any error except ErrUnreachable stops the Consumer. If no node is reachable, the fetcher
-		// decides when to give up, based on ConsumerConfig.RetryTimeout.
+		// Stop the Consumer on any error except ErrUnreachable. While no node is reachable, keep
+		// trying: the fetcher stops the Consumer if ConsumerConfig.RetryTimeout expires.
 		case !errors.Is(err, ErrUnreachable):
 			m.cancel(err)
 		}
@@ -162,9 +166,10 @@ func (m *groupMember) commitErrorForCaller(err error) error {
 	return err
 }
 
-// commitAndHeartbeat commits offsets, sends a heartbeat and applies the assignment in the response.
-// If a revoked partition can be given up, it repeats these steps to report that to the coordinator.
-// It returns the heartbeat interval.
+// commitAndHeartbeat commits offsets, sends a heartbeat and applies the partition assignment from
+// the response. If that assignment revokes a partition that the member can give up now, it repeats
+// these steps, so that the coordinator learns of the release immediately. It returns the heartbeat
+// interval.
 func (m *groupMember) commitAndHeartbeat(ctx context.Context) (interval time.Duration, err error) {
 	for {
 		var resp *multiraftv1.ConsumerHeartbeatResponse
@@ -233,8 +238,8 @@ func (m *groupMember) startFetch(s *assignedPartition) {
 	}
 	if m.endOffsetsAtJoin != nil {
 		cfg.Follow = false
-		// A partition that was added after the Consumer joined is missing from the map. Its end
-		// offset is therefore 0, and it is not read.
+		// If a partition was created after the Consumer joined, the map returns an end offset of 0,
+		// so none of the partition's records are read.
 		if end := m.endOffsetsAtJoin[s.topicPartition]; end >= 0 {
 			cfg.To, cfg.EndMayMove, s.readToEnd = Offset(end), true, s.offsetAfterLastProcessed >= end
 		}
@@ -246,8 +251,8 @@ func (m *groupMember) startFetch(s *assignedPartition) {
 	}
 }
 
-// stopIfAllPartitionsRead implements ConsumerConfig.ToEnd. It signals that no more records will
-// follow once this member has read all its partitions to the end and no rebalance is in progress.
+// stopIfAllPartitionsRead implements ConsumerConfig.ToEnd. If this member has read all its
+// partitions to the end and no rebalance is in progress, it makes Consumer.Next return io.EOF.
 func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time.Duration) (time.Duration, error) {
 	if !m.assignment.allPartitionsReadToEnd() || !m.partitionWithheldSince.IsZero() {
 		return interval, nil
@@ -265,9 +270,9 @@ func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time
 	return interval, nil
 }
 
-// trackWithheldPartition records whether the coordinator is withholding a partition from this
-// member, because an open transaction may still change the partition's committed offset. It logs
-// once per wait, after the wait has lasted a few seconds.
+// trackWithheldPartition tracks how long this member has been waiting for a withheld partition, and
+// logs once if the wait lasts a few seconds. The coordinator withholds a partition while an open
+// transaction may still change the partition's committed offset.
 func (m *groupMember) trackWithheldPartition(isWaiting bool, now time.Time) {
 	switch {
 	case !isWaiting:
@@ -293,15 +298,16 @@ func (m *groupMember) logRebalanceWait(now time.Time) {
 }
 
 // abortJoin cleans up after a failed attempt to join the consumer group. It sends a leave request,
-// because the join may have succeeded with only its response lost. The other members would
-// otherwise wait for this one.
+// because the join may have succeeded and only its response was lost. Without that request, the
+// other members would wait for this member until its session times out.
 func (m *groupMember) abortJoin(cause error) error {
 	m.cancel(cause)
 	m.wg.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), abortJoinTimeout)
 	defer cancel()
 	if m.joinSent {
-		_, _ = m.heartbeat(ctx, leaveMemberEpoch) // best effort: the join may have had no effect
+		// Ignore the error: the leave request fails if the join never took effect.
+		_, _ = m.heartbeat(ctx, leaveMemberEpoch)
 	}
 	return errors.Join(cause, m.fetcher.client.Close())
 }

@@ -94,7 +94,7 @@ func TestConsumerResumesAtCommittedOffset(t *testing.T) {
 	next := int64(0)
 	for _, step := range []struct {
 		records int64
-		commits bool // whether to call Commit, which also commits the last record read
+		commits bool // whether to call Commit; without it, the last record read stays uncommitted
 	}{{3, true}, {0, false}, {5, false}, {1, true}, {1, false}, {50, true}} {
 		k := newTestConsumer(t, c, ConsumerConfig{})
 		for i := range step.records {
@@ -282,7 +282,7 @@ func TestConsumerFollowsTopicChanges(t *testing.T) {
 func TestConsumerRetriesUnknownTopic(t *testing.T) {
 	t.Parallel()
 	cluster, c := startClusterWithRecords(t, 1, 10)
-	left := unknownTopicTriesMax + 2 // more failures than a Reader tolerates
+	left := unknownTopicTriesMax + 2 // more UnknownTopic errors than a plain Reader retries
 	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
 		if left--; call.Read && left >= 0 {
 			return clienttest.Behind

@@ -10,16 +10,16 @@ import (
 
 // This file holds the code for a Consumer that belongs to a Transactor.
 //
-// Transactions commit the offsets of such a Consumer. The only offset that it commits by itself is
-// the one at which it starts reading a partition that has no committed offset.
+// Such a Consumer commits its offsets in transactions. There is one exception: if a partition has
+// no committed offset, the Consumer directly commits the offset at which it starts reading.
 //
-// A partition joins the transaction when the Consumer returns one of its records. The Consumer
-// keeps the partition until that transaction has ended.
+// A partition joins the current transaction when the Consumer returns one of its records. The
+// Consumer keeps the partition until that transaction has ended.
 //
 // If the transaction does not commit, the Consumer must go back to the committed offsets. To do so,
-// it gives up the partition and gets it again with the next heartbeat. That also works if the
-// transaction's outcome is unknown, because the coordinator withholds a partition while a
-// transaction may still change its committed offset.
+// it gives up the partition and is assigned it again with the next heartbeat. That also works if
+// the transaction's outcome is unknown: the coordinator does not assign a partition while a
+// transaction may still change the partition's committed offset.
 
 // consumerTransactionState holds the extra assignment state of a Consumer that belongs to a
 // Transactor.
@@ -31,13 +31,14 @@ type consumerTransactionState struct {
 	// hasLostPartitions is set if this member has lost a partition whose records are part of the
 	// current transaction. The transaction must then abort.
 	hasLostPartitions bool
-	// resumeOffsets holds the offset at which to read a partition again after an aborted
-	// transaction. It is used only for partitions without a committed offset, where starting again
-	// at ConsumerConfig.From could skip records.
+	// resumeOffsets holds, for partitions without a committed offset, the offset at which to read
+	// again after an aborted transaction. Starting again at ConsumerConfig.From, such as End, could
+	// skip records.
 	resumeOffsets map[topicPartition]int64
 }
 
-// joinTransaction makes s part of the transaction, starting at offset, unless it already is.
+// joinTransaction adds partition s to the current transaction, and notes offset as the first offset
+// of s in that transaction. It does nothing if s is already in the transaction.
 func (s *assignedPartition) joinTransaction(offset int64) {
 	if !s.inTransaction {
 		s.inTransaction, s.transactionStartOffset = true, offset
@@ -45,10 +46,11 @@ func (s *assignedPartition) joinTransaction(offset int64) {
 }
 
 // commitStartOffset commits, outside any transaction, the offset at which this member starts
-// reading s. It does nothing if s already has a committed offset.
+// reading partition s. It does nothing if s already has a committed offset.
 //
-// The commit matters if no transaction ever commits. The partition's next owner would then start at
-// ConsumerConfig.From, such as the current end, and skip the records that this member has returned.
+// Without this commit, records could be lost if all of this member's transactions abort. The
+// partition's next owner would find no committed offset and start at ConsumerConfig.From. If that
+// is End, it would skip the records from the aborted transactions.
 func (m *groupMember) commitStartOffset(ctx context.Context, s *assignedPartition) error {
 	committed := m.assignment.scheduleStartOffsetCommit(s)
 	if committed == nil {
@@ -69,9 +71,9 @@ func (m *groupMember) commitStartOffset(ctx context.Context, s *assignedPartitio
 	}
 }
 
-// scheduleStartOffsetCommit adds the offset at which reading of s starts to the next offset commit.
-// It returns a channel that is closed after that commit, or nil if s already has a committed
-// offset.
+// scheduleStartOffsetCommit makes the next offset commit include the offset at which the Consumer
+// starts reading partition s. It returns a channel that is closed after that commit, or nil if s
+// already has a committed offset.
 func (a *assignment) scheduleStartOffsetCommit(s *assignedPartition) <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -88,16 +90,16 @@ func (a *assignment) setMemberEpoch(epoch int32) {
 }
 
 // offsetsForTransaction marks the current record as processed, and returns the offsets that the
-// transaction must commit. memberEpoch is an epoch in which this member owned their partitions. ok
-// is false if the member has lost one of the transaction's partitions, so the transaction must
+// transaction must commit. memberEpoch is the member epoch to send with those offsets. ok is false
+// if the member has lost a partition that is part of the transaction. The transaction must then
 // abort.
 func (a *assignment) offsetsForTransaction() (offsets []*multiraftv1.OffsetToCommit, memberEpoch int32, ok bool) {
 	a.markRecordProcessed()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, s := range a.partitions { // all offsets are committed, so order does not matter
-		// Also commit an offset that has changed although no record was returned, such as the
-		// offset at which reading started.
+		// Add s to the transaction if its offset differs from the committed one, even if s has
+		// returned no record. For example, the offset at which reading started may be uncommitted.
 		if !s.revoked && s.offsetAfterLastProcessed >= 0 && s.offsetAfterLastProcessed != s.committedOffset {
 			s.joinTransaction(s.offsetAfterLastProcessed)
 		}
@@ -118,9 +120,9 @@ func (m *groupMember) endTransaction(committed bool) {
 	}
 }
 
-// endTransaction updates the partitions of a transaction that has ended. It advances their
-// committed offsets if the transaction committed, and rewinds them otherwise. canRelease reports
-// whether a revoked partition can now be given up.
+// endTransaction updates the partitions that were part of a transaction that has ended. If the
+// transaction committed, it advances their committed offsets. Otherwise it makes the Consumer read
+// their records again. canRelease reports whether a revoked partition can now be given up.
 func (a *assignment) endTransaction(committed bool) (canRelease bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -139,9 +141,9 @@ func (a *assignment) endTransaction(committed bool) (canRelease bool) {
 	return canRelease
 }
 
-// rewindPartition makes the Consumer read s again after a transaction did not commit. It stops the
-// fetch and marks s as revoked, so that the next heartbeat assigns s again. The caller must hold
-// a.mu.
+// rewindPartition makes the Consumer read the records of partition s again, after a transaction has
+// failed to commit. It stops fetching s and marks s as revoked. The member then gives s up, and is
+// assigned s again with the next heartbeat. The caller must hold a.mu.
 func (a *assignment) rewindPartition(s *assignedPartition) {
 	if s.committedOffset < 0 {
 		a.resumeOffsets[s.topicPartition] = s.transactionStartOffset

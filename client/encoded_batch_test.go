@@ -75,8 +75,9 @@ func TestFirstBatchMayPrecedeStartOffset(t *testing.T) {
 	}
 }
 
-// encodeBatches encodes n batches of one to four numbered records. Each batch already has a
-// producer ID and a base offset, as if it had been read from another cluster.
+// encodeBatches encodes n batches of one to four records each. The records' values are consecutive
+// numbers. Each batch already has a producer ID and a base offset, as if it had been read from
+// another cluster.
 func encodeBatches(t *testing.T, n int) (batches [][]byte, records int) {
 	t.Helper()
 	for i := range n {

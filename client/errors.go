@@ -96,9 +96,9 @@ const (
 	// OffsetGap means that a read reached offsets without records, and the client did not declare
 	// that it supports such gaps. This package always declares that support.
 	OffsetGap Reason = "OFFSET_GAP"
-	// OffsetInUse means that a batch could not keep its original offsets, because the partition
-	// already extends beyond the batch's base offset. It occurs with ProducerConfig.KeepOffsets,
-	// which a restore uses.
+	// OffsetInUse means that a batch could not be stored at its original offsets, because the
+	// partition already extends beyond the batch's base offset. It occurs with
+	// ProducerConfig.KeepOffsets, for example while a backup is restored.
 	OffsetInUse Reason = "OFFSET_IN_USE"
 	// UnknownTransactionalID means that the transactional ID does not exist, has expired, or belongs
 	// to another producer ID.
@@ -230,7 +230,8 @@ func (e *Error) retriable() bool {
 func (e *Error) isAccessDenied() bool { return e.Reason == LoginFailed || e.Reason == NotAllowed }
 
 // maybeStored reports whether an append that failed with e may have been stored anyway. That is
-// possible after an OutcomeUnknown error, or after a transport failure once the request was sent.
+// possible if the request may have been sent, and e is either OutcomeUnknown or a transport
+// failure, which has no Reason.
 func (e *Error) maybeStored() bool {
 	return !e.requestNotSent && (e.Reason == OutcomeUnknown || e.Reason == "")
 }
@@ -303,8 +304,8 @@ var suggestedFixes = []struct{ match, fix string }{
 	{"certificate has expired or is not yet valid", "the node's certificate has expired; renew the node's --client-tls-cert"},
 }
 
-// withSuggestedFix appends to message the suggested fix from the first matching entry of
-// suggestedFixes.
+// withSuggestedFix appends troubleshooting advice to an error message, if the message matches an
+// entry of suggestedFixes. The first match is used.
 func withSuggestedFix(message string) string {
 	for _, a := range suggestedFixes {
 		if strings.Contains(message, a.match) {

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// FuzzAddress checks that the client dials every address that it accepts unchanged. gRPC must not
-// reinterpret an address such as "unix:7071" as a target with a scheme.
+// FuzzAddress checks that the client passes every address that it accepts to the dialer unchanged.
+// For example, gRPC must not treat the host in "unix:7071" as a URI scheme.
 func FuzzAddress(f *testing.F) {
 	for _, addr := range []string{
 		"127.0.0.1:7071", "localhost:7071", "[::1]:7071", "[fe80::1%lo]:7071", ":7071", "", "a", "a:", "unix:7071", "dns:7071", "passthrough:7071",
@@ -24,7 +24,7 @@ func FuzzAddress(f *testing.F) {
 		refuse := func(_ context.Context, addr string) (net.Conn, error) {
 			select {
 			case dialled <- addr:
-			default: // the first attempt is enough
+			default: // do not block on repeated dials; the test checks only the first
 			}
 			return nil, errors.New("refused")
 		}

@@ -49,7 +49,8 @@ func TestAuthFailureEndsProducerAndReader(t *testing.T) {
 		appendNumberedRecords(t, p, 0, 10)
 		wantReadRange(t, r, 0, 10)
 		cluster.SetLogin("ada", "two")
-		// Restart the nodes, because an open stream is not authenticated again.
+		// Restart the nodes to close the open streams. A stream is authenticated only when it
+		// opens, so it would keep working with the old password.
 		for id := range uint64(3) {
 			cluster.StopNode(id + 1)
 			if err := cluster.StartNode(id + 1); err != nil {
@@ -90,7 +91,8 @@ func TestAuthDenialFailsEveryRecord(t *testing.T) {
 		t.Errorf("a reader: %v", err)
 	}
 	cluster.SetFault(nil)
-	_ = p.Flush(testContext(t)) // clear the error that the tickets already reported
+	// Discard the append error, which the next Flush would otherwise return again.
+	_ = p.Flush(testContext(t))
 	if offset, err := appendOneRecord(t, p); offset != 10 || err != nil {
 		t.Errorf("once it may: offset %d, %v", offset, err)
 	}

@@ -32,9 +32,9 @@ func (c *rpcClient) logOutage(op string, now time.Time) {
 	}
 }
 
-// takeOutageLogEvent decides what to log about an outage of the cluster. warn is true if a warning
-// is due. ended is true if an outage that was logged has just ended. Each event is reported only
-// once, so the caller must log it.
+// takeOutageLogEvent decides what the caller must log about an outage, a period in which no node
+// responds. warn is true if a warning about the ongoing outage is due. ended is true if an outage
+// that was logged has just ended. Each event is returned only once.
 func (d *addressBook) takeOutageLogEvent(now time.Time) (startedAt time.Time, warn, ended bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -50,8 +50,9 @@ func (d *addressBook) takeOutageLogEvent(now time.Time) (startedAt time.Time, wa
 	return s.startedAt, warn, ended
 }
 
-// withOutageDetails adds details to a transport error if all addresses have failed: the error of
-// each address, and a suggested fix. Otherwise it returns e unchanged.
+// withOutageDetails makes the transport error e more informative if every node address has failed.
+// It adds the error of each address and troubleshooting advice. In any other case it returns e
+// unchanged.
 func (d *addressBook) withOutageDetails(e *Error) *Error {
 	summary := d.failureSummary()
 	if e.Reason != "" || summary == "" {

@@ -114,7 +114,7 @@ func TestNonClientAddressIsSkipped(t *testing.T) {
 		if err != nil {
 			t.Fatalf("beside a node: %v", err)
 		}
-		r.leader = 0 // the leader is unknown, as during an election
+		r.leader = 0 // make the Reader forget the leader, as during an election
 		if rec, err := r.Next(testContext(t)); err != nil || string(rec.Value) != "x" {
 			t.Errorf("read beside a node: %v, %v", rec, err)
 		}
@@ -151,7 +151,8 @@ func TestReaderSkipsRecordsDeletedByRetention(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.disconnect() // simulate a slow reader whose stream ends while retention continues
+		// Simulate a slow reader that is disconnected while retention deletes records.
+		r.disconnect()
 		cluster.Truncate("t", 0)
 		cluster.Truncate("t", 0)
 		second, err := r.Next(testContext(t))

@@ -25,7 +25,7 @@ type partitionQueue struct {
 	leader    uint64 // ID of the leader node; 0 if unknown
 	term      uint64 // highest Raft term in which the Producer has seen a leader
 
-	// Producer ID and epoch, and the sequence number of the next batch.
+	// The Producer's ID and epoch, and the sequence number that the next batch will get.
 	producerIDAndSequence recordbatch.Producer
 	needsProducerID       bool // new batches must wait for a new producer ID
 
@@ -33,32 +33,35 @@ type partitionQueue struct {
 	closedBatches      []*batch // batches that accept no more records, oldest first
 	inFlightBatchCount int
 	inFlightSender     appendSender // the sender of the batches in flight
-	flushRequested     bool         // close the open batch without waiting for Linger
+	flushRequested     bool         // send openBatch without waiting for ProducerConfig.Linger
 	inActiveQueues     bool         // whether the queue is listed in Producer.activeQueues
-	lastBatchBytes     int          // size of the last batch from Append, to preallocate the next one
+	// Size of the last batch built by Append; used to size the next batch's buffer.
+	lastBatchBytes int
 
 	pausedAfterError bool
 	hasSequenceGap   bool // a rejected batch has left a gap in the sequence numbers
-	// noPendingBatchWasStored is true if the partition has certainly stored none of the pending
-	// batches, so they can all be resent with a new producer ID. It is set only together with
-	// hasSequenceGap.
+	// noPendingBatchWasStored is true if it is certain that the partition has stored none of the
+	// pending batches. They can then all be resent with a new producer ID. The flag is set only
+	// while hasSequenceGap is set.
 	noPendingBatchWasStored bool
 	retryOnOtherNode        bool // whether to retry on another node without backoff
 	consecutiveFailures     int
 	backoffUntil            time.Time
-	deliveryTimeoutStart    time.Time // when DeliveryTimeout started for the oldest batch
+	deliveryTimeoutStart    time.Time // when the DeliveryTimeout of the oldest batch began to run
 	lastErr                 error
 	// fatalErr is set if access is denied or the node addresses now belong to another cluster. All
 	// batches fail with this error as soon as none is in flight.
 	fatalErr error
-	// keepOffsetsErr is set permanently when a batch fails under ProducerConfig.KeepOffsets. All
-	// later batches fail with this error.
+	// keepOffsetsErr is set once a batch has failed while ProducerConfig.KeepOffsets is on, and is
+	// never cleared. All later batches fail with this error, because storing them would skip the
+	// failed batch's offsets.
 	keepOffsetsErr error
 }
 
 func (q *partitionQueue) idle() bool { return q.openBatch == nil && len(q.closedBatches) == 0 }
 
-// closeOpenBatch moves the open batch, if any, to the end of q.closedBatches.
+// closeOpenBatch stops adding records to the batch that is being filled, if any, and moves that
+// batch to the end of q.closedBatches.
 func (q *partitionQueue) closeOpenBatch(now time.Time) {
 	if q.openBatch == nil {
 		return
@@ -68,7 +71,8 @@ func (q *partitionQueue) closeOpenBatch(now time.Time) {
 	q.enqueue(b, now)
 }
 
-// enqueue closes the open batch and adds b after it.
+// enqueue adds the finished batch b to the end of q. It first closes the batch that is being
+// filled, so that records stay in order.
 func (q *partitionQueue) enqueue(b *batch, now time.Time) {
 	q.closeOpenBatch(now)
 	if len(q.closedBatches) == 0 {
@@ -77,9 +81,9 @@ func (q *partitionQueue) enqueue(b *batch, now time.Time) {
 	q.closedBatches = append(q.closedBatches, b)
 }
 
-// shouldCloseOpenBatch reports whether the open batch should stop accepting records and be sent
-// now. If inFlightMax batches are already pending, the open batch could not be sent anyway, so it
-// keeps growing.
+// shouldCloseOpenBatch reports whether the batch that is being filled should stop accepting records
+// and be sent now. If inFlightMax batches are already pending, the batch could not be sent anyway,
+// so it keeps accepting records.
 func (q *partitionQueue) shouldCloseOpenBatch(now time.Time, linger time.Duration, inFlightMax int) bool {
 	return q.openBatch != nil && len(q.closedBatches) < inFlightMax && (q.flushRequested || !now.Before(q.openBatch.ack.Queued.Add(linger)))
 }
@@ -102,8 +106,8 @@ func (q *partitionQueue) nextSendableBatch(now time.Time, inFlightMax int) *batc
 }
 
 // assignSequence assigns the producer ID and the next sequence number to b, unless b already has
-// them. If isTransactional is true, it also sets the batch's transactional flag, so that a node
-// without transaction support rejects the batch.
+// them. If isTransactional is true, it also sets the batch's transactional flag. A node without
+// transaction support then rejects the batch, instead of storing it outside a transaction.
 func (q *partitionQueue) assignSequence(b *batch, isTransactional bool) error {
 	if b.bytesWithSequence != nil {
 		return nil
@@ -152,13 +156,13 @@ func (q *partitionQueue) handleError(b *batch, e *Error, now time.Time) {
 	case !head || q.canRetry(e):
 		q.pauseForRetry(e, now)
 	case e.Reason == UnknownProducer && !b.maybeStored:
-		// The partition has expired the state of this idle producer. None of the pending batches
-		// was stored, so all can be resent with a new producer ID.
+		// The producer was idle for so long that the partition has expired its state. None of the
+		// pending batches was stored, so all can be resent with a new producer ID.
 		q.markSequenceGap(true)
 	default:
 		b.complete(Receipt{}, batchErrorForCaller(b, e))
 		q.markSequenceGap(!b.maybeStored)
-		if e.isAccessDenied() { // also fail the batches after b
+		if e.isAccessDenied() { // Access is denied for the later batches too, so fail them all.
 			q.fatalErr = e
 		}
 	}
@@ -182,13 +186,14 @@ func (q *partitionQueue) canRetry(e *Error) bool {
 	if e.isAccessDenied() {
 		return q.consecutiveFailures < accessDeniedTriesMax
 	}
-	// Retry, because the batch is compressed and the responding node has not learned yet that the
-	// cluster accepts compressed batches.
+	// UpgradeIncomplete means that the batch is compressed, and that this node has not learned yet
+	// that the cluster accepts compressed batches. It soon will, so retry.
 	if e.Reason == UpgradeIncomplete {
 		return true
 	}
-	// Retry after WrongCluster, because another address may still belong to the Client's cluster.
-	// If none does, the metadata refresh fails the batch.
+	// WrongCluster means that this address now belongs to another cluster. Retry, because other
+	// addresses may still belong to the Client's cluster. If none does, the metadataRefresher fails
+	// the batch.
 	return e.retriable() || e.Reason == WrongCluster
 }
 
@@ -213,8 +218,8 @@ func (q *partitionQueue) handleSenderFailure(sender appendSender, e *Error, now 
 	}
 }
 
-// setLeader sets the partition's leader, unless q already knows one. If the leader has a higher
-// term, an election has finished, so the retry backoff ends immediately.
+// setLeader sets the partition's leader, unless q already knows one. If term is higher than any
+// that q has seen, an election has just finished, so setLeader also ends the retry backoff.
 func (q *partitionQueue) setLeader(leader, term uint64, now time.Time) {
 	if q.leader != 0 || leader == 0 {
 		return
@@ -225,9 +230,10 @@ func (q *partitionQueue) setLeader(leader, term uint64, now time.Time) {
 	}
 }
 
-// pauseForRetry stops sending after error e, until a backoff has expired and no batch is in flight.
-// More errors during the backoff do not extend it. If the first error is that the node is shutting
-// down, the queue tries another node without a backoff.
+// pauseForRetry stops sending after error e. Sending resumes once a backoff has expired and no
+// batch is in flight. Further errors during the backoff do not extend it. There is no backoff if e
+// is the first failure and means that the node is shutting down: the queue then retries on another
+// node.
 func (q *partitionQueue) pauseForRetry(e *Error, now time.Time) {
 	q.pausedAfterError, q.lastErr = true, e
 	if e.Reason == Stopping && q.consecutiveFailures == 0 {
@@ -262,7 +268,7 @@ func (q *partitionQueue) resumeAfterError() {
 // clearSequences removes the producer ID and sequence numbers from the pending batches, so that
 // they can be resent with a new producer ID. A batch that may have been stored fails with
 // OutcomeUnknown instead, because resending it could create a duplicate. If
-// q.noPendingBatchWasStored is set, no batch was stored, so none fails.
+// q.noPendingBatchWasStored is set, all batches are known to be unstored, and none fails.
 func (q *partitionQueue) clearSequences() {
 	for _, b := range q.closedBatches {
 		if b.completed || b.bytesWithSequence == nil {
@@ -277,9 +283,9 @@ func (q *partitionQueue) clearSequences() {
 	}
 }
 
-// canRenewProducerID reports whether q needs a new producer ID and has no batch left with the old
-// ID. Batches with two different IDs must not be in flight together, because they could be
-// reordered.
+// canRenewProducerID reports whether q should get a new producer ID now. That requires that q needs
+// one, and that none of its batches still carries the old ID. Batches with two different IDs must
+// not be in flight together, because they could be reordered.
 func (q *partitionQueue) canRenewProducerID() bool {
 	if !q.needsProducerID || q.pausedAfterError {
 		return false
@@ -331,8 +337,8 @@ func (q *partitionQueue) popCompletedBatches(now time.Time) []*batch {
 	return popped
 }
 
-// nextDeadline returns when the Producer must next process q: at the end of its backoff or of its
-// open batch's linger time.
+// nextDeadline returns when the Producer must next process q. That is when the retry backoff ends,
+// or when the batch that is being filled has waited for the linger time.
 func (q *partitionQueue) nextDeadline(now time.Time, linger time.Duration, inFlightMax int) time.Time {
 	at := now.Add(idleTickInterval)
 	if q.openBatch != nil && len(q.closedBatches) < inFlightMax && !q.pausedAfterError {

@@ -152,7 +152,7 @@ func TestQueueSkipsBackoffWhenNodeStops(t *testing.T) {
 	}
 	again := qt.markSendableBatchesSent()
 	qt.wantCount("sent again at once", len(again), 3)
-	for _, b := range again { // the second node is stopping too
+	for _, b := range again { // the node that receives the retries is shutting down too
 		qt.queue.handleError(b, newTestAppendError(Stopping, 100*time.Millisecond), qt.now)
 	}
 	qt.wantCount("sent a third time at once", len(qt.markSendableBatchesSent()), 0)
@@ -295,8 +295,8 @@ func TestQueueSequenceWrapsAround(t *testing.T) {
 	}
 }
 
-// If the first of two batches is forwarded through another node, the leader may receive the second
-// batch first. The resulting SequenceGap error must be retried.
+// A batch that fails with SequenceGap is retried if it may have overtaken an earlier batch. That
+// can happen when the earlier batch is forwarded to the leader through another node.
 func TestQueueRetriesOutOfOrderBatch(t *testing.T) {
 	now := time.Now()
 	q := &partitionQueue{producerIDAndSequence: recordbatch.Producer{ID: 7}}

@@ -33,21 +33,22 @@ type Producer struct {
 	//   - runTimerLoop handles linger times, backoffs and timeouts.
 	//   - The metadataRefresher looks up leaders and obtains producer IDs.
 	//   - The ackNotifier calls OnAck.
-	//   - With compression, the compressor runs its workers.
+	//   - If compression is enabled, the compressor's workers compress batches.
 	//
-	// Each stream to a node runs two more goroutines until it ends. A record takes this path:
+	// Each stream to a node runs two more goroutines until it ends.
 	//
-	//	Append -> partitionQueue (-> compressor -> partitionQueue) -> appendSender ~~> node
-	//	node ~~> appendSender -> handleResults -> partitionQueue -> ackNotifier -> OnAck, Ticket
+	// A record goes from Append to a partitionQueue, where its batch may be compressed, and then
+	// through an appendSender to the node. The node's response goes from the appendSender through
+	// handleResults to the partitionQueue. The ackNotifier then passes it to OnAck and the Ticket.
 	client  *Client
 	cfg     ProducerConfig
 	topic   string
 	topicID uint64
 
-	// transactionalID is set if the Producer belongs to a Transactor. Such a Producer gets its
-	// producer ID from each transaction, and never renews it.
+	// transactionalID is set if the Producer belongs to a Transactor. Such a Producer is given its
+	// producer ID at the start of each transaction, and never requests a new one itself.
 	transactionalID  string
-	transactionTrace trace.Context // guarded by mu; invalid unless the transaction is sampled
+	transactionTrace trace.Context // guarded by mu; set only if the current transaction is traced
 
 	// keepsLogAppendTime is true if AppendBatch sends batches with LogAppendTime timestamps
 	// unchanged, instead of converting them to CreateTime.
@@ -60,7 +61,8 @@ type Producer struct {
 
 	mu              sync.Mutex
 	partitionQueues []*partitionQueue
-	// Queues that runTimerLoop checks; includes every queue that has batches.
+	// activeQueues lists the queues that runTimerLoop checks. Every queue that has batches is in
+	// this list.
 	activeQueues     []*partitionQueue
 	stickyPartition  int // current partition for records without a key
 	sendersByAddr    map[string]appendSender
@@ -68,9 +70,10 @@ type Producer struct {
 	lastRequestID    uint64
 	bufferedBytes    int
 	bufferSpaceFreed chan struct{} // closed and replaced when bufferedBytes shrinks
-	nextTickAt       time.Time     // when the timer goroutine next checks the queues
+	nextTickAt       time.Time     // when runTimerLoop next checks the queues
 	// nextMetadataRefreshAt is when to refresh the topic's metadata next. The refresh is skipped if
-	// the Producer has sent nothing since the last one, as shown by requestIDAtLastRefresh.
+	// the Producer has sent nothing since the last one, in which case lastRequestID still equals
+	// requestIDAtLastRefresh.
 	nextMetadataRefreshAt  time.Time
 	requestIDAtLastRefresh uint64
 	firstErrSinceFlush     error // first batch error since the last Flush
@@ -147,8 +150,8 @@ func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeRespon
 	if p.recordBytesMax == 0 {
 		p.recordBytesMax = math.MaxInt32 // no limit reported; the node checks record sizes
 	}
-	// Cap the batch size at the record size limit. A node's batch size limit is higher than that,
-	// so the node accepts every batch.
+	// Cap the batch size at the node's record size limit. The node's batch size limit is higher
+	// than its record size limit, so no batch is rejected as too large.
 	p.cfg.BatchBytes = min(p.cfg.BatchBytes, p.recordBytesMax)
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.applyMetadata(desc, id)
@@ -161,8 +164,8 @@ func (p *Producer) applyMetadata(desc *multiraftv1.DescribeResponse, id recordba
 	for _, info := range desc.GetPartitions()[min(len(p.partitionQueues), len(desc.GetPartitions())):] {
 		p.partitionQueues = append(p.partitionQueues, &partitionQueue{partition: info.GetPartition(), leader: info.GetLeader(), term: info.GetTerm(), producerIDAndSequence: id})
 	}
-	// Never reset clusterAcceptsCompression, because this response may come from a node with stale
-	// metadata.
+	// Once set, clusterAcceptsCompression stays set. A later response that reports no support for
+	// compression can only come from a node with stale metadata.
 	p.clusterAcceptsCompression = p.clusterAcceptsCompression || desc.GetTakesCompressed()
 	p.nextMetadataRefreshAt, p.requestIDAtLastRefresh = time.Now().Add(metadataRefreshInterval), p.lastRequestID
 }
@@ -230,14 +233,15 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 //
 // The batch gets a new base offset, producer ID and sequence number. Its records, timestamps and
 // compression are preserved, except that the batch is decompressed if the cluster does not accept
-// compressed batches yet. AppendBatch blocks, copies and reports errors like Append, but leaves the
-// record size check to the node.
+// compressed batches yet. Like Append, AppendBatch copies its input, blocks while the buffer is
+// full, and returns a Ticket for the result. Unlike Append, it leaves the record size check to the
+// node.
 //
-// A batch of the timestamp type LogAppendTime is converted with [recordbatch.ToCreateTime], unless
-// ProducerConfig.KeepTimestamps is set and the topic has that timestamp type too.
+// A batch of the timestamp type LogAppendTime is converted with [recordbatch.ToCreateTime]. It
+// keeps its type only if ProducerConfig.KeepTimestamps is set and the topic uses LogAppendTime too.
 //
-// With ProducerConfig.KeepOffsets, the batch keeps its base offset. Without it, a batch from which
-// compaction has removed records is rejected.
+// With ProducerConfig.KeepOffsets, the batch keeps its base offset. Without that option,
+// AppendBatch rejects a batch from which compaction has removed records.
 func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byte) (Ticket, error) {
 	if err := p.checkPartition(partition); err != nil {
 		return Ticket{}, err
@@ -251,8 +255,8 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 		return Ticket{}, newClientSideAppendError(InvalidBatch, codes.InvalidArgument, "%v", err)
 	}
 	if info.LogAppendTime && !p.keepsLogAppendTime {
-		// The conversion decompresses the batch. Compress it again, so that it does not exceed the
-		// topic's size limit.
+		// ToCreateTime also decompresses the batch. Compress it again, so that it does not exceed
+		// the topic's size limit.
 		if encoded, err = recordbatch.ToCreateTime(encoded); err == nil {
 			encoded, err = recordbatch.Compress(encoded, recordbatch.Codec(info.Compression))
 		}
@@ -312,8 +316,8 @@ func (p *Producer) reserveBuffer(ctx context.Context, bytes int) error {
 			return nil
 		}
 		if len(p.inFlightBatches) == 0 {
-			// No acknowledgment is coming that could free buffer space, so send the open batches
-			// without waiting for Linger.
+			// No batch is in flight, so no acknowledgment will free buffer space. Send the partly
+			// filled batches now, without waiting for ProducerConfig.Linger.
 			p.sendOpenBatchesNow(time.Now())
 		}
 		space := p.bufferSpaceFreed
@@ -332,8 +336,9 @@ func (p *Producer) reserveBuffer(ctx context.Context, bytes int) error {
 	return fmt.Errorf("append: %w", ErrClosed)
 }
 
-// choosePartitionQueue returns the queue for a record. Records without a key go to one partition
-// until its batch is closed, because round robin would create one small batch per partition.
+// choosePartitionQueue returns the queue of the partition that a record goes to. Records without a
+// key all go to one partition until that partition's current batch is closed. Round robin would
+// instead create one small batch per partition.
 func (p *Producer) choosePartitionQueue(partition int, key []byte, bytes int) *partitionQueue {
 	if partition != AnyPartition {
 		return p.partitionQueues[partition]
@@ -347,8 +352,9 @@ func (p *Producer) choosePartitionQueue(partition int, key []byte, bytes int) *p
 	return p.partitionQueues[p.stickyPartition]
 }
 
-// addRecord adds r to the open batch of q, starting a new batch if necessary. The header of a new
-// batch counts toward the buffer, and may make it exceed its limit slightly.
+// addRecord adds r to the open batch of q, which is the batch that still accepts records. It starts
+// a new batch if necessary. The header of a new batch also takes space in the Producer's buffer, so
+// the buffer may slightly exceed its limit.
 func (p *Producer) addRecord(q *partitionQueue, r Record, bytes int, now time.Time) Ticket {
 	if q.openBatch != nil && q.openBatch.reservedBufferBytes+bytes > p.cfg.BatchBytes {
 		q.closeOpenBatch(now)
@@ -387,14 +393,14 @@ func (p *Producer) Flush(ctx context.Context) error {
 	return err
 }
 
-// startFlush marks every open batch as ready to send and returns the channels that Flush must wait
-// on.
+// startFlush starts sending the partly filled batches. It returns channels for Flush to wait on.
+// Once they are all closed, every record appended so far has its result.
 func (p *Producer) startFlush() []chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var last []chan struct{}
-	// Results are delivered in order, so it is enough to wait for the last completed batch and for
-	// the last batch of each partition.
+	// Results are delivered in order. So it is enough to wait for each partition's newest batch,
+	// and for the last of the batches that are completed but may not be delivered yet.
 	if p.ackNotifier.lastCompletedBatch != nil {
 		last = append(last, p.ackNotifier.lastCompletedBatch.ackDelivered)
 	}
@@ -409,7 +415,8 @@ func (p *Producer) startFlush() []chan struct{} {
 	return last
 }
 
-// sendOpenBatchesNow marks every open batch as ready to send.
+// sendOpenBatchesNow sends every partly filled batch as soon as possible, without waiting for
+// ProducerConfig.Linger.
 func (p *Producer) sendOpenBatchesNow(now time.Time) {
 	for _, q := range p.partitionQueues {
 		q.flushRequested = q.openBatch != nil

@@ -3,8 +3,9 @@ package client
 // ackNotifier passes the results of batches to ProducerConfig.OnAck and to Tickets. Producer.mu
 // guards undeliveredBatches and lastCompletedBatch.
 type ackNotifier struct {
-	producer           *Producer
-	undeliveredBatches []*batch      // completed batches whose results have not been delivered yet
+	producer *Producer
+	// Completed batches whose results the application has not received yet.
+	undeliveredBatches []*batch
 	lastCompletedBatch *batch        // the batch most recently added to undeliveredBatches
 	wake               chan struct{} // signals new undelivered batches; capacity 1
 }

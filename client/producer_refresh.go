@@ -28,7 +28,8 @@ func (r *metadataRefresher) run() {
 		if sleep(r.producer.ctx, metadataRefreshIntervalMin) != nil {
 			return
 		}
-		// Wake runTimerLoop, which requests another refresh if one is still needed.
+		// Wake runTimerLoop. If a queue still lacks a leader or a producer ID, that loop requests
+		// another refresh.
 		signalWithoutBlocking(r.producer.wakeTimerLoop)
 	}
 }
@@ -81,9 +82,10 @@ func (r *metadataRefresher) renewProducerIDs() {
 	}
 }
 
-// failBatchesIfFatal fails all pending batches if err shows that retrying is useless: all nodes
-// deny access, or all reachable nodes belong to another cluster. A queue first waits for the
-// responses to its batches in flight, which confirm that those batches were not stored.
+// failBatchesIfFatal fails all pending batches if err, the error of a metadata refresh, shows that
+// retrying is useless. That is the case if all nodes deny access, or if all reachable nodes belong
+// to another cluster. A queue with batches in flight first waits for their responses, to learn
+// whether they were stored.
 func (r *metadataRefresher) failBatchesIfFatal(err error, now time.Time) {
 	var e *Error
 	if !errors.As(err, &e) || e.Reason != WrongCluster && !e.isAccessDenied() {

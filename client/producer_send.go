@@ -57,9 +57,12 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 	}
 }
 
-// sendAndScheduleQueue sends the batches of q that are ready. It wakes the timer goroutine if q
-// must be processed before the next tick. It also wakes the metadataRefresher if q needs a leader
-// or a producer ID. All callers except the timer goroutine must use it instead of sendReadyBatches.
+// sendAndScheduleQueue sends the batches of q that are ready, and schedules the rest:
+//
+//   - It wakes runTimerLoop if q must be processed before the loop's next run.
+//   - It wakes the metadataRefresher if q needs a leader or a producer ID.
+//
+// Only runTimerLoop may call sendReadyBatches directly. All other code must use this method.
 func (p *Producer) sendAndScheduleQueue(q *partitionQueue, now time.Time) {
 	p.sendReadyBatches(q, now)
 	p.scheduleTick(q, now)
@@ -68,8 +71,8 @@ func (p *Producer) sendAndScheduleQueue(q *partitionQueue, now time.Time) {
 	}
 }
 
-// scheduleTick makes sure that the timer goroutine processes q when its linger time or backoff
-// ends.
+// scheduleTick makes sure that runTimerLoop processes q when the linger time or the retry backoff
+// of q ends.
 func (p *Producer) scheduleTick(q *partitionQueue, now time.Time) {
 	if !q.inActiveQueues && !q.idle() {
 		q.inActiveQueues, p.activeQueues = true, append(p.activeQueues, q)
@@ -166,7 +169,8 @@ func (p *Producer) handleResults(sender appendSender, results []appendResult) {
 	for _, o := range results {
 		b, ok := p.inFlightBatches[o.requestID]
 		if !ok {
-			continue // the batch was abandoned, or this is a duplicate response
+			// The Producer no longer waits for this request, or this is a duplicate response.
+			continue
 		}
 		delete(p.inFlightBatches, o.requestID)
 		touched[b.queue] = struct{}{}
@@ -202,8 +206,9 @@ func (p *Producer) rerouteAfterError(q *partitionQueue, sender appendSender, e *
 	q.inFlightSender = nil
 }
 
-// untrackInFlightBatches stops tracking the requests of q that are in flight on sender, or on any
-// sender if sender is nil.
+// untrackInFlightBatches removes the batches of q from p.inFlightBatches, so that late responses to
+// them are ignored. If sender is not nil, it removes only the batches that are in flight on that
+// sender.
 func (p *Producer) untrackInFlightBatches(q *partitionQueue, sender appendSender) {
 	for _, b := range q.closedBatches {
 		if b.inFlightSender != nil && (sender == nil || b.inFlightSender == sender) {
@@ -250,8 +255,8 @@ func (p *Producer) runTimerLoop() {
 	}
 }
 
-// processActiveQueues processes every queue that is not idle and returns the delay until the next
-// tick.
+// processActiveQueues processes every queue that has batches. It returns how long runTimerLoop
+// should wait before calling it again.
 func (p *Producer) processActiveQueues(now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -281,8 +286,9 @@ func (p *Producer) dropIdleQueues() {
 	})
 }
 
-// enforceTimeouts stops the sender of q if a response is overdue, and fails the batches of q if
-// DeliveryTimeout has expired.
+// enforceTimeouts checks two timeouts for q. If a node's response to a batch is overdue, it stops
+// the sender, so that the batch is retried. If ProducerConfig.DeliveryTimeout has expired, it fails
+// the batches of q.
 func (p *Producer) enforceTimeouts(q *partitionQueue, now time.Time) {
 	b := q.oldestPendingBatch()
 	if b == nil {

@@ -56,7 +56,7 @@ func newTestProducer(t *testing.T, c *Client, topic string, cfg ProducerConfig) 
 	return p
 }
 
-// appendNumberedRecords appends "0" to "n-1" and flushes.
+// appendNumberedRecords appends n records with the values "0", "1" and so on, and flushes p.
 func appendNumberedRecords(t *testing.T, p *Producer, partition, n int) {
 	t.Helper()
 	for i := range n {
@@ -137,7 +137,8 @@ func TestProducerKeepsNilAndEmptyDistinct(t *testing.T) {
 	}
 }
 
-// randomFaults returns a seeded function that injects one of kinds into about every fourth call.
+// randomFaults returns a function for Cluster.SetFault that injects one of the given kinds of fault
+// into about every fourth call. The seed makes the choices reproducible.
 func randomFaults(seed uint64, kinds ...clienttest.Fault) func(clienttest.Call) clienttest.Fault {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	return func(clienttest.Call) clienttest.Fault {
@@ -325,7 +326,7 @@ func TestProducerSecondCloseWaits(t *testing.T) {
 	}
 	first := make(chan error, 1)
 	go func() { first <- p.Close(testContext(t)) }()
-	// Append blocks on the full buffer until the first Close has started.
+	// The buffer is full, so this Append blocks until the goroutine above has called Close.
 	if _, err := p.Append(testContext(t), 0, Record{}); !errors.Is(err, ErrClosed) {
 		t.Fatalf("append: %v", err)
 	}

@@ -23,22 +23,23 @@ const (
 	// for a while. That delay starts at redirectDelayMin and doubles up to redirectDelayMax.
 	redirectDelayMin = 5 * time.Second
 	redirectDelayMax = time.Minute
-	// consecutiveRedirectsMax is the longest useful chain of redirects: from a follower in another
-	// rack to the leader, and from there to the nearest replica. A longer chain means that the
-	// nodes disagree about which replica should serve the read.
+	// consecutiveRedirectsMax is how many redirects in a row a Reader expects at most. The first
+	// leads from a follower in another rack to the leader, and the second from the leader to the
+	// nearest replica. More redirects mean that the nodes disagree about which replica should serve
+	// the read.
 	consecutiveRedirectsMax = 2
 
-	probeInterval = time.Second     // time between the health checks of a node that serves reads
+	probeInterval = time.Second     // time between health checks of a node that the Client reads from
 	probeTimeout  = 3 * time.Second // a node that takes longer to respond counts as unreachable
 )
 
-// OpenInRack is like [Open] for a program that runs in the given rack or availability zone, like
-// Kafka's client.rack. The Client's Readers and Consumers read each partition from an up-to-date
-// replica in that rack, and from the leader while there is no such replica. They return the same
-// records as without a rack. Producers always send to the leader.
+// OpenInRack is like [Open], for a program that runs in the given rack or availability zone. It
+// corresponds to Kafka's client.rack. The Client's Readers and Consumers read each partition from
+// an up-to-date replica in that rack. While there is no such replica, they read from the leader.
+// They return the same records as without a rack. Producers always send to the leader.
 //
-// The rack has no effect if it is empty, or before cluster version 8. If no node is in the rack, the
-// Client logs one warning to Config.Logger.
+// The rack has no effect if it is empty, or before cluster version 8. If no node is in the rack,
+// the Client logs one warning to Config.Logger.
 func OpenInRack(cfg Config, rack string) (*Client, error) {
 	if !utf8.ValidString(rack) {
 		return nil, fmt.Errorf("client: rack %q is not valid UTF-8", rack)
@@ -80,21 +81,21 @@ func (c *Client) warnIfRackUnknown(nodes []*multiraftv1.NodeAddress) {
 // the client knows which replicas it can reach, so the Reader decides how soon it accepts the next
 // redirect.
 type redirectState struct {
-	// receivedRedirect is the replica to which the current stream's node has redirected the Reader,
-	// or nil. The Reader waits for the node to end the stream before it follows the redirect. It
-	// does not cancel the stream, because nodes limit the rate at which a host may cancel calls.
+	// receivedRedirect is the replica to which the current node has redirected the Reader, or nil.
+	// The Reader follows the redirect once that node has ended the stream. The Reader does not
+	// cancel the stream itself, because nodes rate-limit the cancellations from each host.
 	receivedRedirect *multiraftv1.NodeAddress
-	// target is the replica that the current or next stream reads from because of a redirect, or
-	// nil.
+	// target is the replica to which the Reader has been redirected, and from which it reads or is
+	// about to read. It is nil if no redirect is in effect.
 	target               *multiraftv1.NodeAddress
-	followedAt           time.Time // when target was set
+	followedAt           time.Time // when the Reader followed the redirect to target
 	consecutiveRedirects int       // number of redirects since the last response with records
 	redirectBackoff      time.Duration
 	backoffUntil         time.Time // the Reader accepts no redirect before this time
 }
 
-// followRedirect accepts a redirect: the next read stream goes to node. After too many consecutive
-// redirects, it postpones further ones.
+// followRedirect makes the Reader open its next stream on node, to which it has been redirected.
+// After too many redirects in a row, the Reader declines further ones for a while.
 func (s *redirectState) followRedirect(node *multiraftv1.NodeAddress, now time.Time) {
 	s.target, s.followedAt = node, now
 	if s.consecutiveRedirects++; s.consecutiveRedirects > consecutiveRedirectsMax {
@@ -106,7 +107,7 @@ func (s *redirectState) followRedirect(node *multiraftv1.NodeAddress, now time.T
 // that replica has failed. It also postpones further redirects.
 func (s *redirectState) abandonTarget(now time.Time) {
 	if now.Sub(s.followedAt) >= redirectDelayMax {
-		s.redirectBackoff = 0 // the target worked for a while, so reset the backoff
+		s.redirectBackoff = 0 // the replica served reads for a long time, so reset the backoff
 	}
 	s.target = nil
 	s.postponeRedirects(now)
@@ -117,24 +118,26 @@ func (s *redirectState) postponeRedirects(now time.Time) {
 	s.backoffUntil, s.consecutiveRedirects = now.Add(s.redirectBackoff), 0
 }
 
-// remainingDelayMillis returns for how much longer the Reader does not want to be redirected. The
-// value is sent in ReadRequest.redirect_after_ms.
+// remainingDelayMillis returns for how many more milliseconds the Reader declines redirects to
+// another replica. The Reader sends the value to the node in ReadRequest.redirect_after_ms.
 func (s *redirectState) remainingDelayMillis(now time.Time) uint32 {
 	return uint32(max(s.backoffUntil.Sub(now), 0).Milliseconds())
 }
 
-// handleRedirect chooses the next node after a read stream has ended with e. It handles two cases:
-// the stream's node has redirected the Reader to another replica (received is not nil), or the
-// stream itself was the result of a redirect. In any other case it returns false.
+// handleRedirect chooses the next node to read from after a read stream has ended with the error e.
+// It returns false if no redirect was involved, and true in these cases:
 //
-// An error from a replica that the Reader was redirected to does not count as a failure of the
-// read. The Reader goes back to the leader, which returns the same error unless it was specific to
-// that replica.
+//   - The node has redirected the Reader to another replica, given in received. The Reader follows
+//     that redirect.
+//   - A replica to which the Reader was redirected earlier has failed. The Reader goes back to the
+//     leader, and does not count e as a failure of the read. If the problem is not specific to that
+//     replica, the leader returns the same error.
 func (r *Reader) handleRedirect(received *multiraftv1.NodeAddress, e *Error, now time.Time) bool {
 	switch s := &r.redirect; {
 	case received != nil:
 		if s.target != nil {
-			// R.leader is the node to fall back to. Use the node that has just sent the redirect.
+			// The node that sent this redirect was itself the target of a redirect. Make it the
+			// node to fall back to if the new target fails.
 			r.leader = s.target.GetNodeId()
 		}
 		r.client.addressBook.setAddr(received.GetNodeId(), received.GetClientAddr())
@@ -150,9 +153,10 @@ func (r *Reader) handleRedirect(received *multiraftv1.NodeAddress, e *Error, now
 	return true
 }
 
-// nodeProber sends health checks to the nodes that serve read streams, and cancels the streams of a
-// node that stops responding. On a stream alone, such a node looks like an idle partition, and
-// gRPC's keepalive takes 13 seconds to detect it. All streams of a connection share one probe.
+// nodeProber detects nodes that stop responding during a read. It sends health checks to the nodes
+// that serve read streams, and cancels a node's streams if a check times out. Without health
+// checks, an unresponsive node would look like an idle partition until gRPC's keepalive fails after
+// 13 seconds. All streams of a connection share the same health checks.
 type nodeProber struct {
 	interval, timeout time.Duration
 
@@ -161,7 +165,8 @@ type nodeProber struct {
 }
 
 type nodeProbe struct {
-	// Canceled when the node is unreachable, or when no read stream uses the probe any more.
+	// ctx is canceled when the node fails a health check, or when the last read stream on the
+	// connection has ended.
 	ctx         context.Context
 	cancel      context.CancelFunc
 	streamCount int
@@ -190,7 +195,8 @@ func (p *nodeProber) watch(streamCtx context.Context, conn *grpc.ClientConn, can
 	})
 }
 
-// run sends health checks until one times out or the probe is canceled.
+// run sends health checks on conn until a check times out or probe.ctx ends. It then cancels probe,
+// which cancels the read streams on conn.
 func (p *nodeProber) run(probe *nodeProbe, conn *grpc.ClientConn) {
 	defer probe.cancel()
 	for sleep(probe.ctx, p.interval) == nil {
@@ -198,9 +204,12 @@ func (p *nodeProber) run(probe *nodeProbe, conn *grpc.ClientConn) {
 		var sentTo peer.Peer
 		_, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{}, grpc.Peer(&sentTo))
 		cancel()
-		// Stop only if a check was sent and then timed out. Any other error either came from the
-		// node or has already ended the read streams. An unsent check proves nothing: it was only
-		// waiting for the connection's limit on concurrent calls.
+		// Give up on the node only if a health check was sent and then timed out. Other failures
+		// need no action:
+		//
+		//   - If the node returned an error, it is responding.
+		//   - If the connection broke, its read streams have already ended.
+		//   - If the check timed out before it was sent, it was only queued behind other calls.
 		if status.Code(err) == codes.DeadlineExceeded && sentTo.Addr != nil {
 			return
 		}

@@ -69,7 +69,7 @@ func (s sourceTrackingStream) RecvMsg(m any) error {
 	return err
 }
 
-// newReader returns a reader in the rack of the given node.
+// newReader returns a reader whose client is in the same rack as the node with the given ID.
 func (c *rackCluster) newReader(id raftcore.NodeID) *rackReader {
 	r := &rackReader{cluster: c}
 	track := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
@@ -84,8 +84,9 @@ func (c *rackCluster) newReader(id raftcore.NodeID) *rackReader {
 	return r
 }
 
-// reopen replaces the Reader with a new one that starts at the next offset. The new Reader accepts
-// redirects immediately, whereas the old one may be backing off after a failed redirect.
+// reopen replaces the Reader with a new one that continues at the same offset. After a failed
+// redirect to another replica, a Reader declines redirects for a while. A new Reader has no such
+// delay.
 func (r *rackReader) reopen() {
 	t := r.cluster.t
 	if r.reader != nil {
@@ -119,9 +120,11 @@ func (r *rackReader) awaitReadsFrom(id raftcore.NodeID) {
 	testkit.Eventually(r.cluster.t, fmt.Sprint("records come from node ", id), func() bool { return r.appendAndRead(id) }, testkit.WaitTimeout(2*time.Minute))
 }
 
-// The test reads in the racks of nodes 2 and 3. Whichever node leads, at least one of those two is
-// a follower. Each attempt uses a new Reader, because every election or stall doubles the time for
-// which a Reader refuses redirects, up to a minute.
+// A Reader with a rack reads from a follower in that rack, on a cluster of real nodes. The test
+// reads in the racks of nodes 2 and 3, so at least one of the two is a follower.
+//
+// Each attempt uses a new Reader. An election or a stall makes a Reader decline redirects to
+// followers for a while, and that delay doubles each time, up to a minute.
 func TestRackReadsFromRealFollower(t *testing.T) {
 	t.Parallel()
 	c := startRackCluster(t, 3)
@@ -133,8 +136,9 @@ func TestRackReadsFromRealFollower(t *testing.T) {
 		})
 	}
 
-	// No node is in this Reader's rack. Retry, because a node counts read bytes by rack only after
-	// it has learned its own rack from the cluster metadata.
+	// Read from a rack that has no node, and check that the metric counts those bytes under the
+	// label "other". Retry, because a node starts counting only after it has learned its own rack
+	// from the cluster metadata.
 	r := c.newReader(9)
 	testkit.Eventually(t, "a node counts bytes for another rack", func() bool {
 		r.appendAndRead(9)
@@ -150,7 +154,7 @@ func (c *rackCluster) hasReadBytesMetric(id raftcore.NodeID, rackLabel string) b
 	return regexp.MustCompile(`multiraft_log_rack_read_bytes_total\{rack="` + rackLabel + `"\} [1-9]`).Match(metrics)
 }
 
-// stallingKV is a node's key-value store whose writes block while the test holds the stall lock.
+// stallingKV wraps a node's key-value store. Its writes block while the test holds stallLock.
 type stallingKV struct {
 	store.KV
 	stallLock *sync.RWMutex

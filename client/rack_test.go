@@ -189,8 +189,9 @@ func TestRackFallsBackOnAnyFollowerError(t *testing.T) {
 	}
 }
 
-// refusingStream fails after its first response. It imitates a replica that is not in sync, and
-// therefore refuses to serve a Reader that has a rack.
+// refusingStream is a read stream that fails after its first response. It imitates a replica that
+// is not in sync with the leader. Such a replica ends the stream of a client that has set a rack,
+// instead of waiting.
 type refusingStream struct {
 	grpc.ClientStream
 	err               error
@@ -205,8 +206,9 @@ func (s *refusingStream) RecvMsg(m any) error {
 	return s.ClientStream.RecvMsg(m)
 }
 
-// A Reader with a rack keeps retrying past RetryTimeout if a replica accepts the stream and then
-// ends it with NoLeader or NotLeader. A Reader without a rack waits for a leader too.
+// A Reader with a rack waits for a leader even after RetryTimeout has passed, just as a Reader
+// without a rack does. In this test, a replica accepts the stream and then ends it with NoLeader or
+// NotLeader.
 func TestRackReaderWaitsForLeader(t *testing.T) {
 	for _, reason := range []Reason{NoLeader, NotLeader} {
 		refusal, err := status.New(codes.Unavailable, "not in sync").WithDetails(&errdetails.ErrorInfo{Reason: string(reason), Domain: errorDomain})
@@ -267,7 +269,8 @@ func TestRedirectDelayBacksOff(t *testing.T) {
 	s.abandonTarget(now)
 	wantDelay(5000)
 
-	// Simulate nodes that redirect to each other. The third consecutive redirect starts a delay.
+	// Simulate nodes that redirect the Reader to each other. After the third consecutive redirect,
+	// the Reader declines further redirects for 10 seconds.
 	for _, millis := range []uint32{0, 0, 10000} {
 		s.followRedirect(node, now)
 		wantDelay(millis)

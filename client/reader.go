@@ -54,25 +54,26 @@ type ReadConfig struct {
 	// To is where to stop, exclusive. It must be an [Offset] or [End]; the zero value means End. To
 	// is ignored if Follow is set.
 	//
-	// On a compacted topic, the cluster can raise End during the read. Otherwise the read could
-	// miss a key whose value was replaced by a record after the original end. An Offset is raised
-	// only if EndMayMove is set.
+	// On a compacted topic, a read to End can continue past the original end of the partition.
+	// During the read, compaction may remove a record because its key has a newer record after that
+	// end. The cluster then extends the read, so that the key is not missed. It extends a read to
+	// an Offset only if EndMayMove is set.
 	To Position
-	// EndMayMove lets the cluster raise an [Offset] in To on a compacted topic, as it does for
-	// [End]. Set it if that offset was the end of the partition at some earlier time, for example
-	// from [Client.Describe].
+	// EndMayMove lets the cluster extend a read of a compacted topic past an [Offset] given in To,
+	// as it does when To is [End]. Set it if that offset is an end offset that you looked up
+	// earlier, for example with [Client.Describe].
 	EndMayMove bool
 	// Follow makes the Reader wait for new records at the end of the partition.
 	Follow bool
 	// ResponseBytes limits the size of one response, but a response always holds at least one whole
 	// batch. The default is the node's limit of 1 MiB.
 	ResponseBytes uint32
-	// Compressed makes NextBatch return batches exactly as they are compressed in the log, which is
-	// useful for copying them. Use [recordbatch.Inflate] to decompress such a batch. NextBatch then
-	// also keeps the timestamp type LogAppendTime.
+	// Compressed makes NextBatch return batches as they are stored in the log, which is useful for
+	// copying them. A batch then keeps its compression and its timestamp type. Use
+	// [recordbatch.Inflate] to decompress it.
 	//
-	// By default, NextBatch decompresses batches and converts them with [recordbatch.ToCreateTime].
-	// Next always decompresses them.
+	// By default, NextBatch decompresses each batch and converts it to the timestamp type
+	// CreateTime with [recordbatch.ToCreateTime]. Next always decompresses batches.
 	Compressed bool
 	// LogTimes makes NextBatch return batches whose leader epoch field holds the time at which the
 	// leader stored the batch. Decode the field with [StoredAt].
@@ -104,30 +105,35 @@ type Reader struct {
 	leader           uint64
 	startPosition    Position // where to start reading; ignored once startOffsetKnown is true
 	startOffset      int64    // the offset to which the node resolved startPosition
-	startOffsetKnown bool     // whether the first response has set nextOffset and endOffset
-	// Number of the cluster's latest disaster recovery that the Reader knows of; nil if unknown.
+	startOffsetKnown bool     // whether the node's first response has set nextOffset and endOffset
+	// disasterRecoveryNumber identifies the latest disaster recovery of the cluster that the Reader
+	// knows of. Recoveries are numbered in ascending order. It is nil if the Reader has not learned
+	// the number yet.
 	disasterRecoveryNumber *uint64
-	hasReadRecords         bool // whether any record has been returned or decoded
-	// Whether forEachBatchUntil returns errGapSkipped after it has skipped offsets without records.
+	hasReadRecords         bool // whether the Reader has decoded or returned any record
+	// reportsGaps makes forEachBatchUntil return errGapSkipped when it has skipped offsets that
+	// have no records.
 	reportsGaps bool
 
 	// endOffset is the offset at which the read stops, exclusive. It is -1 before the first
 	// response, and stays -1 with ReadConfig.Follow.
 	nextOffset, endOffset, logStart, highWatermark int64
-	// responseEndOffset is the offset at which the range of the latest response ends. Any offset in
-	// that range that the response omits has no record. Older nodes do not report the range, so
-	// responseEndOffset is 0, and the Reader treats a skipped offset as an error.
+	// responseEndOffset is the end of the offset range that the latest read response covers. A
+	// response includes every record in its range, so the Reader can safely skip the offsets that
+	// it omits. Older nodes report no range. responseEndOffset is then 0, and an omitted offset is
+	// an error.
 	responseEndOffset  int64
 	compactionProgress *multiraftv1.CompactionProgress
 
 	stream grpc.ServerStreamingClient[multiraftv1.ReadResponse]
 	cancel context.CancelFunc
 	addr   string
-	// Redirects to a replica in the Client's rack; unused without a rack.
+	// redirect tracks the nodes' instructions to read from a replica in the Client's rack. It is
+	// unused if the Client has no rack.
 	redirect            redirectState
 	streamOpenedAt      time.Time
-	consecutiveFailures int       // consecutive failures without a response in between
-	failingSince        time.Time // time of the first of the consecutive failures
+	consecutiveFailures int       // number of failures since the last successful response
+	failingSince        time.Time // when the current series of failures began
 	undecodedBatches    [][]byte
 	onRecordsSkipped    func(from, next int64) // callback set by SkipTruncated; may be nil
 	// onOffsetRewound, if set, is called when nextOffset moves back because a disaster recovery has
@@ -216,8 +222,8 @@ func clearTransactionalFlag(batch []byte) {
 	}
 }
 
-// decompressUnlessRawRequested decompresses batch and gives it the timestamp type CreateTime, unless
-// ReadConfig.Compressed requests batches as stored.
+// decompressUnlessRawRequested returns batch unchanged if ReadConfig.Compressed is set. Otherwise
+// it decompresses the batch and converts it to the timestamp type CreateTime.
 func (r *Reader) decompressUnlessRawRequested(batch []byte) ([]byte, error) {
 	if r.cfg.Compressed {
 		return batch, nil

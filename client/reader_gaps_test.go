@@ -24,7 +24,8 @@ func (s *scriptedReadStream) Recv() (*multiraftv1.ReadResponse, error) {
 	return next, nil
 }
 
-// newScriptedReader returns a Reader of the offsets [0, 10) that receives the given responses.
+// newScriptedReader returns a Reader for the offsets [0, 10). Instead of reading from a node, the
+// Reader receives the given responses.
 func newScriptedReader(responses ...*multiraftv1.ReadResponse) *Reader {
 	return &Reader{topic: "t", startOffsetKnown: true, endOffset: 10, stream: &scriptedReadStream{responses: responses}, cancel: func() {}}
 }
@@ -47,7 +48,9 @@ func TestReaderDetectsGapBetweenResponses(t *testing.T) {
 }
 
 func TestConsumerCommitsPastTrailingGap(t *testing.T) {
-	for revoked, want := range map[bool]int64{false: 10, true: 3} { // the order does not matter
+	// The map's key is whether the partition is revoked, and its value is the expected processed
+	// offset. The order of the cases does not matter.
+	for revoked, want := range map[bool]int64{false: 10, true: 3} {
 		s := &assignedPartition{offsetAfterLastProcessed: 3, revoked: revoked}
 		k := &Consumer{member: &groupMember{assignment: &assignment{}}}
 		k.currentBatch = new(fetcher).fetchNextBatch(t.Context(), s, newScriptedReader(&multiraftv1.ReadResponse{FromOffset: new(int64(0)), NextOffset: 12}))

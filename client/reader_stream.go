@@ -13,9 +13,9 @@ import (
 // streamOpenTimeout limits the wait for the first response of a stream.
 const streamOpenTimeout = attemptTimeout
 
-// receiveResponse reads one response from the node, opening a stream if necessary. After a
-// retriable failure it returns nil without a response, so call it in a loop. The caller must not
-// retry after an error, but pass it on to the application.
+// receiveResponse reads one response from the node, opening a stream if necessary. Call it in a
+// loop, because it also returns nil after a retriable failure, without having received anything. If
+// it returns an error, do not retry, but pass the error to the application.
 func (r *Reader) receiveResponse(ctx context.Context) error {
 	if r.stream == nil {
 		return r.openStream(ctx)
@@ -47,9 +47,9 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 	return nil
 }
 
-// endOffsetMayIncrease reports whether a node may raise the offset at which the read stops, as
-// happens on a compacted topic. That is allowed if the read stops at the end of the partition, but
-// not if it stops at a fixed offset.
+// endOffsetMayIncrease reports whether a node may extend the read past its end offset. A node does
+// that on a compacted topic, so that the read misses no key. It is allowed for a read to the end of
+// the partition. For a read to a fixed offset, it requires ReadConfig.EndMayMove.
 func (r *Reader) endOffsetMayIncrease() bool {
 	return !r.cfg.Follow && (r.cfg.To.kind != positionOffset || r.cfg.EndMayMove)
 }
@@ -71,7 +71,9 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		return nil
 	}
 	if e.Reason == OffsetOutOfRange && r.startPosition.kind == positionStart && r.startOffsetKnown && !r.hasReadRecords {
-		r.startOffsetKnown = false // retention deleted the first record; find the new start
+		// Retention deleted the first record before it was read. Look up the log start offset
+		// again.
+		r.startOffsetKnown = false
 		return nil
 	}
 	if r.onRecordsSkipped != nil && r.skipToLogStart(e.logStartOffset()) {
@@ -84,9 +86,10 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		return r.terminalErr
 	}
 	now := time.Now()
-	// RetryTimeout must not expire while the Reader only waits for a leader. Without a rack, the
-	// replica keeps the stream open during that wait, for long enough that the timeout starts
-	// again. With a rack, the replica ends the stream immediately, so restart the timeout here.
+	// Waiting for a leader election must not count toward RetryTimeout. For a Client without a
+	// rack, the replica keeps the stream open during that wait, and a long-lived stream resets the
+	// failure count. For a Client with a rack, the replica ends the stream immediately, so restart
+	// the timeout here.
 	refusedToWait := wasOpen && r.client.rack != "" && (e.Reason == NoLeader || e.Reason == NotLeader)
 	if r.consecutiveFailures == 0 || refusedToWait {
 		r.failingSince = now
@@ -99,7 +102,7 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		r.client.addressBook.markFailed(r.addr, now, e)
 		r.client.rpcClient.logOutage(e.Op, now)
 	}
-	r.leader = 0 // the next stream can use any node
+	r.leader = 0 // forget the leader, so that the next stream can use any node
 	if node, addr := e.leaderHint(); node != 0 {
 		r.client.addressBook.setAddr(node, addr)
 		r.leader = node
@@ -203,7 +206,7 @@ func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
 	if to := r.cfg.To; !r.cfg.Follow && (r.endOffset >= 0 || to.kind == positionOffset) {
 		end := to.value
 		if r.endOffset >= 0 {
-			end = r.endOffset // keep the end offset from the first stream
+			end = r.endOffset // when reconnecting, stop at the same offset as the original stream
 		}
 		req.ToOffset, req.EndMayMove = &end, r.endOffsetMayIncrease()
 	}

@@ -28,7 +28,7 @@ type rpcClient struct {
 
 	mu          *sync.Mutex // points to Client.mu
 	connsByAddr map[string]*grpc.ClientConn
-	closed      atomic.Bool // written only with mu held
+	closed      atomic.Bool // set only with mu held; can be read without mu
 }
 
 // getOrCreateConn returns the connection to addr, creating it if necessary. The connection may not
@@ -115,14 +115,15 @@ type retryRoundResult struct {
 	anyNodeResponded bool // at least one node responded
 }
 
-// tryAllNodes sends request r to each address in turn, until it gets a final result. Three kinds of
-// error become final only after all addresses have been tried:
+// tryAllNodes sends request r to each address in turn, until the request succeeds or fails with an
+// error that is not worth retrying. After the following errors, it tries the remaining addresses
+// before it gives up:
 //
-//   - "Not found" and "denied" errors, because a node may learn of a new topic, user or ACL
-//     slightly later than other nodes.
-//   - WrongCluster, because another cluster may have reused only some addresses. It is final if no
-//     node of the Client's cluster responds.
-//   - An address that does not serve the client API. It is final if no address does.
+//   - "Not found" or "denied". A node may learn of a new topic, user or ACL slightly later than
+//     other nodes.
+//   - WrongCluster. Another cluster may have taken over only some addresses. This error is final if
+//     no node of the Client's cluster responds.
+//   - The address does not serve the client API. This error is final if no address serves it.
 func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) retryRoundResult {
 	var res retryRoundResult
 	var missingErr, wrongClusterErr, wrongAddrErr error
@@ -147,7 +148,8 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) retryRoundR
 			return retryRoundResult{err: fmt.Errorf("%w: %w", ctx.Err(), c.addressBook.withOutageDetails(e)), isFinal: true}
 		}
 		if !e.isUnreachable() || !res.anyNodeResponded {
-			// Keep a node's error response rather than a later connection failure.
+			// Remember this error, unless it is a connection failure and an earlier node has
+			// responded with an error of its own.
 			res.err, res.anyNodeResponded = err, !e.isUnreachable()
 		}
 		switch {
@@ -165,7 +167,7 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) retryRoundR
 	if wrongClusterErr != nil && !res.anyNodeResponded {
 		return retryRoundResult{err: wrongClusterErr, isFinal: true}
 	}
-	if wrongAddrErr != nil && res.err == nil { // No address served the client API.
+	if wrongAddrErr != nil && res.err == nil { // no address served the client API
 		return retryRoundResult{err: wrongAddrErr, isFinal: true}
 	}
 	if e, ok := res.err.(*Error); ok && !res.anyNodeResponded {
@@ -196,7 +198,7 @@ func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryReque
 		e = errorFromStatus(r.operationName, err)
 	}
 	switch {
-	// The node is unreachable or too slow, or the address is not one of this cluster's.
+	// The node is unreachable or too slow, or the address is not a client address of this cluster.
 	case e.Reason == "" && e.retriable(), e.Reason == WrongCluster, e.isNonClientAddress():
 		c.addressBook.markFailed(addr, time.Now(), e)
 	case e.Reason != "" && e.Reason != Stopping:
@@ -204,8 +206,8 @@ func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryReque
 	}
 	if e.isNonClientAddress() {
 		node := "a node"
-		// A node that is too old to support consumer groups returns the same "unknown service"
-		// error as an address without the client API.
+		// A node that is too old to support consumer groups also returns "unknown service", so word
+		// the message to cover that case.
 		if strings.Contains(e.Message, "ConsumerService") {
 			node = "a node that supports consumer groups"
 		}
@@ -236,9 +238,9 @@ func retryDelayForError(err error, failures int) time.Duration {
 	return 0
 }
 
-// retryDelay returns the retry delay that the node requested. For an Overloaded error, the delay
-// doubles with each failure. Fast retries would prolong the overload, because a rejected request
-// costs the node and the network as much as an accepted one.
+// retryDelay returns how long to wait before a retry, based on the delay that the node requested in
+// e. For an Overloaded error, that delay doubles with each failure. Fast retries would prolong the
+// overload, because a rejected request costs the node and the network as much as an accepted one.
 func (e *Error) retryDelay(failures int) time.Duration {
 	if e.Reason != Overloaded {
 		return e.RetryAfter

@@ -133,10 +133,11 @@ func (s *streamSender) receiveResults(rpc grpc.BidiStreamingClient[multiraftv1.A
 	}
 }
 
-// appendStreamError converts the error that ended an Append stream to an *Error. It clears the
-// Reason, so that the error counts as a transport failure: the batches in flight may have been
-// stored although their responses were lost. It keeps the reasons WrongCluster and LoginFailed,
-// because a node returns those before it reads any batch.
+// appendStreamError converts the error that ended an Append stream to an *Error.
+//
+// The batches in flight may have been stored although their responses were lost. To express that,
+// the function clears the Reason, which makes the error a transport failure. It keeps only the
+// reasons WrongCluster and LoginFailed, because a node returns those before it reads any batch.
 func appendStreamError(err error) *Error {
 	if errors.Is(err, io.EOF) {
 		err = errors.New("the node closed the stream")

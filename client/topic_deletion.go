@@ -82,7 +82,8 @@ func (c *rpcClient) deleteTopicByID(ctx context.Context, name string, id uint64,
 		switch {
 		case err != nil:
 			lost = lost || errorFromStatus(op, err).maybeStored()
-		case resp.GetWasDeleted() && !lost: // another caller deleted the topic
+		case resp.GetWasDeleted() && !lost:
+			// The topic was already deleted, and not by an earlier attempt of this call.
 			return &Error{Op: op, Code: codes.NotFound, Reason: UnknownTopic, Message: fmt.Sprintf("the topic with ID %d has already been deleted", id)}
 		}
 		return err
@@ -131,7 +132,9 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 		}
 	}
 	req := &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: u.ID}, NewName: u.As}
-	if u.ID == 0 { // no match; send the name to get a descriptive error from the node
+	if u.ID == 0 {
+		// No deleted topic has this name. Send the name anyway, so that the node returns a
+		// descriptive error.
 		req.Topic = &multiraftv1.UndeleteTopicRequest_Name{Name: u.Name}
 	}
 	var resp *multiraftv1.UndeleteTopicResponse

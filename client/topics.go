@@ -18,8 +18,8 @@ import (
 )
 
 // Retention limits how long a partition keeps its records. Records are deleted oldest first, in
-// whole Raft log entries. A partition can exceed a limit by up to 1/32 of that limit, and deletion
-// follows after a short delay.
+// whole Raft log entries. Deletion is not exact: a partition can exceed a limit by up to 1/32 of
+// that limit, and records are deleted after a short delay.
 type Retention struct {
 	// Age is the maximum age of a record, measured in whole milliseconds from the time at which the
 	// leader stored it. 0 means unlimited.
@@ -86,8 +86,8 @@ type NewTopic struct {
 	//
 	// If it is true, the policy must include compact, and the caller needs permission to describe
 	// the topic. The call fails with [UpgradeIncomplete] if the cluster does not support
-	// compaction. Despite that error, a node of an earlier release creates the topic, without
-	// compaction.
+	// compaction. If the node runs an earlier release, that error comes after the topic has been
+	// created, so the topic then exists without compaction.
 	Compacting *bool
 }
 
@@ -155,8 +155,8 @@ func (c *rpcClient) checkTopicIsCompacted(ctx context.Context, name string, id u
 	return err
 }
 
-// olderReleaseError returns the error for a request field that a node has ignored, because the node
-// runs an earlier release.
+// olderReleaseError returns the error to report when a node has ignored a request field because the
+// node runs an earlier release.
 func olderReleaseError(op, outcome, feature string) error {
 	return &Error{Op: op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
 		Message: fmt.Sprintf("%s, because a node runs an earlier release that does not support %s; upgrade all nodes, then run mrctl cluster finalize", outcome, feature)}
@@ -190,8 +190,10 @@ type TopicChange struct {
 
 // AlterTopicWith changes a topic's retention, Kafka topic configs and compaction atomically, and
 // returns the values now in effect. The error is [InvalidArgument] for an unsupported config, and
-// [UpgradeIncomplete] if the cluster does not support a change. With a node of an earlier release,
-// the call can fail after the node has applied the changes that it supports.
+// [UpgradeIncomplete] if the cluster does not support a change.
+//
+// A node of an earlier release may apply only the changes that it supports. The call then fails
+// although some changes have taken effect.
 func (c *Client) AlterTopicWith(ctx context.Context, name string, change TopicChange) (*multiraftv1.AlterTopicResponse, error) {
 	_, resp, err := c.alterTopic(ctx, name, &change)
 	// A node of an earlier release may know none of the request's fields. It then rejects the

@@ -120,9 +120,11 @@ func TestReaderRestartsAfterRetention(t *testing.T) {
 	}
 	reads := 0
 	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-		// This function is called once when a stream opens (calls 1 and 3), and once before each
-		// response. Retention deletes a record at call 2, before the first stream has responded. It
-		// deletes another at call 5, after the second stream's first response.
+		// The fake cluster calls this function when a stream opens and before each response.
+		// Simulate retention deleting a record at two of those calls:
+		//
+		//   - Call 2 comes before the first response of the first stream.
+		//   - Call 5 comes before the second response of the second stream, which opens at call 3.
 		if reads++; reads == 2 || reads == 5 {
 			return clienttest.Truncated
 		}
@@ -174,9 +176,9 @@ func TestCreateTopicChecksFirstOffsets(t *testing.T) {
 	}
 }
 
-// A node of an earlier release ignores the request fields for topic configs and compaction. If the
-// request has no other field, the node rejects it as empty. Otherwise it reports success. The
-// client must return an error in both cases.
+// Changing a topic's configs or compaction must fail against a node of an earlier release, which
+// ignores those request fields. If the request has no other field, the node rejects it as empty.
+// Otherwise the node reports success, and the client must detect that the fields were ignored.
 func TestTopicChangesFailOnOlderRelease(t *testing.T) {
 	t.Parallel()
 	cluster, c := startCluster(t, 1)

@@ -37,8 +37,8 @@ func endAppendSpan(span *trace.Span, r Receipt, err error) {
 	span.End()
 }
 
-// traceBatch starts the span for b when b is first sent. Retries belong to the same span. A batch
-// in a transaction is sampled if the transaction is.
+// traceBatch starts a trace span for b when b is first sent. Retries belong to the same span. A
+// batch in a transaction is traced only if the transaction is traced.
 func (p *Producer) traceBatch(b *batch) {
 	if b.traceSamplingDecided || p.transactionalID != "" && !p.transactionTrace.Valid() {
 		return

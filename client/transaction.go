@@ -18,16 +18,17 @@ import (
 // until that callback returns. It is safe for concurrent use.
 type Tx struct {
 	transactor *Transactor
-	span       *trace.Span // nil unless the transaction is sampled
+	span       *trace.Span // nil unless the transaction is traced
 
 	appendsInProgress sync.WaitGroup
 
 	mu        sync.Mutex
 	producers map[string]*Producer // the Producers that this transaction has used, by topic
 	firstErr  error                // the first error that Append has returned
-	// Whether a write was attempted, so the transaction may be open on the coordinator.
+	// hasWrites is set once a write has been attempted. The transaction may then be open on the
+	// coordinator.
 	hasWrites         bool
-	isClosedToAppends bool // no more appends are accepted
+	isClosedToAppends bool // whether Append rejects further records
 }
 
 // Append adds a record to the transaction. Like [Producer.Append], it only buffers the record, and
@@ -90,9 +91,11 @@ func (tx *Tx) addProducer(ctx context.Context, topic string) error {
 	return nil
 }
 
-// finishWrites stops tx from accepting appends, and waits for the Append calls in progress. If
-// cause is nil, it then flushes the buffered records and adds the Consumers' offsets to the
-// transaction. It returns the error for which tx must be aborted, or nil if tx can commit.
+// finishWrites makes tx reject further appends, and waits for the Append calls in progress. It
+// returns nil if tx can commit, and otherwise the error for which tx must be aborted.
+//
+// cause is an error that already requires an abort, or nil. If there is no such error, finishWrites
+// also flushes the buffered records and adds the Consumers' offsets to the transaction.
 func (tx *Tx) finishWrites(ctx context.Context, cause error) error {
 	tx.mu.Lock()
 	tx.isClosedToAppends = true
@@ -163,8 +166,9 @@ func (p *Producer) discard() {
 	p.wg.Wait()
 }
 
-// cannotContinueTransactionError returns the error for batches that need a new producer ID in the
-// middle of a transaction. Only a Producer outside a transaction can get a new ID and continue.
+// cannotContinueTransactionError returns the error for batches that could be sent only with a new
+// producer ID. The producer ID cannot change in the middle of a transaction, so those batches must
+// fail.
 func cannotContinueTransactionError(partition uint32) error {
 	return newClientSideAppendError(UnknownProducer, codes.FailedPrecondition, "the transaction cannot continue in partition %d: an earlier batch has failed, or the partition has expired the producer's state", partition)
 }

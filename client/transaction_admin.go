@@ -42,7 +42,7 @@ func (c *Client) AbortTransaction(ctx context.Context, id string) error {
 	op := fmt.Sprintf("abort the transaction of %.80q", id)
 	var last *Error
 	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: attemptTimeout, atMostOnce: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
-		var p peer.Peer // has no address if the request never got a connection
+		var p peer.Peer // p.Addr stays nil if the request never got a connection
 		_, err := multiraftv1.NewTransactionAdminServiceClient(conn).AbortTransaction(ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: id}, grpc.Peer(&p))
 		if err == nil {
 			return nil

@@ -72,7 +72,9 @@ func (f *transactionFixture) describeConsumerGroup() *v1.DescribeConsumerGroupRe
 	return g
 }
 
-// The next owner of a partition must not skip a record whose transaction was aborted.
+// A transactional Consumer that starts at End commits the offset at which it starts reading.
+// Otherwise, after an aborted transaction, the partition's next consumer would start at the new end
+// and skip the unprocessed records.
 func testConsumerCommitsStartOffset(f *transactionFixture) {
 	f.appendOutsideTransaction()
 	t := f.newTransactor()
@@ -169,10 +171,13 @@ func (f *transactionFixture) topicID() uint64 {
 	return topic.GetTopicId()
 }
 
-// The coordinator withholds a partition from a new member while an open transaction may change its
-// committed offset. The consumer group must not be reported as stable during that wait. A Consumer
-// of an earlier release with ToEnd would exit at that point without reading the partition, because
-// it ignores awaits_stable_offsets in the heartbeat response.
+// A consumer group must not be reported as stable while the coordinator withholds a partition from
+// a new member. The coordinator does that while an open transaction may change the partition's
+// committed offset.
+//
+// This matters for a Consumer of an earlier release, which ignores awaits_stable_offsets in the
+// heartbeat response. With ConsumerConfig.ToEnd, it would see the stable state and exit without
+// reading the partition.
 func testRebalanceAwaitsWithheldPartition(f *transactionFixture) {
 	// This first commit retries until the consumer group's coordinator is ready.
 	testkit.Must(f.t, f.client.CommitOffsets(f.ctx, f.name, &v1.OffsetToCommit{TopicId: f.topicID()}))
@@ -198,8 +203,8 @@ func testRebalanceAwaitsWithheldPartition(f *transactionFixture) {
 	_, err = transactions.CommitTransactionOffsets(f.ctx, &v1.CommitTransactionOffsetsRequest{TransactionalId: f.name, Producer: started.GetProducer(),
 		Commit: &v1.CommitOffsetsRequest{Group: f.name, MemberId: req.GetMemberId(), MemberEpoch: req.GetMemberEpoch(), Offsets: []*v1.OffsetToCommit{{TopicId: f.topicID()}}}})
 	testkit.Must(f.t, err)
-	// The consumer group is still stable: offsets in an open transaction matter only once the
-	// partition gets a new owner.
+	// The consumer group is still stable. Offsets that an open transaction has committed delay a
+	// rebalance only when the partition moves to a new member.
 	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE)
 	req.MemberEpoch = -1
 	heartbeat(0)
@@ -213,9 +218,9 @@ func testRebalanceAwaitsWithheldPartition(f *transactionFixture) {
 	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE)
 }
 
-// An old client does not set takes_gaps in its read requests. Its read must fail at an open
-// transaction, so that the client does not mistake the last stable offset for the end of the
-// partition.
+// A read by an old client must fail when it reaches an open transaction. Otherwise the client would
+// mistake the last stable offset for the end of the partition. An old client is one that does not
+// set takes_gaps (support for offsets without records) in its read requests.
 func testOldReaderFailsAtOpenTransaction(f *transactionFixture) {
 	f.appendOutsideTransaction()
 	log := v1.NewLogServiceClient(f.dial())

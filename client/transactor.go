@@ -56,19 +56,19 @@ type Transactor struct {
 	id     string
 	cfg    TransactorConfig
 
-	semaphore          chan struct{} // one slot; guards the fields below
+	semaphore          chan struct{} // a lock (capacity 1) that guards the fields below
 	producerIDAndEpoch *multiraftv1.ProducerEpoch
 	// needsInitProducer is set if the coordinator has not confirmed the end of the last
-	// transaction. The producer epoch in producerIDAndEpoch may then be out of date, so
-	// initProducer must run before the next transaction.
+	// transaction. Ending a transaction can change the producer epoch, so producerIDAndEpoch may be
+	// out of date. initProducer must then run before the next transaction.
 	needsInitProducer bool
 	coordinatorNode   uint64               // the node to try first for coordinator requests
 	producers         map[string]*Producer // by topic
 	consumers         []*Consumer
 	terminalErr       error // set once the Transactor is fenced or closed
-	// stopBackgroundAbort, if set, stops the background goroutine that Transactor.releaseSemaphore
-	// has started to end an open transaction, and waits for it to exit. That goroutine uses the
-	// fields above without holding the semaphore.
+	// stopBackgroundAbort stops the goroutine that ends a leftover open transaction, and waits for
+	// it to exit. It is nil unless Transactor.releaseSemaphore has started that goroutine. Call it
+	// before using the fields above, because the goroutine uses them without holding the semaphore.
 	stopBackgroundAbort func()
 }
 
@@ -99,11 +99,11 @@ func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorCon
 // returned since the previous transaction ended, whether they were read before Do or inside it. If
 // a transaction does not commit, the Consumer goes back to its committed offsets.
 //
-// There is one exception if ConsumerConfig.From is End or a Time and a partition has no committed
-// offset. The Consumer then commits the offset at which it starts reading, before it returns a
-// record from that partition.
+// The Consumer commits outside a transaction in one case: ConsumerConfig.From is End or a Time, and
+// a partition has no committed offset. It then commits the offset at which it starts reading,
+// before it returns a record from that partition.
 //
-// Once the Consumer has returned a record, a rebalance cannot move its partition until the
+// Once the Consumer has returned a record, a rebalance cannot move the record's partition until the
 // transaction ends, or until ConsumerConfig.ReleaseTimeout has passed. Read from the Consumer and
 // call Do in the same goroutine. Do not call NewConsumer inside Do.
 func (t *Transactor) NewConsumer(ctx context.Context, group string, topics []string, cfg ConsumerConfig) (*Consumer, error) {
@@ -161,8 +161,8 @@ func (t *Transactor) Do(ctx context.Context, fn func(tx *Tx) error) (err error) 
 
 var errFunctionPanicked = errors.New("the transaction's function did not return")
 
-// finish commits tx if cause is nil and all its writes succeed, and aborts it otherwise. It returns
-// the result of Do.
+// finish ends tx and returns the error that Do must return. It aborts tx if cause is not nil or a
+// write fails, and commits tx otherwise.
 func (t *Transactor) finish(ctx context.Context, tx *Tx, cause error) (err error) {
 	ctx = tx.withTrace(ctx)
 	if cause = tx.finishWrites(ctx, cause); cause == nil && tx.hasWrites {
@@ -180,9 +180,9 @@ func (t *Transactor) finish(ctx context.Context, tx *Tx, cause error) (err error
 	return err
 }
 
-// commit asks the coordinator to commit the transaction. Both results are nil on success.
-// abortCause is set if the transaction definitely has not committed. The second result is an
-// OutcomeUnknown error, and is set if the transaction may have committed.
+// commit asks the coordinator to commit the transaction. Both results are nil on success. If the
+// transaction definitely has not committed, abortCause holds the reason. If it may have committed,
+// the second result is an OutcomeUnknown error.
 func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
 	if err := ctx.Err(); err != nil {
 		return err, nil
@@ -192,8 +192,8 @@ func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
 	case err == nil:
 		return nil, nil
 	case errors.Is(err, InvalidTransactionState):
-		// The transaction was aborted. If an earlier attempt had committed it, this retry would
-		// have succeeded.
+		// The transaction was aborted. It cannot have been committed by an earlier attempt, because
+		// the coordinator reports success for a repeated commit.
 		return fmt.Errorf("the transaction has timed out or was aborted by an operator: %w", err), nil
 	case !mayHaveEnded:
 		return err, nil
@@ -224,9 +224,10 @@ func (t *Transactor) abort(ctx context.Context, tx *Tx, cause error) error {
 	return &abortedError{t.id, cause}
 }
 
-// stopIfFenced makes all later calls fail if the coordinator has responded with ProducerFenced.
-// Pass only errors from the coordinator. A partition leader also returns ProducerFenced after a
-// transaction has timed out, and the Transactor can recover from that.
+// stopIfFenced makes all later calls of t fail if coordinatorErr is ProducerFenced, which means
+// that another producer has taken over the transactional ID. Do not pass an error from a partition
+// leader. A leader also returns ProducerFenced after a transaction has merely timed out, and t can
+// recover from that.
 func (t *Transactor) stopIfFenced(coordinatorErr error) {
 	if errors.Is(coordinatorErr, ProducerFenced) {
 		t.terminalErr = &Error{Op: fmt.Sprintf("transaction of %q", t.id), Code: codes.FailedPrecondition, Reason: ProducerFenced,
@@ -253,7 +254,7 @@ func (t *Transactor) endTransaction(ctx context.Context, commit bool) (mayHaveEn
 	req := &multiraftv1.EndTransactionRequest{TransactionalId: t.id, Producer: t.producerIDAndEpoch, Commit: commit}
 	t.needsInitProducer = true
 	err = t.callTransactionService(ctx, "end transaction of", t.coordinatorNode, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
-		var p peer.Peer // has no address if the request never got a connection
+		var p peer.Peer // p.Addr stays nil if the request never got a connection
 		resp, err := s.EndTransaction(ctx, req, grpc.Peer(&p))
 		if err == nil {
 			t.producerIDAndEpoch, t.coordinatorNode, t.needsInitProducer = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
@@ -282,9 +283,9 @@ func (t *Transactor) discardProducers(byTopic map[string]*Producer) {
 	}
 }
 
-// acquireSemaphore takes t.semaphore. If the semaphore is free, acquireSemaphore succeeds even if
-// ctx has ended. Do then still aborts the transaction, which rewinds the Consumers to their
-// committed offsets.
+// acquireSemaphore takes t.semaphore, waiting until it is free or ctx ends. A free semaphore is
+// taken even if ctx has already ended. That lets Do abort the transaction properly, which moves the
+// Consumers back to their committed offsets.
 func (t *Transactor) acquireSemaphore(ctx context.Context) error {
 	select {
 	case t.semaphore <- struct{}{}:
@@ -302,10 +303,11 @@ func (t *Transactor) acquireSemaphore(ctx context.Context) error {
 	return nil
 }
 
-// releaseSemaphore frees t.semaphore. If the last transaction may still be open, releaseSemaphore
-// starts a goroutine that ends it. Leaving that to the next Do could block the program: the open
-// transaction stops the Consumers from returning records, so the program would have no reason to
-// call Do.
+// releaseSemaphore frees t.semaphore. If the last transaction may still be open, it starts a
+// goroutine that ends the transaction.
+//
+// Ending it cannot wait for the next call to Do. The open transaction stops the Consumers from
+// returning records, and a program that receives no records may never call Do again.
 func (t *Transactor) releaseSemaphore() {
 	if t.needsInitProducer && t.terminalErr == nil {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -328,7 +330,7 @@ func (t *Transactor) releaseSemaphore() {
 // Close waits for the running transaction, if any, and stops the Transactor's goroutines. It does
 // not close the Transactor's Consumers.
 func (t *Transactor) Close() {
-	_ = t.acquireSemaphore(context.Background()) // fails only if the context ends
+	_ = t.acquireSemaphore(context.Background()) // cannot fail, because this context never ends
 	defer t.releaseSemaphore()
 	t.discardProducers(t.producers)
 	t.terminalErr = fmt.Errorf("transaction of %q: %w", t.id, ErrClosed)
@@ -350,7 +352,7 @@ func (tx *Tx) withTrace(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, traceparentKey, tx.span.At().Traceparent())
 }
 
-// abortedError is the result of an aborted transaction.
+// abortedError is the error that Transactor.Do returns for an aborted transaction.
 type abortedError struct {
 	transactionalID string
 	cause           error
@@ -360,12 +362,13 @@ func (e *abortedError) Error() string {
 	return fmt.Sprintf("transaction of %q was aborted: %v", e.transactionalID, e.cause)
 }
 
-// Is matches ErrAborted, and any error that the cause matches except OutcomeUnknown and
-// ProducerFenced. Those two stand for other results of [Transactor.Do]. For example, an aborted
-// transaction certainly has no effect, even if the outcome of one of its appends is unknown.
+// Is matches ErrAborted and the errors that e.cause matches, except OutcomeUnknown and
+// ProducerFenced. Callers of [Transactor.Do] must be able to distinguish those two results from an
+// abort. For example, the cause may be an append with an unknown outcome, but the aborted
+// transaction certainly has no effect.
 func (e *abortedError) Is(target error) bool {
 	return target == ErrAborted || target != error(OutcomeUnknown) && target != error(ProducerFenced) && errors.Is(e.cause, target)
 }
 
-// As makes errors.As search the cause.
+// As lets errors.As match the error that caused the abort.
 func (e *abortedError) As(target any) bool { return errors.As(e.cause, target) }

@@ -68,7 +68,7 @@ func writeInvoices(ctx context.Context, c *client.Client) (err error) {
 		} else if err != nil {
 			return err
 		}
-		// Do also commits the offset of the order.
+		// The transaction also commits the Consumer's offset for the order record.
 		err = t.Do(ctx, func(tx *client.Tx) error {
 			_, err := tx.Append(ctx, "invoices", client.AnyPartition, client.Record{Value: bytes.ToUpper(order.Value)})
 			if attempt == 2 {
@@ -79,7 +79,7 @@ func writeInvoices(ctx context.Context, c *client.Client) (err error) {
 		switch {
 		case err == nil:
 			fmt.Printf("%s: committed\n", order.Value)
-		case errors.Is(err, client.ErrAborted): // the Consumer returns the order again
+		case errors.Is(err, client.ErrAborted): // the Consumer will return this order record again
 			fmt.Printf("%s: %v\n", order.Value, err)
 		default:
 			return err

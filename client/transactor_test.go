@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Like a node of an earlier release, the in-memory cluster has no TransactionService.
+// NewTransactor must fail against a node of an earlier release, which has no TransactionService.
+// The in-memory cluster has none either, so it stands in for such a node.
 func TestNewTransactorFailsOnOldServer(t *testing.T) {
 	t.Parallel()
 	_, c := startCluster(t, 2)
