@@ -77,8 +77,9 @@ type Rule struct {
 	Prefixed  bool   `json:"prefixed,omitempty"`
 	Deny      bool   `json:"deny,omitempty"`
 	Host      string `json:"host,omitempty"`
-	// HostIsRange reports whether the cluster enforced Host as a CIDR range. If it is false and
-	// Host is in CIDR notation, the ACL never matched a client, and will not match after a restore.
+	// HostIsRange reports whether the cluster enforced Host as a CIDR range. If it is false, a Host
+	// in CIDR notation was not treated as a range. Such an ACL never matched a client, and will not
+	// match one after a restore.
 	HostIsRange bool `json:"host_is_range,omitempty"`
 }
 
@@ -86,9 +87,10 @@ func (a *Access) hasCIDRRangeACLs() bool {
 	return slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.HostIsRange })
 }
 
-// hasTransactionalIDACLs reports whether there are any ACLs on transactional IDs. Such ACLs must
-// not require a newer backup format version. An earlier mrctl copies an ACL's resource type as
-// plain text, so backups in older formats can already contain them.
+// hasTransactionalIDACLs reports whether there are any ACLs on transactional IDs.
+//
+// Do not raise the backup format version because of such ACLs. Backups in older formats can already
+// contain them, because earlier versions of mrctl copy any resource type as plain text.
 func (a *Access) hasTransactionalIDACLs() bool {
 	return slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.Kind == "transactional-id" })
 }
@@ -97,8 +99,8 @@ func (a *Access) needsFormatVersion6() bool {
 	return a != nil && (a.AuthenticationRequired || a.hasCIDRRangeACLs())
 }
 
-// WithoutKeys returns a copy of a without SCRAM keys. Use it for display, because the keys allow
-// offline password guessing.
+// WithoutKeys returns a copy of the receiver with the SCRAM keys removed. Use it for display,
+// because the keys allow offline password guessing.
 func (a *Access) WithoutKeys() *Access {
 	if a == nil {
 		return nil
@@ -250,11 +252,12 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 	return r.addMissingUsersAndACLs(callCtx, a, existing)
 }
 
-// restoreAuthenticationSetting makes the cluster require authentication if the backed-up cluster
-// did. Otherwise the restored ACLs for User:* would admit anonymous clients.
+// restoreAuthenticationSetting makes the target cluster require authentication if the backed-up
+// cluster did. Without that setting, the restored ACLs for User:* would admit anonymous clients.
 //
-// Anonymous clients may already be using a cluster that has authorization disabled or has ACLs of
-// its own. For such a cluster, the function leaves the setting unchanged and only warns the user.
+// If the target cluster has authorization disabled or has ACLs of its own, it may be serving
+// anonymous clients already. To avoid locking them out, the function then leaves the setting
+// unchanged and only warns the user.
 func (r *restoreRun) restoreAuthenticationSetting(ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse, clusterHasACLs bool) error {
 	if !a.AuthenticationRequired || existing.GetAuthenticationRequired() {
 		return nil
@@ -323,8 +326,9 @@ func (r *restoreRun) addMissingUsersAndACLs(ctx context.Context, a *Access, exis
 	return nil
 }
 
-// reportInactiveACLs warns about ACLs that never match a client. For example, a deny ACL for a CIDR
-// range stops matching if it was backed up by an earlier mrctl without support for ranges.
+// reportInactiveACLs warns about ACLs that can never match a client. For example, an earlier
+// version of mrctl does not record that an ACL's host is a CIDR range. After a restore of such a
+// backup, a deny ACL for a range no longer denies any client.
 func (r *restoreRun) reportInactiveACLs(ctx context.Context) error {
 	rules, err := r.client.ListRules(ctx, "")
 	if err != nil {

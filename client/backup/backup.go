@@ -26,8 +26,8 @@ const (
 
 // Options configures [Backup].
 type Options struct {
-	// Dir is the backup directory. It must be empty or not exist, unless Incremental or Keep is
-	// set, in which case it may hold a backup of the same cluster.
+	// Dir is the backup directory. If Incremental or Keep is set, it may hold an earlier backup of
+	// the same cluster. Otherwise it must be empty or not exist.
 	Dir string
 	// Place is the backup location. If it is nil, Dir is used.
 	Place Place
@@ -39,9 +39,11 @@ type Options struct {
 	// restore point is the state of the cluster at one backup run. Data that no remaining restore
 	// point needs is deleted. [KeepAll] keeps every restore point.
 	//
-	// If Keep is 0, Backup adds a restore point only if the backup already has restore points, and
-	// deletes nothing. There is one exception: in a backup without restore points, a new full copy
-	// of a compacted partition replaces the old copy.
+	// If Keep is 0, the behavior depends on the existing backup:
+	//
+	//   - If it has restore points, Backup adds one and deletes nothing.
+	//   - Otherwise, Backup creates no restore point. It deletes data only when a new full copy of
+	//     a compacted partition replaces the old copy.
 	Keep int
 	// NoConsumers omits the committed offsets of consumer groups.
 	NoConsumers bool
@@ -109,13 +111,14 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 
 // backupRun holds the state of one call to Backup.
 type backupRun struct {
-	client           *client.Client
-	options          Options
-	destination      *backupDestination
-	oldManifest      *Manifest
-	progress         *Progress
-	result           Result
-	hasRestorePoints bool // whether the backup keeps earlier runs as restore points
+	client      *client.Client
+	options     Options
+	destination *backupDestination
+	oldManifest *Manifest
+	progress    *Progress
+	result      Result
+	// Whether the state at each backup run is kept, so that it can be restored.
+	hasRestorePoints bool
 
 	clusterVersion     uint32
 	committedOffsets   committedOffsetSnapshot

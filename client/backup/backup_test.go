@@ -106,7 +106,8 @@ func TestBackupRejectsNonEmptyDir(t *testing.T) {
 	wantError(t, err, os.ErrNotExist)
 }
 
-// A backup directory may be the root of a file system, with entries such as lost+found.
+// Backup treats a directory as empty if it holds only file system entries such as lost+found. Such
+// entries exist if the directory is the root of a file system.
 func TestBackupAcceptsAndKeepsEmptyDir(t *testing.T) {
 	r := newFixtureWithRecords(t)
 	dir := t.TempDir()
@@ -196,7 +197,8 @@ func TestWatchdogIgnoresSlowDisk(t *testing.T) {
 	err := p.trackDiskIO(func() error {
 		again, stop := (&Progress{}).startWatchdog(t.Context(), 20*time.Millisecond)
 		defer stop()
-		// Simulate slow disk I/O: wait 20 times as long as the timeout of the watchdog under test.
+		// Simulate slow disk I/O. The second watchdog serves only as a timer: it fires after 20
+		// times the timeout of the first.
 		<-again.Done()
 		return slow.Err()
 	})
@@ -206,9 +208,10 @@ func TestWatchdogIgnoresSlowDisk(t *testing.T) {
 	}
 }
 
-// deleteRecordsDuringRead fills a partition with 1 MiB batches, and makes retention overtake the
-// reader the given number of times. Each time, the read stream breaks after one batch, and the next
-// batch is deleted before the reader reconnects.
+// deleteRecordsDuringRead creates a partition with 1 MiB batches, and simulates retention that
+// deletes records faster than a reader reads them. The read stream breaks after one batch, and the
+// next batch is deleted before the reader reconnects. The parameter times is how often that
+// happens.
 func deleteRecordsDuringRead(r *fixture, times int) {
 	r.cluster.CreateTopic("a", 1)
 	p, err := r.client.NewProducer(r.ctx(), "a", client.ProducerConfig{BatchBytes: 1})
@@ -227,9 +230,11 @@ func deleteRecordsDuringRead(r *fixture, times int) {
 		switch chunks++; {
 		case pending && !truncated.Load():
 			return clienttest.NoLeader
-		case pending: // the reader reconnects and finds its next offset deleted
+		case pending:
+			// The records are deleted, so let the reader reconnect and find its next offset gone.
 			chunks, pending = 0, false
-		case chunks == 3 && times > 0: // the stream is open and has sent one batch
+		case chunks == 3 && times > 0:
+			// The stream has sent one batch. Break it and delete records.
 			times, chunks = times-1, 0
 			pending = true
 			truncated.Store(false)

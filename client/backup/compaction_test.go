@@ -169,8 +169,9 @@ func TestRestoreGapsNeedVersion8(t *testing.T) {
 	to.wantKeyedRecords("c", "0:a=0")
 }
 
-// The restore renumbers a partition whose log start offset lies inside a compacted batch. A very
-// large offset gap precedes the partition's last batch.
+// A restore with Renumber shifts all offsets down by the log start offset, and preserves the gaps
+// between them. Here the log start offset lies inside a compacted batch, and a very large gap
+// precedes the last batch.
 func TestRestoreRenumbersAroundGaps(t *testing.T) {
 	t.Parallel()
 	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
@@ -195,8 +196,9 @@ func (r *fixture) appendAtOffset(topic string, offset int64, text string) {
 	r.must(p.Close(r.ctx()))
 }
 
-// The cluster rejects one batch of a restore that keeps offsets. The batches after it must not be
-// stored, because a second restore could then no longer fill in the rejected batch.
+// A restore of a topic with offset gaps can be resumed after the cluster has rejected one of its
+// batches. That requires that no later batch is stored. Otherwise the partition would extend past
+// the rejected batch's offsets, and the batch could never be restored.
 func TestRestoreWithGapsResumes(t *testing.T) {
 	t.Parallel()
 	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
@@ -207,7 +209,8 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 	}
 	from.compact()
 	from.extendBackup(p, 0)
-	appends := -1 // start at -1, because the request that creates the topic is counted too
+	// Count the append requests. Start at -1 to exclude the request that creates the topic.
+	appends := -1
 	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 		if appends += boolToInt(!c.Read); !c.Read && appends == 3 {
 			return clienttest.TooLarge
@@ -261,9 +264,9 @@ func TestRestoreWithGapsDetectsOtherWriter(t *testing.T) {
 	}
 }
 
-// runWithInterruption starts operation and stalls it at the first call for which matches returns
-// true. It then runs f, lets operation continue and returns its result. To stall operation, the
-// fake cluster responds to matching calls with fault, which must be retriable.
+// runWithInterruption runs operation, calls f in the middle of it, and returns operation's result.
+// To pause operation until f returns, the fake cluster fails each call for which matches returns
+// true. It fails them with fault, which must be retriable.
 func (r *fixture) runWithInterruption(operation func() error, matches func(clienttest.Call) bool, fault clienttest.Fault, f func()) error {
 	r.Helper()
 	reached, result := make(chan struct{}), make(chan error, 1)
@@ -290,12 +293,13 @@ func (r *fixture) runWithInterruption(operation func() error, matches func(clien
 // with records, calls f, and lets the backup finish.
 func (r *fixture) backUpWithInterruption(p Place, f func()) {
 	r.Helper()
-	reads := 0 // counts the opening of the read stream, and then each response
+	// Count the fault function's calls: one when the stream opens, and one before each response.
+	reads := 0
 	r.must(r.runWithInterruption(func() error { _, err := Backup(r.ctx(), r.client, Options{Place: p, NoUsers: true}); return err },
 		func(clienttest.Call) bool { reads++; return reads > 2 }, clienttest.BreakBefore, f))
 }
 
-// responseFillingRecord is a record that fills a read response by itself.
+// responseFillingRecord is a "key=value" record so large that a read response holds nothing else.
 var responseFillingRecord = "large=" + strings.Repeat("x", 1<<20)
 
 func TestBackupFollowsCompactionHorizon(t *testing.T) {
@@ -366,15 +370,14 @@ func TestIncrementalSizeIsBounded(t *testing.T) {
 	}
 }
 
-// A partition is copied again from its start, while older restore points still need the earlier
-// copy. That copy, including its merged segment, stays in the backup until no restore point needs
-// it.
+// After a partition is copied again from its start, its older copy stays in the backup for as long
+// as a restore point needs it. That includes a segment file that a merge has produced.
 func TestRestorePointsKeepEarlierGenerations(t *testing.T) {
 	t.Parallel()
 	from, p := newCompactedFixture(t), newInMemoryBackupLocation()
 	p.fileAge = func(string) time.Duration { return 2 * unusedFileGracePeriod }
-	// Mark the topic as not being compacted, so that the backup's growth does not trigger a
-	// full copy.
+	// Turn compaction off in the topic's settings. Otherwise the backup would copy the partition
+	// again from its start once its copy had doubled in size.
 	from.must(from.client.SetCompaction(from.ctx(), "c", false))
 	for range minSegmentsToMerge {
 		from.appendKeyedRecords("a=0", "a=1")
@@ -383,7 +386,8 @@ func TestRestorePointsKeepEarlierGenerations(t *testing.T) {
 	}
 	from.appendKeyedRecords("a", "b=0")
 	from.compactAndExpireTombstones()
-	// This backup merges the segments of the old copy, and starts a new full copy at the same
+	// A tombstone has expired, so the next backup copies the partition again from its start. The
+	// same run also merges the old copy's segments, so two new segment files start at the same
 	// offset.
 	from.extendBackup(p, 3)
 	earlier := firstPartition(from.extendBackup(p, 3)).EarlierGenerations
@@ -452,9 +456,9 @@ func TestRestoreWithoutPolicyDropsRetention(t *testing.T) {
 	}
 }
 
-// Earlier releases did not compact a topic, even with cleanup.policy=compact. A backup of such a
-// topic must keep its format version when it is extended. The topic must stay uncompacted when it
-// is restored.
+// A topic from a release without compaction is not compacted, even with cleanup.policy=compact.
+// After the cluster is upgraded, an incremental backup of that topic must keep the old backup
+// format version, and a restore must not turn compaction on.
 func TestUncompactedTopicKeepsOldFormat(t *testing.T) {
 	t.Parallel()
 	from, to, dir := newFixture(t), newVersion8Fixture(t), newBackupDir(t)

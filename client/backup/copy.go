@@ -21,8 +21,9 @@ type partitionCopyJob struct {
 	oldManifestEntry *Partition // the partition's manifest entry from the previous backup
 	newManifestEntry Partition  // the manifest entry including the new segments
 	logStartOffset   int64      // log start offset in the cluster
-	// disasterRecoveryNumber is the number of the cluster's latest disaster recovery at the time
-	// when oldManifestEntry was compared with the cluster.
+	// disasterRecoveryNumber identifies the cluster's latest disaster recovery, as of the time when
+	// the records in oldManifestEntry were checked against the cluster. Recoveries are numbered in
+	// ascending order.
 	disasterRecoveryNumber uint64
 	topicDeleted           bool // whether the topic was deleted during the backup
 }
@@ -104,8 +105,9 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 	return nil
 }
 
-// carryOverUnselectedTopics completes the new restore point when Options.Topics selects only some
-// topics. It copies the entries of the other topics from the previous restore point.
+// carryOverUnselectedTopics handles a backup run that copies only the topics in Options.Topics. It
+// copies the entries of all other topics from the previous restore point to the new one, so that
+// the new restore point is complete.
 func (b *backupRun) carryOverUnselectedTopics(copies []partitionCopyJob) {
 	if !b.hasRestorePoints || b.oldManifest == nil || len(b.options.Topics) == 0 {
 		return
@@ -122,8 +124,9 @@ func (b *backupRun) carryOverUnselectedTopics(copies []partitionCopyJob) {
 	}
 }
 
-// addToRestorePoint adds a copied partition to the new restore point. The restore point covers only
-// the offsets that the cluster still has, even if the backup holds older records.
+// addToRestorePoint adds a copied partition to the restore point that this backup run creates. The
+// restore point covers only the offsets that the cluster still has, even if the backup holds older
+// records.
 func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 	if !b.hasRestorePoints {
 		return
@@ -177,9 +180,10 @@ func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 	}
 }
 
-// attemptCopy makes one attempt to copy the partition and returns its updated manifest entry. It
-// first tries to extend the existing copy, even if a new full copy is due, because that read
-// detects whether the cluster has lost records.
+// attemptCopy makes one attempt to copy the partition, and returns its updated manifest entry. It
+// always tries first to add to the existing copy, even if the partition must be copied again from
+// its start. Reading from the end of the existing copy reveals whether the cluster has lost
+// backed-up records.
 func (c *partitionCopyJob) attemptCopy(ctx context.Context) (Partition, error) {
 	part, err := c.extendCopy(ctx, *c.oldManifestEntry)
 	if !errors.Is(err, errNeedsFullCopy) || len(c.oldManifestEntry.Segments) == 0 {
@@ -193,8 +197,9 @@ func (c *partitionCopyJob) attemptCopy(ctx context.Context) (Partition, error) {
 	return part, err
 }
 
-// extendCopy copies the records that follow the manifest entry part. It returns that entry with the
-// new segments added.
+// extendCopy adds new records to the backup of a partition. part is the partition's manifest entry,
+// which describes the records copied so far. extendCopy returns that entry with the new segment
+// files added.
 func (c *partitionCopyJob) extendCopy(ctx context.Context, part Partition) (Partition, error) {
 	r, err := c.openReader(ctx, &part)
 	if err != nil {
@@ -213,8 +218,8 @@ func (c *partitionCopyJob) extendCopy(ctx context.Context, part Partition) (Part
 	}
 	isResumed := part.Start != startOffsetNotCopied
 	if isResumed {
-		// Start the next segment where the previous one ended, so that its range includes any
-		// offsets without records in between.
+		// Start the next segment file at the offset where the previous one ended, even if that
+		// offset has no record. The segments' offset ranges then stay contiguous.
 		w.nextOffset = part.End
 	}
 	watcher := newCompactionWatcher(c.topic, &part)
@@ -222,8 +227,8 @@ func (c *partitionCopyJob) extendCopy(ctx context.Context, part Partition) (Part
 	if part.Generation == c.oldManifestEntry.Generation {
 		c.disasterRecoveryNumber = r.Recovery()
 	} else if err == nil && r.Recovery() != c.disasterRecoveryNumber {
-		// A disaster recovery has happened since the old copy was compared with the cluster. Start
-		// over, so that the comparison is repeated.
+		// A disaster recovery has happened since the existing backup was checked against the
+		// cluster, so the cluster may have lost backed-up records. Start over to repeat that check.
 		err = errNeedsFullCopy
 	}
 	if err != nil {
@@ -243,9 +248,9 @@ func (c *partitionCopyJob) extendCopy(ctx context.Context, part Partition) (Part
 	return part, nil
 }
 
-// addSegments adds the finished segments of w to p. horizon is the highest
-// CompactionProgress.Horizon that the cluster reported during the copy. A restore that ends below
-// that offset may lack keys, because of compaction.
+// addSegments adds the segment files that w has finished to p. horizon is the highest compaction
+// horizon that the cluster reported during the copy. It is the lowest offset at which a restore may
+// end without missing a key (see Partition.Horizon).
 func (p *Partition) addSegments(w *partitionWriter, horizon int64) {
 	if len(p.Segments) == 0 {
 		p.Start = w.nextOffset
@@ -260,8 +265,8 @@ func (p *Partition) addSegments(w *partitionWriter, horizon int64) {
 	}
 }
 
-// openReader returns a Reader that starts after the records that the manifest entry part already
-// covers.
+// openReader returns a Reader for the records of a partition that are not backed up yet. part is
+// the partition's manifest entry, which gives the offset at which the existing backup ends.
 func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*client.Reader, error) {
 	timeout := c.backupRun.options.Timeout
 	cfg := client.ReadConfig{Partition: part.Partition, To: client.End(), RetryTimeout: timeout, Compressed: true, LogTimes: true}
@@ -280,9 +285,11 @@ func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*cl
 	return r, nil
 }
 
-// copyBatches writes all remaining batches of r to w. The written range ends after the last record,
-// even if r has read past further offsets without records. If isResumed is false, the range starts
-// at r's start offset. Otherwise it continues the earlier copy.
+// copyBatches writes all remaining batches of r to w.
+//
+// If isResumed is true, the offset range of the new segments continues that of the earlier backup.
+// Otherwise it starts at r's start offset. The range ends after the last record, even if r has read
+// past further offsets that have no records.
 func (c *partitionCopyJob) copyBatches(ctx context.Context, r *client.Reader, w *partitionWriter, watcher *compactionWatcher, isResumed bool) error {
 	for {
 		batch, err := r.NextBatch(ctx)

@@ -106,8 +106,8 @@ func fixFirstBatchChecksum(b []byte) []byte {
 	return b
 }
 
-// segmentCorruptions returns functions that corrupt a segment file, keyed by a substring of the
-// expected error. Trailing spaces keep equal substrings distinct as map keys.
+// segmentCorruptions returns functions that each corrupt a segment file. The map key is a substring
+// of the error that the corruption must cause. Some keys end in a space only to make them unique.
 func segmentCorruptions(t *testing.T) map[string]func(v *backupCorruptor) {
 	outside := filepath.Join(t.TempDir(), "outside")
 	if err := os.WriteFile(outside, []byte("secret"), 0o600); err != nil {
@@ -139,8 +139,8 @@ func segmentCorruptions(t *testing.T) map[string]func(v *backupCorruptor) {
 		"manifest specifies ": func(v *backupCorruptor) {
 			v.editSegment(func([]byte) []byte { return []byte(readAllFiles(v.T, v.dir)["/"+topicBSegmentFile]) })
 		},
-		// In the following cases, the manifest's size and checksum are updated to match the changed
-		// segment.
+		// The following cases also update the segment's size and checksum in the manifest, so that
+		// only the batches reveal the corruption.
 		"at byte 0: invalid batch length of 2147483659":  func(v *backupCorruptor) { v.editSegmentAndManifest(overwriteUint32(8, 1<<31-1)) },
 		"at byte 0: invalid batch length of -2147483636": func(v *backupCorruptor) { v.editSegmentAndManifest(overwriteUint32(8, 1<<31)) },
 		"at byte 0: invalid batch length of 12 bytes":    func(v *backupCorruptor) { v.editSegmentAndManifest(overwriteUint32(8, 0)) },
@@ -265,7 +265,7 @@ func TestVerifyListsEveryCorruptFile(t *testing.T) {
 	}
 }
 
-// A bit flip is detected in every byte of a segment and of the manifest.
+// Verify detects a flipped bit in any byte of a segment file or of the manifest.
 func TestVerifyDetectsBitFlips(t *testing.T) {
 	t.Parallel()
 	r := newFixture(t)

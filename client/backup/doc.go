@@ -35,10 +35,12 @@
 //
 // # Restore points
 //
-// A backup can keep several restore points. Each [Point] records an offset range per partition. All
-// points share the segment files, so a point adds only a manifest entry per partition. The offsets
-// within a point are contiguous. Between points there can be gaps, where retention deleted records
-// before they were copied. Backup merges small segments when there are many.
+// A restore point is the state of the cluster at one backup run, and a backup can keep several.
+// Each [Point] records an offset range per partition.
+//
+// All points share the segment files, so a point adds only a manifest entry per partition. The
+// offsets within a point are contiguous. Between points there can be gaps, where retention deleted
+// records before they were copied. Backup merges small segments when there are many.
 //
 // A file that no point needs is listed as unused in the manifest and deleted by the first backup
 // that runs at least a day later. The delay lets readers of an older manifest finish.
@@ -52,17 +54,20 @@
 //
 // # Compacted topics
 //
-// A segment's offset range includes the gaps before and inside its batches, and the manifest counts
-// those offsets. Compaction therefore never looks like retention, which skips offsets between
-// segments. A copy reads to the end of the partition, and the cluster moves that end up to the
-// compaction horizon, so the copy holds every key.
+// Compaction leaves gaps, which are offsets without a record. A segment's offset range includes the
+// gaps before and inside its batches, and the manifest counts those offsets. Offsets that retention
+// deleted lie between segments instead, so the two cases can be told apart.
+//
+// While Backup copies a partition, compaction may remove a record because its key has a newer
+// record beyond the end of the copy. The cluster then extends the read, so that the copy holds
+// every key. For the same reason, a point-in-time restore never ends below Partition.Horizon, where
+// it could lack a key.
 //
 // If a tombstone expires before it is copied, extending the copy would keep the deleted key's old
-// value. Backup then copies the partition again as a new generation. It also does so when
-// increments have doubled a generation's size. Each restore point names its generation, and earlier
-// generations stay for as long as a restore point needs them.
-//
-// A copy that stops before its horizon may lack a key, so a point-in-time restore never ends there.
+// value. Backup then copies the partition again from its start. It also does so when incremental
+// backups have doubled the size of the copy. Each full copy, with the records added to it later, is
+// called a generation. A restore point names the generation that it uses, and an earlier generation
+// stays for as long as a restore point needs it.
 //
 // # Transactions
 //

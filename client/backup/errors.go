@@ -50,7 +50,7 @@ var (
 	ErrTooEarly = errors.New("the backup has no records from before the requested time")
 	// ErrCompacted means that a topic cannot be restored as it was at RestoreOptions.Until.
 	// Compaction removed some of the needed records before they were backed up, and the backup has
-	// no earlier restore point to use instead.
+	// no restore point (saved state of an earlier backup run) to use instead.
 	ErrCompacted = errors.New("compaction removed records that are needed for the requested time")
 )
 
@@ -78,7 +78,8 @@ func corruptBackupError(where, format string, args ...any) error {
 	return fmt.Errorf("%w: %s: %s", ErrDamaged, where, fmt.Sprintf(format, args...))
 }
 
-// IsNone reports whether err means that the location does not exist or has no manifest.
+// IsNone reports whether err means that there is no backup: the backup location does not exist or
+// has no manifest.
 func IsNone(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrNoManifest)
 }

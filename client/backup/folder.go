@@ -190,7 +190,7 @@ func (f directoryBackupLocation) List(context.Context) (all []File, err error) {
 				return err
 			}
 			if all = append(all, File{name, st.ModTime()}); e.IsDir() {
-				return fs.SkipDir // do not descend into a directory that is not part of a backup
+				return fs.SkipDir // e is not a topic directory, so list it without its contents
 			}
 			return nil
 		})

@@ -149,9 +149,9 @@ func checkManifestNames(t *testing.T, m *Manifest) {
 	}
 }
 
-// FuzzSegment checks that a segment is either rejected as corrupt or yields exactly its own
-// batches, with contiguous offsets. A large length field must not cause an allocation larger than
-// the file.
+// FuzzSegment checks that the decoder either rejects a segment file as corrupt, or returns exactly
+// the batches in the file, with contiguous offsets. A large length field must not cause an
+// allocation larger than the file.
 func FuzzSegment(f *testing.F) {
 	var two []byte
 	for i, base := range []int64{5, 8} {
@@ -172,8 +172,8 @@ func FuzzSegment(f *testing.F) {
 			file = fixBatchHeaders(file, start)
 		}
 		decodetest.Bounded(t, len(file), decodetest.PerByte, func() {
-			// Limit the expected size to the real file size. In production, openSegment rejects a
-			// file whose size differs from the manifest's.
+			// Limit the segment size that the manifest claims to the real file size. Outside this
+			// test, openSegment rejects a file whose size differs from the manifest's.
 			d := segmentDecoder{segmentInput: bufio.NewReaderSize(bytes.NewReader(file), 4096), fileName: "x", bytesRemaining: max(0, min(claimedBytes, int64(len(file)))), nextOffset: start, endOffset: end}
 			all, next := d.bytesRemaining, start
 			var whole []byte
@@ -223,7 +223,8 @@ func FuzzSegmentWithGaps(f *testing.F) {
 	f.Add(two, int64(5), int64(22), int64(14), int64(0))
 	f.Add(two, int64(8), int64(math.MaxInt64), int64(math.MaxInt64), int64(21))
 	f.Fuzz(func(t *testing.T, file []byte, start, end, gaps, trimAt int64) {
-		if start < 0 { // the manifest's validation rejects this
+		if start < 0 {
+			// Manifest validation rejects a negative start offset before any segment is read.
 			return
 		}
 		file = fixBatchChecksums(file)
@@ -241,7 +242,8 @@ func FuzzSegmentWithGaps(f *testing.F) {
 			}
 			next, count = info.EndOffset(), count+int64(info.Count)
 			if info.Compression == 0 {
-				// Check only uncompressed batches. recordbatch.FuzzInflate covers decompression.
+				// Trim only uncompressed batches. recordbatch.FuzzInflate already tests
+				// decompression.
 				checkTrimKeepsOffsets(t, b, trimAt)
 			}
 		}
@@ -251,7 +253,7 @@ func FuzzSegmentWithGaps(f *testing.F) {
 func checkTrimKeepsOffsets(t *testing.T, batch []byte, start int64) {
 	records, err := decodeBatch(batch)
 	if err != nil {
-		return // verification rejects a malformed batch
+		return // Skip a malformed batch. Verification rejects it before it could be trimmed.
 	}
 	want := slices.DeleteFunc(records, func(r recordbatch.Record) bool { return r.Offset < start })
 	var got []recordbatch.Record

@@ -9,9 +9,10 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// copyGrowthFactorMax limits how much incremental backups may grow the copy of a compacted
-// partition, as a multiple of the size of its last full copy. Beyond that, the partition is copied
-// again from its start. The new full copy costs at most twice the bytes that were added.
+// copyGrowthFactorMax limits how much the backup of a compacted partition may grow through
+// incremental backups, as a multiple of the size of its last full copy. Beyond that limit, the
+// partition is copied again from its start. With a factor of 2, the new full copy is at most twice
+// as large as the data added since the previous one.
 const copyGrowthFactorMax = 2
 
 // errNeedsFullCopy means that the backup cannot add to its existing copy of a partition, for
@@ -29,11 +30,13 @@ type compactionWatcher struct {
 	hasStarted     bool
 
 	// initialCompactedEndOffset is the offset up to which the partition was already compacted when
-	// a full copy began. A tombstone below that offset may safely expire, because the copy holds no
-	// older value of its key.
+	// the backup began to copy it from its start. It is harmless if a tombstone below that offset
+	// expires before it is copied. The older values of its key were already removed, so the backup
+	// does not hold them.
 	initialCompactedEndOffset int64
-	// compactionHorizon is the highest CompactionProgress.Horizon reported so far. A restore that
-	// ends below that offset may lack keys.
+	// compactionHorizon is the lowest offset at which a restore may end. A restore that ends
+	// earlier could miss a key, because compaction removed its old value and its new value comes
+	// later. This field holds the highest CompactionProgress.Horizon that the cluster has reported.
 	compactionHorizon int64
 }
 

@@ -23,7 +23,7 @@ func TestIncrementalAddsOnlyNewRecords(t *testing.T) {
 	r.appendBatches("a", 1, 2)
 	r.cluster.CreateTopic("c", 1)
 	r.appendBatches("c", 0, 9)
-	r.cluster.Truncate("a", 0) // the backup keeps records that retention has deleted
+	r.cluster.Truncate("a", 0) // simulate retention; the backup must keep the deleted records
 	res, err := r.backupIncremental(dir)
 	r.must(err)
 	if res.Added[1].Records != 6 || res.Added[2].Records != 0 || res.Added[3].Records != 9 || len(res.Notes) > 0 {

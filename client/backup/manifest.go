@@ -106,15 +106,18 @@ type Partition struct {
 	// versions below 5 it is always 0.
 	Recovery uint64 `json:"recovery,omitempty"`
 	// Gaps is the number of offsets in [Start, End) that have no record, for example after
-	// compaction. It can be too low for a restore point that starts inside a segment.
+	// compaction. For a restore point that starts in the middle of a segment file, the number can
+	// be too low, because the manifest does not record where a segment's gaps are.
 	Gaps int64 `json:"gaps,omitempty"`
 	// TrailingGap is the number of offsets, starting at End, that are known to have no record, such
-	// as the offsets of transaction markers. The next backup starts reading at End+TrailingGap. A
-	// read at End could fail, because retention may have deleted that offset by then.
+	// as the offsets of transaction markers. The next backup starts reading at End+TrailingGap
+	// instead of at End. By then retention may have deleted the offset End, so a read from there
+	// could fail although no record was lost.
 	TrailingGap int64 `json:"trailing_gap,omitempty"`
-	// Horizon is the lowest offset at which a point-in-time restore may end. Records below Horizon
-	// have replaced older values, which compaction then removed. A restore that ends earlier could
-	// therefore lack both the old and the new value of a key.
+	// Horizon is the lowest offset at which a point-in-time restore of a compacted partition may
+	// end. Compaction removes a key's old value once the key has a newer one. If a restore ended
+	// between the two, it would hold neither value. For every removed value, the newer one is below
+	// Horizon.
 	Horizon int64 `json:"horizon,omitempty"`
 	// Generation counts how often Backup has copied the partition again from its start. That is
 	// necessary for a compacted topic if a tombstone expires before it is copied, or if the copy
@@ -131,8 +134,9 @@ type Partition struct {
 
 // Position is the committed offset of one consumer group in one partition.
 type Position struct {
-	Group  string `json:"group"`
-	Offset int64  `json:"offset"` // next offset to consume, from Partition.Start to Partition.End
+	Group string `json:"group"`
+	// Next offset to consume; between Partition.Start and Partition.End.
+	Offset int64 `json:"offset"`
 	// CommittedMillis is the time of the commit in Unix milliseconds.
 	CommittedMillis int64 `json:"committed_ms"`
 	// Metadata is the string that the consumer committed with the offset.
@@ -143,9 +147,11 @@ type Position struct {
 // those offsets always has a record.
 type Segment struct {
 	// File is the file's path within the backup, derived from the topic ID, the partition and
-	// Start. The name also has a random suffix of eight hexadecimal digits if the backup has
-	// restore points or is in an object store, or if the partition has been copied again from its
-	// start.
+	// Start. The name also has a random suffix of eight hexadecimal digits in any of these cases:
+	//
+	//   - The backup has restore points.
+	//   - The backup is in an object store.
+	//   - The partition has been copied again from its start.
 	File   string `json:"file"`
 	Start  int64  `json:"start_offset"`
 	End    int64  `json:"end_offset"`
@@ -200,8 +206,9 @@ func (t *Topic) needsFormatVersion5(hasRestorePoints bool) bool {
 	})
 }
 
-// Records returns the number of records in the partition's offset range. The result can be too high
-// for a restore point that starts inside a segment, because Gaps can then be too low.
+// Records returns the number of records in the partition's offset range. For a restore point that
+// starts in the middle of a segment file, the result can be too high, because the manifest does not
+// record which offsets within a segment lack a record.
 func (p *Partition) Records() int64 { return p.End - p.Start - p.Gaps }
 
 // Bytes returns the total size of p.Segments. It does not count p.EarlierGenerations.
@@ -345,8 +352,8 @@ func (m *Manifest) validate() error {
 	return m.checkRestorePoints()
 }
 
-// checkTopics validates a list of topics and calls check for each partition. allowDuplicates
-// permits several topics with the same name.
+// checkTopics validates a list of topics, and calls the check function for each of their
+// partitions. If allowDuplicates is true, several topics may have the same name.
 func checkTopics(topics []Topic, allowDuplicates bool, check func(*Partition, *Topic) error) error {
 	names, last := map[string]bool{}, uint64(0)
 	for i := range topics {
@@ -431,7 +438,8 @@ func (m *Manifest) topicByID(id uint64) (*Topic, bool) {
 	return &m.Topics[i], true
 }
 
-// topicIndex returns the index of a topic in m.Topics, or the index at which to insert it.
+// topicIndex returns the index in m.Topics of the topic with the given ID, and true. If there is no
+// such topic, it returns the index at which to insert the topic, and false.
 func (m *Manifest) topicIndex(id uint64) (int, bool) {
 	return slices.BinarySearchFunc(m.Topics, id, func(t Topic, id uint64) int { return cmp.Compare(t.ID, id) })
 }

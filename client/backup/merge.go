@@ -13,9 +13,10 @@ import (
 // backup would have about 9,000 segments per partition after a year.
 const minSegmentsToMerge = 16
 
-// countSegmentsToMerge returns how many segments at the end of the list to merge, or 0. A segment
-// is included only if it is no larger than all later segments together. A merge therefore at least
-// doubles the size of a record's segment, so each record is rewritten only a few times.
+// countSegmentsToMerge returns how many segments at the end of the list to merge, or 0. Going
+// backward from the newest segment, it includes a segment only if that segment is no larger than
+// all newer ones together. Merging then at least doubles the size of the segment that holds a
+// record, so each record is rewritten only a few times.
 func countSegmentsToMerge(segments []Segment) int {
 	var bytes int64
 	n := 0
@@ -77,8 +78,9 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 	return nil
 }
 
-// mergeTrailingSegments copies a partition's newest segments, as many as countSegmentsToMerge
-// selects, into one new segment. It writes several if they exceed the segment size limit.
+// mergeTrailingSegments merges the newest segment files of a partition and returns the new
+// segments. countSegmentsToMerge decides how many to merge. The result is one segment, or several
+// if the data exceeds the segment size limit.
 func (b *backupRun) mergeTrailingSegments(ctx context.Context, t *Topic, p *Partition) ([]Segment, error) {
 	last := *p
 	last.Segments = p.Segments[len(p.Segments)-countSegmentsToMerge(p.Segments):]
