@@ -12,8 +12,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// consumerGroupsMinClusterVersion is the first cluster version that supports consumer groups and
-// start offsets above 0.
+// consumerGroupsMinClusterVersion is the first cluster version that supports consumer groups. The
+// same version also allows creating a topic whose partitions start above offset 0.
 const consumerGroupsMinClusterVersion = 4
 
 // Size limits of a consumer group name and of the metadata of a committed offset. The cluster
@@ -57,9 +57,9 @@ type topicPartition struct {
 	partition uint32
 }
 
-// committedOffsetSnapshot holds the committed offsets of all consumer groups. A backup reads them
-// before it copies any records. In the opposite order, a consumer group could commit an offset past
-// the last copied record.
+// committedOffsetSnapshot holds the committed offsets of all consumer groups. A backup reads these
+// offsets before it copies any records. If it read them afterwards, an offset could point past the
+// last copied record.
 type committedOffsetSnapshot struct {
 	byPartition map[topicPartition][]Position
 	// offsetPastEndWarnings and offsetBeforeStartWarnings describe the committed offsets that were

@@ -48,7 +48,7 @@ func backUpWithCommittedOffsets(t *testing.T) (from *fixture, dir string) {
 	from = newFixtureWithRecords(t)
 	from.cluster.Truncate("a", 0)
 	from.cluster.Truncate("a", 0)
-	from.cluster.Truncate("a", 2) // leaves the partition empty
+	from.cluster.Truncate("a", 2) // leaves partition 2 empty
 	from.commitOffset("g", "a", 0, 100)
 	from.commitOffset("g", "a", 2, 40)
 	from.commitOffset("g", "b", 0, 3)
@@ -189,10 +189,11 @@ func TestIncrementalBackupUpdatesOffsets(t *testing.T) {
 	if len(res.Notes) != 0 {
 		t.Errorf("%q", res.Notes)
 	}
-	// The first iteration checks the backup above, which selected only topic "a" and so updated
-	// only that topic's committed offset. The second iteration checks the backup made at the end of
-	// the loop body. That backup updates the offset in topic "b" and keeps the offset in the
-	// deleted topic "a".
+	// Check the backed-up committed offsets of topics "a" and "b" twice:
+	//
+	//  1. After the backup above. It selected only "a", so only the offset in "a" has changed.
+	//  2. After the backup of all topics at the end of the loop body. It updates the offset in "b",
+	//     and keeps the offset in the deleted topic "a".
 	for _, want := range []struct{ a, b int64 }{{320, 5}, {320, 25}} {
 		m := mustVerify(t, dir)
 		if a, b := m.Topics[0].Partitions[0].Positions, m.Topics[1].Partitions[0].Positions; a[0].Offset != want.a || b[0].Offset != want.b {

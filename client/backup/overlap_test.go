@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// concurrentBackupLocation is a fake backup location that simulates two concurrent backups. It runs
-// the other backup to completion just before a manifest is written.
+// concurrentBackupLocation is a fake backup location that simulates two concurrent backups. Just
+// before one backup writes its manifest, the location runs a second backup to completion.
 type concurrentBackupLocation struct {
 	*inMemoryBackupLocation
 	runOtherBackup func()

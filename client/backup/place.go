@@ -27,8 +27,8 @@ type Place interface {
 }
 
 // Swapper is implemented by a [Place] that supports compare-and-swap on a file. Backup uses it to
-// replace the manifest. Without Swapper or a directory lock, two concurrent backups may both report
-// success although one overwrites the other.
+// replace the manifest. If a Place has neither Swap nor a lock, two concurrent backups may both
+// report success although one overwrites the other's manifest.
 type Swapper interface {
 	// Swap replaces the named file with content, but only if the file's current bytes equal the
 	// parameter old. A nil old means that the file must not exist. If the condition does not hold,
@@ -43,13 +43,13 @@ type File struct {
 }
 
 // lockableBackupLocation is a backup location on a local disk, which can be locked against other
-// backups. Waiting for its I/O never counts as a stall (see [ErrStalled]).
+// backups. Slow I/O on such a location never makes a backup fail with [ErrStalled].
 type lockableBackupLocation interface {
 	// lock creates the location if necessary and locks it. The caller must call unlock, passing
 	// true if the location then holds a complete backup.
 	lock() (unlock func(complete bool) error, err error)
-	// checkExists returns an error if the location does not exist. That error helps the user more
-	// than one about a missing manifest.
+	// checkExists returns an error if the location does not exist. Without this check, the user
+	// would get a less helpful error about a missing manifest.
 	checkExists() error
 }
 

@@ -28,8 +28,8 @@ func (p *Point) needsFormatVersion6() bool {
 	return p.Access.needsFormatVersion6() || slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.hasCompactionFields() })
 }
 
-// Unused is a backup file that no restore point needs any longer. The field Since is the time when
-// it became unused. The first backup that runs at least a day later deletes the file.
+// Unused is a backup file that no restore point needs any longer, and the time when it became
+// unused. The file is kept for at least a day after that time, and then the next backup deletes it.
 type Unused struct {
 	File  string    `json:"file"`
 	Since time.Time `json:"since"`
@@ -129,8 +129,8 @@ func (m *Manifest) Latest() *Manifest {
 	return m.At(&m.Points[len(m.Points)-1])
 }
 
-// addRestorePoint adds a restore point with the given topics. If the count keep is positive, only
-// that many of the newest restore points are retained.
+// addRestorePoint adds a restore point with the given topics. keep is the number of restore points
+// to retain, counting from the newest. If it is 0 or negative, all are retained.
 func (m *Manifest) addRestorePoint(topics []Topic, keep int) {
 	m.Points = append(slices.Clone(m.Points), Point{Began: m.Began, Ended: m.Ended, Topics: topics, Access: m.Access})
 	m.Access = nil
@@ -154,8 +154,8 @@ func (m *Manifest) convertToFirstRestorePoint(old *Manifest) {
 	m.Points = []Point{{Began: old.Began, Ended: old.Ended, Topics: topics, Access: old.Access}}
 }
 
-// partitionCopyID identifies one full copy (a generation) of a partition in a backup. A compacted
-// partition can have several, because Backup sometimes copies it again from its start.
+// partitionCopyID identifies one full copy of a partition in a backup. Backup sometimes copies a
+// compacted partition again from its start, and generation numbers those copies.
 type partitionCopyID struct {
 	topicPartition
 	generation int64
@@ -165,7 +165,8 @@ type partitionCopyID struct {
 // files in m.Unused for later deletion.
 func (m *Manifest) pruneSegments() {
 	neededTopics := map[uint64]bool{}
-	// For each full copy of a partition, the lowest start offset that any restore point needs.
+	// neededFrom holds the lowest start offset that any restore point needs, for each copy of a
+	// partition. A backup can hold several copies of a compacted partition.
 	neededFrom := map[partitionCopyID]int64{}
 	for _, p := range m.Points {
 		for i := range p.Topics {

@@ -116,7 +116,8 @@ func TestRestorePointsAfterDataIsDeleted(t *testing.T) {
 	r.appendBatches("b", 0, 3)
 	r.backupWithRestorePoints(p, KeepAll)
 	r.appendBatches("a", 0, 5, 5, 5)
-	// Delete two batches: the first is in the backup, and the second was never backed up.
+	// Delete the two oldest batches of topic "a". The first is in the backup above, and the second
+	// was never backed up.
 	r.cluster.Truncate("a", 0)
 	r.cluster.Truncate("a", 0)
 	r.cluster.DeleteTopic("b")
@@ -165,7 +166,8 @@ func TestRestorePointsAddedToExistingBackup(t *testing.T) {
 	if len(m.Points) != 2 || first.Topics[1].Records() != 15 || m.Latest().Topics[1].Records() != 20 || fmt.Sprint(first.ConsumerGroups()) != "[g]" {
 		t.Errorf("%+v", m.Points)
 	}
-	if _, err := r.backupIncremental(dir); err != nil { // an incremental backup adds another point
+	if _, err := r.backupIncremental(dir); err != nil {
+		// An incremental backup adds another restore point.
 		t.Error(err)
 	}
 	if m := mustVerify(t, dir); len(m.Points) != 3 {
@@ -294,10 +296,11 @@ func TestCountSegmentsToMerge(t *testing.T) {
 		strings.Repeat("1 ", minSegmentsToMerge):         minSegmentsToMerge,
 		"99 " + strings.Repeat("1 ", minSegmentsToMerge): minSegmentsToMerge,
 		"16 " + strings.Repeat("1 ", minSegmentsToMerge): minSegmentsToMerge + 1,
-		// Nothing is merged, because the second-to-last segment is larger than the last one.
+		// A segment is not merged with newer segments whose total size is smaller than its own.
+		// Here the newest segment is smaller than the one before it, so nothing is merged.
 		strings.Repeat("2 ", minSegmentsToMerge) + "1 ": 0,
-		// Only four 64 MiB segments fit in a merged segment, which is fewer than
-		// minSegmentsToMerge.
+		// A merged segment is limited to 256 MiB, so only four 64 MiB segments would fit. Nothing
+		// is merged, because a merge needs at least minSegmentsToMerge segments.
 		strings.Repeat("67108864 ", minSegmentsToMerge): 0,
 	} {
 		var segments []Segment

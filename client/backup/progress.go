@@ -22,11 +22,12 @@ type Progress struct {
 	objectStoreWaiters atomic.Int64 // goroutines that are waiting for an object store
 }
 
-// State is a snapshot of a [Progress]. The counters restart in each phase.
+// State is a snapshot of a [Progress]. Its counters are reset whenever Phase changes.
 type State struct {
 	Phase                      string // the current step, such as "copying"
 	Records, Bytes, BytesTotal int64  // BytesTotal is 0 if the total is unknown
-	Partitions, PartitionsAll  int64  // finished partitions and all partitions
+	// Number of finished partitions, and total number of partitions.
+	Partitions, PartitionsAll int64
 }
 
 // State returns the current progress. It is safe to call while the operation runs.
@@ -59,8 +60,8 @@ func (p *Progress) markPartitionDone() {
 	p.progressEventCount.Add(1)
 }
 
-// trackDiskIO runs f, which waits for the local disk. That wait counts as progress, so a slow disk
-// never makes the operation fail with ErrStalled.
+// trackDiskIO runs f, which does I/O on the local disk. The backup or restore counts as making
+// progress while f runs, so a slow disk never makes it fail with ErrStalled.
 func (p *Progress) trackDiskIO(f func() error) error {
 	p.diskWaiters.Add(1)
 	defer p.diskWaiters.Add(-1)
@@ -68,8 +69,8 @@ func (p *Progress) trackDiskIO(f func() error) error {
 	return f()
 }
 
-// trackObjectStoreIO runs f, which waits for an object store. An object store can hang, so the
-// operation fails with ErrStalled if the wait lasts too long.
+// trackObjectStoreIO runs f, which does I/O on an object store. An object store can hang, so the
+// backup or restore fails with ErrStalled if f makes no progress for too long.
 func (p *Progress) trackObjectStoreIO(f func() error) error {
 	p.objectStoreWaiters.Add(1)
 	defer p.objectStoreWaiters.Add(-1)
@@ -93,12 +94,13 @@ func Moving(ctx context.Context) {
 	}
 }
 
-// watchdogChecksPerTimeout is how many times per timeout the watchdog checks for progress.
+// watchdogChecksPerTimeout is how often, per timeout period, startWatchdog checks whether a backup
+// or restore has made progress.
 const watchdogChecksPerTimeout = 8
 
-// startWatchdog starts a goroutine that detects a stalled operation. The returned context is
-// canceled with ErrStalled if there is no progress for twice the timeout. The factor of two lets a
-// hung request to the cluster time out first, with a more specific error. The returned function
+// startWatchdog starts a goroutine that detects a stalled backup or restore. It cancels the
+// returned context with ErrStalled after 2*timeout without progress. It waits that long so that a
+// hung request to the cluster times out first, with a more specific error. The returned function
 // stops the goroutine.
 func (p *Progress) startWatchdog(ctx context.Context, timeout time.Duration) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -35,15 +35,15 @@ type RestoreOptions struct {
 	As string
 	// Replicas overrides the replication factor. By default each topic keeps its original one.
 	Replicas uint32
-	// NoSettings omits the Kafka topic configs, for a cluster that rejects them.
+	// NoSettings restores the topics without their Kafka topic configs. Use it if the cluster
+	// rejects those configs.
 	NoSettings bool
-	// NoCompaction leaves compaction off for the topics that were compacted when they were backed
-	// up. NoSettings implies it.
+	// NoCompaction restores compacted topics with compaction turned off. NoSettings implies it.
 	NoCompaction bool
-	// Renumber shifts offsets so that every partition starts at 0, for a cluster that does not
-	// support other start offsets. Gaps between offsets remain.
+	// Renumber shifts offsets so that every partition starts at 0. Use it if the cluster does not
+	// support other start offsets. Gaps that compaction left between offsets are preserved.
 	Renumber bool
-	// NoConsumers skips restoring the committed offsets of consumer groups.
+	// NoConsumers makes the restore skip the committed offsets of consumer groups.
 	NoConsumers bool
 	// Users selects how users, ACLs and quotas are restored.
 	Users UserPolicy
@@ -67,9 +67,11 @@ type Restored struct {
 	ID uint64
 	// Records is the number of records that this call to Restore appended.
 	Records int64
-	// WereThere is the number of matching records that an earlier restore had already appended.
+	// WereThere is the number of backed-up records that were already in the topic, because an
+	// earlier restore had appended them.
 	WereThere int64
-	// Renumbered lists the partitions whose offsets were shifted.
+	// Renumbered lists the partitions whose offsets were shifted to start at 0 (see
+	// RestoreOptions.Renumber).
 	Renumbered []Renumbered
 	// Groups lists the consumer groups with committed offsets in the topic, sorted by name.
 	Groups []RestoredGroup
@@ -187,10 +189,10 @@ func (r *restoreRun) validateNewTopicName(topics []*Topic) error {
 	return nil
 }
 
-// checkStartOffsetsSupported fails if a partition must start above offset 0 and the cluster runs
-// multiraftd's first release. That release reports no cluster version, and would silently start
-// every partition at 0. Later releases need no check, because they reject start offsets that they
-// do not support.
+// checkStartOffsetsSupported fails if the cluster would silently ignore the start offset of a
+// restored partition and start it at 0. Only multiraftd's first release does that, and it can be
+// recognized because it reports no cluster version. Later releases either honor a start offset or
+// return an error.
 func (r *restoreRun) checkStartOffsetsSupported(ctx context.Context, topics []*Topic) error {
 	if !slices.ContainsFunc(topics, func(t *Topic) bool { return r.partitionStartOffsets(t) != nil }) {
 		return nil
@@ -217,8 +219,9 @@ func (r *restoreRun) unsupportedStartOffsetsError(topics []*Topic) error {
 		ErrOffsets, formatTruncatedList(late), consumerGroupsMinClusterVersion)
 }
 
-// renumberingOffsetShift returns the amount to subtract from a partition's offsets. With
-// RestoreOptions.Renumber, that amount makes the partition start at offset 0. Otherwise it is 0.
+// renumberingOffsetShift returns the amount that the restore subtracts from a partition's offsets.
+// With RestoreOptions.Renumber it is the partition's start offset, so that the restored partition
+// starts at 0. Without that option, offsets do not change.
 func (r *restoreRun) renumberingOffsetShift(p *Partition) int64 {
 	if r.options.Renumber {
 		return p.Start
@@ -258,9 +261,11 @@ func (r *restoreRun) topicCreationRequestID(t *Topic) (id [client.RequestIDBytes
 
 // createTopics creates the topics, or finds those that an earlier restore of this backup created.
 //
-// It starts with the topics that are most likely to be rejected, so that a failure happens before
-// anything is created. First come topics whose names are in use, and then topics that start above
-// offset 0.
+// To fail before anything is created, it starts with the topics that the cluster is most likely to
+// reject:
+//
+//  1. Topics whose names are already in use.
+//  2. Topics that start above offset 0, which an older cluster does not support.
 func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Restored, error) {
 	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
@@ -287,9 +292,8 @@ func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Resto
 		id, err := r.createTopic(ctx, t)
 		if err != nil {
 			refused = append(refused, err)
-			// Include the topic in the result only if the failed request may have created it
-			// anyway. That is possible only if the request's outcome is unknown and the topic name
-			// was free beforehand.
+			// Leave the topic out of the result if the failed request cannot have created it: the
+			// request definitely failed, or a topic of that name already existed.
 			if !mayHaveSucceeded(err) || taken[r.restoredTopicName(t)] {
 				continue
 			}
@@ -311,8 +315,8 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	}
 	topic := client.NewTopic{Name: r.restoredTopicName(t), Partitions: uint32(len(t.Partitions)), Replicas: replicas, Settings: r.topicConfigs(t, replicas),
 		Retention: r.retentionToRestore(t), FirstOffsets: r.partitionStartOffsets(t), Compacting: new(false)}
-	// The ignored result reports whether the partitions have leaders yet. It is not needed, because
-	// the Producer waits for leaders.
+	// Ignore the second result, which reports whether the new partitions have leaders yet. The
+	// Producer that appends the records waits for the leaders itself.
 	id, _, err := r.client.CreateTopicOf(callCtx, r.topicCreationRequestID(t), topic)
 	if err == nil && len(topic.Settings) > 0 {
 		err = r.checkTopicConfigsApplied(callCtx, topic.Name)
@@ -335,9 +339,11 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	return id, nil
 }
 
-// topicConfigs returns the topic configs with which to restore t. It drops min.insync.replicas if
-// the restore lowers the replication factor and the config then exceeds a majority of the replicas.
-// Without that config, appends still wait for a majority.
+// topicConfigs returns the topic configs with which to restore t.
+//
+// If the restore lowers the replication factor, min.insync.replicas may exceed a majority of the
+// new replicas. The cluster would reject such a value, so topicConfigs omits it. Appends still wait
+// for a majority of the replicas.
 func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
 	if r.options.NoSettings {
 		return nil
@@ -349,8 +355,8 @@ func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
 	return set
 }
 
-// checkTopicConfigsApplied returns an error if the created topic has no topic configs. That happens
-// on nodes of multiraftd's first release, which silently ignore them.
+// checkTopicConfigsApplied checks that a topic that was created with topic configs really has some.
+// Nodes of multiraftd's first release silently ignore the configs in the request.
 func (r *restoreRun) checkTopicConfigsApplied(ctx context.Context, name string) error {
 	desc, err := r.client.Describe(ctx, name, false)
 	if err == nil && len(desc.GetSettings()) == 0 {

@@ -14,8 +14,9 @@ import (
 // between offsets.
 const compactionMinClusterVersion = 8
 
-// A new cluster reports bootstrapClusterVersion until it has elected a metadata leader and recorded
-// its real version. A restore polls for the real version, for at most bootstrapWaitMax.
+// A new cluster briefly reports a provisional cluster version, bootstrapClusterVersion. It reports
+// its real version once it has elected a metadata leader and recorded that version. A restore polls
+// for the real version for at most bootstrapWaitMax.
 const (
 	bootstrapClusterVersion = 2
 	bootstrapWaitMax        = 15 * time.Second
@@ -24,12 +25,13 @@ const (
 
 const cleanupPolicyConfig = "cleanup.policy"
 
-// correctPartitionRanges corrects each partition's manifest entry to match the records that
-// verification found in its segment files.
+// correctPartitionRanges updates each partition's manifest entry to match the records that
+// verification found in its segment files:
 //
-// It recounts the offsets that have no record (Gaps), because the manifest's count can be too low.
-// It also lowers the end offset and the committed offsets to just after the last record, because a
-// restored partition cannot end in such a gap.
+//   - It recounts Partition.Gaps, the number of offsets without a record. The count in the manifest
+//     can be too low.
+//   - It lowers the end offset to just after the last record, because a restored partition must end
+//     with a record. It caps the committed offsets at the new end offset.
 func correctPartitionRanges(topics []*Topic, found map[*Partition]partitionContents) {
 	for _, t := range topics {
 		for i := range t.Partitions {
@@ -56,8 +58,9 @@ func (r *restoreRun) willEnableCompaction(t *Topic) bool {
 	return t.Compacting && !r.options.NoSettings && !r.options.NoCompaction
 }
 
-// checkCompactionSupported fails if the cluster version is too old for the topics. A newer version
-// is needed for a topic that has offset gaps, or for which the restore will turn on compaction.
+// checkCompactionSupported fails if a topic needs compaction support and the cluster version is too
+// old for it. A topic needs that support if it has gaps between its offsets, or if the restore will
+// turn on compaction for it.
 func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Topic) error {
 	var withGaps, compacted []string
 	for _, t := range topics {
@@ -81,9 +84,9 @@ func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Top
 		client.UpgradeIncomplete, formatTruncatedList(compacted), compactionMinClusterVersion)
 }
 
-// awaitRealClusterVersion returns the cluster version. A cluster that has only just been
-// bootstrapped, such as that of "mrctl backup rehearse", reports a provisional version at first. In
-// that case the method waits for the real one.
+// awaitRealClusterVersion returns the cluster version. A newly bootstrapped cluster reports a
+// provisional version at first, and the method then waits for the real one. This happens with the
+// temporary cluster of "mrctl backup rehearse".
 func (r *restoreRun) awaitRealClusterVersion(ctx context.Context) (uint32, error) {
 	for deadline := time.Now().Add(bootstrapWaitMax); ; {
 		version, err := r.clusterVersion(ctx)
@@ -98,10 +101,12 @@ func (r *restoreRun) awaitRealClusterVersion(ctx context.Context) (uint32, error
 	}
 }
 
-// retentionToRestore returns the retention limits with which to restore t. With
-// cleanup.policy=compact, a topic's retention limits have no effect. If NoSettings drops that
-// config, the limits would take effect and delete live keys, so the topic is restored without
-// limits.
+// retentionToRestore returns the retention limits with which to restore t. They are normally the
+// limits in the backup.
+//
+// The exception is a topic with cleanup.policy=compact that is restored with NoSettings. That
+// policy disabled the limits, but NoSettings drops the policy. The limits would then delete the
+// latest values of keys, so the topic is restored without limits.
 func (r *restoreRun) retentionToRestore(t *Topic) client.Retention {
 	if policy := strings.Split(t.Settings[cleanupPolicyConfig], ","); r.options.NoSettings && slices.Contains(policy, "compact") && !slices.Contains(policy, "delete") {
 		return client.Retention{}
@@ -127,15 +132,18 @@ func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) 
 	})
 }
 
-// checkNoRecordsInOffsetGaps reads a restored topic back and compares it with the backup, to check
-// that no foreign record was stored in an offset gap. Another producer's record can land in a gap
-// without changing the offset of any restored record, so the acknowledgments do not reveal it.
+// checkNoRecordsInOffsetGaps checks that no other producer has written to a topic during the
+// restore. It reads the topic back and compares it with the backup.
+//
+// The check is needed for a topic with gaps between its offsets, as after compaction. Another
+// producer's record can land in a gap without shifting any restored record, so the acknowledged
+// offsets do not reveal it.
 func (r *restoreRun) checkNoRecordsInOffsetGaps(ctx context.Context, topic *Restored) error {
 	return forEachParallel(ctx, partitionConcurrency, len(topic.Topic.Partitions), func(ctx context.Context, i int) error {
 		part := &topic.Topic.Partitions[i]
 		src := r.newPartitionReader(topic.Topic, part)
-		// Use a throwaway Progress, because these bytes were already counted when they were
-		// appended.
+		// Use a throwaway Progress, so that this second read of the backup does not count its bytes
+		// twice.
 		src.progress = &Progress{}
 		_, err := r.newExistingRecordChecker(topic, src).compareWithBackup(ctx)
 		return closePartitionReader(src, err)

@@ -21,8 +21,8 @@ type existingRecordChecker struct {
 	renumberingOffsetShift int64
 
 	clusterEndOffset int64 // the partition's end offset in the cluster
-	// alreadyRestoredRecordCount counts the backup's records whose offsets are below
-	// clusterEndOffset.
+	// alreadyRestoredRecordCount is the number of backed-up records that need not be appended,
+	// because their offsets are below the partition's end offset in the cluster.
 	alreadyRestoredRecordCount int64
 	uncomparedRecords          []recordbatch.Record // records of the backup that have not been compared yet
 	// isLogAppendTime is true if uncomparedRecords come from a batch with the timestamp type
@@ -35,8 +35,10 @@ func (r *restoreRun) newExistingRecordChecker(topic *Restored, src *partitionRea
 }
 
 // compareWithBackup reads the partition's existing records from the cluster and compares them with
-// the backup. It advances e.backupReader past those records. If they end in the middle of a backup
-// batch, it returns the remaining records of that batch.
+// the backup. It advances e.backupReader past those records.
+//
+// The cluster may hold only the first part of a backed-up batch. In that case rest holds the
+// records of that batch that still need to be restored.
 func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []recordbatch.Record, err error) {
 	timeout := e.restoreRun.options.Timeout
 	open, cancel := withTimeout(ctx, timeout)
@@ -85,10 +87,12 @@ func (e *existingRecordChecker) compareRecord(ctx context.Context, r *client.Rea
 	return nil
 }
 
-// skipBackupRecords discards the backup's records below the given offset, which are records that
-// the cluster reader r did not return. It fails unless retention or compaction could have removed
-// them from the cluster since an earlier restore. It also reads further batches from the backup,
-// until it has read all offsets below readUpTo.
+// skipBackupRecords skips the backed-up records below the given offset. The caller has found that
+// the cluster does not hold them. That is an error, unless retention or compaction could have
+// removed them since an earlier restore appended them.
+//
+// It also loads batches from the backup into e.uncomparedRecords until it has read all offsets
+// below readUpTo.
 func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client.Reader, offset, readUpTo int64) error {
 	removableEnd := max(r.StartOffset(), r.Compaction().GetHorizon())
 	for {

@@ -30,7 +30,8 @@ type offsetRestorer struct {
 }
 
 // restoreCommittedOffsets restores the committed offsets of consumer groups. It skips a consumer
-// group that has members or has committed different offsets.
+// group that is already in use in the target cluster: one with members, or with committed offsets
+// that differ from the backup.
 func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Restored) error {
 	if r.options.NoConsumers {
 		return nil
@@ -121,10 +122,10 @@ func (s *offsetRestorer) commitGroupOffsets(ctx context.Context, group string) (
 	return "", nil
 }
 
-// groupOffsetsMatchBackup reports whether every offset that a consumer group has committed in the
-// cluster equals the offset in the backup. Such offsets come from an earlier restore, which may
-// have covered other topics. The consumers have made no progress since, so it is safe to restore
-// the consumer group again.
+// groupOffsetsMatchBackup reports whether all offsets that a consumer group has committed in the
+// cluster equal those in the backup. If so, an earlier restore committed them and no consumer has
+// made progress since. It is then safe to restore the consumer group again, for example to add the
+// offsets of more topics.
 func (s *offsetRestorer) groupOffsetsMatchBackup(existing *multiraftv1.DescribeConsumerGroupResponse) bool {
 	return !slices.ContainsFunc(existing.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool {
 		return p.Committed != nil && !s.backupHasOffset(existing.GetGroup(), p)

@@ -44,9 +44,9 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 		if p.TopicID() != topic.ID {
 			return errors.New("the topic was deleted and re-created during the restore")
 		}
-		// Skip the size check if the topic is restored with max.message.bytes. RecordBytesMax then
-		// reflects that limit, which applies after compression, so a larger record may still fit.
-		// The node checks the size instead.
+		// Fail early if the largest record exceeds the cluster's size limit. Skip this check if the
+		// topic is restored with max.message.bytes, and let the node check the size. In that case
+		// RecordBytesMax is a limit on compressed batches, so a larger record may still fit.
 		_, limitsBatches := topic.Topic.Settings["max.message.bytes"]
 		if n := p.RecordBytesMax(); largestRecordBytes > n && (!limitsBatches || r.options.NoSettings) {
 			return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d bytes; restart the nodes with --record-bytes-max %d or more, then restore again", largestRecordBytes, n, largestRecordBytes)
@@ -58,18 +58,20 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 			return r.restorePartitionRecords(ctx, p, tracker, topic, &topic.Topic.Partitions[i])
 		})
 	}()
-	// After a failure, do not wait for pending batches. If the user runs the restore again, it
-	// finds out which of them were stored.
+	// After a failure, close the producer without waiting for unacknowledged batches. Their outcome
+	// does not matter, because a repeated restore checks which records are already stored.
 	closing, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err != nil {
 		cancel()
 	}
 	closed := p.Close(closing)
-	if ctx.Err() != nil { // any other error is a consequence of the cancellation
+	if ctx.Err() != nil {
+		// The restore was canceled, so report that instead of the errors that it caused.
 		return context.Cause(ctx)
 	}
-	// Return only the first error, because the later ones repeat its cause.
+	// Return only the first non-nil error in this list. A failed batch also makes the appends and
+	// Close fail, so the later errors add nothing.
 	for _, err := range []error{tracker.firstError(), err, closed} {
 		if err != nil {
 			return err
@@ -82,9 +84,9 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	return err
 }
 
-// checkEndOffsets checks that no restored partition ends at a higher offset than it does in the
-// backup. Extra records could come from another producer, or from a delayed append of an
-// interrupted restore.
+// checkEndOffsets checks that the restored partitions hold no extra records, by comparing their end
+// offsets with the backup. Extra records could come from another producer, or from a delayed append
+// of an interrupted restore.
 func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) error {
 	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
@@ -93,9 +95,9 @@ func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) e
 		return err
 	}
 	for _, p := range desc.GetPartitions() {
-		// A partition that currently has no leader reports a high watermark of -1 and passes this
-		// check. That is acceptable, because every restored batch has already been acknowledged at
-		// its expected offset.
+		// A partition without a leader reports a high watermark of -1, so extra records in it go
+		// unnoticed. That is acceptable: the restored records themselves are known to be correct,
+		// because every batch was acknowledged at its expected offset.
 		if end := tracker.expectedEndOffsets[p.GetPartition()]; p.GetHighWatermark() > end {
 			return fmt.Errorf("partition %d: %w: the partition ends at offset %d, but the backup ends at %d; stop other producers, delete the topic and restore again",
 				p.GetPartition(), ErrForeign, p.GetHighWatermark(), end)
@@ -114,9 +116,9 @@ func (r *restoreRun) restorePartitionRecords(ctx context.Context, p *client.Prod
 			return err
 		}
 		tracker.startPartition(e)
-		// Merge batches only up to half of RecordBytesMax, which reflects the topic's
-		// max.message.bytes. The other half is headroom, because the records' timestamp and offset
-		// deltas take more bytes in a merged batch.
+		// Merge small batches only up to half of the size limit, RecordBytesMax, which reflects the
+		// topic's max.message.bytes. A merged batch can be larger than its parts together, because
+		// the timestamp and offset deltas of its records take more bytes.
 		merger := &batchMerger{bytesMax: min(mergedBatchBytesMax, p.RecordBytesMax()/2), emitMergedBatch: func(b []byte) error {
 			info, err := recordbatch.ParseStoredHeader(b)
 			if err == nil {
@@ -238,9 +240,9 @@ func newAckTracker(topic *Restored, progress *Progress) *ackTracker {
 		expectedNextOffsets: map[uint32]int64{}, expectedEndOffsets: map[uint32]int64{}, unackedCountByPartition: map[uint32]int64{}}
 }
 
-// startPartition initializes the expected offsets and record counts of one partition, before the
-// restore appends to it. It takes them from e, which has compared the partition's existing records
-// with the backup.
+// startPartition prepares the tracker for a partition, before the restore appends to it. It
+// computes the expected offsets and the number of records left to append. e supplies the number of
+// backed-up records that the partition already holds.
 func (tracker *ackTracker) startPartition(e *existingRecordChecker) {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
@@ -267,9 +269,9 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 	case errors.Is(a.Err, client.OffsetInUse):
 		tracker.err = fmt.Errorf("partition %d: %w: the offsets of a restored batch are already in use; stop other producers, delete the topic and restore again", a.Partition, ErrForeign)
 	case a.Err != nil:
-		// Use %v instead of %w, so that errors.Is does not match client.OutcomeUnknown. The caller
-		// need not treat an unknown outcome specially: running the restore again finds out whether
-		// the batch was stored.
+		// Use %v instead of %w to hide client.OutcomeUnknown from errors.Is. An unknown outcome
+		// needs no special handling here, because a repeated restore skips the records that are
+		// already stored.
 		tracker.err = fmt.Errorf("cannot append to partition %d at offset %d: %v", a.Partition, want, a.Err)
 	case a.Receipt.Offset != want && !tracker.setsExplicitOffsets:
 		tracker.err = fmt.Errorf("partition %d: %w: a restored record should have offset %d but was assigned offset %d; stop other producers, delete the topic and restore again",

@@ -43,8 +43,8 @@ func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 	t.Parallel()
 	from, to := newFixture(t), newFixture(t)
 	from.cluster.CreateTopic("a", 2)
-	// The 20 batches are too large to be merged, so there are at least 20 appends. Every second
-	// call fails.
+	// Write 20 batches that are too large for the restore to merge, so that it sends at least 20
+	// append requests. SetFault below makes every second request fail.
 	for p := range 2 {
 		from.appendBatches("a", p, 1000, 1, 1000, 2, 1000, 3, 1000, 4, 1000, 5)
 	}
@@ -157,7 +157,7 @@ func TestRestoreResumesMidBatch(t *testing.T) {
 	from.mustBackUp(dir)
 	want := from.storedRecords("a", 0)
 	for name, tt := range map[string]struct {
-		batches []int // sizes of the batches that an earlier restore appended
+		batches []int // record counts of the batches that an earlier restore appended
 		retired int   // how many of those batches retention has deleted
 	}{
 		"nothing":            {nil, 0},
@@ -315,7 +315,7 @@ func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
 	to.cluster.SetPlainOnly(true)
 	from.cluster.Truncate("a", 0)
 	from.cluster.Truncate("a", 0)
-	from.cluster.Truncate("a", 2) // leaves the partition empty
+	from.cluster.Truncate("a", 2) // leaves partition 2 empty
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
@@ -326,8 +326,9 @@ func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
 		t.Errorf("%d topics were created", len(topics))
 	}
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Topics: []string{"b"}})
-	to.must(err)  // Restoring only topic b succeeds, because its offsets start at 0.
-	for range 2 { // the second restore finds all records in place
+	to.must(err) // Restoring only topic b succeeds, because its offsets start at 0.
+	// Restore twice; the second restore must accept the records that the first one appended.
+	for range 2 {
 		restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true})
 		to.must(err)
 		if r := restored[len(restored)-1]; r.As != "a" && restored[0].As != "a" {
@@ -360,7 +361,7 @@ func TestRestoreChecksClusterLimitsFirst(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	to.cluster.SetRecordBytesMax(4 << 20)
-	to.mustRestore(dir) // continues in the topic that the failed restore created
+	to.mustRestore(dir) // reuses the empty topic that the failed restore created
 	to.wantSameRecords("b", 0, from, "b")
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, As: "c", Replicas: 9})
 	wantError(t, err, client.NotEnoughNodes, "--replicas")

@@ -179,15 +179,17 @@ func decodeBatch(b []byte) ([]recordbatch.Record, error) {
 
 // segmentDecoder splits the bytes of a segment into batches and checks their offsets.
 type segmentDecoder struct {
-	segmentInput            *bufio.Reader
-	fileName                string // file name for error messages
-	bytesRead               int64
-	bytesRemaining          int64 // according to the file size in the manifest
-	nextOffset, endOffset   int64 // next expected offset, and the segment's end offset
+	segmentInput   *bufio.Reader
+	fileName       string // file name for error messages
+	bytesRead      int64
+	bytesRemaining int64 // unread bytes, according to the file size in the manifest
+	// Next expected record offset, and the offset after the segment's last record.
+	nextOffset, endOffset   int64
 	missingOffsetsRemaining int64 // number of offsets without a record in the rest of the segment
 }
 
-// nextBatch returns the next batch. It never allocates more than the remaining size of the file.
+// nextBatch returns the next batch of the segment, or io.EOF at its end. A corrupt batch length
+// cannot make it allocate more than the remaining size of the file.
 func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 	if d.bytesRemaining == 0 {
 		if d.nextOffset != d.endOffset {

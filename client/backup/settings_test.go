@@ -68,8 +68,8 @@ func TestRestoreTopicConfigsFailsOnOldCluster(t *testing.T) {
 	to.wantSameRecords("a", 0, from, "a")
 }
 
-// A backup that needs no newer feature must use format version 1, so that earlier builds can read
-// it.
+// TestSimpleBackupUsesFormatVersion1 checks that a backup uses format version 1 if it needs no
+// feature of a later version. Older releases can then still read it.
 func TestSimpleBackupUsesFormatVersion1(t *testing.T) {
 	from, to := newFixtureWithRecords(t), newFixture(t)
 	dir := newBackupDir(t)
@@ -105,7 +105,9 @@ func TestCompressedBatchesRoundTrip(t *testing.T) {
 	for _, plainOnly := range []bool{false, true} {
 		to := newFixture(t)
 		to.cluster.SetPlainOnly(plainOnly)
-		for range 2 { // the second restore only compares the records
+		// Restore twice; the second restore appends nothing and compares the existing records with
+		// the backup.
+		for range 2 {
 			_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true, Timeout: 10 * time.Second})
 			to.must(err)
 		}

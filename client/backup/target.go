@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// unfinishedMarkerName is the name of a marker file that exists while the first backup is being
-	// written to a location. A marker without a manifest shows that the other backup files are
-	// incomplete and may be removed.
+	// unfinishedMarkerName is the name of a file that exists while the first backup to a location
+	// is in progress. If a location has this file but no manifest, its backup files are incomplete
+	// and may be removed.
 	unfinishedMarkerName = "unfinished"
 	// cleanupTimeout limits the cleanup after a failed or canceled backup.
 	cleanupTimeout = 10 * time.Second
@@ -35,9 +35,10 @@ type backupDestination struct {
 	oldManifestBytes []byte // the existing manifest file; nil if there is none
 	existingFiles    []File // the files that existed before this run
 	segmentSuffix    string // random suffix of this run's segment file names; "" for none
-	// recopiedSegmentSuffix is used instead of segmentSuffix for a compacted partition that has
-	// been copied again from its start. The new segment files can start at the same offsets as
-	// existing ones, even ones that this backup has just merged, so they need different names.
+	// recopiedSegmentSuffix replaces segmentSuffix when the backup copies a compacted partition
+	// again from its start. Segment file names contain their start offset. Without a separate
+	// suffix, a file of the new copy could get the name of a file of the old copy, even of one that
+	// this backup has just written by merging segments.
 	recopiedSegmentSuffix string
 	unlock                func(complete bool) error
 
@@ -56,8 +57,9 @@ func openBackupDestination(ctx context.Context, p Place, incremental bool, progr
 	}
 	err = t.trackWriteIO(func() (err error) {
 		if old, err = t.loadExistingManifest(ctx, incremental); err == nil && old == nil {
-			// Let this backup remove the marker file on failure, but only if no concurrent backup
-			// can be relying on it. That is the case if the location is locked or was empty.
+			// Register the "unfinished" marker file for removal in case this backup fails. Skip
+			// that if a concurrent backup may need the same file, which is possible only in a
+			// location that is not locked and already had files.
 			if t.isLocked() || len(t.existingFiles) == 0 {
 				t.trackCreatedFile(unfinishedMarkerName)
 			}
@@ -116,7 +118,8 @@ func (t *backupDestination) clearUnfinishedBackup(ctx context.Context, files []F
 	}
 	for _, f := range files {
 		if t.isLocked() && f.Name != unfinishedMarkerName {
-			// Only the marker file stays. It must exist until the first backup is complete.
+			// Remove every file except the "unfinished" marker file, which must exist until the
+			// first backup is complete.
 			if err := t.Remove(ctx, f.Name); err != nil {
 				return err
 			}
@@ -157,8 +160,11 @@ func (t *backupDestination) orphanedFiles(m *Manifest) (all []string) {
 }
 
 // chooseSegmentSuffixes chooses random suffixes for segment file names, so that two backups never
-// write to the same file. It sets t.recopiedSegmentSuffix on every call, and t.segmentSuffix only
-// if always is true.
+// write to the same file.
+//
+// The files of a compacted partition that is copied a second time always get a suffix
+// (t.recopiedSegmentSuffix). The other files get one (t.segmentSuffix) only if the always parameter
+// is true.
 func (t *backupDestination) chooseSegmentSuffixes(always bool) error {
 	id := make([]byte, 2*segmentSuffixBytes)
 	if _, err := rand.Read(id); err != nil {
@@ -170,9 +176,9 @@ func (t *backupDestination) chooseSegmentSuffixes(always bool) error {
 	return nil
 }
 
-// trackWriteIO runs f, which writes to the backup location. It records in t.progress whether the
-// backup is waiting for the local disk or for an object store. Only a long wait for an object store
-// causes ErrStalled.
+// trackWriteIO runs f, which writes to the backup location. While f runs, t.progress counts it as a
+// wait for the local disk or for an object store. The two are counted separately because only a
+// long wait for an object store causes ErrStalled.
 func (t *backupDestination) trackWriteIO(f func() error) error {
 	if t.isLocked() {
 		return t.progress.trackDiskIO(f)
@@ -193,8 +199,8 @@ func (t *backupDestination) removeAllCreatedFiles(ctx context.Context) error {
 	return t.removeCreatedFiles(ctx, func(string) bool { return true })
 }
 
-// removeNewTopicFiles removes the segment files that this backup created for a topic, except those
-// that the given manifest entry lists.
+// removeNewTopicFiles removes the segment files that this backup created for a topic. It keeps the
+// files that are listed in the topic's Partitions.
 func (t *backupDestination) removeNewTopicFiles(ctx context.Context, topic *Topic) error {
 	has := map[string]bool{}
 	for i := range topic.Partitions {
@@ -222,8 +228,8 @@ func (t *backupDestination) removeCreatedFiles(ctx context.Context, match func(n
 	return errors.Join(append(errs, ctx.Err())...)
 }
 
-// commitManifest stores m as the manifest. maybeStored is true if m was stored or may have been
-// stored despite an error. The files that m lists must not be removed in that case.
+// commitManifest stores m as the manifest. maybeStored is false only if m was definitely not
+// stored. If it is true, the caller must keep the files that m lists, even if err is not nil.
 func (t *backupDestination) commitManifest(ctx context.Context, m *Manifest) (maybeStored bool, err error) {
 	if err := m.validate(); err != nil {
 		return false, fmt.Errorf("the new manifest failed validation: %w", err)
@@ -259,11 +265,11 @@ func (t *backupDestination) checkManifestUnchanged(ctx context.Context) error {
 	return err
 }
 
-// mayHaveStoredManifest is called after writing the encoded manifest b has returned an error. It
-// reads the manifest back and reports whether b may have been stored anyway.
+// mayHaveStoredManifest reports whether the encoded manifest b may have been stored although its
+// write returned an error. It reads the manifest back to find out.
 //
-// A concurrent backup may already have replaced b with a manifest that extends it. The result is
-// therefore also true if the stored manifest lists a segment file that this backup wrote.
+// A concurrent backup may already have replaced b with a newer manifest that builds on b. The
+// result is therefore also true if the stored manifest lists a segment file that this backup wrote.
 func (t *backupDestination) mayHaveStoredManifest(ctx context.Context, b []byte) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()

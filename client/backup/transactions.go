@@ -16,11 +16,12 @@ const (
 	transactionPollInterval       = 100 * time.Millisecond
 )
 
-// awaitOpenTransactions waits for the transactions that are open now to end. It reads each
+// awaitOpenTransactions waits until all currently open transactions have ended. It reads each
 // partition's high watermark, and waits until the last stable offset has reached it.
 //
-// Call it after reading the committed offsets. A transaction's offset commits can become visible
-// before its records do. Without the wait, the backup could hold the offsets without the records.
+// Call it after reading the committed offsets of the consumer groups. The offsets that a
+// transaction commits can become visible before the records that it produced. Without the wait, the
+// backup could hold those offsets without those records.
 func (b *backupRun) awaitOpenTransactions(ctx context.Context, topics []*multiraftv1.TopicSummary) error {
 	if b.clusterVersion < transactionsMinClusterVersion {
 		return nil
@@ -50,10 +51,9 @@ func (b *backupRun) awaitOpenTransactions(ctx context.Context, topics []*multira
 	return nil
 }
 
-// awaitStableOffset waits for a partition's open transactions to end. The parameter noted is an
-// earlier description of the partition, and the wait ends when the last stable offset reaches that
-// description's high watermark. It fails after Options.Timeout, measured from the start time in
-// began.
+// awaitStableOffset waits for a partition's open transactions to end. That is the case once the
+// last stable offset reaches noted.HighWatermark, which the caller read earlier. The wait fails
+// when time.Since(began) reaches Options.Timeout.
 func (b *backupRun) awaitStableOffset(ctx context.Context, t *multiraftv1.TopicSummary, noted *multiraftv1.PartitionInfo, began time.Time) error {
 	b.progress.startPhase(fmt.Sprintf("waiting for an open transaction in partition %s/%d", t.GetName(), noted.GetPartition()), 0, 1)
 	for {

@@ -16,20 +16,24 @@ import (
 )
 
 // leaderAppendTime returns the time, to the second, at which the leader stored a batch. It returns
-// false if the batch lacks that time, because an older release stored it or backed it up.
+// false if the batch lacks that time, as is the case if an older multiraftd release stored or
+// backed up the batch.
 func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.StoredAt(i.LeaderEpoch) }
 
 // manifestAt returns a manifest that describes the cluster at time t. It combines the last restore
-// point before t (the earlier point) with the first one after t (the later point):
+// point before t (the earlier point) with the first one after t (the later point).
 //
-//   - Topics, topic configs, users and ACLs come from the earlier point. Deletions and changes made
-//     after that point are thereby undone.
-//   - Topics created after the earlier point come from the later point, as do the records that were
-//     stored before t.
-//   - Committed offsets also come from the later point, and are capped at the end of the restored
-//     records.
-//   - If compaction has removed records that a partition still needed at time t, that partition
-//     comes from the earlier point. If there is no earlier point, the error is ErrCompacted.
+// The earlier point supplies the topics, topic configs, users and ACLs. A restore therefore undoes
+// any deletion or change made after that point.
+//
+// The later point supplies:
+//
+//   - the records that were stored before t
+//   - the topics that were created after the earlier point
+//   - the committed offsets, capped at the end of the restored records
+//
+// Compaction may have removed records that a partition still held at time t. Such a partition comes
+// entirely from the earlier point. If there is no earlier point, the error is ErrCompacted.
 //
 // names selects the topics that will be restored; an empty list selects all.
 func (a *openedBackup) manifestAt(ctx context.Context, t time.Time, names []string) (view *Manifest, notes []string, err error) {
@@ -75,14 +79,15 @@ type pointInTimeFinder struct {
 	mu sync.Mutex
 	// topicsWithoutAppendTimes holds the topics whose batches lack the time when they were stored.
 	topicsWithoutAppendTimes map[string]bool
-	// topicsCompactedPastCutoff holds the selected topics that cannot be restored as of the cutoff
-	// time. Compaction may have removed values that were still current at that time.
+	// topicsCompactedPastCutoff holds the selected topics that cannot be restored to the requested
+	// time (cutoff). Compaction may have removed values that were still current at that time.
 	topicsCompactedPastCutoff map[string]bool
 }
 
-// combineRestorePoints builds a manifest of the cluster's state at the time u.cutoff. It merges the
-// two restore points on either side of that time, and drops the records stored at or after it. The
-// parameter before is nil if no restore point precedes the cutoff.
+// combineRestorePoints builds a manifest of the cluster's state at the time being restored
+// (u.cutoff). It merges the restore points on either side of that time, and keeps only the records
+// that were stored earlier. If no restore point precedes that time, the first manifest argument is
+// nil.
 func (u *pointInTimeFinder) combineRestorePoints(ctx context.Context, before, after *Manifest) (*Manifest, error) {
 	base := cmp.Or(before, after)
 	view := &Manifest{Format: base.Format, Version: base.Version, ID: base.ID, Cluster: base.Cluster, Began: base.Began, Ended: u.cutoff, Access: base.Access, Topics: slices.Clone(after.Topics)}
@@ -102,17 +107,17 @@ func (u *pointInTimeFinder) combineRestorePoints(ctx context.Context, before, af
 	if err := u.trimPartitionsToCutoff(ctx, view, before); err != nil {
 		return nil, err
 	}
-	// Drop topics that are only in the later restore point and have no records before the cutoff.
-	// They were presumably created after the cutoff.
+	// Drop a topic if it is missing from the earlier restore point and has no records before the
+	// time being restored (u.cutoff). Such a topic was presumably created after that time.
 	view.Topics = slices.DeleteFunc(view.Topics, func(t Topic) bool { return before != nil && !known[t.ID] && t.Records() == 0 })
 	view.Topics = dedupeTopicsByName(view.Topics)
 	return view, nil
 }
 
 // combinePartitions merges one topic's partitions from an earlier and a later restore point. Each
-// partition ends where it does in the later point. It starts where it does in the earlier point,
-// provided that the backup has all records in between. Otherwise it starts where it does in the
-// later point.
+// partition gets its end offset from the later point. It gets its start offset from the earlier
+// point if the backup has all records between those two offsets, and from the later point
+// otherwise.
 func (u *pointInTimeFinder) combinePartitions(before, after *Topic) []Partition {
 	all := slices.Clone(after.Partitions)
 	of, ok := u.manifest.topicByID(before.ID)
@@ -174,9 +179,10 @@ func (u *pointInTimeFinder) trimPartitionsToCutoff(ctx context.Context, view, be
 	})
 }
 
-// partitionAtEarlierPoint is used when compaction prevents restoring partition p to the cutoff
-// time. It returns the partition as it was at the last restore point before the cutoff. If that
-// restore point is nil or lacks the partition, the result has no records.
+// partitionAtEarlierPoint returns partition p as it was at the last restore point before the time
+// being restored (u.cutoff). It is the fallback when compaction has removed records that p still
+// held at that time. The result has no records if there is no such restore point, or if that
+// restore point lacks the partition.
 func (u *pointInTimeFinder) partitionAtEarlierPoint(t *Topic, p *Partition, before *Manifest) Partition {
 	if u.isSelected(t) {
 		u.mu.Lock()
@@ -210,7 +216,8 @@ func (u *pointInTimeFinder) findCutoffOffset(ctx context.Context, t *Topic, p *P
 	if failed != nil {
 		return 0, failed
 	}
-	// look is a copy of p, limited below to the segments that may contain the cutoff offset.
+	// Scan only the segments that may hold the first record stored at or after u.cutoff. look is a
+	// copy of p with just those segments.
 	look := *p
 	if late > timed {
 		look.Segments = p.Segments[late-1 : late]
@@ -227,9 +234,9 @@ func (u *pointInTimeFinder) findCutoffOffset(ctx context.Context, t *Topic, p *P
 	return p.End, nil
 }
 
-// scanForCutoff finds where a partition ended at the time u.cutoff, by reading it from the start.
-// The result end is the offset just after the last record stored before that time. found is false
-// if all records were stored before that time.
+// scanForCutoff reads a partition from the start to find its first record that was stored at or
+// after the time u.cutoff. It returns the offset at which the partition ended just before that
+// record. found is false if there is no such record.
 func (u *pointInTimeFinder) scanForCutoff(ctx context.Context, t *Topic, p *Partition) (end int64, found bool, err error) {
 	src := u.newPartitionReader(t, p)
 	for {
@@ -252,8 +259,9 @@ func (u *pointInTimeFinder) scanForCutoff(ctx context.Context, t *Topic, p *Part
 	}
 }
 
-// findCutoffByProducerTimestamp returns the offset of the first record in batch whose producer
-// timestamp is at or after u.cutoff.
+// findCutoffByProducerTimestamp returns the offset of the first record in batch whose timestamp is
+// at or after the time being restored (u.cutoff). It is the fallback for a batch that lacks the
+// time at which the leader stored it.
 func (u *pointInTimeFinder) findCutoffByProducerTimestamp(t *Topic, batch []byte) (end int64, found bool, err error) {
 	u.mu.Lock()
 	u.topicsWithoutAppendTimes[t.Name] = true

@@ -8,19 +8,20 @@ import (
 	"time"
 )
 
-// checkCutoffNotTooEarly checks that the backup reaches back to the cutoff time. view is the
-// manifest that manifestAt returned for that time. names selects the topics; an empty list selects
-// all.
+// checkCutoffNotTooEarly checks that the backup reaches back to the time being restored (cutoff).
+// view is the manifest that manifestAt returned for that time. names selects the topics; an empty
+// list selects all.
 //
-// A topic without records in view may have been empty at the cutoff, but only an earlier restore
-// point can confirm that. Without one, the topic's state is unknown: it may not have existed yet,
-// or retention may have deleted its records before the backup ran. If the state of every selected
-// topic is unknown, the error is ErrTooEarly. If only some are unknown, a warning names those
-// topics.
+// The backup knows a topic's state at that time if view has records of the topic, or if a restore
+// point precedes that time. Otherwise the topic may not have existed yet, or retention may have
+// deleted its records before the backup ran.
+//
+// If no selected topic has a known state, the error is ErrTooEarly. If only some lack one, a
+// warning names those topics.
 func (a *openedBackup) checkCutoffNotTooEarly(ctx context.Context, view *Manifest, cutoff time.Time, names []string) (warnings []string, err error) {
 	points, isSelected := a.restorePoints(), topicSelector(names)
-	// If a restore point precedes the cutoff, every topic in view is known to have existed by then,
-	// because view leaves out the topics for which that is unknown.
+	// If a restore point precedes the time being restored, the state of every topic in view is
+	// known. manifestAt has then already dropped the topics that may not have existed yet.
 	hasEarlierPoint := points[0].Ended.Before(cutoff)
 	hasKnownTopic, emptyTopics := hasEarlierPoint && len(names) == 0, []string(nil)
 	for i := range view.Topics {
@@ -49,8 +50,8 @@ func (a *openedBackup) checkCutoffNotTooEarly(ctx context.Context, view *Manifes
 	return warnings, nil
 }
 
-// restorePoints returns the backup's restore points. If the manifest lists none, it returns a
-// single restore point that covers the whole backup.
+// restorePoints returns the backup's restore points (the earlier states that can be restored). If
+// the manifest lists none, it returns a single restore point that covers the whole backup.
 func (a *openedBackup) restorePoints() []Point {
 	if len(a.manifest.Points) == 0 {
 		return []Point{{Ended: a.manifest.Ended, Topics: a.manifest.Topics}}
@@ -68,9 +69,9 @@ func topicSelector(names []string) func(*Topic) bool {
 	return func(t *Topic) bool { return len(names) == 0 || selected[t.Name] }
 }
 
-// cutoffCompactedError returns an error that wraps ErrCompacted, for topics that compaction has
-// made impossible to restore as of the cutoff time. The message names the topics and the earliest
-// time that can be restored.
+// cutoffCompactedError returns an error that wraps ErrCompacted. It reports that the given topics
+// cannot be restored to the cutoff time because of compaction. The message includes the earliest
+// time to which they can be restored.
 func (a *openedBackup) cutoffCompactedError(ctx context.Context, cutoff time.Time, topics string, isSelected func(*Topic) bool) error {
 	earliest, _, err := a.earliestRestorableTime(ctx, a.restorePoints(), isSelected)
 	if err != nil {
@@ -89,8 +90,12 @@ func cutoffTooEarlyError(cutoff, earliest time.Time, names []string) error {
 }
 
 // earliestRestorableTime returns the earliest time, in whole seconds, to which the selected topics
-// can be restored. A restore to that time includes at least one record. In a compacted partition,
-// it also reaches Partition.Horizon, the offset before which a restore could be missing keys.
+// can be restored. That time meets two conditions:
+//
+//   - The restore includes at least one record.
+//   - The restore includes every record below Partition.Horizon in each compacted partition. A
+//     restore that stopped earlier could lack keys, because compaction has removed their older
+//     values.
 //
 // ok is false if the selected topics have no records in any restore point.
 func (a *openedBackup) earliestRestorableTime(ctx context.Context, points []Point, isSelected func(*Topic) bool) (earliest time.Time, ok bool, err error) {
@@ -127,8 +132,8 @@ func (a *openedBackup) earliestRestorableTime(ctx context.Context, points []Poin
 	})
 	oldest := slices.MinFunc(times[:partitions], time.Time.Compare)
 	earliest = slices.MaxFunc(append(times[partitions:], oldest), time.Time.Compare)
-	// Cap the result at the time when the backup finished. Producer timestamps can lie in the
-	// future, but every record in the restore point had been stored by then.
+	// The times above may be producer timestamps, which can lie in the future. No record was stored
+	// later than the end of the backup, so cap the result at that time.
 	if view.Ended.Before(earliest) {
 		earliest = view.Ended
 	}

@@ -17,7 +17,7 @@ func TestRestoreUntilTooEarly(t *testing.T) {
 		from.appendBatches(topic, partition, 2)
 	}
 	appendAt(5, "old", 1)
-	from.cluster.DeleteRecords("old", 1, 2) // these records are never backed up
+	from.cluster.DeleteRecords("old", 1, 2) // delete the records from minute 5 before any backup
 	appendAt(10, "old", 1)
 	appendAt(15, "old", 0)
 	appendAt(20, "young", 0)
@@ -44,8 +44,8 @@ func TestRestoreUntilTooEarly(t *testing.T) {
 		{place: plain, until: "-9000h", topics: "empty", wantRecords: "map[empty:0]"},
 		{place: points, until: "40m", topics: "late", earliest: "for late is 2024-12-24T09:50:01Z"},
 		{place: points, until: "50m1s", topics: "late", wantRecords: "map[late:2]"},
-		// The first restore point confirms that the topic was empty at that time, so the restore
-		// succeeds.
+		// The topic "filled" has no records yet at minute 40. The restore succeeds anyway, because
+		// the first restore point lists the topic as empty.
 		{place: points, until: "40m", topics: "filled", wantRecords: "map[filled:0]"},
 	} {
 		t.Run(tt.until+" "+tt.topics, func(t *testing.T) {

@@ -91,7 +91,8 @@ func setRestorePointTimes(t *testing.T, p *inMemoryBackupLocation, minutesAfter 
 }
 
 func TestRestoreUntilFallsBackToTimestamps(t *testing.T) {
-	// Without SetTime, batches do not record when they were stored.
+	// This test never calls Cluster.SetTime, so the fake cluster does not record when it stored
+	// each batch.
 	from, p := newFixture(t), newInMemoryBackupLocation()
 	from.cluster.CreateTopic("a", 1)
 	producer, err := from.client.NewProducer(from.ctx(), "a", client.ProducerConfig{})

@@ -24,9 +24,9 @@ type partitionWriter struct {
 	partition        uint32
 	fileSuffix       string
 	finishedSegments []Segment
-	// nextOffset is the first offset that the written batches do not cover. The next batch starts
-	// there, or later if offsets are missing, as after compaction. The caller raises nextOffset to
-	// skip offsets that retention has deleted.
+	// nextOffset is the offset after the last batch written. The next batch starts there, or later
+	// if compaction has removed records. When retention has deleted the next records, the caller
+	// raises nextOffset to skip them.
 	nextOffset int64
 
 	hasCompressedBatch bool // whether any batch is compressed
@@ -42,8 +42,9 @@ func newPartitionWriter(t *backupDestination, topic uint64, partition uint32, fi
 	return &partitionWriter{destination: t, topicID: topic, partition: partition, fileSuffix: fileSuffix, segmentWriter: bufio.NewWriterSize(nil, ioBufferBytes), hasher: sha256.New()}
 }
 
-// appendBatch appends a batch that starts at or after w.nextOffset. It starts a new segment if the
-// current one is full or offsets were skipped.
+// appendBatch writes a batch to the current segment file. The batch must start at or after
+// w.nextOffset. A new segment is started if the current one is full, or if the caller has raised
+// w.nextOffset to skip deleted offsets.
 func (w *partitionWriter) appendBatch(ctx context.Context, batch []byte, info recordbatch.Info) error {
 	return w.destination.trackWriteIO(func() error {
 		if w.upload != nil && (w.currentSegment.Bytes+int64(len(batch)) > segmentBytesMax || w.currentSegment.End != w.nextOffset) {
@@ -83,7 +84,8 @@ func (w *partitionWriter) finish() error {
 
 func (w *partitionWriter) finishSegment() error {
 	err := w.segmentWriter.Flush()
-	// Prefer the upload's error, because a flush fails only if the upload has failed.
+	// Flush writes into the upload, so it fails only if the upload has failed. Report the upload's
+	// own error, which is the root cause.
 	if ended := w.upload.finish(err); ended != nil {
 		err = ended
 	}

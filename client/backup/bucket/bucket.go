@@ -181,7 +181,8 @@ func (b *Bucket) String() string {
 
 // Put uploads a file. It implements [backup.Place].
 func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error {
-	var first bytes.Buffer // most backup files fit in a single request
+	// Buffers the first upload part, which is the whole content of most backup files.
+	var first bytes.Buffer
 	n, err := io.CopyN(&first, content, uploadPartBytes)
 	switch {
 	case errors.Is(err, io.EOF): // the content fits in one part

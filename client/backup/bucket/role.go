@@ -27,9 +27,9 @@ const (
 type roleCredentialService struct {
 	name     string // for error messages
 	endpoint string // empty selects the minio client's default for the service
-	// isRemote is false if the service has a loopback or link-local address. Requests to such a
-	// service must bypass the HTTP proxy. The proxy would see the credentials, or would fetch the
-	// credentials of its own machine instead.
+	// isRemote is true if requests to the service may go through the HTTP proxy. It is false for a
+	// loopback or link-local address. For such an address, a proxy would see the credentials, or
+	// would fetch those of its own machine instead.
 	isRemote bool
 }
 
@@ -67,7 +67,8 @@ func newRoleCredentialsProvider(region string, transport *http.Transport, now fu
 		return nil, err
 	}
 	transport = transport.Clone()
-	transport.DisableKeepAlives = true // renewals are many minutes apart
+	// Do not keep idle connections, because credentials are renewed many minutes apart.
+	transport.DisableKeepAlives = true
 	if !service.isRemote {
 		transport.Proxy = nil
 	}

@@ -15,15 +15,17 @@ import (
 	"time"
 )
 
-// mockAWS serves the object store and all three credential services from one loopback server. It
-// issues the access keys key1, key2 and so on, each valid for an hour.
+// mockAWS is one loopback server that acts as the object store and as the three AWS credential
+// services: STS, the container endpoint and the instance metadata service. It issues the access
+// keys key1, key2 and so on, each valid for an hour.
 type mockAWS struct {
 	*mockNetwork
 	log            requestLog
 	tokenFile      string
 	clockMinutes   atomic.Int64 // the fake clock, in minutes
 	issuedKeyCount atomic.Int64
-	// If set, handles requests in place of the credential services.
+	// credentialHandlerOverride, if set, handles all requests for credentials instead of the mock's
+	// credential services.
 	credentialHandlerOverride atomic.Pointer[http.HandlerFunc]
 	expiredKey                atomic.Value
 }
@@ -42,8 +44,8 @@ func newMockAWS(t *testing.T, source string) *mockAWS {
 	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", m.URL+"/")
 	t.Setenv("AWS_ENDPOINT_URL_STS", m.URL+"/sts")
 	if source != "metadata" {
-		// The container variables take precedence over the instance metadata service, so they stay
-		// unset for the "metadata" source.
+		// Set the AWS_CONTAINER_* variables unless the test uses the instance metadata service. The
+		// client prefers the container credential service whenever they are set.
 		t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", m.URL+"/container")
 		t.Setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", m.tokenFile)
 	}
@@ -113,8 +115,8 @@ func TestRoleCredentialsAreRenewed(t *testing.T) {
 			m.expiredKey.Store("key2")
 			putAt(51, "key2 session", source+" "+secondToken, "key3 session")
 
-			// While the credential service is down, the client keeps using the access key key3,
-			// which expires at minute 111.
+			// Make the credential service fail. The client must keep using its current access key,
+			// key3, until that key expires at minute 111 of the fake clock.
 			m.credentialHandlerOverride.Store(new(http.HandlerFunc(http.NotFound)))
 			putAt(105, "failure", "key3 session")
 			putAt(105, "key3 session")

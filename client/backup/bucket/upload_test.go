@@ -143,7 +143,8 @@ func TestCredentialsFileIsReadAgain(t *testing.T) {
 	must(t, writeKey("first"))
 	b, err := open(Config{URL: "s3://logs", Endpoint: n.URL, CredentialsFile: file}, n.transport, time.Now)
 	must(t, err)
-	// The empty ID leaves the credentials file incomplete, so the previous key stays in use.
+	// Write each access key ID to the credentials file and upload a file. An empty ID makes the
+	// credentials file incomplete, so the upload must use the previous key.
 	for _, id := range []string{"first", "second", "", "expired"} {
 		must(t, writeKey(id))
 		must(t, putSmallFile(t, b))
