@@ -89,8 +89,8 @@ type topic struct {
 	topicConfigs           []*multiraftv1.TopicSetting
 	initialLogStartOffsets []int64 // initial log start offset of each partition; nil means 0
 	replicationFactor      int     // 0 means the number of nodes
-	// compactionEnabled is only reported to clients. No records are removed until a test calls
-	// Cluster.Compact.
+	// compactionEnabled marks the topic as compacted in responses to clients. It has no other
+	// effect on the stored records: a test must call Cluster.Compact to remove any.
 	compactionEnabled bool
 }
 

@@ -37,9 +37,9 @@ func isCompactionRequested(req *multiraftv1.CreateTopicRequest) bool {
 	})
 }
 
-// Compact removes each record of a partition that has a later record with the same key. If
-// purgeTombstones is set, it also removes all tombstones, except one that is the partition's last
-// record. The fake cluster never compacts by itself.
+// Compact compacts a partition: it removes every record whose key appears again in a later record.
+// If purgeTombstones is set, it also removes tombstones, but never the partition's last record. The
+// fake cluster compacts only when a test calls Compact.
 func (c *Cluster) Compact(name string, partition int, purgeTombstones bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

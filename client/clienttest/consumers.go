@@ -84,9 +84,8 @@ func consumerGroupInUseError() error {
 	return toStatusError(newAppendError(codes.FailedPrecondition, "CONSUMER_GROUP_IN_USE", "the consumer group has members", 0))
 }
 
-// findOrAddCommittedOffset returns the entry that holds the consumer group's committed offset for
-// one partition. The partition is the one that the commit o refers to. The entry is added if it
-// does not exist.
+// findOrAddCommittedOffset returns the entry of g.Positions for the partition that the commit o
+// refers to. It adds the entry if the consumer group has none for that partition.
 func (c *groupCoordinator) findOrAddCommittedOffset(g *multiraftv1.DescribeConsumerGroupResponse, o *multiraftv1.OffsetToCommit) *multiraftv1.ConsumerPosition {
 	for _, p := range g.GetPositions() {
 		if p.GetTopicId() == o.GetTopicId() && p.GetPartition() == o.GetPartition() {

@@ -27,9 +27,11 @@ func (c *Cluster) SetID(id string) {
 	c.clusterID = id
 }
 
-// SetRecovery sets the ID of the cluster's latest disaster recovery ("multiraftd recover"), which
-// nodes report in every response. With 0, nodes report no ID. That simulates a cluster that was
-// never recovered, or a node whose data predates the first recovery.
+// SetRecovery simulates a cluster that was rebuilt with "multiraftd recover". Nodes report the
+// given number in every response as the ID of that disaster recovery.
+//
+// With 0, nodes report no recovery ID. A real node does the same if its cluster was never
+// recovered, or if its data predates the first recovery.
 func (c *Cluster) SetRecovery(number uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,8 +68,8 @@ func (i authInterceptor) interceptStream(srv any, rpc grpc.ServerStream, _ *grpc
 	return handler(srv, rpc)
 }
 
-// checkAuthAndClusterID rejects a request that has wrong credentials or names another cluster. It
-// also adds the cluster ID and the number of the latest disaster recovery to the response header.
+// checkAuthAndClusterID rejects a request that has wrong credentials or the wrong cluster ID. It
+// also adds the cluster ID, and the disaster recovery ID from SetRecovery, to the response header.
 func (i authInterceptor) checkAuthAndClusterID(ctx context.Context) error {
 	i.cluster.mu.Lock()
 	id, login, recovery := i.cluster.clusterID, i.cluster.requiredAuthHeader, i.cluster.disasterRecoveryIDHeader

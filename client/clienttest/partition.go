@@ -29,8 +29,8 @@ type partition struct {
 	batchAdded        chan struct{} // closed and replaced when a batch is added
 	clockUnixSeconds  *int64        // points to the cluster's fake clock
 
-	// compaction is nil until the first call to Cluster.Compact. Each call replaces the message
-	// instead of modifying it.
+	// compaction is the compaction progress that is reported to clients. It is nil until the first
+	// call to Cluster.Compact. Each call replaces the protobuf message instead of modifying it.
 	compaction *multiraftv1.CompactionProgress
 }
 

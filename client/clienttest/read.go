@@ -23,8 +23,9 @@ type readStream struct {
 	responseBytesMax      int
 	sendCompressed        bool // send compressed batches without decompressing them
 	sendAppendTimes       bool // whether the client requested the time each batch was stored
-	// extendEndOnCompaction is true if the stream extends endOffset when compaction passes it.
-	// Otherwise the reader could miss a key whose only remaining record is beyond the original end.
+	// extendEndOnCompaction makes the stream read past the requested end offset if compaction has
+	// processed later records. Compaction may have replaced a key's unread record with one beyond
+	// that offset, and the reader would otherwise miss the key.
 	extendEndOnCompaction bool
 	clientRack            string
 	redirectNotBefore     time.Time
