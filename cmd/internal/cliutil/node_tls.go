@@ -14,9 +14,9 @@ const (
 )
 
 // LocalNodeTLSFile returns the path of a TLS file, such as "ca.crt", of the node installed on this
-// machine. The path is the default of a TLS flag, so root can run mrctl and mrbench without TLS
-// flags. The result is "" if the caller cannot read the node's private key, or if any
-// MULTIRAFT_TLS_ environment variable is set.
+// machine. mrctl and mrbench use these paths as the defaults of their TLS flags, so that root can
+// run them without those flags. The result is "" if the caller cannot read the node's private key,
+// or if any MULTIRAFT_TLS_ environment variable is set.
 func LocalNodeTLSFile(name string) string { return defaultTLSFilePath(nodeTLSDir, name, os.Environ()) }
 
 func defaultTLSFilePath(dir, name string, environment []string) string {

@@ -12,9 +12,9 @@ import (
 
 const (
 	suggestionsMax = 3 // maximum number of suggestions in one error
-	// shortWordLenMax is the length of the longest word that counts as short. A mistyped short word
-	// gets only suggestions within an edit distance of 1. At the usual distance of 2, almost all
-	// short words would be similar.
+	// shortWordLenMax is the length up to which a mistyped word gets only suggestions within an
+	// edit distance of 1. Longer words allow a distance of 2, but at that distance almost any two
+	// short words would match.
 	shortWordLenMax = 4
 )
 
@@ -39,8 +39,8 @@ func similarWords(word string, candidates []string) []string {
 		if slices.Contains(like, w) {
 			continue
 		}
-		// Also suggest anagrams ("from" for "form") and names that contain the word as a
-		// hyphen-separated part ("client-port" for "port").
+		// Also suggest a candidate that is an anagram of the mistyped word ("from" for "form"), or
+		// that contains the word between hyphens ("client-port" for "port").
 		if sortedLetters(w) == sortedLetters(word) || slices.Contains(strings.Split(w, "-"), word) {
 			like = append(like, w)
 		}
@@ -72,9 +72,9 @@ func joinWithConjunction(words []string, conjunction string) string {
 	return strings.Join(words[:n], ", ") + " " + conjunction + " " + words[n]
 }
 
-// ExplainFlagError adds suggestions to an "unknown flag" error. If the subcommand is unknown too,
-// it returns an "unknown command" error instead, because the flag may belong to the intended
-// subcommand.
+// ExplainFlagError adds suggestions to an "unknown flag" error. If the subcommand is mistyped too,
+// it reports the unknown subcommand instead, because the flag may be valid for the subcommand that
+// the user meant.
 func ExplainFlagError(cmd *cobra.Command, err error) error {
 	var unknown *pflag.NotExistError
 	if !errors.As(err, &unknown) {
@@ -83,7 +83,7 @@ func ExplainFlagError(cmd *cobra.Command, err error) error {
 	if words := cmd.Flags().Args(); len(words) > 0 && cmd.HasSubCommands() && len(requiredArgNames(cmd)) == 0 {
 		return unknownCommandError(cmd, words[0])
 	}
-	// The user typed a long flag with a single dash, such as -from. Suggest two dashes.
+	// If the user typed a long flag with a single dash, such as -from, suggest two dashes.
 	if long := unknown.GetSpecifiedShortnames(); cmd.Flags().Lookup(long) != nil {
 		return fmt.Errorf("%w%s", err, formatSuggestions([]string{"--" + long}))
 	}
