@@ -23,7 +23,8 @@ var (
 	// errInterrupted means that a signal ended the run early. The partial results have been
 	// reported.
 	errInterrupted = errors.New("the benchmark was interrupted")
-	// errReadLimitReached stops the readers, for example when --records or --duration is reached.
+	// errReadLimitReached is the cancellation cause that stops the benchmark's consumers, for
+	// example when --records or --duration is reached.
 	errReadLimitReached = errors.New("the benchmark has read enough records")
 )
 

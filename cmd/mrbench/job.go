@@ -92,8 +92,9 @@ func (j *benchJob) runWorkload(ctx context.Context, p *load.Payload) (*producerW
 		return nil, err
 	case ctx.Err() != nil:
 		return l, errInterrupted
-	// Format res.Err with %v, not %w. The caller must see a produce failure, and not
-	// client.ErrUnreachable, if the cluster became unreachable during the run.
+	// Use %v instead of %w, so that errors.Is does not match res.Err. A cluster that became
+	// unreachable during the run must be reported as errProduceFailed, not as
+	// client.ErrUnreachable.
 	case res.Err != nil || res.FailedRecords > 0:
 		return l, fmt.Errorf("%w: %d records not acknowledged: %v", errProduceFailed, res.FailedRecords, res.Err)
 	}
@@ -153,8 +154,8 @@ func runProduceAndConsume(ctx context.Context, j *benchJob) error {
 		f.abort(errReadLimitReached)
 		return err
 	case f.ctx.Err() != nil:
-		// A consumer has failed and canceled f.ctx. A context keeps its first cause, so abort does
-		// not replace that consumer's error.
+		// A consumer has failed and canceled f.ctx. Report that consumer's error. It is still the
+		// cause of f.ctx after abort, because a context keeps its first cause.
 		f.abort(errReadLimitReached)
 		return fmt.Errorf("consuming failed while the producers were running: %w", context.Cause(f.ctx))
 	}

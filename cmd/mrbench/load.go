@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// producersPerClient is how many producers share one client.Client and its gRPC connections. It
-	// is limited because nodes limit the number of streams per connection.
+	// producersPerClient is how many producers share one client.Client and its gRPC connections.
+	// More producers could exceed a node's limit on streams per connection.
 	producersPerClient  = 64
 	recordOverheadBytes = 256     // buffer space per record in addition to its value
 	bufferBytesMin      = 1 << 20 // minimum buffer size of a producer
@@ -71,7 +71,8 @@ func (l *producerWorkload) close() error {
 	cancel()
 	var errs []error
 	for _, p := range l.producers {
-		// The context is already canceled so that Close does not flush. The error is expected.
+		// Pass a canceled context, so that Close returns without flushing. Close then returns an
+		// error, which is expected.
 		_ = p.Close(ended)
 	}
 	for _, c := range l.clients {

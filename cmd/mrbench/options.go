@@ -153,7 +153,9 @@ func (o *options) openClient() (*client.Client, error) {
 func (o *options) producerConfig(onAck func(client.Ack)) client.ProducerConfig {
 	linger := o.linger
 	if linger == 0 {
-		linger = -1 // in the client library, a negative value disables lingering
+		// "--linger 0" means no lingering, which the client library expresses with a negative
+		// value.
+		linger = -1
 	}
 	return client.ProducerConfig{BatchBytes: o.batchBytes, Linger: linger, DeliveryTimeout: o.requestTimeout, Unary: o.appendRPCMode == "unary", OnAck: onAck, Compression: o.compression,
 		BufferBytes: max(bufferBytesMin, o.inFlightRecordsMax/o.clientCount*(o.valueBytes+recordOverheadBytes))}

@@ -114,10 +114,11 @@ func readAvailableRecords(ctx context.Context, r *client.Reader, buf []client.Re
 // tailReaders consumes all partitions while the producers are still writing. The readers stop at
 // the end offsets that waitUntilCaughtUp sets.
 type tailReaders struct {
-	wg                      sync.WaitGroup
-	ctx                     context.Context // canceled when the first reader fails
-	cancel                  context.CancelCauseFunc
-	endOffsetsKnownCtx      context.Context // canceled once endOffsets holds the final values
+	wg     sync.WaitGroup
+	ctx    context.Context // canceled when the first reader fails
+	cancel context.CancelCauseFunc
+	// endOffsetsKnownCtx is canceled once the producers have finished and endOffsets is final.
+	endOffsetsKnownCtx      context.Context
 	signalEndOffsetsKnown   context.CancelFunc
 	endOffsets              []atomic.Int64
 	lastReadSinceStartNanos atomic.Int64 // arrival time of the last record, relative to startedAt
@@ -149,8 +150,8 @@ func (f *tailReaders) readPartition(c *client.Client, o *options, partition int,
 	for ctx := f.endOffsetsKnownCtx; err == nil && nextOffset < f.endOffsets[partition].Load(); {
 		buf, err = readAvailableRecords(ctx, r, buf[:0])
 		if err != nil && ctx == f.endOffsetsKnownCtx && f.ctx.Err() == nil && f.endOffsetsKnownCtx.Err() != nil {
-			// The read was interrupted only to signal that the end offset is now known. Keep
-			// reading up to that offset.
+			// waitUntilCaughtUp canceled the read to signal that the producers have finished and
+			// f.endOffsets is final. This is not a failure, so keep reading up to the end offset.
 			ctx, err = f.ctx, nil
 		}
 		if err == nil && len(buf) > 0 {
@@ -162,9 +163,8 @@ func (f *tailReaders) readPartition(c *client.Client, o *options, partition int,
 	return errors.Join(err, r.Close())
 }
 
-// waitUntilCaughtUp gives each partition's reader the end of its offset range, and waits until all
-// readers have reached their ends. It returns the time between producersDoneAt and the arrival of
-// the last record.
+// waitUntilCaughtUp waits until each partition has been read to the end of its range in ranges. It
+// returns the time between producersDoneAt and the arrival of the last record.
 func (f *tailReaders) waitUntilCaughtUp(ranges []offsetRange, producersDoneAt time.Time) (time.Duration, error) {
 	for p, b := range ranges {
 		f.endOffsets[p].Store(b.to)

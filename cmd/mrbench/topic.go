@@ -18,7 +18,8 @@ type offsetRange struct{ from, to int64 }
 type topicInfo struct {
 	partitionCount, replicationFactor int
 	offsetRangeByPartition            []offsetRange // stored offsets of each partition, from a linearizable read
-	isCompacted                       bool          // the offset ranges may have gaps
+	// Whether the topic is compacted, so that some offsets may have no record.
+	isCompacted bool
 }
 
 // createAndDescribeTopic creates the topic if --create is set, and describes it. If needOffsets is
@@ -44,12 +45,13 @@ func createAndDescribeTopic(ctx context.Context, c *client.Client, o *options, n
 	return t, err
 }
 
-// describeTopic describes the topic from one node's local metadata. Querying the leaders would wake
-// thousands of idle (quiesced) Raft groups and disturb the benchmark. describeTopic queries them
-// only if the node does not know every partition's leader.
+// describeTopic describes the topic from one node's local metadata. It queries the partition
+// leaders only if that node does not know all of them. Such a query could wake thousands of idle
+// (quiesced) Raft groups and disturb the benchmark.
 func describeTopic(ctx context.Context, c *client.Client, topic string) (*topicInfo, error) {
 	desc, err := c.Describe(ctx, topic, false)
-	// Tolerate UnknownTopic, because this node's metadata may not have the new topic yet.
+	// Ignore an UnknownTopic error. If the topic was just created, the responding node may not have
+	// it in its metadata yet.
 	if err != nil && !errors.Is(err, client.UnknownTopic) {
 		return nil, err
 	}

@@ -43,7 +43,8 @@ type recordChecker struct {
 	mu                    sync.Mutex
 	result                verifyResult
 	seenSequencesByClient [][]uint64 // for each client, a bitmap indexed by sequence number
-	// nextExpectedSequence[partition][client] is one more than the highest sequence number seen.
+	// nextExpectedSequence[partition][client] is one more than the highest sequence number read so
+	// far from that client in that partition.
 	nextExpectedSequence [][]uint64
 }
 

@@ -90,7 +90,9 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 func TestCheckerAllowsUnacknowledgedRecords(t *testing.T) {
 	p := load.NewPayload(1, 16)
 	refused := load.SequenceRanges{{From: 98, To: 100}}
-	v := verifyRecords(p, makeStoredRecords(p, 100)[:199], refused) // omit record 99 of client 1
+	// Each of the two clients appends 100 records. Client 1 saw its records 98 and 99 fail. Record
+	// 98 was stored anyway, and the slice leaves out record 99.
+	v := verifyRecords(p, makeStoredRecords(p, 100)[:199], refused)
 	if v.failed() || v.AckedRecords != 198 || v.FailedButStoredRecords != 1 {
 		t.Errorf("%+v", v)
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// batchesPerWindowMin limits the size of a batch: at least this many batches must fit within a
-	// client's limit on records in flight.
+	// batchesPerWindowMin limits the records in one batch to 1/batchesPerWindowMin of a client's
+	// limit on records in flight (its window).
 	batchesPerWindowMin = 4
 	// rateLimitSleepMin is the shortest sleep of a rate-limited client. On waking, the client
 	// appends all records that are due.
@@ -39,7 +39,7 @@ type Generator struct {
 	partitionCount      int
 	recordLimit         uint64  // number of records to append; 0 means until stopped
 	recordIntervalNanos float64 // nanoseconds between records; 0 means no rate limit
-	// Delay before the first record, so that clients do not start together.
+	// startDelay is the delay before the first record, so that clients do not all start together.
 	startDelay     time.Duration
 	batchBytes     int           // maximum bytes sent to one partition before switching to the next
 	linger         time.Duration // longest time before switching partitions; 0 means no limit
@@ -48,8 +48,8 @@ type Generator struct {
 	inFlight       *inFlightWindow
 	stallTracker   *stallTracker // shared by all generators
 
-	// The appending goroutine writes the following fields. Other goroutines read them only after it
-	// has ended.
+	// Only the goroutine that appends the records writes the following fields. Other goroutines
+	// read them only after that goroutine has exited.
 	appendedRecordCount uint64 // records accepted by the producer; also the next sequence number
 	maxScheduleLag      time.Duration
 
@@ -153,14 +153,15 @@ func (g *Generator) choosePartition(now time.Duration, bytes int) {
 	g.batchBytesLeft -= bytes
 }
 
-// CompleteOldestRecords reports the result of a partition's oldest in-flight records; the records
-// parameter is their number. A Producer calls it if it completes each partition's records in order.
+// CompleteOldestRecords reports err as the result of the given number of in-flight records of a
+// partition, starting with the oldest. Use it in a Producer that completes each partition's records
+// in order.
 func (g *Generator) CompleteOldestRecords(partition, records int, err error) {
 	g.completeInFlightRecords(partition, records, err, func(visit func(*inFlightSlot)) (int, bool) { return g.inFlight.removeOldest(partition, records, visit) })
 }
 
-// CompleteRecord records the result of the record with the given sequence number. Use it in a
-// Producer that can complete records out of order.
+// CompleteRecord reports err as the result of the in-flight record with the given sequence number.
+// Use it in a Producer that can complete records out of order.
 func (g *Generator) CompleteRecord(partition int, sequence uint64, err error) {
 	g.completeInFlightRecords(partition, 1, err, func(visit func(*inFlightSlot)) (int, bool) {
 		return g.inFlight.removeBySequence(partition, sequence, visit)

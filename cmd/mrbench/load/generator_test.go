@@ -70,7 +70,8 @@ func (f *fakeProducer) runAckLoop() {
 			n++
 		}
 		f.partitionOfUnackedRecords = f.partitionOfUnackedRecords[n:]
-		f.inFlightCount -= n // decrement first, because onAck lets the generator append more
+		// Decrement before calling onAck, which lets the generator append more records.
+		f.inFlightCount -= n
 		f.mu.Unlock()
 		f.onAck(p, n, f.err)
 	}

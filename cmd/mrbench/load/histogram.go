@@ -6,12 +6,14 @@ import (
 )
 
 const (
-	// The histogram splits each power of two into 2^7 = 128 buckets, for a relative error below
-	// 1/128.
+	// subBucketBits sets the resolution of the histogram. Each power of two is split into 2^7 = 128
+	// buckets, for a relative error below 1/128.
 	subBucketBits = 7
-	// Values of 2^40 ns (18 minutes) and more share the last bucket.
+	// maxDurationBits sets the range of the histogram: durations of 2^40 ns (18 minutes) and more
+	// share the last bucket.
 	maxDurationBits = 40
-	// bucketCount is the total number of buckets. Values below 256 ns have one bucket each.
+	// bucketCount is the total number of histogram buckets. Each duration below 256 ns has a bucket
+	// of its own.
 	bucketCount = (maxDurationBits-subBucketBits)<<subBucketBits + 1<<subBucketBits + 1
 )
 

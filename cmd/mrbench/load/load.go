@@ -84,9 +84,14 @@ func (l *Load) newGenerator(c Config, id int, p *Payload) *Generator {
 	return g
 }
 
-// Run appends records through producers, one per client. It stops when ctx is done, duration has
-// elapsed, input reaches EOF, all records are appended or an append fails. It then closes the
-// producers, which waits for the result of every record.
+// Run runs the benchmark. Each simulated client appends records through its own element of
+// producers. The clients stop when any of these happens:
+//
+//   - ctx is done, or duration has elapsed.
+//   - input reaches EOF.
+//   - All records have been appended, or an append fails.
+//
+// Run then closes the producers, which waits for the result of every record.
 func (l *Load) Run(ctx context.Context, producers []Producer, duration time.Duration, input io.Reader, progress io.Writer) *Result {
 	ctx, l.stop = context.WithCancelCause(ctx)
 	defer l.stop(nil)
@@ -94,9 +99,12 @@ func (l *Load) Run(ctx context.Context, producers []Producer, duration time.Dura
 		timer := time.AfterFunc(duration, func() { l.stop(errLoadFinished) })
 		defer timer.Stop()
 	}
-	if input != nil { // the goroutine below ends only at EOF or process exit
+	if input != nil {
+		// Stop the benchmark when input reaches EOF. Run does not wait for this goroutine, which
+		// may stay blocked in the read until the process exits.
 		go func() {
-			_, _ = io.Copy(io.Discard, input) // a read error ends the benchmark like EOF
+			// Discard the input; a read error stops the benchmark, as EOF does.
+			_, _ = io.Copy(io.Discard, input)
 			l.stop(errLoadFinished)
 		}()
 	}

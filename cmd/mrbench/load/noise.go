@@ -15,9 +15,9 @@ func newRandomBytes(runID uint32, size int) []byte {
 	return noise
 }
 
-// xorWithMask fills value with randomBytes, XORing each 8-byte block with mask. Values made with
-// different masks differ in every block, so a batch of them does not compress. The function is as
-// cheap as a memory copy.
+// xorWithMask cheaply generates an incompressible record value. It copies randomBytes into value
+// and XORs each 8-byte block with mask, at the cost of a memory copy. Values made with different
+// masks differ in every block, so a batch of them does not compress either.
 func xorWithMask(value, randomBytes []byte, mask uint64) {
 	randomBytes = randomBytes[:len(value)]
 	whole := len(value) &^ 7

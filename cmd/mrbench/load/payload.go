@@ -69,9 +69,11 @@ func (p *Payload) FillValue(value []byte, client int, sequence uint64) {
 	}
 }
 
-// ParseValue identifies the benchmark record that has the given value. fromThisRun is true if the
-// value carries this benchmark run's ID. intact is true if the value is unmodified. The results
-// client and sequence are valid only if intact is true.
+// ParseValue decodes a record value that FillValue wrote. It returns:
+//
+//   - client and sequence, which identify the record and are valid only if intact is true
+//   - fromThisRun, which is true if the value carries this benchmark run's ID
+//   - intact, which is true if the value is unmodified
 func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThisRun, intact bool) {
 	if len(value) < ValueHeaderBytes {
 		return 0, 0, false, false

@@ -16,8 +16,8 @@ type stallTracker struct {
 	historyByPartition []stallHistory
 }
 
-// StallReport.StallsByStartTime lists only stalls that last at least reportedStallDurationMin, and
-// at most reportedStallsMax of them per partition.
+// These limits apply to the list of stalls (periods without an acknowledgment) in
+// StallReport.StallsByStartTime: the shortest stall listed, and the most stalls per partition.
 const (
 	reportedStallDurationMin = 20 * time.Millisecond
 	reportedStallsMax        = 1000
@@ -42,8 +42,8 @@ func newStallTracker(partitions int) *stallTracker {
 	return &stallTracker{historyByPartition: make([]stallHistory, partitions)}
 }
 
-// startWaitingForAck records that a client has gone from zero to one in-flight record for the
-// partition.
+// startWaitingForAck records that a client has started to wait for an acknowledgment from the
+// partition. Call it when a client appends to a partition for which it had no records in flight.
 func (s *stallTracker) startWaitingForAck(partition int, now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,7 +88,8 @@ type StallReport struct {
 	// LongestByPartition holds each partition's longest stall (wait between acknowledgments),
 	// sorted longest first.
 	LongestByPartition []PartitionStall `json:"partitions"`
-	// StallsByStartTime lists the stalls of 20 ms or more, up to reportedStallsMax per partition.
+	// StallsByStartTime lists the stalls (periods without an acknowledgment) of 20 ms or more, up
+	// to reportedStallsMax per partition.
 	StallsByStartTime []PartitionStall `json:"listed"`
 }
 

@@ -13,8 +13,8 @@ type Stats struct {
 	RecordsPerBatch float64          `json:"records_per_batch"`
 	LatencyMillis   LatencyQuantiles `json:"latency_ms"`
 	FailedRecords   uint64           `json:"errors"`
-	// ScheduleLagMillis is the maximum time by which a client fell behind the send schedule that
-	// the target rate requires. It is nil without a target rate.
+	// ScheduleLagMillis is the longest time by which a client was late in sending a record, given
+	// the target rate. It is nil without a target rate.
 	ScheduleLagMillis *float64 `json:"behind_ms,omitempty"`
 }
 

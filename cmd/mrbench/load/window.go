@@ -38,8 +38,8 @@ func newInFlightWindow(size, partitions int) *inFlightWindow {
 	return w
 }
 
-// isFull reports whether the limit on in-flight records has been reached. Only the generator's
-// goroutine calls add, so a false result stays valid for that goroutine until its next add.
+// isFull reports whether the limit on in-flight records has been reached. Only one goroutine adds
+// records. If isFull returns false to that goroutine, it can therefore safely add one record.
 func (w *inFlightWindow) isFull() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
