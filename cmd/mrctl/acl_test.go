@@ -83,8 +83,8 @@ func TestACLValidationAndEnforcement(t *testing.T) {
 	}...)
 }
 
-// addUnmatchableACLs stores ACLs that never match a request. Older multiraftd releases accepted
-// such ACLs. The Verbatim field makes the current release store them unchanged.
+// addUnmatchableACLs stores ACLs that never match a request, as older multiraftd releases could. It
+// sets AccessRule.Verbatim, which makes the current release store each ACL exactly as given.
 func addUnmatchableACLs(t *testing.T, c *client.Client) (rules []*multiraftv1.AccessRule) {
 	rules = []*multiraftv1.AccessRule{{Name: "t", Host: "127.0.0.0/8"}, {Name: "t", Host: "::ffff:127.0.0.1"}, {Name: "t", Host: "it's; me", Deny: true}, {Name: "u*"}}
 	for _, r := range rules {
@@ -106,8 +106,8 @@ func TestRestoreKeepsMeaningOfACLs(t *testing.T) {
 		{"root", "cluster authentication required", 0, ""},
 		{"root", "backup " + dir + " --keep 2", 0, ""},
 		{"root", "backup show -o json " + dir, 0, `"version":6`},
-		// addUnmatchableACLs stored this ACL in a form that never matches. Adding it again replaces
-		// it with one that does.
+		// Bob's ACL for reading from 127.0.0.0/8 already exists, but addUnmatchableACLs stored it
+		// so that it never matches a request. "acl allow" must replace it with a working ACL.
 		{"root", "acl allow bob read topic:t --from 127.0.0.0/8", 0, "added"},
 		{"bob", "read t", 0, "record"},
 	}...)

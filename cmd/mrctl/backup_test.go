@@ -155,7 +155,7 @@ func TestBackupAndRestoreStopOnInterrupt(t *testing.T) {
 		writes := 0
 		tt.c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
 			if !call.Read {
-				writes++ // the first two writes create the topics
+				writes++ // count the write requests; the first two create the topics
 			}
 			if call.Read == tt.read && (tt.read || writes > 2) {
 				cancel()

@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// kafkaToolFlagHints maps flags of the Kafka and Redpanda tools to a hint that names the mrctl
-// equivalent. If an entry's flag field is not empty, it names an mrctl flag, and the hint is shown
-// only for commands that have that flag.
+// kafkaToolFlagHints maps flags of the Kafka and Redpanda tools to hints on what to use in mrctl.
+// In each entry, flag is the equivalent mrctl flag, and the hint is shown only for commands that
+// have it. If flag is empty, the hint is shown for every command.
 var kafkaToolFlagHints = map[string]struct{ flag, hint string }{
 	"bootstrap-server":   {"addr", "use --addr"},
 	"broker-list":        {"addr", "use --addr"},

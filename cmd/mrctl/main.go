@@ -67,9 +67,10 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 	return code
 }
 
-// shadowsGlobalPasswordFlag reports whether the command in args defines its own --password-file in
-// addition to the global one, as "user create" does. For such a command, the flags before the
-// command name must be parsed separately, so that the two can be told apart.
+// shadowsGlobalPasswordFlag reports whether the subcommand in args has its own --password-file
+// flag, as "user create" does. The command line can then hold both that flag and the global
+// --password-file. To distinguish them, mrctl must parse the flags before the subcommand name
+// separately.
 func shadowsGlobalPasswordFlag(root *cobra.Command, args []string) bool {
 	cmd, _, err := root.Find(args)
 	return err == nil && cmd.Flags().Lookup(security.PasswordFileFlagName) != root.PersistentFlags().Lookup(security.PasswordFileFlagName) && cmd.Flags().Lookup(security.PasswordFileFlagName) != nil
@@ -122,10 +123,13 @@ stderr.`,
 	return root
 }
 
-// configureUsageErrors makes argument errors of cmd and all its subcommands exit with
-// ExitUsage. It also sets the "did you mean" suggestions. Finally, it makes it a usage error to run
-// a parent command without a subcommand. By default, cobra would let a bare "mrctl completion"
-// succeed.
+// configureUsageErrors sets up the handling of command-line mistakes for cmd and all its
+// subcommands:
+//
+//   - Argument errors exit with ExitUsage.
+//   - Mistyped commands get "did you mean" suggestions.
+//   - Running a parent command without a subcommand is a usage error. By default, cobra would let a
+//     bare "mrctl completion" succeed.
 func configureUsageErrors(cmd *cobra.Command) {
 	if !cmd.Runnable() {
 		cmd.RunE = cli.RequireSubcommand

@@ -273,8 +273,11 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-// This test must not run in parallel. Under CPU contention, a retry could still be in flight at the
-// timeout. The second append would then exit with "outcome unknown" instead of a plain failure.
+// TestAppendUnknownOutcomeExitCode checks that "mrctl append" exits with ExitOutcomeUnknown if the
+// record may have been stored, and with ExitFailed if it was definitely rejected.
+//
+// The test must not run in parallel. Under CPU contention, the rejected append could still be in
+// flight at the timeout, and its outcome would then be unknown too.
 func TestAppendUnknownOutcomeExitCode(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
@@ -347,7 +350,8 @@ func TestAppendReceiptsToClosedStdout(t *testing.T) {
 	c.cluster.CreateTopic("t", 1)
 	all := records.NewEOFTrackingReader(strings.NewReader(numberedLines(3000)))
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		// Delay the first receipt until all of stdin has been read.
+		// Delay the first acknowledgment, and so the first --receipt line, until mrctl has read all
+		// of stdin.
 		testkit.Eventually(t, "stdin is read to its end", all.AtEOF.Load)
 		return clienttest.None
 	})

@@ -9,8 +9,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// suggestedArgs finds the command in text that starts with prefix and ends before suffix. It returns
-// the arguments that sh would pass to mrctl.
+// suggestedArgs extracts a suggested mrctl command from a message, and returns the arguments that
+// sh would pass to mrctl. In text, the command starts with prefix and ends just before suffix.
 func suggestedArgs(t *testing.T, text, prefix, suffix string) []string {
 	t.Helper()
 	_, rest, found := strings.Cut(text, prefix)

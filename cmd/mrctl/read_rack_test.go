@@ -34,7 +34,7 @@ func TestReadPrefersReplicaInRack(t *testing.T) {
 		{},
 		{flags: "--rack c", wantInRack: true},
 		{flags: "--rack c --group g", wantInRack: true},
-		{env: "c"}, // mrctl ignores MULTIRAFT_RACK, which is meant for a node on the same host.
+		{env: "c"}, // MULTIRAFT_RACK configures a node on the same host, so mrctl must ignore it
 		{flags: "--rack x", wantStderr: warning},
 		{flags: "--rack x --group h", wantStderr: warning},
 	} {

@@ -98,7 +98,7 @@ func TestReadFollowExitsWhenStdoutCloses(t *testing.T) {
 	if line, err := bufio.NewReader(in).ReadString('\n'); err != nil || line != "one\n" {
 		t.Errorf("%q, %v", line, err)
 	}
-	if err := in.Close(); err != nil { // close the pipe early, as head does
+	if err := in.Close(); err != nil { // close the pipe early, like "mrctl read | head -1"
 		t.Error(err)
 	}
 	if code := <-ended; code != cli.ExitOK {

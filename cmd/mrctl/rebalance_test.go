@@ -68,9 +68,10 @@ func (f rackFixture) awaitMetric(series string) {
 	})
 }
 
-// TestRebalanceCommands creates a partition with two replicas in rack a and one in rack b, and then
-// adds a node in rack c. The resulting replica move is planned but never starts, because
-// RebalanceAfter delays it by an hour. The tests in test/upgrade cover moves that run.
+// TestRebalanceCommands checks the mrctl commands that show and control replica rebalancing. It
+// creates a partition with two replicas in rack a and one in rack b. It then adds a node in rack c,
+// so the cluster plans to move a replica there. The move never starts, because RebalanceAfter
+// delays it by an hour. The tests in test/upgrade cover moves that run.
 func TestRebalanceCommands(t *testing.T) {
 	t.Parallel()
 	// Nodes 1, 2 and 3 are in racks a, a and b. A node that joins later has ID 0 in its

@@ -28,7 +28,7 @@ func TestMoveToFewerReplicasRequiresFlag(t *testing.T) {
 	on("[3 2 1]")
 	c.mustRun("", "partition", "move", "t", "0", "--to", "2", "--fewer-copies")
 	on("[2]")
-	// No flag needed: the replica count stays 1.
+	// The partition has 1 replica before and after this move, so --fewer-copies is not needed.
 	c.mustRun("", "partition", "move", "t", "0", "--to", "1")
 	on("[1]")
 	c.mustRun("", "partition", "move", "t", "0", "--to", "1,2,3")

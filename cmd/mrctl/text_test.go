@@ -62,7 +62,8 @@ func TestAppendWarnsButStoresBytesUnchanged(t *testing.T) {
 		{encodeUTF16("some\ntext\n", "\xff\xfe"), "stdin looks like UTF-16"},
 		{encodeUTF16("some\r\ntext\r\n", ""), "stdin looks like UTF-16"},
 		{"\x00some\n", ""},
-		{"\x00\r\xff\r\n", ""}, // binary data gets no CR LF warning
+		// Binary data that ends in CR LF must not cause a warning about Windows line endings.
+		{"\x00\r\xff\r\n", ""},
 		{"\x00\x00\n", ""},
 	} {
 		c := startCluster(t, 1)

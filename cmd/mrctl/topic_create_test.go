@@ -81,9 +81,9 @@ func TestTopicCreateMatchesAutoCreation(t *testing.T) {
 	}
 }
 
-// TestTopicCreateWithoutStatusPermission creates a topic in a cluster that is too small for the
-// default replication factor. The user may create topics but may not read the cluster status, so
-// mrctl cannot count the nodes.
+// TestTopicCreateWithoutStatusPermission checks that "topic create" suggests --replicas if it
+// cannot choose a replication factor itself. The cluster is too small for the default replication
+// factor. mrctl cannot count the nodes, because the user may not read the cluster status.
 func TestTopicCreateWithoutStatusPermission(t *testing.T) {
 	t.Parallel()
 	g := startAuthFixture(t)

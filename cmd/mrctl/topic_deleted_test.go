@@ -61,7 +61,8 @@ func TestTopicDeleteWithNowFlagIsPermanent(t *testing.T) {
 		t.Fatalf("there should be two left:\n%s", out)
 	}
 	c.mustRun("", "topic", "delete", "--now", "--id", "1")
-	c.mustRun("", "topic", "delete", "t", "--now") // purges the remaining deleted topic
+	// Permanently removes the remaining deleted topic.
+	c.mustRun("", "topic", "delete", "t", "--now")
 	if out := c.mustRun("", "topic", "list", "--deleted"); strings.Contains(out, "\nt ") {
 		t.Errorf("left:\n%s", out)
 	}

@@ -25,8 +25,8 @@ func TestTxnCommandsAndACLBackup(t *testing.T) {
 	g.runAsRoot("topic", "create", "t", "--partitions", "1")
 	g.runAsRoot("acl", "allow", "User:ada", "write", "transactional-id:app-*")
 	g.runAsRoot("backup", dir)
-	// The backup must use the lowest format version that can hold it. Older mrctl releases write
-	// this ACL with version 4, so it needs no higher version.
+	// Check that the backup uses format version 4, the lowest that can hold a transactional-ID ACL.
+	// Older mrctl releases also write such an ACL with version 4.
 	if manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || !strings.Contains(collapseSpaces(string(manifest)), `"version": 4`) {
 		t.Errorf("%v, %s", err, manifest)
 	}

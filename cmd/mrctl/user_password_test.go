@@ -24,7 +24,7 @@ func TestNewPasswordIsNeverTakenFromLogin(t *testing.T) {
 		line         string
 		exitCode     int
 		stderr       string
-		// loginFile is a password file with which the user that the command creates can log in.
+		// loginFile, if set, is the password file that must log the newly created user in.
 		loginFile string
 	}{
 		{false, "user create NAME --user root --password-file ROOT --new-password-file NEW", cli.ExitOK, "", newFile},
@@ -69,9 +69,9 @@ func TestNewPasswordIsNeverTakenFromLogin(t *testing.T) {
 	}
 }
 
-// TestNoOtherFlagShadowsGlobalFlag checks that, apart from two known uses of --password-file, no
-// subcommand defines a flag with the name of a global flag. The meaning of such a flag depends on
-// its position on the command line.
+// TestNoOtherFlagShadowsGlobalFlag checks that no subcommand defines a flag with the name of a
+// global flag. Such a flag would change its meaning with its position on the command line. The only
+// exceptions are the --password-file flags of "user create" and "user password".
 func TestNoOtherFlagShadowsGlobalFlag(t *testing.T) {
 	root := newTestCommandTree()
 	var shadows []string
@@ -87,9 +87,9 @@ func TestNoOtherFlagShadowsGlobalFlag(t *testing.T) {
 	}
 }
 
-// TestLostAdminPasswordCanBeReset follows "Recovering a lost administrator password" in
-// docs/authentication.md, on a cluster without TLS. That also covers a cluster with TLS, which
-// needs only one of the steps: setting the password with the node's certificate.
+// TestLostAdminPasswordCanBeReset checks the procedure "Recovering a lost administrator password"
+// in docs/authentication.md. It uses a cluster without TLS, which needs all the steps. A cluster
+// with TLS needs only one of them: logging in with the node's certificate to set the password.
 func TestLostAdminPasswordCanBeReset(t *testing.T) {
 	t.Parallel()
 	c := nodes.Start(t, 1, func(cfg *node.Config) {

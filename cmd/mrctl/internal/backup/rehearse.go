@@ -38,8 +38,8 @@ const (
 	basePortTriesMax = 50
 )
 
-// devClusterPortOffsets lists the ports that "multiraftd dev --nodes 1" listens on, relative to
-// --base-port. The first is the client port.
+// devClusterPortOffsets lists the ports that "multiraftd dev --nodes 1" listens on, as offsets from
+// its --base-port flag. Clients connect to the first port.
 var devClusterPortOffsets = []int{1, 11, 21}
 
 // testRestoreOptions holds the flags of "mrctl backup rehearse", which restores a backup into
@@ -155,9 +155,9 @@ func findMultiraftd() (string, error) {
 	return path, nil
 }
 
-// restoreAndCompare restores the backup and then compares the result with the backup. It compares
-// by restoring a second time, because a restore checks every record that already exists against the
-// backup.
+// restoreAndCompare restores the backup into the temporary cluster and verifies the restored
+// records. To verify them, it runs backup.Restore a second time. Restore compares the records that
+// a topic already holds with the backup.
 func (r *testRestoreOptions) restoreAndCompare(cluster *tempCluster, stderr io.Writer, o backup.RestoreOptions) (*testRestoreResult, error) {
 	c, err := client.Open(client.Config{Addrs: []string{cluster.addr}, UnreachableTimeout: r.Timeout})
 	if err != nil {
@@ -175,9 +175,9 @@ func (r *testRestoreOptions) restoreAndCompare(cluster *tempCluster, stderr io.W
 	restored, took, err := once()
 	if err == nil {
 		res.RestoreSeconds = took
-		// Restore a second time. Restore compares the records that a topic already holds with the
-		// backup, so this verifies the first restore. Do not print the notices or restore the users
-		// again.
+		// Restore a second time to verify the first restore: Restore compares the records that a
+		// topic already holds with the backup. This time, print no warnings and do not restore the
+		// users.
 		o.Note, o.Users = nil, backup.UsersLeft
 		restored, res.CompareSeconds, err = once()
 	}
@@ -187,9 +187,9 @@ func (r *testRestoreOptions) restoreAndCompare(cluster *tempCluster, stderr io.W
 	return res, errors.Join(err, c.Close())
 }
 
-// verifyAlreadyRestored checks the result of the second of two identical restores, which serves to
-// compare the cluster with the backup. That restore must have found every record already present
-// and skipped no consumer group. The method also stores the per-topic totals in r.
+// verifyAlreadyRestored checks the result of repeating a restore. The repeated restore must have
+// found every record already present, and must not have skipped any consumer group. The method also
+// stores the per-topic totals in r.
 func (r *testRestoreResult) verifyAlreadyRestored(restored []backup.Restored) error {
 	groups := map[string]bool{}
 	for _, t := range restored {
@@ -239,8 +239,8 @@ func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, er
 		return nil, err
 	}
 	r := &tempCluster{addr: fmt.Sprintf("127.0.0.1:%d", base+devClusterPortOffsets[0]), exited: make(chan struct{})}
-	// The multiraftd process must keep running after ctx is canceled, so that tempCluster.stop can
-	// shut it down cleanly.
+	// Run multiraftd under its own context, so that canceling ctx does not end the process.
+	// tempCluster.stop shuts it down cleanly instead.
 	running, terminate := context.WithCancel(context.WithoutCancel(ctx))
 	r.terminate = terminate
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -251,8 +251,9 @@ func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, er
 	cmd.WaitDelay = tempClusterStopTimeout
 	started := make(chan error)
 	go func() {
-		// On Linux, dieWithParent makes the kernel signal the child when the OS thread that started
-		// it exits. Locking the thread keeps it alive while this goroutine waits for the child.
+		// Lock this goroutine to its OS thread, so that the thread lives as long as the child
+		// process. On Linux, dieWithParent makes the kernel terminate the child as soon as the
+		// thread that started it exits.
 		runtime.LockOSThread()
 		dieWithParent(cmd)
 		err := cmd.Start()

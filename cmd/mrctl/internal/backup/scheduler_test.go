@@ -97,7 +97,8 @@ func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
 	if err != nil || len(m.Points) != 4 {
 		t.Errorf("%+v, %v", m, err)
 	}
-	// A restarted scheduler keeps the schedule instead of making a backup immediately.
+	// After a restart, the scheduler must wait until the next hourly backup is due instead of
+	// making a backup immediately.
 	n = newTestScheduler(t, c, dir, 1)
 	if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[1h0m0s]" || !strings.Contains(n.stderr.String(), "the next backup is due at") {
 		t.Errorf("%v, waits: %v\n%s", err, n.waitDurations, n.stderr.String())

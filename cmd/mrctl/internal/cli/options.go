@@ -38,7 +38,7 @@ type Options struct {
 
 	tlsServerName string
 	Login         cliutil.LoginFlags
-	loginPassword string // set by LoginPassword
+	loginPassword string // cached password for --user; set by LoginPassword
 
 	// Rack is the rack whose replicas the client prefers for reads. Only "mrctl read" sets it.
 	Rack string
@@ -123,8 +123,9 @@ func (o *Options) OpenTracedClient(ctx context.Context, tracer client.Tracer) (*
 	return c, nil
 }
 
-// LoginPassword returns the password for --user, or "" if there is no user. Clients that are opened
-// later use the same password, so that mrctl does not prompt or read a pipe twice.
+// LoginPassword returns the password for --user, or "" if there is no user. It caches the password,
+// so that opening another client does not prompt the user or read --password-file (possibly a pipe)
+// again.
 func (o *Options) LoginPassword(ctx context.Context) (password string, err error) {
 	o.loginPassword, err = o.resolvePassword(ctx)
 	return o.loginPassword, err

@@ -67,8 +67,9 @@ type lostOffsetRange struct {
 	DisasterRecoveryID      string `json:"recovery"`
 	FirstPossiblyLostOffset int64  `json:"sure_offset"`
 	EndOffsetAfterRecovery  int64  `json:"end_offset"`
-	// KnownAckedEndOffset is the offset below which all records are known to have been acknowledged
-	// before "multiraftd recover" ran. It is 0 if no records are known to be lost.
+	// KnownAckedEndOffset is the end of the records that are known to be lost: before the recovery,
+	// the cluster had acknowledged all records below this offset. It is 0 if no records are known
+	// to be lost.
 	KnownAckedEndOffset int64 `json:"proven_offset"`
 }
 

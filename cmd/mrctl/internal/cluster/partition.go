@@ -63,9 +63,9 @@ type partitionMoveResult struct {
 	Voters    []uint64 `json:"voters"`
 	Learners  []uint64 `json:"learners"`
 	Pinned    bool     `json:"pinned"`
-	// CriticalRack is a rack that holds so many of the move's target nodes that its failure would
-	// cost the partition its quorum. It is set only if other nodes would spread the replicas
-	// better across racks.
+	// CriticalRack, if set, names a rack whose failure would cost the partition its quorum after
+	// the move. It is set only if a different choice of nodes would spread the replicas better
+	// across racks.
 	CriticalRack string `json:"critical_rack,omitempty"`
 }
 
@@ -165,9 +165,9 @@ func printMoveResult(o *cli.Options, cmd *cobra.Command, m partitionMoveResult, 
 	})
 }
 
-// checkMoveKeepsEnoughReplicas rejects a move that would remove replicas and leave the partition
-// with fewer than the topic's replication factor. Only mrctl makes this check. The nodes accept
-// such a move from other API callers.
+// checkMoveKeepsEnoughReplicas rejects a move that would reduce a partition's replica count to
+// below the topic's replication factor. Only mrctl makes this check. The nodes accept such a move
+// from other API callers.
 func checkMoveKeepsEnoughReplicas(o *cli.Options, cmd *cobra.Command, topic string, partition uint32, nodes []uint64) error {
 	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		desc, err := c.Describe(ctx, topic, false, partition)

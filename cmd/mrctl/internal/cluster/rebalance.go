@@ -53,8 +53,8 @@ The text output lists the first 20 planned moves, and the JSON output the first 
 				}
 				s := newRebalanceStatus(resp)
 				if pause || resume {
-					// Report the value that was just set. resp may be stale if it comes from a node
-					// that cannot reach the metadata leader.
+					// Report the state that --pause or --resume has just set. resp may still show
+					// the old state if it comes from a node that cannot reach the metadata leader.
 					s.Enabled = resume
 				}
 				return o.PrintJSONOrText(cmd.OutOrStdout(), s, s.writeText)

@@ -134,9 +134,9 @@ type partitionKey struct {
 // committedOffsets returns the consumer group's committed offsets. It fails if the consumer group
 // has members.
 //
-// If the consumer group does not exist, the result is empty, and the reset will create it. A
-// relative --to value, such as +5, needs committed offsets, so a missing consumer group is then an
-// error.
+// If the consumer group does not exist, the result is empty and the reset creates the consumer
+// group. With a relative --to value such as +5, a missing consumer group is an error instead,
+// because there are no offsets to start from.
 func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (map[partitionKey]*int64, error) {
 	group, err := c.DescribeConsumerGroup(ctx, r.consumerGroup)
 	if errors.Is(err, client.UnknownConsumerGroup) && !r.target.IsRelative {

@@ -51,10 +51,11 @@ func ParsePosition(flagName, s string) (client.Position, error) {
 
 // ResetTarget is the value of "consumer reset --to".
 type ResetTarget struct {
-	// Position is the target, unless IsRelative is true.
+	// Position is the position to reset the committed offset to. It is unused if IsRelative is
+	// true.
 	Position client.Position
-	// OffsetOrDelta is the signed number of records to move by if IsRelative is true. Otherwise it
-	// is the target offset, if the user gave the target as an offset.
+	// OffsetOrDelta is the signed number of records by which to move the committed offset, if
+	// IsRelative is true. Otherwise it is the absolute offset, if the user gave one.
 	OffsetOrDelta int64
 	IsRelative    bool
 }

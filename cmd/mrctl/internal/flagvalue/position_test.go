@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// FuzzPositions checks that a value of --from or --to either parses to the expected position or
-// fails with an error that names the flag.
+// FuzzPositions checks the parsing of "mrctl read --from" and "--to". A value must either parse to
+// the expected position or fail with an error that names the flag.
 func FuzzPositions(f *testing.F) {
 	for _, s := range []string{
 		"start", "end", "0", "7", "-1", "+5", "007", "9223372036854775807", "9223372036854775808", "@2026-01-31T12:00:00Z", "@2026-01-31T12:00:00.5+02:00",
@@ -41,7 +41,8 @@ func FuzzPositions(f *testing.F) {
 				t.Errorf("--to %q", s)
 			}
 		case errFrom == nil:
-			// Only --from accepted s, which must be a duration or a time in another format.
+			// The remaining values that --from accepts are durations and times in other formats.
+			// --to must reject them.
 			if errTo == nil {
 				t.Errorf("--to %q", s)
 			}
@@ -58,8 +59,9 @@ func checkPosition(t *testing.T, s string, got client.Position, err error, want 
 	}
 }
 
-// FuzzResetTarget checks that a value is relative if and only if it is an integer with a + or -
-// sign. Every other value must mean the same as it does for "read --from".
+// FuzzResetTarget checks the parsing of "consumer reset --to". Only an integer with a + or - sign
+// may be relative to the committed offset. Every other value must mean the same as it does for
+// "read --from".
 func FuzzResetTarget(f *testing.F) {
 	for _, s := range []string{"+5", "-5", " +5\r\n", "+0", "-0", "5", "+", "+-5", "+ 5", "@+5", "+15m", "-15m", "", " Earliest", "+9223372036854775808", "-9223372036854775808"} {
 		f.Add(s)

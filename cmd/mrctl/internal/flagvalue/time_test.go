@@ -9,8 +9,9 @@ import (
 func TestParseTimeFormats(t *testing.T) {
 	loc := time.FixedZone("here", 3600)
 	for typed, want := range map[string]string{
-		"2026-12-24T10:00:00Z":      "2026-12-24T10:00:00Z",
-		"@2026-12-24T10:00:00Z":     "2026-12-24T10:00:00Z", // as in mrctl read --from
+		"2026-12-24T10:00:00Z": "2026-12-24T10:00:00Z",
+		// A leading @ is accepted, as in "mrctl read --from @TIME".
+		"@2026-12-24T10:00:00Z":     "2026-12-24T10:00:00Z",
 		"2026-12-24t10:00:00z":      "2026-12-24T10:00:00Z",
 		"2026-12-24 10:00:00+02:00": "2026-12-24T08:00:00Z",
 		"2026-12-24T10:00:00+0200":  "2026-12-24T08:00:00Z",

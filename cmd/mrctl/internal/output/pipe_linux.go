@@ -13,9 +13,11 @@ import (
 // cancellation while they wait.
 const cancelPollIntervalMillis = 100
 
-// shrinkPipeToOnePage sets the capacity of a pipe to one page. Polling such a pipe reports it as
-// writable only when it is empty. The function retries while another program's output fills the
-// pipe. It returns false if f is not a pipe or ctx ends first.
+// shrinkPipeToOnePage sets the capacity of a pipe to one memory page. poll(2) then reports the pipe
+// as writable only when it is empty.
+//
+// The kernel refuses to shrink a pipe that holds more than a page of unread data, so the function
+// retries until the data has been read. It returns false if f is not a pipe or ctx ends first.
 func shrinkPipeToOnePage(ctx context.Context, f *os.File) bool {
 	for {
 		_, err := unix.FcntlInt(f.Fd(), unix.F_SETPIPE_SZ, os.Getpagesize())
@@ -30,8 +32,10 @@ func shrinkPipeToOnePage(ctx context.Context, f *os.File) bool {
 }
 
 // waitPipeEmpty waits until the process that reads the pipe has read everything. It returns false
-// if that process exits or ctx ends first. The caller must first call shrinkPipeToOnePage, because
-// only a one-page pipe polls as writable exactly when it is empty.
+// if that process exits or ctx ends first.
+//
+// It waits by polling until the pipe is writable. The caller must first call shrinkPipeToOnePage,
+// because a larger pipe is writable even while it holds unread data.
 func waitPipeEmpty(ctx context.Context, f *os.File) bool {
 	fds := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLOUT}}
 	for {

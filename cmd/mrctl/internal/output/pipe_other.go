@@ -7,7 +7,8 @@ import (
 	"os"
 )
 
-// shrinkPipeToOnePage returns false, because mrctl can detect an empty pipe only on Linux.
+// shrinkPipeToOnePage does nothing and returns false on this platform. On Linux, mrctl shrinks the
+// stdout pipe in order to detect when the pipe is empty.
 func shrinkPipeToOnePage(context.Context, *os.File) bool { return false }
 
 func waitPipeEmpty(context.Context, *os.File) bool { return true }

@@ -14,7 +14,7 @@ import (
 func watchPipeClosed(f *os.File, onClosed func()) (stop func()) {
 	wake, end, err := os.Pipe()
 	if err != nil {
-		return func() {} // the next write still detects a closed pipe
+		return func() {} // give up watching; the next write to f will still detect a closed pipe
 	}
 	done := make(chan struct{})
 	go func() {

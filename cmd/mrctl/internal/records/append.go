@@ -24,8 +24,8 @@ import (
 
 const (
 	appendLinger = 5 * time.Millisecond
-	// receiptFlushInterval is how long the output of --receipt stays buffered while acknowledgments
-	// keep arriving.
+	// receiptFlushInterval is how often "mrctl append --receipt" flushes its buffered output while
+	// acknowledgments keep arriving.
 	receiptFlushInterval = 10 * time.Millisecond
 )
 
@@ -159,7 +159,8 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 	err = a.addMissingKeyHint(cmd.Context(), c, a.produce(ctx, c, cmd.InOrStdin(), t))
 	fmt.Fprintf(t.stderr, "appended %d records\n", t.ackedRecords())
 	err = errors.Join(err, c.Close())
-	if exportErr := tracer.close(); exportErr != nil { // only warn, because the records are stored
+	if exportErr := tracer.close(); exportErr != nil {
+		// A failed trace export is only a warning, because the records are stored.
 		fmt.Fprintf(t.stderr, "mrctl: %v\n", exportErr)
 	}
 	return err
@@ -175,7 +176,8 @@ func (a *appendOptions) addMissingKeyHint(ctx context.Context, c *client.Client,
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	if desc, describeErr := c.Describe(ctx, a.topic, false, 0); describeErr != nil || !desc.GetCompacting() {
-		return err // the hint is optional, so only the error of the append is reported
+		// return the append error without a hint; a failed Describe is not worth reporting.
+		return err
 	}
 	if a.keySeparator != "" {
 		return fmt.Errorf("%w; line %d has no key: start every line with a key and the separator %q", err, line, a.keySeparator)
@@ -197,8 +199,8 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	feeding, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	if a.printReceipts {
-		// With --receipt, stop appending when stdout is closed. mrctl notices that only when it
-		// prints the next receipt, so it may already have read all of stdin by then.
+		// With --receipt, stop appending when stdout is closed. mrctl notices the closed stdout
+		// only when it prints the next acknowledgment, and may have read all of stdin by then.
 		a.Stdout.OnPipeClosed = func() { stop(errStdoutClosed) }
 	}
 	report := t.printProgress
@@ -214,7 +216,8 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	// canceled and Close does not wait.
 	closed := p.Close(ctx)
 	stopProgress()
-	// Return only the first error, because the later ones are its consequences.
+	// Return only the first non-nil error in this list. A failed batch also makes appendStdin or
+	// Close fail, so the later errors add nothing.
 	for _, err := range []error{t.flushAndReturnError(), err, closed} {
 		if err != nil {
 			return err
@@ -224,8 +227,8 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 }
 
 // appendStdin appends each line of stdin as a record. It returns an error if it stops before the
-// end of the input, with one exception: if it stops because a batch failed, it returns nil.
-// ackTracker reports the error of that batch.
+// end of the input. If it stops because a batch failed, however, it returns nil, because ackTracker
+// already holds the error of that batch.
 func (a *appendOptions) appendStdin(ctx context.Context, p *client.Producer, stdin *EOFTrackingReader, in *stdinRecordReader) error {
 	limiter := newRateLimiter(a.recordsPerSecond)
 	stop := make(chan error, 1)
@@ -352,10 +355,12 @@ func (t *ackTracker) handleAck(ack client.Ack) {
 	}
 }
 
-// errorTakesPrecedence reports whether err should replace the current error of the command.
-// Normally the first error is kept. OutcomeUnknown replaces an earlier error, because scripts must
-// learn that records may have been stored. The exception is an earlier UnknownTopic: the topic was
-// deleted, so no record in flight can have survived.
+// errorTakesPrecedence reports whether err should replace current as the error that the command
+// reports. The first error normally wins, but an OutcomeUnknown error replaces it, because scripts
+// need to know that records may have been stored.
+//
+// An UnknownTopic error is never replaced. It means that the topic was deleted, so none of the
+// records is stored.
 func errorTakesPrecedence(err, current error) bool {
 	return current == nil || errors.Is(err, client.OutcomeUnknown) && !errors.Is(current, client.OutcomeUnknown) && !errors.Is(current, client.UnknownTopic)
 }
@@ -409,7 +414,8 @@ func (t *ackTracker) flushAndReturnError() error {
 	return t.err
 }
 
-// flushReceipts writes the buffered --receipt output (one line per acknowledgment) to stdout.
+// flushReceipts writes the buffered output of "mrctl append --receipt" (one line per acknowledged
+// batch) to stdout.
 func (t *ackTracker) flushReceipts() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

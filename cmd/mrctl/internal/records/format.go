@@ -51,7 +51,9 @@ func parsePrintFormat(format string) (recordPrintFunc, error) {
 	return func(out *bufio.Writer, partition uint32, r *client.Record) error {
 		for i, w := range writers {
 			if i > 0 {
-				_ = out.WriteByte('\t') // the write of the final newline reports any error
+				// Ignore the error; bufio.Writer keeps it, and the write of the final newline
+				// reports it.
+				_ = out.WriteByte('\t')
 			}
 			w(out, partition, r)
 		}
