@@ -198,13 +198,14 @@ type AccessRule struct {
 	// Client IP address or CIDR range to which the ACL applies. Empty means any address. The cluster
 	// stores the canonical form. A range requires cluster version 8.
 	Host string `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
-	// If true, host is a CIDR range. To add an allow ACL with a range, this field must be set.
-	// Earlier versions stored ranges without ever matching them, and a program that copies such an
-	// ACL must not grant access by accident.
+	// If true, host is a CIDR range. This field is required to add an allow ACL with a range. The
+	// reason is that earlier versions stored ranges but never matched a client against them. A
+	// program that copies such an old ACL must not grant access by accident.
 	HostIsRange bool `protobuf:"varint,8,opt,name=host_is_range,json=hostIsRange,proto3" json:"host_is_range,omitempty"`
-	// If true, the ACL is added or removed exactly as given, even if it can never match. host then
-	// counts as a range only if host_is_range is set. A restore sets this field. So does ListRules
-	// for an ACL that never matches, so that a copy of the ACL does not match either.
+	// If true, the ACL is added or removed exactly as given, even if it can never match. The host
+	// field then counts as a range only if host_is_range is set. A restore from a backup sets this
+	// field. ListRules also sets it on each ACL that never matches, so that a copy of that ACL does
+	// not match either.
 	Verbatim bool `protobuf:"varint,9,opt,name=verbatim,proto3" json:"verbatim,omitempty"`
 	// In responses, the reason why the ACL never matches. Empty for a working ACL.
 	NeverMatches  string `protobuf:"bytes,10,opt,name=never_matches,json=neverMatches,proto3" json:"never_matches,omitempty"`
@@ -426,16 +427,17 @@ func (*CreateUserResponse) Descriptor() ([]byte, []int) {
 // AlterUserRequest describes changes to a user. Omitted properties keep their values.
 type AlterUserRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// User name. An empty name with a quota changes the default quota, which applies to users without
-	// their own.
+	// User name. To change the default quota, leave the name empty and set quota. The default quota
+	// applies to users that have no quota of their own.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Credentials for the new password, one for each SCRAM mechanism that the user may use.
 	Keys []*PasswordKeys `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
 	// New quota.
 	Quota *UserQuota `protobuf:"bytes,3,opt,name=quota,proto3" json:"quota,omitempty"`
-	// If true, the request is a partial update that creates the user if necessary. Each credential
-	// replaces only the credential of the same mechanism, or deletes it if stored_key is empty. A
-	// quota limit changes only if its new value is above 0 or is reset to the default quota.
+	// If true, the request is a partial update, and creates the user if necessary. Each entry in keys
+	// replaces only the credential of the same mechanism. An entry with an empty stored_key deletes
+	// that credential. A quota limit changes only if the request sets it above 0 or resets it to the
+	// default quota.
 	Partly        bool `protobuf:"varint,4,opt,name=partly,proto3" json:"partly,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1234,7 +1236,7 @@ type SetAuthorizationRequest struct {
 	// Internal: the initial user of a cluster that is being bootstrapped. The name may be empty. If
 	// this field is set, the request has no effect once users or ACLs have been changed.
 	First *CreateUserRequest `protobuf:"bytes,2,opt,name=first,proto3" json:"first,omitempty"`
-	// If present, the request sets only whether clients must authenticate, and the field on is
+	// If present, the request sets only whether clients must authenticate, and the "on" field is
 	// ignored. Authentication can be required only while authorization is enabled. Requires cluster
 	// version 8. Earlier builds ignore this field, so check ListUsersResponse.version first.
 	AuthenticationRequired *bool `protobuf:"varint,3,opt,name=authentication_required,json=authenticationRequired,proto3,oneof" json:"authentication_required,omitempty"`

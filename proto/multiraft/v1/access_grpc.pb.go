@@ -44,8 +44,9 @@ type AccessServiceClient interface {
 	// (USER_EXISTS) if the name is in use.
 	CreateUser(ctx context.Context, in *CreateUserRequest, opts ...grpc.CallOption) (*CreateUserResponse, error)
 	// AlterUser changes a user's password or quota. Changing a password closes the connections that
-	// authenticated with the old password. Users need no ACL to change their own password. The call
-	// fails with NOT_FOUND (UNKNOWN_USER) if the user does not exist.
+	// authenticated with the old password. Users need no ACL to change their own password, unless the
+	// request sets quota or partly. The call fails with NOT_FOUND (UNKNOWN_USER) if the user does not
+	// exist.
 	AlterUser(ctx context.Context, in *AlterUserRequest, opts ...grpc.CallOption) (*AlterUserResponse, error)
 	// DeleteUser deletes a user and all ACLs for that user. The call fails with NOT_FOUND
 	// (UNKNOWN_USER) if the user does not exist.
@@ -167,8 +168,9 @@ type AccessServiceServer interface {
 	// (USER_EXISTS) if the name is in use.
 	CreateUser(context.Context, *CreateUserRequest) (*CreateUserResponse, error)
 	// AlterUser changes a user's password or quota. Changing a password closes the connections that
-	// authenticated with the old password. Users need no ACL to change their own password. The call
-	// fails with NOT_FOUND (UNKNOWN_USER) if the user does not exist.
+	// authenticated with the old password. Users need no ACL to change their own password, unless the
+	// request sets quota or partly. The call fails with NOT_FOUND (UNKNOWN_USER) if the user does not
+	// exist.
 	AlterUser(context.Context, *AlterUserRequest) (*AlterUserResponse, error)
 	// DeleteUser deletes a user and all ACLs for that user. The call fails with NOT_FOUND
 	// (UNKNOWN_USER) if the user does not exist.

@@ -159,7 +159,8 @@ const (
 	DiskSpace_DISK_SPACE_ENOUGH DiskSpace = 1
 	// The disk is nearly full, and the node rejects appends from clients.
 	DiskSpace_DISK_SPACE_LOW DiskSpace = 2
-	// The reserved space is used up, and the node also rejects replication from leaders.
+	// Even the node's reserved disk space is used up. The node rejects appends from clients and
+	// entries replicated by leaders.
 	DiskSpace_DISK_SPACE_SHORT DiskSpace = 3
 )
 
@@ -594,8 +595,9 @@ type CreateTopicRequest struct {
 	// True if a node creates the topic because a Kafka client has used its name. The call then fails
 	// with INVALID_ARGUMENT if the name is blocked. See ListAutoCreateBlocks.
 	AutoCreate bool `protobuf:"varint,8,opt,name=auto_create,json=autoCreate,proto3" json:"auto_create,omitempty"`
-	// Whether the topic is compacted by key. If absent, it is compacted if its cleanup.policy includes
-	// compact and the cluster is at version 8 or later. Older builds ignore this field.
+	// Whether the topic is compacted by key. If this field is absent, the topic is compacted when its
+	// cleanup.policy includes "compact" and the cluster version is at least 8. Older builds ignore
+	// this field.
 	Compacting    *bool `protobuf:"varint,9,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -751,7 +753,8 @@ func (x *TopicSetting) GetValue() string {
 }
 
 // Retention limits how long and how much data each partition keeps. Retention deletes whole Raft
-// log entries, oldest first, at the latest when a limit is exceeded by 1/32.
+// log entries, oldest first. A partition can exceed a limit by up to 1/32 (about 3%) before the
+// deletion starts.
 type Retention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Retention time in milliseconds, measured from when the leader received the entry. 0 means no
@@ -828,9 +831,9 @@ type AlterTopicRequest struct {
 	// Kafka topic settings to change. Other settings keep their values. The changes are validated
 	// together and applied atomically.
 	Settings []*TopicSetting `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"`
-	// Turns compaction on or off. Turning it on requires a cleanup.policy that includes compact, and
-	// cluster version 8. If absent, compaction changes only when the cleanup policy does. Older
-	// builds ignore this field.
+	// Turns compaction on or off. Turning it on requires cluster version 8 and a cleanup.policy that
+	// includes "compact". If this field is absent, compaction is turned on or off only by a change of
+	// cleanup.policy. Older builds ignore this field.
 	Compacting    *bool `protobuf:"varint,7,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1575,8 +1578,8 @@ type DeletedTopicSummary struct {
 	Partitions uint32 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// Replication factor.
 	Replicas uint32 `protobuf:"varint,4,opt,name=replicas,proto3" json:"replicas,omitempty"`
-	// Time of the deletion in Unix milliseconds. 0 if the nodes' clocks have not agreed on a time
-	// since the deletion.
+	// Time of the deletion in Unix milliseconds. 0 if the time is not recorded yet, which happens
+	// only once the clocks of a majority of nodes agree.
 	DeletedMs int64 `protobuf:"varint,5,opt,name=deleted_ms,json=deletedMs,proto3" json:"deleted_ms,omitempty"`
 	// Time until which the topic can be restored, in Unix milliseconds. 0 if deleted_ms is 0.
 	EndsMs int64 `protobuf:"varint,6,opt,name=ends_ms,json=endsMs,proto3" json:"ends_ms,omitempty"`
@@ -1900,8 +1903,8 @@ type ListAutoCreateBlocksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Blocks, sorted by name. At most 10,000.
 	Blocks []*AutoCreateBlock `protobuf:"bytes,1,rep,name=blocks,proto3" json:"blocks,omitempty"`
-	// True if a name did not fit in the list. Nodes then auto-create no topic at all, until
-	// UnblockAutoCreate is called with all set.
+	// True if the list was full when another name had to be blocked. Nodes then auto-create no topics
+	// at all, until UnblockAutoCreate is called with all = true.
 	Overflowed    bool `protobuf:"varint,2,opt,name=overflowed,proto3" json:"overflowed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2011,7 +2014,8 @@ type UnblockAutoCreateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of names that this call removed from the list.
 	Removed uint32 `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"`
-	// See ListAutoCreateBlocksResponse.overflowed. If true, the name is still not auto-created.
+	// See ListAutoCreateBlocksResponse.overflowed. If true, nodes auto-create no topics at all, not
+	// even the topic that was just unblocked.
 	Overflowed    bool `protobuf:"varint,2,opt,name=overflowed,proto3" json:"overflowed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2948,7 +2952,8 @@ type ReplicaStatus struct {
 	// File in which the replica has corrupt data, or empty. A corrupt replica is repaired in place or
 	// replaced.
 	Damage string `protobuf:"bytes,90,opt,name=damage,proto3" json:"damage,omitempty"`
-	// The open transaction that holds back the partition's last stable offset. Absent if there is none.
+	// The open transaction that holds back the partition's last stable offset. Absent if there is
+	// none.
 	OldestTransaction *OldestTransaction `protobuf:"bytes,100,opt,name=oldest_transaction,json=oldestTransaction,proto3" json:"oldest_transaction,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -3276,7 +3281,8 @@ type ReplicaDetail struct {
 	SnapshotsSending uint32 `protobuf:"varint,8,opt,name=snapshots_sending,json=snapshotsSending,proto3" json:"snapshots_sending,omitempty"`
 	// True if the replica is receiving a snapshot.
 	SnapshotReceiving bool `protobuf:"varint,9,opt,name=snapshot_receiving,json=snapshotReceiving,proto3" json:"snapshot_receiving,omitempty"`
-	// Generation of the replica's storage keys, which increases with each installed snapshot.
+	// Generation number in the replica's storage keys. It increases each time the replica installs a
+	// snapshot.
 	Generation    uint64 `protobuf:"varint,10,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3688,13 +3694,13 @@ type LostRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the recovery.
 	Recovery uint64 `protobuf:"varint,1,opt,name=recovery,proto3" json:"recovery,omitempty"`
-	// All records below this offset are intact.
+	// The recovery did not affect any record below this offset.
 	SureOffset int64 `protobuf:"varint,2,opt,name=sure_offset,json=sureOffset,proto3" json:"sure_offset,omitempty"`
 	// Log end offset after the recovery. Acknowledged records at or above sure_offset may have been
 	// lost or replaced by other records.
 	EndOffset int64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
-	// Records below this offset are known to have been acknowledged, so the records from end_offset
-	// up to this offset are known to be lost. 0 if no loss is known.
+	// Records below this offset are known to have been acknowledged. The records in
+	// [end_offset, proven_offset) are therefore certainly lost. 0 if no loss is known.
 	ProvenOffset  int64 `protobuf:"varint,4,opt,name=proven_offset,json=provenOffset,proto3" json:"proven_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3833,8 +3839,8 @@ type NodeStatusResponse struct {
 	Replicas []*ReplicaStatus `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// Applied index of the node's metadata replica.
 	MetadataApplied uint64 `protobuf:"varint,4,opt,name=metadata_applied,json=metadataApplied,proto3" json:"metadata_applied,omitempty"`
-	// Changes that the controller needs to make but cannot. Set only if the controller is active on
-	// this node.
+	// Changes that the controller (the component that places and moves replicas) needs to make but
+	// cannot. Set only if the controller is active on this node.
 	Findings []*HealthReason `protobuf:"bytes,5,rep,name=findings,proto3" json:"findings,omitempty"`
 	// IDs of the peers from which the node has recently received messages.
 	Hears []uint64 `protobuf:"varint,6,rep,packed,name=hears,proto3" json:"hears,omitempty"`
@@ -3846,8 +3852,8 @@ type NodeStatusResponse struct {
 	DiskFreeBytes uint64 `protobuf:"varint,51,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	// Total size of the disk in bytes.
 	DiskBytes uint64 `protobuf:"varint,52,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
-	// Advertised addresses on which the node serves Kafka clients, once the cluster version allows
-	// it.
+	// Advertised addresses for Kafka clients. The node serves them only once the cluster version
+	// supports the Kafka protocol.
 	KafkaAddrs []string `protobuf:"bytes,53,rep,name=kafka_addrs,json=kafkaAddrs,proto3" json:"kafka_addrs,omitempty"`
 	// True if the cluster version allows serving Kafka clients but the node is not serving them yet.
 	KafkaClosed bool `protobuf:"varint,54,opt,name=kafka_closed,json=kafkaClosed,proto3" json:"kafka_closed,omitempty"`
@@ -4024,11 +4030,12 @@ type RegisterNodeRequest struct {
 	PeerAddr string `protobuf:"bytes,5,opt,name=peer_addr,json=peerAddr,proto3" json:"peer_addr,omitempty"`
 	// Rack of the node, or empty.
 	Rack string `protobuf:"bytes,6,opt,name=rack,proto3" json:"rack,omitempty"`
-	// 16 random bytes generated at this start, or empty. A different boot ID for the registered start
-	// number indicates an older copy of the data directory, and the request is rejected.
+	// Boot ID: 16 random bytes that the node generates each time it starts, or empty. The request is
+	// rejected if the same start number is already registered with a different boot ID, because the
+	// node then runs on an older copy of its data directory.
 	BootId []byte `protobuf:"bytes,7,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
-	// Boot IDs of up to 64 previous starts, newest first. The list must contain the registered boot
-	// ID.
+	// Boot IDs of up to 64 previous starts, newest first. The list must contain the boot ID that is
+	// currently registered for the node.
 	EarlierBootIds [][]byte `protobuf:"bytes,8,rep,name=earlier_boot_ids,json=earlierBootIds,proto3" json:"earlier_boot_ids,omitempty"`
 	// Highest cluster version that the node supports. The request is rejected if this version is
 	// below the active cluster version.
@@ -4875,8 +4882,9 @@ type MovePartitionResponse struct {
 	Waits string `protobuf:"bytes,5,opt,name=waits,proto3" json:"waits,omitempty"`
 	// True if automatic moves skip the partition. See UnpinPartitions.
 	Pinned bool `protobuf:"varint,6,opt,name=pinned,proto3" json:"pinned,omitempty"`
-	// Rack whose failure would stop the partition on the target nodes. Set only if other nodes would
-	// spread the partition better.
+	// Rack that holds so many of the target nodes that the partition would lose its quorum if the
+	// rack failed. Set only if a different choice of nodes would spread the replicas better across
+	// racks.
 	CriticalRack  string `protobuf:"bytes,7,opt,name=critical_rack,json=criticalRack,proto3" json:"critical_rack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5204,7 +5212,7 @@ type AutomaticMoves struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first moves, at most 1000.
 	Moves []*AutomaticMove `protobuf:"bytes,1,rep,name=moves,proto3" json:"moves,omitempty"`
-	// Number of all moves, including those that are not listed.
+	// Total number of moves, including the moves that are not listed.
 	Count uint32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	// Total size of all moves in bytes.
 	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -5263,7 +5271,7 @@ func (x *AutomaticMoves) GetBytes() uint64 {
 	return 0
 }
 
-// PinnedPartition is a partition whose nodes an operator has chosen.
+// PinnedPartition is a partition that automatic moves skip, because an operator chose its nodes.
 type PinnedPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topic name.
@@ -5318,25 +5326,25 @@ func (x *PinnedPartition) GetPartition() uint32 {
 	return 0
 }
 
-// DescribeRebalancingResponse is the controller's plan of automatic moves, and its progress.
+// DescribeRebalancingResponse contains the planned automatic replica moves and their progress.
 type DescribeRebalancingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// True if automatic moves may start. The controller makes a plan in either case.
+	// True if automatic moves may start. Moves are planned even if this field is false.
 	Enabled bool `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
-	// False if the metadata leader is new and has not made a plan yet. Only enabled and the pinned
-	// partitions are then set.
+	// False if the metadata leader is new and has not made a plan yet. The response then has only the
+	// fields enabled, pinned and pinned_count.
 	HasPlan bool `protobuf:"varint,2,opt,name=has_plan,json=hasPlan,proto3" json:"has_plan,omitempty"`
 	// Time in milliseconds until moves may start, if no node joins, restarts or goes down.
 	WaitMs int64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	// IDs of the nodes that have just become unreachable. No move starts until they are back or count
-	// as down.
+	// IDs of the nodes that have just become unreachable. No move starts until each of these nodes is
+	// reachable again or is considered down.
 	WaitingForNodes []uint64 `protobuf:"varint,4,rep,packed,name=waiting_for_nodes,json=waitingForNodes,proto3" json:"waiting_for_nodes,omitempty"`
 	// Moves in progress.
 	Running *AutomaticMoves `protobuf:"bytes,5,opt,name=running,proto3" json:"running,omitempty"`
 	// Moves that have not started, in the order in which they will start.
 	Planned *AutomaticMoves `protobuf:"bytes,6,opt,name=planned,proto3" json:"planned,omitempty"`
-	// Totals of the moves that the current metadata leader has completed since the cluster was last
-	// balanced. The moves are not listed.
+	// Count and total size of the moves completed under the current metadata leader since the cluster
+	// was last balanced. The individual moves are not listed.
 	Completed *AutomaticMoves `protobuf:"bytes,7,opt,name=completed,proto3" json:"completed,omitempty"`
 	// The first pinned partitions, sorted by topic and partition. At most 1000.
 	Pinned []*PinnedPartition `protobuf:"bytes,8,rep,name=pinned,proto3" json:"pinned,omitempty"`

@@ -110,15 +110,15 @@ type AdminServiceClient interface {
 	// KeepDeletedTopics sets how long deleted topics can be restored. The period also applies to
 	// topics that are already deleted.
 	KeepDeletedTopics(ctx context.Context, in *KeepDeletedTopicsRequest, opts ...grpc.CallOption) (*KeepDeletedTopicsResponse, error)
-	// ListAutoCreateBlocks lists the topic names that nodes do not auto-create, because a Kafka
-	// CreateTopics request for them was rejected for its settings.
+	// ListAutoCreateBlocks lists the topic names that nodes refuse to auto-create. A name is blocked
+	// when a Kafka CreateTopics request for that name is rejected because of its topic settings.
 	ListAutoCreateBlocks(ctx context.Context, in *ListAutoCreateBlocksRequest, opts ...grpc.CallOption) (*ListAutoCreateBlocksResponse, error)
 	// UnblockAutoCreate allows the auto-creation of one blocked topic name, or of all names. The call
 	// succeeds for a name that is not blocked, so it is safe to retry. Before cluster version 8, the
 	// call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
 	UnblockAutoCreate(ctx context.Context, in *UnblockAutoCreateRequest, opts ...grpc.CallOption) (*UnblockAutoCreateResponse, error)
 	// BlockAutoCreate is an internal RPC that blocks the auto-creation of topics. A node calls it
-	// before it rejects a Kafka CreateTopics request for its settings.
+	// before rejecting a Kafka CreateTopics request because of the request's topic settings.
 	BlockAutoCreate(ctx context.Context, in *BlockAutoCreateRequest, opts ...grpc.CallOption) (*BlockAutoCreateResponse, error)
 	// ListTopics lists all topics, sorted by name.
 	ListTopics(ctx context.Context, in *ListTopicsRequest, opts ...grpc.CallOption) (*ListTopicsResponse, error)
@@ -135,14 +135,15 @@ type AdminServiceClient interface {
 	// NodeStatus returns the local state of the receiving node. The node can also relay the call to
 	// another node that the caller cannot reach.
 	NodeStatus(ctx context.Context, in *NodeStatusRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error)
-	// RegisterNode is an internal RPC that records a node's addresses and start number in the cluster
-	// metadata.
+	// RegisterNode is an internal RPC that records a node's addresses and start number (how many
+	// times the node has started) in the cluster metadata.
 	RegisterNode(ctx context.Context, in *RegisterNodeRequest, opts ...grpc.CallOption) (*RegisterNodeResponse, error)
 	// JoinNode is an internal RPC that adds a node to the cluster and assigns its node ID. A retry
-	// with the same store ID returns the same node ID.
+	// with the same store_id (the UUID of the node's data directory) returns the same node ID.
 	JoinNode(ctx context.Context, in *JoinNodeRequest, opts ...grpc.CallOption) (*JoinNodeResponse, error)
-	// DrainNode starts or cancels moving all leaders and then all replicas off a node. The call
-	// returns immediately with the remaining counts. Repeat the call to check the progress.
+	// DrainNode starts or cancels a drain, which moves all leaders and then all replicas off a node.
+	// The call returns immediately with the number of leaders and replicas that are left. Repeat the
+	// call to check the progress.
 	DrainNode(ctx context.Context, in *DrainNodeRequest, opts ...grpc.CallOption) (*DrainNodeResponse, error)
 	// RemoveNode permanently removes a node from the cluster. Unless force is set, the call fails
 	// with FAILED_PRECONDITION (NODE_IN_USE) while the node hosts replicas or votes in the metadata
@@ -158,7 +159,8 @@ type AdminServiceClient interface {
 	CanStop(ctx context.Context, in *CanStopRequest, opts ...grpc.CallOption) (*CanStopResponse, error)
 	// MovePartition starts or cancels moving a partition's replicas to other nodes. The call returns
 	// immediately. To check the progress, repeat the call with the returned target_id. Since cluster
-	// version 8, the call replaces an automatic move and pins the partition.
+	// version 8, the call replaces any automatic move of the partition. It also pins the partition,
+	// which excludes it from later automatic moves.
 	MovePartition(ctx context.Context, in *MovePartitionRequest, opts ...grpc.CallOption) (*MovePartitionResponse, error)
 	// TransferLeader transfers a partition's leadership to another node, and returns once that node
 	// is the leader.
@@ -518,15 +520,15 @@ type AdminServiceServer interface {
 	// KeepDeletedTopics sets how long deleted topics can be restored. The period also applies to
 	// topics that are already deleted.
 	KeepDeletedTopics(context.Context, *KeepDeletedTopicsRequest) (*KeepDeletedTopicsResponse, error)
-	// ListAutoCreateBlocks lists the topic names that nodes do not auto-create, because a Kafka
-	// CreateTopics request for them was rejected for its settings.
+	// ListAutoCreateBlocks lists the topic names that nodes refuse to auto-create. A name is blocked
+	// when a Kafka CreateTopics request for that name is rejected because of its topic settings.
 	ListAutoCreateBlocks(context.Context, *ListAutoCreateBlocksRequest) (*ListAutoCreateBlocksResponse, error)
 	// UnblockAutoCreate allows the auto-creation of one blocked topic name, or of all names. The call
 	// succeeds for a name that is not blocked, so it is safe to retry. Before cluster version 8, the
 	// call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
 	UnblockAutoCreate(context.Context, *UnblockAutoCreateRequest) (*UnblockAutoCreateResponse, error)
 	// BlockAutoCreate is an internal RPC that blocks the auto-creation of topics. A node calls it
-	// before it rejects a Kafka CreateTopics request for its settings.
+	// before rejecting a Kafka CreateTopics request because of the request's topic settings.
 	BlockAutoCreate(context.Context, *BlockAutoCreateRequest) (*BlockAutoCreateResponse, error)
 	// ListTopics lists all topics, sorted by name.
 	ListTopics(context.Context, *ListTopicsRequest) (*ListTopicsResponse, error)
@@ -543,14 +545,15 @@ type AdminServiceServer interface {
 	// NodeStatus returns the local state of the receiving node. The node can also relay the call to
 	// another node that the caller cannot reach.
 	NodeStatus(context.Context, *NodeStatusRequest) (*NodeStatusResponse, error)
-	// RegisterNode is an internal RPC that records a node's addresses and start number in the cluster
-	// metadata.
+	// RegisterNode is an internal RPC that records a node's addresses and start number (how many
+	// times the node has started) in the cluster metadata.
 	RegisterNode(context.Context, *RegisterNodeRequest) (*RegisterNodeResponse, error)
 	// JoinNode is an internal RPC that adds a node to the cluster and assigns its node ID. A retry
-	// with the same store ID returns the same node ID.
+	// with the same store_id (the UUID of the node's data directory) returns the same node ID.
 	JoinNode(context.Context, *JoinNodeRequest) (*JoinNodeResponse, error)
-	// DrainNode starts or cancels moving all leaders and then all replicas off a node. The call
-	// returns immediately with the remaining counts. Repeat the call to check the progress.
+	// DrainNode starts or cancels a drain, which moves all leaders and then all replicas off a node.
+	// The call returns immediately with the number of leaders and replicas that are left. Repeat the
+	// call to check the progress.
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
 	// RemoveNode permanently removes a node from the cluster. Unless force is set, the call fails
 	// with FAILED_PRECONDITION (NODE_IN_USE) while the node hosts replicas or votes in the metadata
@@ -566,7 +569,8 @@ type AdminServiceServer interface {
 	CanStop(context.Context, *CanStopRequest) (*CanStopResponse, error)
 	// MovePartition starts or cancels moving a partition's replicas to other nodes. The call returns
 	// immediately. To check the progress, repeat the call with the returned target_id. Since cluster
-	// version 8, the call replaces an automatic move and pins the partition.
+	// version 8, the call replaces any automatic move of the partition. It also pins the partition,
+	// which excludes it from later automatic moves.
 	MovePartition(context.Context, *MovePartitionRequest) (*MovePartitionResponse, error)
 	// TransferLeader transfers a partition's leadership to another node, and returns once that node
 	// is the leader.

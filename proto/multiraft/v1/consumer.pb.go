@@ -93,8 +93,8 @@ type LagCause int32
 
 const (
 	// No cause was found. The consumer group has no lag, lags by only seconds, or keeps up but
-	// commits infrequently. The cause is also unspecified during the first minute of observing a
-	// member.
+	// commits infrequently. The cause is also unspecified until the member has been observed for one
+	// minute.
 	LagCause_LAG_CAUSE_UNSPECIFIED LagCause = 0
 	// The consumer group has no members, or no member is assigned the partition.
 	LagCause_LAG_CAUSE_NO_MEMBER LagCause = 1
@@ -629,22 +629,22 @@ type ConsumerPosition struct {
 	// Committed offset: the offset of the next record to consume. Absent if the consumer group has
 	// not committed an offset.
 	Committed *int64 `protobuf:"varint,4,opt,name=committed,proto3,oneof" json:"committed,omitempty"`
-	// Time of the commit in Unix milliseconds, by the clocks of a majority of nodes.
+	// Time of the commit in Unix milliseconds, according to the clocks of a majority of nodes.
 	CommittedTimeMs int64 `protobuf:"varint,5,opt,name=committed_time_ms,json=committedTimeMs,proto3" json:"committed_time_ms,omitempty"`
 	// Metadata that the client stored with the offset.
 	Metadata string `protobuf:"bytes,6,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// ID of the member that is assigned the partition, or empty.
 	MemberId string `protobuf:"bytes,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	// Log end offset. While a transaction is open, it is the last stable offset, unless the consumer
-	// group has read beyond that. If the partition leader did not respond, this field and all
-	// following fields are absent.
+	// Log end offset. While a transaction is open, this field holds the last stable offset instead,
+	// unless the consumer group has already read past that offset. If the partition leader did not
+	// respond, this field and all following fields are absent.
 	End *int64 `protobuf:"varint,20,opt,name=end,proto3,oneof" json:"end,omitempty"`
 	// Number of stored records that the consumer group has not committed. Without a committed offset,
 	// the count starts at the member's first fetch, or at the log start offset if the member has not
 	// fetched.
 	Lag *int64 `protobuf:"varint,21,opt,name=lag,proto3,oneof" json:"lag,omitempty"`
-	// Age of the oldest record that the consumer group has not committed, in milliseconds of log
-	// append time. 0 if there is no such record.
+	// Age in milliseconds of the oldest record that the consumer group has not committed, measured
+	// from when the record was appended. 0 if there is no such record.
 	LagMs *int64 `protobuf:"varint,22,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
 	// Cause of the lag.
 	Cause LagCause `protobuf:"varint,23,opt,name=cause,proto3,enum=multiraft.v1.LagCause" json:"cause,omitempty"`
@@ -1146,7 +1146,8 @@ type LagQuestion struct {
 	// Consumer group name, set if the consumer group committed in the last few minutes. The leader
 	// uses the name to complete the traces of the committed records.
 	ConsumerGroup string `protobuf:"bytes,7,opt,name=consumer_group,json=consumerGroup,proto3" json:"consumer_group,omitempty"`
-	// Time of that commit in Unix milliseconds, by the clocks of a majority of nodes.
+	// Time of the consumer group's commit in Unix milliseconds, according to the clocks of a majority
+	// of nodes.
 	CommittedTimeMs int64 `protobuf:"varint,8,opt,name=committed_time_ms,json=committedTimeMs,proto3" json:"committed_time_ms,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1293,8 +1294,8 @@ type LagAnswer struct {
 	// Offset of the first stored record that the consumer group has not committed. Equal to end if
 	// there is no such record.
 	Next int64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
-	// Log append time of the record at next, in Unix milliseconds. 0 if there is no such record or
-	// the caller already knows the time.
+	// Log append time of the record whose offset is in the field next, in Unix milliseconds. 0 if
+	// there is no such record or the caller already knows the time.
 	TimeMs int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// Offset of the member's last fetch. Absent if the member has not fetched recently.
 	Fetched *int64 `protobuf:"varint,4,opt,name=fetched,proto3,oneof" json:"fetched,omitempty"`
@@ -1374,8 +1375,8 @@ type MeasureLagResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One response per query, in request order.
 	Answers []*LagAnswer `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
-	// Current time in Unix milliseconds, by the clocks of a majority of nodes. Log append times use
-	// the same clock. 0 if the time is currently unknown.
+	// Current time in Unix milliseconds, according to the clocks of a majority of nodes. Log append
+	// times use the same clock. 0 if the time is currently unknown.
 	NowMs         int64 `protobuf:"varint,2,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1612,11 +1613,12 @@ type ConsumerHeartbeatResponse struct {
 	// The member's full assignment. For any other partition that it is reading, the member must
 	// commit the offset, stop reading, and omit the partition from the next heartbeat.
 	Reads []*PartitionsOfTopic `protobuf:"bytes,3,rep,name=reads,proto3" json:"reads,omitempty"`
-	// Committed offsets of the assigned partitions that the request did not list. For a partition
-	// without a committed offset, the member chooses where to start.
+	// Committed offsets of the assigned partitions that were not in the request's reads field. For a
+	// partition without a committed offset, the member chooses where to start.
 	Committed []*ConsumerPosition `protobuf:"bytes,4,rep,name=committed,proto3" json:"committed,omitempty"`
-	// True if reads omits a newly assigned partition, because an open transaction may still change its
-	// committed offset. A later response lists the partition once that transaction has ended.
+	// True if a newly assigned partition is left out of the reads field, because an open transaction
+	// may still change the partition's committed offset. A later response lists the partition once
+	// that transaction has ended.
 	AwaitsStableOffsets bool `protobuf:"varint,5,opt,name=awaits_stable_offsets,json=awaitsStableOffsets,proto3" json:"awaits_stable_offsets,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache

@@ -61,10 +61,10 @@ type ConsumerServiceClient interface {
 	// fails with NOT_FOUND if the consumer group does not exist, and with FAILED_PRECONDITION
 	// (CONSUMER_GROUP_IN_USE) if it has members.
 	DeleteConsumerGroup(ctx context.Context, in *DeleteConsumerGroupRequest, opts ...grpc.CallOption) (*DeleteConsumerGroupResponse, error)
-	// MeasureLag is an internal RPC that coordinators call to compute consumer lag. For partitions
-	// that the node leads, the RPC returns the log end offset and the time of the oldest record that
-	// the consumer group has not committed. The RPC also returns each member's last fetch from the
-	// node.
+	// MeasureLag is an internal RPC that coordinators call to compute consumer lag. For each
+	// partition that the receiving node leads, the RPC returns the log end offset and the time of the
+	// oldest record that the consumer group has not committed. The RPC also reports when each member
+	// last fetched from the receiving node, and at which offset.
 	MeasureLag(ctx context.Context, in *MeasureLagRequest, opts ...grpc.CallOption) (*MeasureLagResponse, error)
 }
 
@@ -168,10 +168,10 @@ type ConsumerServiceServer interface {
 	// fails with NOT_FOUND if the consumer group does not exist, and with FAILED_PRECONDITION
 	// (CONSUMER_GROUP_IN_USE) if it has members.
 	DeleteConsumerGroup(context.Context, *DeleteConsumerGroupRequest) (*DeleteConsumerGroupResponse, error)
-	// MeasureLag is an internal RPC that coordinators call to compute consumer lag. For partitions
-	// that the node leads, the RPC returns the log end offset and the time of the oldest record that
-	// the consumer group has not committed. The RPC also returns each member's last fetch from the
-	// node.
+	// MeasureLag is an internal RPC that coordinators call to compute consumer lag. For each
+	// partition that the receiving node leads, the RPC returns the log end offset and the time of the
+	// oldest record that the consumer group has not committed. The RPC also reports when each member
+	// last fetched from the receiving node, and at which offset.
 	MeasureLag(context.Context, *MeasureLagRequest) (*MeasureLagResponse, error)
 	mustEmbedUnimplementedConsumerServiceServer()
 }

@@ -119,7 +119,8 @@ type InitProducerResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Producer ID, at least 1. The cluster never allocates the same ID twice.
 	ProducerId int64 `protobuf:"varint,1,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
-	// Producer epoch, 0 for a new ID. An append fences the producer's earlier epochs.
+	// Producer epoch, 0 for a new ID. After an append with a higher epoch, the producer's earlier
+	// epochs are fenced.
 	Epoch         int32 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -366,24 +367,26 @@ type AppendItem struct {
 	// empty, the node decides whether to trace the append.
 	Traceparent string `protobuf:"bytes,6,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	// On a retry, the number of milliseconds since the client first sent this batch. Absent if
-	// unknown. The field protects a producer's first batch: if the partition may have expired the
-	// producer's state in that time, the node returns UNKNOWN_PRODUCER instead of storing the batch
-	// again.
+	// unknown. The field prevents a duplicate of a producer's first batch. A partition expires the
+	// state of idle producers, and cannot detect their duplicates afterward. If the state may have
+	// expired since the first send, the node returns UNKNOWN_PRODUCER instead of storing the batch.
 	FirstSentMsAgo *uint64 `protobuf:"varint,7,opt,name=first_sent_ms_ago,json=firstSentMsAgo,proto3,oneof" json:"first_sent_ms_ago,omitempty"`
-	// If true, the records keep their timestamps and their timestamp type, whatever the topic's
-	// message.timestamp.* settings are. A restore sets this field. If the topic has such a setting
-	// or the batch has the timestamp type LogAppendTime, the caller needs the alter-configs
-	// permission on the topic. Older builds ignore this field, and have none of those settings.
+	// If true, the records keep their timestamps and their timestamp type, regardless of the topic's
+	// message.timestamp.* settings. A restore from a backup sets this field. The caller needs the
+	// alter-configs permission on the topic if the topic has one of those settings, or if the batch
+	// has the timestamp type LogAppendTime. Older builds ignore this field, and do not support those
+	// settings.
 	KeepTimestamps bool `protobuf:"varint,8,opt,name=keep_timestamps,json=keepTimestamps,proto3" json:"keep_timestamps,omitempty"`
-	// If true, the batch is stored at its own base offset, and may lack records for some of its
-	// offsets. The base offset must not be below the partition's high watermark, and the offsets
-	// between the two become a gap. A restore of a compacted topic sets this field. The caller needs
-	// the alter permission on the topic. Requires cluster version 8; older builds ignore this field.
+	// If true, the node stores the batch at the base offset in the batch's header instead of
+	// assigning the next offset. The batch may skip offsets. The base offset must not be below the
+	// partition's high watermark. If it is higher, the offsets in between stay without records.
+	// Restoring a compacted topic from a backup sets this field. The caller needs the alter
+	// permission on the topic. Requires cluster version 8; older builds ignore this field.
 	KeepOffsets bool `protobuf:"varint,9,opt,name=keep_offsets,json=keepOffsets,proto3" json:"keep_offsets,omitempty"`
-	// If set, the batch is part of this ID's transaction, and opens the transaction if necessary (see
-	// TransactionService). The batch field is then required, and the batch must have the
-	// transactional flag and the transaction's producer ID and epoch. Older builds ignore this field,
-	// but reject a batch with that flag.
+	// Transactional ID of the producer, or empty. If set, the batch becomes part of the producer's
+	// transaction, and opens the transaction if necessary (see TransactionService). The item must
+	// then use the batch field, and the batch must have the transactional flag and the transaction's
+	// producer ID and epoch. Older builds ignore this field, but reject a batch with that flag.
 	TransactionalId string `protobuf:"bytes,10,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1022,23 +1025,25 @@ type ReadRequest struct {
 	// node converts them to uncompressed batches of the type CreateTime with the same timestamps.
 	// Older builds ignore this field, and store no such batches.
 	TakesLogAppendTime bool `protobuf:"varint,11,opt,name=takes_log_append_time,json=takesLogAppendTime,proto3" json:"takes_log_append_time,omitempty"`
-	// If true, the client accepts offsets that have no record, as on a compacted topic, and batches
-	// with the transactional flag. If false, the stream fails with FAILED_PRECONDITION (OFFSET_GAP) at
-	// the first of either. Older builds ignore this field, and store neither.
+	// If true, the client accepts gaps (offsets that have no record, as on a compacted topic) and
+	// batches with the transactional flag. If false, the stream fails with FAILED_PRECONDITION
+	// (OFFSET_GAP) at the first gap or transactional batch. Older builds ignore this field, and store
+	// no gaps or transactional batches.
 	TakesGaps bool `protobuf:"varint,12,opt,name=takes_gaps,json=takesGaps,proto3" json:"takes_gaps,omitempty"`
-	// If true, to_offset is the end of an earlier stream that had no to_offset. The node may then move
-	// the end as described for ReadResponse.end_offset.
+	// If true, the node may read past to_offset on a compacted topic, as described for
+	// ReadResponse.end_offset. Set this field if to_offset is the end_offset of an earlier stream
+	// that had no to_offset.
 	EndMayMove bool `protobuf:"varint,13,opt,name=end_may_move,json=endMayMove,proto3" json:"end_may_move,omitempty"`
 	// If true, the stream includes the records of open and aborted transactions, and the end of the
 	// partition is its high watermark. If false, the end is its last stable offset. A stream never
 	// includes transaction markers. Older builds ignore this field, and store no transactions.
 	Uncommitted bool `protobuf:"varint,14,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`
-	// Rack of the client, or empty. If set, the node may end the stream with ReadResponse.redirect, and
-	// a follower that is not up to date fails with NOT_LEADER or NO_LEADER instead of waiting for
-	// records. Ignored before cluster version 8, and by older builds.
+	// Rack of the client, or empty. If set, the node may end the stream with ReadResponse.redirect.
+	// Also, a follower that is not up to date then fails the call with NOT_LEADER or NO_LEADER
+	// instead of waiting for records. Ignored before cluster version 8, and by older builds.
 	Rack string `protobuf:"bytes,15,opt,name=rack,proto3" json:"rack,omitempty"`
-	// The node sends no redirect until the stream is this old, in milliseconds. Set it after the target
-	// of a redirect has failed.
+	// Minimum time from the start of the stream until the node may send a redirect, in milliseconds.
+	// Set this field after a read has failed on the node that a redirect pointed to.
 	RedirectAfterMs uint32 `protobuf:"varint,16,opt,name=redirect_after_ms,json=redirectAfterMs,proto3" json:"redirect_after_ms,omitempty"`
 	// ID of the consumer group member that is reading, or empty. The cluster uses the ID to determine
 	// whether the members of a lagging consumer group are fetching. Older builds ignore this field.
@@ -1262,9 +1267,10 @@ type ReadResponse struct {
 	HighWatermark int64 `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	// Log start offset: the first offset that is still stored.
 	LogStart int64 `protobuf:"varint,4,opt,name=log_start,json=logStart,proto3" json:"log_start,omitempty"`
-	// Offset at which this stream will stop, or -1 if the request set follow. If the request set
-	// takes_gaps and no fixed to_offset, the end moves up to CompactionProgress.horizon, so that the
-	// read misses no key.
+	// Offset at which this stream will stop, or -1 if the request set follow. On a compacted topic,
+	// the node raises this offset to CompactionProgress.horizon if that is higher, so that the read
+	// misses no key. The node does so only if the request set takes_gaps, and either omitted
+	// to_offset or set end_may_move.
 	EndOffset int64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
 	// Set only if the request set takes_gaps. The response then holds every record in
 	// [from_offset, next_offset), and the client continues at next_offset even if there are no
@@ -1380,11 +1386,12 @@ type CompactionProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// No key occurs twice before this offset.
 	CleanEnd int64 `protobuf:"varint,1,opt,name=clean_end,json=cleanEnd,proto3" json:"clean_end,omitempty"`
-	// Only records before this offset have superseded others. A read that stops earlier may miss a
-	// key whose old value is gone.
+	// Compaction has removed old values only in favor of newer records below this offset. A read that
+	// stops before this offset may miss a key: the old value is gone, and the new value comes after
+	// the end of the read.
 	Horizon int64 `protobuf:"varint,2,opt,name=horizon,proto3" json:"horizon,omitempty"`
-	// Offset after the last tombstone that has expired and was removed. A read that resumes earlier
-	// may have missed a deletion.
+	// Offset after the last tombstone that has expired and was removed. A read that resumes below
+	// this offset may have missed the deletion of a key.
 	PurgedEnd     int64 `protobuf:"varint,3,opt,name=purged_end,json=purgedEnd,proto3" json:"purged_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1576,10 +1583,11 @@ type PartitionInfo struct {
 	HighWatermark int64 `protobuf:"varint,7,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	// First offset that is still stored, or -1 if unknown to the responding node.
 	LogStart int64 `protobuf:"varint,8,opt,name=log_start,json=logStart,proto3" json:"log_start,omitempty"`
-	// CompactionProgress.clean_end of the leader. Set only in a linearizable response.
+	// Offset below which compaction has left no key twice (CompactionProgress.clean_end), as reported
+	// by the leader. Set only if the request set linearizable.
 	CleanEnd int64 `protobuf:"varint,9,opt,name=clean_end,json=cleanEnd,proto3" json:"clean_end,omitempty"`
-	// First offset of the oldest open transaction, or the high watermark if there is none. Set only in
-	// a linearizable response. Older builds omit this field, and store no transactions.
+	// First offset of the oldest open transaction, or the high watermark if there is none. Set only
+	// if the request set linearizable. Older builds omit this field, and store no transactions.
 	LastStableOffset *int64 `protobuf:"varint,10,opt,name=last_stable_offset,json=lastStableOffset,proto3,oneof" json:"last_stable_offset,omitempty"`
 	// True if an operator chose the partition's nodes, so automatic moves skip it.
 	Pinned        bool `protobuf:"varint,11,opt,name=pinned,proto3" json:"pinned,omitempty"`
@@ -1781,8 +1789,8 @@ type DescribeResponse struct {
 	TakesCompressed bool `protobuf:"varint,8,opt,name=takes_compressed,json=takesCompressed,proto3" json:"takes_compressed,omitempty"`
 	// Kafka topic settings that are set explicitly, sorted by name.
 	Settings []*TopicSetting `protobuf:"bytes,90,rep,name=settings,proto3" json:"settings,omitempty"`
-	// True if the topic is compacted by key. A topic that got the cleanup policy compact from an
-	// earlier release is not compacted until an operator turns compaction on.
+	// True if the topic is compacted by key. If cleanup.policy was set to "compact" under a release
+	// without compaction, the topic is not compacted until an operator turns compaction on.
 	Compacting    bool `protobuf:"varint,91,opt,name=compacting,proto3" json:"compacting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -83,11 +83,13 @@ type InitTransactionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Transactional ID, 1 to 1024 bytes.
 	TransactionalId string `protobuf:"bytes,1,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
-	// Time after its first write at which the coordinator aborts a transaction, in milliseconds. It
-	// must be positive and must not exceed the cluster's maximum.
+	// Transaction timeout in milliseconds. The coordinator aborts a transaction that is still open
+	// this long after its first write. The value must be positive and must not exceed the cluster's
+	// maximum.
 	TimeoutMs int32 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	// Absent for a new producer. A producer that has lost track of its transaction sets its last
-	// identity. The call then fails with PRODUCER_FENCED if another producer has taken over.
+	// Absent for a new producer. An existing producer that no longer knows the state of its
+	// transaction passes its last producer ID and epoch. The call then fails with PRODUCER_FENCED if
+	// another producer has taken over the transactional ID.
 	Producer      *ProducerEpoch `protobuf:"bytes,3,opt,name=producer,proto3" json:"producer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -144,10 +146,11 @@ func (x *InitTransactionsRequest) GetProducer() *ProducerEpoch {
 	return nil
 }
 
-// InitTransactionsResponse contains the identity for the producer's first transaction.
+// InitTransactionsResponse contains the producer ID and epoch for the first transaction.
 type InitTransactionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Producer ID and epoch for the next transaction. Its sequence numbers start at 0.
+	// Producer ID and epoch for the next transaction. Sequence numbers start at 0 in that
+	// transaction.
 	Producer *ProducerEpoch `protobuf:"bytes,1,opt,name=producer,proto3" json:"producer,omitempty"`
 	// ID of the coordinator's node. Sending EndTransaction there saves a hop.
 	CoordinatorNodeId uint64 `protobuf:"varint,2,opt,name=coordinator_node_id,json=coordinatorNodeId,proto3" json:"coordinator_node_id,omitempty"`
@@ -365,10 +368,12 @@ func (x *EndTransactionRequest) GetCommit() bool {
 	return false
 }
 
-// EndTransactionResponse confirms the result, and contains the identity for the next transaction.
+// EndTransactionResponse confirms the commit or abort, and contains the producer ID and epoch for
+// the next transaction.
 type EndTransactionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Producer ID and epoch for the next transaction. Its sequence numbers start at 0.
+	// Producer ID and epoch for the next transaction. Sequence numbers start at 0 in that
+	// transaction.
 	Producer *ProducerEpoch `protobuf:"bytes,1,opt,name=producer,proto3" json:"producer,omitempty"`
 	// ID of the coordinator's node.
 	CoordinatorNodeId uint64 `protobuf:"varint,2,opt,name=coordinator_node_id,json=coordinatorNodeId,proto3" json:"coordinator_node_id,omitempty"`

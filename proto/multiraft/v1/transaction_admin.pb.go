@@ -41,7 +41,7 @@ type TransactionSummary struct {
 	// Time at which the unfinished transaction was opened, in Unix milliseconds. Absent if there is
 	// none.
 	StartMs *int64 `protobuf:"varint,6,opt,name=start_ms,json=startMs,proto3,oneof" json:"start_ms,omitempty"`
-	// ID of the node that leads the coordinator.
+	// Node ID of the leader of the transaction's coordinator.
 	Coordinator   uint64 `protobuf:"varint,7,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -131,7 +131,7 @@ type ListTransactionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If set, only the IDs that start with this text are listed.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// If true, the IDs without an unfinished transaction are listed too.
+	// If true, the response also lists idle transactional IDs, which have no unfinished transaction.
 	IncludeIdle bool `protobuf:"varint,2,opt,name=include_idle,json=includeIdle,proto3" json:"include_idle,omitempty"`
 	// Index of the only coordinator to query. Nodes set it when they forward the request.
 	Coordinator   *uint32 `protobuf:"varint,3,opt,name=coordinator,proto3,oneof" json:"coordinator,omitempty"`
@@ -190,12 +190,13 @@ func (x *ListTransactionsRequest) GetCoordinator() uint32 {
 	return 0
 }
 
-// ListTransactionsResponse lists the selected IDs that the caller may describe.
+// ListTransactionsResponse lists the matching transactional IDs that the caller has permission to
+// describe.
 type ListTransactionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 2000 entries: the unfinished transactions, oldest first, and then the idle IDs by name.
 	Transactions []*TransactionSummary `protobuf:"bytes,1,rep,name=transactions,proto3" json:"transactions,omitempty"`
-	// Number of further IDs that match the request.
+	// Number of matching transactional IDs that did not fit in the list.
 	Omitted       uint32 `protobuf:"varint,2,opt,name=omitted,proto3" json:"omitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -294,14 +295,16 @@ func (x *DescribeTransactionRequest) GetTransactionalId() string {
 // DescribeTransactionResponse describes a transactional ID.
 type DescribeTransactionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// State of the ID.
+	// State of the transactional ID.
 	Transaction *TransactionSummary `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
-	// Partitions of the unfinished transaction. Once the result is decided, only those that have not
-	// stored it. Deleted topics, and topics that the caller may not describe, are omitted.
+	// Partitions of the unfinished transaction. Once the transaction is decided (commit or abort),
+	// only the partitions that have not stored the decision are listed. Deleted topics, and topics
+	// that the caller has no permission to describe, are omitted.
 	Topics []*DescribeTransactionResponse_Topic `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
 	// True if the unfinished transaction includes offsets of a consumer group.
 	HasOffsets bool `protobuf:"varint,3,opt,name=has_offsets,json=hasOffsets,proto3" json:"has_offsets,omitempty"`
-	// Number of the unfinished transaction among those of its ID, starting at 1, or 0 if there is none.
+	// Sequence number of the unfinished transaction, or 0 if there is none. The transactions of each
+	// transactional ID are numbered from 1.
 	Sequence      uint64 `protobuf:"varint,4,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

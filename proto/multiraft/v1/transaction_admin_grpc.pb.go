@@ -37,8 +37,8 @@ type TransactionAdminServiceClient interface {
 	// ListTransactions lists transactional IDs. If any coordinator does not respond, the call fails
 	// instead of returning a partial list.
 	ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error)
-	// DescribeTransaction returns the state of a transactional ID and the partitions of its unfinished
-	// transaction. The call fails with NOT_FOUND if the ID does not exist.
+	// DescribeTransaction returns the state of a transactional ID and the partitions of its
+	// unfinished transaction. The call fails with NOT_FOUND if the ID does not exist.
 	DescribeTransaction(ctx context.Context, in *DescribeTransactionRequest, opts ...grpc.CallOption) (*DescribeTransactionResponse, error)
 	// AbortTransaction aborts the open transaction of a transactional ID on all its partitions, as a
 	// timeout does. It returns once the coordinator has stored the decision. The call fails with
@@ -95,8 +95,8 @@ type TransactionAdminServiceServer interface {
 	// ListTransactions lists transactional IDs. If any coordinator does not respond, the call fails
 	// instead of returning a partial list.
 	ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error)
-	// DescribeTransaction returns the state of a transactional ID and the partitions of its unfinished
-	// transaction. The call fails with NOT_FOUND if the ID does not exist.
+	// DescribeTransaction returns the state of a transactional ID and the partitions of its
+	// unfinished transaction. The call fails with NOT_FOUND if the ID does not exist.
 	DescribeTransaction(context.Context, *DescribeTransactionRequest) (*DescribeTransactionResponse, error)
 	// AbortTransaction aborts the open transaction of a transactional ID on all its partitions, as a
 	// timeout does. It returns once the coordinator has stored the decision. The call fails with

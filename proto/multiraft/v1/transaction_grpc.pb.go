@@ -37,9 +37,9 @@ const (
 // Every node serves it on its client address and forwards each request to the coordinator. It
 // requires cluster version 8. Errors have the same format as in LogService.
 type TransactionServiceClient interface {
-	// InitTransactions registers a producer with a transactional ID. It fences the previous producer
-	// and aborts its open transaction. It returns when all earlier transactions of the ID have ended
-	// in all their partitions.
+	// InitTransactions registers a producer with a transactional ID. The call fences the previous
+	// producer with that ID and aborts that producer's open transaction. The call returns when all
+	// earlier transactions of the transactional ID have ended in all their partitions.
 	InitTransactions(ctx context.Context, in *InitTransactionsRequest, opts ...grpc.CallOption) (*InitTransactionsResponse, error)
 	// CommitTransactionOffsets adds a consumer group's offsets to the producer's transaction. The
 	// offsets take effect when the transaction commits. The call fails with FAILED_PRECONDITION
@@ -99,9 +99,9 @@ func (c *transactionServiceClient) EndTransaction(ctx context.Context, in *EndTr
 // Every node serves it on its client address and forwards each request to the coordinator. It
 // requires cluster version 8. Errors have the same format as in LogService.
 type TransactionServiceServer interface {
-	// InitTransactions registers a producer with a transactional ID. It fences the previous producer
-	// and aborts its open transaction. It returns when all earlier transactions of the ID have ended
-	// in all their partitions.
+	// InitTransactions registers a producer with a transactional ID. The call fences the previous
+	// producer with that ID and aborts that producer's open transaction. The call returns when all
+	// earlier transactions of the transactional ID have ended in all their partitions.
 	InitTransactions(context.Context, *InitTransactionsRequest) (*InitTransactionsResponse, error)
 	// CommitTransactionOffsets adds a consumer group's offsets to the producer's transaction. The
 	// offsets take effect when the transaction commits. The call fails with FAILED_PRECONDITION

@@ -1157,8 +1157,8 @@ type Assigned struct {
 	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// Partition numbers in ascending order.
 	Partitions []uint32 `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
-	// For each partition that the member owns or was the last to own, the member epoch in which the
-	// partition was assigned.
+	// For each entry in partitions, the member epoch in which the partition was assigned to the
+	// member. Covers the partitions that the member owns or was the last to own.
 	Since         []int32 `protobuf:"varint,3,rep,packed,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

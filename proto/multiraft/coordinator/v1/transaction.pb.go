@@ -32,7 +32,7 @@ const (
 	TransactionResult_TRANSACTION_RESULT_UNSPECIFIED TransactionResult = 0
 	// The producer committed the transaction.
 	TransactionResult_TRANSACTION_RESULT_COMMITTED TransactionResult = 1
-	// The producer, or its successor, aborted the transaction.
+	// The producer aborted the transaction, or a new producer with the same transactional ID did.
 	TransactionResult_TRANSACTION_RESULT_ABORTED TransactionResult = 2
 	// The coordinator aborted the transaction, because of a timeout, an operator or a recovery.
 	TransactionResult_TRANSACTION_RESULT_FORCED_ABORT TransactionResult = 3
@@ -136,12 +136,13 @@ func (x *ProducerIdentity) GetEpoch() int32 {
 	return 0
 }
 
-// TransactionNumber orders the transactions of one transactional ID. The producer epoch cannot do
-// that, because version 1 of Kafka's transaction protocol reuses it.
+// TransactionNumber orders the transactions of one transactional ID. The producer epoch cannot
+// order them, because version 1 of Kafka's transaction protocol uses one epoch for many
+// transactions.
 type TransactionNumber struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Raft term in which the coordinator opened the transaction. It keeps the order after a disaster
-	// recovery has lost recent values of sequence.
+	// Raft term in which the coordinator opened the transaction. The term keeps transactions in order
+	// even if a disaster recovery has reset the sequence field to an earlier value.
 	Term uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
 	// Count of the transactional ID's transactions, including this one.
 	Sequence      uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
@@ -193,7 +194,9 @@ func (x *TransactionNumber) GetSequence() uint64 {
 	return 0
 }
 
-// Transaction is an open transaction, or an ended one that some participants have not finished.
+// Transaction is a transaction that is open, or that has ended but is not yet confirmed by all
+// participants. A participant is a Raft group that the transaction writes to: a partition or the
+// coordinator of a consumer group.
 type Transaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Position among the transactions of the transactional ID.
@@ -202,8 +205,8 @@ type Transaction struct {
 	Producer *ProducerIdentity `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"`
 	// Log append time of the command that opened the transaction, in Unix milliseconds.
 	StartMs int64 `protobuf:"varint,3,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
-	// IDs of the Raft groups that take part, ascending. In an ended transaction, only those that have
-	// not confirmed the result.
+	// Raft group IDs of the participants, in ascending order. Once the transaction has ended, the
+	// list has only the participants that have not confirmed the result.
 	Participants []uint64 `protobuf:"varint,4,rep,packed,name=participants,proto3" json:"participants,omitempty"`
 	// The result, once the transaction has ended.
 	Result        TransactionResult `protobuf:"varint,5,opt,name=result,proto3,enum=multiraft.coordinator.v1.TransactionResult" json:"result,omitempty"`
@@ -283,8 +286,9 @@ type TransactionalState struct {
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The only producer that may open a transaction.
 	Producer *ProducerIdentity `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"`
-	// The identity that the same producer had before its epoch was last raised, in case it has not
-	// learned of the change. Unset if a new producer has taken over since.
+	// The current producer's ID and epoch from before its epoch was last raised. They are kept
+	// because the producer may not have learned its new epoch. Unset if a new producer has taken over
+	// since.
 	PreviousProducer *ProducerIdentity `protobuf:"bytes,3,opt,name=previous_producer,json=previousProducer,proto3" json:"previous_producer,omitempty"`
 	// Transaction timeout in milliseconds.
 	TimeoutMs int32 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
@@ -410,11 +414,12 @@ type TransactionCommand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Transactional ID.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Applied before the operation, even if that is rejected.
+	// Confirmations to record. They are applied before the operation, even if the operation is
+	// rejected.
 	Confirmations []*TransactionCommand_Confirmation `protobuf:"bytes,2,rep,name=confirmations,proto3" json:"confirmations,omitempty"`
 	// An unused producer ID, in case the transactional ID is new or its epochs are used up.
 	SpareProducerId *int64 `protobuf:"varint,3,opt,name=spare_producer_id,json=spareProducerId,proto3,oneof" json:"spare_producer_id,omitempty"`
-	// The epoch that no producer is given. 0 means 32767; other values are for simulations.
+	// Exclusive upper bound on producer epochs. 0 means 32767. Only simulations set other values.
 	EpochLimit int32 `protobuf:"varint,4,opt,name=epoch_limit,json=epochLimit,proto3" json:"epoch_limit,omitempty"`
 	// At most one field is set.
 	//
@@ -579,7 +584,7 @@ func (*TransactionCommand_ForceAbort) isTransactionCommand_Operation() {}
 
 func (*TransactionCommand_ExpireIfUpdatedByMs) isTransactionCommand_Operation() {}
 
-// RecoverTransactions aborts the open transactions that a disaster recovery may have damaged.
+// RecoverTransactions aborts the open transactions that may have lost data in a disaster recovery.
 type RecoverTransactions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// IDs of the Raft groups that may have lost entries.
@@ -645,7 +650,8 @@ type ParticipantCommand struct {
 	Producer *ProducerIdentity `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"`
 	// The transaction.
 	Number *TransactionNumber `protobuf:"bytes,3,opt,name=number,proto3" json:"number,omitempty"`
-	// Unspecified to begin the transaction. Any other value ends it.
+	// TRANSACTION_RESULT_UNSPECIFIED begins the transaction. Any other value ends it with that
+	// result.
 	Result TransactionResult `protobuf:"varint,4,opt,name=result,proto3,enum=multiraft.coordinator.v1.TransactionResult" json:"result,omitempty"`
 	// Transaction timeout in milliseconds. Set only to begin a transaction.
 	TimeoutMs int32 `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
@@ -727,7 +733,8 @@ func (x *ParticipantCommand) GetOrphaned() bool {
 	return false
 }
 
-// ParticipantState is what a participant stores about the latest transaction of one producer ID.
+// ParticipantState is the state that a participant (a partition or the coordinator of a consumer
+// group) stores for the latest transaction of one producer ID.
 type ParticipantState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The command that began or ended the transaction.
@@ -791,8 +798,9 @@ func (x *ParticipantState) GetFirstOffset() int64 {
 	return 0
 }
 
-// TransactionMessage is sent between the leaders of a coordinator and a participant. It may be
-// lost, delayed or duplicated.
+// TransactionMessage is a message between two Raft leaders: the leader of a transaction's
+// coordinator, and the leader of a participant (a Raft group that the transaction writes to). The
+// message may be lost, delayed or duplicated.
 type TransactionMessage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ID of the sender's Raft group.
@@ -934,8 +942,9 @@ type TransactionMessage_EndResponse struct {
 }
 
 type TransactionMessage_OrphanCheck struct {
-	// From a participant: the transaction that this command began is open beyond its timeout. The
-	// coordinator responds only if it does not know the transaction, with an end_request.
+	// From a participant: the transaction that this command began is still open after its timeout.
+	// If the coordinator does not know the transaction, it responds with an end_request. Otherwise
+	// it does not respond.
 	OrphanCheck *ParticipantCommand `protobuf:"bytes,6,opt,name=orphan_check,json=orphanCheck,proto3,oneof"`
 }
 
@@ -1178,14 +1187,15 @@ func (x *TransactionCommand_Confirmation) GetParticipants() []uint64 {
 	return nil
 }
 
-// BeginRequest asks the coordinator whether a producer may write to the sender.
+// BeginRequest is sent by a participant. It asks the coordinator whether a producer may write to
+// that participant.
 type TransactionMessage_BeginRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Transactional ID.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The producer that wants to write.
 	Producer *ProducerIdentity `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"`
-	// True if the coordinator should add the sender to the transaction if necessary.
+	// If true, the coordinator adds the participant to the transaction if necessary.
 	Add bool `protobuf:"varint,3,opt,name=add,proto3" json:"add,omitempty"`
 	// Raft term of the sender.
 	Term uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
@@ -1267,7 +1277,7 @@ type TransactionMessage_BeginResponse struct {
 	Request *TransactionMessage_BeginRequest `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
 	// The command to propose, if the producer may write.
 	Begin *ParticipantCommand `protobuf:"bytes,2,opt,name=begin,proto3" json:"begin,omitempty"`
-	// Otherwise the reason, as a value of transaction.Error.
+	// If the producer may not write, the reason, as a value of the Go type transaction.Error.
 	Error         uint32 `protobuf:"varint,3,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

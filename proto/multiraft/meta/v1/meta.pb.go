@@ -874,13 +874,13 @@ type DeletedTopic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topic at the time of the deletion.
 	Topic *Topic `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Time of the deletion in Unix milliseconds, by the clocks of a majority of nodes. 0 if the
-	// clocks have not agreed on a time since the deletion.
+	// Time of the deletion in Unix milliseconds, according to the clocks of a majority of nodes. 0 if
+	// no majority of clocks has agreed since the deletion. DateDeletion then sets the time later.
 	TimeMs int64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// Size of the topic's records in bytes, for display only. 0 if unknown.
 	RecordBytes uint64 `protobuf:"varint,3,opt,name=record_bytes,json=recordBytes,proto3" json:"record_bytes,omitempty"`
-	// Next free ACL ID at the time of the deletion. ACLs with this ID or a higher ID were not created
-	// for this topic.
+	// Next free ACL ID at the time of the deletion. An ACL with this ID or a higher one was created
+	// after the deletion, so it was not meant for this topic.
 	NextRuleId    uint64 `protobuf:"varint,4,opt,name=next_rule_id,json=nextRuleId,proto3" json:"next_rule_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1018,14 +1018,14 @@ func (x *UndeleteTopic) GetTimeMs() int64 {
 	return 0
 }
 
-// DropDeleted orders the deletion of a deleted topic's replicas, after which the topic cannot be
-// restored. Since version 6.
+// DropDeleted purges a topic that was deleted earlier. The command orders the nodes to delete the
+// topic's replicas, and the topic can no longer be restored. Since version 6.
 type DropDeleted struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topic ID.
 	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Expected DeletedTopic.time_ms, so that a topic that was restored and deleted again gets a new
-	// waiting period. If absent, the deletion time is not checked.
+	// If present, the command applies only if DeletedTopic.time_ms has this value. This check keeps
+	// an outdated command from purging a topic that was restored and then deleted again.
 	TimeMs        *int64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3,oneof" json:"time_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1131,8 +1131,9 @@ func (x *DateDeletion) GetTimeMs() int64 {
 }
 
 // Recover removes the nodes whose disks are lost, and reduces each Raft group that lost its quorum
-// to one surviving replica. The metadata Raft group applies this command first after `multiraftd
-// recover`, which has already made the same change in each Raft group's own state. Since version 6.
+// to one surviving replica. `multiraftd recover` first makes this change in each Raft group's own
+// state. Recover is the first command that the metadata Raft group applies afterward, and records
+// the same change in the metadata. Since version 6.
 type Recover struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the recovery.
@@ -1275,13 +1276,13 @@ type Cut struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the recovery.
 	Recovery uint64 `protobuf:"varint,1,opt,name=recovery,proto3" json:"recovery,omitempty"`
-	// All records below this offset are intact.
+	// The recovery did not affect any record below this offset.
 	Sure int64 `protobuf:"varint,2,opt,name=sure,proto3" json:"sure,omitempty"`
-	// Log end offset after the recovery. Acknowledged records at or above the offset in sure may have
-	// been lost or replaced by other records.
+	// Log end offset after the recovery. Acknowledged records at or above the offset Cut.sure may
+	// have been lost or replaced by other records.
 	End int64 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
-	// Records below this offset are known to have been acknowledged, so the records from end up to
-	// this offset are known to be lost. 0 if no loss is known.
+	// Records below this offset are known to have been acknowledged. The records in
+	// [Cut.end, Cut.proven) are therefore certainly lost. 0 if no loss is known.
 	Proven        int64 `protobuf:"varint,4,opt,name=proven,proto3" json:"proven,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1770,7 +1771,7 @@ func (x *Quota) GetReadsAsAll() bool {
 }
 
 // Rule is an ACL, which allows or denies a principal an operation. Stored in the state machine.
-// Package rights evaluates ACLs.
+// Package raftcore/acl evaluates ACLs.
 type Rule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ACL ID.
@@ -1954,9 +1955,9 @@ func (x *ReplaceReplica) GetDamage() string {
 	return ""
 }
 
-// CreateCoordinators creates the Raft groups that coordinate consumer groups. Their number is
-// fixed, because it determines the coordinator of each consumer group, so later commands have no
-// effect. Since version 4.
+// CreateCoordinators creates the Raft groups that coordinate consumer groups. Only the first such
+// command has an effect. The number of coordinators can never change, because it determines which
+// coordinator each consumer group belongs to. Since version 4.
 type CreateCoordinators struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of coordinator Raft groups.
@@ -2075,15 +2076,15 @@ func (x *AddPartitions) GetAway() []uint64 {
 	return nil
 }
 
-// RaiseVersion raises the cluster version. The command is stored in an entry of the new version, so
-// a node that does not support that version cannot apply it. Since version 3.
+// RaiseVersion raises the cluster version. The Raft entry that holds this command is marked with
+// the new version, so a node that does not support that version cannot apply it. Since version 3.
 type RaiseVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// New cluster version. The command has no effect unless this version is higher than the current
 	// one.
 	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// Lowest ID for topics created from now on. This lower bound keeps topic IDs that a client cached
-	// from another cluster from matching a topic in this cluster.
+	// Lowest ID for topics created from now on. A client may have cached topic IDs from another
+	// cluster, and this lower bound keeps those IDs from matching topics in this cluster.
 	FirstTopicId  uint64 `protobuf:"varint,2,opt,name=first_topic_id,json=firstTopicId,proto3" json:"first_topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2179,9 +2180,9 @@ func (x *ClusterVersion) GetVersion() uint32 {
 	return 0
 }
 
-// RegisterNode records a node's start. The command is rejected if the store ID differs from the
-// registered one, if the start number is lower, or if this start does not descend from the
-// registered start.
+// RegisterNode records that a node has started. The command is rejected if the store ID differs
+// from the registered one, or if the start number is lower. It is also rejected if the boot IDs
+// show that the node runs on an older copy of its data directory.
 type RegisterNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node to register.
@@ -2355,12 +2356,13 @@ type TopicConfig struct {
 	RetentionMs int64 `protobuf:"varint,1,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
 	// Retention size per partition in bytes. 0 means no size limit.
 	RetentionBytes int64 `protobuf:"varint,2,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`
-	// Kafka topic settings that are set explicitly, sorted by name. For retention settings, an entry
-	// only marks the setting as explicit, and the fields above hold the value. Since version 4.
+	// Kafka topic settings that are set explicitly, sorted by name. For a retention setting, the
+	// entry only records that it was set explicitly. Its value is in retention_ms or retention_bytes.
+	// Since version 4.
 	Settings []*TopicSetting `protobuf:"bytes,3,rep,name=settings,proto3" json:"settings,omitempty"`
-	// True if the topic's partitions are compacted by key. It requires a cleanup.policy that includes
-	// compact. A topic that got that policy from an earlier release keeps all records until this
-	// field is set. Since version 8.
+	// True if the topic's partitions are compacted by key. Compaction requires a cleanup.policy that
+	// includes "compact". If that policy was set under a release without compaction, the topic is not
+	// compacted until this field is set. Since version 8.
 	Compacting    bool `protobuf:"varint,4,opt,name=compacting,proto3" json:"compacting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2488,9 +2490,9 @@ type AlterTopic struct {
 	RetentionMs *int64 `protobuf:"varint,2,opt,name=retention_ms,json=retentionMs,proto3,oneof" json:"retention_ms,omitempty"`
 	// New retention size in bytes. Absent means unchanged.
 	RetentionBytes *int64 `protobuf:"varint,3,opt,name=retention_bytes,json=retentionBytes,proto3,oneof" json:"retention_bytes,omitempty"`
-	// New replication factor. Absent means unchanged. Repeating the current value is a new request,
-	// which also resets partitions that have since been given a different replica count. Since
-	// version 3.
+	// New replication factor. Absent means unchanged. Setting the current value again still has an
+	// effect: partitions that were since moved to a different number of replicas return to this
+	// replication factor. Since version 3.
 	Replicas *uint32 `protobuf:"varint,4,opt,name=replicas,proto3,oneof" json:"replicas,omitempty"`
 	// Kafka topic settings to change. Other settings keep their values. Since version 4.
 	Settings []*TopicSetting `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty"`
@@ -2573,8 +2575,8 @@ func (x *AlterTopic) GetCompacting() bool {
 	return false
 }
 
-// DeleteTopic deletes a topic and frees its name immediately. Unless waits is set, the command also
-// orders the deletion of the replicas.
+// DeleteTopic deletes a topic and frees its name immediately. Unless DeleteTopic.waits is true, the
+// command also orders the nodes to delete the topic's replicas.
 type DeleteTopic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topic ID.
@@ -2582,9 +2584,9 @@ type DeleteTopic struct {
 	// If true, the replicas stop but keep their data, so the topic can be restored for the period in
 	// ClusterSettings. Since version 6.
 	Waits bool `protobuf:"varint,2,opt,name=waits,proto3" json:"waits,omitempty"`
-	// See DeletedTopic.time_ms. Used only with waits.
+	// See DeletedTopic.time_ms. Used only if DeleteTopic.waits is true.
 	TimeMs int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	// See DeletedTopic.record_bytes. Used only with waits.
+	// See DeletedTopic.record_bytes. Used only if DeleteTopic.waits is true.
 	RecordBytes   uint64 `protobuf:"varint,4,opt,name=record_bytes,json=recordBytes,proto3" json:"record_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2818,8 +2820,8 @@ func (x *RemoveNode) GetForget() bool {
 	return false
 }
 
-// SetTarget sets the nodes that should host a Raft group. Nodes that already host a replica keep
-// it, and the other nodes get new replicas.
+// SetTarget sets a Raft group's target membership: the nodes that should host its replicas. Target
+// nodes that already host a replica keep it, and the other target nodes get new replicas.
 type SetTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Raft group ID. The metadata Raft group has ID 1.
@@ -2834,11 +2836,11 @@ type SetTarget struct {
 	// and their count overrides the topic's replication factor. If false, the same nodes in a
 	// different order count as the same target.
 	Ordered bool `protobuf:"varint,4,opt,name=ordered,proto3" json:"ordered,omitempty"`
-	// Set if this is an automatic move. It is rejected if the partition is pinned or rebalancing is
-	// off. Since version 8.
+	// Set if this is an automatic move. The command is then rejected if the partition is pinned or
+	// rebalancing is off. Since version 8.
 	Reason MoveReason `protobuf:"varint,5,opt,name=reason,proto3,enum=multiraft.meta.v1.MoveReason" json:"reason,omitempty"`
-	// If not 0, the command is rejected unless this is the ID of the Raft group's latest target. Since
-	// version 8.
+	// If not 0, the command is rejected unless this is the ID of the Raft group's latest target.
+	// Since version 8.
 	ExpectedTargetId uint64 `protobuf:"varint,6,opt,name=expected_target_id,json=expectedTargetId,proto3" json:"expected_target_id,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -3042,8 +3044,8 @@ type AllocateProducers struct {
 	// Number of IDs, 1 to 1,000,000.
 	Count uint32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
 	// Lowest ID at which the range may start, at most 2^52. The value is derived from the random
-	// cluster ID, so a producer that outlives its cluster does not share an ID with a producer of the
-	// next cluster. Since version 8.
+	// cluster ID. If a cluster is replaced while a producer keeps running, the producer's ID
+	// therefore does not collide with an ID from the new cluster. Since version 8.
 	FirstId       int64 `protobuf:"varint,2,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3100,7 +3102,7 @@ type Node struct {
 	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// UUID of the node's data directory.
 	StoreId string `protobuf:"bytes,2,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
-	// Latest registered start number of the node.
+	// Number of times that the node had started when it last registered.
 	StartNumber uint64 `protobuf:"varint,3,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"`
 	// Address on which the node serves clients.
 	ClientAddr string `protobuf:"bytes,4,opt,name=client_addr,json=clientAddr,proto3" json:"client_addr,omitempty"`
@@ -3110,7 +3112,7 @@ type Node struct {
 	Rack string `protobuf:"bytes,6,opt,name=rack,proto3" json:"rack,omitempty"`
 	// Whether the node is active or draining.
 	State NodeState `protobuf:"varint,7,opt,name=state,proto3,enum=multiraft.meta.v1.NodeState" json:"state,omitempty"`
-	// Random boot ID of the latest registered start. Empty if unknown.
+	// Random ID that the node generated at its latest registered start. Empty if unknown.
 	BootId []byte `protobuf:"bytes,8,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	// Highest cluster version that the node supports. 2 for builds that predate cluster versions.
 	Rules uint32 `protobuf:"varint,9,opt,name=rules,proto3" json:"rules,omitempty"`
@@ -3229,8 +3231,8 @@ type RemovedNode struct {
 	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// UUID of the node's data directory.
 	StoreId string `protobuf:"bytes,2,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
-	// If true, every lower node ID that is not a current member was also removed, and its tombstone
-	// was dropped.
+	// True if tombstones with lower node IDs were dropped because the list was full. Every lower node
+	// ID that is not a current member then counts as removed.
 	Lower         bool `protobuf:"varint,3,opt,name=lower,proto3" json:"lower,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3650,17 +3652,20 @@ type Partition struct {
 	Target *Target `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`
 	// ID for the next new replica. 0 means the ID after the initial voters.
 	NextReplicaId uint64 `protobuf:"varint,4,opt,name=next_replica_id,json=nextReplicaId,proto3" json:"next_replica_id,omitempty"`
-	// Replicas from superseded targets, which are no longer needed but may still be members.
+	// Replicas that were added for a target membership that has since been replaced. They are no
+	// longer needed, but may still be members of the Raft group.
 	Leaving []*Replica `protobuf:"bytes,5,rep,name=leaving,proto3" json:"leaving,omitempty"`
-	// ID of the latest target, or 0 if there has been none.
+	// ID of the latest target membership, or 0 if there has been none.
 	TargetId uint64 `protobuf:"varint,6,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`
-	// Voters of the latest target that was reached. Empty means the initial voters.
+	// Voters of the latest target membership that the Raft group reached. Empty means the initial
+	// voters.
 	Members []*Replica `protobuf:"bytes,7,rep,name=members,proto3" json:"members,omitempty"`
-	// Latest Topic.replicas_wish that this partition's targets have fulfilled or overridden. Since
-	// version 3.
+	// Value of Topic.replicas_wish when a move of this partition last carried out or overrode a
+	// change of the replication factor. If the two values differ, the partition has yet to adopt the
+	// topic's replication factor. Since version 3.
 	ReplicasWish uint64 `protobuf:"varint,8,opt,name=replicas_wish,json=replicasWish,proto3" json:"replicas_wish,omitempty"`
-	// True if an operator chose the partition's nodes. The controller then moves its replicas only if
-	// they cannot stay. Since version 8.
+	// True if an operator chose the partition's nodes. The controller then moves a replica only if
+	// the replica cannot stay on its node. Since version 8.
 	Pinned bool `protobuf:"varint,9,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	// Records that the partition may have lost in disaster recoveries, oldest recovery first. Since
 	// version 6.
@@ -3785,7 +3790,8 @@ type Topic struct {
 	RequestId []byte `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Retention limits and Kafka topic settings.
 	Config *TopicConfig `protobuf:"bytes,6,opt,name=config,proto3" json:"config,omitempty"`
-	// Number of requests to change the replication factor. Since version 3.
+	// Counts the requests to change the replication factor. See Partition.replicas_wish. Since
+	// version 3.
 	ReplicasWish uint64 `protobuf:"varint,7,opt,name=replicas_wish,json=replicasWish,proto3" json:"replicas_wish,omitempty"`
 	// Offset of the first record in each partition at creation. Empty means 0 for all partitions.
 	// Since version 4.
@@ -3901,8 +3907,8 @@ type Allocators struct {
 	// Lower bound for the next node ID. A new ID is also higher than the IDs of all existing nodes
 	// and metadata voters.
 	NodeId uint64 `protobuf:"varint,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// New partition targets get IDs above this value. Each disaster recovery raises the value,
-	// because the surviving metadata may lack the latest targets. Since version 6.
+	// New target memberships of partitions get IDs above this value. Each disaster recovery raises
+	// the value, because the surviving metadata may not know the latest target IDs. Since version 6.
 	TargetId      uint64 `protobuf:"varint,20,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3979,8 +3985,8 @@ type Membership struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Replica ID and node ID of every member.
 	Replicas []*Replica `protobuf:"bytes,1,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	// When used as the context of a membership change, the ID of the target that the change belongs
-	// to.
+	// ID of the Target that a membership change works toward. Used when this message is the context
+	// of a Raft membership change.
 	TargetId      uint64 `protobuf:"varint,2,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -108,12 +108,12 @@ const (
 	MessageType_MESSAGE_TYPE_SNAPSHOT MessageType = 9
 	// The leader requests that the replica start an election immediately.
 	MessageType_MESSAGE_TYPE_TIMEOUT_NOW MessageType = 10
-	// Requests the recipient's stored copies of the entry at index, to repair a corrupt entry. Only
-	// group_id and index are set. The message is sent only to nodes that support version 8, and never
-	// reaches Raft.
+	// Requests the recipient's stored copies of the entry at Envelope.index, so that the sender can
+	// repair its own corrupt copy. Only group_id and index are set. The message is sent only to nodes
+	// that support cluster version 8, and never reaches Raft.
 	MessageType_MESSAGE_TYPE_ENTRY_REQUEST MessageType = 11
-	// Response to an entry request, with one intact copy in entries. A response without entries ends
-	// the series.
+	// Response to MESSAGE_TYPE_ENTRY_REQUEST, with one intact copy of the entry in Envelope.entries.
+	// Each copy is sent in its own response, and a response without entries marks the end.
 	MessageType_MESSAGE_TYPE_ENTRY_RESPONSE MessageType = 12
 	// A multiraft.coordinator.v1.TransactionMessage for the leader of group_id, encoded in context.
 	// The message is sent only at cluster version 8, and never reaches Raft.
@@ -251,13 +251,14 @@ const (
 	Control_KIND_GROUP_UNKNOWN Control_Kind = 1
 	// The sender's replica of the Raft group has failed and will not respond.
 	Control_KIND_REPLICA_FAILED Control_Kind = 2
-	// The leader is quiescing in term, with its log committed and applied up to commit. Each
-	// follower either quiesces or responds with KIND_WAKE.
+	// The leader is quiescing the idle Raft group, which stops its heartbeats. Control.term is the
+	// leader's term, and its log is committed and applied up to Control.commit. Each follower
+	// either quiesces or responds with KIND_WAKE.
 	Control_KIND_QUIESCE Control_Kind = 3
 	// Node liveness heartbeat, sent on every tick.
 	Control_KIND_ALIVE Control_Kind = 4
-	// Requests that the leader on the receiving node transfer leadership to replica_id, if it still
-	// leads in term. A replica_id of 0 selects the best replica.
+	// Requests that the leader on the receiving node transfer leadership to Control.replica_id, if
+	// it is still the leader in Control.term. A replica_id of 0 selects the best replica.
 	Control_KIND_TRANSFER Control_Kind = 5
 	// The Raft group must not be quiesced, because the sender's replica has woken or cannot
 	// quiesce.
@@ -272,14 +273,15 @@ const (
 	// tick until the response arrives.
 	Control_KIND_ASK_METADATA Control_Kind = 60
 	// Response to KIND_ASK_METADATA. Every metadata entry committed before the request has an index
-	// of at most commit.
+	// of at most Control.commit.
 	Control_KIND_METADATA Control_Kind = 61
-	// The sender's replica leads the Raft group in term. Sent to all nodes when the replica becomes
-	// leader, and periodically afterward.
+	// The sender's replica leads the Raft group in Control.term. Sent to all nodes when the replica
+	// becomes leader, and periodically afterward.
 	Control_KIND_LEADS Control_Kind = 62
-	// The receiving follower must not serve consumers until it has reached term and applied its log
-	// up to commit. A leader sends it to a lagging voter. A deposed leader sends it with the new
-	// term and a commit of 0. Used from cluster version 8.
+	// The receiving follower must not serve consumers until it has reached Control.term and applied
+	// its log up to Control.commit. A leader sends this message to a lagging voter. A deposed
+	// leader sends it with a commit of 0 and the term after the one in which it was leader. Since
+	// cluster version 8.
 	Control_KIND_BEHIND Control_Kind = 63
 )
 
@@ -360,11 +362,10 @@ type Header struct {
 	ToReplica uint64 `protobuf:"varint,4,opt,name=to_replica,json=toReplica,proto3" json:"to_replica,omitempty"`
 	// ID of the sending node. Required.
 	FromNode uint64 `protobuf:"varint,5,opt,name=from_node,json=fromNode,proto3" json:"from_node,omitempty"`
-	// Number of times that the sending node has started with its store (its incarnation). 0 is
-	// invalid.
+	// Number of times that the sending node has started with its data directory. 0 is invalid.
 	StartNumber uint64 `protobuf:"varint,6,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"`
-	// 16 random bytes generated at each start of the sending node, which distinguish two copies of
-	// one store.
+	// 16 random bytes that the sending node generates each time it starts. They distinguish two nodes
+	// that run on copies of the same data directory.
 	BootId []byte `protobuf:"bytes,7,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	// Number of the latest disaster recovery known to the sending node, or 0 if there has been none.
 	// Nodes with different numbers reject each other, because one of them has a disk from before the
@@ -645,9 +646,9 @@ type AppendEntriesResponse struct {
 	// True if the replica has durably stored all entries and an entry that matches prev_log_index and
 	// prev_log_term.
 	Success bool `protobuf:"varint,3,opt,name=success,proto3" json:"success,omitempty"`
-	// On failure, the first index of conflict_term in the replica's log. Without a conflict_term, the
-	// index that the leader should try next, such as the index after the end of a short log. 0 means
-	// no hint.
+	// On failure, the first index of conflict_term in the replica's log. If conflict_term is 0, this
+	// is the index that the leader should try next, such as the replica's last index + 1 if its log
+	// is too short. 0 means no hint.
 	ConflictIndex uint64 `protobuf:"varint,4,opt,name=conflict_index,json=conflictIndex,proto3" json:"conflict_index,omitempty"`
 	// Term of the replica's entry at prev_log_index, if it differs from prev_log_term. 0 if the log
 	// is too short or there is no hint.
@@ -740,9 +741,9 @@ type RequestVoteRequest struct {
 	// True if the leader asked the candidate to campaign. Recent contact with a leader is then no
 	// reason to reject the vote.
 	LeadershipTransfer bool `protobuf:"varint,7,opt,name=leadership_transfer,json=leadershipTransfer,proto3" json:"leadership_transfer,omitempty"`
-	// Extension to the paper: the index of an entry that the candidate knows to be committed, or 0. A
-	// replica that rejects the vote and has that entry uses the index to learn the current
-	// membership.
+	// Extension to the paper: the index of an entry that the candidate knows to be committed, or 0.
+	// If a replica rejects the vote but has that entry, it learns that the entry is committed, and so
+	// catches up on membership changes.
 	CommitIndex uint64 `protobuf:"varint,8,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	// Term of the entry at commit_index.
 	CommitTerm    uint64 `protobuf:"varint,9,opt,name=commit_term,json=commitTerm,proto3" json:"commit_term,omitempty"`
@@ -1013,18 +1014,25 @@ func (x *ConfState) GetAutoLeave() bool {
 //
 // The snapshot data is the replica's key-value pairs in ascending key order, each encoded as
 // uvarint(len(key)) key uvarint(len(value)) value. A chunk can end at any byte. The first byte of a
-// key is its type. "A" is the applied state, which appears exactly once, as the first pair. "L",
-// followed by an 8-byte big-endian index, is a log entry; the snapshot has all entries after the
-// truncated index up to last_included_index. "M" is followed by a key that the state machine
-// defines.
+// key is its type:
+//   - "A" is the applied state. It appears exactly once, as the first pair.
+//   - "L", followed by an 8-byte big-endian index, is a log entry. The snapshot has all entries
+//     after the truncated index (the last index deleted from the log) up to last_included_index.
+//   - "M" is followed by a key that the state machine defines.
 //
-// The value of "A" contains, in order: the byte 1; the last index and last term as uvarints; the
-// hash chain as 8 big-endian bytes; the truncated index and its term as uvarints; auto_leave as one
-// byte; voters, learners, voters_outgoing and learners_next, each as a uvarint count followed by
-// uvarint IDs; a uvarint member count, followed by each member's replica ID and node ID as
-// uvarints; and the ID of the last applied target as a uvarint, omitted if 0. Since version 3, the
-// target ID is always present, followed by the Raft group's version as a uvarint and the state
-// machine hash as 8 big-endian bytes.
+// The value of "A" contains, in order:
+//   - The byte 1.
+//   - The last index and last term, as uvarints.
+//   - The running hash of the applied entries, as 8 big-endian bytes.
+//   - The truncated index and its term, as uvarints.
+//   - auto_leave, as one byte.
+//   - voters, learners, voters_outgoing and learners_next, each as a uvarint count followed by
+//     uvarint IDs.
+//   - A uvarint member count, followed by each member's replica ID and node ID as uvarints.
+//   - The ID of the last applied target membership, as a uvarint. Before cluster version 3, it is
+//     omitted if 0.
+//   - Since cluster version 3, the Raft group's version as a uvarint, and the state machine hash as
+//     8 big-endian bytes.
 //
 // The value of "L" contains the byte 1, the entry's type and term as uvarints, and the entry's
 // data.
@@ -1051,8 +1059,8 @@ type InstallSnapshotRequest struct {
 	Checksum uint32 `protobuf:"fixed32,9,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	// Membership at last_included_index. Required.
 	ConfState *ConfState `protobuf:"bytes,10,opt,name=conf_state,json=confState,proto3" json:"conf_state,omitempty"`
-	// ID that distinguishes the snapshots sent during one start of a node. 0 means that the snapshot
-	// cannot be resumed.
+	// ID that distinguishes the snapshots that a node has sent since it last started. 0 means that
+	// the snapshot cannot be resumed.
 	SnapshotId    uint64 `protobuf:"varint,11,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1256,17 +1264,18 @@ type Handshake struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Cluster ID, node ID, start number and boot ID of the sender.
 	Header *Header `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// UUID of the sender's store, which detects a wiped disk that uses an old node ID.
+	// UUID of the sender's data directory. It lets the recipient detect a node that reuses its old
+	// node ID after its disk was wiped.
 	StoreId string `protobuf:"bytes,2,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
 	// Expected node ID of the recipient. Any other node rejects the handshake with
 	// FAILED_PRECONDITION.
 	ToNode uint64 `protobuf:"varint,3,opt,name=to_node,json=toNode,proto3" json:"to_node,omitempty"`
-	// Boot IDs of up to 64 previous starts of the sender, newest first. If the recipient has recorded
-	// a different boot ID for one of these starts, the sender runs on an older copy of its store, and
-	// the recipient rejects the handshake.
+	// Boot IDs of up to 64 previous starts of the sender, newest first. The recipient rejects the
+	// handshake if it has recorded a different boot ID for one of these starts, because the sender
+	// then runs on an older copy of its data directory.
 	EarlierBootIds [][]byte `protobuf:"bytes,4,rep,name=earlier_boot_ids,json=earlierBootIds,proto3" json:"earlier_boot_ids,omitempty"`
 	// Highest cluster version that the sender's build supports, or 0 for builds that predate cluster
-	// versions. A recipient whose store has data of a later version rejects the handshake.
+	// versions. The recipient rejects the handshake if it has stored data of a later version.
 	Version       uint32 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1623,18 +1632,21 @@ type NodeReport struct {
 	LedCount uint32 `protobuf:"varint,6,opt,name=led_count,json=ledCount,proto3" json:"led_count,omitempty"`
 	// True if the disk has no free space for appends.
 	DiskFull bool `protobuf:"varint,7,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	// Up to 1000 replicas that the node has deleted and whose removal orders are still in the
-	// metadata.
+	// Up to 1000 replicas that the node has deleted, but that the metadata still lists as waiting for
+	// deletion.
 	Deleted []*DeletedReplica `protobuf:"bytes,8,rep,name=deleted,proto3" json:"deleted,omitempty"`
-	// Seconds since its last start during which the node has run a build that supports its highest
-	// cluster version.
+	// Number of seconds for which the node has run a build that supports its current highest cluster
+	// version. The value is capped at the node's uptime. The controller uses it to decide when to
+	// finalize an upgrade automatically.
 	KnownSeconds uint64 `protobuf:"varint,9,opt,name=known_seconds,json=knownSeconds,proto3" json:"known_seconds,omitempty"`
-	// Total number of failed replicas on the node. 0 means that failed lists all of them.
+	// Total number of failed replicas on the node. 0 means that NodeReport.failed is the complete
+	// list.
 	FailedCount uint32 `protobuf:"varint,10,opt,name=failed_count,json=failedCount,proto3" json:"failed_count,omitempty"`
-	// Replicas on the node that have corrupt data and are not retired. If there are more than 1000,
-	// successive reports rotate through them. Older builds ignore this field.
+	// Replicas on the node that have corrupt data but have not been stopped permanently. If there are
+	// more than 1000, successive reports rotate through them. Older builds ignore this field.
 	Corrupt []*CorruptReplica `protobuf:"bytes,11,rep,name=corrupt,proto3" json:"corrupt,omitempty"`
-	// Total number of corrupt replicas on the node. 0 means that corrupt lists all of them.
+	// Total number of corrupt replicas on the node. 0 means that NodeReport.corrupt is the complete
+	// list.
 	CorruptCount  uint32 `protobuf:"varint,12,opt,name=corrupt_count,json=corruptCount,proto3" json:"corrupt_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1895,9 +1907,9 @@ type LedGroup struct {
 	LeaderId uint64 `protobuf:"varint,4,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
 	// Members that are lagging or have not responded recently.
 	Lagging []uint64 `protobuf:"varint,5,rep,packed,name=lagging,proto3" json:"lagging,omitempty"`
-	// ID of the latest target for which a membership change was applied, or 0. The target is settled
-	// once the membership matches it. After that, a leader that knows only an earlier target cannot
-	// undo the change.
+	// ID of the latest target membership (multiraft.meta.v1.Target) for which a membership change was
+	// applied, or 0. Once the membership matches that target, the target counts as reached. A leader
+	// that knows only an earlier target can then no longer undo the change.
 	TargetId uint64 `protobuf:"varint,6,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`
 	// Human-readable description of what the membership change is waiting for, or empty.
 	Waits string `protobuf:"bytes,7,opt,name=waits,proto3" json:"waits,omitempty"`
@@ -2610,7 +2622,8 @@ func (*ProbeRequest) Descriptor() ([]byte, []int) {
 	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23}
 }
 
-// ProbeResponse contains local state from the node's store. No field requires a quorum.
+// ProbeResponse contains local state from the node's store (its data directory). No field requires
+// a quorum.
 type ProbeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Bootstrap progress of the node.

@@ -39,14 +39,17 @@ const (
 //
 // RaftService carries Raft traffic. Every node serves it on its peer address.
 //
-// All RPCs except Probe can fail with FAILED_PRECONDITION if the header has the wrong cluster, the
-// wrong store or an outdated start number; with NOT_FOUND, and without allocating any state, if the
-// node does not host the Raft group; with INVALID_ARGUMENT, naming the field, if the message
-// violates the protocol; and with UNAVAILABLE if the replica is stopping or has failed.
+// All RPCs except Probe can fail with these codes:
+//   - FAILED_PRECONDITION if the sender belongs to another cluster, runs on the wrong store (data
+//     directory) or has an outdated start number.
+//   - NOT_FOUND if the node does not host the Raft group. The node allocates no state for it.
+//   - INVALID_ARGUMENT if the message violates the protocol. The error names the field.
+//   - UNAVAILABLE if the replica is stopping or has failed.
 type RaftServiceClient interface {
 	// AppendEntries is the AppendEntries RPC of the Raft paper. A request without entries is a
 	// heartbeat. The replica responds once the state that it acknowledges is durable. The call fails
-	// with ABORTED if the sending node has an Exchange open from a different start.
+	// with ABORTED if the sending node has an open Exchange stream that belongs to a different start
+	// of that node.
 	AppendEntries(ctx context.Context, in *AppendEntriesRequest, opts ...grpc.CallOption) (*AppendEntriesResponse, error)
 	// RequestVote is the RequestVote RPC of the Raft paper, or with pre_vote the pre-vote from
 	// section 9.6 of the Raft thesis. The replica responds once the vote is durable.
@@ -59,8 +62,8 @@ type RaftServiceClient interface {
 	// Exchange carries frames from the calling node to the serving node, after a handshake in each
 	// direction. After its handshake, the serving node sends only frames with control messages.
 	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExchangeRequest, ExchangeResponse], error)
-	// Probe returns the state of the node's store. The request has no header, because nodes call
-	// Probe before a cluster exists.
+	// Probe returns the state of the node's store (its data directory). The request has no header,
+	// because nodes call Probe before a cluster exists.
 	Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*ProbeResponse, error)
 }
 
@@ -134,14 +137,17 @@ func (c *raftServiceClient) Probe(ctx context.Context, in *ProbeRequest, opts ..
 //
 // RaftService carries Raft traffic. Every node serves it on its peer address.
 //
-// All RPCs except Probe can fail with FAILED_PRECONDITION if the header has the wrong cluster, the
-// wrong store or an outdated start number; with NOT_FOUND, and without allocating any state, if the
-// node does not host the Raft group; with INVALID_ARGUMENT, naming the field, if the message
-// violates the protocol; and with UNAVAILABLE if the replica is stopping or has failed.
+// All RPCs except Probe can fail with these codes:
+//   - FAILED_PRECONDITION if the sender belongs to another cluster, runs on the wrong store (data
+//     directory) or has an outdated start number.
+//   - NOT_FOUND if the node does not host the Raft group. The node allocates no state for it.
+//   - INVALID_ARGUMENT if the message violates the protocol. The error names the field.
+//   - UNAVAILABLE if the replica is stopping or has failed.
 type RaftServiceServer interface {
 	// AppendEntries is the AppendEntries RPC of the Raft paper. A request without entries is a
 	// heartbeat. The replica responds once the state that it acknowledges is durable. The call fails
-	// with ABORTED if the sending node has an Exchange open from a different start.
+	// with ABORTED if the sending node has an open Exchange stream that belongs to a different start
+	// of that node.
 	AppendEntries(context.Context, *AppendEntriesRequest) (*AppendEntriesResponse, error)
 	// RequestVote is the RequestVote RPC of the Raft paper, or with pre_vote the pre-vote from
 	// section 9.6 of the Raft thesis. The replica responds once the vote is durable.
@@ -154,8 +160,8 @@ type RaftServiceServer interface {
 	// Exchange carries frames from the calling node to the serving node, after a handshake in each
 	// direction. After its handshake, the serving node sends only frames with control messages.
 	Exchange(grpc.BidiStreamingServer[ExchangeRequest, ExchangeResponse]) error
-	// Probe returns the state of the node's store. The request has no header, because nodes call
-	// Probe before a cluster exists.
+	// Probe returns the state of the node's store (its data directory). The request has no header,
+	// because nodes call Probe before a cluster exists.
 	Probe(context.Context, *ProbeRequest) (*ProbeResponse, error)
 	mustEmbedUnimplementedRaftServiceServer()
 }
