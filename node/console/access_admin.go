@@ -16,7 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
-// passwordBytesMax is the size limit of a new password, the same as that of a password file.
+// passwordBytesMax is the size limit of a password that is entered in the console. It matches the
+// limit for a password that is read from a file.
 const passwordBytesMax = 4096
 
 // userAndACLPages serves the pages and forms for users and ACLs.
@@ -233,8 +234,8 @@ func (a userAndACLPages) addACL(r *http.Request, v *visitor) (string, error) {
 		// space.
 		rule.Name = r.FormValue("resource")
 	}
-	// Reject a resource name in an ACL for the cluster. The server would ignore the name, so the
-	// ACL would apply more widely than the user intended.
+	// Reject a resource name if the resource type is the cluster. The server would ignore the name,
+	// so the ACL would apply more widely than the user intended.
 	if rule.GetKind() == acl.Cluster.String() && !slices.Contains([]string{"", acl.AnyName, acl.ClusterName}, rule.GetName()) {
 		return "", usageError("cannot add the ACL: the cluster has no resource name; leave the name empty, or select another resource type")
 	}

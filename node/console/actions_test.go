@@ -180,9 +180,9 @@ func checkAppend(r *consoleFixture) {
 
 const recordIDPattern = `id="record-(.*?)"`
 
-// checkPaging follows the links between pages in both directions. The records carry timestamps from
-// 1970. The console must ignore these, and display and filter by the time at which the leader
-// stored each record.
+// checkPaging checks that the links between pages of records lead through all records in both
+// directions. It also checks that the console displays and filters records by the time at which the
+// leader stored them. For that purpose, the records' own timestamps are from 1970.
 func checkPaging(r *consoleFixture) {
 	_, _, err := r.client.CreateTopic(r.ctx, "paged", 3, 1)
 	must(r, err)

@@ -16,7 +16,7 @@ import (
 const (
 	pageReadTimeout     = 5 * time.Second        // timeout for all reads of one page
 	remoteOffsetTimeout = 500 * time.Millisecond // timeout for asking other nodes for end offsets
-	tailRecordsMax      = 100                    // records per poll of the live tail
+	tailRecordsMax      = 100                    // most records that one poll of the live tail page returns
 )
 
 var errNoReplicaStatus = errors.New("no replica of the partition has reported its offsets")
@@ -57,8 +57,8 @@ func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []part
 }
 
 // partitionsUpToStableOffset refreshes the partitions' offsets, and returns a copy in which each
-// partition ends at its last stable offset. Records beyond that offset cannot be read while a
-// transaction is open. If a paging cursor moved past them, they would never be shown.
+// partition ends at its last stable offset. Records beyond that offset cannot be read until an open
+// transaction ends. Ending there keeps the link to the next page from skipping those records.
 func (t topicReader) partitionsUpToStableOffset(ctx context.Context, partitions []partitionStatus) []partitionStatus {
 	t.refreshRemoteOffsets(ctx, partitions)
 	partitions = slices.Clone(partitions)
@@ -90,9 +90,9 @@ func (t topicReader) newSource(p *partitionStatus, low, high int64, backward boo
 			return len(records) < limit
 		})
 		if req.GetToOffset() < to {
-			// The read ended before the requested offset, so correct the partition's end. The
-			// cached end offset of a partition on another node can include open transactions, which
-			// cannot be read yet.
+			// The server reported a lower end offset than was requested, so lower p.End to match.
+			// If the partition is on another node, p.End is a cached value. It may include records
+			// of open transactions, which cannot be read yet.
 			p.End = min(p.End, req.GetToOffset())
 		}
 		return records, err
@@ -101,8 +101,8 @@ func (t topicReader) newSource(p *partitionStatus, low, high int64, backward boo
 }
 
 // resolveCursor converts a position that the user entered, such as "start" or a time, to an offset
-// in each partition. It also returns one error per partition. If the offset for a time cannot be
-// looked up in a partition, the cursor holds that partition's log start offset.
+// in each partition. The returned errors are indexed like the partitions. If looking up a time
+// fails in a partition, that partition gets an error and its log start offset.
 func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionStatus, at offsetSpec) (offsetCursor, []error) {
 	cursor, errs := make(offsetCursor, len(partitions)), make([]error, len(partitions))
 	if at.kind == atNewest {
@@ -120,10 +120,12 @@ func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionSt
 	return cursor, errs
 }
 
-// browse reads one page of records into f. If the request has a "before" or "after" cursor, the
-// page lies on that side of the cursor. Otherwise the page starts at the position that the user
-// entered. Records are listed oldest first if the user entered a position, and otherwise newest
-// first.
+// browse reads one page of records into f.
+//
+// The first page starts at the position that the user entered, and lists records oldest first. If
+// the user entered no position, it lists the newest records first. A request for a later page has a
+// "before" or "after" parameter with a cursor (one offset per partition). browse then reads the
+// records before or after that cursor.
 func (t topicReader) browse(r *http.Request, partitions []partitionStatus, at offsetSpec, f *recordQueryResults) (err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageReadTimeout)
 	defer cancel()
@@ -162,8 +164,10 @@ func (t topicReader) browse(r *http.Request, partitions []partitionStatus, at of
 }
 
 // linkAdjacentPages sets the links to the older and the newer page. begin is the cursor from which
-// the current page was read. linkAdjacentPages also lists the partitions that could not be read.
-// The links do not move past the unread records of such a partition, so no record is skipped.
+// the current page was read.
+//
+// It also adds an error message to f for each partition that could not be read. The links keep such
+// a partition at the offset where reading stopped, so that none of its records is skipped.
 func (t topicReader) linkAdjacentPages(partitions []partitionStatus, begin offsetCursor, sources []*recordSource, f *recordQueryResults) {
 	older, newer := make(offsetCursor, len(sources)), make(offsetCursor, len(sources))
 	var hasOlder, hasNewer bool
@@ -187,7 +191,8 @@ func (t topicReader) linkAdjacentPages(partitions []partitionStatus, begin offse
 	}
 }
 
-// pageURL returns the URL of the records on one side ("before" or "after") of a cursor.
+// pageURL returns the URL of the page with the records before or after a cursor (one offset per
+// partition). side is "before" or "after".
 func (t topicReader) pageURL(path string, f *recordQueryResults, side string, cursor offsetCursor) string {
 	return pageURL(path, "name", f.Topic, "topic_id", t.topic.GetTopicId(), "partition", f.Partition, "from", f.From, side, cursor)
 }
@@ -198,7 +203,8 @@ func (t topicReader) pageURL(path string, f *recordQueryResults, side string, cu
 type tailPage struct {
 	*recordQueryResults
 	NextURL string
-	// SkippedURL links to the records that did not fit in this response, if there are any.
+	// SkippedURL is set if more records arrived than fit in one response. It links to the page that
+	// shows the omitted records.
 	SkippedURL string
 }
 
@@ -234,8 +240,9 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 	return &pageToRender{templateName: "tail", title: "Live tail of " + t.GetName(), templateData: p}, nil
 }
 
-// tail fills a live tail page with the newest records that follow the given cursor. isPoll is false
-// when the page is first loaded, and true for the later requests that poll for new records.
+// tail fills the live tail page, which shows records as they arrive. It reads the newest records
+// beyond the offsets in the cursor. isPoll is false when the page is first loaded, and true for the
+// later requests that poll for new records.
 func (t topicReader) tail(ctx context.Context, partitions []partitionStatus, after offsetCursor, isPoll bool, page *tailPage) {
 	ctx, cancel := context.WithTimeout(ctx, pageReadTimeout)
 	defer cancel()
@@ -249,7 +256,9 @@ func (t topicReader) tail(ctx context.Context, partitions []partitionStatus, aft
 		limit = tailRecordsMax
 	}
 	page.Records = mergeRecords(ctx, sources, limit)
-	next := slices.Clone(after) // a partition that cannot be read is tried again by the next poll
+	// next is the cursor for the next poll. A partition that could not be read keeps its old
+	// offset, so the next poll retries it.
+	next := slices.Clone(after)
 	for i, s := range sources {
 		if s.err != nil {
 			page.addReadProblem(partitions[i].PartitionNumber, s.err)

@@ -12,7 +12,7 @@ const (
 	// refreshPauseToQueryTimeRatio keeps slow queries from running often. The pause between two
 	// refreshes is at least this many times the duration of the last refresh.
 	refreshPauseToQueryTimeRatio = 10
-	// refreshIntervalMax caps the pause between two refreshes of a cached result.
+	// refreshIntervalMax caps the pause between two refreshes, however slow the query is.
 	refreshIntervalMax = 15 * time.Second
 	// cacheIdleTimeout is how long an unused result stays cached.
 	cacheIdleTimeout = time.Minute
@@ -86,7 +86,8 @@ func (k *resultCache[T]) lastResult() cachedResult[T] {
 	return k.result
 }
 
-// invalidate makes the next page view refresh the result. Call it after changing the cluster.
+// invalidate makes the next page view refresh the cached result. Call it after an action that
+// changes what the result shows, such as deleting a topic.
 func (k *resultCache[T]) invalidate() {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -23,10 +23,10 @@ type Config struct {
 	Meta func() *metadata.State
 	// Alive reports whether a node has been in contact recently.
 	Alive func(raftcore.NodeID) bool
-	// Who authenticates an HTTP request and returns the caller.
+	// Who authenticates an HTTP request and returns the identity of its sender.
 	Who func(*http.Request) (access.Caller, error)
-	// Near returns nil if the request comes from the node's own host, which allows the caller to
-	// read records and make changes. It is called only while authorization is disabled.
+	// Near returns an error unless the request comes from the node's own host. It is called only
+	// while authorization is disabled. Only local callers may then read records and make changes.
 	Near func(*http.Request, access.Caller) error
 }
 
@@ -52,7 +52,8 @@ type Console struct {
 	goroutines sync.WaitGroup // background goroutines; none starts once closed is set
 }
 
-// New returns a console and starts its background sampling. Call Close to stop it.
+// New returns a console, and starts a goroutine that samples cluster events and append rates. Call
+// Close to stop it.
 func New(cfg Config) *Console {
 	conn := cfg.Services.Inside()
 	c := &Console{cfg: cfg, logClient: multiraftv1.NewLogServiceClient(conn), adminClient: multiraftv1.NewAdminServiceClient(conn),

@@ -30,7 +30,7 @@ type consoleFixture struct {
 	ctx             context.Context
 	node            *node.Node
 	client          *client.Client
-	userAndPassword string // NAME:PASSWORD for requests; empty for anonymous
+	userAndPassword string // "NAME:PASSWORD" sent with each request; empty to send none
 }
 
 func newFixture(t *testing.T, change func(*node.Config)) *consoleFixture {

@@ -7,28 +7,34 @@ import (
 )
 
 // formAction is an administrative action with its own URL. A GET request shows the form, and a POST
-// request executes the action. The URL's query names the object to act on. A hidden form field
-// would not work for that, because browsers alter line breaks in field values and a name may
-// contain them.
+// request executes the action.
+//
+// The name of the object to act on, such as a consumer group, is passed in the URL's query. It
+// cannot be a hidden form field: a name may contain line breaks, which browsers alter in form
+// fields.
 type formAction struct {
 	form func(*http.Request, *visitor) (*formPage, error)
 	// execute performs the action as the visitor, and returns the URL of the page to show next.
 	execute func(*http.Request, *visitor) (nextURL string, err error)
 }
 
-// formPage is the template data of an action's form.
+// formPage is the template data of a page with a form for one action, such as adding partitions.
 type formPage struct {
 	Title   string   // page title, and also the label of the submit button
-	Subject string   // name of the existing topic, user or other object that is acted on
+	Subject string   // name of the topic, user or other object that the form changes
 	Text    []string // paragraphs that explain the action
 	Fields  []formField
-	// ConfirmName is the name that the user must type. It is set only for a destructive action.
+	// ConfirmName is set for a destructive action. The user must type this name to confirm the
+	// action.
 	ConfirmName string
-	// Username lets a password manager identify the user whose password the form changes.
+	// Username is set on a form that changes a password. It lets the browser's password manager
+	// identify the account.
 	Username string
-	// ResetLabel, if set, is the label of a second button, which submits the field "reset".
+	// ResetLabel, if set, adds a second submit button with this label. That button sends the form
+	// field "reset".
 	ResetLabel string
-	// SubmitURL defaults to the URL of the form.
+	// SubmitURL is where the form is posted, by default the URL of the form's page. CancelURL is
+	// the target of the cancel link.
 	SubmitURL, CancelURL string
 	SubmitError          string // error of the previous submission, if any
 }
@@ -58,7 +64,8 @@ func (a formAction) serveSubmission(w http.ResponseWriter, r *http.Request, v *v
 	}
 	f, formErr := a.form(r, v)
 	if formErr != nil {
-		// Report the action's error, which matters more to the user than the form's error.
+		// The form cannot be shown again. Report the action's error, which matters more to the user
+		// than formErr.
 		return nil, err
 	}
 	f.SubmitError = errorMessage(err)

@@ -99,8 +99,8 @@ func formatTimestampToSecond(millis int64) string {
 // textSegment is a part of a sentence: either plain text or a shell command.
 type textSegment struct{ Text, Code string }
 
-// shellCommandPattern matches a command and the punctuation that ends it. Punctuation inside a
-// quoted argument does not end the command.
+// shellCommandPattern matches an mrctl or multiraftd command inside a sentence, together with the
+// punctuation that ends the command. Punctuation inside a quoted argument does not end the command.
 var shellCommandPattern = regexp.MustCompile(`(?s)\b(?:mrctl|multiraftd) (?:--?)?[a-z](?:\$'(?:\\.|[^'\\])*'|'[^']*'|"(?:\\.|[^"\\])*"|\\.|.)*?(?:\. |; |, then |, or |$)`)
 
 // splitTextAndCommands splits a sentence into plain text and mrctl or multiraftd commands.
@@ -117,7 +117,8 @@ func splitTextAndCommands(sentence string) (all []textSegment) {
 	return append(all, textSegment{Text: sentence[rest:]})
 }
 
-// capitalize makes the first letter uppercase, unless s starts with a command.
+// capitalize makes the first letter of s uppercase. If s starts with a shell command, it is
+// returned unchanged.
 func capitalize(s string) string {
 	if s == "" || shellCommandPattern.MatchString(s) && shellCommandPattern.FindStringIndex(s)[0] == 0 {
 		return s

@@ -15,7 +15,7 @@ const listConsumerGroupsTimeout = 5 * time.Second
 // consumerLags holds all consumer groups and their lag in each topic.
 type consumerLags struct {
 	Groups  []*multiraftv1.ConsumerGroupSummary // highest lag first
-	byTopic map[string][]consumerGroupLag       // highest lag first
+	byTopic map[string][]consumerGroupLag       // keyed by topic name; highest lag first
 }
 
 // consumerGroupLag is the lag of one consumer group in one topic.

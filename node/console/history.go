@@ -13,10 +13,11 @@ import (
 )
 
 const (
-	sampleInterval        = 10 * time.Second
-	eventsMax             = 50
-	rateSamplesMax        = 60              // append rate samples kept: 10 minutes
-	timeBetweenSamplesMin = 3 * time.Second // minimum time between samples for computing a rate
+	sampleInterval = 10 * time.Second
+	eventsMax      = 50
+	rateSamplesMax = 60 // append rate samples kept: 10 minutes
+	// Two samples yield a rate only if the time between them is within these bounds.
+	timeBetweenSamplesMin = 3 * time.Second
 	timeBetweenSamplesMax = time.Minute
 )
 
@@ -35,15 +36,20 @@ type endOffsetsSample struct {
 
 // activityHistory holds the recent cluster events and append rates that this node has observed.
 type activityHistory struct {
-	mu                 sync.Mutex
-	events             []clusterEvent      // oldest first
-	localOffsetSamples [2]endOffsetsSample // the last two samples of local replicas, newest first
-	// The last two samples of all Raft groups, newest first.
+	mu     sync.Mutex
+	events []clusterEvent // oldest first
+	// localOffsetSamples holds the last two samples of the local replicas' end offsets, newest
+	// first.
+	localOffsetSamples [2]endOffsetsSample
+	// clusterOffsetSamples holds the last two samples of the end offsets of all Raft groups in the
+	// cluster, newest first.
 	clusterOffsetSamples [2]endOffsetsSample
-	appendRates          []float64 // records per second of the local partitions, oldest first
-	nodeAlive            map[raftcore.NodeID]bool
-	nodeRestartCounters  map[raftcore.NodeID]uint64
-	diskSpaceLevels      map[raftcore.NodeID]multiraftv1.DiskSpace
+	// appendRates holds recent samples of the total append rate of this node's partitions, in
+	// records per second, oldest first.
+	appendRates         []float64
+	nodeAlive           map[raftcore.NodeID]bool
+	nodeRestartCounters map[raftcore.NodeID]uint64
+	diskSpaceLevels     map[raftcore.NodeID]multiraftv1.DiskSpace
 }
 
 // updateActivityHistory samples the node's local state and records the changes. It queries no other
@@ -53,8 +59,9 @@ func (c *Console) updateActivityHistory(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.recordNodeChanges(c, now)
-	// Compare with the previous sample only if it covers more than half as many Raft groups as this
-	// one. A sample taken right after the node started may cover only a few.
+	// Compute the append rate and leader changes since the previous sample. Skip this if the
+	// previous sample has at most half as many Raft groups as the new one. That happens after a
+	// start, while the node is still opening its replicas.
 	if before := l.localOffsetSamples[0]; 2*len(before.raftGroupStatuses) > len(here.raftGroupStatuses) {
 		l.recordLeaderChanges(before.raftGroupStatuses, here.raftGroupStatuses, now)
 		l.appendRates = append(l.appendRates, appendRateBetween(before, here))

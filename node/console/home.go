@@ -17,7 +17,9 @@ const (
 	rowsPerPageMax                = 25
 	laggingConsumerGroupsShownMax = 5 // lagging consumer groups shown on the home page or a topic page
 	eventsShownMax                = 8
-	normalLagMsMax                = 10_000 // lag below this is normal for a consumer that commits periodically
+	// normalLagMsMax is the consumer lag, in milliseconds, below which a consumer group counts as
+	// caught up. Some lag is normal, because consumers commit only periodically.
+	normalLagMsMax = 10_000
 )
 
 // homePage is the template data of the overview page.
@@ -177,7 +179,8 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 	return l
 }
 
-// topicSortOrders maps the sort parameter to a comparison. The default order is by name.
+// topicSortOrders maps each value of the "sort" URL parameter to a function that compares topics.
+// The default order is by name.
 var topicSortOrders = map[string]func(a, b topicStats) int{
 	"rate":  func(a, b topicStats) int { return cmp.Compare(b.RecordsPerSecond, a.RecordsPerSecond) },
 	"size":  func(a, b topicStats) int { return cmp.Compare(b.Bytes, a.Bytes) },

@@ -14,8 +14,8 @@ import (
 const concurrentPartitionReadsMax = 8
 
 // offsetCursor marks the boundary between two pages of records. It holds one offset for each
-// selected partition. Records below that offset are on the older side of the boundary. The offset
-// itself may be in a gap, without a record.
+// displayed partition. Records with lower offsets belong to the older page, and all others to the
+// newer page. A cursor offset need not have a record, because compaction leaves gaps.
 type offsetCursor []int64
 
 // String returns the cursor's form in a URL.
@@ -52,8 +52,8 @@ type recordSource struct {
 	backward  bool
 	low, high int64           // the offsets in [low, high) have not been read yet
 	buffered  []displayRecord // read but not yet returned by takeNextRecord, in reading order
-	// position is the offset at the boundary between the records that takeNextRecord has returned
-	// and the remaining records.
+	// position is the offset at which the next page continues. Reading forward, it is one past the
+	// last record that takeNextRecord returned. Reading backward, it is that record's offset.
 	position  int64
 	readLimit int // maximum number of records per read
 	err       error
@@ -86,10 +86,11 @@ func (s *recordSource) fillForward(ctx context.Context, count int) error {
 	return nil
 }
 
-// fillBackward buffers the last records of the unread range, newest first. A log can only be read
-// forward, and its offsets may have gaps. fillBackward therefore reads a window of offsets at the
-// end of the range, and resizes the window until it holds between 1 and count records. The number
-// of reads is logarithmic in the size of a gap.
+// fillBackward buffers the newest unread records, newest first. A partition can only be read
+// forward, so fillBackward reads a window of offsets at the end of the unread range. Offsets may
+// have gaps. If the window is empty, fillBackward tries an earlier window of twice the size. If the
+// window has more than count records, it tries a smaller one. The number of reads is logarithmic in
+// the size of a gap.
 func (s *recordSource) fillBackward(ctx context.Context, count int) error {
 	for floor, window := s.low, int64(count); floor < s.high; {
 		window = min(window, s.high-floor)

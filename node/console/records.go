@@ -21,12 +21,12 @@ const (
 	concurrentReadsMax   = 4 // concurrent requests that read records
 	readSlotTimeout      = 2 * time.Second
 	recordsPerPageMax    = 25
-	pageBytesMax         = 4 << 20         // a page ends once its records have this size
+	pageBytesMax         = 4 << 20         // a page ends once its records total this many bytes
 	readResponseBytesMax = 256 << 10       // size limit of one Read response
 	searchTimeMax        = time.Second     // a longer search pauses and offers a link to continue
 	readTimeout          = 2 * time.Second // timeout for one read of a partition
 	searchTextBytesMax   = 200
-	readErrorsShownMax   = 3 // unreadable partitions that a page lists
+	readErrorsShownMax   = 3 // most partition read errors that one page lists
 )
 
 // recordQueryResults holds the parameters and results of browsing, searching or tailing a topic.
@@ -132,10 +132,10 @@ func (p *partitionStatus) newReadRequest(t *metav1.Topic, at offsetSpec) *multir
 	return req
 }
 
-// leaderEpochMax is the highest possible leader epoch. With ReadRequest.log_times, a node puts each
-// batch's storage time, in Unix seconds, in the batch's leader epoch field. Older nodes ignore that
-// option and return real epochs. Every storage time is above leaderEpochMax, which distinguishes
-// the two cases.
+// leaderEpochMax distinguishes a real leader epoch from a timestamp in a batch's leader epoch
+// field. The console sets ReadRequest.log_times, which asks the node to overwrite that field with
+// the batch's storage time in Unix seconds. Older nodes ignore the option and leave the epoch. A
+// value above leaderEpochMax is a time.
 const leaderEpochMax = 1_500_000_000
 
 // scanRecords calls f for each record that req selects, until f returns false. It returns the

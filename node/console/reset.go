@@ -104,7 +104,8 @@ func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset
 		if m.CommittedOffset == nil {
 			return m.StartOffset, nil
 		}
-		// Limit the difference before adding it, because the sum could overflow.
+		// Clamp the relative offset to the partition's range before adding it, because the sum
+		// could overflow.
 		return *m.CommittedOffset + min(max(to.value, m.StartOffset-*m.CommittedOffset), m.EndOffset-*m.CommittedOffset), nil
 	}
 	found := m.EndOffset

@@ -42,7 +42,7 @@ type pageLayout struct {
 	User        string // empty while authorization is disabled
 	CanModify   bool
 	AutoRefresh bool   // the page refreshes itself
-	Notice      string // confirms the action that led to this page
+	Notice      string // success message of the action that redirected to this page
 	Page        any
 }
 
@@ -103,7 +103,8 @@ func (c *Console) routes() http.Handler {
 }
 
 // requireReadAndModifyAccess wraps a handler that reads records, users or ACLs, or makes changes.
-// The wrapper rejects visitors who may only view the cluster's status.
+// It rejects visitors who may only view the cluster's status: those on other hosts while
+// authorization is disabled.
 func requireReadAndModifyAccess(next pageFunc) pageFunc {
 	return func(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 		if !v.canReadRecordsAndModify {
@@ -139,8 +140,9 @@ func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 // formBytesMax bounds a submitted form. The largest form is the one that appends a record.
 const formBytesMax = 1 << 20
 
-// parseSubmittedForm parses the form of a POST request. Without this check, a handler would treat
-// the fields of a malformed or oversized form as empty.
+// parseSubmittedForm parses the form of a POST request, and returns an error if the form is
+// malformed or too large. Request.FormValue ignores such errors, so a handler would otherwise see
+// empty fields.
 func parseSubmittedForm(w http.ResponseWriter, r *http.Request) error {
 	if r.Method != http.MethodPost {
 		return nil
@@ -161,8 +163,8 @@ func parseSubmittedForm(w http.ResponseWriter, r *http.Request) error {
 
 var plainHostPattern = regexp.MustCompile(`^([\w.-]+|\[[\da-fA-F:.]+\])(:\d+)?$`)
 
-// shellSafeHost returns a Host header for use in a suggested command, or a placeholder if the
-// header contains characters that a shell could execute.
+// shellSafeHost makes the value of a Host header safe to show in a shell command that the user may
+// copy. It returns a placeholder if the value contains characters that a shell could interpret.
 func shellSafeHost(host string) string {
 	if !plainHostPattern.MatchString(host) {
 		return "ADDRESS:PORT"

@@ -48,16 +48,16 @@ type topicStats struct {
 	Records          int64
 	Bytes            int64
 	RecordsPerSecond float64 // negative if not known yet
-	// Lag is the consumer group with the highest lag in the topic. listTopics sets it only for the
-	// topics that it displays or sorts by lag.
+	// Lag identifies the consumer group that lags most in this topic, and holds its lag. listTopics
+	// sets Lag only where it is needed: for display, or to sort the topics by lag.
 	Lag *consumerGroupLag
 }
 
 // fetchClusterStats queries all nodes and summarizes the nodes and topics.
 func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) {
 	now := endOffsetsSample{at: time.Now()}
-	// Read the metadata first, so that a topic created during the query is not counted as
-	// leaderless.
+	// Read the metadata before querying the nodes. Otherwise a topic created in between would have
+	// no replica statuses, and its partitions would count as leaderless.
 	meta := c.cfg.Meta()
 	found := c.cfg.Services.Survey(ctx)
 	now.raftGroupStatuses = found.Groups

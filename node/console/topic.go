@@ -52,8 +52,8 @@ type partitionStatus struct {
 	// OldestTransaction is the oldest open transaction, which keeps the partition's last stable
 	// offset from advancing. It is nil if there is no such transaction.
 	OldestTransaction *multiraftv1.OldestTransaction
-	// unstableOffsets is the number of offsets from the last stable offset to End. It is 0 if the
-	// partition has no local replica and its status comes from the cache.
+	// unstableOffsets is how far the partition's last stable offset is behind its end offset. If
+	// this node has no replica of the partition, a cached status leaves the field 0.
 	unstableOffsets int64
 	// BlockingID is the transactional ID of OldestTransaction. It is set only if the visitor has
 	// the Describe permission for that ID.
@@ -240,7 +240,7 @@ func formatRetention(cfg *metav1.TopicConfig) string {
 // topicForm holds the fields of the form that creates a topic: the defaults, or the user's input
 // after an error.
 type topicForm struct {
-	// RequestID makes a repeated submission of the form idempotent.
+	// RequestID identifies this topic creation, so that submitting the form twice is idempotent.
 	RequestID                                                string
 	Name, Partitions, Replicas, RetentionDays, CleanupPolicy string
 	SubmitError                                              string // error of the previous submission, if any
@@ -353,8 +353,8 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 		return nil, err
 	}
 	if !v.canSeeAllResources {
-		// Visitors need permission to see all resources to view a trace, so return to the topic's
-		// page instead.
+		// This visitor may not view the trace of the append, because that requires permission to
+		// see all resources. Return to the topic's page instead.
 		http.Redirect(w, r, pageURL("/topic", "name", t.GetName(), "done", "appended"), http.StatusSeeOther)
 		return nil, nil
 	}

@@ -29,8 +29,9 @@ const (
 // topicAdminPages serves the pages and forms that change a topic.
 type topicAdminPages struct{ console *Console }
 
-// awaitTopicChange waits until a committed change of a topic is visible in this node's metadata, so
-// that the next page shows it. isApplied receives nil while the topic does not exist.
+// awaitTopicChange waits until this node's copy of the cluster metadata reflects a change to the
+// topic with the given ID, so that the next page shows the change. It polls isApplied with the
+// topic, or with nil if the topic does not exist. It gives up after metadataWaitMax.
 func (c *Console) awaitTopicChange(ctx context.Context, id uint64, isApplied func(*metav1.Topic) bool) {
 	defer c.statsCache.invalidate()
 	ctx, cancel := context.WithTimeout(ctx, metadataWaitMax)
@@ -49,7 +50,8 @@ func (c *Console) awaitTopicChange(ctx context.Context, id uint64, isApplied fun
 	}
 }
 
-// topicToChange returns the topic of a submitted form. The form must carry the topic's ID.
+// topicToChange returns the topic that a submitted form changes. The form must include the topic's
+// ID.
 func (a topicAdminPages) topicToChange(r *http.Request, v *visitor) (*metav1.Topic, error) {
 	if _, err := parseFormInt(r, "topic_id", 1, math.MaxInt64); err != nil {
 		return nil, err
@@ -63,7 +65,9 @@ func (a topicAdminPages) topicToChange(r *http.Request, v *visitor) (*metav1.Top
 	return t, err
 }
 
-// topicURL returns a URL that is valid only for t, and not for a later topic of the same name.
+// topicURL returns the URL of a console page about topic t. The URL includes the topic ID, so it
+// does not apply to a later topic of the same name. pairs holds further query parameters as
+// alternating names and values.
 func topicURL(path string, t *metav1.Topic, pairs ...any) string {
 	return pageURL(path, append(pairs, "name", t.GetName(), "topic_id", t.GetTopicId())...)
 }
@@ -288,8 +292,9 @@ func (a topicAdminPages) undeleteTopic(r *http.Request, v *visitor) (string, err
 	}
 	a.console.awaitTopicChange(v.ctx, resp.GetTopicId(), func(t *metav1.Topic) bool { return t != nil })
 	if resp.GetRulesLeft() > 0 {
-		// Some ACLs were not copied to the topic's new name, so the visitor may not be allowed to
-		// see the topic. Show the home page instead.
+		// The topic was restored under a new name, but some of its ACLs were not copied to that
+		// name. The visitor may therefore not be allowed to see the topic, so show the home page
+		// instead.
 		return pageURL("/", "done", "undeleted-no-acls"), nil
 	}
 	return pageURL("/topic", "name", resp.GetName(), "done", "topic-undeleted"), nil

@@ -25,7 +25,7 @@ const (
 type traceDiagram struct {
 	ID, Topic, Partition, Offset string
 	Duration                     string
-	QuorumNodes                  string // nodes whose fsyncs committed the append
+	QuorumNodes                  string // the nodes that formed the quorum for the append
 	Bars                         []traceSpanBar
 	Height                       int
 	AxisTicks                    []timeAxisTick
@@ -64,7 +64,7 @@ type spanWithNodeID struct {
 
 func (c *Console) serveTrace(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	d := traceDiagram{ID: strings.ToLower(r.FormValue("id")), Topic: r.FormValue("topic"), Partition: r.FormValue("partition"), Offset: r.FormValue("offset")}
-	// GetTrace is called only to check that the visitor may see traces.
+	// Call GetTrace only for its permission check. The spans are collected from all nodes below.
 	if _, err := c.adminClient.GetTrace(v.ctx, &multiraftv1.GetTraceRequest{TraceId: d.ID}); err != nil {
 		return nil, err
 	}
@@ -101,8 +101,8 @@ func (d *traceDiagram) layOutBars(spans []spanWithNodeID) {
 	var add func(parent string, depth int)
 	add = func(parent string, depth int) {
 		all := below[parent]
-		// Deleting the entry prevents endless recursion if a client has sent parent IDs that form a
-		// cycle.
+		// Remove the parent from the map, so that its children are visited only once. A client can
+		// send spans whose parent IDs form a cycle, which would otherwise recurse forever.
 		delete(below, parent)
 		for _, s := range all {
 			d.addBar(s, depth, begin, scale)
