@@ -56,7 +56,8 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 		Content: &multiraftv1.AppendItem_Batch{Batch: batch}}
 	resp, err := h.logClient.AppendOnce(r.Context(), &multiraftv1.AppendOnceRequest{Item: item})
 	if status.Code(err) == codes.Aborted {
-		// Aborted means that the append may or may not have been stored. Report that as a timeout.
+		// Aborted means that the outcome of the append is unknown. Report it as a timeout, which an
+		// HTTP client also understands as an unknown outcome.
 		err = status.Error(codes.DeadlineExceeded, status.Convert(err).Message())
 	}
 	if err != nil {
@@ -67,9 +68,9 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 	writeJSON(w, appendResponse{got.GetPartition(), got.GetFirstOffset(), got.GetCount()})
 }
 
-// encodeBatch returns a record batch with the values in body. Every record has the key, headers and
-// timestamp of template. Because these are repeated for every line, a small body can expand to a
-// huge batch. encodeBatch therefore fails as soon as the batch exceeds batchBytesMax.
+// encodeBatch returns a record batch with the values in body: one record, or one per line if split
+// is "lines". Every record repeats the key, headers and timestamp of template, so a small body can
+// expand to a huge batch. encodeBatch therefore fails as soon as the batch exceeds batchBytesMax.
 func encodeBatch(template recordbatch.Record, body []byte, split string) ([]byte, error) {
 	var batch recordbatch.Builder
 	switch split {

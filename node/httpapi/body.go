@@ -78,15 +78,16 @@ const (
 // readBody reads a request body of at most bodyBytesMax bytes.
 func readBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) ([]byte, error) {
 	conn, from := http.NewResponseController(w), http.MaxBytesReader(w, r.Body, bodyBytesMax)
-	// Not nil, so that an empty body is not stored as a null value.
+	// Start with a non-nil slice, because a nil slice would store an empty body as a null value.
 	body := bytes.NewBuffer([]byte{})
 	for deadline := time.Now().Add(timeout); ; deadline = deadline.Add(time.Second) {
 		if err := conn.SetReadDeadline(deadline); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return nil, err
 		}
 		if _, err := io.CopyN(body, from, uploadBytesPerSecond); err == io.EOF {
-			// Clear the read deadline, because its expiry would cancel a slow append. The error is
-			// ignored: it occurs only on a closed connection.
+			// The body is complete, so clear the read deadline. If it expired later, net/http would
+			// cancel the request's context while the append is running. Clearing fails only on a
+			// closed connection.
 			_ = conn.SetReadDeadline(time.Time{})
 			return body.Bytes(), nil
 		} else if err != nil {

@@ -162,12 +162,12 @@ func (s *sseStream) writeEvents(ctx context.Context, w http.ResponseWriter, allP
 	}
 }
 
-// startReadingNewPartitions starts to read the partitions that were added to the topic, from their
-// start.
+// startReadingNewPartitions checks whether the topic has gained partitions. It starts to read each
+// new partition from its first record.
 func (s *sseStream) startReadingNewPartitions(ctx context.Context) error {
 	t, err := s.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.params.topic.GetTopicId()}})
 	if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded {
-		return nil // the next check tries again
+		return nil // transient; the next poll for new partitions retries
 	}
 	if err != nil || len(t.GetPartitions()) <= len(s.nextOffsets) {
 		return err
@@ -214,10 +214,12 @@ func setEventStreamHeaders(w http.ResponseWriter) {
 	w.Header().Set("Cache-Control", "no-store")
 }
 
-// parseLastEventID parses a Last-Event-ID header and returns where each partition resumes.
-// Partitions that were added after that event are read from their start. An event ID from an older
-// release may omit a partition's offset; that partition starts where the "from" URL parameter
-// specifies.
+// parseLastEventID parses the Last-Event-ID header of a reconnecting client. The ID lists one
+// offset per partition, such as "40,3,17". parseLastEventID returns where each partition resumes.
+//
+// A partition that was added after the ID was sent is read from its start. An ID from an older
+// release may have an empty offset, as in "40,,17". That partition starts at the position in the
+// "from" URL parameter.
 func parseLastEventID(id string, params readParams) ([]startPositionSetter, error) {
 	places := make([]startPositionSetter, len(params.partitions))
 	parts := strings.Split(id, ",")

@@ -27,8 +27,8 @@ func TestEventIDHoldsAllPartitionOffsets(t *testing.T) {
 	}
 }
 
-// A browser's EventSource reconnects only if the response had status 200. Reject must therefore
-// send it transient errors with status 200.
+// A browser's EventSource reconnects only if the response had status 200. For an EventSource
+// request, Reject must therefore report a transient error with status 200.
 func TestRejectLetsEventSourceReconnect(t *testing.T) {
 	for _, c := range []struct {
 		accept     string

@@ -22,7 +22,7 @@ const (
 	concurrentAppendsMax = 32
 	concurrentReadsMax   = 32
 	bodyBytesMax         = 8 << 20 // each record is also subject to the node's record size limit
-	batchBytesMax        = 8 << 20 // equals the node's batch size limit
+	batchBytesMax        = 8 << 20 // the same limit that the node applies to any record batch
 )
 
 // Handler serves the HTTP API.
@@ -87,7 +87,8 @@ func serveOpenAPI(w http.ResponseWriter, _ *http.Request, _ url.Values) {
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
 
-// limitConcurrency rejects a request with status 429 if the semaphore is full.
+// limitConcurrency returns a handler that runs at most cap(slots) requests at a time. It rejects
+// further requests with status 429.
 func limitConcurrency(slots chan struct{}, serve queryHandler) queryHandler {
 	return func(w http.ResponseWriter, r *http.Request, q url.Values) {
 		select {
@@ -127,9 +128,9 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 // Reject writes an error response, like http.Error. Statuses 429 and 503 get a Retry-After header
 // of one second, unless the caller has set that header.
 //
-// A browser's EventSource never reconnects after a status other than 200. For such a client, Reject
-// therefore sends a transient error as an event with status 200. The client then reconnects after a
-// second.
+// A request for server-sent events is a special case, because a browser's EventSource never
+// reconnects after a status other than 200. If the error is transient, Reject responds to such a
+// request with status 200 and an error event. The browser then reconnects after a second.
 func Reject(w http.ResponseWriter, r *http.Request, message string, code int) {
 	if (code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable) && w.Header().Get("Retry-After") == "" {
 		w.Header().Set("Retry-After", "1")

@@ -127,8 +127,8 @@ func TestInvalidRequestsExplainError(t *testing.T) {
 	for _, path := range []string{"?%", "/t/records?from=%zz", "/t/records?limit=1&limit=2", "/t/records?follow=maybe"} {
 		s.wantResponse("GET", "/v1/topics"+path, "", 400, "")
 	}
-	// Each line becomes a record with the 100 kB key. Without the batch size check, the batch would
-	// grow to 100 GB.
+	// The request must be rejected for exceeding the batch size limit. Each of its million lines
+	// would become a record with the 100 kB key, 100 GB in total.
 	s.wantResponse("POST", "/v1/topics/t/records?split=lines&key="+strings.Repeat("k", 100_000), strings.Repeat("\n", 1<<20), 400, "batch size limit")
 	valid := gzipped(t, "x")
 	for _, body := range []string{"", "plain text, not gzip", valid[:len(valid)-1], valid + "trailing bytes", valid[:len(valid)-8] + "checksum"} {
@@ -154,8 +154,8 @@ func TestCrossSiteRequestsAreRejected(t *testing.T) {
 	s.wantResponse("GET", "/v1/topics", "", 200, "t", "Host", "localhost:7090")
 }
 
-// readServerSentEvents opens an event stream that resumes after lastEventID, and calls afterOpen.
-// It returns the IDs and data of the next count events.
+// readServerSentEvents opens an event stream that resumes after lastEventID. Once the stream is
+// open, it calls afterOpen. It returns the IDs and data of the next count events.
 func (s *httpAPIFixture) readServerSentEvents(count int, lastEventID string, afterOpen func()) (ids []string, data string) {
 	s.t.Helper()
 	ctx, cancel := context.WithCancel(s.t.Context())
@@ -255,7 +255,8 @@ func TestAppendDecodesBodyAndHeaders(t *testing.T) {
 	s.wantResponse("GET", "/v1/topics/t/records?follow=True&from=start&limit=1", "", 200, "data: ")
 }
 
-// Followers forward an append to the leader, and must accept as many lines as the leader does.
+// A POST with split=lines and very many lines must succeed on every node. That includes a follower,
+// which forwards the records to the leader.
 func TestAppendManyLinesOnEveryNode(t *testing.T) {
 	t.Parallel()
 	ctx, cluster := testkit.Context(t), nodes.Start(t, 2)

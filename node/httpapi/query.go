@@ -18,7 +18,8 @@ const recordHeaderParameter = "header"
 
 const (
 	recordHeadersMax = 100
-	// These two limits keep unknownParametersHeader below 2 KiB. Proxies reject long headers.
+	// These two limits keep the response header that lists unknown query parameters below 2 KiB,
+	// because proxies reject long headers.
 	unknownParametersListedMax   = 10
 	unknownParameterNameBytesMax = 64
 )
@@ -46,8 +47,9 @@ func parseQuery(rawQuery string, known []string) (q url.Values, unknown []string
 	return q, unknown, nil
 }
 
-// formatUnknownParameters returns the value of unknownParametersHeader. The client chooses the
-// names, so they are percent-encoded and truncated.
+// formatUnknownParameters formats the names of unrecognized query parameters for the response
+// header that lists them. The names come from the client, so they are percent-encoded and
+// truncated.
 func formatUnknownParameters(names []string) string {
 	var shown []string
 	for i, name := range names {

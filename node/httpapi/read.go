@@ -101,7 +101,7 @@ func (h *Handler) writeJSONLines(w http.ResponseWriter, r *http.Request, params 
 			writeError(w, r, err)
 			return
 		case err != nil: // the status was already sent, so abort the connection to signal the error
-			// Marshaling a map of strings cannot fail.
+			// Also send the error as a last JSON line. Marshaling a map of strings cannot fail.
 			line, _ := json.Marshal(map[string]string{"error": status.Convert(err).Message()})
 			_, _ = w.Write(append(line, '\n'))
 			_ = http.NewResponseController(w).Flush()
@@ -142,9 +142,9 @@ func (h *Handler) readPartition(ctx context.Context, params readParams, partitio
 	}
 }
 
-// forEachRecord calls f for each record of the batch whose offset is at least the from argument,
-// and returns the next offset to read. Earlier records are skipped, because the first batch of a
-// read may begin before the requested offset.
+// forEachRecord calls f for each record of the batch, and returns the next offset to read. It skips
+// records with an offset below the requested one (the from parameter), because the first batch of a
+// read may begin earlier.
 func forEachRecord(batch []byte, from int64, f func(*recordbatch.Record) error) (next int64, err error) {
 	records, err := recordbatch.Decode(bytes.Clone(batch))
 	if err != nil {
