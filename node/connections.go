@@ -7,9 +7,9 @@ import (
 	"runtime/debug"
 )
 
-// Client connections may use only a fraction of the process's memory and file descriptors, because
-// the store needs the remaining descriptors. One gRPC connection, with its buffers and goroutines,
-// uses up to bytesPerConnection.
+// These constants limit client connections to a fraction of the process's memory and file
+// descriptors, so that enough remains for the store. bytesPerConnection is the most memory that one
+// gRPC connection uses, with its buffers and goroutines.
 const (
 	bytesPerConnection         = 128 << 10
 	connectionMemoryDivisor    = 8 // connections may use an eighth of the memory

@@ -136,9 +136,9 @@ func (r *corruptibleCluster) readFromNode(id raftcore.NodeID, topic string) {
 	for err == nil {
 		_, err = stream.Recv()
 	}
-	// Both outcomes are valid. If the replica has already detected the corruption, another node
-	// serves the read. Otherwise the read fails with Unavailable, which clients retry on another
-	// node.
+	// Accept both a complete read (io.EOF) and Unavailable. If the replica has already detected the
+	// corruption, another node serves the read. Otherwise the read fails with Unavailable, and a
+	// real client would retry on another node.
 	if !errors.Is(err, io.EOF) && status.Code(err) != codes.Unavailable {
 		r.t.Errorf("a read of damaged records ended with %v", err)
 	}
@@ -190,8 +190,9 @@ func TestCorruptReplicaReplacedWithoutLoss(t *testing.T) {
 	t.Logf("%d records were appended meanwhile", r.recordsAppended)
 }
 
-// Two replicas each have a different corrupt entry, and the third replica lags. Every entry has an
-// intact copy on some node, so both entries are repaired in place and no replica is replaced.
+// Corrupt log entries must be repaired in place, without replacing a replica, as long as some node
+// has an intact copy of each entry. Here two replicas each have a different corrupt entry, and the
+// third replica lags.
 func TestRepairTwoCorruptReplicas(t *testing.T) {
 	t.Parallel()
 	r := newCorruptibleCluster(t)

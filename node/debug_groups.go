@@ -94,7 +94,8 @@ func (p *httpHandlers) writeReplicaStatus(t io.Writer, st *multiraftv1.ReplicaSt
 	fmt.Fprintf(t, "snapshots\t%d being sent, receiving a snapshot: %s\n", d.GetSnapshotsSending(), yesNo(d.GetSnapshotReceiving()))
 	fmt.Fprintln(t, "\nREPLICA\tNODE\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT")
 	for _, m := range d.GetMembers() {
-		// Only a leader tracks the progress of members.
+		// The state is unspecified if this replica is not the leader. Only a leader tracks the
+		// replication progress of the members, so print dashes instead.
 		if m.GetState() == multiraftv1.MemberState_MEMBER_STATE_UNSPECIFIED {
 			fmt.Fprintf(t, "%d\t%d\t%s\t-\t-\t-\t-\t-\t-\t-\n", m.GetReplicaId(), m.GetNodeId(), yesNo(m.GetVoter()))
 			continue
@@ -112,7 +113,8 @@ func (p *httpHandlers) writeReplicaStatus(t io.Writer, st *multiraftv1.ReplicaSt
 	}
 }
 
-// raftGroupName returns "TOPIC/PARTITION", "metadata" or "deleted" for a Raft group.
+// raftGroupName returns a display name for a Raft group: "TOPIC/PARTITION", "metadata", or
+// "deleted" if the cluster metadata lists no such partition.
 func (p *httpHandlers) raftGroupName(g uint64) string {
 	if raftcore.GroupID(g) == raftcore.MetadataGroup {
 		return "metadata"

@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// The disk fills up before the node's disk space monitor notices. This happens when another process
-// fills the disk between two polls.
+// If the disk fills up before the disk space monitor notices, the node must stop without losing
+// acknowledged records. This can happen when another process fills the disk between two polls.
 func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 	testkit.SkipUnlessLong(t, "fills a file system")
 	t.Parallel()
@@ -80,8 +80,8 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 }
 
 // startWithFakeFreeSpace starts a node whose disk monitor always sees plenty of free space. The
-// fake disk's total size is small, because it determines the size of the reserve file (a
-// placeholder for emergency disk space).
+// fake disk reports a small total size, which keeps the node's reserve file small. The reserve file
+// is a placeholder that the node deletes to free space in an emergency.
 func startWithFakeFreeSpace(ctx context.Context, t *testing.T, dir, peer string) (*Node, *client.Client) {
 	t.Helper()
 	plenty := func(string) (uint64, uint64, error) { return 1 << 40, 1 << 20, nil }
@@ -123,8 +123,8 @@ func appendUntilFailure(ctx context.Context, t *testing.T, n *Node, c *client.Cl
 	return acked
 }
 
-// ignoreStoreInUse returns nil for ErrStoreInUse, which is expected after a storage failure. It
-// returns other errors unchanged.
+// ignoreStoreInUse returns nil for ErrStoreInUse, and other errors unchanged. Node.Close may return
+// ErrStoreInUse after a storage failure.
 func ignoreStoreInUse(err error) error {
 	if errors.Is(err, ErrStoreInUse) {
 		return nil

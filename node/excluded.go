@@ -9,10 +9,12 @@ import (
 )
 
 // excludedByRecoveryFile marks the data directory of a node that a disaster recovery has removed
-// from the cluster. A node refuses to start on such a directory. Otherwise the removed nodes could
-// form a majority of the old cluster while the recovered nodes are down. They would then
-// acknowledge records that are later lost. Older builds also refuse the directory, because they
-// reject unknown files.
+// from the cluster. A node refuses to start on such a directory. Older builds refuse it too,
+// because they reject unknown files.
+//
+// Without the marker, the removed nodes could restart while the recovered nodes are down, and form
+// a majority of the old cluster. They would then acknowledge records that the recovered cluster
+// never gets.
 const excludedByRecoveryFile = "EXCLUDED-BY-RECOVERY"
 
 // failAsExcludedByRecovery marks the data directory as excluded from the cluster, and stops the
@@ -29,8 +31,8 @@ func (r *registration) failAsExcludedByRecovery(peer uint64) {
 	r.fail(&DataError{reason})
 }
 
-// checkNotExcludedByRecovery returns a *DataError if the data directory dir has the marker file of
-// a node that a disaster recovery has excluded from the cluster.
+// checkNotExcludedByRecovery returns a *DataError if a disaster recovery has excluded the node from
+// its cluster. A marker file in the data directory dir records the exclusion.
 func checkNotExcludedByRecovery(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, excludedByRecoveryFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil

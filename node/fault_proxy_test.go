@@ -25,7 +25,8 @@ type faultProxy struct {
 	disconnectsToInject atomic.Int32
 	bitFlipsToInject    atomic.Int32
 	dropNewConns        atomic.Bool // accept new connections but do not forward them
-	// If holdSnapshotsUntilClosed is set, snapshot traffic is held until the channel is closed.
+	// holdSnapshotsUntilClosed optionally points to a channel. The proxy forwards no snapshot
+	// traffic until that channel is closed.
 	holdSnapshotsUntilClosed atomic.Pointer[chan struct{}]
 	goroutines               sync.WaitGroup
 	mu                       sync.Mutex
@@ -63,7 +64,7 @@ func (w *faultProxy) acceptLoop() {
 		}
 		far, err := net.Dial("tcp", w.targetAddr)
 		if err != nil {
-			_ = near.Close() // simulates a node that is down
+			_ = near.Close() // the target node is down, so close the client's connection too
 			continue
 		}
 		w.mu.Lock()
@@ -93,7 +94,7 @@ func (w *faultProxy) forward(to, from net.Conn, injectFaults bool) {
 		}
 		if err != nil {
 			if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
-				return // a stopped node has reset the connection
+				return // the connection was reset, as happens when a node stops
 			}
 			return
 		}

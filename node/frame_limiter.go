@@ -10,15 +10,16 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// Limits on the bytes that peers may have queued in this node's actor mailboxes, and the estimated
-// memory sizes of decoded messages.
+// Limits on the bytes that peers may have queued in this node's actor mailboxes. The estimated*
+// constants approximate the memory that one decoded message takes.
 //
-// Each peer that is registered in the cluster metadata has its own limit, and all unknown peers
-// share one. The limits are small, because one peer's queued messages delay the messages of other
-// peers.
+// Each peer that is registered in the cluster metadata has its own limit. All unknown
+// (unregistered) peers share one limit. The limits are small, because one peer's queued messages
+// delay the messages of other peers.
 //
 // Unknown peers also share a rate limit of about 170,000 messages per second, because rejecting
-// their messages costs CPU. A legitimate node sends little before it is registered.
+// their messages costs CPU. The rate limit does not hurt a legitimate node, which sends little
+// before it is registered.
 const (
 	peerQueuedBytesMax           = 1 << 20
 	unknownPeersQueuedBytesMax   = 64 << 10
@@ -28,8 +29,8 @@ const (
 	estimatedEnvelopeBytes       = 384
 	estimatedEntryBytes          = 128
 	estimatedControlMessageBytes = 96
-	// unknownPeersKey is the key in inboundFrameLimiter.queuedBytesByPeer that all unknown peers
-	// share.
+	// unknownPeersKey replaces the node ID as a map key for all peers that are not registered in
+	// the cluster metadata. These peers therefore share one limit on queued bytes.
 	unknownPeersKey    = 0
 	frameOverheadBytes = 512
 )
@@ -57,7 +58,8 @@ type inboundFrameLimiter struct {
 
 	mu                sync.Mutex
 	queuedBytesByPeer map[uint64]int64
-	capacityFreed     chan struct{} // closed when capacity is released; nil if there are no waiters
+	// Closed when queued bytes are released; nil if no peer is waiting.
+	capacityFreed chan struct{}
 }
 
 func newInboundFrameLimiter(ctx context.Context, c *dispatch.Core, isKnown func(uint64) bool) *inboundFrameLimiter {
@@ -81,10 +83,12 @@ func (i *inboundFrameLimiter) Frame(from uint64, f *raftv1.Frame) {
 	}
 }
 
-// splitFrame splits a frame (a batch of messages from one peer) into smaller frames of at most
-// messagesPerFramePieceMax messages, so that each is processed quickly. Heartbeats come first, then
-// Raft messages, then control messages. The last frame carries the sender's node status report. A
-// Raft group's trace contexts go in the first frame that has a message for that Raft group.
+// splitFrame splits a frame (a batch of messages from one peer) into pieces of at most
+// messagesPerFramePieceMax messages, so that each piece is processed quickly.
+//
+//   - The pieces hold the heartbeats first, then the Raft messages, then the control messages.
+//   - The last piece carries the sender's node status report.
+//   - A trace context goes in the first piece that has a message for its Raft group.
 func splitFrame(f *raftv1.Frame) (all []*raftv1.Frame) {
 	if len(f.GetHeartbeats())+len(f.GetEnvelopes())+len(f.GetControls()) <= messagesPerFramePieceMax {
 		return []*raftv1.Frame{f}

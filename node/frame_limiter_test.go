@@ -35,7 +35,9 @@ func frameWithEntryBytes(n int) *raftv1.Frame {
 func TestFrameLimiterIsolatesPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		i, done := newStalledLimiter(t.Context())
-		i.Frame(1, frameWithEntryBytes(peerQueuedBytesMax)) // the first frame is always admitted
+		// A peer with nothing queued may send a frame of any size. This frame uses up peer 1's
+		// limit.
+		i.Frame(1, frameWithEntryBytes(peerQueuedBytesMax))
 		var through atomic.Int64
 		for range 3 {
 			go func() { i.Frame(1, frameWithEntryBytes(1)); through.Add(1) }()
@@ -55,7 +57,9 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 			t.Fatalf("%d went through when node 1's frame was done with, want 3", n)
 		}
 		done[11][0]()
-		<-time.After(time.Second) // wait for the unknown peers' rate limit, on synctest's clock
+		// Advance synctest's fake clock, so that the rate limit for unknown peers admits the next
+		// frame.
+		<-time.After(time.Second)
 		synctest.Wait()
 		if through.Load() != 13 {
 			t.Fatal("the frame of the other unknown peer did not go through")
@@ -145,7 +149,9 @@ func TestFrameLimiterThrottlesUnknownPeers(t *testing.T) {
 		if d := time.Since(began); d != 0 {
 			t.Errorf("a node that is known waits for %v", d)
 		}
-		for n := range uint64(21) { // the first frame passes immediately
+		// Unknown peers send 21 frames. The first is not delayed, and the rate limit delays each of
+		// the others by 0.1 s.
+		for n := range uint64(21) {
 			i.Frame(11+n%2, frameWithEntryBytes(unknownPeersBytesPerSecond/10))
 		}
 		if d := time.Since(began); d < 2*time.Second || d > 2*time.Second+time.Millisecond*10 {

@@ -60,7 +60,8 @@ func (n *Node) Handover(ctx context.Context) error {
 				lastErr = err
 			}
 		}
-		select { // Wait one heartbeat interval, so that lagging followers can catch up.
+		// Before retrying, wait one heartbeat interval so that lagging followers can catch up.
+		select {
 		case <-ctx.Done():
 			return &HandoverError{n.groupsWithTransferableLeadership(), errors.Join(lastErr, ctx.Err())}
 		case <-n.done:
@@ -84,8 +85,9 @@ func (n *Node) WaitUntilSafeToStop(ctx context.Context) error {
 	}
 	var stop rollout.StopChecker
 	for round := 0; ; round++ {
-		// Do not let ctx cancel the check, or it would report a failed query instead of the real
-		// reason to wait. The check's status queries have their own timeout.
+		// Do not let ctx cancel stop.Check. A canceled check would report a failed query, and hide
+		// the real reason why the node cannot stop yet. The check's status queries have their own
+		// timeout.
 		reason := stop.Check(context.WithoutCancel(ctx), n.clusterViewForRollingRestart())
 		if reason == nil {
 			return nil

@@ -134,7 +134,7 @@ func (l *inProcessCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID)
 	return *s
 }
 
-// raftGroupStatuses maps each Raft group to the status that all of its replicas report alike. The
+// raftGroupStatuses maps each Raft group to the status on which all of its replicas agree. The
 // status includes the applied index and the hash of the applied entries.
 type raftGroupStatuses map[raftcore.GroupID]actors.Status
 
@@ -163,8 +163,8 @@ func (l *inProcessCluster) awaitReplicasAgree() raftGroupStatuses {
 	return s
 }
 
-// wantNoEntriesApplied checks that no Raft group has applied an entry between the two sets of
-// statuses, except for the empty entries of newly elected leaders.
+// wantNoEntriesApplied checks that no Raft group has applied an entry since the statuses in the
+// before parameter were taken. It allows the empty entry that a newly elected leader appends.
 func (l *inProcessCluster) wantNoEntriesApplied(before, after raftGroupStatuses) {
 	l.t.Helper()
 	for g, b := range before {
@@ -224,8 +224,9 @@ func (l *inProcessCluster) dial(addr string, opts ...grpc.DialOption) *grpc.Clie
 	return conn
 }
 
-// hostileSourceIP is the source address of hostile connections, so that the nodes count them
-// separately from the well-behaved client.
+// hostileSourceIP is the source address of the test's misbehaving connections. Nodes apply their
+// limits per host, so a separate address keeps these connections from counting against the normal
+// client.
 const hostileSourceIP = "127.0.0.2"
 
 // dialRawHTTP2 opens a connection from hostileSourceIP on which the test writes raw HTTP/2 frames,
@@ -234,7 +235,8 @@ func (l *inProcessCluster) dialRawHTTP2(addr string, settings ...http2.Setting) 
 	l.t.Helper()
 	c, err := guardtest.Dial(l.ctx, hostileSourceIP, addr, settings...)
 	l.must(err)
-	l.topLevelTest.Cleanup(func() { _ = c.Close() }) // the node may have closed it
+	// The node may have closed the connection already.
+	l.topLevelTest.Cleanup(func() { _ = c.Close() })
 	return c
 }
 

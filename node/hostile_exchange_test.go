@@ -22,8 +22,8 @@ func frameRequest(f *raftv1.Frame) *raftv1.ExchangeRequest {
 }
 
 // sendOnExchangeStream opens an Exchange stream (the gRPC stream that carries Raft messages between
-// nodes) and sends the given messages. It returns the error that ends the stream. If there is only
-// one message, it returns after the first response instead.
+// nodes) and sends the given messages. It returns the error that ends the stream. A single message
+// is taken to be a handshake, so in that case it waits only for the first response.
 func (s *hostileClient) sendOnExchangeStream(to raftcore.NodeID, ms ...*raftv1.ExchangeRequest) (err error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -130,9 +130,9 @@ func emptyEnvelopes(n int) []*raftv1.Envelope {
 	return es
 }
 
-// sendFrame sends a frame of Raft messages to one node while impersonating another node. The forged
-// stream replaces the impersonated node's real stream, so sendFrame then waits until that node has
-// reconnected.
+// sendFrame sends a frame (a batch of Raft messages) to one node while posing as another node. The
+// receiver keeps one stream per peer, so the forged stream replaces the real one. sendFrame
+// therefore waits afterward until the real node has reconnected.
 func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) error {
 	header, up := s.stoppedNodeHeader, s.Nodes[from] != nil
 	if up {
@@ -151,7 +151,8 @@ func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) err
 	if err := stream.CloseSend(); err != nil {
 		return err
 	}
-	// Read until the stream ends. It also ends when the impersonated node reconnects.
+	// Read until the stream ends. The receiver may end it early, when the impersonated node
+	// reconnects with its own stream.
 	for err == nil {
 		_, err = stream.Recv()
 	}

@@ -31,8 +31,8 @@ const (
 	readPath       = "/multiraft.v1.LogService/Read"
 )
 
-// rawExchangeStream is a peer stream (RaftService.Exchange) that sends pre-encoded bytes, so that a
-// flood costs the test less CPU than the node.
+// rawExchangeStream is a node-to-node stream (RaftService.Exchange) that sends pre-encoded bytes.
+// Without the encoding cost, the test can send messages faster than the node processes them.
 type rawExchangeStream struct {
 	grpc.ClientStream
 	encodedFrameHeader []byte
@@ -139,8 +139,8 @@ func floodUnknownRaftGroups(l *inProcessCluster, atPeak func()) {
 	}
 }
 
-// floodInvalidHeartbeats floods node 1 with invalid heartbeats for a Raft group that it hosts.
-// These are the most expensive messages to reject.
+// floodInvalidHeartbeats floods node 1 with invalid heartbeats for a Raft group that it hosts. Of
+// all invalid messages, these cost the node the most to reject.
 func floodInvalidHeartbeats(l *inProcessCluster, atPeak func()) {
 	const connections, perFrame = 4, 4000
 	frames := chooseFloodSize(500, 25)
@@ -213,10 +213,10 @@ func floodStreamsOnManyConns(l *inProcessCluster, atPeak func()) {
 	}))
 }
 
-// floodConnections opens more connections than the per-host limit allows, on both the client
-// address and the peer address. On the client address, one host may use three quarters of the
-// node's connection limit, less the connections of other hosts. Admin calls from the flooding host
-// must still succeed.
+// floodConnections opens more connections from one host than the per-host limit allows, on both the
+// client address and the peer address. It checks that the node rejects the excess, but still serves
+// admin calls from that host. The per-host limit for clients is three quarters of the node's
+// connection limit, minus the connections of other hosts.
 func floodConnections(l *inProcessCluster, atPeak func()) {
 	const clientsMin = clientConnectionLimit * 3 / 5
 	shed := func() (clients, peers uint64) {
@@ -259,8 +259,8 @@ func floodConnections(l *inProcessCluster, atPeak func()) {
 }
 
 // floodStreamResets resets HTTP/2 streams right after opening them. The node closes the connection
-// after a few thousand resets. The node counts resets per host, so it closes the host's later
-// connections sooner.
+// after a few thousand resets. It counts resets per host and not per connection, so further
+// connections from the same host are closed sooner.
 func floodStreamResets(l *inProcessCluster, atPeak func()) {
 	shed := l.counterValue(1, "router_shed_total", "resets")
 	flood := func(context.Context) {
@@ -332,8 +332,9 @@ func floodEmptyAppendItems(l *inProcessCluster, atPeak func()) {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = stream.RecvMsg(new([]byte))
 		}
-		// Unavailable is accepted too, because concurrent requests of this size may exceed the
-		// node's limit on partly received bytes.
+		// The expected code is Internal. Unavailable is accepted too: the node limits the total
+		// size of the requests that it is still receiving, and these concurrent large requests may
+		// exceed that limit.
 		if code := status.Code(err); code != codes.Internal && code != codes.Unavailable && ctx.Err() == nil {
 			l.t.Errorf("a request of empty elements was answered %v", err)
 		}

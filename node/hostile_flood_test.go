@@ -32,15 +32,16 @@ func chooseFloodSize[T any](fullSize, reduced T) T {
 	return reduced
 }
 
-// heapGrowthAfterFloodMax is how much heap growth may remain after a flood has ended. It allows for
-// pooled buffers and for the records of the well-behaved client.
+// heapGrowthAfterFloodMax is how many bytes of heap growth may remain after a flood of requests has
+// ended. It allows for pooled buffers, and for the records that a normal client appends during the
+// test.
 const heapGrowthAfterFloodMax = 24 << 20
 
 // floodCase is one way to exhaust a node's resources. Its run function starts the flood, calls
 // atPeak when the load is highest, and then stops the flood.
 type floodCase struct {
 	name       string
-	heapMiBMax int64 // peak heap growth allowed for the three nodes and the flood itself
+	heapMiBMax int64 // limit on the peak heap growth of the test process during the flood
 	run        func(l *inProcessCluster, atPeak func())
 }
 
@@ -114,8 +115,8 @@ func (l *inProcessCluster) wantWellBehavedClientServed() {
 	}
 }
 
-// runWellBehavedClient opens a new client, appends records one by one, calls measure, and reads
-// them back.
+// runWellBehavedClient opens a new client and appends records one by one. It then calls measure,
+// and reads the records back.
 func (l *inProcessCluster) runWellBehavedClient(measure func()) {
 	l.t.Helper()
 	const appends = 20
@@ -133,7 +134,8 @@ func (l *inProcessCluster) runWellBehavedClient(measure func()) {
 	l.wantAppendedRecordsStored()
 }
 
-// createSlowReaderTopic stores 20 MiB in the topic "big", which the slow reader flood reads.
+// createSlowReaderTopic creates the topic "big" with 20 MiB of records, for floodSlowReaders to
+// read.
 func (l *inProcessCluster) createSlowReaderTopic() {
 	l.t.Helper()
 	id, _, err := l.client.CreateTopic(l.ctx, "big", 1, 3)
@@ -159,7 +161,7 @@ func (l *inProcessCluster) dialManyRawHTTP2(n int, addr string, settings ...http
 	}
 	return all, func() {
 		for _, c := range all {
-			_ = c.Close() // the node may have closed it
+			_ = c.Close() // the node may have closed the connection already
 		}
 	}
 }

@@ -19,8 +19,8 @@ const (
 )
 
 func convertToSnapshotMessage(e *raftv1.Envelope, c *raftv1.ConfState) {
-	// The index is far beyond the follower's log, so the snapshot would be installed if it were
-	// accepted.
+	// The snapshot's index is far beyond the follower's log. If the node failed to reject the
+	// message, Raft would therefore install the snapshot.
 	e.Type, e.Snapshot = kindSnapshot, &raftv1.SnapshotMetadata{Index: 1 << 20, Term: 1, ConfState: c}
 }
 
@@ -73,8 +73,10 @@ func (s *hostileClient) unsafeRaftMessageCases() (all []invalidInputCase) {
 }
 
 // casesThatWouldPanicRaft returns Raft messages that would make etcd/raft panic if the node did not
-// validate them first, and a few similar messages. A heartbeat with a commit index beyond the log
-// is not included, because it stops the replica; TestHeartbeatBeyondLogFailsOneReplica covers it.
+// validate them first, and a few similar messages.
+//
+// One such message is tested separately, in TestHeartbeatBeyondLogFailsOneReplica: a heartbeat with
+// a commit index beyond the log. That message stops the replica.
 func (s *hostileClient) casesThatWouldPanicRaft() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
 	f.addCaseFromLeader("a vote of term 0", func(e *raftv1.Envelope) { e.Type, e.Term, e.Index, e.LogTerm = kindVote, 0, 9, 9 })

@@ -23,8 +23,8 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
-// hostileClient sends invalid requests. It knows everything that is visible from outside the
-// cluster: IDs, the nodes' start numbers (restart counters) and Raft terms.
+// hostileClient sends invalid requests to a cluster. It has all the information that an outside
+// attacker could obtain: IDs, Raft terms and the nodes' start numbers (restart counters).
 type hostileClient struct {
 	*inProcessCluster
 	leader, follower, otherFollower raftcore.NodeID
@@ -38,8 +38,8 @@ func newHostileClient(l *inProcessCluster) *hostileClient {
 	s := &hostileClient{inProcessCluster: l, conns: map[string]*grpc.ClientConn{}}
 	s.leader, s.follower = l.leaderAndFollower()
 	s.otherFollower = 6 - s.leader - s.follower
-	// Restart otherFollower, so that test cases can send its start number (restart counter) from
-	// before the restart.
+	// Restart otherFollower once, which increments its start number (restart counter). Test cases
+	// can then send the earlier number as an outdated one.
 	l.Stop(s.otherFollower)
 	l.Start(s.otherFollower)
 	return s
@@ -50,7 +50,7 @@ func (s *hostileClient) stopOtherFollower() {
 	s.Stop(s.otherFollower)
 }
 
-// partitionTerm returns the partition's term according to the follower.
+// partitionTerm returns the Raft term of the test partition, as the follower reports it.
 func (s *hostileClient) partitionTerm() uint64 {
 	return s.replicaStatus(s.follower, s.partitionRaftGroup).Term
 }
@@ -151,12 +151,15 @@ func (s *hostileClient) callWithRawBytes(addr, method string, b []byte) error {
 	return err
 }
 
-// gzippedZeros20MiB is cached, because compressing it takes over a second with the race detector.
+// gzippedZeros20MiB returns 20 MiB of zeros, compressed with gzip. The result is cached, because
+// the compression takes over a second with the race detector.
 var gzippedZeros20MiB = sync.OnceValue(func() []byte { return gzipBytes(make([]byte, 20<<20)) })
 
 // sendCompressionBomb sends a request of a few KiB that decompresses to 20 MiB.
 func (s *hostileClient) sendCompressionBomb(addr, method string) error {
-	bomb := gzippedZeros20MiB() // compress before dialing, or the handshake could time out
+	// Compress before dialing. Compression is slow, and the node closes a connection whose
+	// handshake takes too long.
+	bomb := gzippedZeros20MiB()
 	c, err := guardtest.Dial(s.ctx, hostileSourceIP, addr)
 	if err != nil {
 		return err

@@ -7,7 +7,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// invalidMeasureLagCases returns invalid MeasureLag requests, which normally only nodes send.
+// invalidMeasureLagCases returns test cases that send invalid MeasureLag requests. Nodes use that
+// RPC among themselves to measure consumer lag.
 func (s *hostileClient) invalidMeasureLagCases() (all []invalidInputCase) {
 	ask := func(input string, questions []*multiraftv1.LagQuestion, want func([]*multiraftv1.LagAnswer) bool) {
 		all = append(all, invalidInputCase{"ConsumerService.MeasureLag", input, s.leaderID, func() error {

@@ -41,8 +41,8 @@ func TestListenersAdvertiseHTTP2Limits(t *testing.T) {
 	}
 }
 
-// bombCompressor decompresses any input to endless zeros. It simulates a gRPC compressor registered
-// by a program that embeds a node.
+// bombCompressor is a gRPC compressor that decompresses any input to an endless stream of zeros. It
+// stands in for a compressor that a program which embeds a node might register globally.
 type bombCompressor struct{ decompressedBytes atomic.Int64 }
 
 func (*bombCompressor) Name() string { return "bomb" }
@@ -95,11 +95,12 @@ func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
 		if h, ok := victim.core.Table().Hosted(g); ok && h.Board.Load() != nil {
 			return h.Board.Load()
 		}
-		return &actors.Status{} // the old replica is gone and the new one has not started
+		// The failed replica is gone, and its replacement has not started yet.
+		return &actors.Status{}
 	}
 	first := shown(group).Replica
-	// Resend until the node has stopped (quarantined) the replica. The forged heartbeat is lost if
-	// the real leader reconnects too soon.
+	// Resend the forged heartbeat until the node has stopped (quarantined) the replica. A heartbeat
+	// can be lost, because the real leader reconnects and its stream replaces the forged one.
 	for l.counterValue(s.follower, "raft_quarantines_total", "") == 0 {
 		s.sendHeartbeatWithCommitBeyondLog(victim)
 	}

@@ -15,16 +15,16 @@ import (
 // during the test.
 const excessiveTermIncrease = 1<<32 + 1000
 
-// replicaMessageHeader returns the header of a message between the partition's replicas on two
-// nodes.
+// replicaMessageHeader returns the header for a Raft message between two nodes' replicas of the
+// test partition.
 func (s *hostileClient) replicaMessageHeader(from, to raftcore.NodeID) *raftv1.Header {
 	h := s.peerIdentityHeader(from)
 	h.GroupId, h.FromReplica, h.ToReplica = uint64(s.partitionRaftGroup), uint64(s.replicaStatus(from, s.partitionRaftGroup).Replica), uint64(s.replicaStatus(to, s.partitionRaftGroup).Replica)
 	return h
 }
 
-// invalidHeaderMutations lists ways to make a message header invalid. Each applies to
-// AppendEntries, RequestVote and InstallSnapshot.
+// invalidHeaderMutations lists ways to make a message header invalid. The tests apply each mutation
+// to AppendEntries, RequestVote and InstallSnapshot requests.
 func (s *hostileClient) invalidHeaderMutations() []struct {
 	input  string
 	mutate func(*raftv1.Header)
@@ -167,8 +167,9 @@ func (s *hostileClient) invalidRequestVoteCases() (all []invalidInputCase) {
 	return all
 }
 
-// casesImpersonatingStoppedNode returns test cases that impersonate a stopped node. A running node
-// would reconnect and replace the forged stream before a large frame has arrived.
+// casesImpersonatingStoppedNode returns test cases that pose as another node, which the caller must
+// have stopped. If that node were running, it would reconnect. Its new stream would replace the
+// test's stream before a large message had arrived.
 func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase) {
 	h := s.replicaMessageHeader(s.leader, s.follower)
 	e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: s.stoppedReplicaID, ToReplica: h.GetToReplica(), Term: s.replicaStatus(s.follower, s.partitionRaftGroup).Term}
@@ -210,12 +211,14 @@ func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase)
 }
 
 // withoutReplicaFields returns a copy of h without the Raft group ID and the replica IDs. Frames
-// and handshakes use this form of header.
+// (message batches) and handshakes omit these fields, because they are not specific to one Raft
+// group.
 func withoutReplicaFields(h *raftv1.Header) *raftv1.Header {
 	return &raftv1.Header{ClusterId: h.GetClusterId(), FromNode: h.GetFromNode(), StartNumber: h.GetStartNumber(), BootId: h.GetBootId()}
 }
 
-// storeIDOf returns a node's store ID. It is not secret, because Probe returns it to any caller.
+// storeIDOf returns a node's store ID (the UUID of its data directory). An attacker could learn it
+// too, because the Probe RPC returns it to any caller.
 func (s *hostileClient) storeIDOf(id raftcore.NodeID) string {
 	for _, n := range s.Nodes {
 		if rec, ok := n.core.Table().Meta.Node(id); ok {

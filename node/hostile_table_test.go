@@ -24,7 +24,7 @@ import (
 type expectedRejection struct {
 	code, reason              string // expected gRPC status; an empty code means no response
 	counterName, counterLabel string // the metric counter that must increase, if any
-	entersRaftLog             bool   // true if the input is committed, and rejected only on apply
+	entersRaftLog             bool   // the input is committed to a Raft log and rejected when applied
 }
 
 // invalidInputCase sends one invalid input that is listed in testdata/hostile.md.
@@ -111,8 +111,9 @@ func (s *hostileClient) runCase(c invalidInputCase, row expectedRejection) error
 	case row.counterName == "":
 		return errors.New("the row promises nothing")
 	default:
-		// The input gets no response, so only a counter shows the rejection. Resend the input until
-		// it is counted, because it is lost if the impersonated node reconnects first.
+		// The node sends no response to this input, so only a counter shows that the node rejected
+		// it. The input can be lost if the test poses as a node and the real node reconnects.
+		// Resend the input until the counter increases.
 		for !goesUp() && s.partitionTerm() == term {
 			s.must(c.send())
 			tries := 0
@@ -155,9 +156,9 @@ func (s *hostileClient) runAllCases(t *testing.T, cases []invalidInputCase, rows
 	return refused, unchanged
 }
 
-// runCaseRetryingOnElection runs a test case and returns the Raft group statuses before and after
-// it. A busy disk can cause an election during the case, which then addresses the wrong leader. If
-// the case fails and the term has changed, the case is therefore run again.
+// runCaseRetryingOnElection runs a test case, and returns the Raft group statuses before and after
+// it. If the case fails and the partition's term has changed, the case is run again. A busy disk
+// can cause an election, and the case's messages then assume the wrong leader.
 func (s *hostileClient) runCaseRetryingOnElection(c invalidInputCase, row expectedRejection) (before, after raftGroupStatuses) {
 	for {
 		before = s.awaitOriginalLeader()

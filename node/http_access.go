@@ -35,8 +35,9 @@ func (l optionalTLSListener) Accept() (net.Conn, error) {
 	return &optionalTLSConn{Conn: c, tlsFiles: l.tlsFiles}, nil
 }
 
-// optionalTLSConn is a connection that may use TLS or plaintext. The protocol is detected in the
-// first Read and not in Accept, because only then has the HTTP server set a read deadline.
+// optionalTLSConn is a connection that may use TLS or plaintext. Detecting which one requires
+// reading the client's first byte. That happens in the first Read, when the HTTP server has set a
+// read deadline. In Accept, a silent client could block it forever.
 type optionalTLSConn struct {
 	net.Conn
 	tlsFiles        *tlsfiles.Files
@@ -108,8 +109,8 @@ func (c *optionalTLSConn) detectTLS() error {
 	return nil
 }
 
-// peekedByteConn is the raw connection under the TLS layer. It replays the byte that detectTLS
-// consumed.
+// peekedByteConn is the raw connection under the TLS layer. Its Read first returns the byte that
+// detectTLS has read to recognize TLS.
 type peekedByteConn struct{ *optionalTLSConn }
 
 // Read implements net.Conn.
@@ -167,10 +168,11 @@ func requestCredentials(r *http.Request) api.Shown {
 }
 
 // authenticateAPI authenticates requests to the HTTP API and stores the caller in the request
-// context. It always rejects unsafe cross-origin browser requests.
+// context. It always rejects cross-origin browser requests with a method that can change data, such
+// as POST.
 //
-// While authorization is disabled, only local clients are admitted, unless Config.HTTPOpen is set.
-// The reason is that the HTTP address is often more exposed than the gRPC address.
+// While authorization is disabled, it admits only clients on the node's own host, because the HTTP
+// address is often more exposed than the gRPC address. Config.HTTPOpen lifts that restriction.
 func (p *httpHandlers) authenticateAPI(page http.Handler) http.HandlerFunc {
 	crossOrigin := http.NewCrossOriginProtection()
 	return func(w http.ResponseWriter, r *http.Request) {

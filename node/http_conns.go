@@ -20,14 +20,15 @@ const (
 // connection that has been idle longest, so that idle connections cannot lock out health probes.
 type httpConnLimiter struct {
 	mu sync.Mutex
-	// idleOrderByConn orders the open connections by how long they have been idle. A connection
-	// that becomes idle gets the next sequence number from lastIdleOrder, so the lowest number
-	// has been idle longest. An active connection has the value 0.
+	// idleOrderByConn holds a sequence number for each open connection, or 0 while the connection
+	// is active. Numbers are assigned in increasing order as connections become idle. The
+	// connection with the lowest nonzero number has therefore been idle longest.
 	idleOrderByConn map[net.Conn]uint64
 	lastIdleOrder   uint64
 }
 
-// onStateChange is used as http.Server.ConnState.
+// onStateChange tracks a connection's state and enforces the connection limit. It is the
+// http.Server.ConnState callback.
 func (h *httpConnLimiter) onStateChange(c net.Conn, s http.ConnState) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -55,9 +56,9 @@ func (h *httpConnLimiter) onStateChange(c net.Conn, s http.ConnState) {
 	}
 }
 
-// perWriteDeadlineWriter applies httpWriteTimeout to each write rather than to the whole response,
-// because a response such as a CPU profile may take longer. Without a timeout, unread responses
-// would accumulate in memory.
+// perWriteDeadlineWriter applies httpWriteTimeout to each write of a response. The timeout keeps
+// responses that a client does not read from accumulating in memory. It does not apply to the whole
+// response, because one such as a CPU profile may take longer.
 type perWriteDeadlineWriter struct{ http.ResponseWriter }
 
 func (p perWriteDeadlineWriter) Write(b []byte) (int, error) {

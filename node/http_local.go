@@ -37,20 +37,21 @@ func (p *httpHandlers) checkClientOnSameHost(r *http.Request, caller access.Call
 // proxyHeaders are the request headers that proxies add, in canonical form.
 var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Proto", "X-Forwarded-Server", "X-Real-Ip"}
 
-// describeProxyEvidence describes the evidence that a proxy forwarded the request, or returns "" if
-// there is none. A forwarded request may come from a remote client, even if the proxy connects from
-// the node's own host.
+// describeProxyEvidence returns the sign that a proxy forwarded the request, such as "header Via",
+// or "" if there is none. A forwarded request may come from a remote client, even if the proxy
+// connects from the node's own host.
 func describeProxyEvidence(r *http.Request) string {
 	for _, name := range proxyHeaders {
-		// Check that the header is present, not that its first value is set. A client could send an
-		// empty header line, and HAProxy adds its own line after the client's.
+		// Count the header's lines instead of using Header.Get, which returns only the first. A
+		// client could hide the proxy by sending an empty line of the same header, because HAProxy
+		// adds its own line after the client's.
 		if len(r.Header[name]) > 0 {
 			return "header " + name
 		}
 	}
-	// nginx before 1.29.7 forwards requests as HTTP/1.0 with "Connection: close" by default. Direct
-	// clients such as curl --http1.0 omit that header, because HTTP/1.0 closes the connection
-	// anyway.
+	// Detect nginx without proxy headers: before 1.29.7, it forwards requests as HTTP/1.0 with
+	// "Connection: close" by default. A direct HTTP/1.0 client, such as curl --http1.0, does not
+	// send that header, because HTTP/1.0 closes the connection anyway.
 	if !r.ProtoAtLeast(1, 1) && strings.EqualFold(r.Header.Get("Connection"), "close") {
 		return "HTTP/1.0 with Connection: close"
 	}
@@ -58,8 +59,9 @@ func describeProxyEvidence(r *http.Request) string {
 }
 
 // checkDebugHostHeader protects the /debug/ endpoints from DNS rebinding while authorization is
-// disabled. A request over loopback must address the node by IP address or by one of its own names.
-// Other hosts may use any name, because the node cannot know all the DNS names that point to it.
+// disabled. If the request arrives over loopback, its Host header must be an IP address or one of
+// the node's own names. Requests from other hosts are not checked, because the node cannot know all
+// the DNS names that point to it.
 func (p *httpHandlers) checkDebugHostHeader(r *http.Request) error {
 	authEnabled := p.cfg.Authorization
 	if p.actorsStarted.Load() {
@@ -69,7 +71,8 @@ func (p *httpHandlers) checkDebugHostHeader(r *http.Request) error {
 	if authEnabled || p.cfg.HTTPOpen || !isLoopback(requestCredentials(r).Host) {
 		return nil
 	}
-	// Only a DNS name can be rebound, and browsers do not look up .localhost names in the DNS.
+	// Allow the hosts that DNS rebinding cannot use: an empty host, an IP address, and a .localhost
+	// name, which browsers resolve without the DNS.
 	if host == "" || net.ParseIP(host) != nil || strings.HasSuffix("."+host, ".localhost") {
 		return nil
 	}

@@ -18,8 +18,8 @@ import (
 )
 
 // Subdirectories of the data directory. storeDir holds the key-value store. journalDir holds the
-// journal: append-only segment files of Raft log entries. Older cluster versions do not use the
-// journal.
+// journal: append-only segment files of Raft log entries. A cluster that still runs an older
+// storage format does not use the journal.
 const (
 	storeDir   = "store"
 	journalDir = "journal"
@@ -28,9 +28,9 @@ const (
 // storeLockFile is the file in storeDir that Pebble locks while the store is open.
 const storeLockFile = "LOCK"
 
-// ignoredDirEntryPatterns match the entries that file systems create themselves, such as fsck
-// results and snapshots. They appear if the data directory is a mount point. NFS renames a file
-// that is deleted while open to .nfs followed by a number.
+// ignoredDirEntryPatterns match file names that the node tolerates in its data directory, because
+// the file system creates them. A mount point may contain fsck results and snapshot directories.
+// NFS renames a file that is deleted while open to .nfs followed by a number.
 var ignoredDirEntryPatterns = []string{"lost+found", ".snapshot", ".snapshots", ".snap", ".zfs", ".nfs*"}
 
 func isCreatedByFileSystem(name string) bool {
@@ -168,9 +168,9 @@ func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, er
 	return self, nil
 }
 
-// chooseBootstrapOrJoin decides whether a node with BootstrapOrJoin and an empty data directory
-// bootstraps a cluster or joins one. If the Bootstrap list has the node's peer address, the
-// returned configuration bootstraps, with the node ID from that list. Otherwise it joins.
+// chooseBootstrapOrJoin resolves Config.BootstrapOrJoin for a node with an empty data directory. If
+// the Bootstrap list has the node's peer address, the returned configuration bootstraps a cluster,
+// with the node ID from that list. Otherwise the returned configuration joins an existing cluster.
 func (c Config) chooseBootstrapOrJoin() Config {
 	for _, id := range sortedIDs(c.Bootstrap) {
 		if c.Bootstrap[id] == c.advertisedPeerAddr() {

@@ -38,7 +38,9 @@ func TestStartRejectsNewerFormat(t *testing.T) {
 	if err := errors.Join(kv.Commit(b, true), kv.Close()); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the second attempt shows that the first changed nothing
+	// Try twice. The same error on the second start shows that the first did not change the store's
+	// format.
+	for range 2 {
 		_, err := Start(t.Context(), singleNodeConfig(t, dir))
 		var data *DataError
 		if !errors.As(err, &data) || !strings.Contains(err.Error(), fmt.Sprintf("format %d", raftcore.LatestSupportedVersion+1)) {

@@ -34,9 +34,9 @@ type joiner struct {
 	self        store.Node
 	kv          store.KV
 	memberAddrs []string // peer or client addresses of members
-	// usesTLS is true if TLS is configured. Peer and client addresses can have different TLS
-	// settings. A failed Probe RPC may then only mean that the address is a client address, so the
-	// joiner still tries JoinNode there.
+	// usesTLS is true if TLS is configured. The joiner calls the Probe RPC on each address with the
+	// TLS settings for peers. That call can fail on a valid client address, whose TLS settings may
+	// differ. With TLS, the joiner therefore tries JoinNode even after Probe has failed.
 	usesTLS         bool
 	joinRequest     *multiraftv1.JoinNodeRequest
 	probe           func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)

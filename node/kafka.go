@@ -67,8 +67,8 @@ func (n *Node) checkKafkaPortsFree(ctx context.Context) error {
 func (h *sharedNodeState) KafkaAddrs() []string { return slices.Clone(h.cfg.AdvertiseKafka) }
 
 // areKafkaAddrsRegistered reports whether rec, the node's record in the cluster metadata, has the
-// current Kafka addresses. It also returns true if the cluster version does not support Kafka
-// listeners.
+// node's current Kafka addresses. If the cluster version is too old for Kafka listeners, there is
+// nothing to register, and the result is true.
 func (r *registration) areKafkaAddrsRegistered(rec *metav1.Node) bool {
 	return !r.core.Version().Has(raftcore.FeatureKafkaListener) || slices.Equal(rec.GetKafkaAddrs(), r.cfg.AdvertiseKafka)
 }
@@ -81,12 +81,12 @@ func (r *registration) kafkaAddrsToRegister() []string {
 	return r.cfg.AdvertiseKafka
 }
 
-// errKafkaNotListening is the reason why the node is not ready until its Kafka listeners are open.
-// Kafka clients may connect as soon as the node reports that it is ready.
+// errKafkaNotListening is the readiness error of a node that has not opened its Kafka listeners
+// yet. Readiness waits for them, because Kafka clients may connect as soon as the node is ready.
 var errKafkaNotListening = errors.New("the Kafka listeners are not open yet")
 
-// isKafkaReady reports whether the Kafka listeners are open. It also returns true if none are
-// configured, or if the cluster version does not support them.
+// isKafkaReady reports whether the node has opened all Kafka listeners that it should. It should
+// open none if none are configured, or if the cluster version is too old to support them.
 func (r *registration) isKafkaReady() bool {
 	return len(r.cfg.KafkaAddrs) == 0 || !r.core.Version().Has(raftcore.FeatureKafkaListener) || r.kafkaListening.Load()
 }

@@ -51,7 +51,8 @@ func (l *maxRecordSizeFixture) maxSizeBatch(extraBytes int) (batch []byte, value
 		must(l.t, err)
 		return b
 	}
-	values[0] = values[0][len(encode())-appendBytesMax-extraBytes:] // trim the encoding overhead
+	// Shorten the first value by the encoding overhead, so that the batch has the exact size.
+	values[0] = values[0][len(encode())-appendBytesMax-extraBytes:]
 	if batch = encode(); len(batch) != appendBytesMax+extraBytes {
 		l.t.Fatalf("a batch of %d bytes, not %d", len(batch), appendBytesMax+extraBytes)
 	}

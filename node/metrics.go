@@ -78,7 +78,7 @@ func (m *metric) otelName() string {
 	return strings.Replace(metricPrefix, "_", ".", 1) + strings.Replace(name, "_", ".", 1)
 }
 
-// metricSet groups points by metric name.
+// metricSet collects data points, grouped by metric name.
 type metricSet struct {
 	metrics []*metric
 	byName  map[string]*metric
@@ -146,9 +146,9 @@ func (f *nodeMetrics) collectMetrics() []*metric {
 	return s.metrics
 }
 
-// metricsHandler returns the /metrics handler, which includes Go runtime and process metrics. The
-// node's own metrics are exported through the OpenTelemetry SDK, so that another OpenTelemetry
-// exporter would report the same values.
+// metricsHandler returns the Prometheus handler for /metrics. It serves Go runtime metrics, process
+// metrics and the node's own metrics. The node's metrics pass through the OpenTelemetry SDK, so any
+// OpenTelemetry exporter that is added later reports the same values.
 func (f *nodeMetrics) metricsHandler() (http.Handler, error) {
 	reg := prometheus.NewRegistry()
 	exporter, err := otelprometheus.New(otelprometheus.WithRegisterer(reg), otelprometheus.WithProducer(otelMetricProducer{f.collectMetrics}), otelprometheus.WithoutScopeInfo())

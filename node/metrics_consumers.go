@@ -23,9 +23,10 @@ func consumerLagGauge(value func(l *api.TopicLag) float64) func(*scrapeSnapshot,
 }
 
 // countGroupsMissingLagMetrics counts the consumer groups whose lag metrics are missing or
-// incomplete. The count has two parts: the consumer groups with series beyond the limit
-// consumerLagSeriesMax, and the unmeasured argument, which is the number of consumer groups whose
-// lag was not measured.
+// incomplete. It adds two numbers:
+//
+//   - The consumer groups that have series beyond the limit consumerLagSeriesMax.
+//   - The unmeasured parameter: the number of consumer groups whose lag has not been measured.
 func countGroupsMissingLagMetrics(all []api.TopicLag, unmeasured int) int {
 	last := ""
 	for _, l := range all[min(len(all), consumerLagSeriesMax):] {

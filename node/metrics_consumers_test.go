@@ -7,11 +7,12 @@ import (
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
-// The metric consumer_groups_without_lag must count both the consumer groups that exceed the series
-// limit and those whose lag was not measured.
+// The metric consumer_groups_without_lag counts the consumer groups whose lag is not exported. It
+// must include those beyond the limit on metric series, and those whose lag has not been measured.
 func TestCountGroupsMissingLagMetrics(t *testing.T) {
 	var all []api.TopicLag
-	for i := range consumerLagSeriesMax + 5 { // two topics per consumer group
+	// Add 5 more (consumer group, topic) pairs than the limit, with two topics per consumer group.
+	for i := range consumerLagSeriesMax + 5 {
 		all = append(all, api.TopicLag{Group: fmt.Sprint("g", i/2), Topic: fmt.Sprint("t", i%2)})
 	}
 	if n := countGroupsMissingLagMetrics(all[:consumerLagSeriesMax], 0); n != 0 {

@@ -44,7 +44,8 @@ type scrapeSnapshot struct {
 	consumerGroups, consumerGroupMembers                                                                             int
 
 	transactionalIDs, openTransactions int
-	// Maximum over the partitions that this node leads.
+	// oldestTransactionAge is the age of the oldest open transaction in any partition that this
+	// node leads.
 	oldestTransactionAge time.Duration
 
 	racks                        metadata.RackLayout
@@ -114,17 +115,18 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 	s.maxApplyLag = max(s.maxApplyLag, st.Commit-st.Applied)
 }
 
-// onlyRebalanceLearnerLags reports whether the controller is moving a replica of the Raft group to
-// balance the cluster, and all voters are caught up. st is the leader's status. In that case only
-// the new replica, a learner, can be lagging. It is an extra replica, so the Raft group is not
-// under-replicated.
+// onlyRebalanceLearnerLags reports whether automatic rebalancing is moving a replica of the Raft
+// group while all voters are caught up. st is the leader's status. The only replica that can lag
+// then is the learner that the move has added. The learner is an extra replica, so its lag does not
+// make the Raft group under-replicated.
 func onlyRebalanceLearnerLags(st *actors.Status, meta *metadata.State) bool {
 	g, _ := meta.Group(st.Group)
 	return g.Open.Automatic() && !slices.ContainsFunc(st.Progress, func(p raftcore.Progress) bool { return p.Voter && !p.CaughtUp(st.Commit) })
 }
 
-// rebalanceGauge builds a gauge for automatic replica moves. It has one series for the planned
-// moves and one for the running moves. Each series is the sum of weight over its moves.
+// rebalanceGauge builds a gauge for the replica moves of automatic rebalancing. The gauge has one
+// series for the planned moves and one for the running moves. The value of a series is the sum of
+// weight(move) for its moves.
 func rebalanceGauge(weight func(rebalance.Move) float64) func(*scrapeSnapshot, emitSeriesFunc) {
 	total := func(moves []rebalance.Move) (sum float64) {
 		for _, m := range moves {
@@ -161,7 +163,8 @@ func nodeGauge(value func(s *scrapeSnapshot) float64) func(*scrapeSnapshot, emit
 	}
 }
 
-// raftGroupGauge builds a gauge with one series for each of the first raftGroupSeriesMax replicas.
+// raftGroupGauge builds a gauge with one series per local replica. To limit the number of series,
+// only the first replicas get one (see raftGroupSeriesLimit).
 func raftGroupGauge(value func(g *scrapedReplica) float64) func(*scrapeSnapshot, emitSeriesFunc) {
 	return func(s *scrapeSnapshot, f emitSeriesFunc) {
 		for i := range s.replicas[:min(len(s.replicas), s.nodeMetrics.raftGroupSeriesLimit())] {

@@ -65,7 +65,7 @@ type metricsFixture struct {
 	*proxiedCluster
 	mu                   sync.Mutex
 	lastValues           map[string]float64 // keyed by node, metric name and labels
-	changedMetrics       map[string]bool    // by metric name
+	changedMetrics       map[string]bool    // set of the names of the metrics that have changed
 	seenMetrics          map[string]bool
 	storeCounters        store.Counters // shared by the stores that the test opens for the nodes
 	freeDiskBytes        [5]atomic.Uint64
@@ -75,7 +75,8 @@ type metricsFixture struct {
 // faultInjectingKV wraps a store to block commits or inject errors.
 type faultInjectingKV struct {
 	store.KV
-	// If holdCommitsUntilClosed is set, Commit waits until the channel is closed.
+	// holdCommitsUntilClosed optionally points to a channel. Commit blocks until that channel is
+	// closed.
 	holdCommitsUntilClosed atomic.Pointer[chan struct{}]
 	failReadViews          atomic.Bool
 	failCommits            atomic.Bool
@@ -114,8 +115,8 @@ func (k *faultInjectingKV) blockCommits() (release func()) {
 	})
 }
 
-// fakeDiskBytes is the size of the simulated disk. It is small, because it determines the size of
-// the reserve file (a placeholder for emergency disk space).
+// fakeDiskBytes is the size of the simulated disk. A small disk keeps the node's reserve file (a
+// placeholder for emergency disk space) small.
 const fakeDiskBytes = 64 << 20
 
 func newMetricsFixture(t *testing.T) *metricsFixture {
@@ -282,12 +283,12 @@ func (m *metricsFixture) clientFor(id raftcore.NodeID) *client.Client {
 	return c
 }
 
-// slowCompactionBytesPerSecond is the compaction rate limit. It makes the compaction in
-// compactSlowly last for several seconds.
+// slowCompactionBytesPerSecond is a log compaction rate limit that is low enough for the
+// compactSlowly scenario to take several seconds.
 const slowCompactionBytesPerSecond = 1 << 10
 
-// compactSlowly first makes a log compaction fail for lack of disk space. It then starts another
-// compaction, which the compaction rate limit slows down.
+// compactSlowly first makes a log compaction fail for lack of disk space. It then frees the space
+// and runs a compaction that is slowed down by the rate limit.
 func (m *metricsFixture) compactSlowly() {
 	_, _, err := m.client.CreateTopicOf(m.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "compacted", Partitions: 1, Replicas: 3,
 		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"}, Compacting: new(false)})

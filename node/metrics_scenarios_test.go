@@ -60,7 +60,8 @@ func (m *metricsFixture) moveLeader(topic string, id raftcore.NodeID) {
 		}
 		ctx, cancel := context.WithTimeout(m.ctx, time.Second)
 		defer cancel()
-		_, _ = m.client.TransferLeader(ctx, topic, 0, uint64(id)) // retried until it succeeds
+		// The error is ignored, because the transfer is retried.
+		_, _ = m.client.TransferLeader(ctx, topic, 0, uint64(id))
 		return m.awaitLeader(g) == id
 	})
 }
@@ -90,7 +91,7 @@ func (m *metricsFixture) appendAndRead() {
 	must(m.t, r.Close())
 }
 
-// exceedQuota appends more than the quota that applies to all clients.
+// exceedQuota sets a low default quota for all users, and appends more than it allows.
 func (m *metricsFixture) exceedQuota() {
 	must(m.t, m.client.SetQuota(m.ctx, "", &multiraftv1.UserQuota{AppendBytes: 1000, ReadBytes: 1000}))
 	for i := range 3 {
@@ -113,8 +114,8 @@ func (m *metricsFixture) catchUpFromSnapshot() {
 	testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.scrape(); return m.isNode3CaughtUp(g) })
 }
 
-// createManyTopics creates and deletes 12 topics. This lengthens the metadata log. It also exceeds
-// the limit on the number of Raft groups that get their own metric series.
+// createManyTopics creates and deletes 12 topics. This lengthens the log of the metadata Raft
+// group. It also creates more Raft groups than may have their own metric series.
 func (m *metricsFixture) createManyTopics() {
 	for i := range 12 {
 		m.createTopic(fmt.Sprint("topic", i), 1, client.Retention{})
@@ -126,8 +127,9 @@ func (m *metricsFixture) createManyTopics() {
 	}
 }
 
-// exceedConcurrentSnapshotLimit makes node 3 need more snapshots than a node may send concurrently.
-// It blocks the transfers in the proxy, and then stops the sending node.
+// exceedConcurrentSnapshotLimit makes node 3 need more snapshots than node 1 may send concurrently.
+// The proxy in front of node 3 blocks the snapshots, so that they pile up. The scenario then stops
+// node 1 while it is sending.
 func (m *metricsFixture) exceedConcurrentSnapshotLimit() {
 	const topics, recordBytes = 6, 64 << 10
 	var groups [topics]raftcore.GroupID
@@ -137,7 +139,7 @@ func (m *metricsFixture) exceedConcurrentSnapshotLimit() {
 	}
 	m.stopNode(3)
 	for i := range groups {
-		for j := range 10 { // one log entry per iteration
+		for j := range 10 { // each call appends one Raft log entry of four records
 			m.appendRecords(name(i), 4*j, 4*j+4, recordBytes)
 		}
 	}
@@ -170,7 +172,9 @@ func (m *metricsFixture) fillDisks() {
 	if m.awaitLeader(g) == 1 {
 		m.t.Error("an append to a full disk went through")
 	}
-	m.stopNode(3) // node 1 now cannot deliver its "disk full" notices to node 3, and drops them
+	// Stop node 3, so that node 1 has to drop the "disk full" control messages that it sends to
+	// node 3.
+	m.stopNode(3)
 	testkit.Eventually(m.t, "control messages to the stopped node are dropped", m.haveMetricsChangedFunc("transport_controls_dropped_total"))
 	m.startNodes(3)
 	m.freeDiskBytes[1].Store(fakeDiskBytes)
@@ -251,7 +255,8 @@ func (m *metricsFixture) joinAndDrainNode() {
 	testkit.Eventually(m.t, "node 4 leads it", func() bool {
 		ctx, cancel := context.WithTimeout(m.ctx, time.Second)
 		defer cancel()
-		to, _ := m.client.TransferLeader(ctx, "moving", 0, id) // retried until it succeeds
+		// The error is ignored, because Eventually retries the transfer.
+		to, _ := m.client.TransferLeader(ctx, "moving", 0, id)
 		return to == id
 	})
 	testkit.Eventually(m.t, "node 4 is drained", func() bool {
@@ -363,8 +368,8 @@ func (m *metricsFixture) impersonateNode() {
 		Term: st.Term + 5, Commit: uint64(st.Last) + 1000})
 	testkit.Eventually(m.t, "node 2 takes its replica for one that lost its log", m.haveMetricsChangedFunc("raft_quarantines_total"))
 	must(m.t, tr.Close())
-	// The real node 3 must be able to start, even though the impersonator has already used the
-	// start number (restart counter) that node 3 uses next.
+	// Check that the real node 3 can still start. Each start of a node has a sequence number, and
+	// the impersonator has already used the number of node 3's next start.
 	m.startNodes(3)
 }
 
@@ -416,7 +421,7 @@ func (m *metricsFixture) closeWithStalledDisk() {
 	ctx, cancel := context.WithCancel(m.ctx)
 	var proposing, closing sync.WaitGroup
 	proposing.Go(func() {
-		// The error is ignored: the test checks that the node counts the append as abandoned.
+		// The error is ignored. Only the node's metric of abandoned appends matters here.
 		_, _ = m.client.AppendOnce(ctx, "last", 0, client.Record{Value: []byte("x")})
 	})
 	testkit.Eventually(m.t, "it is admitted", func() bool {
@@ -440,14 +445,14 @@ func (m *metricsFixture) closeWithStalledDisk() {
 	m.startNodes(1)
 }
 
-// failStoreCommit makes a commit fail, which stops the node.
+// failStoreCommit makes a write to node 1's store fail, which stops the node.
 func (m *metricsFixture) failStoreCommit() {
 	n := m.Nodes[1]
 	m.faultInjectingStores[1].failCommits.Store(true)
 	testkit.Eventually(m.t, "node 1 has ended", func() bool {
 		ctx, cancel := context.WithTimeout(m.ctx, 100*time.Millisecond)
 		defer cancel()
-		// Makes the node commit a write to its store.
+		// Creating a topic makes the node write to its store, which triggers the injected failure.
 		_, _, _ = m.client.CreateTopic(ctx, "never mind", 1, 3)
 		return n.Err() != nil
 	})
@@ -461,8 +466,9 @@ func (nopReceiver) Frame(uint64, *raftv1.Frame) {}
 func (nopReceiver) Lost(uint64, []uint64)       {}
 func (nopReceiver) Gone(uint64)                 {}
 
-// nopCloseKV is a placeholder store whose Close does nothing. The fixture closes the store of every
-// node that it stops. It holds a nopCloseKV for a node that opens and closes its own store.
+// nopCloseKV is a placeholder store whose Close does nothing. The fixture normally opens each
+// node's store, and closes it when the node stops. If a node manages its own store, the fixture
+// holds a nopCloseKV instead.
 type nopCloseKV struct{ store.KV }
 
 func (nopCloseKV) Close() error { return nil }

@@ -59,7 +59,7 @@ func TestScrapeIsBoundedAndPassesLint(t *testing.T) {
 	}
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
-		return // promtool is optional, because promlint has run the same checks
+		return // promtool is not installed, but promlint has run the same checks
 	}
 	check := exec.CommandContext(t.Context(), promtool, "check", "metrics")
 	check.Stdin = strings.NewReader(text)

@@ -61,8 +61,8 @@ type Node struct {
 	httpServer       *http.Server
 	stopDiskMonitor  context.CancelFunc
 	peerFrameLimiter *inboundFrameLimiter
-	// backgroundLoopCtx is canceled by Close. That ends the background loops and unblocks the frame
-	// limiter.
+	// backgroundLoopCtx is canceled by Close. That ends the background loops, and unblocks the
+	// goroutines that wait in peerFrameLimiter.
 	backgroundLoopCtx   context.Context
 	stopBackgroundLoops context.CancelFunc
 	backgroundLoops     sync.WaitGroup
@@ -81,9 +81,9 @@ type sharedNodeState struct {
 	oauthTokenChecker            *tokens.Checker // nil if OAuth is disabled
 	clientListener, httpListener net.Listener
 	identityMu                   sync.Mutex
-	// advertisedIdentity is the identity that the node reports to peers in responses to the Probe
-	// RPC. It changes during bootstrap or join. Once the actors have started, it equals the self
-	// field.
+	// advertisedIdentity is the identity (such as node ID and cluster ID) that the node returns
+	// when a peer calls the Probe RPC. It changes while the node bootstraps or joins a cluster.
+	// Once the actors have started, it equals the self field below.
 	advertisedIdentity store.Node
 	self               store.Node
 	peerTransport      *transport.Transport
@@ -157,8 +157,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// bindListeners binds the addresses before the store is opened, so that a port conflict changes no
-// data.
+// bindListeners opens the client, peer and HTTP listeners. It runs before the store is opened, so
+// that a start that fails on a port conflict leaves the data directory unchanged.
 func (n *Node) bindListeners(ctx context.Context) error {
 	for _, l := range []struct {
 		flag, addr string
@@ -188,9 +188,9 @@ func boundAddr(addr string, lis net.Listener) string {
 	return net.JoinHostPort(host, port)
 }
 
-// listenTimeout is how long Start waits for a listen address that is in use to become free. While
-// the node was down, the kernel may have briefly assigned the port to another process's outgoing
-// connection.
+// listenTimeout is how long Start waits for a port that is in use to become free. Such a conflict
+// can be brief: while the node was down, the kernel may have assigned the port to another process's
+// outgoing connection.
 const (
 	listenTimeout       = 3 * time.Second
 	listenRetryInterval = 50 * time.Millisecond
@@ -250,9 +250,9 @@ func (n *Node) startStoreOpenProgressLog() (opened func()) {
 	return cancel
 }
 
-// startDiskMonitor starts to poll the free disk space. The first poll runs before the store opens.
-// On a full disk it deletes the reserve file (a placeholder that holds emergency space), which
-// frees the space that the store needs.
+// startDiskMonitor starts to poll the free disk space. It polls once before the store opens,
+// because the store needs free space to open. If the disk is full, that poll frees space by
+// deleting the reserve file, a placeholder kept for this purpose.
 func (n *Node) startDiskMonitor() {
 	free := n.cfg.FreeSpace
 	if free == nil {
@@ -261,7 +261,8 @@ func (n *Node) startDiskMonitor() {
 		}
 	}
 	w := &diskMonitor{dir: n.cfg.DataDir, queryFreeSpace: free, preallocate: preallocateFile, sharedDiskStatus: &n.diskSpace, log: n.cfg.Logger}
-	// Skip the first poll if the directory does not exist yet. openStore creates it later.
+	// Poll once now, but only if the data directory exists. On a first start, openStore creates it
+	// later.
 	if _, err := os.Stat(w.dir); err == nil {
 		w.pollFreeSpace()
 	}
@@ -270,9 +271,9 @@ func (n *Node) startDiskMonitor() {
 	n.backgroundLoops.Go(func() { w.run(ctx) })
 }
 
-// startPeerTransport starts the peer transport, so that the node responds to the Probe RPC, which
-// reports its identity. It must run before the cluster bootstrap, in which the nodes wait for each
-// other's Probe responses.
+// startPeerTransport starts the node-to-node transport. The node then responds to the Probe RPC,
+// with which peers ask for its identity. This must happen before the cluster bootstrap, in which
+// the nodes wait for each other's Probe responses.
 func (n *Node) startPeerTransport(context.Context) (err error) {
 	n.peerTransport, err = transport.Listen(transport.Config{
 		Listener: n.peerListener, Probe: n.buildProbeResponse, Logger: n.cfg.Logger, LookupNode: n.lookupRegisteredPeer, OnExcludedByRecovery: n.failAsExcludedByRecovery, TLS: n.certs.peer,
@@ -330,8 +331,8 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 		if err := f.run(ctx); !errors.Is(err, errClusterExists) {
 			return err
 		}
-		// Join with a new node ID. The ID in the --bootstrap list may belong to a member that has
-		// lost its data, so it must not be reused.
+		// The cluster already exists, so join it and get a new node ID. The ID in the --bootstrap
+		// list must not be reused, because it may belong to a member that has lost its data.
 		o.cfg.Logger.Warn("the cluster already exists, so this node joins it with a new ID. If the node has lost its data directory, remove its old ID with mrctl node remove --force")
 		self := o.identity()
 		self.NodeID, self.Bootstrap = 0, ""
@@ -387,7 +388,8 @@ func (n *Node) startLoopsAndServers(context.Context) error {
 	n.kafkaServer = n.newKafkaServer()
 	n.backgroundLoops.Go(func() { n.serveKafka(n.backgroundLoopCtx) })
 	n.backgroundLoops.Go(func() {
-		<-n.grpcServer.Done() // Err is nil if Close stopped the server
+		// Wait until the gRPC server stops. Its Err is nil if Node.Close stopped it.
+		<-n.grpcServer.Done()
 		if err := n.grpcServer.Err(); err != nil {
 			n.fail(fmt.Errorf("cannot serve gRPC clients: %w", err))
 		}

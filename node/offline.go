@@ -15,13 +15,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// preRecoveryBackupPrefix is the name prefix of the backup directories that CopyOffline makes. They
-// are inside the data directory, so that they can use hard links and take almost no space.
+// preRecoveryBackupPrefix is the name prefix of the backup directories that CopyOffline makes
+// before a disaster recovery. They are inside the data directory, so that they can use hard links
+// and take almost no space.
 const preRecoveryBackupPrefix = "before-recovery-"
 
-// OpenOffline opens the store in the data directory of a stopped node. If change is false, nothing
-// on disk is modified, and any commits are discarded when the store is closed. OpenOffline returns
-// the same error types as [Start].
+// OpenOffline opens the store in the data directory of a stopped node. Pass change=true to write to
+// the store. With change=false, nothing on disk is modified: writes are accepted, but discarded
+// when the store is closed. OpenOffline returns the same error types as [Start].
 func OpenOffline(dir string, change bool) (store.KV, error) {
 	if _, err := os.Stat(filepath.Join(dir, storeDir)); err != nil {
 		return nil, &DataError{fmt.Sprintf("%s is not a node's data directory: %v", dir, err)}
@@ -78,8 +79,8 @@ func CopyOffline(dir, name string) (to string, err error) {
 func copyFiles(from, to string) error {
 	names, err := os.ReadDir(from)
 	if errors.Is(err, fs.ErrNotExist) {
-		// The source directory is missing if the store has not created its journal (the files of
-		// Raft log entries) yet.
+		// There is nothing to copy. This happens for the journal directory (the files of Raft log
+		// entries) if the store has not created it yet.
 		return nil
 	}
 	if err != nil {
@@ -91,7 +92,9 @@ func copyFiles(from, to string) error {
 	last := ""
 	for _, n := range names {
 		if strings.HasSuffix(n.Name(), ".seg") {
-			last = n.Name() // the last segment file by name is still being appended to
+			// The journal segment with the highest name is still being appended to, so it must be
+			// copied and not hard-linked.
+			last = n.Name()
 		}
 	}
 	for _, n := range names {
@@ -124,10 +127,12 @@ func copyFile(from, to string, immutable bool) (err error) {
 	return errors.Join(err, target.Sync(), target.Close())
 }
 
-// lastStartInfoFile is the name of the file that holds a lastStartInfo (the settings of the node's
-// latest start). The file is in storeDir, not at the top of the data directory. At the top, an
-// older build would reject it as an unknown file, which would hide the real problem: the cluster
-// version is too new for that build.
+// lastStartInfoFile is the name of the file that holds the settings of the node's latest start (a
+// lastStartInfo).
+//
+// The file is inside storeDir, because older builds refuse a data directory with an unknown
+// top-level file. They would report this file, and hide the real problem: that the cluster version
+// is too new for them.
 const lastStartInfoFile = "last-start.json"
 
 // lastStartInfo holds the identity and settings that a node was last started with. It is saved for
@@ -171,9 +176,9 @@ func readLastStartInfo(dataDir string) (record lastStartInfo, ok bool) {
 	return record, true
 }
 
-// StartSettingsOffline returns the Config.StartSettings that a node last recorded in the data
-// directory dir, or "" if there are none.
+// StartSettingsOffline returns the text that describes how the node in data directory dir was last
+// started (Config.StartSettings). It returns "" if the node recorded no such text.
 func StartSettingsOffline(dir string) string {
-	record, _ := readLastStartInfo(dir) // a missing record has no settings
+	record, _ := readLastStartInfo(dir) // if the file is missing, record.Settings is ""
 	return record.Settings
 }

@@ -24,8 +24,8 @@ type simulatedPowerSupply struct {
 	off bool
 }
 
-// powerFailureKV fails every commit that finishes after the power loss, so that the node cannot
-// acknowledge such a write.
+// powerFailureKV wraps a store for a simulated power loss. It fails every commit that finishes
+// after the power is cut, so that the node cannot acknowledge such a write.
 type powerFailureKV struct {
 	store.KV
 	power *simulatedPowerSupply
@@ -95,7 +95,8 @@ func (c *powerLossCluster) stop() {
 	}
 }
 
-// A power loss is a harder test than kill -9, because it also discards the page cache.
+// Every acknowledged record must survive a power loss on all nodes. This is a harder test than kill
+// -9, because a power loss also discards the page cache.
 func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 	t.Parallel()
 	const perRound = 20
@@ -128,7 +129,8 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
-	// If the test fails early, the deferred endAppends below runs first and ends the goroutine.
+	// This Wait cannot hang if the test fails early: endAppends is deferred later, so it runs first
+	// and stops the appending goroutine.
 	defer wg.Wait()
 	appending, endAppends := context.WithCancel(ctx)
 	defer endAppends()

@@ -54,7 +54,8 @@ func (n *Node) Ticks() uint64 {
 	return uint64(n.core.Liveness().Tick())
 }
 
-// registration registers the node in the cluster metadata and tracks the addresses of its peers.
+// registration is the part of a Node that registers the node in the cluster metadata, and tracks
+// the addresses of its peers.
 type registration struct {
 	*sharedNodeState
 	setup *clusterSetup
@@ -108,8 +109,9 @@ func (r *registration) notReadyReason() error {
 	if !r.isKafkaReady() {
 		return errKafkaNotListening
 	}
-	// Do not report ready before the metadata has caught up. Until then, the node enforces ACLs if
-	// any user exists, even if authorization is disabled, so it could wrongly deny clients.
+	// Wait until this node's copy of the cluster metadata is up to date. Before that, the node
+	// cannot be sure that authorization is disabled. It enforces ACLs as a precaution if any user
+	// exists, so it could wrongly deny clients.
 	if !r.core.CaughtUp() {
 		return errors.New("this node has not yet confirmed that its copy of the cluster metadata is up to date")
 	}
@@ -126,8 +128,9 @@ func (r *registration) notReadyReason() error {
 // (restart counter) in the cluster metadata. It also passes peer address changes to the transport,
 // and logs the progress of new replicas.
 //
-// After a long time without a metadata leader, the loop registers again to check that the node is
-// still a member. A removed node would not find out otherwise, because it receives no updates.
+// A node that was removed from the cluster receives no more metadata, so it does not learn of its
+// removal. After a long time without a metadata leader, the loop therefore registers again. The
+// cluster rejects that registration if the node was removed.
 func (r *registration) registrationLoop(ctx context.Context) {
 	t := time.NewTicker(registrationCheckInterval)
 	defer t.Stop()
@@ -193,9 +196,9 @@ func (r *registration) isRegistered(m *metadata.State) bool {
 // registerSelf records the node's addresses and start number (restart counter) in the cluster
 // metadata.
 //
-// If the node has restarted with a new address, its peers cannot reach it, so it does not learn who
-// the metadata leader is. In that case registerSelf asks the peers for their client addresses, and
-// sends the registration to one of those addresses.
+// If the node has restarted with a new address, its peers cannot reach it. The node then cannot
+// learn which node leads the metadata Raft group. In that case registerSelf asks a peer for its
+// client address, and sends the registration there.
 func (r *registration) registerSelf(ctx context.Context) {
 	req := &multiraftv1.RegisterNodeRequest{
 		NodeId: uint64(r.self.NodeID), StoreId: r.self.StoreID, StartNumber: r.self.Start,
@@ -210,8 +213,8 @@ func (r *registration) registerSelf(ctx context.Context) {
 		err = r.registerThroughPeers(ctx, req)
 	}
 	if err == nil || api.IsRetriable(err) || status.Code(err) == codes.Unimplemented {
-		// Success and transient errors are not fatal. Unimplemented is transient too: it means that
-		// another service is currently listening on the peer's address.
+		// Keep running after success or a transient error. Unimplemented counts as transient: it
+		// means that a different gRPC server is listening on the peer's address for the moment.
 		return
 	}
 	r.fail(r.fatalRegisterError(err))
@@ -238,9 +241,9 @@ type peerAddrChange struct{ addrInMetadata, discoveredAddr string }
 // This is needed when most nodes change their addresses at the same time. They cannot elect a
 // leader then, so the stale addresses in the cluster metadata cannot be updated.
 //
-// One --join address may be a load balancer for several nodes. An address is therefore used only if
-// the responding node is a known member and no longer responds at its recorded address. The
-// transport's handshake verifies the node's identity.
+// A --join address may be a load balancer, so a response from it does not prove that a node has
+// moved. The address is used only if the responding node is a known member that no longer responds
+// at its recorded address. The transport verifies the node's identity when it connects.
 func (r *registration) discoverPeerAddrChanges(ctx context.Context) {
 	recorded, found := r.recordedPeerAddrs(), map[uint64]peerAddrChange{}
 	for _, addr := range r.cfg.Join {
@@ -258,9 +261,9 @@ func (r *registration) discoverPeerAddrChanges(ctx context.Context) {
 	r.updateTransportPeers()
 }
 
-// expirePeerAddrChanges discards the addresses that discoverPeerAddrChanges has found, once
-// discovery has not run for several election timeouts. By then the moved nodes have registered
-// their new addresses in the cluster metadata.
+// expirePeerAddrChanges discards the new peer addresses that discoverPeerAddrChanges has found,
+// once they are several election timeouts old. By then the nodes whose addresses changed have
+// registered them in the cluster metadata.
 func (r *registration) expirePeerAddrChanges() {
 	if len(r.peerAddrChanges) > 0 && time.Since(r.lastAddrDiscoveryAt) > leaderlessElectionTimeoutsMax*r.cfg.ElectionTimeout {
 		r.peerAddrChanges = nil
@@ -297,9 +300,10 @@ func (r *registration) registerThroughPeer(ctx context.Context, addr string, req
 	if err != nil {
 		return err
 	}
-	// A higher recovery number means that the cluster went through a disaster recovery without this
-	// node. Mark this node's data directory as excluded now. Otherwise the peer would reject the
-	// registration, and this node would stop without marking the directory.
+	// Recovery counts the disaster recoveries that a node has been through. If the peer's count is
+	// higher, the cluster was recovered without this node. Mark this node's data directory as
+	// excluded before registering. The peer would reject the registration, which stops this node
+	// without marking the directory.
 	if resp.GetClusterId() == r.self.Cluster && resp.GetRecovery() > r.self.Recovery {
 		r.failAsExcludedByRecovery(resp.GetNodeId())
 		return status.Errorf(codes.Unavailable, "node %d reports that the cluster went through a disaster recovery without this node", resp.GetNodeId())
@@ -339,7 +343,7 @@ func (r *registration) recordedPeerAddrs() map[uint64]string {
 	meta := r.core.Table().Meta
 	for _, set := range []string{r.self.Bootstrap, r.self.Contacts} {
 		known, err := parseStoredPeers(set)
-		if err != nil { // unexpected: the list was validated before it was stored
+		if err != nil { // should not happen: the peer list was validated before it was stored
 			r.cfg.Logger.Error("cannot parse the stored addresses of other nodes", "stored", set, "err", err)
 		}
 		for id, addr := range known {
@@ -371,8 +375,9 @@ func (r *registration) lookupRegisteredPeer(id uint64) (store transport.Register
 	return transport.RegisteredNode{BootHistory: lineage.Start{Number: rec.GetStartNumber(), ID: rec.GetBootId()}, StoreID: rec.GetStoreId()}, ok
 }
 
-// removedNodeStoreID is the store ID that lookupRegisteredPeer returns for a removed node. It
-// matches no real store, so the transport rejects that node.
+// removedNodeStoreID is the store ID (data directory UUID) that lookupRegisteredPeer returns for a
+// node that was removed from the cluster. No real node has this ID, so the transport rejects the
+// removed node.
 const removedNodeStoreID = "none: the node was removed from the cluster"
 
 func (r *registration) buildProbeResponse() *raftv1.ProbeResponse {

@@ -34,11 +34,11 @@ func (f *freezableDispatcher) Schedule(run func()) {
 func (*freezableDispatcher) Throughput() int { return workers.MessagesPerYield }
 
 // A node must report that it is not ready when the metadata leader hangs with its connections open.
-// This is hardest for a learner: it never starts an election, so its Raft status keeps the last
-// known leader.
+// The test uses a learner, node 2. A learner never starts an election, so its Raft status keeps
+// naming the hung leader.
 //
 // The test simulates the hang by freezing the leader's actors. Stopping only the leader's clock
-// would not be enough, because the leader would still respond to messages from the second node.
+// would not be enough, because the leader would still respond to messages from node 2.
 func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 	t.Parallel()
 	var leader freezableDispatcher
@@ -69,12 +69,14 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 	})
 }
 
-// Ready must not return before the node's metadata has caught up. Until then, the node enforces
-// ACLs if any user exists, even if authorization is disabled, so it could wrongly deny requests.
+// Ready must not return before the node's copy of the cluster metadata is up to date. Before that,
+// the node cannot be sure that authorization is disabled. It enforces ACLs as a precaution if any
+// user exists, so it could wrongly deny requests.
 func TestReadyWaitsUntilMetadataIsCurrent(t *testing.T) {
 	t.Parallel()
-	// The node confirms that its metadata is current only on a clock tick. A long tick interval
-	// gives the test time to catch a node that reports ready too early.
+	// Use a long election timeout, which slows the clock ticks. The node confirms that its metadata
+	// is current only on a tick. With slow ticks, the test can catch a node that reports ready
+	// before that.
 	n := startNode(t, func(cfg *Config) { cfg.ElectionTimeout = 3 * time.Second })
 	_, err := n.grpcServices.CreateUser(access.ContextWithoutCaller(t.Context()), &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret")})
 	must(t, err)
@@ -109,7 +111,8 @@ func TestRegisterSkipsNodeOfOtherCluster(t *testing.T) {
 
 func TestClusterSurvivesAllAddressesChanging(t *testing.T) {
 	t.Parallel()
-	// A node looks for its peers after ten election timeouts without a leader.
+	// Use a short election timeout to speed up the test. A node starts to search for its peers' new
+	// addresses only after ten election timeouts without a leader.
 	c := startCluster(t, 3, func(cfg *Config) { cfg.ElectionTimeout = 300 * time.Millisecond })
 	c.Stop(c.IDs()...)
 	join := []string{testkit.ReserveAddr(t), testkit.ReserveAddr(t), testkit.ReserveAddr(t)}
@@ -121,15 +124,17 @@ func TestClusterSurvivesAllAddressesChanging(t *testing.T) {
 	c.Start(c.IDs()...)
 }
 
-// A disaster recovery can exclude a node from the cluster. The node may learn this while it
-// registers, before its transport has connected to any peer. The node must then mark its data
-// directory as excluded, as it does when the transport detects the exclusion.
+// A node that a disaster recovery has excluded from the cluster must stop and mark its data
+// directory as excluded. Usually the peer transport detects the exclusion. Here the node detects it
+// earlier, while it registers its address through a peer.
 func TestRegisterDetectsDisasterRecovery(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
 	recovered, old := c.Nodes[1], c.Nodes[2]
 	recovered.identityMu.Lock()
-	recovered.advertisedIdentity.Recovery++ // changes only the identity in Probe responses
+	// Make node 1 report to its peers that it has been through a disaster recovery. Its stored
+	// identity does not change.
+	recovered.advertisedIdentity.Recovery++
 	recovered.identityMu.Unlock()
 	if err := old.registerThroughPeer(t.Context(), c.Configs[1].PeerAddr, &multiraftv1.RegisterNodeRequest{}); err == nil {
 		t.Error("the node has registered")

@@ -24,15 +24,16 @@ type securitySetup struct {
 func (s *securitySetup) loadCerts(context.Context) error {
 	all, faults := s.cfg.loadCerts(&s.counters.certs)
 	if len(faults) > 0 {
-		// Config.Validate accepted the files, so they must have changed since then.
+		// Config.Validate has already loaded these files without error, so they have changed since.
 		return &UsageError{faults}
 	}
 	s.certs = all
 	return nil
 }
 
-// checkPeerCertMatchesNodeID verifies that the peer certificate is valid for this node's ID, since
-// other nodes would reject it otherwise. It does nothing while the ID is unknown.
+// checkPeerCertMatchesNodeID verifies that this node's TLS certificate for peer connections is
+// valid for its node ID. Other nodes would reject the certificate otherwise. The check is skipped
+// if the node has no ID yet.
 func (s *securitySetup) checkPeerCertMatchesNodeID(context.Context) error {
 	id := s.identity().NodeID
 	if id == 0 {
@@ -52,7 +53,7 @@ func (s *securitySetup) loadTokenVerifier(ctx context.Context) (err error) {
 	}
 	cfg.Logger = s.cfg.Logger
 	if s.oauthTokenChecker, err = tokens.New(ctx, cfg); err != nil {
-		// Config.Validate accepted the key file, so the file must have changed since then.
+		// Config.Validate has already loaded the key file without error, so it has changed since.
 		return &UsageError{[]string{fmt.Sprintf("--oauth-keys: %v", err)}}
 	}
 	return nil

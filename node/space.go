@@ -17,15 +17,16 @@ import (
 
 // Free space thresholds for the data disk. diskThresholdsFor scales them down for small disks.
 //
-// Below lowSpaceThresholdBytesMax, client appends are rejected. The remaining space must cover the
-// appends that were already admitted (router.ServicesConfig.AdmittedBytesMax). It must also cover
-// the store's memtable flushes and compactions.
+// With less free space than lowSpaceThresholdBytesMax, the node rejects appends from clients. The
+// threshold leaves space for the appends that are already in progress (at most
+// router.ServicesConfig.AdmittedBytesMax), and for the store's memtable flushes and compactions.
 //
-// Below criticalSpaceThresholdBytesMax, entries replicated by leaders are rejected too.
+// With less than criticalSpaceThresholdBytesMax, the node also rejects entries replicated by
+// leaders.
 //
 // reserveFileBytesMax is the size of the reserve file, a placeholder that is deleted when the disk
-// is nearly full. The freed space allows truncations and deletions, and above all the memtable
-// flush when a node restarts on a full disk.
+// is nearly full. The freed space lets the store truncate and delete data. Above all, it lets the
+// store flush its memtable when a node restarts on a full disk.
 const (
 	lowSpaceThresholdBytesMax      = 512 << 20
 	criticalSpaceThresholdBytesMax = 128 << 20
@@ -33,15 +34,16 @@ const (
 	lowSpaceThresholdDivisor       = 4 // the low threshold is at most a quarter of the disk
 	diskPollInterval               = 100 * time.Millisecond
 	reserveFileName                = "reserve"
-	// reserveWriteBytesPerPoll is how much of the reserve file each poll writes if the file system
-	// has no fallocate.
+	// reserveWriteBytesPerPoll applies if the file system has no fallocate. The node then writes
+	// its reserve file in chunks of this size, one chunk per disk space poll.
 	reserveWriteBytesPerPoll = 4 << 20
-	// pollsBetweenReserveRetries is how many polls pass before a failed creation of the reserve
-	// file is retried.
+	// pollsBetweenReserveRetries is how many disk space polls the node waits before it retries a
+	// failed creation of the reserve file.
 	pollsBetweenReserveRetries = 600
 )
 
-// diskThresholds holds the free space thresholds and the reserve size of one disk, in bytes.
+// diskThresholds holds the free space thresholds of one disk, and the size of its reserve file (a
+// placeholder that is deleted to free space in an emergency). All are in bytes.
 type diskThresholds struct{ lowFreeBytes, criticalFreeBytes, reserveFileBytes uint64 }
 
 func diskThresholdsFor(total uint64) diskThresholds {
@@ -69,8 +71,8 @@ func (m diskThresholds) nextSpaceLevel(level actors.SpaceLevel, free uint64) act
 func (m diskThresholds) lowSpaceExitThreshold() uint64 { return m.lowFreeBytes + m.lowFreeBytes/4 }
 
 // diskMonitor polls the free disk space and publishes it to the actors. It also manages the reserve
-// file, a placeholder that it deletes when the disk is nearly full and recreates when there is
-// enough space again.
+// file, which holds disk space for emergencies. The monitor deletes that file when the disk is
+// nearly full, and recreates it when there is enough space again.
 type diskMonitor struct {
 	dir              string
 	queryFreeSpace   func(dir string) (free, total uint64, err error)
@@ -78,9 +80,11 @@ type diskMonitor struct {
 	sharedDiskStatus *actors.Space
 	log              *slog.Logger
 	lastLoggedErr    string
-	// fallocateUnsupported is true if the file system has no fallocate, so the reserve file is
-	// written in pieces. pollsUntilReserveRetry delays the next attempt after a failure to create
-	// that file.
+	// fallocateUnsupported is true if the file system has no fallocate. The reserve file is then
+	// written in chunks.
+	//
+	// pollsUntilReserveRetry counts down the polls until a failed creation of the reserve file is
+	// retried.
 	fallocateUnsupported   bool
 	pollsUntilReserveRetry int
 }
@@ -161,9 +165,9 @@ func checkBlocksAllocated(f *os.File) error {
 }
 
 // extendReserveFile appends one chunk to the reserve file (a placeholder for emergency disk space).
-// bytes is the file's final size. This is the fallback for file systems that cannot preallocate:
-// ext2, ZFS, and NFS before version 4.2. The data is random, so that it also takes up space on a
-// compressing file system.
+// bytes is the file's final size. Writing chunks is the fallback for file systems that cannot
+// preallocate: ext2, ZFS, and NFS before version 4.2. The data is random, so that a compressing
+// file system cannot shrink it.
 func extendReserveFile(f *os.File, bytes int64) error {
 	info, err := f.Stat()
 	if err != nil {

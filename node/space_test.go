@@ -61,7 +61,8 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 		level   actors.SpaceLevel
 		reserve int64
 	}{
-		{383, actors.SpaceEnough, 0}, // creating the reserve file would leave too little free space
+		// With 383 MiB free, creating the reserve file would leave too little free space.
+		{383, actors.SpaceEnough, 0},
 		{384, actors.SpaceEnough, 64 * mib},
 		{100, actors.SpaceLow, 64 * mib},
 		{63, actors.SpaceShort, 0},
@@ -92,7 +93,7 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 }
 
 // The reserve file (emergency disk space) must also be created on a file system without fallocate,
-// such as ext2. After a quota error, creating it is retried only once a minute.
+// such as ext2. If creating the file fails on a disk quota, the node must retry only once a minute.
 func TestReserveFileWithoutFallocate(t *testing.T) {
 	t.Parallel()
 	const total = 256 * mib

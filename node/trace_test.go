@@ -284,7 +284,8 @@ func TestTraceMergedAppendsLinkSharedFsync(t *testing.T) {
 			merged = merged || spanAttribute(tree.spansNamed(trace.SpanPropose)[0], trace.AttrMerged) != "1"
 		}
 	}
-	// Poll, because the other nodes may export their spans later.
+	// Each write span and the span of its fsync must link to each other. Poll for that, because the
+	// nodes may not have exported all spans yet.
 	testkit.Eventually(c.t, "a link from every write to an fsync that links to it", func() bool {
 		spans := c.exporter.GetSpans().Snapshots()
 		return !slices.ContainsFunc(spans, func(w sdktrace.ReadOnlySpan) bool {
@@ -327,8 +328,8 @@ func TestTraceElectionCoversVoters(t *testing.T) {
 	testkit.Eventually(c.t, "a whole trace of the election", func() bool {
 		tree = newSpanTree(won(), c.exporter.GetSpans().Snapshots())
 		return tree.describeMismatches(map[string]int{trace.SpanElection: 1, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReplicate: 2}) == "" && !tree.hasSpanWithMissingParent() &&
-			// Wait for the spans of the followers' responses to the pre-vote, the vote and the
-			// leader's first entry.
+			// Also wait for the spans of the followers' responses. The followers respond to the
+			// pre-vote, the vote and the new leader's first log entry.
 			len(tree.spansNamed(trace.SpanAnswer)) > 3
 	})
 	leader, granted := spanNodeID(tree.spansNamed(trace.SpanElection)[0]), map[string]bool{}
@@ -372,7 +373,7 @@ func TestTraceSnapshotCoversBothNodes(t *testing.T) {
 				tree = newSpanTree(s.SpanContext().TraceID().String(), exporter.GetSpans().Snapshots())
 				if tree.describeMismatches(map[string]int{trace.SpanSnapshot: 1, trace.SpanSnapshotIn: 1, trace.SpanInstall: 1}) == "" {
 					return true
-				} // keep looking: this snapshot attempt was never installed
+				} // else this snapshot was never installed; check the next trace
 			}
 		}
 		return false

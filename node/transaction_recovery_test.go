@@ -20,8 +20,8 @@ import (
 )
 
 // recoverOnNode1 runs a disaster recovery from the store of node 1, and starts that node. The other
-// nodes must be stopped. The edit callback may change node 1's report of its surviving data before
-// the recovery plan is built from it.
+// nodes must be stopped. The recovery plan is built from a report of the data that node 1 still
+// has. The edit callback may change that report first.
 func (a *proxiedCluster) recoverOnNode1(edit func(*recovery.Report)) *recovery.Plan {
 	t, kv := a.t, a.kvs[1]
 	a.Stop(1)
@@ -43,9 +43,9 @@ func (a *proxiedCluster) recoverOnNode1(edit func(*recovery.Report)) *recovery.P
 	return plan
 }
 
-// Two transactions are open when two of three nodes are lost, and the disaster recovery must abort
-// both. The first is aborted by its coordinator. The coordinator of the second has no surviving
-// replica, so the partition must abort that transaction as an orphan.
+// A disaster recovery after the loss of two of three nodes must abort the open transactions. The
+// test has two. The first still has a coordinator, which aborts it. All replicas of the second
+// transaction's coordinator are lost, so the partition must abort that transaction on its own.
 func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 	t.Parallel()
 	c := newProxiedCluster(t, func(c *proxiedCluster) {
@@ -70,7 +70,8 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 	_, _, err := c.client.CreateTopicOf(c.ctx, [client.RequestIDBytes]byte([]byte(rand.Text())), client.NewTopic{Name: "t", Partitions: 1, Replicas: 3})
 	must(t, err)
 	must(t, write("known", "before").EndTransaction(c.ctx, kgo.TryCommit))
-	// With node 3 down, every commit needs node 1, so node 1 has every committed entry.
+	// Stop node 3, so that every Raft commit needs both node 1 and node 2. Node 1, which the test
+	// recovers from, then has every committed entry.
 	c.stopNode(3)
 	known := write("known", "aborted")
 	write("orphan", "orphaned")

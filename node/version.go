@@ -11,19 +11,24 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// clusterVersionFileName is the name of the file in the data directory that records the cluster
-// version. The file exists from cluster version 3 on. It also locks out builds that support only
-// version 2, because they refuse a data directory with an unknown file before they modify the
-// store. Their error message shows only the file's name, so the name itself explains the problem.
+// clusterVersionFileName names the file in the data directory that records the cluster version (the
+// version of the storage and replication formats). The file exists from version 3 on.
+//
+// The file also keeps older builds, which support only version 2, from modifying the data. Such a
+// build refuses to start if the directory has an unknown file, and prints that file's name. The
+// name is therefore worded as an explanation for the operator.
 const clusterVersionFileName = "A-NEWER-MULTIRAFTD-WROTE-THIS"
 
 // clusterVersionUpgradeDelay is how long all nodes must have supported a cluster version before the
 // cluster adopts it automatically.
 const clusterVersionUpgradeDelay = 24 * time.Hour
 
-// raiseClusterVersion locks out builds that do not support cluster version v. It first marks the
-// data directory, and then makes the transport reject such builds as peers. The order matters,
-// because the node announces the version to its peers as soon as they are known to support it.
+// raiseClusterVersion locks out builds that do not support cluster version v. It first records v in
+// the data directory, so that such builds refuse to open it. It then makes the transport reject
+// such builds as peers.
+//
+// The directory must be marked first, because the node announces v to its peers as soon as they are
+// known to support it.
 func (r *registration) raiseClusterVersion(v raftcore.Version) error {
 	if r.cfg.KV == nil {
 		if err := writeVersionFile(r.cfg.DataDir, v); err != nil {
@@ -36,8 +41,9 @@ func (r *registration) raiseClusterVersion(v raftcore.Version) error {
 	return nil
 }
 
-// enforceStoredClusterVersion reapplies the stored cluster version after a restart, so that older
-// builds can neither connect as peers nor open the data directory.
+// enforceStoredClusterVersion locks out builds that are too old for the cluster version in the
+// node's store. Such builds can then neither connect as peers nor open the data directory. It runs
+// after a restart.
 func (r *registration) enforceStoredClusterVersion() error {
 	v := r.advertisedIdentity.Version()
 	if !v.Has(raftcore.FeatureVersionedState) {
@@ -83,8 +89,9 @@ func syncDir(dir string) error {
 }
 
 // readVersionFile returns the cluster version that the data directory's version file records. It
-// returns 0 if the file is missing, or if a power loss left it incomplete. In that case only the
-// format version inside the store protects the data from older builds.
+// returns 0 if the file is missing, or if a power loss left it incomplete. A build that is too old
+// still detects newer data then, but only after it has opened the store and read the format version
+// there.
 func readVersionFile(dir string) (v raftcore.Version, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, clusterVersionFileName))
 	if errors.Is(err, os.ErrNotExist) {
@@ -99,8 +106,8 @@ func readVersionFile(dir string) (v raftcore.Version, err error) {
 	return v, nil
 }
 
-// checkVersionFile rejects a directory that a newer build has used. It reads only
-// clusterVersionFileName, because opening the store would modify it.
+// checkVersionFile rejects a data directory that a newer build has used. It reads only the version
+// file, and does not open the store, because opening would modify the store.
 func checkVersionFile(dir string) error {
 	v, err := readVersionFile(dir)
 	if v > raftcore.LatestSupportedVersion {
@@ -109,8 +116,9 @@ func checkVersionFile(dir string) error {
 	return err
 }
 
-// highestSupportedVersion returns the highest cluster version that this build supports. The result
-// also holds the time when this node first ran a build that supports that version.
+// highestSupportedVersion returns the highest cluster version that this build supports, and since
+// when the node has supported it. If the stored identity self records an earlier time for the same
+// version, that time is kept.
 func highestSupportedVersion(self store.Node, now time.Time) store.Known {
 	if self.Known.Version == raftcore.LatestSupportedVersion && self.Known.Since <= now.Unix() {
 		return self.Known

@@ -33,7 +33,7 @@ func (h *sharedNodeState) counterSources() []counterSource {
 	return []counterSource{h.peerTransport.Counters(), &h.counters.store, &h.counters.raftCore, &h.counters.actors, &h.counters.actors.Compaction, &h.counters.actors.Transactions, &h.counters.router, &h.counters.kafka, &h.counters.quotas, &h.counters.certs, lostLogLinesCounter(h.cfg.LogLinesLost), h.auditLog}
 }
 
-// lostLogLinesCounter exports Config.LogLinesLost as a counter.
+// lostLogLinesCounter exports the number of dropped log lines (Config.LogLinesLost) as a metric.
 type lostLogLinesCounter func() uint64
 
 // Each implements counterSource.
@@ -65,9 +65,11 @@ func (wallClock) SteadyMillis() int64 { return time.Since(processStart).Millisec
 type transportSender struct{ t *transport.Transport }
 
 // Send implements actors.Sender. It lets the transport delay an AppendEntries message that has no
-// entries. Such a message only advances the follower's commit index, which the next AppendEntries
-// message does too. Messages of the metadata Raft group are never delayed, because request routing
-// waits for metadata changes.
+// entries. Such a message only carries a new commit index, and the next AppendEntries message will
+// carry that too.
+//
+// Messages of the metadata Raft group are never delayed, because requests may be waiting for the
+// receiver to apply a metadata change.
 func (s transportSender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	if env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 && env.GetGroupId() != uint64(raftcore.MetadataGroup) {
 		s.t.SendLater(uint64(to), env)
@@ -124,7 +126,8 @@ func (n *Node) grpcServerConfig() api.ServerConfig {
 		PartialBytesMax: n.memoryBudget.receiveBufferBytesMax, Logger: n.cfg.Logger}
 }
 
-// startTracing creates the tracer. The node's identity must be known.
+// startTracing creates the tracer. It must run after the node has its node ID and cluster ID,
+// because the exported spans carry both.
 func (n *Node) startTracing(ctx context.Context) (err error) {
 	cfg := n.cfg.Tracing
 	cfg.Service, cfg.Version = "multiraftd", n.cfg.Version

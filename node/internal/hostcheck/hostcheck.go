@@ -22,7 +22,9 @@ func CheckFileWritable(name string) error {
 	}
 	// Unlike filepath.Dir, Split does not clean the path, so "missing/../file" fails as in open(2).
 	dir, _ := filepath.Split(name)
-	if target, err := os.Readlink(name); err == nil { // opening a dangling link creates its target
+	if target, err := os.Readlink(name); err == nil {
+		// If name is a symbolic link to a missing file, opening it would create the link's target.
+		// Check the target instead.
 		if !filepath.IsAbs(target) {
 			target = dir + target
 		}

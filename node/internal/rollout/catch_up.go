@@ -17,17 +17,20 @@ var (
 )
 
 // CatchUpTracker tracks whether all voter replicas on a node have caught up with their leaders
-// since the node started. A replica that has caught up once counts as caught up from then on, even
-// if it lags again. Otherwise a burst of writes or an election could fail the readiness probes of
-// all nodes at the same time, and remove them from a load balancer. The zero value is ready to use.
+// since the node started. The zero value is ready to use.
+//
+// The result feeds the node's readiness probe. A replica that has caught up once counts as caught
+// up from then on, even if it lags again. Otherwise a burst of writes or an election could make all
+// nodes unready at the same time, and a load balancer would remove them all.
 type CatchUpTracker struct {
 	isComplete atomic.Bool
 
-	mu       sync.Mutex // held during a check
+	mu       sync.Mutex // held while Check queries the cluster
 	caughtUp map[raftcore.GroupID]bool
-	// targetIndexes holds, for each Raft group, the log index that the local replica must apply. It
-	// is the leader's last index at the first check that reached the leader. The leader's own list
-	// of lagging followers is not precise enough, because it tolerates a lag of many entries.
+	// targetIndexes holds, for each Raft group, the log index that the local replica must apply to
+	// count as caught up. It is the last index of the leader's log, as of the leader's first
+	// response. The leader also reports which followers lag, but that list alone is too coarse: a
+	// follower can be many entries behind before it is listed.
 	targetIndexes map[raftcore.GroupID]uint64
 }
 
@@ -46,9 +49,9 @@ func (u *CatchUpTracker) Check(ctx context.Context, c *ClusterView) error {
 	}
 	pending := slices.DeleteFunc(slices.Clone(c.LocalRaftGroups), func(g raftcore.GroupID) bool { return u.caughtUp[g] })
 	s := c.queryStatuses(ctx, append([]raftcore.GroupID{raftcore.MetadataGroup}, pending...))
-	// Require a response from the metadata leader. This node may have just started and not reached
-	// its peers yet, so it cannot determine alone which nodes are down. The metadata leader's
-	// response lists the nodes that are up.
+	// The check needs to know which nodes are down. A node that has just started may not have
+	// reached its peers yet, so its own view is unreliable. Require a response from the leader of
+	// the metadata Raft group, which lists the nodes that are up.
 	if s.leaders[raftcore.MetadataGroup] == nil || !s.respondingNodes[c.SelfID] {
 		return errMetadataLeaderUnknown
 	}
@@ -68,17 +71,20 @@ func (u *CatchUpTracker) mustWaitFor(s *statusResponses, g raftcore.GroupID, sel
 	if leader == nil {
 		return slices.Contains(local.GetVoters(), uint64(self)) && s.canElectLeader(g, local.GetVoters())
 	}
-	// Do not wait for a learner or a removed replica, because no quorum depends on it. The
-	// exception is a joint configuration: the leader's status then omits the outgoing voters, so an
-	// unlisted replica may still be a voter.
+	// If the leader does not list the local replica as a voter, it is a learner or has been
+	// removed. No quorum depends on it, so do not wait for it.
+	//
+	// The exception is a membership change in progress (joint consensus). The leader does not list
+	// outgoing voters, although they still vote. Wait in that case, unless the replica is listed as
+	// a learner.
 	if !slices.Contains(leader.GetVoters(), uint64(self)) {
 		return leader.GetJoint() && !slices.Contains(leader.GetLearners(), uint64(self))
 	}
 	if _, ok := u.targetIndexes[g]; !ok {
 		u.targetIndexes[g] = leader.GetLastIndex()
 	}
-	// Cap the target at the leader's last index, because a new leader may have discarded the
-	// entries up to the target.
+	// The local replica must have applied the target index. After a leader change the log may be
+	// shorter than the target, so the leader's current last index is enough.
 	u.caughtUp[g] = s.isInSync(g, self) && local.GetApplied() >= min(u.targetIndexes[g], leader.GetLastIndex())
 	return !u.caughtUp[g]
 }

@@ -2,11 +2,11 @@
 // restarted node has caught up. [StopChecker] reports whether a node can stop without costing a
 // Raft group its quorum.
 //
-// Both checks compare the replica statuses of all reachable nodes. A follower cannot determine its
-// own lag, because Raft caps the commit index in a heartbeat at the entries that the follower has.
-// Status queries do not wake quiesced (idle) Raft groups.
+// Both checks query the replica statuses of all reachable nodes, because a follower cannot
+// determine its own lag. The commit index in a Raft heartbeat never exceeds the follower's own log.
+// The queries do not wake quiesced (idle) Raft groups.
 //
-// Both checks skip a Raft group if waiting would not make it more available, for example because it
-// has only one replica. Errors identify Raft groups only by ID, not by topic, because an
-// unauthenticated health probe returns these errors.
+// Both checks skip a Raft group that would gain nothing from a delay, such as one with a single
+// replica. Errors identify Raft groups only by ID, not by topic, because an unauthenticated health
+// probe returns these errors.
 package rollout

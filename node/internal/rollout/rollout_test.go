@@ -20,8 +20,9 @@ const (
 // Raft group. The cluster has one partition, led by node 2. Its replicas are on nodes 1 to 3, and
 // are all at index 100.
 type fixture struct {
-	replicas                    map[raftcore.NodeID]*multiraftv1.ReplicaStatus
-	down, unresponsive, leaving []raftcore.NodeID // unresponsive nodes run, but ignore node 1
+	replicas map[raftcore.NodeID]*multiraftv1.ReplicaStatus
+	// An unresponsive node is running, but does not respond to node 1.
+	down, unresponsive, leaving []raftcore.NodeID
 	onQuery                     func()
 }
 
@@ -171,8 +172,9 @@ func TestStopScenarios(t *testing.T) {
 	})
 }
 
-// Under load, a follower always trails the leader, but the node must still be allowed to stop. A
-// voter counts as in sync once its log has reached the commit index of the previous check.
+// A node must be allowed to stop under load, although a follower always trails the leader then.
+// StopChecker therefore counts a follower as in sync once its log has reached the commit index that
+// the previous Check call saw.
 func TestStopCompletesUnderLoad(t *testing.T) {
 	f, p := newFixture(), new(StopChecker)
 	for _, step := range []struct {

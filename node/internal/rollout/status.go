@@ -18,10 +18,11 @@ type ClusterView struct {
 	LocalRaftGroups []raftcore.GroupID // Raft groups that have a replica on SelfID
 	// LiveNodes lists the nodes that are in contact with SelfID, and includes SelfID.
 	LiveNodes []raftcore.NodeID
-	// IsNodeGone reports whether a node is about to stop, or has been silent for longer than a
-	// temporary stall could explain.
+	// IsNodeGone reports whether a node is about to stop, or has been silent for so long that it is
+	// considered down and not merely stalled.
 	IsNodeGone func(raftcore.NodeID) bool
-	// QueryNodeStatus queries the node that the request names. It must apply its own timeout.
+	// QueryNodeStatus sends a status request to the node whose ID is in the request. The function
+	// must apply its own timeout.
 	QueryNodeStatus func(context.Context, *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error)
 }
 
