@@ -93,9 +93,9 @@ type WatchedReplica struct {
 	Failed   bool
 }
 
-// WatchPartition starts or renews w, and returns the state of the partition's local replica. The
-// partition must exist in the topic. The call sends no message and does not read the store. The
-// caller must eventually call w.Stop.
+// WatchPartition makes w watch the partition's local replica for its next change, and returns that
+// replica's current state. The partition must exist in the topic. The call sends no message and
+// does not read the store. The caller must eventually call w.Stop.
 func (d *Direct) WatchPartition(w *PartitionWatch, watcher actors.Watcher, topic *metav1.Topic, partition int32) WatchedReplica {
 	h, hosted := d.Table().Hosted(raftcore.GroupID(topic.GetPartitions()[partition].GetGroupId()))
 	if h != w.replica {
@@ -132,20 +132,19 @@ func (w *PartitionWatch) Stop() {
 	w.replica, w.session = nil, nil
 }
 
-// Share is one connection's account with the node's request buffer or response buffer. It tracks
-// the memory that the connection has reserved there. When the buffer is full, waiting client hosts
-// get space in round-robin order.
+// Share tracks the memory that one connection has reserved in a node-wide buffer for requests or
+// responses. When the buffer is full, waiting client hosts get space in round-robin order.
 type Share struct{ share *flow.BufferReservation }
 
-// Inflow opens a connection's account with the node's request buffer, through which the connection
-// reserves memory for incoming requests. ctx must identify the connection (see
+// Inflow returns a Share through which one connection reserves memory for its incoming requests.
+// All connections share the node's request buffer. ctx must identify the connection (see
 // guard.ContextWithConn).
 func (d *Direct) Inflow(ctx context.Context) Share {
 	return Share{openBufferShare(ctx, d.requestBuffer)}
 }
 
-// Outflow opens a connection's account with the node's response buffer, through which the
-// connection reserves memory for its responses. A client that stops reading is disconnected if
+// Outflow returns a Share through which one connection reserves memory for its responses. All
+// connections share the node's response buffer. A client that stops reading is disconnected if
 // other clients are waiting for buffer space.
 func (d *Direct) Outflow(ctx context.Context) Share {
 	return Share{d.broker.OpenResponseBufferShare(ctx)}
@@ -154,8 +153,8 @@ func (d *Direct) Outflow(ctx context.Context) Share {
 // Take reserves n bytes of the buffer, and waits for free space if necessary.
 func (s Share) Take(ctx context.Context, n int) error { return s.share.Take(ctx, int64(n)) }
 
-// TakeSpare reserves n bytes without waiting, if at least keepFree bytes then remain for other
-// connections. It reports whether it did.
+// TakeSpare reserves n bytes without waiting, but only if at least keepFree bytes then remain for
+// other connections. It reports whether it reserved them.
 func (s Share) TakeSpare(n, keepFree int) bool {
 	return s.share.HasSpace(int64(n+keepFree)) && s.share.TryTake(int64(n))
 }
@@ -163,16 +162,16 @@ func (s Share) TakeSpare(n, keepFree int) bool {
 // Give releases n bytes of buffer space that Take reserved.
 func (s Share) Give(n int) { s.share.Give(int64(n)) }
 
-// During runs the send function, which must write a response to the client. It measures how long
-// that function blocks, in order to detect a client that has stopped reading.
+// During calls send, which must write a response to the client. It measures how long send blocks,
+// in order to detect a client that has stopped reading.
 func (s Share) During(send func() error) error { return s.share.TrackSend(send) }
 
 // Close releases all buffer space that the connection has reserved through s.
 func (s Share) Close() { s.share.Close() }
 
 // Confirm runs a Raft ReadIndex on the given partitions concurrently, to confirm that this node
-// still leads them. It skips nil elements. Calling Confirm is optional: without it, each partition
-// runs its own ReadIndex when it first needs the log end offset.
+// still leads them. It skips nil elements. Calling Confirm is only an optimization: without it,
+// each partition runs its own ReadIndex when it first needs the log end offset.
 func (d *Direct) Confirm(ctx context.Context, partitions ...*Led) {
 	d.deps.proposer.confirmLeadership(ctx, partitions...)
 }

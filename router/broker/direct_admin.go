@@ -23,7 +23,8 @@ import (
 // Node returns this node's ID.
 func (d *Direct) Node() uint64 { return uint64(d.deps.backend.Node()) }
 
-// TopicProperties returns the properties against which the settings of a topic are validated.
+// TopicProperties returns the facts that are needed to validate a topic's Kafka configs, such as
+// its replication factor and the cluster version.
 func (d *Direct) TopicProperties(c *metav1.TopicConfig, replicas uint32) settings.TopicProperties {
 	return topicProperties(d.deps, c, replicas)
 }
@@ -47,8 +48,8 @@ type TopicSpec struct {
 	AutoCreate bool
 }
 
-// CreateTopicFromSpec is like CreateTopic, but also returns the topic ID. If the error is
-// reason.TopicExists, it first waits until the existing topic is visible on this node.
+// CreateTopicFromSpec is like CreateTopic, but also returns the topic ID. Before it fails with
+// reason.TopicExists, it waits until the existing topic is visible on this node.
 func (d *Direct) CreateTopicFromSpec(ctx context.Context, t TopicSpec) (topicID uint64, err error) {
 	requestID := uuid.New()
 	resp, err := d.broker.TopicAdmin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: t.Name, Partitions: t.Partitions, Replicas: t.ReplicationFactor,
@@ -225,9 +226,9 @@ func (d *Direct) RecordBytes(p *metav1.Partition) (int64, bool) {
 // DiskBytes returns the free space and the total size of this node's disk.
 func (d *Direct) DiskBytes() (free, total uint64) { return d.deps.cfg.DiskSpace.Bytes() }
 
-// The user and ACL operations below are forwarded to the metadata leader. The leader authorizes
-// each change again, using the client's identity. Requests that only list users or ACLs are sent
-// with this node's identity instead, so the caller must authorize them.
+// The user and ACL operations below are forwarded to the metadata leader. A change is sent with the
+// client's identity, and the leader authorizes it. A request that only lists users or ACLs is sent
+// with this node's identity, so the caller must authorize it.
 
 // Users lists all users, without their credentials.
 func (d *Direct) Users(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {

@@ -44,8 +44,9 @@ func (c *RackCounters) Each(f func(name, label, value, help string, v uint64)) {
 	f("log_rack_read_bytes_total", "rack", "other", help, c.otherRackBytes.Load())
 }
 
-// countRackBytes adds the size of batches to the same-rack or other-rack counter. If this node has
-// no rack, it counts nothing, which matches the counters for Kafka clients.
+// countRackBytes adds the size of batches to the same-rack or the other-rack counter, depending on
+// the gRPC client's rack. If this node has no rack, nothing is counted, as is also the case for
+// Kafka clients.
 func (r *readCursor) countRackBytes(batches [][]byte) {
 	if !r.isRackAware() {
 		return
@@ -75,14 +76,16 @@ type readCursor struct {
 	// endOffset is -1 if the read keeps waiting for new records.
 	nextOffset, endOffset      raftcore.Offset
 	chunkBytesMax              int
-	acceptsCompressed          bool   // the client can decompress, so batches are sent as stored
-	acceptsLogAppendTime       bool   // the client can read batches of the timestamp type LogAppendTime
-	acceptsGaps                bool   // the client accepts gaps: offsets without a record
-	committedOnly              bool   // stop at the last stable offset and omit aborted records
-	includesTransactionMarkers bool   // include transaction markers in the result
-	compactionMayExtendEnd     bool   // compaction may raise endOffset, so no key is missed
-	wantsAppendTimes           bool   // the client asked for each batch's log append time
-	memberID                   string // consumer group member ID, or "" if there is none
+	acceptsCompressed          bool // the client can decompress, so batches are sent as stored
+	acceptsLogAppendTime       bool // the client can read batches of the timestamp type LogAppendTime
+	acceptsGaps                bool // the client accepts gaps: offsets without a record
+	committedOnly              bool // stop at the last stable offset and omit aborted records
+	includesTransactionMarkers bool // include transaction markers in the result
+	// compactionMayExtendEnd lets the read continue past endOffset if compaction runs meanwhile.
+	// Otherwise the read could miss a key whose only remaining record is after endOffset.
+	compactionMayExtendEnd bool
+	wantsAppendTimes       bool   // the client asked for each batch's log append time
+	memberID               string // consumer group member ID, or "" if there is none
 	// clientRack is the rack of a gRPC client that accepts redirects, or "". The node sends no
 	// redirect before redirectNotBefore.
 	clientRack        string
@@ -150,8 +153,9 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 		})
 		return err
 	})
-	// Caching is safe even if a write has begun meanwhile. The key contains the replica's version
-	// from before this read, and the write changes that version, so no later read uses the key.
+	// A concurrent write cannot make the cache serve stale batches. The cache key contains the
+	// replica's version from before this read. A write changes that version, so later reads use a
+	// different key.
 	if cacheable && err == nil {
 		r.reader.tailCache.Put(key, r.nextOffset, c.Chunk)
 	}

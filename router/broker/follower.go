@@ -29,9 +29,9 @@ func (s ReplicaSelector) LocalRack() string {
 	return n.GetRack()
 }
 
-// FollowersInRack returns the nodes in a rack to which the leader l may redirect a consumer. They
-// hold an in-sync voter, are not draining or stopping, and have been reachable for an election
-// timeout.
+// FollowersInRack returns the nodes in a rack to which partition leader l may redirect a consumer.
+// Each such node has an in-sync voter of the partition, is not draining or stopping, and has been
+// reachable for an election timeout.
 func (s ReplicaSelector) FollowersInRack(l *Led, rack string) []*metav1.Node {
 	b := s.direct.deps.backend
 	return followersInRack(l.replica.Board.Load(), rack, func(id raftcore.NodeID) *metav1.Node { return nodeIfStable(b, id) })
@@ -76,10 +76,11 @@ func (s ReplicaSelector) OtherLeader(p *metav1.Partition, orLastKnown bool) raft
 	return leader
 }
 
-// Follower returns a handle for the replica that w watches, or nil unless that replica is an
-// in-sync follower. w notifies the caller when the replica's in-sync status changes. If uncommitted
-// is true, reads end at the high watermark and include aborted records. Reads always include
-// transaction markers.
+// Follower returns a handle for reading from the replica that w watches. It returns nil unless that
+// replica is an in-sync follower. w notifies the caller when the replica's in-sync status changes.
+//
+// If uncommitted is true, reads end at the high watermark and include aborted records. Reads always
+// include transaction markers.
 func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, uncommitted bool) *Follower {
 	if w.replica == nil || !w.replica.ServesFollowerReads(s.direct.deps.backend.Version()) {
 		return nil
@@ -93,7 +94,8 @@ func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, unco
 // as out of range, because only the leader knows the partition's current bounds. It returns
 // partition.ErrFetchFromLeader instead.
 type Follower struct {
-	local Led // used only for its methods that read the local store
+	// local implements the reads from the local store. Its leader-only methods must not be called.
+	local Led
 }
 
 // AwaitOffset waits until the follower has every record before the given offset, or until the
@@ -110,7 +112,8 @@ func (f *Follower) AwaitOffset(ctx context.Context, from raftcore.Offset, deadli
 	_ = r.awaitReadable(from - 1) // the caller's next read fails if the offset is still missing
 }
 
-// Read is like Led.Read.
+// Read returns committed batches from this follower, starting with the batch that contains the
+// given offset. bytesMax is a soft limit, as in Led.Read.
 func (f *Follower) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
 	c, err := f.local.readLocal(ctx, from, bytesMax)
 	if outside, ok := errors.AsType[*partition.OutOfRangeError](err); ok {
@@ -122,7 +125,7 @@ func (f *Follower) Read(ctx context.Context, from raftcore.Offset, bytesMax int)
 	return f.ReadBoundsOnly(ctx, from)
 }
 
-// ReadBoundsOnly is like Read, but returns no batches.
+// ReadBoundsOnly returns the partition's offsets as Read would, but no batches.
 func (f *Follower) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records, error) {
 	b, err := f.local.Offsets(ctx)
 	if err == nil {
@@ -131,8 +134,8 @@ func (f *Follower) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Re
 	return Records{Chunk: partition.Chunk{Next: from, LastStable: b.LastStable, HighWatermark: b.HighWatermark, LogStart: b.LogStart}}, err
 }
 
-// CheckLastRecord checks that the follower has the last record that a consumer read. That record
-// comes just before the consumer's fetch offset (from), and has the given term. On a mismatch it
+// CheckLastRecord checks that the follower has the last record that a consumer read. That record is
+// the one before the consumer's fetch offset, and must have the given term. On a mismatch it
 // returns partition.ErrFetchFromLeader, because only the leader may report a log divergence.
 func (f *Follower) CheckLastRecord(ctx context.Context, term uint64, from raftcore.Offset) error {
 	r, err := f.local.newCursor(ctx)
@@ -145,15 +148,18 @@ func (f *Follower) CheckLastRecord(ctx context.Context, term uint64, from raftco
 	return partition.ErrFetchFromLeader
 }
 
-// MayHaveRecords is like Led.MayHaveRecords.
+// MayHaveRecords reports whether a read from this follower at the given offset might return
+// records. A false result is certain, but a true result is not.
 func (f *Follower) MayHaveRecords(from raftcore.Offset) bool { return f.local.MayHaveRecords(from) }
 
-// ReadableEnd is like Led.ReadableEnd.
+// ReadableEnd returns the offset at which reads from this follower end: highWatermark for reads of
+// uncommitted records, and otherwise lastStable.
 func (f *Follower) ReadableEnd(lastStable, highWatermark raftcore.Offset) raftcore.Offset {
 	return f.local.ReadableEnd(lastStable, highWatermark)
 }
 
-// FetchedInSession is like Led.FetchedInSession.
+// FetchedInSession records, for consumer lag monitoring, that a consumer fetches from this follower
+// in a fetch session. See Led.FetchedInSession.
 func (f *Follower) FetchedInSession(fetcher Fetcher, session *SessionActivity, w *PartitionWatch, from raftcore.Offset) {
 	f.local.FetchedInSession(fetcher, session, w, from)
 }

@@ -15,9 +15,11 @@ import (
 
 // RemoteCaller sends requests to other nodes. Package api implements it over gRPC.
 type RemoteCaller interface {
-	// Call sends req to node n and decodes the response into resp. The type of req selects the RPC,
-	// and o holds the request's hop count so far. Every error is a [reason.Error]. Its reason is
-	// onLoss if the connection failed after req was sent.
+	// Call sends req to node n and decodes the response into resp. The type of req selects the RPC.
+	// o holds the number of times that the request has been forwarded so far.
+	//
+	// Every error is a [reason.Error]. If the connection fails after req was sent, the error has
+	// the reason given in onLoss.
 	Call(ctx context.Context, n raftcore.NodeID, o RequestOrigin, onLoss reason.Reason, req proto.Message, resp any) error
 	// Failing reports whether the last attempt to connect to node n failed.
 	Failing(n raftcore.NodeID) bool
@@ -92,9 +94,9 @@ func routeToLeaderWithRetry[T any](ctx context.Context, s *routeFinder, g raftco
 // forwardStatusQueryToLeader forwards a cluster-wide status query to the metadata leader, through
 // other nodes if necessary.
 //
-// ok is false if this node is the leader or cannot reach the leader. The caller must then build the
-// response itself. For a request that another node forwarded, an unreachable leader is returned as
-// an error, so that the original node builds the response.
+// ok is false if this node is the leader or cannot reach the leader. If err is also nil, the caller
+// must build the response itself. err is set only if the leader is unreachable and another node has
+// forwarded the query here. The node that first received the query then builds the response.
 func forwardStatusQueryToLeader[T any](ctx context.Context, s *routeFinder, req proto.Message) (resp *T, ok bool, err error) {
 	o := OriginFromContext(ctx)
 	r, routeErr := s.findLeader(s.backend.Table(), raftcore.MetadataGroup, o)

@@ -90,7 +90,8 @@ func classicMemberPartitions(meta *metadata.State, protocolType string, m *coord
 	}
 	assigned, err := consumerprotocol.ParseAssignment(m.GetAssignment())
 	if err != nil {
-		// The consumer group's leader wrote a custom format that only the members understand.
+		// The member that leads the consumer group wrote the assignment in a custom format, which
+		// only the members understand.
 		return nil
 	}
 	for _, t := range assigned {
@@ -145,8 +146,8 @@ func consumerPositions(meta *metadata.State, members []*multiraftv1.ConsumerGrou
 	return all
 }
 
-// MeasureLag returns the data for computing consumer lag. For each local replica that req lists,
-// the data is the log end offset and the consumer's latest fetch.
+// MeasureLag returns the data for computing consumer lag. For each partition and consumer that req
+// lists, it returns the local replica's log end offset and that consumer's latest fetch.
 func (s *ConsumerGroups) MeasureLag(_ context.Context, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err

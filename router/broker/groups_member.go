@@ -72,9 +72,9 @@ func (s *ConsumerGroups) heartbeatAsCoordinator(ctx context.Context, h *dispatch
 			// Kafka's tools expect a member's host to start with a slash.
 			ClientID: req.GetClientId(), ClientHost: "/" + req.GetHost(),
 			RebalanceTimeoutMillis: int64(req.GetReleaseTimeoutMs()), SubscribedTopics: req.GetTopics(), OwnedPartitions: reads,
-			// The gRPC API cannot subscribe to a topic pattern. Clear any pattern that this member
-			// ID has set through the Kafka protocol, because the pattern would otherwise match
-			// topics regardless of the ACLs.
+			// The gRPC API cannot subscribe to a topic pattern, but the same member ID may have set
+			// one through the Kafka protocol. Clear the pattern, because it would match topics
+			// without any ACL check.
 			TopicPattern: new(string),
 			Reply:        func(a coordinator.ConsumerHeartbeatResponse, err error) { reply(a, mapGroupMemberError(err)) }}
 	})
@@ -85,9 +85,9 @@ func (s *ConsumerGroups) heartbeatAsCoordinator(ctx context.Context, h *dispatch
 	if err != nil {
 		return nil, err
 	}
-	// Leave out the partitions whose committed offsets an open transaction may still change.
-	// Returning an error instead would also stop the member from reading and releasing its other
-	// partitions.
+	// Omit from the assignment each partition whose committed offset an open transaction may still
+	// change. Failing the whole heartbeat instead would also stop the member from reading and
+	// releasing its other partitions.
 	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.MemberEpoch, HeartbeatIntervalMs: uint32(assigned.HeartbeatIntervalMillis),
 		Reads: partitionsByTopic(s.backend.Table().Meta, subtractPartitions(assigned.Assignment, unstable)), Committed: committed, AwaitsStableOffsets: len(unstable) > 0}
 	if resp.GetAwaitsStableOffsets() {
@@ -143,7 +143,7 @@ func (s *ConsumerGroups) fetchStableOffsets(ctx context.Context, h *dispatch.Hos
 	if len(partitions) == 0 {
 		return nil, nil, nil
 	}
-	// Written by the coordinator's actor; read it only after the reply.
+	// The coordinator's actor writes this slice, so read it only after the coordinator has replied.
 	var unstable []coordinator.Partition
 	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 		return &coordinator.OffsetFetchRequest{Group: group, Partitions: partitions, Reply: reply,

@@ -24,8 +24,8 @@ const (
 	leaderRecheckDelay = 100 * time.Millisecond
 )
 
-// queryRaftGroupStatus queries nodes for the status of the given Raft groups, or of all groups if
-// groups is empty. Nodes that do not respond in time are missing from the result.
+// queryRaftGroupStatus queries nodes for the status of the given Raft groups, or of all Raft groups
+// if none is given. Nodes that do not respond in time are missing from the result.
 func (s *statusCollector) queryRaftGroupStatus(ctx context.Context, nodes []raftcore.NodeID, groups []uint64) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
 	return s.queryStatusWithRelay(ctx, nodes, &multiraftv1.NodeStatusRequest{GroupIds: groups})
 }

@@ -70,9 +70,9 @@ type Appending struct {
 
 // AppendOptions holds the optional properties of an append.
 type AppendOptions struct {
-	// OldestUnacked marks the batch as its producer's oldest unacknowledged batch. A partition that
-	// has no state for the producer then accepts any sequence number. The caller must be sure that
-	// the producer will not resend an earlier batch.
+	// OldestUnacked marks the batch as its producer's oldest unacknowledged batch. If the partition
+	// has no state for that producer, it then accepts the batch with any sequence number. Set it
+	// only if the producer will never resend an earlier batch.
 	OldestUnacked bool
 	// Transaction identifies the transaction of a transactional batch, and is required for such a
 	// batch. The broker sets its Producer field from the batch header.
@@ -146,7 +146,8 @@ func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Rec
 	return l.ReadBoundsOnly(ctx, from)
 }
 
-// readLocal reads from the local store. It returns no batches for an offset beyond the store's end.
+// readLocal reads batches from this node's store. It returns no batches if the store does not have
+// the given offset yet.
 func (l *Led) readLocal(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
 	r, err := l.newCursor(ctx)
 	if err != nil {
@@ -156,7 +157,7 @@ func (l *Led) readLocal(ctx context.Context, from raftcore.Offset, bytesMax int)
 	return r.readChunk()
 }
 
-// ReadBoundsOnly is like Read, but returns no batches.
+// ReadBoundsOnly returns the partition's offsets as Read would, but no batches.
 func (l *Led) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records, error) {
 	b, err := l.Offsets(ctx)
 	if err == nil {
@@ -181,7 +182,8 @@ func (l *Led) ReadableEnd(lastStable, highWatermark raftcore.Offset) raftcore.Of
 	return lastStable
 }
 
-// HasWriteInFlight reports whether the store may lack records that this leader has acknowledged.
+// HasWriteInFlight reports whether a write to the store is in progress. The store may then lack
+// records that this leader has already acknowledged.
 func (l *Led) HasWriteInFlight() bool { return !l.replica.Board.StoredBounds().Current }
 
 // AwaitAcknowledged waits until the records that this leader has acknowledged can be read from the
@@ -190,7 +192,8 @@ func (l *Led) AwaitAcknowledged(ctx context.Context, deadline time.Time) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	r := readCursor{reader: l.reader, ctx: ctx, replica: l.replica}
-	_ = r.awaitReadable(actors.AllAppliedRecords) // the caller's next read reports a failed replica
+	// The error is ignored: if the replica has failed, the caller's next read reports that.
+	_ = r.awaitReadable(actors.AllAppliedRecords)
 }
 
 // Divergence is the position at which the records that a consumer has read stop matching the
@@ -200,10 +203,10 @@ type Divergence struct {
 	EndOffset raftcore.Offset // the offset after that term's last record
 }
 
-// FindDivergence checks that the partition has the last record that a consumer read. That record
-// comes just before the consumer's fetch offset (from), and has the given term. The result is nil
-// if the record exists, and otherwise the position at which the logs diverge. The term must not
-// exceed l.Term.
+// FindDivergence checks that the partition has the last record that a consumer read. That record is
+// the one before the consumer's fetch offset, and must have the given term. The result is nil if
+// the record exists, and otherwise the position at which the logs diverge. The term must not exceed
+// l.Term.
 func (l *Led) FindDivergence(ctx context.Context, term uint64, from raftcore.Offset) (*Divergence, error) {
 	r, err := l.newCursor(ctx)
 	if err != nil {
@@ -293,9 +296,9 @@ func (l *Led) FetchedBy(fetcher Fetcher, from raftcore.Offset) {
 	lag.RecordFetch(l.replica, l.reader.cfg.Tracer, fetcher, nil, from)
 }
 
-// FetchedInSession records a consumer's fetch for lag monitoring, like FetchedBy, for a partition
-// that w watches. If session is not nil, every later request in that Kafka fetch session also
-// counts as a fetch of this partition, until w is stopped.
+// FetchedInSession is like FetchedBy: it records a consumer's fetch for lag monitoring. w is the
+// consumer's watch on the partition. If session is not nil, every later request in that Kafka fetch
+// session also counts as a fetch of this partition, until w is stopped.
 func (l *Led) FetchedInSession(fetcher Fetcher, session *SessionActivity, w *PartitionWatch, from raftcore.Offset) {
 	w.session = session
 	lag.RecordFetch(l.replica, l.reader.cfg.Tracer, fetcher, session, from)

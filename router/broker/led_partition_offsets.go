@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// timeIndexBuildTimeout limits how long one timestamp lookup spends indexing old records,
-	// because other requests wait behind the lookup. A retried lookup continues the indexing. The
-	// limit cannot be much shorter: librdkafka retries only twice, and would give up before the
-	// index is complete.
+	// timeIndexBuildTimeout limits how long one lookup by timestamp spends building the time index
+	// for old records, because other requests wait behind the lookup. A retried lookup continues
+	// the work. The limit cannot be much shorter: librdkafka retries only twice, and would give up
+	// before the index is complete.
 	timeIndexBuildTimeout = 5 * time.Second
 	// storePollInterval is how often proposeAndAwait checks whether its entry has been applied to
 	// the store. That normally takes a single store write.
@@ -65,8 +65,8 @@ func (l *Led) CurrentBounds(ctx context.Context) (start, high raftcore.Offset, e
 }
 
 // FirstSince returns the first record whose timestamp is at least millis, or false if there is
-// none. It fails with the retriable partition.ErrTimeIndexIncomplete while old records are still
-// being indexed.
+// none. It fails with the retriable partition.ErrTimeIndexIncomplete while the time index for old
+// records is still being built.
 func (l *Led) FirstSince(ctx context.Context, millis int64) (partition.Timed, bool, error) {
 	return l.findByTime(ctx, func(v store.View, prefix []byte, src partition.RaftEntrySource) (partition.Timed, bool, error) {
 		return partition.FindByTimestamp(v, prefix, src, millis)
@@ -74,8 +74,8 @@ func (l *Led) FirstSince(ctx context.Context, millis int64) (partition.Timed, bo
 }
 
 // Latest returns the record with the largest timestamp, or the first such record if there are
-// several. It fails with the retriable partition.ErrTimeIndexIncomplete while old records are still
-// being indexed.
+// several. It fails with the retriable partition.ErrTimeIndexIncomplete while the time index for
+// old records is still being built.
 func (l *Led) Latest(ctx context.Context) (partition.Timed, bool, error) {
 	return l.findByTime(ctx, partition.FindMaxTimestamp)
 }
@@ -159,7 +159,8 @@ func (l *Led) proposeAndAwait(ctx context.Context, r *readCursor, payload []byte
 // offset. Pass OffsetHighWatermark to delete all records.
 func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
 	ctx, call := l.reader.routeFinder.startAuditedCall(ctx, &audit.DeleteRecordsRequest{TopicID: l.topicID, Partition: l.partition, Before: int64(before)})
-	audit.SetUnchanged(ctx, true) // deleteRecords overwrites this if it proposes a truncation
+	// Audit the call as having changed nothing, unless deleteRecords proposes a truncation.
+	audit.SetUnchanged(ctx, true)
 	start, err := l.deleteRecords(ctx, before)
 	err = toClientError(l.reader.backend, err)
 	call.LogIfSucceeded(nil, err)

@@ -124,8 +124,8 @@ func (s *NodeAdmin) handleJoinAsLeader(ctx context.Context, h *dispatch.Hosted, 
 }
 
 // persistMetadataVoters stores the metadata Raft group's current voters in the cluster metadata,
-// unless they are already stored. The placement controller also does this, but may not have run
-// yet.
+// unless they are already stored. A node cannot join before they are stored. The placement
+// controller also stores them, but may not have run yet.
 func (s *NodeAdmin) persistMetadataVoters(ctx context.Context, h *dispatch.Hosted) error {
 	if _, ok := s.backend.Table().Meta.Target(raftcore.MetadataGroup); ok {
 		return nil
@@ -163,7 +163,8 @@ func (s *NodeAdmin) drainAsLeader(ctx context.Context, h *dispatch.Hosted, req *
 	}
 	// Clients repeat the request to poll for progress, so propose only if the state changes.
 	n, known := s.backend.Table().Meta.Node(raftcore.NodeID(req.GetNodeId()))
-	audit.SetUnchanged(ctx, true) // proposeCommand overwrites this if a command is needed
+	// Audit the request as having changed nothing, unless proposeCommand runs below.
+	audit.SetUnchanged(ctx, true)
 	if !known || n.GetState() != want {
 		if _, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
 			NodeId: req.GetNodeId(), State: want}}}); err != nil {
@@ -254,9 +255,10 @@ func errNeedsUpgrade(core Backend, featureName string, f raftcore.Feature) error
 }
 
 // checkReplicationChangeSupported rejects a replication factor change unless every node's build
-// supports it. A metadata leader on an older build would silently ignore the change. This function
-// does not check the cluster version, because the local value may be stale. The metadata leader
-// checks it later.
+// supports it, because a metadata leader on an older build would silently ignore the change.
+//
+// The cluster version must also allow the change. The metadata leader checks that later, because
+// this node's copy of the version may be stale.
 func (s *TopicAdmin) checkReplicationChangeSupported(req *multiraftv1.AlterTopicRequest) error {
 	if known, _ := s.backend.Table().Meta.KnownByAll(); req.Replicas != nil && !known.Has(raftcore.FeatureAlterReplicationFactor) {
 		return errNeedsUpgrade(s.backend, featureNameAlterReplication, raftcore.FeatureAlterReplicationFactor)
@@ -312,16 +314,16 @@ func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hos
 	// Propose the version even if the local metadata already has it. The local metadata may be
 	// stale, and the proposal makes a majority confirm the version.
 	_, err := s.proposer.proposeCommand(ctx, h, metadata.NewRaiseVersionCommand(known, s.cfg.ClusterID))
-	// Decide whether this request changed anything from the metadata that was read at the start.
-	// The proposal's result does not show that, because the Raise call can make the placement
-	// controller propose the same version first.
+	// For the audit log, the request changed nothing if the metadata already had this version
+	// before the request. The proposal's result cannot show that: after the Raise call above, the
+	// placement controller may have proposed the same version first.
 	audit.SetUnchanged(ctx, known <= meta.Version())
 	return known, err
 }
 
 // raiseClusterVersion records this node's cluster version in the metadata, if the metadata has a
-// lower one. The placement controller also does this, but a topic created before the controller
-// runs would use the old version.
+// lower one. The placement controller does the same, but may not have run yet. Without this call, a
+// topic that is created before then would use the old version.
 func (s *TopicAdmin) raiseClusterVersion(ctx context.Context, h *dispatch.Hosted) error {
 	v := s.backend.Version()
 	if v <= s.backend.Table().Meta.Version() {

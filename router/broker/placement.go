@@ -74,9 +74,10 @@ func (s *PlacementAdmin) moveAsLeader(ctx context.Context, h *dispatch.Hosted, r
 			return &multiraftv1.MovePartitionResponse{TargetId: id}, nil
 		}
 		if s.backend.Version().Has(raftcore.FeatureRebalancing) {
-			// A request for the partition's current nodes only pins the partition, and creates no
-			// new move ID. The wait above then returns too early, so also wait until the pin is
-			// visible.
+			// Wait until the local metadata shows the partition as pinned (excluded from
+			// rebalancing). awaitMoveApplied does not cover a request that names the partition's
+			// current nodes: such a request pins the partition, but creates no new move ID to wait
+			// for.
 			awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
 				group, exists := meta.Group(g)
 				return !exists || group.Pinned
@@ -227,7 +228,8 @@ func (t leaderTransferReply) Transferred(to raftcore.NodeID, err error) {
 	t <- leaderTransferResult{to, err}
 }
 
-// transferTargetWaitMax is how long a leadership transfer waits for its target to become eligible.
+// transferTargetWaitMax is how long a leadership transfer waits for the intended new leader to
+// become eligible to lead.
 const transferTargetWaitMax = 2 * time.Second
 
 // transferWhenEligible transfers leadership to the given node. If that node is a voter but is not
@@ -239,7 +241,8 @@ const transferTargetWaitMax = 2 * time.Second
 func (s *PlacementAdmin) transferWhenEligible(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (leader raftcore.NodeID, err error) {
 	wait := transferTargetWaitMax
 	if deadline, ok := ctx.Deadline(); ok {
-		wait = min(wait, time.Until(deadline)/2) // leave time to return the reason
+		// Stop waiting before the client's deadline, so that the client still receives the error.
+		wait = min(wait, time.Until(deadline)/2)
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -341,9 +344,10 @@ func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraf
 	return list
 }
 
-// runRebalancingChange runs the change function on the metadata leader, if the cluster supports
-// replica rebalancing. It first checks that every node's build supports rebalancing, so that the
-// request cannot reach a leader that lacks the RPC.
+// runRebalancingChange calls change on the metadata leader, to serve a request that alters replica
+// rebalancing. It fails if the cluster version does not support rebalancing. Before forwarding, it
+// also checks that every node's build supports rebalancing, so that the request cannot reach a
+// leader that lacks the RPC.
 func runRebalancingChange[T any](ctx context.Context, s *PlacementAdmin, req proto.Message, change func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
@@ -365,8 +369,9 @@ func runRebalancingChange[T any](ctx context.Context, s *PlacementAdmin, req pro
 // SetRebalancing turns automatic replica moves on or off.
 func (s *PlacementAdmin) SetRebalancing(ctx context.Context, req *multiraftv1.SetRebalancingRequest) (*multiraftv1.SetRebalancingResponse, error) {
 	return runRebalancingChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
-		// A new cluster turns rebalancing on when it first records its cluster version. Record the
-		// version now, so that this step cannot later overwrite the client's setting.
+		// Record the cluster version in the metadata first. A new cluster turns rebalancing on when
+		// its version is first recorded. If that happened later, it could overwrite the client's
+		// setting.
 		if err := (&TopicAdmin{s.sharedDeps}).raiseClusterVersion(ctx, h); err != nil {
 			return nil, err
 		}
@@ -386,7 +391,7 @@ func (s *PlacementAdmin) UnpinPartitions(ctx context.Context, req *multiraftv1.U
 		if err != nil {
 			return nil, err
 		}
-		// If the topic was just deleted, the state machine rejects the command.
+		// topic is nil if it was just deleted. The metadata state machine then rejects the command.
 		topic, _, _ := s.backend.Table().Meta.Partition(g)
 		c := &metav1.UnpinPartitions{TopicId: topic.GetTopicId(), Partition: req.Partition}
 		o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_UnpinPartitions{UnpinPartitions: c}})

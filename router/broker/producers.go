@@ -104,8 +104,8 @@ func (s *TransactionalProducers) CommitTransactionOffsets(ctx context.Context, r
 		if err != nil {
 			return nil, err
 		}
-		// The request sets no OnOffsetRejected callback, so the coordinator accepts either all
-		// offsets or none.
+		// The coordinator accepts either all offsets or none. It would reject single offsets only
+		// if the request had an OnOffsetRejected callback.
 		_, err = callCoordinatorOf(ctx, s.local, commit.GetGroup(), func(reply func(struct{}, error)) any {
 			return &actors.TransactionalOffsetCommit{
 				Writer: transaction.Writer{ID: req.GetTransactionalId(), Producer: p, AddsParticipant: true}, ProducerTrace: SpanFromContext(ctx).At(),
@@ -148,8 +148,9 @@ type producerRequest interface {
 	GetProducer() *multiraftv1.ProducerEpoch
 }
 
-// runProducerRequest validates req, and runs it on the coordinator of coordinatorKey, which is a
-// transactional ID or a consumer group.
+// runProducerRequest validates req and calls serve on the node that leads the responsible
+// coordinator. coordinatorKey selects that coordinator, and is a transactional ID or a consumer
+// group ID.
 func runProducerRequest[T any](ctx context.Context, s *TransactionalProducers, req producerRequest, coordinatorKey string, serve func(context.Context, transaction.Producer) (*T, error)) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
@@ -170,7 +171,7 @@ func runProducerRequest[T any](ctx context.Context, s *TransactionalProducers, r
 	}
 	return runAtLeader(ctx, s.routeFinder, g, onConnLossOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
 		// Reset the forwarding hop count. The coordinator may have to ask the metadata leader for a
-		// producer ID, and that call needs its own hops.
+		// producer ID, and that request must not inherit the hops that req has already used.
 		return serve(WithOrigin(ctx, RequestOrigin{}), producer)
 	})
 }

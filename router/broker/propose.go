@@ -28,8 +28,8 @@ type proposer struct {
 }
 
 // propose sends a payload to a local replica and waits for the result. If ctx ends first, the
-// payload may still be committed. It counts against the in-flight limits until the replica is done
-// with it.
+// payload may still be committed. The payload counts against the in-flight limits until the replica
+// is done with it.
 func (s *proposer) propose(ctx context.Context, h *dispatch.Hosted, payload []byte) (actors.ProposeResult, error) {
 	result := make(flow.ResultChan, 1)
 	p := &flow.Proposal{ResultReceiver: result, Replica: h}
@@ -158,8 +158,8 @@ func (s *proposer) linearizableLogBounds(ctx context.Context, reloadSettings boo
 }
 
 // confirmLeadership runs a Raft ReadIndex on the partitions concurrently, and caches the resulting
-// offsets in each partition's cachedReadIndexBounds. It skips partitions that already have a
-// result.
+// offsets in each partition's cachedReadIndexBounds. It skips partitions that already have cached
+// offsets.
 func (s *proposer) confirmLeadership(ctx context.Context, partitions ...*Led) {
 	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool { return l == nil || l.cachedReadIndexBounds != nil })
 	if len(partitions) == 0 {

@@ -12,12 +12,13 @@ import (
 )
 
 // awaitCompactionCatchUp waits until the local replica has caught up with the leader's compaction,
-// and returns the replica's bounds. cleanEnd is the offset up to which the leader has compacted the
-// log.
+// and returns the replica's log bounds. cleanEnd is the offset up to which the leader has compacted
+// the log.
 //
-// Without the wait, a lagging replica could serve a key's old value. It could then catch up to a
-// state in which compaction has removed that key's tombstone. The client would never learn that the
-// key was deleted.
+// Without the wait, a client could miss the deletion of a key:
+//  1. A lagging replica serves the key's old value.
+//  2. The replica catches up to a state in which compaction has removed the key's tombstone.
+//  3. The client reads on, and never receives the tombstone.
 func (r *readCursor) awaitCompactionCatchUp(cleanEnd raftcore.Offset) (local logBounds, err error) {
 	ctx, cancel := context.WithTimeout(r.ctx, replicaCatchUpTimeout)
 	defer cancel()
@@ -31,9 +32,11 @@ func (r *readCursor) awaitCompactionCatchUp(cleanEnd raftcore.Offset) (local log
 }
 
 // trimAtFirstGap cuts c before the first batch that is transactional or has an offset gap, because
-// older clients accept neither. It returns an error if the read cannot advance at all. That error
-// must not be OFFSET_OUT_OF_RANGE, because older clients would assume that retention deleted the
-// records, and skip them.
+// older clients accept neither.
+//
+// It returns an error if nothing is left to read before that batch. The error must not be
+// OFFSET_OUT_OF_RANGE: older clients would assume that retention had deleted the records, and would
+// skip them.
 func (r *readCursor) trimAtFirstGap(c *partition.Chunk) error {
 	next, n := r.nextOffset, 0
 	for ; n < len(c.Batches); n++ {

@@ -25,9 +25,9 @@ import (
 const (
 	ReadBytesDefault = 1 << 20 // bytes of batches per read response, unless the client sets a size
 	readBytesMax     = 8 << 20
-	// readQuotaWaitMax is the longest that a Read waits for its user's quota. It is longer than the
-	// limit for appends, because restarting a read is expensive and the wait delays no
-	// acknowledgement.
+	// readQuotaWaitMax is the longest that a Read waits for its user's quota. Reads may wait longer
+	// than appends: a failed read is expensive to restart, and a waiting read does not delay any
+	// acknowledgment.
 	readQuotaWaitMax = 30 * time.Second
 )
 
@@ -118,8 +118,8 @@ func (s *Reader) relayRead(ctx context.Context, t *dispatch.Table, g raftcore.Gr
 		return err
 	}
 	req = proto.CloneOf(req)
-	// Limit the response size, because the other node's responses are received into memory before
-	// buffer space is reserved for them.
+	// Limit the response size. This node receives each relayed response into memory before it can
+	// reserve buffer space for that response.
 	req.MaxBytes = min(cmp.Or(req.GetMaxBytes(), ReadBytesDefault), ReadBytesDefault)
 	return out.Relay(ctx, r.RemoteNode, o, req)
 }
@@ -153,9 +153,10 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 	}
 	localEnd, latestEnd := r.readableEnd(local), r.readableEnd(end)
 	if !r.acceptsGaps {
-		// A client that does not accept gaps is an older one, which assumes that a read ends at the
-		// high watermark. Stopping at the last stable offset would look like the end of the log, so
-		// the read runs into the open transaction and fails there.
+		// Only older clients do not accept offset gaps, and they assume that a read ends at the
+		// high watermark. They would mistake a stop at the last stable offset for the end of the
+		// log. So read up to the high watermark, and let the read fail if it reaches an open
+		// transaction.
 		localEnd, latestEnd = local.highWatermark, end.highWatermark
 	}
 	r.endOffset = latestEnd
@@ -202,9 +203,9 @@ func needsLeaderLogBounds(req *multiraftv1.ReadRequest, localEnd raftcore.Offset
 	if req.ToOffset != nil {
 		return raftcore.Offset(req.GetToOffset()) > localEnd
 	}
-	// Most reads need the leader's offsets: a replica that was offline may have a stale log start
-	// offset, and a replica that is still being built looks empty. The exception is a read that
-	// tails a non-empty replica from an explicit offset.
+	// Ask the leader, unless the read tails a non-empty replica from an explicit offset. The local
+	// offsets can mislead: a replica that was offline may have a stale log start offset, and a new
+	// replica looks empty until it has received its data.
 	_, offset := req.GetFrom().(*multiraftv1.ReadRequest_Offset)
 	return !req.GetFollow() || !offset || localEnd == 0
 }
@@ -213,8 +214,8 @@ func (r *readCursor) resolveStartOffset(req *multiraftv1.ReadRequest, local, lat
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_Offset:
 		o := raftcore.Offset(from.Offset)
-		// If the requested offset is above the local high watermark, the caller has already queried
-		// the leader. latest.highWatermark is then the leader's value.
+		// To check an offset above the local high watermark, use latest.highWatermark. For such an
+		// offset, the caller has already fetched that value from the leader.
 		return o, partition.CheckFetchOffset(o, local.logStart, local.highWatermark, latest.highWatermark)
 	case *multiraftv1.ReadRequest_TimestampMs:
 		if err := r.awaitReadable(latest.highWatermark - 1); err != nil {
@@ -226,8 +227,9 @@ func (r *readCursor) resolveStartOffset(req *multiraftv1.ReadRequest, local, lat
 			return r.readableEnd(latest), nil
 		}
 	}
-	// Start at the local or the leader's log start offset, whichever is higher. A lagging replica
-	// may receive a snapshot during the read, which moves its log start offset up to the leader's.
+	// Start at the local or the leader's log start offset, whichever is higher. The local one alone
+	// is not safe: a lagging replica may receive a snapshot during the read, which moves its log
+	// start offset up to the leader's.
 	return max(local.logStart, latest.logStart), nil
 }
 
@@ -294,8 +296,10 @@ func (r *readCursor) isRackAware() bool {
 }
 
 // buildRedirect returns the response that sends the client to a nearer replica, or nil if this node
-// continues the read. If another node relays the read and this node is the nearest, the client is
-// redirected to this node, which removes the extra hop.
+// should continue the read.
+//
+// The redirect may name this node. That happens if this node is the nearest but the client reads
+// through another node. Connecting directly then saves the client a hop.
 func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 	if !r.isRackAware() || time.Now().Before(r.redirectNotBefore) {
 		return nil
@@ -309,13 +313,15 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 		Redirect: &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), Rack: n.GetRack()}}
 }
 
-// nearestReplicaNode returns the node that should serve a client in the given rack. It prefers node
-// self, then an in-sync follower in that rack, then the leader. The result is nil if it needs the
-// leader and none is usable. Only the leader knows which followers are in sync, so a follower never
-// selects another follower.
+// nearestReplicaNode returns the node that should serve a client in the given rack. It chooses the
+// first of these that is available, and returns nil if none is:
+//  1. This node (self), if it is in that rack.
+//  2. An in-sync follower in that rack. Only a leader makes this choice, because a follower does
+//     not know which other followers are in sync.
+//  3. The leader.
 //
-// st is the status of the replica on node self. liveNode returns nil for a node that must not
-// receive clients.
+// st is the status of this node's replica. liveNode returns nil for a node that must not receive
+// clients.
 func nearestReplicaNode(self raftcore.NodeID, st *actors.Status, rack string, liveNode func(raftcore.NodeID) *metav1.Node) *metav1.Node {
 	if n := liveNode(self); n.GetRack() == rack {
 		return n
@@ -327,8 +333,9 @@ func nearestReplicaNode(self raftcore.NodeID, st *actors.Status, rack string, li
 }
 
 // checkInSync returns an error if the client has specified its rack and the local replica is a
-// follower that is out of sync. The read must not wait for new records there, because the partition
-// would look idle. Records that the follower already has are committed, so it still serves them.
+// follower that is out of sync. A read calls it before waiting for new records, because waiting on
+// such a follower would make the partition look idle. Reading the records that the follower already
+// has needs no check, because they are committed.
 func (r *readCursor) checkInSync() error {
 	if !r.isRackAware() {
 		return nil
@@ -368,10 +375,13 @@ func (r *readCursor) adjustQuotaCharge(actualBytes int64) {
 	r.prechargedQuotaBytes = int(actualBytes)
 }
 
-// convertForClient converts stored batches to a format that the client can read. If the client
-// lacks support, it decompresses batches, and changes the timestamp type LogAppendTime to
-// CreateTime. Every converted batch is uncompressed. Batches that then exceed reservedBytes are
-// dropped from c, and the next chunk reads them again.
+// convertForClient converts the stored batches in c to a format that the client can read:
+//   - If the client cannot decompress, it decompresses them.
+//   - If the client does not support the timestamp type LogAppendTime, it changes the type to
+//     CreateTime. This also decompresses the batch.
+//
+// Decompressed batches may no longer fit in reservedBytes. Those that do not fit are dropped from
+// c, and the next chunk reads them again.
 func (r *readCursor) convertForClient(c *partition.Chunk, reservedBytes int64) error {
 	for i, b := range c.Batches {
 		info, err := recordbatch.ParseStoredHeader(b)
@@ -397,7 +407,7 @@ func (r *readCursor) convertForClient(c *partition.Chunk, reservedBytes int64) e
 }
 
 // recordFetchPosition records the read position of a gRPC consumer group member, for lag
-// monitoring. The position may be ahead of the member by the responses that are still in flight.
+// monitoring. The recorded position includes responses that the member has not received yet.
 func (r *readCursor) recordFetchPosition() {
 	if r.memberID != "" {
 		lag.RecordFetch(r.replica, r.reader.cfg.Tracer, lag.Fetcher{Member: r.memberID}, nil, r.nextOffset)
@@ -456,14 +466,14 @@ func (r *readCursor) rewindAfterDisasterRecovery(req *multiraftv1.ReadRequest, l
 }
 
 // offsetAfterTruncations returns the offset at which a reader resumes after disaster recoveries
-// have truncated the log. It ignores the truncations up to lastSeenRecovery, the number of the last
-// recovery that the reader knows of.
+// have truncated the log. Recoveries are numbered in order. The reader already knows of the
+// recoveries up to number lastSeenRecovery, so their truncations are ignored.
 func offsetAfterTruncations(offset, logStart int64, lastSeenRecovery uint64, truncations []*metav1.Cut) int64 {
 	for _, c := range truncations {
 		if c.GetRecovery() > lastSeenRecovery {
-			// The recovery kept all records below c.Sure intact, so rewind to that offset. The
-			// exception is a partition that lost all its replicas: its log now starts at c.End, so
-			// rewind only that far.
+			// Rewind to c.Sure, because the recovery left all records below that offset intact. If
+			// the partition lost all its replicas, its log now starts at c.End (the log end offset
+			// after the recovery). In that case rewind only to c.End.
 			offset = min(offset, max(c.GetSure(), min(logStart, c.GetEnd())))
 		}
 	}

@@ -47,8 +47,9 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 	}
 }
 
-// A read of committed records keeps waiting on an up-to-date replica, however long a transaction
-// stays open. It fails, so that the client tries another replica, only if the local replica lags.
+// A read of committed records must keep waiting on an up-to-date replica, however long a
+// transaction stays open. On a lagging replica the read must fail, so that the client tries another
+// replica.
 func TestCommittedReadWaitsForTransaction(t *testing.T) {
 	t.Parallel()
 	r := &readCursor{reader: newBroker(t, Config{}).Reader, replica: &dispatch.Hosted{}, lastStableAtStart: 3, highWatermarkAtStart: 5}

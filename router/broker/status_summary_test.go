@@ -10,7 +10,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Node 1 is a deposed leader that lags behind the current leader, and node 3 runs no replica.
+// If two replicas both report that they lead, outOfSyncNodes must use the one with the higher term.
+// Here node 2 is the current leader, node 1 is a deposed leader that lags, and node 3 runs no
+// replica.
 func TestOutOfSyncNodesUsesNewestLeader(t *testing.T) {
 	const leader = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
 	g := metadata.RaftGroupOfPartition(&metav1.Partition{Replicas: []*metav1.Replica{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}}})

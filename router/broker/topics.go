@@ -84,8 +84,9 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 	if err != nil {
 		return nil, err
 	}
-	// Check only the limits that come from the request's retention field. A Kafka config such as
-	// retention.ms overrides that field, and is accepted with any cleanup policy.
+	// Reject a limit in the request's retention field if the cleanup policy would ignore it. Skip a
+	// limit that a Kafka config such as retention.ms overrides, because Kafka configs are accepted
+	// with any cleanup policy.
 	limitWithoutSetting := func(name string, limit int64) int64 {
 		if _, set := metadata.LookupSetting(config, name); set {
 			return 0
@@ -221,8 +222,8 @@ func (s *TopicAdmin) addPartitionsAsLeader(ctx context.Context, h *dispatch.Host
 		Unchanged: o.Verdict == raftcore.Duplicate}, nil
 }
 
-// localMetadataWaitMax limits awaitLocalMetadata. The awaited state may never become visible,
-// because a concurrent request can undo the change.
+// localMetadataWaitMax limits how long awaitLocalMetadata waits for a committed change to appear in
+// the local metadata. The change may never appear, because a concurrent request can undo it.
 const localMetadataWaitMax = 3 * time.Second
 
 // awaitLocalMetadata waits until this node's metadata shows a change that is already committed, so

@@ -21,9 +21,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// retentionToAPI returns the retention limits that are in effect for a topic. The result is empty
-// unless the topic's cleanup policy includes "delete". Ignored limits are visible only in the
-// topic's Kafka configs.
+// retentionToAPI returns the retention limits that are in effect for a topic. If the topic's
+// cleanup policy does not include "delete", no limit is in effect and the result is empty. Any
+// configured limits then appear only in the topic's Kafka configs.
 func retentionToAPI(c *metav1.TopicConfig) *multiraftv1.Retention {
 	if !metadata.CleanupPolicyOf(c).Delete {
 		return &multiraftv1.Retention{}
@@ -54,7 +54,8 @@ func toMetadataSettings(list []*multiraftv1.TopicSetting) (all []*metav1.TopicSe
 	return all
 }
 
-// topicProperties returns the properties against which the settings of a topic are validated.
+// topicProperties returns the facts that are needed to validate a topic's Kafka configs, such as
+// its replication factor and the cluster version.
 func topicProperties(s *sharedDeps, c *metav1.TopicConfig, replicas uint32) settings.TopicProperties {
 	// While the cluster version is being raised, the version in the local store and the version in
 	// the metadata can briefly differ. Use the higher one.
@@ -126,8 +127,8 @@ func (s *TopicAdmin) alterTopicAsLeader(ctx context.Context, h *dispatch.Hosted,
 		Settings: toAPISettings(topic.GetConfig().GetSettings()), Compacting: topic.GetConfig().GetCompacting()}, err
 }
 
-// affectsRetentionOrCompaction reports whether a command may change which records retention or
-// compaction removes. after is the topic's config after the command.
+// affectsRetentionOrCompaction reports whether command c may change which records are removed by
+// retention or compaction. The argument named after is the topic's config with c applied.
 func affectsRetentionOrCompaction(c *metav1.AlterTopic, after *metav1.TopicConfig, v raftcore.Version) bool {
 	return c.RetentionMs != nil || c.RetentionBytes != nil || c.Compacting != nil || slices.ContainsFunc(c.GetSettings(), func(s *metav1.TopicSetting) bool {
 		name := s.GetName()
@@ -200,9 +201,11 @@ func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.
 }
 
 // settingsReloadTimeout limits how long AlterTopic waits for partition leaders to reload their
-// settings. It is long enough for one election at the default election timeout. It is a fixed time,
-// so that a busy leader can respond even if the election timeout is shorter. It is below a client's
-// request timeout, so that the client receives the error.
+// topic settings. The value has three reasons:
+//   - It allows for one election at the default election timeout.
+//   - It does not shrink with a shorter election timeout, so a busy leader still has time to
+//     respond.
+//   - It is below a client's request timeout, so AlterTopic's error reaches the client in time.
 const settingsReloadTimeout = 3 * time.Second
 
 // requestSettingsReload asks each partition leader once to reload the topic's settings, and returns

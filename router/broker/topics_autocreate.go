@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// This file manages the list of topic names that must not be auto-created.
-// metadata.AutoCreateBlocks explains why a name is blocked.
+// This file manages the list of topic names that must not be auto-created. The documentation of
+// metadata.AutoCreateBlocks explains why names are put on that list.
 
 const featureNameAutoCreateBlocks = "blocking and unblocking topic auto-creation"
 
@@ -35,8 +35,8 @@ func (s *TopicAdmin) proposeAutoCreateBlockChange(ctx context.Context, h *dispat
 	return s.proposer.proposeCommand(ctx, h, c)
 }
 
-// BlockAutoCreate blocks the auto-creation of topics. Once it has returned successfully, no node
-// can auto-create them.
+// BlockAutoCreate blocks the auto-creation of the topic names in req. Once it has returned
+// successfully, no node can auto-create a topic with one of those names.
 func (s *TopicAdmin) BlockAutoCreate(ctx context.Context, req *multiraftv1.BlockAutoCreateRequest) (*multiraftv1.BlockAutoCreateResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
@@ -71,7 +71,8 @@ func (s *TopicAdmin) BlockAutoCreate(ctx context.Context, req *multiraftv1.Block
 		})
 }
 
-// UnblockAutoCreate allows the auto-creation of one blocked topic name, or of all names.
+// UnblockAutoCreate removes one topic name, or all names, from the list of names that must not be
+// auto-created.
 func (s *TopicAdmin) UnblockAutoCreate(ctx context.Context, req *multiraftv1.UnblockAutoCreateRequest) (*multiraftv1.UnblockAutoCreateResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
@@ -110,8 +111,8 @@ func (s *TopicAdmin) UnblockAutoCreate(ctx context.Context, req *multiraftv1.Unb
 		})
 }
 
-// ListAutoCreateBlocks lists the blocked topic names. It uses the local metadata if the metadata
-// leader is unreachable.
+// ListAutoCreateBlocks lists the topic names that must not be auto-created. It uses the local
+// metadata if the metadata leader is unreachable.
 func (s *TopicAdmin) ListAutoCreateBlocks(ctx context.Context, req *multiraftv1.ListAutoCreateBlocksRequest) (*multiraftv1.ListAutoCreateBlocksResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err

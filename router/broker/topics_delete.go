@@ -51,8 +51,9 @@ func (s *TopicAdmin) deleteTopicAsLeader(ctx context.Context, h *dispatch.Hosted
 	if err != nil {
 		return nil, err
 	}
-	// Wait until the local metadata shows the deletion. The client may next ask to delete the topic
-	// permanently, and this function chooses the command for that request from the local metadata.
+	// Wait until the local metadata shows the deletion. The client may follow up with a request to
+	// delete the topic permanently. This function handles that request correctly only if the local
+	// metadata already lists the topic as deleted.
 	awaitTopicDeleted(ctx, s.sharedDeps, id)
 	resp.WasDeleted = o.Verdict == raftcore.Duplicate
 	return resp, nil
@@ -149,8 +150,9 @@ func (s *TopicAdmin) undeleteAsLeader(ctx context.Context, h *dispatch.Hosted, r
 	if err != nil {
 		return nil, err
 	}
-	// Use the local clock if the nodes do not agree on the time. Retention restarts from the
-	// undelete time, so a time of 0 could make it delete all records immediately.
+	// If the nodes do not agree on the time, clusterTimeMillis returns 0, so use the local clock.
+	// Retention is counted again from the undelete time. An undelete time of 0 could therefore make
+	// all records expire immediately.
 	now := cmp.Or(s.clusterTimeMillis(), time.Now().UnixMilli())
 	// If the topic is restored under a new name, its ACLs move with it only if the caller may
 	// manage ACLs.

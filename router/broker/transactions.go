@@ -150,7 +150,8 @@ var transactionErrorReasons = map[transaction.Error]reason.Reason{
 	transaction.ErrInvalidID:           reason.InvalidArgument,
 	transaction.ErrInvalidTimeout:      reason.InvalidArgument,
 	transaction.ErrTooManyParticipants: reason.InvalidBatch,
-	// Transactions are enabled in the metadata, but not yet in the local store.
+	// The metadata already enables transactions, but the local store does not yet. The client
+	// should retry.
 	transaction.ErrNotEnabled: reason.NoLeader,
 }
 
@@ -163,8 +164,10 @@ func classifyTransactionError(err transaction.Error) *reason.Error {
 }
 
 // setProducerFromBatch copies the producer ID and epoch from a batch's header into w. w is nil if
-// the append is not part of a transaction. It returns an error for a control batch, and if the
-// batch's transactional flag does not match whether w is set.
+// the append is not part of a transaction.
+//
+// It rejects a control batch, a transactional batch outside a transaction, and a non-transactional
+// batch inside a transaction.
 func setProducerFromBatch(w *transaction.Writer, b *validatedBatch) error {
 	switch {
 	case b.header.Control:

@@ -35,8 +35,10 @@ func (l *Led) Producers(ctx context.Context, othersMax int) (producers []partiti
 }
 
 // List returns the transactional IDs that filter selects, from all coordinators that this node
-// leads. It fails if a coordinator has a replica on this node but no leader, because no node would
-// list that coordinator's IDs. filter runs on the replica's goroutine, so it must be fast.
+// leads. filter runs on a replica's goroutine, so it must be fast.
+//
+// List fails if a coordinator has a replica on this node but no leader. No node would list that
+// coordinator's IDs, so the combined list from all nodes would be incomplete.
 func (s *LocalTransactions) List(ctx context.Context, filter func(transaction.Summary) bool) (all []transaction.Summary, err error) {
 	if !s.Enabled() {
 		return nil, nil
@@ -95,15 +97,17 @@ func (s *LocalTransactions) Describe(ctx context.Context, id string) (*multiraft
 	return describeTransaction(ctx, s.sharedDeps, g, id)
 }
 
-// Abort aborts a transaction on whichever node leads its coordinator. If sequence is not 0, the
-// open transaction is aborted only if DescribeTransaction would report that sequence number for it.
+// Abort aborts the open transaction of a transactional ID, on whichever node leads its coordinator.
+// A nonzero sequence makes the abort conditional: it must equal the sequence number that
+// DescribeTransaction reports for the open transaction.
 func (s *LocalTransactions) Abort(ctx context.Context, id string, sequence uint64) error {
 	_, err := (&TransactionAdmin{s.sharedDeps}).AbortTransaction(ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: id, Sequence: sequence})
 	return err
 }
 
-// describeTransaction describes the transactional ID id. This node must lead its coordinator, Raft
-// group g. The result omits the topics for which the caller lacks the Describe permission.
+// describeTransaction returns the state of the given transactional ID. Raft group g is that ID's
+// coordinator, and this node must lead it. The result omits the topics for which the caller lacks
+// the Describe permission.
 func describeTransaction(ctx context.Context, d *sharedDeps, g raftcore.GroupID, id string) (*multiraftv1.DescribeTransactionResponse, error) {
 	states, err := callReplica(ctx, d, g, func(reply func([]*coordinatorv1.TransactionalState, error)) any {
 		return &actors.TransactionRequest{Request: &transaction.DescribeRequest{IDs: []string{id}, Reply: reply}}

@@ -23,11 +23,13 @@ type batchValidator struct {
 // validatedBatch is a record batch that has passed validation, so consumers will be able to parse
 // it.
 type validatedBatch struct {
-	bytesAsSent          []byte
-	codec                recordbatch.Codec // the codec of bytesAsSent
-	decompressed         []byte            // the uncompressed batch; equals bytesAsSent if it was sent uncompressed
-	header               recordbatch.Info  // the parsed header of the decompressed batch
-	keepsOriginalOffsets bool              // store the batch at its own base offset, as a restore does
+	bytesAsSent  []byte
+	codec        recordbatch.Codec // the codec of bytesAsSent
+	decompressed []byte            // the uncompressed batch; equals bytesAsSent if it was sent uncompressed
+	header       recordbatch.Info  // the parsed header of the decompressed batch
+	// keepsOriginalOffsets stores the records at the offsets that the client sent, instead of
+	// assigning new ones. Restoring a backup uses this.
+	keepsOriginalOffsets bool
 	baseOffsetAsSent     raftcore.Offset
 }
 
@@ -70,9 +72,11 @@ func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *s
 }
 
 // encodeForForwarding replaces an item's list of records with the equivalent record batch, before
-// the item is forwarded to the leader. A node limits the number of protobuf elements in each
-// message that it receives, and each record of a list is one element. The leader could therefore
-// reject a forwarded list that it would accept directly from a client.
+// the item is forwarded to the leader.
+//
+// The leader limits the number of protobuf elements in a message from another node. Each record of
+// a list counts as one element, but a whole batch counts only once. Without this step, the leader
+// could reject a forwarded list that it would accept directly from a client.
 func (s *batchValidator) encodeForForwarding(it *multiraftv1.AppendItem) error {
 	list, ok := it.GetContent().(*multiraftv1.AppendItem_Records)
 	if !ok {
@@ -92,7 +96,8 @@ func (s *batchValidator) encodeForForwarding(it *multiraftv1.AppendItem) error {
 	return s.annotateSizeError(err, &rules)
 }
 
-// validateRecords validates b.decompressed and sets b.info.
+// validateRecords validates the records in b.decompressed, and stores the parsed batch header in
+// b.header.
 func (b *validatedBatch) validateRecords(lim recordbatch.Limits) (err error) {
 	if h, headerErr := recordbatch.ParseStoredHeader(b.decompressed); b.keepsOriginalOffsets || headerErr == nil && h.Transactional && !h.HasGaps() {
 		b.header, err = recordbatch.ValidateStored(b.decompressed, lim)
@@ -103,8 +108,10 @@ func (b *validatedBatch) validateRecords(lim recordbatch.Limits) (err error) {
 }
 
 // decompressAndValidate validates the compressed batch b.bytesAsSent, and sets b.decompressed and
-// b.info. Even if the batch is stored compressed, its header's record count must be verified.
-// Offsets are assigned from that count, and a wrong count would block every reader.
+// b.header.
+//
+// Even a batch that will be stored compressed must be decompressed here, to verify the record count
+// in its header. Offsets are assigned from that count, and a wrong count would block every reader.
 func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *settings.AppendRules) (err error) {
 	if !s.clusterSupportsCompression() {
 		return reason.Errorf(reason.UpgradeIncomplete, "compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.backend.Version())
